@@ -64,7 +64,7 @@ use self::topic::TopicCommand;
 use self::txn::TxnCommand;
 use self::user::UserCommand;
 
-pub use self::once::Once;
+pub use self::once::CliCommand;
 
 /// The Kafka release whose protocol, tools and configuration Barnabas follows.
 pub const KAFKA_VERSION: &str = "4.4.0";
@@ -160,7 +160,7 @@ enum Command {
     Man(ManArgs),
     /// A `kafka-*.sh` tool, which parses its own arguments.
     #[command(skip)]
-    KafkaTool(kafka_tools::Call),
+    KafkaTool(kafka_tools::ToolCall),
 }
 
 #[derive(Debug, Args)]
@@ -178,15 +178,15 @@ pub enum Invocation {
     /// Run a node, configured from these sources.
     Serve(Sources),
     /// Run a command and exit.
-    Once(Box<Once>),
+    Run(Box<CliCommand>),
 }
 
 /// Parses the process's command line. Exits the process for `--help`, `--version` and usage errors.
 pub fn parse() -> Invocation {
     let words: Vec<_> = std::env::args_os().collect();
-    if let Some(call) = kafka_tools::Call::of(&words) {
+    if let Some(call) = kafka_tools::ToolCall::of(&words) {
         let command = Command::KafkaTool(call);
-        return Invocation::Once(Box::new(Once { command, environment: Vec::new() }));
+        return Invocation::Run(Box::new(CliCommand { command, environment: Vec::new() }));
     }
     invocation(Cli::parse(), std::env::vars_os().filter_map(as_text).collect())
 }
@@ -204,7 +204,7 @@ fn invocation(cli: Cli, environment: Vec<(String, String)>) -> Invocation {
         }
         Some(command) => command,
     };
-    Invocation::Once(Box::new(Once { command, environment }))
+    Invocation::Run(Box::new(CliCommand { command, environment }))
 }
 
 #[cfg(test)]
@@ -219,12 +219,12 @@ mod tests {
     }
 
     #[test]
-    fn the_definition_is_sound() {
+    fn clap_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn nothing_at_all_reads_no_environment() {
+    fn no_arguments_ignores_the_environment() {
         let Invocation::Serve(sources) = parsed(&["barnabas"]) else { panic!() };
         assert!(sources.file.is_none() && sources.environment.is_empty());
     }
@@ -240,12 +240,12 @@ mod tests {
 
     /// Users of Kafka's tools expect this flag.
     #[test]
-    fn kafkas_name_for_the_nodes_to_ask_is_taken() {
+    fn accepts_bootstrap_server_alias() {
         let words = ["--bootstrap-server", "h:1"];
         for command in [&["health"][..], &["cluster", "status"], &["topic", "list"]] {
             assert!(matches!(
                 parsed(&[&["barnabas"], command, &words].concat()),
-                Invocation::Once(_)
+                Invocation::Run(_)
             ));
         }
     }

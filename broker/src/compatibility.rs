@@ -14,7 +14,7 @@ use crate::cli::KAFKA_VERSION;
 const COMMAND: &str = "UPDATE_DOCS=1 cargo test -p broker compatibility";
 
 /// Returns the header of a generated document.
-fn begun(title: &str) -> String {
+fn header(title: &str) -> String {
     format!(
         "# {title}\n\nThis page is generated from the broker's own tables, unless a section notes \
          otherwise.\nTo regenerate it, run `{COMMAND}`.\n\n"
@@ -23,7 +23,7 @@ fn begun(title: &str) -> String {
 
 /// Returns the whole document.
 fn document() -> String {
-    let mut page = begun(&format!("Compatibility with Apache Kafka {KAFKA_VERSION}"));
+    let mut page = header(&format!("Compatibility with Apache Kafka {KAFKA_VERSION}"));
     apis(&mut page);
     differences(&mut page);
     page.push_str(
@@ -86,28 +86,31 @@ fn page(name: &str) -> PathBuf {
 }
 
 /// Asserts that the committed document equals the generated one. With `UPDATE_DOCS`, overwrites it first.
-fn compare(name: &str, made: &str) {
+fn compare(name: &str, generated: &str) {
     let path = page(name);
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(&path, made).unwrap();
+        std::fs::write(&path, generated).unwrap();
     }
-    let found = std::fs::read_to_string(&path).unwrap_or_default();
-    let differs = made.lines().zip(found.lines()).position(|(made, found)| made != found);
-    let line = differs.unwrap_or(found.lines().count()) + 1;
+    let committed = std::fs::read_to_string(&path).unwrap_or_default();
+    let differs = generated
+        .lines()
+        .zip(committed.lines())
+        .position(|(generated, committed)| generated != committed);
+    let line = differs.unwrap_or(committed.lines().count()) + 1;
     assert!(
-        made == found,
+        generated == committed,
         "docs/{name} is out of date (line {line}); regenerate it with: {COMMAND}"
     );
 }
 
 #[test]
-fn the_page_in_the_repository_is_up_to_date() {
+fn compatibility_doc_is_up_to_date() {
     compare("COMPATIBILITY.md", &document());
 }
 
 /// `docs/ERRORS.md` is handwritten. Its error names, codes and retriable marks must match the error table.
 #[test]
-fn errors_are_called_as_in_the_table() {
+fn errors_doc_matches_the_error_table() {
     let page = std::fs::read_to_string(page("ERRORS.md")).unwrap();
     let rows = page.lines().filter(|line| line.starts_with("| `"));
     let cells: Vec<&str> = rows.filter_map(|row| row.split(" | ").next()).collect();

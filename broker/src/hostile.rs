@@ -21,13 +21,13 @@ use broker_common::principal::Principal;
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_common::simulation::{Random, first_failure, short_or_long};
 use broker_config::LoginModules;
-use broker_security::oauth::first_message::FirstMessage;
-use broker_security::oauth::jws::Jws;
-use broker_security::oauth::key_set::KeySet;
+use broker_security::oauth::first_message::InitialResponse;
+use broker_security::oauth::jws::Jwt;
+use broker_security::oauth::key_set::Jwks;
 use broker_security::sasl::plain::{PlainServer, client_message};
 use broker_security::sasl::scram::{ScramClient, ScramServer, ScramUsers};
-use broker_security::sasl::{Credential, Login, Mechanism as _, Step};
-use broker_security::tls::examine;
+use broker_security::sasl::{Credential, Login, Mechanism as _, SaslStep};
+use broker_security::tls::verify_client_chain;
 use broker_server::run::testing::TestNode;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -39,7 +39,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 const SPECIAL: &[u8] = b"\0\x01,=.\"\\{}[]; \n\x30\x82\x80\xff";
 
 /// Returns `good` with one to four mutations: bytes are replaced, inserted, removed, repeated or truncated.
-fn damaged(good: &[u8], random: &mut Random) -> Vec<u8> {
+fn mutate(good: &[u8], random: &mut Random) -> Vec<u8> {
     let mut bytes = good.to_vec();
     for _ in 0..=random.below(4) {
         let at = random.below(bytes.len());
@@ -57,20 +57,20 @@ fn damaged(good: &[u8], random: &mut Random) -> Vec<u8> {
     bytes
 }
 
-fn each_seed(seeds: u64, live: impl Fn(&mut Random) -> Result<(), String>) {
+fn each_seed(seeds: u64, run: impl Fn(&mut Random) -> Result<(), String>) {
     let failure = first_failure(short_or_long(seeds), |seed| {
-        let lived = catch_unwind(AssertUnwindSafe(|| live(&mut Random::new(seed))));
-        lived.unwrap_or_else(|_| Err("panicked".to_owned()))
+        let result = catch_unwind(AssertUnwindSafe(|| run(&mut Random::new(seed))));
+        result.unwrap_or_else(|_| Err("panicked".to_owned()))
     });
     assert_eq!(failure, None);
 }
 
-fn unless(is_wrong: bool, what: &[u8]) -> Result<(), String> {
-    if is_wrong { Err(format!("{}", what.escape_ascii())) } else { Ok(()) }
+fn fail_if(is_wrong: bool, input: &[u8]) -> Result<(), String> {
+    if is_wrong { Err(format!("{}", input.escape_ascii())) } else { Ok(()) }
 }
 
 #[test]
-fn a_damaged_password_lets_nobody_in() {
+fn mutated_plain_message_never_authenticates() {
     let jaas =
         "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"secret\";";
     let users = Arc::new(LoginModules::parse(jaas).unwrap());
@@ -78,10 +78,10 @@ fn a_damaged_password_lets_nobody_in() {
     let good = client_message("a", "secret");
     assert!(server().step(&good, 0).is_ok());
     each_seed(20_000, |random| {
-        let message = damaged(&good, random);
+        let message = mutate(&good, random);
         let is_good = [good.as_slice(), b"a\0a\0secret"].contains(&message.as_slice());
-        unless(server().step(&message, 0).is_ok() != is_good, &message)?;
-        let settings = damaged(jaas.as_bytes(), random);
+        fail_if(server().step(&message, 0).is_ok() != is_good, &message)?;
+        let settings = mutate(jaas.as_bytes(), random);
         let settings = String::from_utf8_lossy(&settings);
         let _ = LoginModules::parse(&settings);
         let _ = LoginModules::parse_file(&format!("KafkaServer {{ {settings} }};"));
@@ -91,9 +91,9 @@ fn a_damaged_password_lets_nobody_in() {
 
 /// A single user, whose keys also serve as the decoy for unknown users.
 #[derive(Clone, Debug)]
-struct One(ScramKeys);
+struct SingleUser(ScramKeys);
 
-impl ScramUsers for One {
+impl ScramUsers for SingleUser {
     fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
         let credential = Credential::Scram { user: name.into(), mechanism: mechanism.code() };
         let login = Login { principal: Principal::user(name), expires_at_ms: None, credential };
@@ -110,26 +110,30 @@ impl ScramUsers for One {
 }
 
 #[test]
-fn nobody_proves_a_password_that_he_does_not_know() {
+fn mutated_scram_proof_never_authenticates() {
     for mechanism in ScramMechanism::ALL {
         let rounds = NonZeroU32::new(4096).unwrap();
-        let one = One(ScramKeys::from_password(mechanism, "secret", b"salt".to_vec(), rounds));
-        let server = || ScramServer::new(mechanism, Arc::new(one.clone()), "theirs".to_owned());
+        let users =
+            SingleUser(ScramKeys::from_password(mechanism, "secret", b"salt".to_vec(), rounds));
+        let server = || ScramServer::new(mechanism, Arc::new(users.clone()), "theirs".to_owned());
         let login = |password: &str| {
             let (client, mut server) =
                 (ScramClient::new(mechanism, "a", password, "mine"), server());
-            let Ok(Step::Challenge(challenge)) = server.step(&client.first(), 0) else { panic!() };
-            (client.first(), client.answer(&challenge).unwrap().0, server)
+            let Ok(SaslStep::Challenge(challenge)) = server.step(&client.first(), 0) else {
+                panic!()
+            };
+            (client.first(), client.respond(&challenge).unwrap().0, server)
         };
         let (_, proof, mut known) = login("secret");
         assert!(known.step(&proof, 0).is_ok());
         let (first, proof, _) = login("another");
         each_seed(5000, |random| {
-            let changed = [damaged(&first, random), damaged(&proof, random)];
+            let changed = [mutate(&first, random), mutate(&proof, random)];
             for (first, last) in [(&changed[0], &proof), (&first, &changed[1])] {
                 let mut server = server();
-                let is_in = server.step(first, 0).is_ok() && server.step(last, 0).is_ok();
-                unless(is_in, &[&first[..], b" ", last].concat())?;
+                let is_authenticated =
+                    server.step(first, 0).is_ok() && server.step(last, 0).is_ok();
+                fail_if(is_authenticated, &[&first[..], b" ", last].concat())?;
             }
             Ok(())
         });
@@ -137,25 +141,25 @@ fn nobody_proves_a_password_that_he_does_not_know() {
 }
 
 #[test]
-fn a_damaged_token_vouches_for_nobody() {
+fn mutated_token_never_verifies() {
     let key = Ed25519KeyPair::generate().unwrap();
     let base64 = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
     let x = base64(key.public_key().as_ref());
     let keys = format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{x}"}}]}}"#);
-    let known = KeySet::parse(keys.as_bytes()).unwrap();
+    let known = Jwks::parse(keys.as_bytes()).unwrap();
     let signed = [r#"{"alg":"EdDSA"}"#, r#"{"sub":"a","exp":100}"#].map(|s| base64(s.as_bytes()));
     let signed = signed.join(".");
     let token = format!("{signed}.{}", base64(key.sign(signed.as_bytes()).as_ref()));
-    assert_eq!(known.verify(&Jws::parse(&token).unwrap()), Ok(()));
+    assert_eq!(known.verify(&Jwt::parse(&token).unwrap()), Ok(()));
     let message = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
-    assert_eq!(FirstMessage::parse(message.as_bytes()).unwrap().token, token);
+    assert_eq!(InitialResponse::parse(message.as_bytes()).unwrap().token, token);
     each_seed(20_000, |random| {
-        let _ = FirstMessage::parse(&damaged(message.as_bytes(), random));
-        let _ = KeySet::parse(&damaged(keys.as_bytes(), random));
-        let token = damaged(token.as_bytes(), random);
+        let _ = InitialResponse::parse(&mutate(message.as_bytes(), random));
+        let _ = Jwks::parse(&mutate(keys.as_bytes(), random));
+        let token = mutate(token.as_bytes(), random);
         let text = String::from_utf8_lossy(&token);
-        let Ok(jws) = Jws::parse(&text) else { return Ok(()) };
-        unless(known.verify(&jws).is_ok() && jws.signed != signed, &token)
+        let Ok(jws) = Jwt::parse(&text) else { return Ok(()) };
+        fail_if(known.verify(&jws).is_ok() && jws.signed != signed, &token)
     });
 }
 
@@ -167,10 +171,10 @@ fn chain() -> (CertificateDer<'static>, [CertificateDer<'static>; 2]) {
         params.is_ca = is_ca;
         params
     };
-    let authority = IsCa::Ca(BasicConstraints::Unconstrained);
+    let ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = || KeyPair::generate().unwrap();
-    let root = CertifiedIssuer::self_signed(params("root", authority), key()).unwrap();
-    let middle = CertifiedIssuer::signed_by(params("middle", authority), key(), &root).unwrap();
+    let root = CertifiedIssuer::self_signed(params("root", ca), key()).unwrap();
+    let middle = CertifiedIssuer::signed_by(params("middle", ca), key(), &root).unwrap();
     let mut client = params("client", IsCa::NoCa);
     client.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     let client = client.signed_by(&key(), &middle).unwrap();
@@ -178,23 +182,24 @@ fn chain() -> (CertificateDer<'static>, [CertificateDer<'static>; 2]) {
 }
 
 #[test]
-fn a_damaged_certificate_makes_nobody_another() {
+fn mutated_certificate_never_changes_principal() {
     let (root, good) = chain();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
-    let name = |shown: &[CertificateDer<'_>]| examine(vec![root.clone()], shown, now);
+    let name =
+        |presented: &[CertificateDer<'_>]| verify_client_chain(vec![root.clone()], presented, now);
     assert_eq!(name(&good).as_deref(), Some("CN=client"));
     each_seed(3000, |random| {
-        let mut shown = good.clone();
-        let one = &mut shown[random.below(2)];
-        *one = damaged(one, random).into();
-        unless(name(&shown).is_some_and(|name| name != "CN=client"), &shown[0])
+        let mut presented = good.clone();
+        let certificate = &mut presented[random.below(2)];
+        *certificate = mutate(certificate, random).into();
+        fail_if(name(&presented).is_some_and(|name| name != "CN=client"), &presented[0])
     });
 }
 
 /// Runs a fuzz harness on `count` mutations of its seeds.
 fn fuzz(count: u64, seeds: &[Vec<u8>], run: impl Fn(&[u8]) -> bool) {
     each_seed(count, |random| {
-        run(&damaged(&seeds[random.below(seeds.len())], random));
+        run(&mutate(&seeds[random.below(seeds.len())], random));
         Ok(())
     });
 }

@@ -6,7 +6,7 @@ use std::time::Instant;
 use broker::cli::{self, Invocation};
 use broker_common::logging;
 use broker_common::logging::LogFormat;
-use broker_config::{BrokerConfig, Loaded};
+use broker_config::{BrokerConfig, LoadedConfig};
 use broker_server::run;
 
 #[global_allocator]
@@ -16,14 +16,14 @@ fn main() -> ExitCode {
     let started = Instant::now();
     let sources = match cli::parse() {
         Invocation::Serve(sources) => sources,
-        Invocation::Once(command) => return command.run(),
+        Invocation::Run(command) => return command.run(),
     };
     match serve(&sources, started) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(sentence) => {
+        Err(message) => {
             match sources.log_format() {
-                LogFormat::Json => logging::complain_in_json(&sentence),
-                _ => complain(&sentence),
+                LogFormat::Json => logging::log_fatal_json(&message),
+                _ => print_error(&message),
             }
             ExitCode::FAILURE
         }
@@ -31,9 +31,9 @@ fn main() -> ExitCode {
 }
 
 fn serve(sources: &broker_config::Sources, started: Instant) -> Result<(), String> {
-    let Loaded { config, notes, warnings } =
+    let LoadedConfig { config, notes, warnings } =
         BrokerConfig::load(sources).map_err(|error| error.to_string())?;
-    let observe = &config.observe;
+    let observe = &config.observability;
     let levels =
         logging::init(&observe.log_level, observe.log_format).map_err(|error| error.to_string())?;
     for note in notes {
@@ -46,6 +46,6 @@ fn serve(sources: &broker_config::Sources, started: Instant) -> Result<(), Strin
 }
 
 #[allow(clippy::print_stderr, reason = "prints the fatal error")]
-fn complain(sentence: &str) {
-    eprintln!("barnabas: {sentence}");
+fn print_error(message: &str) {
+    eprintln!("barnabas: {message}");
 }

@@ -72,14 +72,14 @@ pub const ALLOW: i8 = 3;
 pub const WILDCARD: &str = "*";
 
 /// Returns the name of `code` in one of the tables above, or `UNKNOWN`.
-pub fn word(words: &'static [&'static str], code: i8) -> &'static str {
-    let known = usize::try_from(code).ok().and_then(|code| words.get(code));
-    known.or(words.first()).copied().unwrap_or_default()
+pub fn code_name(names: &'static [&'static str], code: i8) -> &'static str {
+    let known = usize::try_from(code).ok().and_then(|code| names.get(code));
+    known.or(names.first()).copied().unwrap_or_default()
 }
 
 /// Returns whether `code` is out of range or is `UNKNOWN`.
-fn is_unknown(words: &[&str], code: i8) -> bool {
-    !usize::try_from(code).is_ok_and(|code| (1..words.len()).contains(&code))
+fn is_unknown(names: &[&str], code: i8) -> bool {
+    !usize::try_from(code).is_ok_and(|code| (1..names.len()).contains(&code))
 }
 
 /// An ACL, which allows or denies a principal an operation on matching resources from a host.
@@ -139,11 +139,11 @@ impl AclBindingFilter {
             return (self.pattern_type == ANY || self.pattern_type == acl.pattern_type)
                 && name.is_none_or(|name| name == &*acl.resource_name);
         }
-        let speaks_of = |name: &str| match acl.pattern_type {
+        let applies_to = |name: &str| match acl.pattern_type {
             PREFIXED => name.starts_with(&*acl.resource_name),
             _ => name == &*acl.resource_name || &*acl.resource_name == WILDCARD,
         };
-        name.is_none_or(speaks_of)
+        name.is_none_or(applies_to)
     }
 }
 
@@ -165,8 +165,9 @@ mod tests {
 
     /// Checks which patterns a filter for `orders` matches, as in Kafka's `ResourcePatternFilter`.
     #[test]
-    fn a_filter_finds_what_is_said_by_this_name_or_of_it() {
-        let said = [("orders", LITERAL), ("orders", PREFIXED), ("ord", PREFIXED), ("*", LITERAL)];
+    fn filter_matches_by_pattern_type() {
+        let patterns =
+            [("orders", LITERAL), ("orders", PREFIXED), ("ord", PREFIXED), ("*", LITERAL)];
         let found = |pattern_type| {
             let filter = AclBindingFilter {
                 resource_type: ANY,
@@ -176,7 +177,7 @@ mod tests {
                 permission_type: ANY,
                 ..AclBindingFilter::default()
             };
-            said.map(|(name, pattern_type)| filter.matches(&acl(name, pattern_type)))
+            patterns.map(|(name, pattern_type)| filter.matches(&acl(name, pattern_type)))
         };
         assert_eq!(found(LITERAL), [true, false, false, false]);
         assert_eq!(found(PREFIXED), [false, true, false, false]);
@@ -185,8 +186,14 @@ mod tests {
     }
 
     #[test]
-    fn codes_have_kafkas_words() {
-        assert_eq!([word(OPERATIONS, 15), word(OPERATIONS, 16)], ["TWO_PHASE_COMMIT", "UNKNOWN"]);
-        assert_eq!([word(PERMISSION_TYPES, ALLOW), word(PATTERN_TYPES, -1)], ["ALLOW", "UNKNOWN"]);
+    fn codes_have_kafka_names() {
+        assert_eq!(
+            [code_name(OPERATIONS, 15), code_name(OPERATIONS, 16)],
+            ["TWO_PHASE_COMMIT", "UNKNOWN"]
+        );
+        assert_eq!(
+            [code_name(PERMISSION_TYPES, ALLOW), code_name(PATTERN_TYPES, -1)],
+            ["ALLOW", "UNKNOWN"]
+        );
     }
 }

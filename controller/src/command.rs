@@ -36,12 +36,12 @@ pub use placement::{
     AlterPartitionReassignments, ElectionType, PartitionRef, PartitionResult, Reassignment,
 };
 pub use replication::{
-    BrokenLink, BrokerWish, BypassLinks, HeartbeatState, InSyncReplica, IsrChange, IsrChangeResult,
-    LinkReport, LogEnd, LogReport, LogState, ReportLogs,
+    BrokenLink, BrokerIntent, BypassLinks, HeartbeatState, InSyncReplica, IsrChange,
+    IsrChangeResult, LinkReport, LogEnd, LogReport, LogState, ReportLogs,
 };
 pub use scram::{
     AlterUserScramCredentials, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
-    SCRAM_SHA_512, ScramDeletion, UserResult,
+    SCRAM_SHA_512, ScramDeletion, ScramUserResult,
 };
 
 /// A metadata change requested by a client, a broker or the controller itself.
@@ -76,7 +76,7 @@ pub enum Command {
         broker_epoch: i64,
         /// The index of the last metadata log entry that the broker has applied.
         applied: u64,
-        wish: BrokerWish,
+        wish: BrokerIntent,
         /// The log directories that have failed since the broker started.
         offline_dirs: Vec<Uuid>,
         /// The log directories that have no free space.
@@ -158,7 +158,7 @@ pub enum Command {
 
 /// The result of a [`Command`]. Each variant belongs to the command with the same name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum CommandOutcome {
     Bootstrap,
     /// The new broker epoch.
     RegisterBroker(Result<i64, ApiError>),
@@ -193,11 +193,11 @@ pub enum Outcome {
     /// The outcome of a charged command whose client has exhausted its quota, with the throttle time. While quota
     /// remains, the outcome of the inner command is returned unwrapped.
     Throttled {
-        outcome: Box<Outcome>,
+        outcome: Box<CommandOutcome>,
         throttle_ms: i64,
     },
     /// One result per user in the request.
-    AlterUserScramCredentials(Vec<UserResult>),
+    AlterUserScramCredentials(Vec<ScramUserResult>),
     CreateDelegationToken(DelegationToken),
     /// The outcome of a `CreateDelegationToken` that created no token.
     DelegationTokenRejected(ApiError),
@@ -378,7 +378,7 @@ impl Command {
     }
 
     /// Returns whether the command comes from a client, which can split an oversized request.
-    pub(crate) fn is_of_client(&self) -> bool {
+    pub(crate) fn is_from_client(&self) -> bool {
         matches!(
             self,
             Command::AlterPartitionReassignments(_)
@@ -397,7 +397,7 @@ impl Command {
 
     /// Returns whether the command grants or revokes access. After the response the client may connect to any broker,
     /// so every broker must already have applied the change.
-    pub(crate) fn is_about_access(&self) -> bool {
+    pub(crate) fn changes_access(&self) -> bool {
         matches!(
             self,
             Command::CreateAcls { .. }
@@ -431,13 +431,15 @@ impl Command {
 
 impl ConfigOperations {
     fn may_shorten_logs(&self) -> bool {
-        let decides = |name: &str| {
+        let affects_retention = |name: &str| {
             ["retention", "cleanup.policy", "segment.", "file.delete.delay.ms"]
                 .iter()
                 .any(|part| name.contains(part))
         };
         match self {
-            ConfigOperations::Incremental(named) => named.iter().any(|(name, _)| decides(name)),
+            ConfigOperations::Incremental(entries) => {
+                entries.iter().any(|(name, _)| affects_retention(name))
+            }
             // Omitted configs revert to their defaults, which may retain less.
             ConfigOperations::Replace(_) => true,
         }
@@ -448,9 +450,9 @@ impl ConfigOperations {
 impl fmt::Debug for ConfigOperations {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Incremental(named) => f.debug_tuple("Incremental").field(named).finish(),
-            Self::Replace(named) => {
-                let names: Vec<&str> = named.iter().map(|(name, _)| &**name).collect();
+            Self::Incremental(entries) => f.debug_tuple("Incremental").field(entries).finish(),
+            Self::Replace(entries) => {
+                let names: Vec<&str> = entries.iter().map(|(name, _)| &**name).collect();
                 f.debug_tuple("Replace").field(&names).finish()
             }
         }
@@ -512,14 +514,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_that_are_logged_show_no_values() {
+    fn debug_output_omits_config_values() {
         let secret = || Some(Arc::from("secret"));
         let incremental = [
             ConfigOperation::Set(secret()),
             ConfigOperation::Append(secret()),
             ConfigOperation::Subtract(secret()),
         ];
-        let incremental = incremental.map(|one| (Arc::from("name"), one)).to_vec();
+        let incremental = incremental.map(|operation| (Arc::from("name"), operation)).to_vec();
         for operations in [
             ConfigOperations::Incremental(incremental),
             ConfigOperations::Replace(vec![(Arc::from("name"), secret())]),

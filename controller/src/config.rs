@@ -15,18 +15,18 @@ const ENTRIES_KEPT_FOR_FOLLOWERS: u64 = 1000;
 #[derive(Clone, Debug)]
 pub struct ControllerConfig {
     /// `node.id` and the ID of the metadata directory.
-    pub me: Voter,
+    pub local: Voter,
     /// The initial voters of a new cluster, identical on each of them. A node with metadata reads the voters from
     /// there. A node that is not in this list waits until the leader replicates the metadata to it.
     pub voters: Vec<Voter>,
     /// The node IDs of the voters in the configuration. A listed node that is not a member requests to join.
-    pub listed: Vec<i32>,
+    pub configured_voters: Vec<i32>,
     /// The address of this node, for peers whose configuration does not list it.
     pub endpoint: Option<ControllerEndpoint>,
     /// The ID for a new cluster. An existing cluster must match it.
     pub cluster_id: Option<Arc<str>>,
     /// SCRAM credentials to create when this node becomes leader, if the cluster has never had them.
-    pub first_credentials: Vec<ScramCredential>,
+    pub bootstrap_credentials: Vec<ScramCredential>,
     /// `broker.session.timeout.ms`: a broker that sends no heartbeat for this long is fenced.
     pub session_timeout_ms: i64,
     /// A voter starts an election after one to two times this long without a leader.
@@ -47,14 +47,14 @@ impl ControllerConfig {
 
     /// Returns the configuration of a single-node quorum.
     pub fn sole_voter(node_id: i32, cluster_id: impl Into<Arc<str>>) -> Self {
-        let me = Voter { node_id, directory_id: Uuid::ZERO };
+        let local = Voter { node_id, directory_id: Uuid::ZERO };
         ControllerConfig {
-            me,
-            voters: vec![me],
-            listed: vec![node_id],
+            local,
+            voters: vec![local],
+            configured_voters: vec![node_id],
             endpoint: None,
             cluster_id: Some(cluster_id.into()),
-            first_credentials: Vec::new(),
+            bootstrap_credentials: Vec::new(),
             session_timeout_ms: Self::SESSION_TIMEOUT_MS_DEFAULT,
             election_timeout_ms: Self::ELECTION_TIMEOUT_MS_DEFAULT,
             snapshot_bytes: Self::SNAPSHOT_BYTES_DEFAULT,
@@ -63,7 +63,7 @@ impl ControllerConfig {
 
     /// Returns the number of entries to retain in the log after a snapshot.
     pub(crate) fn entries_kept(&self, members: &VoterSet) -> u64 {
-        if members.members().any(|member| *member != self.me) {
+        if members.members().any(|member| *member != self.local) {
             ENTRIES_KEPT_FOR_FOLLOWERS
         } else {
             0

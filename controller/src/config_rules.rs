@@ -24,7 +24,7 @@ pub struct LeaderBalance {
     /// `leader.imbalance.check.interval.seconds`.
     pub check_interval_ms: i64,
     /// `auto.leader.rebalance.enable`: whether each check runs preferred leader elections.
-    pub prefer: bool,
+    pub auto_rebalance: bool,
 }
 
 /// Bounds on the metadata that clients can create. They apply to new requests only, never to replayed records.

@@ -47,7 +47,7 @@ impl MetadataDelta {
                 || previous.controllers != image.controllers,
             features_changed: previous.features != image.features,
             producer_ids_changed: previous.producer_ids != image.producer_ids,
-            security_changed: !image.has_access_of(previous),
+            security_changed: !image.has_same_security(previous),
             client_quotas_changed: previous.client_quotas != image.client_quotas,
             ..MetadataDelta::default()
         };
@@ -55,10 +55,10 @@ impl MetadataDelta {
             match item {
                 DiffItem::Add(id, topic) => {
                     delta.topics_created.insert(*id);
-                    delta.note_partitions(None, topic);
+                    delta.add_changed_partitions(None, topic);
                 }
                 DiffItem::Update { old: (_, old), new: (_, new) } => {
-                    delta.note_partitions(Some(old), new);
+                    delta.add_changed_partitions(Some(old), new);
                 }
                 DiffItem::Remove(id, topic) => {
                     delta.topics_deleted.insert(*id, topic.clone());
@@ -75,11 +75,11 @@ impl MetadataDelta {
         for item in previous.configs.diff(&image.configs) {
             let none = ResourceConfigs::new();
             match item {
-                DiffItem::Add(resource, new) => delta.note_configs(resource, &none, new),
+                DiffItem::Add(resource, new) => delta.add_changed_configs(resource, &none, new),
                 DiffItem::Update { old: (_, old), new: (resource, new) } => {
-                    delta.note_configs(resource, old, new);
+                    delta.add_changed_configs(resource, old, new);
                 }
-                DiffItem::Remove(resource, old) => delta.note_configs(resource, old, &none),
+                DiffItem::Remove(resource, old) => delta.add_changed_configs(resource, old, &none),
             }
         }
         delta
@@ -99,7 +99,7 @@ impl MetadataDelta {
             && !self.client_quotas_changed
     }
 
-    fn note_partitions(&mut self, old: Option<&TopicImage>, new: &TopicImage) {
+    fn add_changed_partitions(&mut self, old: Option<&TopicImage>, new: &TopicImage) {
         let changed: BTreeSet<i32> = new
             .numbered_partitions()
             .filter(|(id, partition)| {
@@ -113,7 +113,7 @@ impl MetadataDelta {
         }
     }
 
-    fn note_configs(
+    fn add_changed_configs(
         &mut self,
         resource: &ConfigResource,
         old: &ResourceConfigs,

@@ -10,35 +10,35 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::image::voters::Voter;
-use crate::raft::node::NodeError;
+use crate::raft::node::RaftNodeError;
 use crate::raft::start;
 use crate::raft::store::RaftStore;
 
 /// The identity and cluster state that a controller sends to every peer that it connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Greeting {
+pub struct PeerInfo {
     pub from: Voter,
     /// The ID of the cluster that the node has joined, or that its directories or configuration specify.
-    pub belongs_to: Option<Arc<str>>,
+    pub cluster_id: Option<Arc<str>>,
     /// The cluster according to the node's metadata, or `None` if it has no metadata.
-    pub member_of: Option<Membership>,
+    pub membership: Option<ClusterMembership>,
     /// Whether the node's log directories held partitions at startup.
     pub has_logs: bool,
 }
 
 /// A cluster ID and its voters, as known to one node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Membership {
+pub struct ClusterMembership {
     pub cluster_id: Arc<str>,
     pub voters: Vec<Voter>,
 }
 
 /// A node without metadata.
 #[derive(Clone, Debug)]
-pub struct Newcomer {
-    pub me: Voter,
+pub struct BootstrapNode {
+    pub local: Voter,
     /// The node IDs of the initial voters. A node that is not listed never creates a cluster.
-    pub listed: Vec<i32>,
+    pub initial_voters: Vec<i32>,
     /// The required cluster ID, if the configuration or the directories specify one.
     pub cluster_id: Option<Arc<str>>,
     /// A random ID, used if no node specifies a cluster ID.
@@ -49,20 +49,20 @@ pub struct Newcomer {
 
 /// The next action of a [`BootstrapNode`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Formation {
+pub enum BootstrapAction {
     /// Retry the handshake with the missing nodes, and with those that have already responded.
     Wait { missing: Vec<i32> },
     /// All voters have responded and none has metadata. Wait for `creator` to create the cluster.
-    WaitForFounder { founder: i32 },
+    WaitForCreator { creator: i32 },
     /// Create a cluster by starting with these voters as [`crate::ControllerConfig::voters`].
-    Found(Membership),
+    Create(ClusterMembership),
     /// Start without voters. The members of this cluster replicate the metadata to the node and add it.
-    Join(Membership),
+    Join(ClusterMembership),
 }
 
 /// A conflict that prevents a node from joining or creating a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FormationError {
+pub enum BootstrapError {
     #[error(
         "node {node_id} belongs to the cluster {theirs}, but this node is configured for {ours}"
     )]
@@ -74,7 +74,7 @@ pub enum FormationError {
     )]
     TwoClusters { first: i32, second: i32 },
     #[error("another running node also has the node ID {0}")]
-    Twin(i32),
+    DuplicateNodeId(i32),
     #[error(
         "node {0} has partition logs, but no controller has the cluster metadata. Mount or restore the \
          metadata log directory of a controller, or empty all log directories to create a new cluster"
@@ -82,72 +82,81 @@ pub enum FormationError {
     MetadataMissing(i32),
 }
 
-impl Newcomer {
+impl BootstrapNode {
     /// Chooses the next action from the latest handshake of each node that has responded.
     ///
     /// # Errors
     /// [`BootstrapError`] on a conflict. The error can clear when the other nodes change.
-    pub fn decide(&self, greetings: &BTreeMap<i32, Greeting>) -> Result<Formation, FormationError> {
-        let others = greetings.values().filter(|greeting| greeting.from != self.me);
-        if others.clone().any(|greeting| greeting.from.node_id == self.me.node_id) {
-            return Err(FormationError::Twin(self.me.node_id));
+    pub fn decide(
+        &self,
+        peers: &BTreeMap<i32, PeerInfo>,
+    ) -> Result<BootstrapAction, BootstrapError> {
+        let others = peers.values().filter(|peer| peer.from != self.local);
+        if others.clone().any(|peer| peer.from.node_id == self.local.node_id) {
+            return Err(BootstrapError::DuplicateNodeId(self.local.node_id));
         }
-        let mut members =
-            others.filter_map(|greeting| Some((greeting, greeting.member_of.as_ref()?)));
+        let mut members = others.filter_map(|peer| Some((peer, peer.membership.as_ref()?)));
         if let Some((first, cluster)) = members.next() {
-            self.check(first.from.node_id, cluster)?;
+            self.check_cluster_id(first.from.node_id, cluster)?;
             for (other, theirs) in members {
-                self.check(other.from.node_id, theirs)?;
+                self.check_cluster_id(other.from.node_id, theirs)?;
                 if other.is_from_other_cluster_than(first) {
                     let (first, second) = (first.from.node_id, other.from.node_id);
-                    return Err(FormationError::TwoClusters { first, second });
+                    return Err(BootstrapError::TwoClusters { first, second });
                 }
             }
-            return Ok(Formation::Join(cluster.clone()));
+            return Ok(BootstrapAction::Join(cluster.clone()));
         }
-        let formation = self.found(greetings);
-        let with_logs = greetings.values().find(|greeting| greeting.has_logs).map(|one| one.from);
-        match (with_logs.or(self.has_logs.then_some(self.me)), formation) {
-            (Some(node), Formation::Found(_) | Formation::WaitForFounder { .. }) => {
-                Err(FormationError::MetadataMissing(node.node_id))
+        let action = self.plan_new_cluster(peers);
+        let with_logs = peers.values().find(|peer| peer.has_logs).map(|peer| peer.from);
+        match (with_logs.or(self.has_logs.then_some(self.local)), action) {
+            (Some(node), BootstrapAction::Create(_) | BootstrapAction::WaitForCreator { .. }) => {
+                Err(BootstrapError::MetadataMissing(node.node_id))
             }
-            (_, formation) => Ok(formation),
+            (_, action) => Ok(action),
         }
     }
 
-    fn found(&self, greetings: &BTreeMap<i32, Greeting>) -> Formation {
+    fn plan_new_cluster(&self, peers: &BTreeMap<i32, PeerInfo>) -> BootstrapAction {
         let mut voters = Vec::new();
         let mut missing = Vec::new();
-        for node_id in &self.listed {
-            match greetings.get(node_id) {
-                _ if *node_id == self.me.node_id => voters.push(self.me),
-                Some(greeting) => voters.push(greeting.from),
+        for node_id in &self.initial_voters {
+            match peers.get(node_id) {
+                _ if *node_id == self.local.node_id => voters.push(self.local),
+                Some(peer) => voters.push(peer.from),
                 None => missing.push(*node_id),
             }
         }
         voters.sort_unstable();
         voters.dedup();
         match voters.first() {
-            Some(founder) if missing.is_empty() && *founder == self.me => {
-                Formation::Found(Membership { cluster_id: self.id_to_found(greetings), voters })
+            Some(creator) if missing.is_empty() && *creator == self.local => {
+                BootstrapAction::Create(ClusterMembership {
+                    cluster_id: self.choose_cluster_id(peers),
+                    voters,
+                })
             }
-            Some(founder) if missing.is_empty() => {
-                Formation::WaitForFounder { founder: founder.node_id }
+            Some(creator) if missing.is_empty() => {
+                BootstrapAction::WaitForCreator { creator: creator.node_id }
             }
-            Some(_) | None => Formation::Wait { missing },
+            Some(_) | None => BootstrapAction::Wait { missing },
         }
     }
 
     /// Returns the ID for a new cluster. Other nodes may have joined a creator that was lost before it replicated any
     /// metadata. They are bound to that cluster ID, so it is reused.
-    fn id_to_found(&self, greetings: &BTreeMap<i32, Greeting>) -> Arc<str> {
-        let joined = || greetings.values().find_map(|greeting| greeting.belongs_to.clone());
+    fn choose_cluster_id(&self, peers: &BTreeMap<i32, PeerInfo>) -> Arc<str> {
+        let joined = || peers.values().find_map(|peer| peer.cluster_id.clone());
         self.cluster_id.clone().or_else(joined).unwrap_or_else(|| self.new_cluster_id.clone())
     }
 
-    fn check(&self, node_id: i32, theirs: &Membership) -> Result<(), FormationError> {
+    fn check_cluster_id(
+        &self,
+        node_id: i32,
+        theirs: &ClusterMembership,
+    ) -> Result<(), BootstrapError> {
         match &self.cluster_id {
-            Some(ours) if *ours != theirs.cluster_id => Err(FormationError::ClusterId {
+            Some(ours) if *ours != theirs.cluster_id => Err(BootstrapError::ClusterId {
                 node_id,
                 theirs: theirs.cluster_id.clone(),
                 ours: ours.clone(),
@@ -157,14 +166,16 @@ impl Newcomer {
     }
 }
 
-impl Greeting {
+impl PeerInfo {
     /// Returns true if both nodes have metadata, and that metadata belongs to two different clusters.
     ///
     /// The cluster ID alone does not decide this, because users copy it from examples. Nodes of one cluster have a
     /// voter in common. Each node counts as part of its own cluster, because a starting node reports the voters of
     /// its last snapshot, and all of them may have been replaced since.
     pub fn is_from_other_cluster_than(&self, other: &Self) -> bool {
-        let (Some(ours), Some(theirs)) = (&self.member_of, &other.member_of) else { return false };
+        let (Some(ours), Some(theirs)) = (&self.membership, &other.membership) else {
+            return false;
+        };
         let is_theirs = |voter: &Voter| *voter == other.from || theirs.voters.contains(voter);
         ours.cluster_id != theirs.cluster_id
             || !ours.voters.iter().chain([&self.from]).any(is_theirs)
@@ -175,11 +186,14 @@ impl Greeting {
 /// node has no metadata and must bootstrap first.
 ///
 /// # Errors
-/// [`NodeError`] if the metadata cannot be read.
-pub fn membership(store: &dyn RaftStore, me: Voter) -> Result<Option<Membership>, NodeError> {
-    let Some(image) = start::newest_with_cluster(store)? else { return Ok(None) };
-    let voters = if image.voters.is_empty() { vec![me] } else { image.voters.voters.clone() };
-    Ok(image.cluster_id.map(|cluster_id| Membership { cluster_id, voters }))
+/// [`RaftNodeError`] if the metadata cannot be read.
+pub fn membership(
+    store: &dyn RaftStore,
+    local: Voter,
+) -> Result<Option<ClusterMembership>, RaftNodeError> {
+    let Some(image) = start::image_with_cluster_id(store)? else { return Ok(None) };
+    let voters = if image.voters.is_empty() { vec![local] } else { image.voters.voters.clone() };
+    Ok(image.cluster_id.map(|cluster_id| ClusterMembership { cluster_id, voters }))
 }
 
 #[cfg(test)]

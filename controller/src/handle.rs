@@ -13,16 +13,16 @@ use parking_lot::Mutex;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::{Semaphore, oneshot, watch};
 
-use crate::command::{Command, Outcome};
+use crate::command::{Command, CommandOutcome};
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
 use crate::image::MetadataImage;
 use crate::image::voters::Voter;
 use crate::peers::Peers;
 use crate::raft::driver;
-use crate::raft::driver::{Event, Room};
-use crate::raft::node::NodeError;
-use crate::shared::Shared;
+use crate::raft::driver::{QueuePermit, RaftEvent};
+use crate::raft::node::RaftNodeError;
+use crate::shared::SharedState;
 use crate::status::{ControllerState, QuorumStatus};
 
 /// The maximum number of commands in flight. Further ones wait in [`ControllerHandle::submit`].
@@ -35,13 +35,13 @@ const RECEIVED_MAX: usize = 256;
 const OTHER_EVENTS_MAX: usize = 16;
 
 /// How long a stopping leader waits for the leadership transfer, which takes two round trips.
-const HAND_OVER_MAX: Duration = Duration::from_secs(1);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An error that prevents the controller from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("{}", .0.with_remedy())]
-    Node(#[from] NodeError),
+    Node(#[from] RaftNodeError),
     #[error("node id {0} is negative")]
     NegativeNodeId(i32),
     #[error("cannot start the controller's thread: {0}")]
@@ -55,15 +55,15 @@ pub struct ControllerNode;
 /// A handle to a running controller. The controller stops when the last clone is dropped.
 #[derive(Clone, Debug)]
 pub struct ControllerHandle {
-    me: Voter,
+    local: Voter,
     /// The other voters in the configuration.
     pub(crate) others: Arc<[i32]>,
-    events: SyncSender<Event>,
+    events: SyncSender<RaftEvent>,
     permits: Arc<Semaphore>,
     /// Limits the number of queued events from peers.
-    room: Arc<Semaphore>,
+    peer_event_permits: Arc<Semaphore>,
     peers: Arc<dyn Peers>,
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedState>,
     state: watch::Receiver<ControllerState>,
 }
 
@@ -72,13 +72,13 @@ impl ControllerHandle {
     pub(crate) fn new(
         config: &ControllerConfig,
         peers: Arc<dyn Peers>,
-    ) -> Result<(Self, Receiver<Event>), StartError> {
-        let me = config.me;
-        if me.node_id < 0 {
-            return Err(StartError::NegativeNodeId(me.node_id));
+    ) -> Result<(Self, Receiver<RaftEvent>), StartError> {
+        let local = config.local;
+        if local.node_id < 0 {
+            return Err(StartError::NegativeNodeId(local.node_id));
         }
         let (state_sender, state) = watch::channel(ControllerState::Starting);
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(SharedState {
             image: ArcSwap::from_pointee(MetadataImage::default()),
             applied: watch::Sender::new(0),
             quorum: Mutex::default(),
@@ -92,11 +92,16 @@ impl ControllerHandle {
         let (events, receiver) =
             driver::queue(COMMANDS_IN_FLIGHT_MAX + RECEIVED_MAX + OTHER_EVENTS_MAX);
         let handle = ControllerHandle {
-            me,
-            others: config.listed.iter().copied().filter(|id| *id != me.node_id).collect(),
+            local,
+            others: config
+                .configured_voters
+                .iter()
+                .copied()
+                .filter(|id| *id != local.node_id)
+                .collect(),
             events,
             permits: Arc::new(Semaphore::new(COMMANDS_IN_FLIGHT_MAX)),
-            room: Arc::new(Semaphore::new(RECEIVED_MAX)),
+            peer_event_permits: Arc::new(Semaphore::new(RECEIVED_MAX)),
             peers,
             shared,
             state,
@@ -111,57 +116,63 @@ impl ControllerHandle {
 
     /// Queues raft messages from a peer. They are dropped if the queue is full, and raft retransmits them.
     pub fn receive(&self, from: i32, messages: Vec<RaftMessage>) {
-        self.tell(|room| Event::Receive { from, messages, room });
+        self.send_peer_event(|permit| RaftEvent::Receive { from, messages, permit });
     }
 
     /// Reports that the connection to a peer closed and could not be reestablished. If that peer is the leader, an
     /// election starts immediately.
     pub fn peer_lost(&self, node_id: i32) {
-        self.tell(|room| Event::PeerLost { node_id, room });
+        self.send_peer_event(|permit| RaftEvent::PeerLost { node_id, permit });
     }
 
     /// Reports that a lost peer is reachable again.
-    pub fn peer_found(&self, node_id: i32) {
-        self.tell(|room| Event::PeerFound { node_id, room });
+    pub fn peer_reconnected(&self, node_id: i32) {
+        self.send_peer_event(|permit| RaftEvent::PeerReconnected { node_id, permit });
     }
 
-    pub(crate) fn tell(&self, event: impl FnOnce(Room) -> Event) {
-        if let Ok(room) = self.room.clone().try_acquire_owned() {
+    pub(crate) fn send_peer_event(&self, event: impl FnOnce(QueuePermit) -> RaftEvent) {
+        if let Ok(permit) = self.peer_event_permits.clone().try_acquire_owned() {
             // The permit reserves queue capacity, so this fails only if the controller has stopped.
-            let _stopped = self.events.try_send(event(room));
+            let _stopped = self.events.try_send(event(permit));
         }
     }
 
     /// Executes a command if this node is the leader, and waits until it is committed, applied and published to the
     /// listener.
-    pub(crate) async fn decide(&self, command: Command) -> Result<Outcome, ControllerError> {
+    pub(crate) async fn execute_locally(
+        &self,
+        command: Command,
+    ) -> Result<CommandOutcome, ControllerError> {
         if self.shared.is_bypassed() {
             return Err(ControllerError::NotController { leader: self.leader() });
         }
         let mut is_bypassed = self.shared.is_bypassed.subscribe();
         tokio::select! {
             biased;
-            result = self.decide_on_raft_thread(command) => result,
+            result = self.execute_on_raft_thread(command) => result,
             _bypassed = is_bypassed.wait_for(|is| *is) => Err(ControllerError::OutcomeUnknown),
         }
     }
 
-    async fn decide_on_raft_thread(&self, command: Command) -> Result<Outcome, ControllerError> {
+    async fn execute_on_raft_thread(
+        &self,
+        command: Command,
+    ) -> Result<CommandOutcome, ControllerError> {
         // The semaphore is never closed, so this always yields a permit.
         let permit = self.permits.clone().acquire_owned().await.ok();
-        let (sender, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let reply = Box::new(move |result| {
             drop(permit);
             // The caller may have been cancelled.
-            let _gone = sender.send(result);
+            let _cancelled = sender.send(result);
         });
-        match self.events.try_send(Event::Submit { command, reply }) {
+        match self.events.try_send(RaftEvent::Submit { command, reply }) {
             Ok(()) => {}
             Err(TrySendError::Full(_) | TrySendError::Disconnected(_)) => {
-                return Err(self.stopped());
+                return Err(self.stopped_error());
             }
         }
-        answer.await.unwrap_or_else(|_| Err(self.stopped()))
+        receiver.await.unwrap_or_else(|_| Err(self.stopped_error()))
     }
 
     /// Waits until the image has caught up with the quorum, and returns it.
@@ -173,7 +184,7 @@ impl ControllerHandle {
         let started = state.wait_for(|state| *state != ControllerState::Starting).await;
         // This releases the channel's read lock, which `stopped_error` takes again.
         let is_ready = started.is_ok_and(|state| *state == ControllerState::Ready);
-        if is_ready { Ok(self.image()) } else { Err(self.stopped()) }
+        if is_ready { Ok(self.image()) } else { Err(self.stopped_error()) }
     }
 
     /// Subscribes to the controller's state. A broker must shut down if its controller fails.
@@ -187,29 +198,29 @@ impl ControllerHandle {
     }
 
     /// Returns the identity of this node in the quorum.
-    pub fn me(&self) -> Voter {
-        self.me
+    pub fn local_voter(&self) -> Voter {
+        self.local
     }
 
     pub(crate) fn node_id(&self) -> i32 {
-        self.me.node_id
+        self.local.node_id
     }
 
     /// Returns the nodes that may know the leader: the other configured voters and the other current voters.
     pub(crate) fn others(&self) -> BTreeSet<i32> {
         let image = self.image();
         let voters = image.voters.voters.iter().map(|voter| voter.node_id);
-        self.others.iter().copied().chain(voters).filter(|id| *id != self.me.node_id).collect()
+        self.others.iter().copied().chain(voters).filter(|id| *id != self.local.node_id).collect()
     }
 
     /// Returns the node to try after `last`, in round-robin order.
-    pub(crate) fn next_to_ask(&self, last: Option<i32>) -> Option<i32> {
+    pub(crate) fn next_peer(&self, last: Option<i32>) -> Option<i32> {
         let others = self.others();
         let next = last.and_then(|last| others.range(last.saturating_add(1)..).next());
         next.or(others.first()).copied()
     }
 
-    pub(crate) fn shared(&self) -> &Arc<Shared> {
+    pub(crate) fn shared(&self) -> &Arc<SharedState> {
         &self.shared
     }
 
@@ -218,8 +229,8 @@ impl ControllerHandle {
     }
 
     /// Returns whether this node is the sole voter.
-    pub(crate) fn is_alone(&self) -> bool {
-        self.shared.image.load().voters.is_sole_voter(&self.me)
+    pub(crate) fn is_sole_voter(&self) -> bool {
+        self.shared.image.load().voters.is_sole_voter(&self.local)
     }
 
     /// Returns the quorum leader, if one is known.
@@ -235,17 +246,17 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// [`ControllerError::Stopped`] if the controller stops first.
-    pub async fn applied(&self, index: u64) -> Result<(), ControllerError> {
+    pub async fn wait_for_applied(&self, index: u64) -> Result<(), ControllerError> {
         let mut applied = self.shared.applied.subscribe();
         let mut state = self.state.clone();
         tokio::select! {
             reached = applied.wait_for(|applied| *applied >= index) => {
-                reached.map(|_| ()).map_err(|_| self.stopped())
+                reached.map(|_| ()).map_err(|_| self.stopped_error())
             }
-            over = state.wait_for(ControllerState::is_over) => {
+            terminated = state.wait_for(ControllerState::is_terminated) => {
                 // `stopped_error` takes the channel's read lock again.
-                drop(over);
-                Err(self.stopped())
+                drop(terminated);
+                Err(self.stopped_error())
             }
         }
     }
@@ -257,30 +268,32 @@ impl ControllerHandle {
 
     /// Transfers quorum leadership to another voter, if this node is the leader. The wait is short, because the other
     /// nodes may be shutting down too.
-    pub async fn hand_over(&self) {
-        let me = Some(self.me.node_id);
-        if self.is_alone() || self.leader() != me || self.events.try_send(Event::HandOver).is_err()
+    pub async fn transfer_leadership(&self) {
+        let local = Some(self.local.node_id);
+        if self.is_sole_voter()
+            || self.leader() != local
+            || self.events.try_send(RaftEvent::TransferLeadership).is_err()
         {
             return;
         }
         let mut leader = self.watch_leader();
-        let handed_over = leader.wait_for(|leader| *leader != me);
+        let transferred = leader.wait_for(|leader| *leader != local);
         // If the transfer times out, the other voters elect a leader after this node has stopped.
-        let _in_time = tokio::time::timeout(HAND_OVER_MAX, handed_over).await;
+        let _in_time = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, transferred).await;
     }
 
     /// Transfers leadership, completes the submitted commands and stops. Returns after the raft thread has released the
     /// store.
     pub async fn shutdown(&self) {
-        self.hand_over().await;
+        self.transfer_leadership().await;
         let mut state = self.state.clone();
         // The queue cannot be full: permits limit the commands, and there is extra capacity.
-        if self.events.try_send(Event::Shutdown).is_ok() {
-            let _closed = state.wait_for(ControllerState::is_over).await;
+        if self.events.try_send(RaftEvent::Shutdown).is_ok() {
+            let _closed = state.wait_for(ControllerState::is_terminated).await;
         }
     }
 
-    pub(crate) fn stopped(&self) -> ControllerError {
+    pub(crate) fn stopped_error(&self) -> ControllerError {
         ControllerError::Stopped(match &*self.state.borrow() {
             ControllerState::Failed(reason) => reason.clone(),
             ControllerState::Starting | ControllerState::Ready | ControllerState::Stopped => {

@@ -63,12 +63,12 @@ pub struct LogPosition {
 }
 
 /// The number of terms in one history. At one election per minute, they last thirty years.
-const TERMS_OF_HISTORY: u64 = 1 << 24;
+const TERMS_PER_HISTORY: u64 = 1 << 24;
 
 /// Returns the history number of `term`: how many unsafe recoveries (`barnabas storage only-voter`) preceded it. A log
 /// from one history does not continue a log from another, regardless of its indexes.
 pub(crate) fn history_of(term: u64) -> u64 {
-    term / TERMS_OF_HISTORY
+    term / TERMS_PER_HISTORY
 }
 
 impl LogPosition {
@@ -79,7 +79,7 @@ impl LogPosition {
 
     /// Returns the first position of the next history, if this is the last position of the current one.
     pub(crate) fn next_history(self) -> LogPosition {
-        let term = (self.history() + 1).saturating_mul(TERMS_OF_HISTORY);
+        let term = (self.history() + 1).saturating_mul(TERMS_PER_HISTORY);
         LogPosition { index: self.index + 1, term }
     }
 }
@@ -123,7 +123,7 @@ pub fn apply(
 
 impl MetadataImage {
     /// Returns whether both images have the same ACLs, SCRAM credentials and delegation tokens.
-    pub fn has_access_of(&self, other: &Self) -> bool {
+    pub fn has_same_security(&self, other: &Self) -> bool {
         self.acls == other.acls
             && self.scram == other.scram
             && self.delegation_tokens == other.delegation_tokens

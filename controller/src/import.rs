@@ -25,16 +25,16 @@ use crate::image::security::ScramCredential;
 use crate::image::{ApplyError, LogPosition, MetadataImage};
 use crate::state::features;
 
-pub use self::obstacle::Obstacle;
+pub use self::obstacle::ImportBlocker;
 pub use self::write::write;
 
 /// The number of producer IDs to skip. If Kafka is started on this data again, it must not reuse IDs that Barnabas
 /// allocated, or partitions would treat one producer's records as duplicates of another's.
-const PRODUCER_IDS_LEFT_OUT: i64 = 1 << 32;
+const PRODUCER_ID_GAP: i64 = 1 << 32;
 
 /// A record in Kafka's metadata log that cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum TakeoverError {
+pub enum ReplayError {
     #[error("a {name} contradicts the preceding records: {source}")]
     Apply { name: &'static str, source: ApplyError },
     #[error("a ConfigRecord has resource type {0}, which Kafka 4.4 and earlier do not store")]
@@ -43,10 +43,10 @@ pub enum TakeoverError {
 
 /// Accumulates the metadata read from Kafka's log.
 #[derive(Debug, Default)]
-pub struct Takeover {
+pub struct MetadataImporter {
     image: MetadataImage,
     /// The records of an open metadata transaction (KIP-868), which are applied together or not at all.
-    open_change: Option<Vec<KafkaMetadata>>,
+    open_transaction: Option<Vec<KafkaMetadata>>,
     voters: BTreeSet<i32>,
     controllers: BTreeSet<i32>,
     /// Whether the voters come from the log (KIP-853) rather than from the configuration.
@@ -65,15 +65,15 @@ pub struct LoweredFeature {
 
 /// The result of an import: the image and the features that had to be lowered.
 #[derive(Clone, Debug, PartialEq)]
-pub struct TakenOver {
+pub struct ImportedMetadata {
     pub image: MetadataImage,
     /// The features that Kafka had finalized at a higher level than this release supports.
     pub features_lowered: Vec<LoweredFeature>,
 }
 
-impl Takeover {
+impl MetadataImporter {
     /// Replays a KRaft control record.
-    pub fn quorum(&mut self, record: &QuorumRecord) {
+    pub fn replay_control_record(&mut self, record: &QuorumRecord) {
         match record {
             QuorumRecord::LeaderChange(change) => {
                 self.voters = change.voters.iter().map(|voter| voter.voter_id).collect();
@@ -94,16 +94,16 @@ impl Takeover {
     ///
     /// # Errors
     /// [`ReplayError`] if the record cannot be converted or contradicts earlier records.
-    pub fn replay(&mut self, record: KafkaMetadata) -> Result<(), TakeoverError> {
+    pub fn replay(&mut self, record: KafkaMetadata) -> Result<(), ReplayError> {
         match record {
-            KafkaMetadata::BeginTransaction(_) => self.open_change = Some(Vec::new()),
-            KafkaMetadata::AbortTransaction(_) => self.open_change = None,
+            KafkaMetadata::BeginTransaction(_) => self.open_transaction = Some(Vec::new()),
+            KafkaMetadata::AbortTransaction(_) => self.open_transaction = None,
             KafkaMetadata::EndTransaction(_) => {
-                for record in self.open_change.take().unwrap_or_default() {
+                for record in self.open_transaction.take().unwrap_or_default() {
                     self.apply(record)?;
                 }
             }
-            record => match &mut self.open_change {
+            record => match &mut self.open_transaction {
                 Some(records) => records.push(record),
                 None => self.apply(record)?,
             },
@@ -129,11 +129,11 @@ impl Takeover {
         cluster_id: &str,
         end_offset: i64,
         epoch: i32,
-    ) -> Result<TakenOver, Vec<Obstacle>> {
-        self.elect_eligible(node_id).map_err(|error| vec![Obstacle::Contradiction(error)])?;
-        let obstacles = obstacle::find(&self, node_id, end_offset == 0);
-        if !obstacles.is_empty() {
-            return Err(obstacles);
+    ) -> Result<ImportedMetadata, Vec<ImportBlocker>> {
+        self.elect_eligible(node_id).map_err(|error| vec![ImportBlocker::Contradiction(error)])?;
+        let blockers = obstacle::find(&self, node_id, end_offset == 0);
+        if !blockers.is_empty() {
+            return Err(blockers);
         }
         let mut image = self.image;
         image.cluster_id = Some(cluster_id.into());
@@ -147,15 +147,15 @@ impl Takeover {
             image.features.set(name, *level);
         }
         let next = &mut image.producer_ids.next_producer_id;
-        *next = next.saturating_add(PRODUCER_IDS_LEFT_OUT);
+        *next = next.saturating_add(PRODUCER_ID_GAP);
         image.last_applied = LogPosition {
             index: u64::try_from(end_offset).unwrap_or_default().max(1),
             term: u64::try_from(epoch).unwrap_or_default().max(1),
         };
-        Ok(TakenOver { image, features_lowered })
+        Ok(ImportedMetadata { image, features_lowered })
     }
 
-    fn apply(&mut self, record: KafkaMetadata) -> Result<(), TakeoverError> {
+    fn apply(&mut self, record: KafkaMetadata) -> Result<(), ReplayError> {
         let name = record.name();
         let records = match record {
             KafkaMetadata::ZkMigrationState(state) => {
@@ -178,7 +178,7 @@ impl Takeover {
 
     /// Moves the only replica of each partition from the ELR back to the ISR. With KIP-966, a clean shutdown moves the
     /// last ISR member to the ELR, and that replica has all committed records.
-    fn elect_eligible(&mut self, node_id: i32) -> Result<(), TakeoverError> {
+    fn elect_eligible(&mut self, node_id: i32) -> Result<(), ReplayError> {
         let mut records = Vec::new();
         for topic in self.image.topics.iter() {
             for (partition_id, partition) in topic.numbered_partitions() {
@@ -201,10 +201,10 @@ impl Takeover {
         &mut self,
         name: &'static str,
         records: &[MetadataRecord],
-    ) -> Result<(), TakeoverError> {
+    ) -> Result<(), ReplayError> {
         for record in records {
             let replayed = self.image.replay(record);
-            replayed.map_err(|source| TakeoverError::Apply { name, source })?;
+            replayed.map_err(|source| ReplayError::Apply { name, source })?;
         }
         Ok(())
     }

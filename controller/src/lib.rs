@@ -1,10 +1,10 @@
 //! The metadata quorum: a replicated log of metadata records, the image built by replaying them, and the controller
 //! logic that produces new records.
 //!
-//! Only the leader executes a [`Command`]. [`decide`] is a pure function of an image, the command and its [`Context`],
-//! and returns the records to append along with the outcome. The records of one command form one raft entry, so they
-//! are atomic. Every node replays committed records with [`apply`], which is also pure. Readers hold an immutable
-//! [`MetadataImage`] and learn about changes from a [`MetadataDelta`].
+//! Only the leader executes a [`Command`]. [`decide`] is a pure function of an image, the command and its
+//! [`DecisionContext`], and returns the records to append along with the outcome. The records of one command form one
+//! raft entry, so they are atomic. Every node replays committed records with [`apply`], which is also pure. Readers
+//! hold an immutable [`MetadataImage`] and learn about changes from a [`MetadataDelta`].
 
 pub mod acl;
 pub mod broken_links;
@@ -41,7 +41,7 @@ pub use self::error::ApiError;
 pub use self::error::ControllerError;
 pub use self::image::record::MetadataRecord;
 pub use self::status::{ControllerState, QuorumStatus, VoterStatus};
-pub use command::{Command, Outcome};
+pub use command::{Command, CommandOutcome};
 pub use config_rules::ConfigRules;
 pub use delta::MetadataDelta;
 pub use handle::{ControllerHandle, ControllerNode, StartError};
@@ -49,4 +49,4 @@ pub use image::voters::{Voter, VoterSet};
 pub use image::{LogPosition, MetadataImage, apply};
 pub use log_reports::LogReports;
 pub use peers::{BoxFuture, ForwardError, NoPeers, Peers};
-pub use state::{Context, Decision, decide};
+pub use state::{CommandDecision, DecisionContext, decide};

@@ -9,12 +9,12 @@ use crate::config::ControllerConfig;
 use crate::handle::{ControllerHandle, StartError};
 use crate::image::MetadataImage;
 use crate::peers::Peers;
-use crate::shared::Shared;
+use crate::shared::SharedState;
 use crate::status::{ControllerState, QuorumStatus};
 
 /// Publishes metadata images to a handle from [`ControllerHandle::manual`].
 #[derive(Debug)]
-pub struct ManualPublisher(Arc<Shared>);
+pub struct ManualPublisher(Arc<SharedState>);
 
 impl ManualPublisher {
     /// Makes `image` the result of [`ControllerHandle::image`] and wakes the tasks that wait for it.

@@ -14,7 +14,7 @@ use protocol_codec::ErrorCode;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
-use crate::image::controllers::{ControllerEndpoint, ControllersImage, Standing};
+use crate::image::controllers::{ControllerEndpoint, ControllersImage, VoterOverride};
 use crate::image::voters::{Voter, VoterSet};
 
 /// A requested change to the quorum membership.
@@ -30,16 +30,16 @@ pub enum VoterChange {
 
 /// The leader's current view of the quorum membership.
 #[derive(Clone, Debug, Default)]
-pub struct View {
-    pub me: Voter,
+pub struct MembershipView {
+    pub local: Voter,
     pub members: Arc<VoterSet>,
     /// The node IDs of the voters in the configuration.
-    pub listed: Vec<i32>,
+    pub configured_voters: Vec<i32>,
     pub controllers: ControllersImage,
     /// The nodes that have requested to join.
     pub joining: Vec<Voter>,
     /// Learners that have not responded for minutes.
-    pub gone: Vec<Voter>,
+    pub expired: Vec<Voter>,
     /// Members that have all or nearly all of the log.
     pub caught_up: Vec<Voter>,
     /// Members that have responded recently.
@@ -48,11 +48,11 @@ pub struct View {
 
 /// The next step toward the desired membership. Only one step is in progress at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum MembershipStep {
     /// Change the membership to this set.
     Change(VoterSet),
     /// Transfer leadership to this voter first. A leader that removed itself would otherwise keep leading the quorum.
-    HandOver(Voter),
+    TransferLeadership(Voter),
 }
 
 impl VoterChange {
@@ -67,26 +67,26 @@ impl VoterChange {
 
     /// Returns whether the change is complete in the given committed state.
     pub fn is_done(&self, members: &VoterSet, controllers: &ControllersImage) -> bool {
-        let settled = members.outgoing.is_empty();
+        let is_stable = members.outgoing.is_empty();
         match self {
             VoterChange::Join { voter, .. } => members.is_member(voter),
             VoterChange::Add(voter) => {
-                let added = Standing::Added(voter.directory_id);
-                settled
+                let added = VoterOverride::Added(voter.directory_id);
+                is_stable
                     && members.voters.contains(voter)
-                    && controllers.standing(voter.node_id) == added
+                    && controllers.voter_override(voter.node_id) == added
             }
             VoterChange::Remove(voter) => {
-                let removed = Standing::Removed(voter.directory_id);
-                settled
+                let removed = VoterOverride::Removed(voter.directory_id);
+                is_stable
                     && !members.voters.contains(voter)
-                    && controllers.standing(voter.node_id) == removed
+                    && controllers.voter_override(voter.node_id) == removed
             }
         }
     }
 }
 
-impl View {
+impl MembershipView {
     /// Validates a change. It is idempotent, so a retry after a leader failure gets the same result.
     ///
     /// # Errors
@@ -100,8 +100,8 @@ impl View {
     }
 
     fn check_join(&self, new: &Voter) -> Result<(), ApiError> {
-        let is_twin = |old: &&Voter| old.node_id == new.node_id && *old != new;
-        match self.alive.iter().find(is_twin) {
+        let is_duplicate = |old: &&Voter| old.node_id == new.node_id && *old != new;
+        match self.alive.iter().find(is_duplicate) {
             Some(old) => Err(ApiError::new(
                 ErrorCode::DuplicateVoter,
                 format!(
@@ -114,7 +114,7 @@ impl View {
     }
 
     fn check_add(&self, new: &Voter) -> Result<(), ApiError> {
-        let was_added = self.standing(new) == Standing::Added(new.directory_id);
+        let was_added = self.voter_override(new) == VoterOverride::Added(new.directory_id);
         let votes = self.members.voters.iter().any(|old| old.node_id == new.node_id);
         if votes && !was_added {
             return Err(ApiError::new(
@@ -129,12 +129,12 @@ impl View {
     }
 
     fn check_remove(&self, old: &Voter) -> Result<(), ApiError> {
-        if self.standing(old) == Standing::Removed(old.directory_id) {
+        if self.voter_override(old) == VoterOverride::Removed(old.directory_id) {
             return Ok(());
         }
         let stays = |voter: &&Voter| *voter != old && !self.is_removed(voter);
-        let somebody_stays = self.members.voters.iter().any(|voter| stays(&voter));
-        if self.members.voters.contains(old) && somebody_stays {
+        let has_other_voter = self.members.voters.iter().any(|voter| stays(&voter));
+        if self.members.voters.contains(old) && has_other_voter {
             return Ok(());
         }
         Err(ApiError::new(
@@ -148,58 +148,62 @@ impl View {
         format!("[{}]", voters.join(", "))
     }
 
-    fn standing(&self, voter: &Voter) -> Standing {
-        self.controllers.standing(voter.node_id)
+    fn voter_override(&self, voter: &Voter) -> VoterOverride {
+        self.controllers.voter_override(voter.node_id)
     }
 
     fn is_removed(&self, voter: &Voter) -> bool {
-        matches!(self.standing(voter), Standing::Removed(_))
+        matches!(self.voter_override(voter), VoterOverride::Removed(_))
     }
 
     /// Returns the node IDs of the desired voters.
-    fn wanted(&self) -> Vec<i32> {
-        let added =
-            self.controllers.iter().filter(|one| matches!(one.standing, Standing::Added(_)));
-        let mut wanted: Vec<i32> = added.map(|one| one.id).collect();
-        let as_listed = |id: &&i32| self.controllers.standing(**id) == Standing::AsListed;
-        wanted.extend(self.listed.iter().filter(as_listed));
-        wanted
+    fn desired_voters(&self) -> Vec<i32> {
+        let added = self
+            .controllers
+            .iter()
+            .filter(|controller| matches!(controller.voter_override, VoterOverride::Added(_)));
+        let mut desired: Vec<i32> = added.map(|controller| controller.id).collect();
+        let as_configured =
+            |id: &&i32| self.controllers.voter_override(**id) == VoterOverride::AsConfigured;
+        desired.extend(self.configured_voters.iter().filter(as_configured));
+        desired
     }
 
     /// Returns the next step, or `None` if there is nothing to do now.
-    pub fn next(&self) -> Option<Step> {
+    pub fn next_step(&self) -> Option<MembershipStep> {
         let members = &self.members;
         if !members.outgoing.is_empty() {
             // Leave joint consensus first. A previous leader may have entered it.
-            return Some(Step::Change(VoterSet {
+            return Some(MembershipStep::Change(VoterSet {
                 outgoing: Vec::new(),
                 ..VoterSet::clone(members)
             }));
         }
         self.remove_voter()
-            .or_else(|| self.remove_learner().map(Step::Change))
-            .or_else(|| self.add_learner().map(Step::Change))
-            .or_else(|| self.promote().map(Step::Change))
+            .or_else(|| self.remove_learner().map(MembershipStep::Change))
+            .or_else(|| self.add_learner().map(MembershipStep::Change))
+            .or_else(|| self.promote().map(MembershipStep::Change))
     }
 
-    fn remove_voter(&self) -> Option<Step> {
+    fn remove_voter(&self) -> Option<MembershipStep> {
         let leaving = self.members.voters.iter().find(|voter| self.is_removed(voter))?;
         let mut voters = self.members.voters.clone();
         voters.retain(|voter| voter != leaving);
-        if *leaving == self.me {
-            let heir = voters.into_iter().find(|voter| self.caught_up.contains(voter));
-            return heir.map(Step::HandOver);
+        if *leaving == self.local {
+            let successor = voters.into_iter().find(|voter| self.caught_up.contains(voter));
+            return successor.map(MembershipStep::TransferLeadership);
         }
-        Some(Step::Change(self.with_voters(voters)))
+        Some(MembershipStep::Change(self.with_voters(voters)))
     }
 
     /// Removes a learner that has expired or has returned with a new directory ID.
     fn remove_learner(&self) -> Option<VoterSet> {
         let mut learners = self.members.learners.clone();
-        let came_back =
+        let is_replaced =
             |old: &Voter| self.joining.iter().any(|new| new.node_id == old.node_id && new != old);
-        let gone = learners.iter().position(|old| self.gone.contains(old) || came_back(old))?;
-        learners.remove(gone);
+        let index =
+            learners.iter().position(|old| self.expired.contains(old) || is_replaced(old))?;
+        learners.remove(index);
         Some(VoterSet { learners, ..VoterSet::clone(&self.members) })
     }
 
@@ -215,25 +219,25 @@ impl View {
     /// A learner that replaces a voter or that an operator added is promoted immediately. Others are promoted only if
     /// that increases fault tolerance or completes the desired set: a quorum of two stops when either voter fails.
     fn promote(&self) -> Option<VoterSet> {
-        let (members, wanted) = (&self.members, self.wanted());
+        let (members, desired) = (&self.members, self.desired_voters());
         let is_ready = |learner: &&Voter| {
-            wanted.contains(&learner.node_id) && self.caught_up.contains(learner)
+            desired.contains(&learner.node_id) && self.caught_up.contains(learner)
         };
-        let takes_a_place =
+        let replaces_voter =
             |new: &Voter| members.voters.iter().any(|old| old.node_id == new.node_id);
         let (replacing, mut adding): (Vec<Voter>, Vec<Voter>) =
-            members.learners.iter().filter(is_ready).partition(|learner| takes_a_place(learner));
+            members.learners.iter().filter(is_ready).partition(|learner| replaces_voter(learner));
         let mut voters = members.voters.clone();
         voters.retain(|old| !replacing.iter().any(|new| new.node_id == old.node_id));
         voters.extend(&replacing);
-        let is_there =
+        let is_included =
             |node_id: &i32| voters.iter().chain(&adding).any(|voter| voter.node_id == *node_id);
-        let may_wait = |new: &Voter| self.standing(new) == Standing::AsListed;
-        if !wanted.iter().all(is_there)
+        let may_wait = |new: &Voter| self.voter_override(new) == VoterOverride::AsConfigured;
+        if !desired.iter().all(is_included)
             && (voters.len() + adding.len()).is_multiple_of(2)
-            && let Some(waits) = adding.iter().rposition(may_wait)
+            && let Some(deferred) = adding.iter().rposition(may_wait)
         {
-            adding.remove(waits);
+            adding.remove(deferred);
         }
         if replacing.is_empty() && adding.is_empty() {
             return None;

@@ -11,13 +11,13 @@ use protocol_codec::ErrorCode;
 
 use crate::command::MutatingClient;
 use crate::error::ApiError;
-use crate::image::client_quotas::{ClientQuotasImage, QuotaKey, Share};
+use crate::image::client_quotas::{ClientQuotasImage, QuotaKey, QuotaScope};
 
 /// Above this number of buckets, those that have refilled are dropped.
-const BUCKETS_KEPT: usize = 1000;
+const PRUNE_THRESHOLD: usize = 1000;
 
 /// The interval between scans for refilled buckets.
-const TIDY_INTERVAL_MS: u64 = 1000;
+const PRUNE_INTERVAL_MS: u64 = 1000;
 
 /// Above this number of buckets, new clients share one bucket per user. A client can invent IDs, but not users.
 const BUCKETS_MAX: usize = 100_000;
@@ -27,14 +27,14 @@ const CLIENT_ID_BYTES_MAX: usize = 128;
 
 /// The partition mutations that one request may still perform. It is unlimited for a client without a quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Purse {
-    limit: Option<PurseLimit>,
+pub struct MutationBudget {
+    limit: Option<BudgetLimit>,
     /// The throttle time for the client, or 0 if its quota is not exhausted.
     pub throttle_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-struct PurseLimit {
+struct BudgetLimit {
     tokens: f64,
     per_second: f64,
     is_strict: bool,
@@ -42,87 +42,94 @@ struct PurseLimit {
 
 /// The token buckets of all clients that have a quota.
 #[derive(Debug, Default)]
-pub(crate) struct Buckets {
-    by_share: HashMap<Share, Bucket>,
-    tidied_ms: i64,
+pub(crate) struct MutationBuckets {
+    by_scope: HashMap<QuotaScope, TokenBucket>,
+    pruned_ms: i64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Bucket {
+struct TokenBucket {
     tokens: f64,
-    at_ms: i64,
+    updated_ms: i64,
     /// The time by which the bucket has refilled.
     full_ms: i64,
 }
 
-impl Purse {
+impl MutationBudget {
     /// Charges for `partitions` mutations. As in Kafka, any number is allowed until the quota is exhausted, and none
     /// after that.
-    pub(crate) fn pay(&mut self, partitions: usize) -> Result<(), ApiError> {
+    pub(crate) fn charge(&mut self, partitions: usize) -> Result<(), ApiError> {
         let Some(limit) = &mut self.limit else { return Ok(()) };
-        let is_refused = limit.is_strict && limit.tokens < 0.0;
-        if !is_refused {
+        let is_rejected = limit.is_strict && limit.tokens < 0.0;
+        if !is_rejected {
             limit.tokens -= partitions as f64;
         }
-        if limit.tokens < 0.0 && (is_refused || !limit.is_strict) {
+        if limit.tokens < 0.0 && (is_rejected || !limit.is_strict) {
             self.throttle_ms = (-limit.tokens / limit.per_second * 1000.0 + 0.5).floor() as i64;
         }
-        if is_refused {
+        if is_rejected {
             return Err(ApiError::bare(ErrorCode::ThrottlingQuotaExceeded));
         }
         Ok(())
     }
 }
 
-impl Buckets {
+impl MutationBuckets {
     /// Returns a client's current budget and its quota scope. An idle client accumulates up to `burst_s` seconds of
     /// quota.
-    pub(crate) fn purse(
+    pub(crate) fn budget(
         &mut self,
         quotas: &ClientQuotasImage,
         client: &MutatingClient,
         burst_s: f64,
         now_ms: i64,
-    ) -> (Purse, Share) {
+    ) -> (MutationBudget, QuotaScope) {
         let key = QuotaKey::ControllerMutationRate;
         let Some(limit) = quotas.limit(key, &client.user, &client.client_id) else {
-            return (Purse::default(), Share::default());
+            return (MutationBudget::default(), QuotaScope::default());
         };
-        let is_due = self.tidied_ms.abs_diff(now_ms) >= TIDY_INTERVAL_MS;
-        if is_due && self.by_share.len() >= BUCKETS_KEPT {
-            self.tidied_ms = now_ms;
-            self.by_share.retain(|_, bucket| bucket.full_ms > now_ms);
+        let is_due = self.pruned_ms.abs_diff(now_ms) >= PRUNE_INTERVAL_MS;
+        if is_due && self.by_scope.len() >= PRUNE_THRESHOLD {
+            self.pruned_ms = now_ms;
+            self.by_scope.retain(|_, bucket| bucket.full_ms > now_ms);
         }
-        let wanted = short(limit.share);
-        let has_room = self.by_share.len() < BUCKETS_MAX || self.by_share.contains_key(&wanted);
-        let of_user = || Share { user: client.user.clone(), ..Share::default() };
-        let share = if has_room { wanted } else { of_user() };
-        let most = burst_s * limit.amount;
-        let tokens = self.by_share.get(&share).map_or(most, |bucket| {
-            let elapsed_ms = (now_ms - bucket.at_ms).max(0);
-            (bucket.tokens + limit.amount * elapsed_ms as f64 / 1000.0).min(most)
+        let own_scope = hash_long_client_id(limit.scope);
+        let has_capacity =
+            self.by_scope.len() < BUCKETS_MAX || self.by_scope.contains_key(&own_scope);
+        let user_scope = || QuotaScope { user: client.user.clone(), ..QuotaScope::default() };
+        let scope = if has_capacity { own_scope } else { user_scope() };
+        let capacity = burst_s * limit.amount;
+        let tokens = self.by_scope.get(&scope).map_or(capacity, |bucket| {
+            let elapsed_ms = (now_ms - bucket.updated_ms).max(0);
+            (bucket.tokens + limit.amount * elapsed_ms as f64 / 1000.0).min(capacity)
         });
         let is_strict = client.understands_refusal;
-        let limit = PurseLimit { tokens, per_second: limit.amount, is_strict };
-        (Purse { limit: Some(limit), throttle_ms: 0 }, share)
+        let limit = BudgetLimit { tokens, per_second: limit.amount, is_strict };
+        (MutationBudget { limit: Some(limit), throttle_ms: 0 }, scope)
     }
 
     /// Stores the tokens that remain after a command.
-    pub(crate) fn give_back(&mut self, share: Share, purse: &Purse, burst_s: f64, now_ms: i64) {
-        let Some(PurseLimit { tokens, per_second, .. }) = purse.limit else { return };
+    pub(crate) fn store_remaining(
+        &mut self,
+        scope: QuotaScope,
+        budget: &MutationBudget,
+        burst_s: f64,
+        now_ms: i64,
+    ) {
+        let Some(BudgetLimit { tokens, per_second, .. }) = budget.limit else { return };
         let missing_s = burst_s - tokens / per_second;
         let full_ms = now_ms.saturating_add((missing_s * 1000.0).ceil() as i64);
-        self.by_share.insert(share, Bucket { tokens, at_ms: now_ms, full_ms });
+        self.by_scope.insert(scope, TokenBucket { tokens, updated_ms: now_ms, full_ms });
     }
 }
 
-fn short(share: Share) -> Share {
-    if share.client_id.len() <= CLIENT_ID_BYTES_MAX {
-        return share;
+fn hash_long_client_id(scope: QuotaScope) -> QuotaScope {
+    if scope.client_id.len() <= CLIENT_ID_BYTES_MAX {
+        return scope;
     }
     let mut hasher = DefaultHasher::new();
-    share.client_id.hash(&mut hasher);
-    Share { client_id: format!("{:016x}", hasher.finish()).into(), ..share }
+    scope.client_id.hash(&mut hasher);
+    QuotaScope { client_id: format!("{:016x}", hasher.finish()).into(), ..scope }
 }
 
 #[cfg(test)]
@@ -144,20 +151,20 @@ mod tests {
 
     /// Creates topics with these partition counts in one request. Returns which were rejected, and the throttle time.
     fn create(
-        buckets: &mut Buckets,
+        buckets: &mut MutationBuckets,
         client: &MutatingClient,
         partitions: &[usize],
         now_ms: i64,
     ) -> (Vec<bool>, i64) {
-        let (mut purse, share) = buckets.purse(&quotas(2.0), client, 11.0, now_ms);
-        let refused = partitions.iter().map(|count| purse.pay(*count).is_err()).collect();
-        buckets.give_back(share, &purse, 11.0, now_ms);
-        (refused, purse.throttle_ms)
+        let (mut budget, scope) = buckets.budget(&quotas(2.0), client, 11.0, now_ms);
+        let rejected = partitions.iter().map(|count| budget.charge(*count).is_err()).collect();
+        buckets.store_remaining(scope, &budget, 11.0, now_ms);
+        (rejected, budget.throttle_ms)
     }
 
     #[test]
-    fn whoever_has_used_up_his_quota_is_refused_until_it_is_paid_back() {
-        let (mut buckets, alice) = (Buckets::default(), client("alice", true));
+    fn exhausted_quota_rejects_until_refilled() {
+        let (mut buckets, alice) = (MutationBuckets::default(), client("alice", true));
         // The bucket holds 22 tokens. A mutation of any size is allowed while some remain.
         assert_eq!(create(&mut buckets, &alice, &[20, 10, 1], 0), (vec![false, false, true], 4000));
         assert_eq!(create(&mut buckets, &alice, &[1], 3999), (vec![true], 1));
@@ -169,29 +176,29 @@ mod tests {
     }
 
     #[test]
-    fn buckets_that_are_full_again_are_forgotten() {
-        let mut buckets = Buckets::default();
-        for id in 0..2 * BUCKETS_KEPT {
-            let share = Share { user: id.to_string().into(), ..Share::default() };
-            let (purse, _) = buckets.purse(&quotas(2.0), &client("alice", true), 11.0, 0);
-            buckets.give_back(share, &purse, 11.0, 0);
+    fn refilled_buckets_are_pruned() {
+        let mut buckets = MutationBuckets::default();
+        for id in 0..2 * PRUNE_THRESHOLD {
+            let scope = QuotaScope { user: id.to_string().into(), ..QuotaScope::default() };
+            let (budget, _) = buckets.budget(&quotas(2.0), &client("alice", true), 11.0, 0);
+            buckets.store_remaining(scope, &budget, 11.0, 0);
         }
         create(&mut buckets, &client("alice", true), &[1], 1000);
-        assert_eq!(buckets.by_share.len(), 1);
+        assert_eq!(buckets.by_scope.len(), 1);
     }
 
     #[test]
-    fn who_makes_up_client_ids_uses_up_no_quota_of_others() {
+    fn invented_client_ids_do_not_affect_other_users() {
         let entity = vec![("client-id".into(), None), ("user".into(), None)];
         let key = QuotaKey::ControllerMutationRate.name().into();
         let record = MetadataRecord::ClientQuota { entity, key, value: Some(2.0) };
         let image = apply(&MetadataImage::default(), LogPosition::default(), &[record]).unwrap();
-        let mut buckets = Buckets::default();
+        let mut buckets = MutationBuckets::default();
         let mut creates = |user: &str, client_id: String| {
             let client = MutatingClient { client_id: client_id.into(), ..client(user, true) };
-            let (mut purse, share) = buckets.purse(&image.client_quotas, &client, 11.0, 0);
-            let is_created = purse.pay(100).is_ok();
-            buckets.give_back(share, &purse, 11.0, 0);
+            let (mut budget, scope) = buckets.budget(&image.client_quotas, &client, 11.0, 0);
+            let is_created = budget.charge(100).is_ok();
+            buckets.store_remaining(scope, &budget, 11.0, 0);
             is_created
         };
         let long = "x".repeat(30_000);
@@ -200,14 +207,15 @@ mod tests {
         }
         assert_eq!(["new", &long].map(|id| creates("mallory", id.to_owned())), [true, false]);
         assert_eq!(["a", "b"].map(|id| creates("alice", id.to_owned())), [true, false]);
-        assert!(buckets.by_share.keys().all(|share| share.client_id.len() <= CLIENT_ID_BYTES_MAX));
+        assert!(buckets.by_scope.keys().all(|scope| scope.client_id.len() <= CLIENT_ID_BYTES_MAX));
     }
 
     #[test]
     fn long_client_ids_have_a_bucket_each() {
-        let share = |client_id: String| Share { user: "a".into(), client_id: client_id.into() };
-        let [a, b] = ["a", "b"].map(|end| short(share("x".repeat(30_000) + end)));
+        let scope =
+            |client_id: String| QuotaScope { user: "a".into(), client_id: client_id.into() };
+        let [a, b] = ["a", "b"].map(|end| hash_long_client_id(scope("x".repeat(30_000) + end)));
         assert!(a != b && a.client_id.len() <= CLIENT_ID_BYTES_MAX);
-        assert_eq!(short(share("a".to_owned())), share("a".to_owned()));
+        assert_eq!(hash_long_client_id(scope("a".to_owned())), scope("a".to_owned()));
     }
 }

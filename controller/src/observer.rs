@@ -16,21 +16,21 @@ use tokio::sync::oneshot;
 
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
-use crate::handle::observers::{BYTES_MAX, WAIT_MAX};
+use crate::handle::observers::{FETCH_MAX_BYTES, FETCH_MAX_WAIT};
 use crate::handle::{ControllerHandle, ControllerNode, StartError};
 use crate::image::{LogPosition, MetadataImage};
 use crate::peers::Peers;
-use crate::publisher::{Listener, Publication, Publications, Publisher};
-use crate::raft::driver::Event;
-use crate::raft::driver::Fetched;
-use crate::raft::node::{NodeError, check_cluster, replay_entry};
+use crate::publisher::{MetadataListener, Publication, PublicationSender, Publisher};
+use crate::raft::driver::FetchedMetadata;
+use crate::raft::driver::RaftEvent;
+use crate::raft::node::{RaftNodeError, check_cluster, replay_entry};
 use crate::raft::{snapshot, store};
-use crate::shared::Shared;
+use crate::shared::SharedState;
 use crate::state::features;
 use crate::status::{ControllerState, QuorumStatus, VoterStatus};
 
 /// The backoff after a failed fetch.
-const RETRY: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 impl ControllerNode {
     /// Starts an observer, which follows the quorum without being a member. Must be called within a Tokio runtime.
@@ -41,7 +41,7 @@ impl ControllerNode {
     /// [`StartError`] if the node ID is negative or a thread cannot be spawned.
     pub fn observe(
         config: ControllerConfig,
-        listener: Listener,
+        listener: MetadataListener,
         peers: Arc<dyn Peers>,
     ) -> Result<ControllerHandle, StartError> {
         let (handle, receiver) = ControllerHandle::new(&config, peers)?;
@@ -59,45 +59,47 @@ impl ControllerNode {
             .name("metadata".to_owned())
             .spawn(move || observer.run(&receiver, publisher))
             .map_err(StartError::Thread)?;
-        tokio::spawn(pull(handle.clone()));
+        tokio::spawn(fetch_loop(handle.clone()));
         Ok(handle)
     }
 }
 
 /// Fetches from the leader, so that DescribeQuorum reports this observer's progress. If the leader is unknown or
 /// unreachable, tries the voters in turn. If none responds, clears the known leader.
-async fn pull(handle: ControllerHandle) {
-    let mut turn = None;
+async fn fetch_loop(handle: ControllerHandle) {
+    let mut candidate = None;
     let mut last = LogPosition::default();
     let mut leader = None;
-    let mut unanswered = 0;
-    while !handle.state().borrow().is_over() {
+    let mut failures = 0;
+    while !handle.state().borrow().is_terminated() {
         if leader.is_none() {
-            turn = handle.next_to_ask(turn);
+            candidate = handle.next_peer(candidate);
         }
-        let Some(asked) = leader.or(turn) else { return };
-        match handle.peers().fetch(asked, fetch_request(&handle, last, WAIT_MAX)).await {
-            Ok(response) if is_about_the_log(&response) => {
+        let Some(target) = leader.or(candidate) else { return };
+        match handle.peers().fetch(target, fetch_request(&handle, last, FETCH_MAX_WAIT)).await {
+            Ok(response) if is_conclusive(&response) => {
                 let (sender, replayed) = oneshot::channel();
-                handle.tell(|room| Event::Fetched(Fetched { response, replayed: sender, room }));
+                handle.send_peer_event(|permit| {
+                    RaftEvent::Fetched(FetchedMetadata { response, replayed: sender, permit })
+                });
                 match replayed.await {
                     Ok(applied) => last = applied,
                     // The node is shutting down.
-                    Err(_) => tokio::time::sleep(RETRY).await,
+                    Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
                 }
                 // A voter that knows no leader may be isolated, so do not keep fetching from it.
                 leader = handle.leader();
-                unanswered = 0;
+                failures = 0;
             }
             Ok(_) | Err(_) => {
                 leader = None;
-                unanswered += 1;
+                failures += 1;
                 // The first failure may have been the leader, which is tried outside the rotation.
-                if unanswered > handle.others().len() {
+                if failures > handle.others().len() {
                     let status = QuorumStatus { leader: None, ..handle.quorum_status() };
                     handle.shared().set_quorum(status);
                 }
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
         }
     }
@@ -107,17 +109,17 @@ async fn pull(handle: ControllerHandle) {
 fn fetch_request(handle: &ControllerHandle, last: LogPosition, max_wait: Duration) -> Request {
     Request {
         from_node: handle.node_id(),
-        from_directory: handle.me().directory_id,
+        from_directory: handle.local_voter().directory_id,
         last_index: last.index.cast_signed(),
         last_term: last.term.cast_signed(),
         max_wait_ms: i32::try_from(max_wait.as_millis()).unwrap_or(i32::MAX),
-        max_bytes: BYTES_MAX,
+        max_bytes: FETCH_MAX_BYTES,
         ..Request::default()
     }
 }
 
 /// Returns whether the response contains log data or reports that the logs have diverged.
-fn is_about_the_log(response: &Response) -> bool {
+fn is_conclusive(response: &Response) -> bool {
     [ErrorCode::None.code(), ErrorCode::FencedLeaderEpoch.code()].contains(&response.error_code)
 }
 
@@ -128,27 +130,27 @@ struct Observer {
     is_current: bool,
     /// The position of the last published image.
     published: LogPosition,
-    publications: Publications,
-    shared: Arc<Shared>,
+    publications: PublicationSender,
+    shared: Arc<SharedState>,
 }
 
 impl Observer {
-    fn run(mut self, events: &Receiver<Event>, publisher: Publisher) {
+    fn run(mut self, events: &Receiver<RaftEvent>, publisher: Publisher) {
         let state = loop {
             match events.recv() {
-                Ok(Event::Submit { reply, .. }) => {
+                Ok(RaftEvent::Submit { reply, .. }) => {
                     reply(Err(ControllerError::NotController { leader: self.shared.leader() }));
                 }
-                Ok(Event::Fetched(Fetched { response, replayed, room })) => {
-                    drop(room);
-                    if let Err(error) = self.take(response) {
+                Ok(RaftEvent::Fetched(FetchedMetadata { response, replayed, permit })) => {
+                    drop(permit);
+                    if let Err(error) = self.apply_response(response) {
                         tracing::error!(reason = %error, "Cannot apply the metadata fetched from the quorum");
                         break ControllerState::Failed(error.to_string().into());
                     }
                     // The fetch task may have stopped.
                     let _stopped = replayed.send(self.image.last_applied);
                 }
-                Ok(Event::Shutdown) | Err(_) => break ControllerState::Stopped,
+                Ok(RaftEvent::Shutdown) | Err(_) => break ControllerState::Stopped,
                 // The remaining events concern only voters.
                 Ok(_) => {}
             }
@@ -157,10 +159,10 @@ impl Observer {
         self.shared.set_state(state);
     }
 
-    fn take(&mut self, response: Response) -> Result<(), NodeError> {
+    fn apply_response(&mut self, response: Response) -> Result<(), RaftNodeError> {
         if response.error_code != ErrorCode::None.code() {
             // Following a diverged log would delete all data that the cluster no longer knows about.
-            return Err(NodeError::Parted);
+            return Err(RaftNodeError::Diverged);
         }
         if let Some(bytes) = response.snapshot {
             let image = snapshot::decode(&bytes)?;
@@ -172,7 +174,7 @@ impl Observer {
             let at = LogPosition { index: index.cast_unsigned(), term: term.cast_unsigned() };
             // A late response may repeat entries that are already applied.
             if at.index == self.image.last_applied.index + 1 {
-                replay_entry(&mut self.image, &store::entry_of(at, content.to_vec()))?;
+                replay_entry(&mut self.image, &store::entry_from_content(at, content.to_vec()))?;
             }
         }
         check_cluster(&self.image, &self.config)?;
@@ -187,7 +189,7 @@ impl Observer {
             self.published = self.image.last_applied;
             self.publications.publish(Publication {
                 image: Some(Arc::new(self.image.clone())),
-                answers: Vec::new(),
+                replies: Vec::new(),
                 is_current: becomes_current,
             });
         }

@@ -17,7 +17,7 @@ pub trait Peers: Send + Sync + std::fmt::Debug {
     /// calls it.
     fn send(&self, node_id: i32, messages: Vec<RaftMessage>);
 
-    /// Sends a command to [`crate::ControllerHandle::decide_forwarded`] on another node and returns its response.
+    /// Sends a command to [`crate::ControllerHandle::execute_forwarded`] on another node and returns its response.
     fn forward(&self, node_id: i32, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>>;
 
     /// Fetches committed entries from [`crate::ControllerHandle::serve_fetch`] on a voter. Only observers need this.
@@ -37,7 +37,7 @@ pub enum ForwardError {
     #[error("the command was not sent")]
     NotSent,
     #[error("the command was sent but no response arrived; it may or may not have been executed")]
-    NoAnswer,
+    NoResponse,
 }
 
 /// The [`Peers`] of a single-node quorum.

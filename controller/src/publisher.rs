@@ -12,18 +12,18 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-use crate::command::Outcome;
+use crate::command::CommandOutcome;
 use crate::delta::MetadataDelta;
 use crate::error::ControllerError;
 use crate::image::{LogPosition, MetadataImage};
-use crate::shared::Shared;
+use crate::shared::SharedState;
 use crate::status::ControllerState;
 
 /// A callback that receives each delta and new image before readers can see the image.
-pub type Listener = Box<dyn FnMut(&MetadataDelta, &Arc<MetadataImage>) + Send>;
+pub type MetadataListener = Box<dyn FnMut(&MetadataDelta, &Arc<MetadataImage>) + Send>;
 
 /// A callback that receives the result of one command.
-pub type Reply = Box<dyn FnOnce(Result<Outcome, ControllerError>) + Send>;
+pub type Reply = Box<dyn FnOnce(Result<CommandOutcome, ControllerError>) + Send>;
 
 /// The output of a node since the previous publication. Its size is bounded by the commands in flight.
 #[derive(Default)]
@@ -31,7 +31,7 @@ pub struct Publication {
     /// The latest image, if it changed.
     pub image: Option<Arc<MetadataImage>>,
     /// The outcomes to deliver after the image is published.
-    pub answers: Vec<(Reply, Outcome)>,
+    pub replies: Vec<(Reply, CommandOutcome)>,
     /// Whether the node has just caught up with the quorum, so that the image is no longer stale.
     pub is_current: bool,
 }
@@ -39,19 +39,19 @@ pub struct Publication {
 impl Publication {
     /// Returns whether there is nothing to publish.
     pub fn is_empty(&self) -> bool {
-        self.image.is_none() && self.answers.is_empty() && !self.is_current
+        self.image.is_none() && self.replies.is_empty() && !self.is_current
     }
 
     /// Delivers the outcomes to their callers.
-    pub fn answer(self) {
-        for (reply, outcome) in self.answers {
+    pub fn send_replies(self) {
+        for (reply, outcome) in self.replies {
             reply(Ok(outcome));
         }
     }
 
-    fn add(&mut self, newer: Publication) {
+    fn merge(&mut self, newer: Publication) {
         self.image = newer.image.or(self.image.take());
-        self.answers.extend(newer.answers);
+        self.replies.extend(newer.replies);
         self.is_current |= newer.is_current;
     }
 }
@@ -60,7 +60,7 @@ impl std::fmt::Debug for Publication {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Publication")
             .field("image", &self.image.as_ref().map(|image| image.last_applied))
-            .field("replies", &self.answers.len())
+            .field("replies", &self.replies.len())
             .field("is_current", &self.is_current)
             .finish()
     }
@@ -68,24 +68,24 @@ impl std::fmt::Debug for Publication {
 
 /// Passes publications from the raft thread to the publisher thread.
 #[derive(Default)]
-struct Tray {
-    next: Mutex<Next>,
+struct Mailbox {
+    next: Mutex<PendingPublication>,
     filled: Condvar,
 }
 
 #[derive(Default)]
-struct Next {
+struct PendingPublication {
     publication: Publication,
     /// The position of the newest image ever queued.
     newest: LogPosition,
-    is_last: bool,
+    is_closed: bool,
 }
 
 /// A handle through which publications reach the publisher's thread.
 #[derive(Clone)]
-pub(crate) struct Publications(Arc<Tray>);
+pub(crate) struct PublicationSender(Arc<Mailbox>);
 
-impl Publications {
+impl PublicationSender {
     /// Queues `publication`. An image that is older than an earlier one is dropped: after a hang, the raft thread
     /// replays entries that the node has fetched from other voters already.
     pub(crate) fn publish(&self, mut publication: Publication) {
@@ -97,7 +97,7 @@ impl Publications {
         if let Some(image) = &publication.image {
             next.newest = image.last_applied;
         }
-        next.publication.add(publication);
+        next.publication.merge(publication);
         drop(next);
         self.0.filled.notify_one();
     }
@@ -105,19 +105,22 @@ impl Publications {
 
 /// The handle of the publisher thread. Dropping it waits until everything is published.
 pub(crate) struct Publisher {
-    tray: Arc<Tray>,
+    mailbox: Arc<Mailbox>,
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
 impl Publisher {
-    pub(crate) fn start(listener: Listener, shared: Arc<Shared>) -> std::io::Result<Self> {
-        let tray = Arc::new(Tray::default());
-        let telling = Telling { listener, shared, told: Arc::default() };
-        let taken = tray.clone();
+    pub(crate) fn start(
+        listener: MetadataListener,
+        shared: Arc<SharedState>,
+    ) -> std::io::Result<Self> {
+        let mailbox = Arc::new(Mailbox::default());
+        let worker = PublisherWorker { listener, shared, published: Arc::default() };
+        let worker_mailbox = mailbox.clone();
         let thread = std::thread::Builder::new()
             .name("metadata-publisher".to_owned())
-            .spawn(move || telling.run(&taken))?;
-        Ok(Publisher { tray, thread: Some(thread) })
+            .spawn(move || worker.run(&worker_mailbox))?;
+        Ok(Publisher { mailbox, thread: Some(thread) })
     }
 
     /// Queues a publication.
@@ -125,15 +128,15 @@ impl Publisher {
         self.publications().publish(publication);
     }
 
-    pub(crate) fn publications(&self) -> Publications {
-        Publications(self.tray.clone())
+    pub(crate) fn publications(&self) -> PublicationSender {
+        PublicationSender(self.mailbox.clone())
     }
 }
 
 impl Drop for Publisher {
     fn drop(&mut self) {
-        self.tray.next.lock().is_last = true;
-        self.tray.filled.notify_one();
+        self.mailbox.next.lock().is_closed = true;
+        self.mailbox.filled.notify_one();
         if let Some(thread) = self.thread.take() {
             // The thread catches the listener's panics itself.
             let _ended = thread.join();
@@ -141,11 +144,11 @@ impl Drop for Publisher {
     }
 }
 
-impl Tray {
+impl Mailbox {
     /// Waits for the next publication. Returns `None` once the mailbox is closed and empty.
     fn take(&self) -> Option<Publication> {
         let mut next = self.next.lock();
-        while next.publication.is_empty() && !next.is_last {
+        while next.publication.is_empty() && !next.is_closed {
             self.filled.wait(&mut next);
         }
         let publication = std::mem::take(&mut next.publication);
@@ -153,39 +156,39 @@ impl Tray {
     }
 }
 
-struct Telling {
-    listener: Listener,
-    shared: Arc<Shared>,
-    told: Arc<MetadataImage>,
+struct PublisherWorker {
+    listener: MetadataListener,
+    shared: Arc<SharedState>,
+    published: Arc<MetadataImage>,
 }
 
-impl Telling {
-    fn run(mut self, tray: &Tray) {
-        while let Some(mut publication) = tray.take() {
+impl PublisherWorker {
+    fn run(mut self, mailbox: &Mailbox) {
+        while let Some(mut publication) = mailbox.take() {
             if let Some(image) = publication.image.take() {
-                self.tell(image);
+                self.publish(image);
             }
             if publication.is_current {
                 self.shared.set_state(ControllerState::Ready);
             }
-            publication.answer();
+            publication.send_replies();
         }
     }
 
-    fn tell(&mut self, image: Arc<MetadataImage>) {
+    fn publish(&mut self, image: Arc<MetadataImage>) {
         // A listener that panics must repair its own partial work. Publishing continues.
-        let told = catch_unwind(AssertUnwindSafe(|| {
-            let delta = MetadataDelta::between(&self.told, &image);
+        let result = catch_unwind(AssertUnwindSafe(|| {
+            let delta = MetadataDelta::between(&self.published, &image);
             if !delta.is_empty() {
                 (self.listener)(&delta, &image);
             }
         }));
-        if let Err(panic) = told {
+        if let Err(panic) = result {
             let reason = panic_message(&*panic);
             tracing::error!(reason, "The metadata listener panicked");
         }
         self.shared.publish(image.clone());
-        self.told = image;
+        self.published = image;
     }
 }
 

@@ -10,10 +10,10 @@ use crate::image::brokers::BrokersImage;
 
 /// The last heartbeat of each unfenced broker.
 #[derive(Debug)]
-pub struct Sessions {
+pub struct BrokerSessions {
     /// `broker.session.timeout.ms`.
     timeout_ms: i64,
-    by_broker: BTreeMap<i32, Session>,
+    by_broker: BTreeMap<i32, BrokerSession>,
     /// The index of the entry that fenced each unresponsive broker.
     fenced_at: BTreeMap<i32, u64>,
     /// The broken links that the heartbeats report.
@@ -21,7 +21,7 @@ pub struct Sessions {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Session {
+struct BrokerSession {
     broker_epoch: i64,
     last_contact_ms: i64,
     /// The index of the last metadata entry that the broker has applied.
@@ -30,15 +30,15 @@ struct Session {
 
 /// A broker whose session has expired, with the fields that [`crate::Command::FenceBroker`] needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Expired {
+pub struct ExpiredSession {
     pub broker_id: i32,
     pub broker_epoch: i64,
 }
 
-impl Sessions {
+impl BrokerSessions {
     /// Creates an empty session table with this session timeout.
     pub fn new(timeout_ms: i64) -> Self {
-        Sessions {
+        BrokerSessions {
             timeout_ms,
             by_broker: BTreeMap::new(),
             fenced_at: BTreeMap::new(),
@@ -49,7 +49,7 @@ impl Sessions {
     /// Records a heartbeat, so that a broker is not penalized if a busy controller executes the command late. A
     /// heartbeat with an older broker epoch is ignored.
     pub fn touch(&mut self, broker_id: i32, broker_epoch: i64, applied: u64, now_ms: i64) {
-        let session = Session { broker_epoch, last_contact_ms: now_ms, applied };
+        let session = BrokerSession { broker_epoch, last_contact_ms: now_ms, applied };
         let current = self.by_broker.entry(broker_id).or_insert(session);
         if broker_epoch >= current.broker_epoch {
             *current = session;
@@ -63,7 +63,7 @@ impl Sessions {
             let session = self.by_broker.get(&broker.id);
             session
                 .filter(|session| session.broker_epoch == broker.epoch)
-                .map_or(0, |one| one.applied)
+                .map_or(0, |session| session.applied)
         });
         applied.min().unwrap_or(u64::MAX)
     }
@@ -76,24 +76,24 @@ impl Sessions {
     /// Returns whether a heartbeat that reports `applied` proves that the broker is alive. A heartbeat that a dead
     /// broker sent earlier can arrive after the fencing and must not unfence it. A live broker soon reports that it has
     /// applied the fencing entry.
-    pub fn is_proof(&self, broker_id: i32, applied: u64) -> bool {
+    pub fn proves_liveness(&self, broker_id: i32, applied: u64) -> bool {
         self.fenced_at.get(&broker_id).is_none_or(|at| applied >= *at)
     }
 
     /// Returns the unfenced brokers whose session has expired, on every call until they are fenced. A broker that has
     /// no session yet gets a full one.
-    pub fn expired(&mut self, brokers: &BrokersImage, now_ms: i64) -> Vec<Expired> {
+    pub fn expired(&mut self, brokers: &BrokersImage, now_ms: i64) -> Vec<ExpiredSession> {
         self.by_broker.retain(|id, _| brokers.get(*id).is_some_and(|broker| !broker.fenced));
         let mut expired = Vec::new();
         for broker in brokers.unfenced() {
             let (broker_id, broker_epoch) = (broker.id, broker.epoch);
-            let started = Session { broker_epoch, last_contact_ms: now_ms, applied: 0 };
+            let started = BrokerSession { broker_epoch, last_contact_ms: now_ms, applied: 0 };
             let session = self.by_broker.entry(broker_id).or_insert(started);
             if session.broker_epoch < broker_epoch {
                 *session = started;
             }
             if now_ms - session.last_contact_ms >= self.timeout_ms {
-                expired.push(Expired { broker_id, broker_epoch });
+                expired.push(ExpiredSession { broker_id, broker_epoch });
             }
         }
         expired
@@ -116,21 +116,21 @@ mod tests {
         image.brokers
     }
 
-    fn expired(sessions: &mut Sessions, brokers: &BrokersImage, now_ms: i64) -> Vec<i32> {
+    fn expired(sessions: &mut BrokerSessions, brokers: &BrokersImage, now_ms: i64) -> Vec<i32> {
         sessions.expired(brokers, now_ms).into_iter().map(|expired| expired.broker_id).collect()
     }
 
     #[test]
-    fn a_silent_broker_expires_until_it_is_fenced() {
-        let mut sessions = Sessions::new(100);
+    fn expired_broker_is_reported_until_fenced() {
+        let mut sessions = BrokerSessions::new(100);
         let both = brokers(&[(1, 5, false), (2, 6, false)]);
         assert_eq!(expired(&mut sessions, &both, 1000), [0; 0], "a new controller waits a session");
         sessions.touch(1, 5, 0, 1050);
         assert_eq!(expired(&mut sessions, &both, 1099), [0; 0]);
         assert_eq!(expired(&mut sessions, &both, 1100), [2]);
         assert_eq!(expired(&mut sessions, &both, 1101), [2]);
-        let one = brokers(&[(1, 5, false), (2, 6, true)]);
-        assert_eq!(expired(&mut sessions, &one, 1102), [0; 0]);
+        let second_fenced = brokers(&[(1, 5, false), (2, 6, true)]);
+        assert_eq!(expired(&mut sessions, &second_fenced, 1102), [0; 0]);
         assert_eq!(
             expired(&mut sessions, &both, 1103),
             [0; 0],
@@ -139,18 +139,18 @@ mod tests {
     }
 
     #[test]
-    fn what_a_broker_said_before_it_was_fenced_proves_nothing() {
-        let mut sessions = Sessions::new(100);
-        assert!(sessions.is_proof(1, 0));
+    fn heartbeat_from_before_fencing_is_ignored() {
+        let mut sessions = BrokerSessions::new(100);
+        assert!(sessions.proves_liveness(1, 0));
         sessions.fence(1, 8);
-        assert!(!sessions.is_proof(1, 7));
-        assert!(sessions.is_proof(1, 8));
-        assert!(sessions.is_proof(2, 0));
+        assert!(!sessions.proves_liveness(1, 7));
+        assert!(sessions.proves_liveness(1, 8));
+        assert!(sessions.proves_liveness(2, 0));
     }
 
     #[test]
-    fn what_all_act_by_is_what_the_last_of_those_that_serve_has_said() {
-        let mut sessions = Sessions::new(100);
+    fn applied_by_all_is_the_minimum_of_unfenced_brokers() {
+        let mut sessions = BrokerSessions::new(100);
         let three = brokers(&[(1, 5, false), (2, 6, false), (3, 7, true)]);
         sessions.touch(1, 5, 20, 0);
         assert_eq!(sessions.applied_by_all(&three, 9), 0, "broker 2 has sent no heartbeat");
@@ -167,8 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn an_older_registration_keeps_nobody_alive() {
-        let mut sessions = Sessions::new(100);
+    fn stale_broker_epoch_does_not_renew_the_session() {
+        let mut sessions = BrokerSessions::new(100);
         sessions.touch(1, 5, 0, 0);
         let newer = brokers(&[(1, 7, false)]);
         assert_eq!(expired(&mut sessions, &newer, 1000), [0; 0], "the new registration counts");

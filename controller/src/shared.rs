@@ -15,7 +15,7 @@ use crate::status::{ControllerState, QuorumStatus};
 
 /// The state that the raft thread shares with the handles.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct SharedState {
     pub(crate) image: ArcSwap<MetadataImage>,
     /// The index of the last entry in the image.
     pub(crate) applied: watch::Sender<u64>,
@@ -31,7 +31,7 @@ pub(crate) struct Shared {
     pub(crate) was_restored: AtomicBool,
 }
 
-impl Shared {
+impl SharedState {
     pub(crate) fn leader(&self) -> Option<i32> {
         *self.leader.borrow()
     }

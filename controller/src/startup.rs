@@ -7,9 +7,9 @@ use crate::config_rules::ConfigRules;
 use crate::handle::{ControllerHandle, ControllerNode, StartError};
 use crate::observer::fallback;
 use crate::peers::Peers;
-use crate::publisher::{Listener, Publisher};
-use crate::raft::driver::Driver;
-use crate::raft::node::Node;
+use crate::publisher::{MetadataListener, Publisher};
+use crate::raft::driver::RaftDriver;
+use crate::raft::node::RaftNode;
 use crate::raft::store::RaftStore;
 
 impl ControllerNode {
@@ -27,27 +27,28 @@ impl ControllerNode {
         config: ControllerConfig,
         store: Box<dyn RaftStore>,
         rules: Arc<dyn ConfigRules>,
-        listener: Listener,
+        listener: MetadataListener,
         peers: Arc<dyn Peers>,
     ) -> Result<ControllerHandle, StartError> {
-        let me = config.me;
-        let (takes_part, endpoint) = (config.listed.contains(&me.node_id), config.endpoint.clone());
+        let local = config.local;
+        let (is_configured_voter, endpoint) =
+            (config.configured_voters.contains(&local.node_id), config.endpoint.clone());
         let (handle, receiver) = ControllerHandle::new(&config, peers.clone())?;
-        let node = Node::new(config.clone(), store, rules)?;
+        let node = RaftNode::new(config.clone(), store, rules)?;
         // The local metadata may be stale: another member may have replaced this node.
-        let may_be_new = takes_part && !node.image().voters.is_sole_voter(&me);
+        let needs_join = is_configured_voter && !node.image().voters.is_sole_voter(&local);
         let shared = handle.shared.clone();
         shared.set_quorum(node.quorum_status());
         let publisher = Publisher::start(listener, shared.clone()).map_err(StartError::Thread)?;
         let publications = publisher.publications();
-        let driver = Driver::new(node, publisher, receiver, shared, peers);
+        let driver = RaftDriver::new(node, publisher, receiver, shared, peers);
         let driver = driver.map_err(StartError::Thread)?;
         std::thread::Builder::new()
             .name("metadata".to_owned())
             .spawn(move || driver.run())
             .map_err(StartError::Thread)?;
-        if may_be_new && let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn(handle.clone().take_part(endpoint));
+        if needs_join && let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn(handle.clone().maintain_membership(endpoint));
         }
         if !handle.others.is_empty()
             && let Ok(runtime) = tokio::runtime::Handle::try_current()

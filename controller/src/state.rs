@@ -6,14 +6,14 @@
 
 use protocol_codec::ErrorCode;
 
-use crate::command::{Command, Outcome};
+use crate::command::{Command, CommandOutcome};
 use crate::config_rules::ConfigRules;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::record::MetadataRecord;
 use crate::log_reports::LogReports;
-use crate::mutation_quota::Purse;
+use crate::mutation_quota::MutationBudget;
 use crate::status::QuorumStatus;
 use heartbeat::Heartbeat;
 
@@ -51,7 +51,7 @@ mod tests;
 pub const RECORDS_PER_USER_OP_MAX: usize = 10_000;
 
 /// The inputs of a decision other than the image and the command.
-pub struct Context<'a> {
+pub struct DecisionContext<'a> {
     pub rules: &'a dyn ConfigRules,
     /// Milliseconds since the epoch.
     pub now_ms: i64,
@@ -60,12 +60,12 @@ pub struct Context<'a> {
     /// The node ID of the active controller.
     pub node_id: i32,
     /// The client's remaining mutation quota.
-    pub purse: Purse,
+    pub budget: MutationBudget,
     /// The logs that brokers have reported for partitions without a leader.
     pub log_reports: &'a LogReports,
 }
 
-impl std::fmt::Debug for Context<'_> {
+impl std::fmt::Debug for DecisionContext<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("DecisionContext").field("now_ms", &self.now_ms).finish_non_exhaustive()
     }
@@ -73,134 +73,148 @@ impl std::fmt::Debug for Context<'_> {
 
 /// The records that implement a command, and its outcome. Without records, nothing is appended to the log.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Decision {
+pub struct CommandDecision {
     pub records: Vec<MetadataRecord>,
-    pub outcome: Outcome,
+    pub outcome: CommandOutcome,
     /// The remainder of [`DecisionContext::budget`].
-    pub purse: Purse,
+    pub budget: MutationBudget,
 }
 
 /// Computes the records and the outcome of a command. The outcome may be sent once the records are committed.
 #[expect(clippy::too_many_lines, reason = "a table with a row for each command")]
-pub fn decide(image: &MetadataImage, command: &Command, context: &Context<'_>) -> Decision {
+pub fn decide(
+    image: &MetadataImage,
+    command: &Command,
+    context: &DecisionContext<'_>,
+) -> CommandDecision {
     let mut records = Vec::new();
     let out = &mut records;
-    let mut purse = context.purse;
-    let outcome = match *command {
-        Command::Bootstrap { ref cluster_id, ref credentials } => {
-            features::bootstrap(image, cluster_id, credentials, out);
-            Outcome::Bootstrap
-        }
-        Command::RegisterBroker(ref broker) => {
-            Outcome::RegisterBroker(brokers::register(image, broker, context, out))
-        }
-        Command::UnregisterBroker { broker_id } => {
-            Outcome::UnregisterBroker(brokers::unregister(image, broker_id, context, out))
-        }
-        Command::FenceBroker { broker_id, broker_epoch } => {
-            Outcome::FenceBroker(brokers::fence(image, broker_id, broker_epoch, context, out))
-        }
-        Command::UnfenceBroker { broker_id, broker_epoch } => {
-            Outcome::UnfenceBroker(brokers::unfence(image, broker_id, broker_epoch, context, out))
-        }
-        Command::BrokerHeartbeat {
-            broker_id,
-            broker_epoch,
-            applied,
-            wish,
-            ref offline_dirs,
-            ref full_dirs,
-            ref hung_dirs,
-            ..
-        } => {
-            let heartbeat = Heartbeat {
+    let mut budget = context.budget;
+    let outcome =
+        match *command {
+            Command::Bootstrap { ref cluster_id, ref credentials } => {
+                features::bootstrap(image, cluster_id, credentials, out);
+                CommandOutcome::Bootstrap
+            }
+            Command::RegisterBroker(ref broker) => {
+                CommandOutcome::RegisterBroker(brokers::register(image, broker, context, out))
+            }
+            Command::UnregisterBroker { broker_id } => CommandOutcome::UnregisterBroker(
+                brokers::unregister(image, broker_id, context, out),
+            ),
+            Command::FenceBroker { broker_id, broker_epoch } => CommandOutcome::FenceBroker(
+                brokers::fence(image, broker_id, broker_epoch, context, out),
+            ),
+            Command::UnfenceBroker { broker_id, broker_epoch } => CommandOutcome::UnfenceBroker(
+                brokers::unfence(image, broker_id, broker_epoch, context, out),
+            ),
+            Command::BrokerHeartbeat {
                 broker_id,
                 broker_epoch,
                 applied,
-                wish,
-                offline_dirs,
-                full_dirs,
-                hung_dirs,
-            };
-            Outcome::BrokerHeartbeat(heartbeat::decide(image, &heartbeat, context, out))
-        }
-        Command::AlterPartition { broker_id, broker_epoch, ref partitions } => {
-            let broker = (broker_id, broker_epoch);
-            let results = alter_partition::decide(image, broker, partitions, context, out);
-            Outcome::AlterPartition(results)
-        }
-        Command::ReportLogs(ref request) => {
-            Outcome::ReportLogs(unclean_recovery::report_logs(image, request, context, out))
-        }
-        Command::ElectLeaders { election, partitions: ref named } => {
-            Outcome::ElectLeaders(elections::elect(image, election, named.as_deref(), context, out))
-        }
-        Command::AlterPartitionReassignments(ref request) => {
-            let results = reassignments::decide(image, request, context, out);
-            Outcome::AlterPartitionReassignments(results)
-        }
-        Command::TendPartitions { prefer } => {
-            Outcome::TendPartitions(elections::tend(image, prefer, context, out))
-        }
-        Command::BypassLinks(ref bypass) => {
-            Outcome::BypassLinks(bypass_links::decide(image, bypass, context, out))
-        }
-        Command::CreateTopics(ref request) => {
-            Outcome::CreateTopics(create_topics::decide(image, request, context, &mut purse, out))
-        }
-        Command::DeleteTopics { ref topics } => {
-            Outcome::DeleteTopics(delete_topics::decide(image, topics, &mut purse, out))
-        }
-        Command::CreatePartitions { ref topics, validate_only } => {
-            let out = if validate_only { &mut Vec::new() } else { out };
-            let results = create_partitions::decide(image, topics, context, &mut purse, out);
-            Outcome::CreatePartitions(results)
-        }
-        Command::AlterConfigs(ref request) => {
-            Outcome::AlterConfigs(alter_configs::decide(image, request, context, out))
-        }
-        Command::AllocateProducerIds { broker_id, broker_epoch } => {
-            let block = producer_ids::allocate(image, broker_id, broker_epoch, out);
-            Outcome::AllocateProducerIds(block)
-        }
-        Command::AssignReplicasToDirs { broker_id, broker_epoch, ref replicas } => {
-            let broker = (broker_id, broker_epoch);
-            let assigned = brokers::assign_replicas_to_dirs(image, broker, replicas, context, out);
-            Outcome::AssignReplicasToDirs(assigned)
-        }
-        Command::UpdateFeatures(ref request) => {
-            Outcome::UpdateFeatures(features::update(image, request, context, out))
-        }
-        Command::CreateAcls { ref acls } => {
-            Outcome::CreateAcls(acls::create(image, acls, context, out))
-        }
-        Command::DeleteAcls { ref filters } => {
-            Outcome::DeleteAcls(acls::delete(image, filters, out))
-        }
-        Command::AlterClientQuotas(ref request) => {
-            Outcome::AlterClientQuotas(client_quotas::decide(image, request, out))
-        }
-        Command::Charged(ref charged) => return decide(image, &charged.command, context),
-        Command::CreateDelegationToken(ref request) => {
-            delegation_tokens::create(image, request, context, out)
-                .map_or_else(Outcome::DelegationTokenRejected, Outcome::CreateDelegationToken)
-        }
-        Command::ChangeDelegationToken(ref request) => {
-            Outcome::ChangeDelegationToken(delegation_tokens::change(image, request, context, out))
-        }
-        Command::RemoveExpiredTokens => {
-            Outcome::RemoveExpiredTokens(delegation_tokens::remove_expired(image, context, out))
-        }
-        Command::AlterUserScramCredentials(ref request) => {
-            Outcome::AlterUserScramCredentials(scram::decide(image, request, out))
-        }
-        // These commands involve raft, so the node handles them before they get here.
-        Command::DescribeQuorum => Outcome::DescribeQuorum(QuorumStatus::default()),
-        Command::ChangeVoters(_) => {
-            Outcome::ChangeVoters(Err(ApiError::bare(ErrorCode::InvalidRequest)))
-        }
-    };
-    Decision { records, outcome, purse }
+                wish: intent,
+                ref offline_dirs,
+                ref full_dirs,
+                ref hung_dirs,
+                ..
+            } => {
+                let heartbeat = Heartbeat {
+                    broker_id,
+                    broker_epoch,
+                    applied,
+                    intent,
+                    offline_dirs,
+                    full_dirs,
+                    hung_dirs,
+                };
+                CommandOutcome::BrokerHeartbeat(heartbeat::decide(image, &heartbeat, context, out))
+            }
+            Command::AlterPartition { broker_id, broker_epoch, ref partitions } => {
+                let broker = (broker_id, broker_epoch);
+                let results = alter_partition::decide(image, broker, partitions, context, out);
+                CommandOutcome::AlterPartition(results)
+            }
+            Command::ReportLogs(ref request) => CommandOutcome::ReportLogs(
+                unclean_recovery::report_logs(image, request, context, out),
+            ),
+            Command::ElectLeaders { election, partitions: ref requested } => {
+                CommandOutcome::ElectLeaders(elections::elect(
+                    image,
+                    election,
+                    requested.as_deref(),
+                    context,
+                    out,
+                ))
+            }
+            Command::AlterPartitionReassignments(ref request) => {
+                let results = reassignments::decide(image, request, context, out);
+                CommandOutcome::AlterPartitionReassignments(results)
+            }
+            Command::TendPartitions { prefer } => CommandOutcome::TendPartitions(
+                elections::maintain_partitions(image, prefer, context, out),
+            ),
+            Command::BypassLinks(ref bypass) => {
+                CommandOutcome::BypassLinks(bypass_links::decide(image, bypass, context, out))
+            }
+            Command::CreateTopics(ref request) => CommandOutcome::CreateTopics(
+                create_topics::decide(image, request, context, &mut budget, out),
+            ),
+            Command::DeleteTopics { ref topics } => {
+                CommandOutcome::DeleteTopics(delete_topics::decide(image, topics, &mut budget, out))
+            }
+            Command::CreatePartitions { ref topics, validate_only } => {
+                let out = if validate_only { &mut Vec::new() } else { out };
+                let results = create_partitions::decide(image, topics, context, &mut budget, out);
+                CommandOutcome::CreatePartitions(results)
+            }
+            Command::AlterConfigs(ref request) => {
+                CommandOutcome::AlterConfigs(alter_configs::decide(image, request, context, out))
+            }
+            Command::AllocateProducerIds { broker_id, broker_epoch } => {
+                let block = producer_ids::allocate(image, broker_id, broker_epoch, out);
+                CommandOutcome::AllocateProducerIds(block)
+            }
+            Command::AssignReplicasToDirs { broker_id, broker_epoch, ref replicas } => {
+                let broker = (broker_id, broker_epoch);
+                let assigned =
+                    brokers::assign_replicas_to_dirs(image, broker, replicas, context, out);
+                CommandOutcome::AssignReplicasToDirs(assigned)
+            }
+            Command::UpdateFeatures(ref request) => {
+                CommandOutcome::UpdateFeatures(features::update(image, request, context, out))
+            }
+            Command::CreateAcls { ref acls } => {
+                CommandOutcome::CreateAcls(acls::create(image, acls, context, out))
+            }
+            Command::DeleteAcls { ref filters } => {
+                CommandOutcome::DeleteAcls(acls::delete(image, filters, out))
+            }
+            Command::AlterClientQuotas(ref request) => {
+                CommandOutcome::AlterClientQuotas(client_quotas::decide(image, request, out))
+            }
+            Command::Charged(ref charged) => return decide(image, &charged.command, context),
+            Command::CreateDelegationToken(ref request) => {
+                delegation_tokens::create(image, request, context, out).map_or_else(
+                    CommandOutcome::DelegationTokenRejected,
+                    CommandOutcome::CreateDelegationToken,
+                )
+            }
+            Command::ChangeDelegationToken(ref request) => CommandOutcome::ChangeDelegationToken(
+                delegation_tokens::change(image, request, context, out),
+            ),
+            Command::RemoveExpiredTokens => CommandOutcome::RemoveExpiredTokens(
+                delegation_tokens::remove_expired(image, context, out),
+            ),
+            Command::AlterUserScramCredentials(ref request) => {
+                CommandOutcome::AlterUserScramCredentials(scram::decide(image, request, out))
+            }
+            // These commands involve raft, so the node handles them before they get here.
+            Command::DescribeQuorum => CommandOutcome::DescribeQuorum(QuorumStatus::default()),
+            Command::ChangeVoters(_) => {
+                CommandOutcome::ChangeVoters(Err(ApiError::bare(ErrorCode::InvalidRequest)))
+            }
+        };
+    CommandDecision { records, outcome, budget }
 }
 
 /// Returns the registration of a broker after checking that `broker_epoch` is current.

@@ -42,7 +42,7 @@ pub enum ControllerState {
 }
 
 impl ControllerState {
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_terminated(&self) -> bool {
         matches!(self, ControllerState::Stopped | ControllerState::Failed(_))
     }
 }

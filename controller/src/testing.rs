@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol_codec::Uuid;
 
-use crate::command::{Command, NewTopic, Outcome, RegisterBroker};
+use crate::command::{Command, CommandOutcome, NewTopic, RegisterBroker};
 use crate::config::ControllerConfig;
 use crate::config_rules::{ConfigMap, ConfigRules, ElectionConfig, LeaderBalance, MetadataLimits};
 use crate::error::ApiError;
@@ -13,21 +13,21 @@ use crate::error::ControllerError;
 use crate::handle::{ControllerHandle, ControllerNode, StartError};
 use crate::image::configs::{ConfigResource, ConfigResourceType, ConfigsImage};
 use crate::peers::NoPeers;
-use crate::publisher::Listener;
+use crate::publisher::MetadataListener;
 use crate::raft::store::RaftStore;
 
 pub(crate) mod arbitrary;
 
 /// Config rules that accept every value except `bad`. `cleanup.policy` is the only list.
 #[derive(Debug, Default)]
-pub(crate) struct AnyConfig {
+pub(crate) struct TestConfigRules {
     /// The static `min.insync.replicas` of the active controller. Other nodes may have a different one.
     pub(crate) min_insync_replicas: usize,
     /// The value of every metadata limit. `None` means unlimited.
     pub(crate) metadata_limit: Option<usize>,
 }
 
-impl ConfigRules for AnyConfig {
+impl ConfigRules for TestConfigRules {
     fn validate(
         &self,
         _resource: &ConfigResource,
@@ -54,8 +54,8 @@ impl ConfigRules for AnyConfig {
     fn election(&self, configs: &ConfigsImage, topic: &str) -> ElectionConfig {
         let topic = ConfigResource::topic(topic);
         let value = |name| {
-            let of_cluster = || configs.value(&ConfigResource::default_broker(), name);
-            configs.value(&topic, name).or_else(of_cluster)
+            let cluster_default = || configs.value(&ConfigResource::default_broker(), name);
+            configs.value(&topic, name).or_else(cluster_default)
         };
         ElectionConfig {
             min_insync_replicas: value("min.insync.replicas")
@@ -65,7 +65,7 @@ impl ConfigRules for AnyConfig {
     }
 
     fn leader_balance(&self) -> LeaderBalance {
-        LeaderBalance { check_interval_ms: 300_000, prefer: true }
+        LeaderBalance { check_interval_ms: 300_000, auto_rebalance: true }
     }
 
     fn metadata_limits(&self) -> MetadataLimits {
@@ -87,15 +87,15 @@ impl ConfigRules for AnyConfig {
 }
 
 /// Starts a node without peers.
-pub(crate) fn start_alone(
+pub(crate) fn start_without_peers(
     config: ControllerConfig,
     store: Box<dyn RaftStore>,
-    listener: Listener,
+    listener: MetadataListener,
 ) -> Result<ControllerHandle, StartError> {
     ControllerNode::start(
         config,
         store,
-        Arc::new(AnyConfig::default()),
+        Arc::new(TestConfigRules::default()),
         listener,
         Arc::new(NoPeers),
     )
@@ -142,11 +142,11 @@ pub(crate) fn broker_registration(broker_id: i32) -> RegisterBroker {
 
 pub(crate) async fn register_and_unfence(handle: &ControllerHandle, broker_id: i32) -> i64 {
     let register = Command::RegisterBroker(broker_registration(broker_id));
-    let Ok(Outcome::RegisterBroker(Ok(broker_epoch))) = handle.submit(register).await else {
+    let Ok(CommandOutcome::RegisterBroker(Ok(broker_epoch))) = handle.submit(register).await else {
         panic!("not registered");
     };
     let unfence = Command::UnfenceBroker { broker_id, broker_epoch };
-    let unfenced: Result<Outcome, ControllerError> = handle.submit(unfence).await;
-    assert_eq!(unfenced, Ok(Outcome::UnfenceBroker(Ok(()))));
+    let unfenced: Result<CommandOutcome, ControllerError> = handle.submit(unfence).await;
+    assert_eq!(unfenced, Ok(CommandOutcome::UnfenceBroker(Ok(()))));
     broker_epoch
 }

@@ -71,31 +71,31 @@ fn validation(name: &str, bytes: &Bytes, rules: &ProduceRules) -> f64 {
         }
     });
     let per_record = nanos / RECORDS as f64;
-    say(&format!("{name:<34} {:>8.2} us/batch {per_record:>8.2} ns/record", nanos / 1000.0));
+    print_line(&format!("{name:<34} {:>8.2} us/batch {per_record:>8.2} ns/record", nanos / 1000.0));
     nanos
 }
 
 #[expect(clippy::print_stdout, reason = "a benchmark prints")]
-fn say(line: &str) {
+fn print_line(line: &str) {
     println!("{line}");
 }
 
 fn main() {
     let rules = ProduceRules::default();
     let plain = batch(Compression::None, 100);
-    say(&format!("{RECORDS} records of 100 bytes, {} bytes in total", plain.len()));
+    print_line(&format!("{RECORDS} records of 100 bytes, {} bytes in total", plain.len()));
     validation("none, validated", &plain, &rules);
     let crc = measure(|| {
         black_box(crc32c(black_box(&plain)));
     });
-    say(&format!("{:<34} {:>8.2} us/batch", "none, checksum alone", crc / 1000.0));
+    print_line(&format!("{:<34} {:>8.2} us/batch", "none, checksum alone", crc / 1000.0));
     let payload = plain.slice(61..);
     let walk = measure(|| {
         let records = RecordIter::new(black_box(&payload), RECORDS as i32);
         black_box(records.filter(Result::is_ok).count());
     });
     let per_record = walk / RECORDS as f64;
-    say(&format!(
+    print_line(&format!(
         "{:<34} {:>8.2} us/batch {per_record:>8.2} ns/record",
         "none, records alone",
         walk / 1000.0

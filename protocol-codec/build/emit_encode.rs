@@ -21,15 +21,15 @@ pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
             continue;
         };
         if !field.ignorable {
-            let refuse = format!(
+            let reject = format!(
                 "return Err(EncodeError::NotInVersion {{ field: \"{}\", version }});",
                 field.name
             );
             let differs = differs(field);
             if write.is_empty() {
-                writeln!(out, "if !({condition}) && {differs} {{ {refuse} }}")?;
+                writeln!(out, "if !({condition}) && {differs} {{ {reject} }}")?;
             } else {
-                writeln!(out, "if {condition} {{ {write} }} else if {differs} {{ {refuse} }}")?;
+                writeln!(out, "if {condition} {{ {write} }} else if {differs} {{ {reject} }}")?;
             }
         } else if !write.is_empty() {
             writeln!(out, "if {condition} {{ {write} }}")?;
@@ -74,7 +74,7 @@ fn write_field(context: &Context, field: &Field) -> String {
     if !field.is_option() {
         return write_plain(&field.kind, &format!("self.{name}"), false);
     }
-    let refuse = format!(
+    let reject = format!(
         "return Err(EncodeError::UnexpectedNull {{ field: \"{}\", version }});",
         field.name
     );
@@ -91,11 +91,11 @@ fn write_field(context: &Context, field: &Field) -> String {
     };
     let within = Context { first_flexible: context.first_flexible, versions: field.versions };
     let (when_null, present) = match field.nullable {
-        None => (refuse, String::new()),
+        None => (reject, String::new()),
         Some(nullable) => match within.condition(nullable) {
             None => (null, present),
             Some(condition) => (
-                format!("if {condition} {{ {null} }} else {{ {refuse} }}"),
+                format!("if {condition} {{ {null} }} else {{ {reject} }}"),
                 format!("if {condition} {{ {present} }}"),
             ),
         },
@@ -107,19 +107,19 @@ fn write_field(context: &Context, field: &Field) -> String {
 }
 
 /// Returns the statement that writes a non-null value. `expr` is the value or, in a match or loop, a reference to it.
-fn write_plain(kind: &Kind, place: &str, is_reference: bool) -> String {
+fn write_plain(kind: &Kind, expr: &str, is_reference: bool) -> String {
     let reference = if is_reference { "" } else { "&" };
     let copied = if is_reference { "*" } else { "" };
     match kind {
-        Kind::Struct(_) => format!("{place}.write(w, version)?;"),
+        Kind::Struct(_) => format!("{expr}.write(w, version)?;"),
         Kind::Array(element) => format!(
-            "w.length({place}.len(), flexible)?; for element in {reference}{place} {{ {} }}",
+            "w.length({expr}.len(), flexible)?; for element in {reference}{expr} {{ {} }}",
             write_plain(element, "element", true)
         ),
         Kind::String | Kind::Bytes | Kind::Records => {
-            format!("w.{}({reference}{place}, flexible)?;", method(kind))
+            format!("w.{}({reference}{expr}, flexible)?;", method(kind))
         }
-        kind => format!("w.{}({copied}{place});", method(kind)),
+        kind => format!("w.{}({copied}{expr});", method(kind)),
     }
 }
 

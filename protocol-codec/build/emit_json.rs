@@ -27,32 +27,32 @@ pub fn body(out: &mut String, context: &Context, s: &Struct) -> Result<()> {
 }
 
 fn write_field(field: &Field) -> String {
-    let place = format!("self.{}", ident(&field.name));
+    let expr = format!("self.{}", ident(&field.name));
     if !field.is_option() {
-        return write_plain(&field.kind, &place, false);
+        return write_plain(&field.kind, &expr, false);
     }
     let present = write_plain(&field.kind, "value", true);
-    format!("match &{place} {{ Some(value) => {{ {present} }} None => w.null() }}")
+    format!("match &{expr} {{ Some(value) => {{ {present} }} None => w.null() }}")
 }
 
-fn write_plain(kind: &Kind, place: &str, is_reference: bool) -> String {
+fn write_plain(kind: &Kind, expr: &str, is_reference: bool) -> String {
     let reference = if is_reference { "" } else { "&" };
     let copied = if is_reference { "*" } else { "" };
     match kind {
-        Kind::Struct(_) => format!("{place}.write_json(w, version);"),
+        Kind::Struct(_) => format!("{expr}.write_json(w, version);"),
         Kind::Array(element) => format!(
-            "w.begin_array(); for element in {reference}{place} {{ {} }} w.end_array();",
+            "w.begin_array(); for element in {reference}{expr} {{ {} }} w.end_array();",
             write_plain(element, "element", true)
         ),
-        Kind::String => format!("w.string({reference}{place});"),
-        Kind::Bytes => format!("w.base64({reference}{place});"),
-        Kind::Uuid => format!("w.string(&{place}.to_string());"),
-        Kind::Bool => format!("w.bool({copied}{place});"),
-        Kind::Float64 => format!("w.float({copied}{place});"),
+        Kind::String => format!("w.string({reference}{expr});"),
+        Kind::Bytes => format!("w.base64({reference}{expr});"),
+        Kind::Uuid => format!("w.string(&{expr}.to_string());"),
+        Kind::Bool => format!("w.bool({copied}{expr});"),
+        Kind::Float64 => format!("w.float({copied}{expr});"),
         // No stored structure has a records field.
         Kind::Records => "w.null();".to_owned(),
         Kind::Int8 | Kind::Int16 | Kind::Int32 | Kind::Int64 | Kind::Uint16 | Kind::Uint32 => {
-            format!("w.int(i64::from({copied}{place}));")
+            format!("w.int(i64::from({copied}{expr}));")
         }
     }
 }

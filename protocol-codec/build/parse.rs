@@ -20,7 +20,7 @@ struct Line<'a> {
 
 /// The versions of a message or a nested struct.
 #[derive(Clone, Copy)]
-struct Shape {
+struct VersionInfo {
     versions: Versions,
     first_flexible: Option<i16>,
 }
@@ -70,8 +70,8 @@ pub fn schema(module: &str, text: &str) -> Result<Schema, String> {
         }
         // A record key always has a single, non-flexible version.
         let shape = match *title {
-            "key" => Shape { versions: Versions { min: 0, max: 0 }, first_flexible: None },
-            _ => Shape { versions, first_flexible },
+            "key" => VersionInfo { versions: Versions { min: 0, max: 0 }, first_flexible: None },
+            _ => VersionInfo { versions, first_flexible },
         };
         section(&mut schema, message, shape, &mut lines)?;
     }
@@ -113,7 +113,7 @@ fn words<'a>(lines: &mut &[Line<'a>]) -> Result<Vec<&'a str>, String> {
 fn section(
     schema: &mut Schema,
     name: &str,
-    shape: Shape,
+    shape: VersionInfo,
     lines: &mut &[Line<'_>],
 ) -> Result<(), String> {
     let fields = fields(schema, shape, 1, lines)?;
@@ -127,7 +127,7 @@ fn section(
             _ => break,
         };
         *lines = rest;
-        let shape = Shape { versions, ..shape };
+        let shape = VersionInfo { versions, ..shape };
         let fields = self::fields(schema, shape, 2, lines)?;
         add_struct(schema, new_struct(name, shape, fields))?;
     }
@@ -137,7 +137,7 @@ fn section(
 /// Parses the fields at `depth` and their nested structs.
 fn fields(
     schema: &mut Schema,
-    shape: Shape,
+    shape: VersionInfo,
     depth: usize,
     lines: &mut &[Line<'_>],
 ) -> Result<Vec<Field>, String> {
@@ -149,7 +149,7 @@ fn fields(
         *lines = rest;
         let at = |e: String| format!("line {}: {e}", line.number);
         let field = field(&line.words, shape.versions).map_err(at)?;
-        let inner = Shape { versions: field.versions, ..shape };
+        let inner = VersionInfo { versions: field.versions, ..shape };
         let below = self::fields(schema, inner, depth + 1, lines)?;
         if !below.is_empty() {
             let name = match &field.kind {
@@ -167,15 +167,15 @@ fn fields(
     Ok(fields)
 }
 
-fn new_struct(name: &str, shape: Shape, fields: Vec<Field>) -> Struct {
-    let Shape { versions, first_flexible } = shape;
+fn new_struct(name: &str, shape: VersionInfo, fields: Vec<Field>) -> Struct {
+    let VersionInfo { versions, first_flexible } = shape;
     Struct { name: name.to_owned(), versions, first_flexible, fields }
 }
 
 /// Adds a struct. A request and its response may both define it, if the definitions are identical.
 fn add_struct(schema: &mut Schema, new: Struct) -> Result<(), String> {
-    match schema.structs.iter().find(|known| known.name == new.name) {
-        Some(known) if *known == new => Ok(()),
+    match schema.structs.iter().find(|existing| existing.name == new.name) {
+        Some(existing) if *existing == new => Ok(()),
         Some(_) => Err(format!("conflicting definitions of struct {}", new.name)),
         None => {
             schema.structs.push(new);

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 const NEVER: i16 = i16::MAX;
 
 /// The table entry of one API.
-struct Row {
+struct ApiInfo {
     key: ApiKey,
     name: &'static str,
     versions: RangeInclusive<i16>,
@@ -39,14 +39,14 @@ macro_rules! apis {
         }
 
         #[allow(clippy::reversed_empty_ranges, reason = "a removed API has no versions")]
-        static TABLE: &[Row] = &[
-            $(Row {
+        static TABLE: &[ApiInfo] = &[
+            $(ApiInfo {
                 key: ApiKey::$name,
                 name: stringify!($name),
                 versions: $min..=$max,
                 first_flexible: $first_flexible,
             },)*
-            $(Row {
+            $(ApiInfo {
                 key: ApiKey::$own,
                 name: stringify!($own),
                 versions: 0..=0,
@@ -215,13 +215,13 @@ impl ApiKey {
         if self != Self::ApiVersions && self.is_flexible(version) { 1 } else { 0 }
     }
 
-    fn row(self) -> Option<&'static Row> {
+    fn row(self) -> Option<&'static ApiInfo> {
         find(self.code())
     }
 }
 
 /// Looks up an API. Kafka's keys are indexes into the table, and the internal keys follow them.
-fn find(code: i16) -> Option<&'static Row> {
+fn find(code: i16) -> Option<&'static ApiInfo> {
     let index = usize::try_from(code).ok()?;
     match ApiKey::OWN.first() {
         Some(first) if code >= first.code() => {
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn removed_and_unknown_numbers_are_no_api() {
+    fn removed_and_unknown_keys_are_not_found() {
         for code in [-1, 4, 5, 6, 7, 95, 19_999, 20_004, i16::MAX, i16::MIN] {
             assert_eq!(ApiKey::from_code(code), None, "{code}");
         }

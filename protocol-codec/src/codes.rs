@@ -9,7 +9,7 @@ pub mod replica {
 }
 
 /// Special values of `timestamp` in ListOffsets.
-pub mod place {
+pub mod offset_spec {
     /// The offset after the last record.
     pub const LATEST: i64 = -1;
     /// The offset of the first record.
@@ -25,7 +25,7 @@ pub mod endpoint {
 }
 
 /// Values of `key_type` in FindCoordinator.
-pub mod coordinated {
+pub mod coordinator_type {
     /// A group of any kind.
     pub const GROUP: i8 = 0;
     /// A transactional id.

@@ -27,7 +27,7 @@ mod tests {
     use consumer_offsets::{Key, OffsetCommitKey, OffsetCommitValue, Value};
 
     #[test]
-    fn a_type_stands_before_the_key_and_a_version_before_the_value() {
+    fn key_starts_with_type_and_value_with_version() {
         let key = Key::OffsetCommit(OffsetCommitKey {
             group: "g".into(),
             topic: "t".into(),
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_is_shown_with_the_fields_of_its_version() {
+    fn json_has_only_fields_of_the_version() {
         let key = Key::OffsetCommit(OffsetCommitKey {
             group: "g".into(),
             topic: "t".into(),
@@ -69,13 +69,13 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_kafka_wrote_is_told_apart_from_damage() {
+    fn distinguishes_newer_records_from_corruption() {
         let newer_type = Bytes::from_static(&[0, 99, 0, 0]);
         assert_eq!(Key::decode(newer_type), Err(DecodeError::UnknownRecordType(99)));
         let newer_version = Bytes::from_static(&[0, 99, 0, 0]);
         let error = Value::decode(1, newer_version).unwrap_err();
         assert!(matches!(error, DecodeError::UnsupportedVersion { version: 99, .. }));
-        let damaged = Bytes::from_static(&[0, 1, 0, 9]);
-        assert!(matches!(Key::decode(damaged), Err(DecodeError::Truncated { .. })));
+        let corrupt = Bytes::from_static(&[0, 1, 0, 9]);
+        assert!(matches!(Key::decode(corrupt), Err(DecodeError::Truncated { .. })));
     }
 }

@@ -42,7 +42,7 @@ mod tests {
     use crate::StrBytes;
 
     #[test]
-    fn a_subscription_of_a_newer_client_is_read_as_the_newest_known() {
+    fn decodes_newer_subscription_as_highest_known_version() {
         let subscription = ConsumerProtocolSubscription {
             topics: vec![StrBytes::from_static("t")],
             rack_id: Some(StrBytes::from_static("r")),

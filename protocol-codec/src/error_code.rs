@@ -215,7 +215,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_lead_back_to_their_codes() {
+    fn codes_round_trip() {
         assert_eq!(ErrorCode::ALL.len(), 138);
         for code in ErrorCode::ALL {
             assert_eq!(ErrorCode::from_code(code.code()), Some(*code));

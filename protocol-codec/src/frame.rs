@@ -117,15 +117,15 @@ mod tests {
     use crate::wire::Reader;
 
     #[test]
-    fn cuts_a_stream_at_any_place() {
+    fn decodes_stream_split_at_any_position() {
         let request = heartbeat::Request { generation_id: 7, ..Default::default() };
         let encoded = encode_request(BytesMut::new(), 4, 1, Some("me"), &request).unwrap();
         let stream = [&encoded.buf[..], &encoded.buf[..]].concat();
-        for cut in 0..stream.len() {
+        for split in 0..stream.len() {
             let mut decoder = FrameDecoder::new(100);
             let mut frames = Vec::new();
             let mut buf = BytesMut::new();
-            for part in [&stream[..cut], &stream[cut..]] {
+            for part in [&stream[..split], &stream[split..]] {
                 buf.extend_from_slice(part);
                 while let Some(frame) = decoder.decode(&mut buf).unwrap() {
                     frames.push(frame);
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_lengths_that_are_negative_or_above_the_limit() {
+    fn rejects_negative_and_oversized_lengths() {
         let decode = |length: i32| {
             FrameDecoder::new(100).decode(&mut BytesMut::from(&length.to_be_bytes()[..]))
         };

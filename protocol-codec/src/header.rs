@@ -115,13 +115,13 @@ mod tests {
     }
 
     #[test]
-    fn a_client_need_not_name_itself() {
+    fn client_id_may_be_null() {
         let header = decode(b"\0\x03\0\0\0\0\0\x01\xff\xff").unwrap();
         assert_eq!((header.api_key, header.client_id), (ApiKey::Metadata, None));
     }
 
     #[test]
-    fn keys_that_nobody_knows() {
+    fn rejects_unknown_api_keys() {
         assert_eq!(decode(b"\x03\xe7\0\0"), Err(DecodeError::UnknownApi(999)));
         assert_eq!(decode(b"\0\x04\0\0\0\0\0\x01\xff\xff"), Err(DecodeError::UnknownApi(4)));
         assert_eq!(decode(b"\0"), Err(DecodeError::Truncated { wanted: 2, remaining: 1 }));

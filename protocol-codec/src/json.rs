@@ -165,18 +165,18 @@ mod tests {
         w.key("c");
         w.null();
         w.end_object();
-        let wanted = r#"{"a":[-1,0.5,null,true,{}],"b\"":"q\" b\\ n\n u\u0001 ü","c":null}"#;
-        assert_eq!(w.finish(), wanted);
+        let expected = r#"{"a":[-1,0.5,null,true,{}],"b\"":"q\" b\\ n\n u\u0001 ü","c":null}"#;
+        assert_eq!(w.finish(), expected);
     }
 
     #[test]
     fn base64_is_padded() {
-        for (bytes, wanted) in
+        for (bytes, expected) in
             [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")]
         {
             let mut w = JsonWriter::new();
             w.base64(bytes.as_bytes());
-            assert_eq!(w.finish(), format!("\"{wanted}\""));
+            assert_eq!(w.finish(), format!("\"{expected}\""));
         }
         let mut w = JsonWriter::new();
         w.base64(&[0xfb, 0xff]);

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frame_stands_before_the_structure() {
+    fn value_starts_with_envelope() {
         let record =
             MetadataRecord::FeatureLevel(FeatureLevelRecord { name: "f".into(), feature_level: 7 });
         let bytes = record.encode(0).unwrap();
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_newer_kafka_wrote_is_told_apart_from_damage() {
+    fn distinguishes_newer_records_from_corruption() {
         let decode = |bytes: &'static [u8]| MetadataRecord::decode(Bytes::from_static(bytes));
         assert_eq!(decode(b"\x02\x0c\0\x02f\0\x07\0"), Err(DecodeError::FrameVersion(2)));
         assert_eq!(decode(b"\x01\x63\0"), Err(DecodeError::UnknownRecordType(99)));

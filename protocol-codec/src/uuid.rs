@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_kafkas() {
+    fn text_matches_kafka() {
         // The pairs are those of org.apache.kafka.common.Uuid.
         assert_eq!(Uuid::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
         assert_eq!(Uuid::ONE.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_what_is_no_uuid() {
+    fn rejects_invalid_text() {
         for text in
             ["", "AAAAAAAAAAAAAAAAAAAAA", "AAAAAAAAAAAAAAAAAAAAAAA", "AAAAAAAAAAAAAAAAAAAAA+"]
         {

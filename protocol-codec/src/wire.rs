@@ -11,7 +11,7 @@ pub use error::{DecodeError, EncodeError};
 pub use reader::{
     MAX_ELEMENTS, MAX_PREALLOCATED, MAX_STRING_LENGTH, MAX_TAGS, Reader, Tag, allocation_limit,
 };
-pub use records::{Elsewhere, Records};
+pub use records::{ExternalRecords, Records};
 pub use writer::{Encoded, OpenTag, OpenTags, Splice, Writer};
 
 #[cfg(test)]

@@ -114,8 +114,8 @@ fn durable(dir: &std::path::Path) {
         let appended =
             log.append_as_leader(&batch, 0, RequiredAcks::All, 0).expect("append failed");
         let sender = sender.clone();
-        let done = move |answer: Result<storage::Durable, storage::NotDurable>| {
-            sender.send(answer.is_ok()).expect("the receiver is alive");
+        let done = move |result: Result<storage::Durable, storage::NotDurable>| {
+            sender.send(result.is_ok()).expect("the receiver is alive");
         };
         log.when_committed(appended.last_offset + 1, 0, Box::new(done));
         if round >= IN_FLIGHT {

@@ -12,16 +12,16 @@ use protocol_codec::Uuid;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use storage::fs::RealFs;
 use storage::{
-    Committed, DataDirs, DataDirsConfig, LogConfig, LogManager, LogManagerConfig, Placement,
+    CommitLimit, DataDirs, DataDirsConfig, LogConfig, LogManager, LogManagerConfig, Placement,
     RequiredAcks, TopicPartition,
 };
 
 fn main() {
-    let mut words = std::env::args().skip(1);
-    let dir = PathBuf::from(words.next().expect("a directory"));
-    let count = words.next().and_then(|word| word.parse().ok()).expect("a number");
+    let mut args = std::env::args().skip(1);
+    let dir = PathBuf::from(args.next().expect("a directory"));
+    let count = args.next().and_then(|arg| arg.parse().ok()).expect("a number");
     let mut manager = None;
-    for (epoch, step) in (0..).zip(words) {
+    for (epoch, step) in (0..).zip(args) {
         let (before, started) = (cpu(), Instant::now());
         match step.as_str() {
             "open" => manager = Some(open(&dir)),
@@ -68,14 +68,14 @@ fn write(manager: &LogManager, count: i32, epoch: i32, acks: RequiredAcks) {
         let log = manager.get_or_create(&partition, Uuid::ONE, config, Placement::Any);
         let log = log.expect("a log");
         log.become_leader(epoch);
-        log.set_committed(Committed::Alone);
+        log.set_committed(CommitLimit::SoleReplica);
         let end = log.append_as_leader(&batch, epoch, acks, now()).expect("append failed");
         if acks == RequiredAcks::All {
             let done = done.clone();
-            let told = Box::new(move |durable: Result<_, _>| {
+            let on_durable = Box::new(move |durable: Result<_, _>| {
                 done.send(durable.is_ok()).expect("the receiver is alive");
             });
-            log.when_committed(end.last_offset + 1, epoch, told);
+            log.when_committed(end.last_offset + 1, epoch, on_durable);
         }
     }
     drop(done);

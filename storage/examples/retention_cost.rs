@@ -35,8 +35,8 @@ fn main() {
     );
     println!("ratio: {:.1}", with.as_secs_f64() / without.as_secs_f64());
     let alone = slowest_append(&dir, "alone", false);
-    let beside = slowest_append(&dir, "beside", true);
-    println!("slowest append without deletion: {alone:.0?}; during deletion: {beside:.0?}");
+    let concurrent = slowest_append(&dir, "beside", true);
+    println!("slowest append without deletion: {alone:.0?}; during deletion: {concurrent:.0?}");
     RealFs.remove_dir_all(&dir).expect("failed to remove the directory");
 }
 
@@ -76,11 +76,11 @@ fn one_by_one(dir: &Path, name: &str, producer: Option<i64>) -> Duration {
 /// active segment is deleted too.
 fn slowest_append(dir: &Path, name: &str, delete: bool) -> Duration {
     let log = log(dir, name, config());
-    let over = AtomicBool::new(false);
+    let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         let appends = scope.spawn(|| {
             let (mut slowest, mut sequence) = (Duration::ZERO, 0);
-            while !over.load(Ordering::Relaxed) {
+            while !is_done.load(Ordering::Relaxed) {
                 let start = Instant::now();
                 append(&log, Some(1), sequence, OLD_MS);
                 slowest = slowest.max(start.elapsed());
@@ -100,7 +100,7 @@ fn slowest_append(dir: &Path, name: &str, delete: bool) -> Duration {
                 }
             }
         }
-        over.store(true, Ordering::Relaxed);
+        is_done.store(true, Ordering::Relaxed);
         appends.join().expect("the append thread panicked")
     })
 }

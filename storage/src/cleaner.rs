@@ -76,9 +76,9 @@ impl Default for CleanerConfig {
 
 impl CleanerConfig {
     /// Returns one thread's share of the buffers.
-    pub(crate) fn limits(&self) -> clean::Limits {
+    pub(crate) fn limits(&self) -> clean::CleanerLimits {
         let threads = self.threads.max(1);
-        clean::Limits {
+        clean::CleanerLimits {
             // Kafka's buffer is a Java array, which limits its size.
             map_bytes: (self.dedupe_buffer_size / threads as u64).min(i32::MAX as u64),
             load_factor: self.io_buffer_load_factor,

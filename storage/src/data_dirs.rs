@@ -92,7 +92,7 @@ pub enum DataDirsError {
     #[error("Cannot use the directory {}: {source}", dir.display())]
     Unusable { dir: PathBuf, source: io::Error },
     #[error("Cannot read {}: {source}{}", file.display(), source.remedy())]
-    DamagedMetaProperties { file: PathBuf, source: MetaPropertiesError },
+    CorruptMetaProperties { file: PathBuf, source: MetaPropertiesError },
     #[error(
         "Invalid cluster.id in: {}. Expected {expected}, but read {found}: the directory belongs to another cluster",
         file.display()
@@ -143,7 +143,7 @@ impl DataDirsError {
 
 /// A directory that was opened and locked.
 #[derive(Debug)]
-struct Opened {
+struct OpenedDir {
     dir: PathBuf,
     contents: Contents,
     meta: Option<MetaProperties>,
@@ -153,11 +153,11 @@ struct Opened {
 
 /// Where the cluster metadata is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MetadataHome {
+pub enum MetadataLocation {
     /// In this node's directories.
-    Here,
+    Local,
     /// On other nodes: this node is a broker only, or one of several controllers.
-    Elsewhere,
+    Remote,
 }
 
 /// A node's directories after locking and validation, before formatting.
@@ -165,8 +165,8 @@ pub enum MetadataHome {
 pub struct LockedDirs {
     config: DataDirsConfig,
     metadata_dir: PathBuf,
-    metadata: MetadataHome,
-    opened: Vec<Opened>,
+    metadata: MetadataLocation,
+    opened: Vec<OpenedDir>,
     failed: Vec<(PathBuf, DataDirsError)>,
 }
 
@@ -177,12 +177,12 @@ impl LockedDirs {
     /// Fails if a directory is locked or inconsistent, or if the metadata directory is unusable.
     pub fn lock(
         config: &DataDirsConfig,
-        metadata: MetadataHome,
+        metadata: MetadataLocation,
         fs: &dyn Fs,
     ) -> Result<Self, DataDirsError> {
         let first = config.log_dirs.first().ok_or(DataDirsError::NoneConfigured)?;
-        if let Some(twice) = check::duplicate(&config.log_dirs) {
-            return Err(DataDirsError::Duplicate(twice));
+        if let Some(duplicate) = check::duplicate(&config.log_dirs) {
+            return Err(DataDirsError::Duplicate(duplicate));
         }
         let metadata_dir = config.metadata_dir.clone().unwrap_or_else(|| first.clone());
         let mut dirs = config.log_dirs.clone();
@@ -193,15 +193,15 @@ impl LockedDirs {
         let mut failed = Vec::new();
         for dir in dirs {
             match open_dir(fs, &dir) {
-                Ok(one) => opened.push(one),
+                Ok(entry) => opened.push(entry),
                 // The node cannot run without its metadata directory.
                 Err(error) if error.is_local() && dir != metadata_dir => failed.push((dir, error)),
                 Err(error) => return Err(error),
             }
         }
-        check::belong_together(&opened, config)?;
-        check::not_formatted_over(&opened, &config.log_dirs, &metadata_dir, metadata)?;
-        let any_formatted = opened.iter().any(|one| one.meta.is_some());
+        check::check_identities(&opened, config)?;
+        check::check_contents(&opened, &config.log_dirs, &metadata_dir, metadata)?;
+        let any_formatted = opened.iter().any(|entry| entry.meta.is_some());
         if !any_formatted && !failed.is_empty() {
             // The unreadable directory may hold an existing cluster, so do not create a new one.
             return Err(failed.swap_remove(0).1);
@@ -211,31 +211,33 @@ impl LockedDirs {
 
     /// Returns the stored cluster ID, or else the configured one.
     pub fn cluster_id(&self) -> Option<&str> {
-        let stored = self.opened.iter().find_map(|one| one.meta.as_ref());
+        let stored = self.opened.iter().find_map(|entry| entry.meta.as_ref());
         stored.map(|meta| &meta.cluster_id).or(self.config.cluster_id.as_ref()).map(String::as_str)
     }
 
     /// Returns whether no node has run on these directories yet.
     fn is_new(&self) -> bool {
         match self.metadata {
-            MetadataHome::Here => !self.has_metadata(),
-            MetadataHome::Elsewhere => !self.is_metadata_dir_formatted(),
+            MetadataLocation::Local => !self.has_metadata(),
+            MetadataLocation::Remote => !self.is_metadata_dir_formatted(),
         }
     }
 
     /// Returns whether the metadata directory has a `meta.properties`.
     pub fn is_metadata_dir_formatted(&self) -> bool {
-        self.opened.iter().any(|one| one.dir == self.metadata_dir && one.meta.is_some())
+        self.opened.iter().any(|entry| entry.dir == self.metadata_dir && entry.meta.is_some())
     }
 
     /// Returns whether any directory holds a partition.
     pub fn has_logs(&self) -> bool {
-        self.opened.iter().any(|one| one.contents.a_partition.is_some())
+        self.opened.iter().any(|entry| entry.contents.sample_partition.is_some())
     }
 
     /// Returns whether the metadata directory contains cluster metadata.
     pub fn has_metadata(&self) -> bool {
-        self.opened.iter().any(|one| one.dir == self.metadata_dir && one.contents.has_metadata)
+        self.opened
+            .iter()
+            .any(|entry| entry.dir == self.metadata_dir && entry.contents.has_metadata)
     }
 
     /// Returns the ID of the metadata directory. For an unformatted directory, durably reserves one, because it may be
@@ -245,8 +247,8 @@ impl LockedDirs {
     /// `Unusable` if the reserved ID cannot be read or written.
     pub fn metadata_directory_id(&self, fs: &dyn Fs) -> Result<Uuid, DataDirsError> {
         let dir = &self.metadata_dir;
-        let formatted = self.opened.iter().find(|one| one.dir == *dir);
-        match formatted.and_then(|one| one.meta.as_ref()?.directory_id) {
+        let formatted = self.opened.iter().find(|entry| entry.dir == *dir);
+        match formatted.and_then(|entry| entry.meta.as_ref()?.directory_id) {
             Some(id) => Ok(id),
             None => reserved_id::get_or_reserve(fs, dir).map_err(|e| unusable(dir, e)),
         }
@@ -266,7 +268,7 @@ impl LockedDirs {
             None => new_id(&self.metadata_dir)?.to_string(),
         };
         self.config.cluster_id = Some(cluster_id.clone());
-        check::belong_together(&self.opened, &self.config)?;
+        check::check_identities(&self.opened, &self.config)?;
         let mut all = DataDirs {
             cluster_id,
             node_id: self.config.node_id,
@@ -288,7 +290,7 @@ impl DataDirs {
     /// # Errors
     /// The errors of [`LockedDirs::lock`] and [`LockedDirs::format`].
     pub fn open(config: &DataDirsConfig, fs: &dyn Fs) -> Result<Self, DataDirsError> {
-        LockedDirs::lock(config, MetadataHome::Here, fs)?.format(None, fs)
+        LockedDirs::lock(config, MetadataLocation::Local, fs)?.format(None, fs)
     }
 
     /// Drops the log directories but keeps them locked. Used by controller-only nodes.
@@ -308,7 +310,7 @@ impl DataDirs {
     ///
     /// A directory restored from an earlier shutdown lacks later records, and an offline or new one may mean that
     /// replicas were lost. In these cases the controller must treat the shutdown as unclean.
-    pub fn stopped_broker_epoch(&self) -> Option<i64> {
+    pub fn clean_shutdown_broker_epoch(&self) -> Option<i64> {
         let stops = self.log_dirs.iter().map(|dir| dir.clean_shutdown);
         let mut epochs = stops.map(|stop| stop.and_then(|stop| stop.broker_epoch));
         let first = epochs.next()??;
@@ -319,12 +321,12 @@ impl DataDirs {
     fn format(
         &mut self,
         fs: &dyn Fs,
-        opened: Vec<Opened>,
+        opened: Vec<OpenedDir>,
         mut failed: Vec<(PathBuf, DataDirsError)>,
     ) -> Result<(), DataDirsError> {
-        for one in opened {
-            let dir = one.dir.clone();
-            match self.format_dir(fs, one) {
+        for entry in opened {
+            let dir = entry.dir.clone();
+            match self.format_dir(fs, entry) {
                 Ok(data_dir) => self.log_dirs.push(data_dir),
                 Err(error) if error.is_local() && dir != self.metadata_dir => {
                     failed.push((dir, error));
@@ -338,9 +340,9 @@ impl DataDirs {
 
     /// Removes a dedicated metadata directory from the list and sorts the rest in config order.
     fn keep_log_dirs(&mut self, log_dirs: &[PathBuf]) -> Result<(), DataDirsError> {
-        let place = |dir: &DataDir| log_dirs.iter().position(|path| path == dir.log_dir.path());
-        self.log_dirs.retain(|dir| place(dir).is_some());
-        self.log_dirs.sort_by_key(place);
+        let position = |dir: &DataDir| log_dirs.iter().position(|path| path == dir.log_dir.path());
+        self.log_dirs.retain(|dir| position(dir).is_some());
+        self.log_dirs.sort_by_key(position);
         if self.log_dirs.iter().all(|dir| dir.log_dir.is_offline()) {
             let reasons = self.log_dirs.iter().filter_map(|dir| dir.log_dir.offline_reason());
             let reasons = reasons.collect::<Vec<_>>().join("; ");
@@ -350,9 +352,9 @@ impl DataDirs {
     }
 
     /// Creates or completes a directory's `meta.properties`, and keeps its lock.
-    fn format_dir(&mut self, fs: &dyn Fs, one: Opened) -> Result<DataDir, DataDirsError> {
-        let is_new = one.meta.is_none();
-        let mut meta = one.meta.unwrap_or_else(|| MetaProperties {
+    fn format_dir(&mut self, fs: &dyn Fs, entry: OpenedDir) -> Result<DataDir, DataDirsError> {
+        let is_new = entry.meta.is_none();
+        let mut meta = entry.meta.unwrap_or_else(|| MetaProperties {
             cluster_id: self.cluster_id.clone(),
             node_id: self.node_id,
             directory_id: None,
@@ -361,37 +363,37 @@ impl DataDirs {
             Some(id) => id,
             None => {
                 let reserved =
-                    reserved_id::read(fs, &one.dir).map_err(|e| unusable(&one.dir, e))?;
-                let id = reserved.map_or_else(|| new_id(&one.dir), Ok)?;
+                    reserved_id::read(fs, &entry.dir).map_err(|e| unusable(&entry.dir, e))?;
+                let id = reserved.map_or_else(|| new_id(&entry.dir), Ok)?;
                 meta.directory_id = Some(id);
-                meta.write(fs, &one.dir).map_err(|e| unusable(&one.dir, e))?;
-                if let Some(parent) = one.dir.parent().filter(|p| !p.as_os_str().is_empty()) {
-                    fs.sync_dir(parent).map_err(|e| unusable(&one.dir, e))?;
+                meta.write(fs, &entry.dir).map_err(|e| unusable(&entry.dir, e))?;
+                if let Some(parent) = entry.dir.parent().filter(|p| !p.as_os_str().is_empty()) {
+                    fs.sync_dir(parent).map_err(|e| unusable(&entry.dir, e))?;
                 }
                 if reserved.is_some() {
                     // The file is ignored from now on, so a failure to delete it is harmless.
-                    let _stays = reserved_id::remove(fs, &one.dir);
+                    let _ignored = reserved_id::remove(fs, &entry.dir);
                 }
                 id
             }
         };
-        if one.dir == self.metadata_dir {
+        if entry.dir == self.metadata_dir {
             self.metadata_directory_id = directory_id;
         }
         if is_new {
-            tracing::info!(dir = %one.dir.display(), cluster_id = %self.cluster_id, "Formatted");
+            tracing::info!(dir = %entry.dir.display(), cluster_id = %self.cluster_id, "Formatted");
         }
-        self.locks.push(one.lock);
+        self.locks.push(entry.lock);
         Ok(DataDir {
-            log_dir: Arc::new(LogDir::new(one.dir)),
+            log_dir: Arc::new(LogDir::new(entry.dir)),
             directory_id: Some(directory_id),
-            clean_shutdown: one.clean_shutdown,
+            clean_shutdown: entry.clean_shutdown,
             is_new,
         })
     }
 }
 
-fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<Opened, DataDirsError> {
+fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<OpenedDir, DataDirsError> {
     let failed = |error: io::Error| match error.kind() {
         io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory => {
             DataDirsError::NotADirectory(dir.to_owned())
@@ -411,11 +413,11 @@ fn open_dir(fs: &dyn Fs, dir: &Path) -> Result<Opened, DataDirsError> {
         }
         Err(source) => {
             let file = meta_file(dir);
-            return Err(DataDirsError::DamagedMetaProperties { file, source });
+            return Err(DataDirsError::CorruptMetaProperties { file, source });
         }
     };
     let clean_shutdown = clean_shutdown::read(fs, dir).map_err(failed)?;
-    Ok(Opened { dir: dir.to_owned(), contents, meta, clean_shutdown, lock })
+    Ok(OpenedDir { dir: dir.to_owned(), contents, meta, clean_shutdown, lock })
 }
 
 fn offline(dir: PathBuf, error: &DataDirsError) -> DataDir {

@@ -14,7 +14,7 @@ impl Delay {
 
     /// Returns whether the delay has elapsed. If the clock was set back, the delay restarts instead of waiting for the
     /// clock to catch up.
-    pub(crate) fn is_over(&mut self, now_ms: i64) -> bool {
+    pub(crate) fn has_elapsed(&mut self, now_ms: i64) -> bool {
         self.since_ms = self.since_ms.min(now_ms);
         now_ms.saturating_sub(self.since_ms) >= self.delay_ms
     }
@@ -25,13 +25,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_delay_is_over_in_time_wherever_the_clock_jumps() {
+    fn elapses_despite_clock_jumps() {
         let mut delay = Delay::new(1_000, 60);
-        assert!(!delay.is_over(1_059) && delay.is_over(1_060));
+        assert!(!delay.has_elapsed(1_059) && delay.has_elapsed(1_060));
         let mut delay = Delay::new(1_000_000, 60);
-        assert!(!delay.is_over(1_000_059) && !delay.is_over(7) && !delay.is_over(66));
-        assert!(delay.is_over(67));
+        assert!(!delay.has_elapsed(1_000_059) && !delay.has_elapsed(7) && !delay.has_elapsed(66));
+        assert!(delay.has_elapsed(67));
         let mut delay = Delay::new(i64::MAX, 60);
-        assert!(!delay.is_over(i64::MIN) && delay.is_over(i64::MAX));
+        assert!(!delay.has_elapsed(i64::MIN) && delay.has_elapsed(i64::MAX));
     }
 }

@@ -25,9 +25,9 @@ pub mod watch;
 mod watched;
 mod window;
 
-pub use faulty::{Fault, FaultyFs, Op, Rule};
-pub use mem::{MemFs, PowerCut, Survivors, Unsynced};
-pub(crate) use paced::PacedFs;
+pub use faulty::{Fault, FaultRule, FaultyFs, Op};
+pub use mem::{MemFs, PowerFailure, Survivors, Unsynced};
+pub(crate) use paced::ThrottledFs;
 pub use real::RealFs;
 pub(crate) use watched::WatchedFs;
 pub(crate) use window::{Crc, WINDOW_BYTES, WindowReader};
@@ -124,7 +124,7 @@ pub trait File: Debug + Send + Sync + 'static {
     /// `fdatasync`.
     fn sync_data(&self) -> io::Result<()>;
     /// Hints that writeback of this range should start, to speed up a later fsync.
-    fn write_out_soon(&self, _position: u64, _bytes: u64) {}
+    fn start_writeback(&self, _position: u64, _bytes: u64) {}
     /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Returns the size in bytes.
@@ -170,12 +170,12 @@ pub fn write_all_at(
 /// Replaces the contents of the file with `bytes`.
 pub(crate) fn write_whole(file: &dyn File, bytes: &[u8]) -> io::Result<()> {
     write_all_at(file, &mut [IoSlice::new(bytes)], 0)?;
-    end_at(file, bytes.len() as u64)
+    ensure_len(file, bytes.len() as u64)
 }
 
 /// Sets the file's length, unless it is `len` already. ext4 treats truncation to zero, even of a new file, as a
 /// replacement and writes each such file back separately on close.
-pub(crate) fn end_at(file: &dyn File, len: u64) -> io::Result<()> {
+pub(crate) fn ensure_len(file: &dyn File, len: u64) -> io::Result<()> {
     if file.len()? == len { Ok(()) } else { file.set_len(len) }
 }
 
@@ -250,7 +250,7 @@ pub(crate) fn replace_file_unsynced(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> i
 }
 
 /// Deletes a file if it exists.
-pub(crate) fn remove_if_there(fs: &dyn Fs, path: &Path) -> io::Result<()> {
+pub(crate) fn remove_if_exists(fs: &dyn Fs, path: &Path) -> io::Result<()> {
     match fs.remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -267,7 +267,7 @@ fn replace(fs: &dyn Fs, path: &Path, bytes: &[u8], sync: bool) -> io::Result<()>
         file.sync_data()?;
     } else {
         // Avoid renaming over an existing file, which makes ext4 write the new file back immediately.
-        remove_if_there(fs, path)?;
+        remove_if_exists(fs, path)?;
     }
     drop(file);
     fs.rename(temporary, path)

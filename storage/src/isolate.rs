@@ -16,9 +16,11 @@ pub(crate) fn isolated<T>(work: impl FnOnce() -> T) -> Result<T, String> {
 
 /// Runs `work`, which must leave no shared state inconsistent. If it panics, logs the panic with `operation` and
 /// returns `None`.
-pub fn attempt<T>(what: impl Display, work: impl FnOnce() -> T) -> Option<T> {
-    let done = isolated(work);
-    done.inspect_err(|reason| tracing::error!(reason, "Caught a panic in {what}; continuing")).ok()
+pub fn catch_panic<T>(operation: impl Display, work: impl FnOnce() -> T) -> Option<T> {
+    let result = isolated(work);
+    result
+        .inspect_err(|reason| tracing::error!(reason, "Caught a panic in {operation}; continuing"))
+        .ok()
 }
 
 fn message(panic: &(dyn Any + Send)) -> &str {

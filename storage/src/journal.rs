@@ -58,14 +58,14 @@ use thiserror::Error;
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
 use crate::random_id::random_uuid;
-use format::Header;
-use ledger::Ledger;
-use replay::Replayed;
-use ring::Ring;
+use format::JournalHeader;
+use ledger::DirtyTable;
+use replay::ReplayResult;
+use ring::FrameRing;
 use write::JournalFile;
 
 pub use ledger::PartitionKey;
-pub(crate) use write::{CommitError, Dirty, Frame};
+pub(crate) use write::{CommitError, DirtyRange, Frame};
 
 /// The name of the journal in the log directory. Kafka ignores plain files there.
 pub const JOURNAL_FILE: &str = "barnabas-journal";
@@ -83,17 +83,17 @@ pub enum JournalError {
          restore it, or delete it to continue with the data in the segment files",
         path.display()
     )]
-    Damaged { path: PathBuf, position: u64 },
+    Corrupt { path: PathBuf, position: u64 },
     #[error(
         "{} has the format version {version}, which only a newer release of this broker can read",
         path.display()
     )]
-    Newer { path: PathBuf, version: u32 },
+    UnsupportedVersion { path: PathBuf, version: u32 },
 }
 
 /// The result of opening and replaying a journal.
 #[derive(Debug, Default)]
-pub struct Started {
+pub struct JournalStartup {
     /// `None` if the journal is disabled.
     pub journal: Option<Arc<Journal>>,
     /// The durable end offset of each partition before the restart.
@@ -111,7 +111,7 @@ pub struct Journal {
     path: PathBuf,
     /// Held while a frame is written and fsynced. Taken before `dirty_table`.
     file: Mutex<JournalFile>,
-    ledger: Mutex<Ledger>,
+    dirty_table: Mutex<DirtyTable>,
 }
 
 impl Journal {
@@ -125,15 +125,15 @@ impl Journal {
     pub fn start(
         fs: &Arc<dyn Fs>,
         dir: &Arc<LogDir>,
-        was_clean_stop: bool,
+        was_clean_shutdown: bool,
         capacity: Option<u64>,
-    ) -> Result<Started, JournalError> {
+    ) -> Result<JournalStartup, JournalError> {
         let path = dir.path().join(JOURNAL_FILE);
         let failed = |source| JournalError::Io { path: path.clone(), source };
         let found = replay::read_header(&**fs, &path)?;
         let was_open = found.is_some_and(|header| header.is_open);
-        let mut replayed = Replayed { next_sequence: 1, ..Replayed::default() };
-        let generation = match found.filter(|_| was_open && !was_clean_stop) {
+        let mut replayed = ReplayResult { next_sequence: 1, ..ReplayResult::default() };
+        let generation = match found.filter(|_| was_open && !was_clean_shutdown) {
             Some(header) => {
                 replayed = replay::replay(&**fs, dir.path(), &path, header)?;
                 header.generation
@@ -144,24 +144,24 @@ impl Journal {
             // Invalidate the replayed bytes, because their segments may change from now on. The durable end offsets
             // stay valid across another power failure.
             let bytes_from = replayed.next_sequence;
-            let header = Header { is_open: capacity.is_some(), generation, bytes_from };
+            let header = JournalHeader { is_open: capacity.is_some(), generation, bytes_from };
             write::rewrite_header(&**fs, &path, header).map_err(failed)?;
         }
         let durable_ends = replayed.durable_ends();
-        let Replayed { ends, frames, next_sequence, segments, bytes_written } = replayed;
+        let ReplayResult { ends, frames, next_sequence, segments, bytes_written } = replayed;
         let journal = capacity.map(|capacity| {
             let filled = replay::filled_bytes(&**fs, &path);
             let tail = frames.first().map_or(next_sequence, |first| first.sequence);
-            let ring = Ring::found(capacity.max(CAPACITY_MIN), filled, frames);
+            let ring = FrameRing::with_frames(capacity.max(CAPACITY_MIN), filled, frames);
             Arc::new(Self {
                 fs: Arc::clone(fs),
                 dir: Arc::clone(dir),
                 path: path.clone(),
                 file: Mutex::new(JournalFile::new(generation, was_open)),
-                ledger: Mutex::new(Ledger::replayed(ring, tail, next_sequence, &ends)),
+                dirty_table: Mutex::new(DirtyTable::replayed(ring, tail, next_sequence, &ends)),
             })
         });
-        Ok(Started { journal, durable_ends, segments, bytes_written })
+        Ok(JournalStartup { journal, durable_ends, segments, bytes_written })
     }
 
     pub(crate) fn dir(&self) -> &LogDir {
@@ -171,42 +171,42 @@ impl Journal {
     /// Returns the sequence number of the newest durable frame. The segments already contain all bytes of the frames up
     /// to it.
     pub(crate) fn last_sequence(&self) -> u64 {
-        self.ledger.lock().last_sequence()
+        self.dirty_table.lock().last_sequence()
     }
 
     /// Records that the partition's segments durably contain its bytes of all frames up to `sequence`.
-    pub(crate) fn settled(&self, key: PartitionKey, sequence: u64) {
-        self.ledger.lock().settled(key, sequence);
+    pub(crate) fn mark_flushed(&self, key: PartitionKey, sequence: u64) {
+        self.dirty_table.lock().mark_flushed(key, sequence);
     }
 
     /// Records that the partition's segments are durable up to `durable_end`. The next frame persists this.
-    pub(crate) fn note(&self, key: PartitionKey, topic: &Arc<str>, durable_end: i64) {
-        self.ledger.lock().note(key, topic, durable_end);
+    pub(crate) fn note_durable_end(&self, key: PartitionKey, topic: &Arc<str>, durable_end: i64) {
+        self.dirty_table.lock().note_durable_end(key, topic, durable_end);
     }
 
     /// Stops tracking a deleted partition.
     pub(crate) fn remove(&self, key: PartitionKey) {
-        self.ledger.lock().remove(key);
+        self.dirty_table.lock().remove(key);
     }
 
-    pub(crate) fn is_in_debt(&self, key: PartitionKey) -> bool {
-        self.ledger.lock().is_in_debt(key)
+    pub(crate) fn is_dirty(&self, key: PartitionKey) -> bool {
+        self.dirty_table.lock().is_dirty(key)
     }
 
     /// Returns the dirty partitions, oldest first.
-    pub(crate) fn debtors(&self) -> Vec<PartitionKey> {
-        self.ledger.lock().debtors()
+    pub(crate) fn dirty_partitions(&self) -> Vec<PartitionKey> {
+        self.dirty_table.lock().dirty_partitions()
     }
 
     /// Returns whether dirty partitions should be flushed to free space.
     pub(crate) fn is_half_full(&self) -> bool {
-        let ledger = self.ledger.lock();
-        ledger.ring.used() > ledger.ring.capacity() / 2
+        let table = self.dirty_table.lock();
+        table.ring.used() > table.ring.capacity() / 2
     }
 
     /// Returns whether any durable end offset has yet to be written.
-    pub(crate) fn has_notes(&self) -> bool {
-        self.ledger.lock().has_unwritten()
+    pub(crate) fn has_unwritten_ends(&self) -> bool {
+        self.dirty_table.lock().has_unwritten()
     }
 }
 

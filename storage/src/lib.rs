@@ -43,21 +43,21 @@ pub mod topic_partition;
 
 pub use cleaner::{CleanerConfig, CleanerStatus};
 pub use data_dirs::log_dir::LogDir;
-pub use data_dirs::{DataDirs, DataDirsConfig, DataDirsError, LockedDirs, MetadataHome};
+pub use data_dirs::{DataDirs, DataDirsConfig, DataDirsError, LockedDirs, MetadataLocation};
 pub use inspect::scrub::{ScrubConfig, Scrubber};
-pub use isolate::attempt;
+pub use isolate::catch_panic;
 pub use journal::JournalError;
 pub use log::Log;
-pub use log::append::{AppendError, Appended, RequiredAcks};
+pub use log::append::{AppendError, AppendInfo, RequiredAcks};
 pub use log::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
-pub use log::high_watermark::{Committed, Durable, NotDurable};
+pub use log::high_watermark::{CommitLimit, Durable, NotDurable};
 pub use log::producer_state::admission::Admission;
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
 pub use log::producer_state::{
     MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
 };
-pub use log::read::{FileRegion, ReadError, Slices};
-pub use log::together::together;
+pub use log::read::{FileRegion, LogSlices, ReadError};
+pub use log::together::with_group_commit;
 pub use log::transactions::{CommittedRead, EndTransaction};
 pub use log_manager::cleaner_threads::CleanerClock;
 pub use log_manager::{

@@ -97,15 +97,15 @@ use crate::journal::{Journal, PartitionKey};
 use crate::segment::kept::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 use crate::topic_partition::TopicPartition;
-use checkpoint::Checkpointed;
+use checkpoint::CheckpointState;
 use config::LogConfig;
-use end_mark::{End, EndMark};
-use high_watermark::{OnHighWatermark, Waiters};
+use end_mark::{AtomicLogEnd, LogEnd};
+use high_watermark::{CommitWaiters, OnHighWatermark};
 use leader_epoch_cache::{EpochEndOffset, EpochEntry};
 use producer_state::ProducerStateEntry;
 use retention::DeletedFiles;
 use sync_queue::{QueueState, SyncQueue};
-use writer::{CountedProducers, Names, Writer};
+use writer::{CountedProducers, DirEntryState, Writer};
 
 pub use crate::segment::open_files::OpenFiles;
 pub use writer::Unwritable;
@@ -141,7 +141,7 @@ pub struct Log {
     context: LogContext,
     config: ArcSwap<LogConfig>,
     segments: ArcSwap<Vec<Arc<Segment>>>,
-    end: EndMark,
+    end: AtomicLogEnd,
     log_start_offset: AtomicI64,
     high_watermark: AtomicI64,
     /// The first unstable offset, or `i64::MAX`. See
@@ -150,7 +150,7 @@ pub struct Log {
     durable_end: AtomicI64,
     recovery_point: AtomicI64,
     /// The first offset not yet compacted, or -1 if the log has never been cleaned.
-    clean_point: AtomicI64,
+    first_dirty_offset: AtomicI64,
     /// See [`Log::set_replicas_in_sync`].
     replicas_in_sync: AtomicBool,
     /// Held during an fsync and by operations that must not overlap one. Taken before `writer`.
@@ -159,12 +159,12 @@ pub struct Log {
     /// `sync_lock` and before `writer`.
     file_lock: Mutex<()>,
     writer: IoMutex<Writer>,
-    waiters: Mutex<Waiters>,
+    waiters: Mutex<CommitWaiters>,
     queue_state: QueueState,
     /// The reason why this log rejects appends, independently of its directory.
     failed: OnceLock<String>,
     deleted_files: Mutex<Vec<DeletedFiles>>,
-    checkpointed: Mutex<Checkpointed>,
+    checkpointed: Mutex<CheckpointState>,
     on_high_watermark: RwLock<Option<OnHighWatermark>>,
 }
 
@@ -181,7 +181,7 @@ impl Log {
         let segment_dir = context.segment_dir(&path);
         let active = Arc::new(Segment::new(Arc::clone(&segment_dir), 0));
         let mut writer = Writer::new(Arc::clone(&active), 0);
-        writer.names = Names::MISSING;
+        writer.names = DirEntryState::MISSING;
         let log =
             Self::assemble(context, topic_partition, segment_dir, config, vec![active], writer);
         let log = Arc::new(log);
@@ -224,7 +224,7 @@ impl Log {
         mut writer: Writer,
     ) -> Self {
         let active = &writer.active;
-        let end = End::of_segment(writer.next_offset, active.base_offset(), active.size());
+        let end = LogEnd::of_segment(writer.next_offset, active.base_offset(), active.size());
         let start = segments.first().map_or(0, |segment| segment.base_offset());
         writer.producers.on_high_watermark(writer.high_watermark);
         writer.counted_producers =
@@ -238,13 +238,13 @@ impl Log {
             context,
             config: ArcSwap::from_pointee(config),
             segments: ArcSwap::from_pointee(segments),
-            end: EndMark::new(end),
+            end: AtomicLogEnd::new(end),
             log_start_offset: AtomicI64::new(start),
             high_watermark: AtomicI64::new(writer.high_watermark),
             first_unstable: AtomicI64::new(first_unstable),
             durable_end: AtomicI64::new(end.offset),
             recovery_point: AtomicI64::new(end.offset),
-            clean_point: AtomicI64::new(-1),
+            first_dirty_offset: AtomicI64::new(-1),
             replicas_in_sync: AtomicBool::new(true),
             sync_lock: Mutex::new(()),
             file_lock: Mutex::new(()),
@@ -311,13 +311,13 @@ impl Log {
 
     /// Runs `operation` on the segment list. Retries if it fails and the list has changed, because the files of removed
     /// segments can no longer be opened.
-    fn look_at_segments<T, E>(
+    fn with_segments<T, E>(
         &self,
-        look: impl Fn(&[Arc<Segment>]) -> Result<T, E>,
+        operation: impl Fn(&[Arc<Segment>]) -> Result<T, E>,
     ) -> Result<T, E> {
         loop {
             let segments = self.segments.load();
-            let found = look(&segments);
+            let found = operation(&segments);
             if found.is_ok() || Arc::ptr_eq(&segments, &self.segments.load()) {
                 return found;
             }
@@ -402,17 +402,17 @@ impl Log {
     }
 
     /// Runs `work`. If it panics, fails the log and all its waiters.
-    fn isolated<T>(&self, doing: &str, work: impl FnOnce() -> T) -> Option<T> {
-        isolated(work).inspect_err(|reason| self.panicked(doing, reason)).ok()
+    fn isolated<T>(&self, activity: &str, work: impl FnOnce() -> T) -> Option<T> {
+        isolated(work).inspect_err(|reason| self.panicked(activity, reason)).ok()
     }
 
-    fn panicked(&self, doing: &str, reason: &str) {
-        self.fail(&format!("a panic while it was {doing}: {reason}"));
+    fn panicked(&self, activity: &str, reason: &str) {
+        self.fail(&format!("a panic while it was {activity}: {reason}"));
         self.fail_waiters();
     }
 
     /// Logs `error` if it indicates corruption, and returns it.
-    fn note_damage(&self, error: SegmentError) -> SegmentError {
+    fn log_if_corrupt(&self, error: SegmentError) -> SegmentError {
         if let SegmentError::Corrupt { .. } = &error {
             tracing::error!(log = %self.topic_partition, %error, "Log is corrupt");
         }

@@ -64,11 +64,11 @@ use crate::log::{Log, LogContext};
 use crate::segment::open_files::OpenFiles;
 use cleaning::Cleaners;
 use delete::PendingRemoval;
-use lost::Lost;
+use lost::LostLog;
 use tick::{TickSchedule, Ticker};
 
 pub use create::{CreateLogError, Placement};
-pub use delete::{DeleteLogError, Stray};
+pub use delete::{DeleteLogError, StrayLog};
 pub use describe::{LogDescription, LogDirDescription};
 pub use open::OpenError;
 pub use report::{FailedLog, RecoveryProgress, RecoveryReport};
@@ -77,7 +77,7 @@ pub use truncate::Truncation;
 
 /// Number of logs from which the whole file system is synced instead of each log. Every fsync flushes the disk cache,
 /// even if there is nothing to write.
-const SYNC_TOGETHER_LOGS_MIN: usize = 32;
+const SYNCFS_LOGS_MIN: usize = 32;
 
 /// Configuration of a [`LogManager`], with Kafka's defaults.
 #[derive(Clone, Debug)]
@@ -132,7 +132,7 @@ impl Default for LogManagerConfig {
 pub struct LogManager {
     config: LogManagerConfig,
     dirs: Vec<ManagedDir>,
-    logs: RwLock<Logs>,
+    logs: RwLock<LogTable>,
     open_files: OpenFiles,
     producer_count: Arc<AtomicUsize>,
     schedule: Mutex<TickSchedule>,
@@ -182,17 +182,17 @@ impl ManagedDir {
 
     /// Returns whether to sync the whole file system for this many logs. That is slower for a few logs, because it also
     /// waits for unrelated data.
-    fn syncs_together(&self, logs: usize) -> bool {
-        logs >= SYNC_TOGETHER_LOGS_MIN && self.is_online() && self.fs().can_sync_all()
+    fn should_sync_filesystem(&self, logs: usize) -> bool {
+        logs >= SYNCFS_LOGS_MIN && self.is_online() && self.fs().can_sync_all()
     }
 
     /// Makes the whole log directory durable and returns whether that succeeded. An I/O error takes the directory
     /// offline, because it cannot be attributed to a file. Running out of file descriptors does not.
-    fn sync_together(&self) -> bool {
+    fn sync_filesystem(&self) -> bool {
         let sync = || self.fs().sync_all(self.log_dir().path());
         let synced = self.context.open_files.with_descriptor(sync);
         if let Err(error) = &synced {
-            self.log_dir().judge_write_error(error, "cannot sync");
+            self.log_dir().handle_write_error(error, "cannot sync");
         }
         synced.is_ok()
     }
@@ -200,11 +200,11 @@ impl ManagedDir {
 
 /// The open, failed and missing logs by partition.
 #[derive(Debug, Default)]
-struct Logs {
-    by_partition: HashMap<TopicPartition, Entry>,
+struct LogTable {
+    by_partition: HashMap<TopicPartition, LogEntry>,
     failed: HashMap<TopicPartition, FailedLog>,
     /// Partition directories that were missing at startup and have not been requested since.
-    lost: HashMap<TopicPartition, Vec<Lost>>,
+    lost: HashMap<TopicPartition, Vec<LostLog>>,
     /// Partitions whose deletion waits for a hung directory, with the index of that directory.
     deleting: HashMap<TopicPartition, usize>,
     /// Number of logs in each log directory.
@@ -212,7 +212,7 @@ struct Logs {
 }
 
 #[derive(Debug, Clone)]
-struct Entry {
+struct LogEntry {
     log: Arc<Log>,
     /// `None` if `partition.metadata` is corrupt, or Kafka did not write one.
     topic_id: Option<Uuid>,
@@ -220,11 +220,11 @@ struct Entry {
     dir: usize,
     /// The broker has requested this log since startup. Until then retention and compaction skip it, because its topic
     /// may not exist and its config is unknown.
-    is_wanted: bool,
+    is_claimed: bool,
 }
 
-impl Logs {
-    fn insert(&mut self, partition: TopicPartition, entry: Entry) {
+impl LogTable {
+    fn insert(&mut self, partition: TopicPartition, entry: LogEntry) {
         let dir = entry.dir;
         let replaced = self.by_partition.insert(partition, entry);
         assert!(replaced.is_none(), "a partition has one log");
@@ -233,7 +233,7 @@ impl Logs {
         }
     }
 
-    fn remove(&mut self, partition: &TopicPartition) -> Option<Entry> {
+    fn remove(&mut self, partition: &TopicPartition) -> Option<LogEntry> {
         let entry = self.by_partition.remove(partition)?;
         if let Some(count) = self.counts.get_mut(entry.dir) {
             *count -= 1;
@@ -306,8 +306,8 @@ impl LogManager {
     }
 
     /// Returns the number of sealed segment files that the scrub found corrupt.
-    pub fn damaged_files(&self) -> usize {
-        self.log_dirs().map(|dir| dir.sealed().damaged_files()).sum()
+    pub fn corrupt_files(&self) -> usize {
+        self.log_dirs().map(|dir| dir.sealed().corrupt_files()).sum()
     }
 
     /// Returns how many truncations have removed committed records since the process started.
@@ -316,10 +316,10 @@ impl LogManager {
     }
 
     /// Stops counting corrupt files that no longer exist.
-    pub(crate) fn forget_removed_damage(&self) {
+    pub(crate) fn prune_corrupt_files(&self) {
         for dir in &self.dirs {
-            let is_there = |file: &Path| dir.fs().exists(file).unwrap_or(true);
-            dir.log_dir().sealed().retain_damaged(is_there);
+            let exists = |file: &Path| dir.fs().exists(file).unwrap_or(true);
+            dir.log_dir().sealed().retain_corrupt(exists);
         }
     }
 

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_differ_and_never_look_like_an_option() {
+    fn ids_are_unique_and_never_start_with_dash() {
         let ids: Vec<Uuid> = (0..500).map(|_| random_uuid().unwrap()).collect();
         assert_eq!(ids.iter().collect::<HashSet<_>>().len(), ids.len());
         assert!(ids.iter().all(|id| !id.to_string().starts_with('-')));

@@ -30,8 +30,8 @@ use protocol_codec::records::BatchHeader;
 use thiserror::Error;
 
 use crate::files::names::LOG_SUFFIX;
-use crate::fs::{File, Fs, OpenMode, end_at, write_all_at};
-use aborted::Aborted;
+use crate::fs::{File, Fs, OpenMode, ensure_len, write_all_at};
+use aborted::TxnIndexState;
 use indexes::Indexes;
 use kept::{SegmentDir, SegmentFiles};
 use open_files::{Handle, OpenFile};
@@ -59,14 +59,14 @@ pub(crate) struct TimestampOffset {
 
 /// The fields of an appended batch that the indexes need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BatchFacts {
+pub(crate) struct BatchInfo {
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) max_timestamp: i64,
     pub(crate) size: u64,
 }
 
-impl From<&BatchHeader> for BatchFacts {
+impl From<&BatchHeader> for BatchInfo {
     fn from(header: &BatchHeader) -> Self {
         Self {
             base_offset: header.base_offset,
@@ -92,7 +92,7 @@ pub(crate) struct Segment {
     /// When this process first checked whether to roll the segment.
     created_ms: OnceLock<i64>,
     indexes: RwLock<Indexes>,
-    aborted: RwLock<Aborted>,
+    aborted: RwLock<TxnIndexState>,
 }
 
 /// Returns `offset` relative to `base_offset`, if it fits in an index entry. Kafka reads the field as signed, so only
@@ -114,7 +114,7 @@ impl Segment {
             size: AtomicU64::new(0),
             created_ms: OnceLock::new(),
             indexes: RwLock::new(Indexes::empty(base_offset, true)),
-            aborted: RwLock::new(Aborted::NONE),
+            aborted: RwLock::new(TxnIndexState::NONE),
         }
     }
 
@@ -129,7 +129,7 @@ impl Segment {
         segment.size = AtomicU64::new(metadata.len);
         segment.has_file = AtomicBool::new(true);
         segment.indexes = RwLock::new(Indexes::empty(base_offset, false));
-        segment.aborted = RwLock::new(Aborted::OnDisk);
+        segment.aborted = RwLock::new(TxnIndexState::OnDisk);
         Ok(segment)
     }
 
@@ -201,7 +201,7 @@ impl Segment {
         self.files.open(&self.log, &|| {
             let file = fs.open(&self.path(LOG_SUFFIX), OpenMode::Create)?;
             // Discard any contents left by an earlier log with the same name.
-            end_at(&*file, self.size())?;
+            ensure_len(&*file, self.size())?;
             Ok(file)
         })?;
         self.has_file.store(true, Ordering::Release);
@@ -216,21 +216,21 @@ impl Segment {
         &self,
         fs: &dyn Fs,
         parts: &mut [IoSlice<'_>],
-        batches: &[BatchFacts],
+        batches: &[BatchInfo],
         index_interval_bytes: u64,
     ) -> Result<(), WriteError> {
         let mut position = self.size.load(Ordering::Relaxed);
         let size: u64 = batches.iter().map(|batch| batch.size).sum();
         debug_assert_eq!(parts.iter().map(|part| part.len() as u64).sum::<u64>(), size);
         debug_assert!(batches.iter().all(|batch| batch.base_offset >= self.base_offset));
-        let file = self.open(fs).map_err(|error| WriteError { error, cut_back: true })?;
+        let file = self.open(fs).map_err(|error| WriteError { error, rolled_back: true })?;
         if let Err(error) = write_all_at(&*file, parts, position) {
-            let cut_back = file.set_len(position).is_ok();
-            return Err(WriteError { error, cut_back });
+            let rolled_back = file.set_len(position).is_ok();
+            return Err(WriteError { error, rolled_back });
         }
         let mut indexes = self.indexes.write();
         for batch in batches {
-            indexes.note(self.base_offset, batch, position, index_interval_bytes);
+            indexes.add_batch(self.base_offset, batch, position, index_interval_bytes);
             position += batch.size;
         }
         drop(indexes);
@@ -270,5 +270,5 @@ impl std::fmt::Display for Segment {
 pub(crate) struct WriteError {
     pub(crate) error: io::Error,
     /// Whether the file was truncated back to its previous size.
-    pub(crate) cut_back: bool,
+    pub(crate) rolled_back: bool,
 }

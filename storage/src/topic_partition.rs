@@ -66,10 +66,10 @@ mod tests {
     }
 
     #[test]
-    fn other_names_are_refused() {
-        let refused =
+    fn rejects_invalid_directory_names() {
+        let invalid =
             ["orders", "orders-", "-0", "orders-03", "orders-+1", "orders-1x", "a/b-1", "..-1x"];
-        for name in refused {
+        for name in invalid {
             assert_eq!(TopicPartition::from_dir_name(name), None, "{name}");
         }
         assert_eq!(TopicPartition::from_dir_name("t-0.abc-delete"), None);

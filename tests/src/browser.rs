@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::environment::workspace;
-use crate::process::PATIENCE;
+use crate::process::TEST_TIMEOUT;
 
 const PICTURE_BYTES_MAX: usize = 60_000;
 
@@ -31,8 +31,8 @@ const type = (field, text) => { field.value = text; for (const kind of ["input",
 #[derive(Debug)]
 pub struct Browser {
     process: Child,
-    asked: ChildStdin,
-    said: Receiver<Value>,
+    stdin: ChildStdin,
+    messages: Receiver<Value>,
     tab: String,
     last_id: u64,
     _profile: TempDir,
@@ -63,27 +63,27 @@ impl Browser {
             .stdout(Stdio::piped())
             .spawn()
             .expect("failed to start a shell");
-        let asked = process.stdin.take().expect("stdin is piped");
+        let stdin = process.stdin.take().expect("stdin is piped");
         let stdout = process.stdout.take().expect("stdout is piped");
-        let (heard, said) = channel();
+        let (sender, messages) = channel();
         std::thread::spawn(move || {
             for message in BufReader::new(stdout).split(0).map_while(Result::ok) {
                 let message = serde_json::from_slice(&message).expect("Chromium sends JSON");
-                if heard.send(message).is_err() {
+                if sender.send(message).is_err() {
                     return;
                 }
             }
         });
         let mut browser =
-            Self { process, asked, said, tab: String::new(), last_id: 0, _profile: profile };
-        let targets = browser.ask("Target.getTargets", json!({}));
+            Self { process, stdin, messages, tab: String::new(), last_id: 0, _profile: profile };
+        let targets = browser.call("Target.getTargets", json!({}));
         let targets = targets["targetInfos"].as_array().expect("a list of tabs");
-        let tab = targets.iter().find(|one| one["type"] == "page").expect("a tab");
+        let tab = targets.iter().find(|target| target["type"] == "page").expect("a tab");
         let attach = json!({ "targetId": tab["targetId"], "flatten": true });
-        let session = browser.ask("Target.attachToTarget", attach)["sessionId"].clone();
+        let session = browser.call("Target.attachToTarget", attach)["sessionId"].clone();
         browser.tab = session.as_str().expect("a session").to_owned();
-        browser.ask("Page.enable", json!({}));
-        browser.ask("Page.navigate", json!({ "url": address }));
+        browser.call("Page.enable", json!({}));
+        browser.call("Page.navigate", json!({ "url": address }));
         browser.wait_for("Page.loadEventFired");
         browser
     }
@@ -96,20 +96,20 @@ impl Browser {
         let expression = format!("(async () => {{ {HELPERS} {script} }})()");
         let parameters =
             json!({ "expression": expression, "awaitPromise": true, "returnByValue": true });
-        let mut answer = self.ask("Runtime.evaluate", parameters);
-        assert!(answer.get("exceptionDetails").is_none(), "{script}: {answer}");
-        answer["result"]["value"].take()
+        let mut response = self.call("Runtime.evaluate", parameters);
+        assert!(response.get("exceptionDetails").is_none(), "{script}: {response}");
+        response["result"]["value"].take()
     }
 
     /// Saves a screenshot to `docs/pictures`.
     ///
     /// # Panics
     /// If the screenshot fails, or is too large for the documentation.
-    pub fn picture(&mut self, name: &str, height: u32) {
+    pub fn screenshot(&mut self, name: &str, height: u32) {
         let size =
             json!({ "width": 1100, "height": height, "deviceScaleFactor": 1, "mobile": false });
-        self.ask("Emulation.setDeviceMetricsOverride", size);
-        let picture = self.ask("Page.captureScreenshot", json!({ "format": "png" }));
+        self.call("Emulation.setDeviceMetricsOverride", size);
+        let picture = self.call("Page.captureScreenshot", json!({ "format": "png" }));
         let picture = BASE64_STANDARD.decode(picture["data"].as_str().expect("a picture"));
         let picture = picture.expect("Chromium writes base64");
         assert!(picture.len() < PICTURE_BYTES_MAX, "{name} has {} bytes", picture.len());
@@ -117,30 +117,30 @@ impl Browser {
         std::fs::write(path, picture).expect("docs/pictures exists");
     }
 
-    fn ask(&mut self, method: &str, params: Value) -> Value {
+    fn call(&mut self, method: &str, params: Value) -> Value {
         self.last_id += 1;
         let id = self.last_id;
         let mut request = json!({ "id": id, "method": method, "params": params });
         if !self.tab.is_empty() {
             request["sessionId"] = json!(self.tab);
         }
-        self.asked.write_all(format!("{request}\0").as_bytes()).expect("Chromium is running");
-        let mut answer = self.hear(method, &|message| message["id"] == id);
-        assert!(answer.get("error").is_none(), "{method}: {answer}");
-        answer["result"].take()
+        self.stdin.write_all(format!("{request}\0").as_bytes()).expect("Chromium is running");
+        let mut response = self.receive_matching(method, &|message| message["id"] == id);
+        assert!(response.get("error").is_none(), "{method}: {response}");
+        response["result"].take()
     }
 
     fn wait_for(&mut self, event: &str) {
-        self.hear(event, &|message| message["method"] == event);
+        self.receive_matching(event, &|message| message["method"] == event);
     }
 
-    fn hear(&self, what: &str, is_it: &dyn Fn(&Value) -> bool) -> Value {
+    fn receive_matching(&self, label: &str, matches: &dyn Fn(&Value) -> bool) -> Value {
         loop {
-            let message = self.said.recv_timeout(PATIENCE);
+            let message = self.messages.recv_timeout(TEST_TIMEOUT);
             let message = message.unwrap_or_else(|error| {
-                panic!("no response from Chromium to {what} ({error}); is it installed?")
+                panic!("no response from Chromium to {label} ({error}); is it installed?")
             });
-            if is_it(&message) {
+            if matches(&message) {
                 return message;
             }
         }

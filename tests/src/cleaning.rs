@@ -7,16 +7,17 @@ use std::sync::Arc;
 
 use storage::fs::RealFs;
 use storage::{
-    CleanerClock, Committed, DataDirs, DataDirsConfig, Log, LogConfig, LogManager, LogManagerConfig,
+    CleanerClock, CommitLimit, DataDirs, DataDirsConfig, Log, LogConfig, LogManager,
+    LogManagerConfig,
 };
 
 use crate::environment::{kafka_libs, workspace};
 
 /// A cleaner clock that is fixed at a time in ms.
 #[derive(Clone, Copy, Debug)]
-pub struct At(pub i64);
+pub struct FixedClock(pub i64);
 
-impl CleanerClock for At {
+impl CleanerClock for FixedClock {
     fn wall_ms(&self) -> i64 {
         self.0
     }
@@ -48,16 +49,16 @@ pub fn open_logs(dir: &Path, config: LogConfig, now_ms: i64) -> Arc<LogManager> 
 /// Makes a log the leader and only replica of its partition, as a broker does from the metadata.
 pub fn lead_alone(log: &Arc<Log>, leader_epoch: i32) {
     log.become_leader(leader_epoch);
-    log.set_committed(Committed::Alone);
+    log.set_committed(CommitLimit::SoleReplica);
 }
 
 /// Returns the command that runs Kafka's cleaner. Its per-directory arguments are passed in `args`, or line by line on
 /// standard input.
 #[must_use]
-pub fn kafkas_cleaner(jvm: &[&str], words: &[String], settings: &[(&str, &str)]) -> Command {
+pub fn kafka_cleaner(jvm: &[&str], args: &[String], settings: &[(&str, &str)]) -> Command {
     let mut command = Command::new("java");
     command.args(jvm).args(["-cp", &kafka_libs()]);
-    command.arg(workspace().join("tests/java/Clean.java")).args(words).arg("--");
+    command.arg(workspace().join("tests/java/Clean.java")).args(args).arg("--");
     command.args(settings.iter().map(|(name, value)| format!("{name}={value}")));
     command
 }

@@ -9,30 +9,30 @@ use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use crate::process::PATIENCE;
+use crate::process::TEST_TIMEOUT;
 use crate::secured::{Access, Login};
 use transport::Transport;
 
 mod transport;
 
 /// The connect and read timeout of [`call_once`].
-const ASK_PATIENCE: Duration = Duration::from_secs(2);
+const CALL_ONCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends one request on a new connection to a broker that may be dead, frozen or not ready. Returns `None` if there is
 /// no response.
-pub fn ask<R: Request>(bootstrap: &str, version: i16, request: &R) -> Option<R::Response> {
-    ask_as(None, bootstrap, version, request)
+pub fn call_once<R: Request>(bootstrap: &str, version: i16, request: &R) -> Option<R::Response> {
+    call_once_as(None, bootstrap, version, request)
 }
 
 /// Like [`call_once`], with optional credentials for a secured listener.
-pub fn ask_as<R: Request>(
+pub fn call_once_as<R: Request>(
     access: Option<&Access>,
     bootstrap: &str,
     version: i16,
     request: &R,
 ) -> Option<R::Response> {
     let address = bootstrap.parse().expect("an address");
-    let mut client = Client::try_connect(&address, access, ASK_PATIENCE).ok()?;
+    let mut client = Client::try_connect(&address, access, CALL_ONCE_TIMEOUT).ok()?;
     client.try_send(version, request, |_| {}).ok()?;
     client.receive::<R>(version)
 }
@@ -53,7 +53,7 @@ impl Client {
     #[must_use]
     pub fn connect(bootstrap: &str) -> Self {
         let address = bootstrap.parse().expect("an address");
-        Self::try_connect(&address, None, PATIENCE).expect("the broker listens")
+        Self::try_connect(&address, None, TEST_TIMEOUT).expect("the broker listens")
     }
 
     /// Connects and authenticates to a secured listener.
@@ -63,7 +63,7 @@ impl Client {
     #[must_use]
     pub fn connect_as(access: &Access, bootstrap: &str) -> Self {
         let address = bootstrap.parse().expect("an address");
-        Self::try_connect(&address, Some(access), PATIENCE)
+        Self::try_connect(&address, Some(access), TEST_TIMEOUT)
             .expect("failed to connect and authenticate")
     }
 
@@ -78,43 +78,47 @@ impl Client {
         let socket = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
         bind(&socket, &SocketAddr::from((source, 0))).expect("an address of this machine");
         connect(&socket, &address).expect("the broker listens");
-        Self::over(TcpStream::from(socket), None, PATIENCE).expect("a connection")
+        Self::from_stream(TcpStream::from(socket), None, TEST_TIMEOUT).expect("a connection")
     }
 
     fn try_connect(
         address: &SocketAddr,
         access: Option<&Access>,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Self> {
-        Self::over(TcpStream::connect_timeout(address, patience)?, access, patience)
+        Self::from_stream(TcpStream::connect_timeout(address, timeout)?, access, timeout)
     }
 
-    fn over(stream: TcpStream, access: Option<&Access>, patience: Duration) -> io::Result<Self> {
+    fn from_stream(
+        stream: TcpStream,
+        access: Option<&Access>,
+        timeout: Duration,
+    ) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(patience))?;
+        stream.set_read_timeout(Some(timeout))?;
         let stream = Transport::new(stream, access)?;
         let mut client = Self { stream, client_id: "it".to_owned(), correlation_id: 0 };
         if let Some(login) = access.and_then(|access| access.login.as_ref()) {
-            client.log_in(login)?;
+            client.authenticate(login)?;
         }
         Ok(client)
     }
 
     /// Authenticates with SASL PLAIN, using the newest API versions.
-    fn log_in(&mut self, login: &Login) -> io::Result<()> {
+    fn authenticate(&mut self, login: &Login) -> io::Result<()> {
         assert_eq!(login.mechanism, "PLAIN", "the wire client supports only PLAIN");
-        let refused = |why: String| io::Error::new(io::ErrorKind::PermissionDenied, why);
+        let rejected = |reason: String| io::Error::new(io::ErrorKind::PermissionDenied, reason);
         let ended = || io::Error::from(io::ErrorKind::UnexpectedEof);
         let handshake = sasl_handshake::Request { mechanism: "PLAIN".into() };
         self.try_send(1, &handshake, |_| {})?;
-        let answer = self.receive::<sasl_handshake::Request>(1).ok_or_else(ended)?;
-        if answer.error_code != 0 {
-            return Err(refused(format!("{answer:?}")));
+        let response = self.receive::<sasl_handshake::Request>(1).ok_or_else(ended)?;
+        if response.error_code != 0 {
+            return Err(rejected(format!("{response:?}")));
         }
         let auth_bytes = Bytes::from(format!("\0{}\0{}", login.user, login.password));
         self.try_send(2, &sasl_authenticate::Request { auth_bytes }, |_| {})?;
-        let answer = self.receive::<sasl_authenticate::Request>(2).ok_or_else(ended)?;
-        if answer.error_code == 0 { Ok(()) } else { Err(refused(format!("{answer:?}"))) }
+        let response = self.receive::<sasl_authenticate::Request>(2).ok_or_else(ended)?;
+        if response.error_code == 0 { Ok(()) } else { Err(rejected(format!("{response:?}"))) }
     }
 
     /// Sets the `client.id` of later requests.
@@ -179,12 +183,12 @@ impl Client {
 
     /// Returns whether data has arrived or the broker has closed the connection.
     #[must_use]
-    pub fn has_answer(&self) -> bool {
+    pub fn has_response(&self) -> bool {
         let socket = self.stream.socket();
         socket.set_nonblocking(true).expect("a socket");
-        let has_answer = socket.peek(&mut [0]).is_ok();
+        let is_readable = socket.peek(&mut [0]).is_ok();
         socket.set_nonblocking(false).expect("a socket");
-        has_answer
+        is_readable
     }
 
     /// Shuts down the sending side. Responses can still be received.
@@ -212,8 +216,9 @@ impl Client {
     /// If the broker closes the connection.
     pub fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request);
-        let answer = self.receive::<R>(version);
-        answer.unwrap_or_else(|| panic!("{} {version}: the broker closed the connection", R::NAME))
+        let response = self.receive::<R>(version);
+        response
+            .unwrap_or_else(|| panic!("{} {version}: the broker closed the connection", R::NAME))
     }
 
     /// Sends a request and reads its response. Returns `None` if the broker closes the connection.

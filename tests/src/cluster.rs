@@ -15,7 +15,7 @@ use crate::barnabas::{Barnabas, Node};
 use crate::clock::Clock;
 use crate::network::{self, Network};
 use crate::ports::free_port;
-use crate::process::PATIENCE;
+use crate::process::TEST_TIMEOUT;
 use crate::secured::Access;
 
 /// The ids of the nodes.
@@ -25,7 +25,7 @@ pub const NODES: [i32; 3] = [1, 2, 3];
 pub const REDIRECT_KEY: &str = "barnabas.shutdown.redirect.ms";
 
 /// Interval between polls, to keep their load low.
-const PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How much of each node's log a failed test prints.
 const LINES_PRINTED: usize = 80;
@@ -34,14 +34,14 @@ const LINES_PRINTED: usize = 80;
 ///
 /// # Panics
 /// On timeout. `condition` describes the awaited state in the message.
-pub fn wait_until<T>(what: &str, mut answer: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+pub fn wait_until<T>(condition: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
-        if let Some(found) = answer() {
+        if let Some(found) = poll() {
             return found;
         }
-        assert!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");
-        std::thread::sleep(PAUSE);
+        assert!(Instant::now() < deadline, "{condition}: not within {TEST_TIMEOUT:?}");
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -54,7 +54,7 @@ struct Member {
     clock: Clock,
     broker: Option<Barnabas>,
     /// The output of its previous process.
-    said: String,
+    last_output: String,
 }
 
 /// Three nodes, each with a data directory of its own.
@@ -89,14 +89,14 @@ impl Cluster {
             let runner: Vec<&str> = runner.iter().map(String::as_str).collect();
             let node = configured(Node::new().at(&address(id)).run_by(&runner), id, &controllers);
             let controller = controllers[index(id)].clone();
-            let serves = node.bootstrap();
+            let client_address = node.bootstrap();
             let node = properties.iter().fold(node, |node, (key, value)| {
                 node.with(
                     key,
-                    &value.replace("{address}", &serves).replace("{quorum}", &controller),
+                    &value.replace("{address}", &client_address).replace("{quorum}", &controller),
                 )
             });
-            Member { node, controller, clock, broker: None, said: String::new() }
+            Member { node, controller, clock, broker: None, last_output: String::new() }
         };
         let members = NODES.map(member).into();
         Self { members, network, access: None }
@@ -104,7 +104,7 @@ impl Cluster {
 
     /// Makes the harness authenticate its own requests with `access`.
     #[must_use]
-    pub fn asked_by(mut self, access: Access) -> Self {
+    pub fn with_access(mut self, access: Access) -> Self {
         self.access = Some(access);
         self
     }
@@ -206,7 +206,7 @@ impl Cluster {
     pub fn kill(&mut self, id: i32) {
         let mut broker = self.take(id);
         broker.process().kill();
-        self.members[index(id)].said = broker.process().output();
+        self.members[index(id)].last_output = broker.process().output();
     }
 
     /// Stops a node with SIGTERM. The controlled shutdown must succeed.
@@ -234,7 +234,7 @@ impl Cluster {
     pub fn wait_until_stopped(&mut self, id: i32) {
         let mut broker = self.take(id);
         let status = broker.process().wait_for_end();
-        self.members[index(id)].said = broker.process().output();
+        self.members[index(id)].last_output = broker.process().output();
         assert!(status.success(), "the controlled shutdown of node {id} ended with {status}");
     }
 
@@ -301,8 +301,8 @@ impl Drop for Cluster {
         for (id, member) in NODES.iter().zip(&mut self.members) {
             let now = member.broker.as_mut().map(|broker| broker.process().output());
             let state = if now.is_some() { "is running" } else { "is stopped" };
-            let said = format!("{}{}", member.said, now.unwrap_or_default());
-            let lines: Vec<&str> = said.lines().collect();
+            let output = format!("{}{}", member.last_output, now.unwrap_or_default());
+            let lines: Vec<&str> = output.lines().collect();
             let newest = &lines[lines.len().saturating_sub(LINES_PRINTED)..];
             eprintln!("--- node {id} {state}; its output:\n{}", newest.join("\n"));
         }

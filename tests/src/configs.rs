@@ -23,8 +23,8 @@ pub fn set(client: &mut Client, (resource_type, name): (i8, &str), configs: &[(&
         resource_name: name.into(),
         configs: configs.iter().map(config).collect(),
     };
-    let answer = client.call(1, &Request { resources: vec![resource], validate_only: false });
-    assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
+    let response = client.call(1, &Request { resources: vec![resource], validate_only: false });
+    assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses[0].error_message);
 }
 
 /// Sets a cluster-wide default broker config.

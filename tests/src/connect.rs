@@ -43,8 +43,8 @@ impl Connect {
     #[must_use]
     pub fn new(bootstrap: &str, directory: &Path) -> Self {
         let address = format!("127.0.0.1:{}", free_port());
-        let places = format!("bootstrap.servers={bootstrap}\nlisteners=http://{address}\n");
-        std::fs::write(directory.join("worker.properties"), places + PROPERTIES)
+        let addresses = format!("bootstrap.servers={bootstrap}\nlisteners=http://{address}\n");
+        std::fs::write(directory.join("worker.properties"), addresses + PROPERTIES)
             .expect("failed to write worker.properties");
         Self { directory: directory.to_owned(), address }
     }
@@ -86,8 +86,8 @@ impl Connect {
             self.file().display()
         );
         wait_until("the worker accepts the connector", || {
-            let answer = self.put("/connectors/file/config", &config)?;
-            answer.starts_with("HTTP/1.1 201").then_some(())
+            let response = self.put("/connectors/file/config", &config)?;
+            response.starts_with("HTTP/1.1 201").then_some(())
         });
     }
 
@@ -98,8 +98,8 @@ impl Connect {
         let head =
             head + &format!("Content-Type: application/json\r\nContent-Length: {length}\r\n");
         stream.write_all(format!("{head}\r\n{body}").as_bytes()).ok()?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).ok()?;
-        Some(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        Some(response)
     }
 }

@@ -6,20 +6,20 @@ use protocol_codec::ErrorCode;
 use protocol_codec::messages::find_coordinator;
 
 use crate::client::Client;
-use crate::process::PATIENCE;
+use crate::process::TEST_TIMEOUT;
 
 /// The key types of FindCoordinator.
-pub const OF_GROUP: i8 = 0;
-pub const OF_TRANSACTION: i8 = 1;
-pub const OF_SHARE: i8 = 2;
+pub const GROUP_KEY_TYPE: i8 = 0;
+pub const TRANSACTION_KEY_TYPE: i8 = 1;
+pub const SHARE_KEY_TYPE: i8 = 2;
 
 /// Calls `attempt` until it returns a value, or returns `None` on timeout. There is no event to wait for instead.
-pub fn eventually<T>(mut ask: impl FnMut() -> Option<T>) -> Option<T> {
-    let deadline = Instant::now() + PATIENCE;
+pub fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> Option<T> {
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while Instant::now() < deadline {
-        let answer = ask();
-        if answer.is_some() {
-            return answer;
+        let result = attempt();
+        if result.is_some() {
+            return result;
         }
     }
     None
@@ -28,8 +28,8 @@ pub fn eventually<T>(mut ask: impl FnMut() -> Option<T>) -> Option<T> {
 /// Returns whether clients retry after this error: the coordinator is loading, or a transaction's markers are still
 /// being written.
 #[must_use]
-pub fn is_passing(code: i16) -> bool {
-    let passing = [
+pub fn is_transient(code: i16) -> bool {
+    let transient = [
         ErrorCode::ConcurrentTransactions,
         ErrorCode::CoordinatorLoadInProgress,
         ErrorCode::CoordinatorNotAvailable,
@@ -37,15 +37,15 @@ pub fn is_passing(code: i16) -> bool {
         // A leader returns this to older producers when it cannot reach the coordinator.
         ErrorCode::NotEnoughReplicas,
     ];
-    passing.iter().any(|passing| passing.code() == code)
+    transient.iter().any(|transient| transient.code() == code)
 }
 
 /// Retries while the error code is transient, and returns the final code.
 ///
 /// # Panics
 /// On timeout.
-pub fn settled(mut ask: impl FnMut() -> i16) -> i16 {
-    eventually(|| Some(ask()).filter(|code| !is_passing(*code)))
+pub fn retry_transient(mut attempt: impl FnMut() -> i16) -> i16 {
+    eventually(|| Some(attempt()).filter(|code| !is_transient(*code)))
         .expect("timed out retrying a transient error")
 }
 

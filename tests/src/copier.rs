@@ -25,6 +25,6 @@ pub fn copy(bootstrap: &str, count: usize, protocol: &str) -> Process {
 /// If they cannot be read.
 #[must_use]
 pub fn copied(bootstrap: &str) -> Vec<String> {
-    let told = output_of(&mut copier(&["tell", bootstrap]), "").ok();
-    told.lines().map(str::to_owned).collect()
+    let output = output_of(&mut copier(&["tell", bootstrap]), "").ok();
+    output.lines().map(str::to_owned).collect()
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::process::{PATIENCE, Process};
+use crate::process::{Process, TEST_TIMEOUT};
 
 /// Calls `_IOR('X', 125, __u32)` with `EXT4_GOING_FLAGS_NOLOGFLUSH`. It uses Python, because this crate has no unsafe
 /// code. The `ismount` check keeps it from shutting down the machine's own disk if the mount is missing.
@@ -95,7 +95,7 @@ impl LoopDisk {
     /// # Panics
     /// If the old mount is still held after a minute.
     pub fn restore_power(&self) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         run(Command::new("umount").arg(self.path()));
         self.mount();
         while !self.has_power() {

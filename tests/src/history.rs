@@ -18,186 +18,189 @@ use std::collections::{BTreeMap, HashMap};
 
 /// Identifies a record by its producer and its sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Value {
+pub struct RecordId {
     pub producer: u32,
     pub number: u64,
 }
 
 /// A record and its partition.
-pub type Sent = (i32, Value);
+pub type SentRecord = (i32, RecordId);
 
 /// An event that a client observed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum Observation {
     /// A producer's record was acknowledged at this offset. In a transaction, this counts only after the commit.
-    Acknowledged { partition: i32, offset: i64, value: Value },
+    Acknowledged { partition: i32, offset: i64, value: RecordId },
     /// A consumer that started at the beginning and never seeks received this record.
-    Read { partition: i32, offset: i64, value: Value },
+    Read { partition: i32, offset: i64, value: RecordId },
     /// A group member saw this committed offset.
     Committed { partition: i32, offset: i64 },
     /// The transaction with these records was aborted, or its commit was never requested.
-    Aborted(Vec<Sent>),
+    Aborted(Vec<SentRecord>),
     /// The commit of these records was requested, but its outcome is unknown.
-    Undecided(Vec<Sent>),
+    Undecided(Vec<SentRecord>),
 }
 
 /// The final committed records of each partition, by offset.
-pub type Logs = BTreeMap<i32, BTreeMap<i64, Value>>;
+pub type Logs = BTreeMap<i32, BTreeMap<i64, RecordId>>;
 
 /// A violation of the consistency guarantees.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Contradiction {
+pub enum Anomaly {
     /// An acknowledged record is missing.
-    Lost { partition: i32, offset: i64, value: Value },
+    Lost { partition: i32, offset: i64, value: RecordId },
     /// An acknowledged record is at a different offset.
-    Moved { partition: i32, offset: i64, value: Value, found: i64 },
+    Moved { partition: i32, offset: i64, value: RecordId, found: i64 },
     /// A record appears twice.
-    Doubled { partition: i32, value: Value, offsets: [i64; 2] },
+    Duplicated { partition: i32, value: RecordId, offsets: [i64; 2] },
     /// A producer's records are not in the order in which it sent them.
-    Disordered { partition: i32, offset: i64, before: Value, value: Value },
+    Reordered { partition: i32, offset: i64, before: RecordId, value: RecordId },
     /// A consumer received a record that is not in the final log.
-    TakenBack { partition: i32, offset: i64, value: Value },
+    PhantomRead { partition: i32, offset: i64, value: RecordId },
     /// A consumer skipped a record.
-    Unseen { partition: i32, offset: i64, value: Value },
+    Skipped { partition: i32, offset: i64, value: RecordId },
     /// A consumer received an offset again.
     ReadAgain { partition: i32, offset: i64, after: i64 },
     /// A group's committed offset decreased.
     CommitWentBack { partition: i32, offset: i64, after: i64 },
     /// A record of an aborted transaction is visible.
-    NotAborted { partition: i32, value: Value },
+    NotAborted { partition: i32, value: RecordId },
     /// One record of a transaction is visible and another is missing.
-    Torn { there: Sent, missing: Sent },
+    Torn { present: SentRecord, missing: SentRecord },
     /// The copier committed this record's offset, but the record is not in the copy.
-    NotCopied { partition: i32, value: Value },
+    NotCopied { partition: i32, value: RecordId },
     /// The copy has a record that is not in the source.
-    CopiedFromNowhere { partition: i32, value: Value },
+    NotInSource { partition: i32, value: RecordId },
 }
 
 /// Returns all anomalies between the clients' observations, one list per client, and the final logs.
 #[must_use]
-pub fn contradictions(clients: &[Vec<Told>], logs: &Logs) -> Vec<Contradiction> {
+pub fn find_anomalies(clients: &[Vec<Observation>], logs: &Logs) -> Vec<Anomaly> {
     let mut found = Vec::new();
-    let mut places: HashMap<Sent, i64> = HashMap::new();
+    let mut offsets: HashMap<SentRecord, i64> = HashMap::new();
     for (partition, log) in logs {
-        check_log(*partition, log, &mut places, &mut found);
+        check_log(*partition, log, &mut offsets, &mut found);
     }
-    for notes in clients {
-        let mut client =
-            Client { logs, places: &places, read: HashMap::new(), stood: HashMap::new() };
-        found.extend(notes.iter().flat_map(|told| client.check(told)));
+    for history in clients {
+        let mut client = ClientChecker {
+            logs,
+            offsets: &offsets,
+            read: HashMap::new(),
+            committed: HashMap::new(),
+        };
+        found.extend(history.iter().flat_map(|event| client.check(event)));
     }
     found
 }
 
 /// Returns all anomalies of a finished copy, which must have each record once and in its producer's order.
 #[must_use]
-pub fn contradictions_of_copy(logs: &Logs, copy: &Logs) -> Vec<Contradiction> {
+pub fn find_copy_anomalies(logs: &Logs, copy: &Logs) -> Vec<Anomaly> {
     let mut found = Vec::new();
-    let [mut places, mut copies] = [HashMap::new(), HashMap::new()];
+    let [mut offsets, mut copies] = [HashMap::new(), HashMap::new()];
     for (partition, log) in logs {
-        check_log(*partition, log, &mut places, &mut Vec::new());
+        check_log(*partition, log, &mut offsets, &mut Vec::new());
     }
     for (partition, log) in copy {
         check_log(*partition, log, &mut copies, &mut found);
     }
-    let lacks = |of: &HashMap<Sent, i64>, all: &HashMap<Sent, i64>| {
-        let mut lacking: Vec<Sent> =
+    let lacks = |of: &HashMap<SentRecord, i64>, all: &HashMap<SentRecord, i64>| {
+        let mut lacking: Vec<SentRecord> =
             all.keys().filter(|sent| !of.contains_key(sent)).copied().collect();
         lacking.sort_unstable();
         lacking
     };
-    let not_copied = lacks(&copies, &places).into_iter();
-    found
-        .extend(not_copied.map(|(partition, value)| Contradiction::NotCopied { partition, value }));
-    let from_nowhere = lacks(&places, &copies).into_iter();
-    found.extend(
-        from_nowhere
-            .map(|(partition, value)| Contradiction::CopiedFromNowhere { partition, value }),
-    );
+    let not_copied = lacks(&copies, &offsets).into_iter();
+    found.extend(not_copied.map(|(partition, value)| Anomaly::NotCopied { partition, value }));
+    let extra = lacks(&offsets, &copies).into_iter();
+    found.extend(extra.map(|(partition, value)| Anomaly::NotInSource { partition, value }));
     found
 }
 
 /// Checks a log for duplicates and reordering, and records each value's first offset in `offsets`.
 fn check_log(
     partition: i32,
-    log: &BTreeMap<i64, Value>,
-    places: &mut HashMap<Sent, i64>,
-    found: &mut Vec<Contradiction>,
+    log: &BTreeMap<i64, RecordId>,
+    offsets: &mut HashMap<SentRecord, i64>,
+    found: &mut Vec<Anomaly>,
 ) {
-    let mut newest: HashMap<u32, Value> = HashMap::new();
+    let mut newest: HashMap<u32, RecordId> = HashMap::new();
     for (&offset, &value) in log {
-        if let Some(&first) = places.get(&(partition, value)) {
-            found.push(Contradiction::Doubled { partition, value, offsets: [first, offset] });
+        if let Some(&first) = offsets.get(&(partition, value)) {
+            found.push(Anomaly::Duplicated { partition, value, offsets: [first, offset] });
             continue;
         }
-        places.insert((partition, value), offset);
+        offsets.insert((partition, value), offset);
         if let Some(before) = newest.insert(value.producer, value).filter(|before| *before > value)
         {
-            found.push(Contradiction::Disordered { partition, offset, before, value });
+            found.push(Anomaly::Reordered { partition, offset, before, value });
         }
     }
 }
 
 /// The state of checking one client's observations.
-struct Client<'a> {
+struct ClientChecker<'a> {
     logs: &'a Logs,
-    places: &'a HashMap<Sent, i64>,
+    offsets: &'a HashMap<SentRecord, i64>,
     /// The last offset read from each partition.
     read: HashMap<i32, i64>,
     /// The last committed offset seen for each partition.
-    stood: HashMap<i32, i64>,
+    committed: HashMap<i32, i64>,
 }
 
-impl Client<'_> {
-    fn check(&mut self, told: &Told) -> Vec<Contradiction> {
-        match *told {
-            Told::Acknowledged { partition, offset, value } => {
-                match self.places.get(&(partition, value)) {
-                    None => vec![Contradiction::Lost { partition, offset, value }],
+impl ClientChecker<'_> {
+    fn check(&mut self, event: &Observation) -> Vec<Anomaly> {
+        match *event {
+            Observation::Acknowledged { partition, offset, value } => {
+                match self.offsets.get(&(partition, value)) {
+                    None => vec![Anomaly::Lost { partition, offset, value }],
                     // The acknowledgement of a duplicate has no offset.
                     Some(&found) if offset >= 0 && found != offset => {
-                        vec![Contradiction::Moved { partition, offset, value, found }]
+                        vec![Anomaly::Moved { partition, offset, value, found }]
                     }
                     Some(_) => Vec::new(),
                 }
             }
-            Told::Read { partition, offset, value } => self.check_read(partition, offset, value),
-            Told::Committed { partition, offset } => {
-                let after = self.stood.insert(partition, offset).filter(|after| *after > offset);
-                let went_back = |after| Contradiction::CommitWentBack { partition, offset, after };
+            Observation::Read { partition, offset, value } => {
+                self.check_read(partition, offset, value)
+            }
+            Observation::Committed { partition, offset } => {
+                let after =
+                    self.committed.insert(partition, offset).filter(|after| *after > offset);
+                let went_back = |after| Anomaly::CommitWentBack { partition, offset, after };
                 after.map(went_back).into_iter().collect()
             }
-            Told::Aborted(ref records) => {
-                let there = records.iter().filter(|sent| self.places.contains_key(sent));
+            Observation::Aborted(ref records) => {
+                let present = records.iter().filter(|sent| self.offsets.contains_key(sent));
                 let not_aborted =
-                    |&(partition, value): &Sent| Contradiction::NotAborted { partition, value };
-                there.map(not_aborted).collect()
+                    |&(partition, value): &SentRecord| Anomaly::NotAborted { partition, value };
+                present.map(not_aborted).collect()
             }
-            Told::Undecided(ref records) => {
-                let find = |is_there| {
+            Observation::Undecided(ref records) => {
+                let find = |is_present| {
                     let mut records = records.iter();
-                    records.find(|sent| self.places.contains_key(sent) == is_there).copied()
+                    records.find(|sent| self.offsets.contains_key(sent) == is_present).copied()
                 };
                 let torn = find(true).zip(find(false));
-                torn.map(|(there, missing)| Contradiction::Torn { there, missing })
+                torn.map(|(present, missing)| Anomaly::Torn { present, missing })
                     .into_iter()
                     .collect()
             }
         }
     }
 
-    fn check_read(&mut self, partition: i32, offset: i64, value: Value) -> Vec<Contradiction> {
+    fn check_read(&mut self, partition: i32, offset: i64, value: RecordId) -> Vec<Anomaly> {
         let after = self.read.insert(partition, offset).unwrap_or(-1);
         if after >= offset {
-            return vec![Contradiction::ReadAgain { partition, offset, after }];
+            return vec![Anomaly::ReadAgain { partition, offset, after }];
         }
         let Some(log) = self.logs.get(&partition) else {
-            return vec![Contradiction::TakenBack { partition, offset, value }];
+            return vec![Anomaly::PhantomRead { partition, offset, value }];
         };
-        let unseen = |(&offset, &value)| Contradiction::Unseen { partition, offset, value };
-        let mut found: Vec<_> = log.range(after + 1..offset).map(unseen).collect();
+        let skipped = |(&offset, &value)| Anomaly::Skipped { partition, offset, value };
+        let mut found: Vec<_> = log.range(after + 1..offset).map(skipped).collect();
         if log.get(&offset) != Some(&value) {
-            found.push(Contradiction::TakenBack { partition, offset, value });
+            found.push(Anomaly::PhantomRead { partition, offset, value });
         }
         found
     }

@@ -81,9 +81,9 @@ impl Kafka {
         started: impl FnOnce(f64),
     ) -> Self {
         let StoppedKafka { directory, port } = format(jvm, &self::features(features), properties);
-        let begun = Instant::now();
+        let launched = Instant::now();
         let process = run(&directory, jvm);
-        started(begun.elapsed().as_secs_f64());
+        started(launched.elapsed().as_secs_f64());
         Self { process, directory, port }
     }
 
@@ -99,7 +99,7 @@ impl Kafka {
     /// If it does not exit in time.
     #[must_use]
     pub fn stop(mut self) -> StoppedKafka {
-        self.process.tell("stop");
+        self.process.write_line("stop");
         let _ = self.process.wait_for_end();
         StoppedKafka { directory: self.directory, port: self.port }
     }
@@ -131,14 +131,14 @@ fn features(levels: &'static [&'static str]) -> Vec<&'static str> {
 }
 
 /// Formats a new directory with these extra `kafka-storage.sh format` arguments.
-fn format(jvm: &[&str], words: &[&str], properties: &[(&str, &str)]) -> StoppedKafka {
+fn format(jvm: &[&str], args: &[&str], properties: &[(&str, &str)]) -> StoppedKafka {
     let directory = tempfile::tempdir().expect("the temporary directory is writable");
     let port = free_port();
     let config = write_files(&directory, port, properties);
     let format = java(&directory, jvm)
         .args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"])
         .arg(&config)
-        .args(words)
+        .args(args)
         .output()
         .expect("java is installed");
     assert!(
@@ -155,8 +155,8 @@ impl StoppedKafka {
     /// # Panics
     /// If the tool rejects them.
     #[must_use]
-    pub fn formatted(words: &[&str], properties: &[(&str, &str)]) -> Self {
-        format(SMALL, words, properties)
+    pub fn formatted(args: &[&str], properties: &[(&str, &str)]) -> Self {
+        format(SMALL, args, properties)
     }
 
     /// Starts the broker.

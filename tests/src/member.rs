@@ -12,7 +12,7 @@ pub struct Member {
     pub id: String,
     pub epoch: i32,
     subscription: Subscription,
-    has: Vec<TopicPartitions>,
+    assignment: Vec<TopicPartitions>,
 }
 
 #[derive(Debug)]
@@ -25,7 +25,13 @@ impl Member {
     #[must_use]
     pub fn new(group: &str, id: &str, topic: &str) -> Self {
         let subscription = Subscription::Topic(topic.into());
-        Self { group: group.to_owned(), id: id.to_owned(), epoch: 0, subscription, has: Vec::new() }
+        Self {
+            group: group.to_owned(),
+            id: id.to_owned(),
+            epoch: 0,
+            subscription,
+            assignment: Vec::new(),
+        }
     }
 
     /// Creates a member that subscribes to a regular expression.
@@ -50,7 +56,7 @@ impl Member {
             rebalance_timeout_ms: if joins { 60_000 } else { -1 },
             subscribed_topic_names,
             subscribed_topic_regex,
-            topic_partitions: Some(self.has.clone()),
+            topic_partitions: Some(self.assignment.clone()),
             ..Request::default()
         }
     }
@@ -59,12 +65,12 @@ impl Member {
     ///
     /// # Panics
     /// If the response has an error.
-    pub fn beat(&mut self, client: &mut Client) -> Response {
+    pub fn heartbeat(&mut self, client: &mut Client) -> Response {
         let response = client.call(1, &self.request());
         assert_eq!(response.error_code, 0, "{response:?}");
         self.epoch = response.member_epoch;
         if let Some(assignment) = &response.assignment {
-            self.has = assignment.topic_partitions.clone();
+            self.assignment = assignment.topic_partitions.clone();
         }
         response
     }
@@ -77,11 +83,11 @@ impl Member {
 
     #[must_use]
     pub fn has(&self, partition: i32) -> bool {
-        self.partitions().any(|one| one == partition)
+        self.partitions().any(|assigned| assigned == partition)
     }
 
     /// Returns the assigned partitions.
     pub fn partitions(&self) -> impl Iterator<Item = i32> {
-        self.has.iter().flat_map(|topic| topic.partitions.iter().copied())
+        self.assignment.iter().flat_map(|topic| topic.partitions.iter().copied())
     }
 }

@@ -12,9 +12,9 @@ pub fn scrape(address: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the listener is open");
     write!(stream, "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         .expect("failed to send the request");
-    let mut said = String::new();
-    stream.read_to_string(&mut said).expect("failed to read the response");
-    said
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("failed to read the response");
+    response
 }
 
 /// Returns the value of a sample, given its name and labels exactly as they appear in the text.

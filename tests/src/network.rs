@@ -88,12 +88,12 @@ impl Network {
     }
 
     /// Disconnects a node from all other nodes and clients.
-    pub fn cut_off(&self, number: i32) {
+    pub fn disconnect(&self, number: i32) {
         ip(&format!("link set node{number} nomaster"));
     }
 
     /// Drops the packets from one node to another, but not in the opposite direction.
-    pub fn silence(&self, from: i32, to: i32) {
+    pub fn drop_packets(&self, from: i32, to: i32) {
         let to = host(to);
         let unused_mac = mac(BLACK_HOLE);
         self.node(from)
@@ -101,15 +101,15 @@ impl Network {
     }
 
     /// Drops all traffic between a node and the other nodes. Clients still reach it.
-    /// [`Network::mend`] on this node ends the fault.
+    /// [`Network::heal`] on this node ends the fault.
     pub fn isolate(&self, number: i32) {
         let others = (1..).take(self.nodes.len()).filter(|other| *other != number);
         // TCP needs both directions, so dropping this node's outgoing packets is enough.
-        others.for_each(|other| self.silence(number, other));
+        others.for_each(|other| self.drop_packets(number, other));
     }
 
     /// Drops the packets from node `from` to one listener, given as `host:port`, on new and established
-    /// connections. [`Network::mend`] on `from` ends the fault.
+    /// connections. [`Network::heal`] on `from` ends the fault.
     ///
     /// # Panics
     /// If the address has no port.
@@ -128,7 +128,7 @@ impl Network {
     }
 
     /// Removes all network faults of a node.
-    pub fn mend(&self, number: i32) {
+    pub fn heal(&self, number: i32) {
         ip(&format!("link set node{number} master bridge"));
         let node = self.node(number);
         node.run(&format!("ip rule flush table {BLACK_HOLE_TABLE}"));

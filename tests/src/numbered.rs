@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use crate::process::PATIENCE;
+use crate::process::TEST_TIMEOUT;
 
 /// Reports the number of every acknowledged record.
 struct Acks(Sender<u64>);
@@ -30,7 +30,7 @@ impl ProducerContext for Acks {
 
 /// Produces records 0, 1, 2, ... round-robin to the partitions of a topic. The value holds the number. The key, if any,
 /// is one of `keys`.
-pub struct Numbered {
+pub struct NumberedProducer {
     topic: &'static str,
     partitions: i32,
     keys: u64,
@@ -40,13 +40,13 @@ pub struct Numbered {
     acked: Vec<u64>,
 }
 
-impl fmt::Debug for Numbered {
+impl fmt::Debug for NumberedProducer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {} of {} acknowledged", self.topic, self.acked.len(), self.next)
     }
 }
 
-impl Numbered {
+impl NumberedProducer {
     pub fn new(bootstrap: &str, topic: &'static str, partitions: i32) -> Self {
         let settings = [("enable.idempotence", "true"), ("acks", "all")];
         Self::configured(bootstrap, topic, partitions, &settings)
@@ -89,15 +89,15 @@ impl Numbered {
     }
 
     /// Sends until `count` more records are acknowledged. Further records may still be in flight.
-    pub fn produce_until_acked(&mut self, wanted: usize) {
-        let goal = self.acked.len() + wanted;
+    pub fn produce_until_acked(&mut self, count: usize) {
+        let goal = self.acked.len() + count;
         self.produce_until(|load| load.acked.len() >= goal);
     }
 
     /// Sends until `is_done` returns `true`.
-    pub fn produce_until(&mut self, mut happened: impl FnMut(&Self) -> bool) {
-        let deadline = Instant::now() + PATIENCE;
-        while !happened(self) {
+    pub fn produce_until(&mut self, mut is_done: impl FnMut(&Self) -> bool) {
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        while !is_done(self) {
             assert!(
                 Instant::now() < deadline,
                 "timed out after sending {} records, with {} acknowledged",
@@ -114,7 +114,7 @@ impl Numbered {
 
     /// Waits until all sent records are acknowledged.
     pub fn finish(&mut self) {
-        self.producer.flush(PATIENCE).expect("failed to flush the producer");
+        self.producer.flush(TEST_TIMEOUT).expect("failed to flush the producer");
         self.acked.extend(self.acks.try_iter());
         assert_eq!(self.acked.len() as u64, self.next, "some records were never acknowledged");
     }
@@ -212,18 +212,18 @@ pub(crate) fn read_each(
             .add_partition_offset(topic, partition, rdkafka::Offset::Beginning)
             .expect("a valid offset");
         consumer.assign(&assignment).expect("an assignment");
-        let deadline = Instant::now() + PATIENCE;
-        let mut trouble = None;
+        let deadline = Instant::now() + TEST_TIMEOUT;
+        let mut last_error = None;
         loop {
             assert!(
                 Instant::now() < deadline,
-                "timed out reading partition {partition}: {trouble:?}"
+                "timed out reading partition {partition}: {last_error:?}"
             );
-            match consumer.poll(PATIENCE) {
+            match consumer.poll(TEST_TIMEOUT) {
                 Some(Ok(message)) => each(message),
                 Some(Err(KafkaError::PartitionEOF(_))) => break,
                 // One of several brokers may be down.
-                Some(Err(error)) => trouble = Some(error),
+                Some(Err(error)) => last_error = Some(error),
                 None => {}
             }
         }

@@ -2,9 +2,9 @@
 
 /// A seeded linear congruential generator.
 #[derive(Clone, Debug)]
-pub struct Numbers(u64);
+pub struct SeededRng(u64);
 
-impl Numbers {
+impl SeededRng {
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }

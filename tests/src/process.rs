@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// The timeout of every wait in the tests. It is generous, because it is reached only on failure and a machine may be
 /// ten times slower than a developer's.
-pub const PATIENCE: Duration = Duration::from_secs(180);
+pub const TEST_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Number of most recent output lines that are kept.
 const LINES_KEPT: usize = 2_000;
@@ -58,7 +58,7 @@ impl Process {
     /// If the process exits first or the wait times out. The message includes the output.
     #[must_use]
     pub fn wait_for_line(&self, text: &str) -> String {
-        self.wait_for_nth_line(text, 0, PATIENCE)
+        self.wait_for_nth_line(text, 0, TEST_TIMEOUT)
     }
 
     /// Waits for a line that contains `text`, skipping the first `before` such lines.
@@ -66,9 +66,9 @@ impl Process {
     /// # Panics
     /// As [`Process::wait_for_line`].
     #[must_use]
-    pub fn wait_for_nth_line(&self, text: &str, before: usize, patience: Duration) -> String {
+    pub fn wait_for_nth_line(&self, text: &str, before: usize, timeout: Duration) -> String {
         let (lock, signal) = &*self.output;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let mut output = lock.lock().expect("no reader panics");
         loop {
             if let Some(line) = output.lines.iter().filter(|l| l.contains(text)).nth(before) {
@@ -127,7 +127,7 @@ impl Process {
     ///
     /// # Panics
     /// If the process has closed it.
-    pub fn tell(&mut self, line: &str) {
+    pub fn write_line(&mut self, line: &str) {
         let stdin = self.child.stdin.as_mut().expect("stdin is piped");
         writeln!(stdin, "{line}").expect("the process reads");
     }
@@ -140,7 +140,7 @@ impl Process {
     pub fn wait_for_end(&mut self) -> ExitStatus {
         drop(self.child.stdin.take());
         let (lock, signal) = &*self.output;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TEST_TIMEOUT;
         let mut output = lock.lock().expect("no reader panics");
         while output.closed < 2 {
             let left = deadline.saturating_duration_since(Instant::now());

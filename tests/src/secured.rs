@@ -15,7 +15,7 @@ use crate::kafka::Kafka;
 use crate::ports::free_port;
 
 pub use access::{Access, Login};
-pub use certificates::{Authority, Certificate, STORE_PASSWORD};
+pub use certificates::{Certificate, STORE_PASSWORD, TestCa};
 
 /// The users of SASL `PLAIN`. [`password`] returns their passwords.
 pub const USERS: [&str; 5] = ["node", "admin", "alice", "bob", "carol"];
@@ -30,7 +30,7 @@ pub const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAutho
 #[derive(Debug)]
 pub struct Secured {
     directory: TempDir,
-    authority: Authority,
+    authority: TestCa,
     protocol: &'static str,
     properties: Vec<(String, String)>,
 }
@@ -49,7 +49,7 @@ impl Secured {
     #[must_use]
     pub fn new(protocol: &'static str) -> Self {
         let directory = tempfile::tempdir().expect("the temporary directory is writable");
-        let authority = Authority::new(directory.path());
+        let authority = TestCa::new(directory.path());
         let mut secured = Self { directory, authority, protocol, properties: Vec::new() };
         secured = secured
             .with(
@@ -130,7 +130,7 @@ impl Secured {
 
     /// Returns the CA that signed the nodes' certificates.
     #[must_use]
-    pub fn authority(&self) -> &Authority {
+    pub fn authority(&self) -> &TestCa {
         &self.authority
     }
 
@@ -179,7 +179,7 @@ impl Secured {
     /// Returns a stopped three-node Barnabas cluster.
     #[must_use]
     pub fn cluster(&self) -> Cluster {
-        Cluster::new(&self.properties()).asked_by(self.admin())
+        Cluster::new(&self.properties()).with_access(self.admin())
     }
 
     /// Starts Apache Kafka with the same configuration, for comparison.

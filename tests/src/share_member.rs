@@ -8,7 +8,7 @@ use protocol_codec::messages::share_group_heartbeat;
 
 use crate::client::Client;
 use crate::configs::{self, GROUP};
-use crate::coordinator::{OF_GROUP, eventually, wait_for_coordinator};
+use crate::coordinator::{GROUP_KEY_TYPE, eventually, wait_for_coordinator};
 
 /// The acknowledgement types, with Kafka's codes.
 #[derive(Debug, Clone, Copy)]
@@ -29,9 +29,9 @@ pub struct ShareMember {
 }
 
 /// Makes a group that has no members yet start at the earliest offsets.
-pub fn begin_at_start(client: &mut Client, group: &str) {
+pub fn start_from_earliest(client: &mut Client, group: &str) {
     configs::set(client, (GROUP, group), &[("share.auto.offset.reset", "earliest")]);
-    wait_for_coordinator(client, OF_GROUP, group);
+    wait_for_coordinator(client, GROUP_KEY_TYPE, group);
 }
 
 impl ShareMember {
@@ -43,20 +43,20 @@ impl ShareMember {
     #[must_use]
     pub fn join(coordinator: &mut Client, client: Client, topic: &str, number: u8) -> Self {
         let id = Uuid::from_bytes([number + 1; 16]).to_string();
-        let mut beat = share_group_heartbeat::Request {
+        let mut heartbeat = share_group_heartbeat::Request {
             group_id: topic.into(),
             member_id: id.as_str().into(),
             subscribed_topic_names: Some(vec![topic.into()]),
             ..Default::default()
         };
-        let given = eventually(|| {
-            let answer = coordinator.call(1, &beat);
-            beat.member_epoch = answer.member_epoch;
-            answer.assignment?.topic_partitions.pop()
+        let assigned = eventually(|| {
+            let response = coordinator.call(1, &heartbeat);
+            heartbeat.member_epoch = response.member_epoch;
+            response.assignment?.topic_partitions.pop()
         });
-        let given = given.expect("the member gets partitions");
+        let assigned = assigned.expect("the member gets partitions");
         let partition = |index| FetchPartition { partition_index: index, ..Default::default() };
-        let partitions = given.partitions.into_iter().map(partition).collect();
+        let partitions = assigned.partitions.into_iter().map(partition).collect();
         let request = Request {
             group_id: Some(topic.into()),
             member_id: Some(id.into()),
@@ -66,7 +66,7 @@ impl ShareMember {
             max_bytes: 50 << 20,
             max_records: RECORDS_MAX,
             batch_size: RECORDS_MAX,
-            topics: vec![FetchTopic { topic_id: given.topic_id, partitions }],
+            topics: vec![FetchTopic { topic_id: assigned.topic_id, partitions }],
             ..Default::default()
         };
         Self { client, request }
@@ -77,15 +77,15 @@ impl ShareMember {
     /// # Panics
     /// If the response has an error.
     pub fn fetch(&mut self, then: Acknowledge) -> Response {
-        let answer = self.client.call(2, &self.request);
-        assert_eq!(answer.error_code, 0, "ShareFetch: {:?}", answer.error_message);
+        let response = self.client.call(2, &self.request);
+        assert_eq!(response.error_code, 0, "ShareFetch: {:?}", response.error_message);
         self.request.share_session_epoch += 1;
-        let topics = answer.responses.iter().map(|topic| FetchTopic {
+        let topics = response.responses.iter().map(|topic| FetchTopic {
             topic_id: topic.topic_id,
             partitions: topic.partitions.iter().map(|got| acknowledge(got, then)).collect(),
         });
         self.request.topics = topics.collect();
-        answer
+        response
     }
 
     /// Sends a last fetch with the pending acknowledgements, and returns the response with any errors in it.
@@ -110,24 +110,24 @@ impl ShareMember {
     /// # Panics
     /// On timeout.
     pub fn get(&mut self, then: Acknowledge) -> Response {
-        let got = eventually(|| Some(self.fetch(then)).filter(|answer| acquired(answer) > 0));
+        let got = eventually(|| Some(self.fetch(then)).filter(|response| acquired(response) > 0));
         got.expect("the member gets records")
     }
 }
 
 /// Returns the number of acquired records in a response.
 #[must_use]
-pub fn acquired(answer: &Response) -> u64 {
-    let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+pub fn acquired(response: &Response) -> u64 {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let rows = partitions.flat_map(|partition| &partition.acquired_records);
     rows.map(|row| (row.last_offset - row.first_offset + 1).unsigned_abs()).sum()
 }
 
 fn acknowledge(got: &PartitionData, kind: Acknowledge) -> FetchPartition {
     assert_eq!((got.error_code, got.acknowledge_error_code), (0, 0), "{:?}", got.error_message);
-    let batches = got.acquired_records.iter().map(|one| AcknowledgementBatch {
-        first_offset: one.first_offset,
-        last_offset: one.last_offset,
+    let batches = got.acquired_records.iter().map(|range| AcknowledgementBatch {
+        first_offset: range.first_offset,
+        last_offset: range.last_offset,
         acknowledge_types: vec![kind as i8],
     });
     FetchPartition {

@@ -2,7 +2,7 @@
 
 use crate::environment::kafka_tools;
 use crate::java::{java, jvm};
-use crate::process::PATIENCE;
+use crate::process::TEST_TIMEOUT;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
@@ -40,13 +40,13 @@ const TOOLS: &[(&str, &str)] = &[
 
 /// The output and exit status of a tool.
 #[derive(Debug)]
-pub struct Answer {
+pub struct ToolOutput {
     pub stdout: String,
     pub stderr: String,
     pub success: bool,
 }
 
-impl Answer {
+impl ToolOutput {
     /// Asserts that the tool succeeded and returns its standard output.
     #[must_use]
     pub fn ok(self) -> String {
@@ -70,7 +70,11 @@ impl Answer {
 pub fn command(name: &str) -> Command {
     let class = class(name);
     let mut command = Command::new("timeout");
-    command.arg(PATIENCE.as_secs().to_string()).arg("java").args(jvm(&kafka_tools())).arg(class);
+    command
+        .arg(TEST_TIMEOUT.as_secs().to_string())
+        .arg("java")
+        .args(jvm(&kafka_tools()))
+        .arg(class);
     command
 }
 
@@ -85,28 +89,28 @@ fn class(name: &str) -> &'static str {
 /// # Panics
 /// If a tool is not in the table or terminates the JVM.
 #[must_use]
-pub fn run_each(calls: &[Vec<&str>]) -> Vec<Answer> {
+pub fn run_each(calls: &[Vec<&str>]) -> Vec<ToolOutput> {
     let line = |call: &Vec<&str>| {
-        let (input, words) = call.split_last().expect("a call has an input");
-        let words = [class(words[0])].into_iter().chain(words[1..].iter().copied());
-        words.chain([&*input.escape_default().to_string()]).collect::<Vec<_>>().join("\t") + "\n"
+        let (input, args) = call.split_last().expect("a call has an input");
+        let args = [class(args[0])].into_iter().chain(args[1..].iter().copied());
+        args.chain([&*input.escape_default().to_string()]).collect::<Vec<_>>().join("\t") + "\n"
     };
     let calls: String = calls.iter().map(line).collect();
-    let answer = output_of(&mut java(&kafka_tools(), "KafkaTools.java"), &calls);
-    let stderr = answer.stderr.clone();
-    let said = answer.ok();
-    let parts: Vec<&str> = said.split('\0').collect();
-    let answer = |part: &[&str]| Answer {
+    let output = output_of(&mut java(&kafka_tools(), "KafkaTools.java"), &calls);
+    let stderr = output.stderr.clone();
+    let stdout = output.ok();
+    let parts: Vec<&str> = stdout.split('\0').collect();
+    let to_output = |part: &[&str]| ToolOutput {
         stdout: part[0].to_owned(),
         stderr: stderr.clone(),
         success: part[1] == "0",
     };
-    parts.chunks_exact(2).map(answer).collect()
+    parts.chunks_exact(2).map(to_output).collect()
 }
 
 /// Runs a tool to completion. `arguments` is split at whitespace.
 #[must_use]
-pub fn run(name: &str, arguments: &str) -> Answer {
+pub fn run(name: &str, arguments: &str) -> ToolOutput {
     run_with_input(name, arguments, "")
 }
 
@@ -115,7 +119,7 @@ pub fn run(name: &str, arguments: &str) -> Answer {
 /// # Panics
 /// If java cannot be started.
 #[must_use]
-pub fn run_with_input(name: &str, arguments: &str, input: &str) -> Answer {
+pub fn run_with_input(name: &str, arguments: &str, input: &str) -> ToolOutput {
     let mut command = command(name);
     command.args(arguments.split_whitespace());
     output_of(&mut command, input)
@@ -126,7 +130,7 @@ pub fn run_with_input(name: &str, arguments: &str, input: &str) -> Answer {
 /// # Panics
 /// If the program cannot be started.
 #[must_use]
-pub fn output_of(command: &mut Command, input: &str) -> Answer {
+pub fn output_of(command: &mut Command, input: &str) -> ToolOutput {
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child =
         command.spawn().unwrap_or_else(|error| panic!("cannot start {command:?}: {error}"));
@@ -136,7 +140,7 @@ pub fn output_of(command: &mut Command, input: &str) -> Answer {
     let writer = std::thread::spawn(move || drop(stdin.write_all(input.as_bytes())));
     let output = child.wait_with_output().expect("a child can be waited for");
     drop(writer.join());
-    Answer {
+    ToolOutput {
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
         success: output.status.success(),
@@ -152,7 +156,7 @@ pub fn kcat(bootstrap: &str, arguments: &str, input: &str) -> String {
 
 /// Like [`kcat`], for runs that may fail.
 #[must_use]
-pub fn run_kcat(bootstrap: &str, arguments: &str, input: &str) -> Answer {
+pub fn run_kcat(bootstrap: &str, arguments: &str, input: &str) -> ToolOutput {
     output_of(&mut kcat_command(bootstrap, arguments), input)
 }
 
@@ -160,8 +164,8 @@ pub fn run_kcat(bootstrap: &str, arguments: &str, input: &str) -> Answer {
 #[must_use]
 pub fn kcat_command(bootstrap: &str, arguments: &str) -> Command {
     let mut command = Command::new("timeout");
-    let patience = PATIENCE.as_secs().to_string();
-    command.args([&*patience, "kcat", "-b", bootstrap]).args(arguments.split_whitespace());
+    let timeout = TEST_TIMEOUT.as_secs().to_string();
+    command.args([&*timeout, "kcat", "-b", bootstrap]).args(arguments.split_whitespace());
     // Cargo's library path points to the tests' own librdkafka, which has no TLS.
     command.env_remove("LD_LIBRARY_PATH");
     command

@@ -47,8 +47,8 @@ pub fn create_topic_on(client: &mut Client, name: &str, brokers: &[i32]) {
     };
     let request =
         create_topics::Request { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    let answer = client.call(7, &request).topics.remove(0);
-    assert_eq!(answer.error_code, ErrorCode::None.code(), "{answer:?}");
+    let result = client.call(7, &request).topics.remove(0);
+    assert_eq!(result.error_code, ErrorCode::None.code(), "{result:?}");
 }
 
 /// Creates a topic.
@@ -61,7 +61,7 @@ pub fn create_topic(
     partitions: i32,
     configs: &[(&str, &str)],
 ) -> CreatableTopicResult {
-    let answer = try_create_topic(client, name, partitions, configs);
-    assert_eq!(answer.error_code, ErrorCode::None.code(), "{answer:?}");
-    answer
+    let result = try_create_topic(client, name, partitions, configs);
+    assert_eq!(result.error_code, ErrorCode::None.code(), "{result:?}");
+    result
 }

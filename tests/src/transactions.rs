@@ -8,7 +8,7 @@ use protocol_codec::records::BatchBuilder;
 use protocol_codec::wire::Records;
 
 use crate::client::Client;
-use crate::coordinator::{OF_TRANSACTION, eventually, is_passing, wait_for_coordinator};
+use crate::coordinator::{TRANSACTION_KEY_TYPE, eventually, is_transient, wait_for_coordinator};
 
 /// First version of EndTxn that returns the producer ID and epoch of the next transaction (KIP-890).
 const VERSION_BUMPS: i16 = 5;
@@ -32,7 +32,7 @@ pub struct Producer {
 impl Producer {
     /// Returns a producer without a producer ID.
     #[must_use]
-    pub fn nobody(transactional_id: &str) -> Self {
+    pub fn uninitialized(transactional_id: &str) -> Self {
         Self { transactional_id: transactional_id.to_owned(), id: -1, epoch: -1, sequence: 0 }
     }
 
@@ -41,11 +41,11 @@ impl Producer {
     /// # Panics
     /// On timeout.
     #[must_use]
-    pub fn begin(client: &mut Client, transactional_id: &str) -> Self {
-        wait_for_coordinator(client, OF_TRANSACTION, transactional_id);
-        let nobody = Self::nobody(transactional_id);
-        let begun = eventually(|| nobody.init(client, 4).ok());
-        begun.unwrap_or_else(|| panic!("failed to initialize {transactional_id}"))
+    pub fn start(client: &mut Client, transactional_id: &str) -> Self {
+        wait_for_coordinator(client, TRANSACTION_KEY_TYPE, transactional_id);
+        let fresh = Self::uninitialized(transactional_id);
+        let initialized = eventually(|| fresh.init(client, 4).ok());
+        initialized.unwrap_or_else(|| panic!("failed to initialize {transactional_id}"))
     }
 
     /// Sends InitProducerId with the current ID and epoch, and returns the new identity.
@@ -73,11 +73,11 @@ impl Producer {
             producer_epoch: self.epoch,
             ..Default::default()
         };
-        let answer = client.call(version, &request);
-        if answer.error_code != 0 {
-            return Err(answer.error_code);
+        let response = client.call(version, &request);
+        if response.error_code != 0 {
+            return Err(response.error_code);
         }
-        let (id, epoch) = (answer.producer_id, answer.producer_epoch);
+        let (id, epoch) = (response.producer_id, response.producer_epoch);
         Ok(Self { transactional_id: self.transactional_id.clone(), id, epoch, sequence: 0 })
     }
 
@@ -105,8 +105,8 @@ impl Producer {
             v3_and_below_topics: vec![topic],
             ..Default::default()
         };
-        let answer = client.call(version, &request);
-        let results = &answer.results_by_topic_v3_and_below[0].results_by_partition;
+        let response = client.call(version, &request);
+        let results = &response.results_by_topic_v3_and_below[0].results_by_partition;
         first_error(results.iter().map(|result| result.partition_error_code))
     }
 
@@ -128,8 +128,8 @@ impl Producer {
         group: &str,
         offset: (&str, i64),
     ) -> i16 {
-        let answer = client.call(version, &self.offset(group, offset));
-        answer.topics[0].partitions[0].error_code
+        let response = client.call(version, &self.offset(group, offset));
+        response.topics[0].partitions[0].error_code
     }
 
     /// Returns the request that [`Producer::commit_offset`] sends.
@@ -181,8 +181,8 @@ impl Producer {
         partitions: (&str, &[i32]),
         records: &[(i64, Vec<u8>)],
     ) -> i16 {
-        let answer = client.call(version, &self.records(partitions, records));
-        let results = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+        let response = client.call(version, &self.records(partitions, records));
+        let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
         let code = first_error(results.map(|result| result.error_code));
         if code == 0 {
             self.sequence += i32::try_from(records.len()).expect("few records");
@@ -211,12 +211,12 @@ impl Producer {
             producer_epoch: self.epoch,
             committed,
         };
-        let answer = client.call(version, &request);
-        if answer.error_code == 0 && version >= VERSION_BUMPS {
-            (self.id, self.epoch) = (answer.producer_id, answer.producer_epoch);
+        let response = client.call(version, &request);
+        if response.error_code == 0 && version >= VERSION_BUMPS {
+            (self.id, self.epoch) = (response.producer_id, response.producer_epoch);
             self.sequence = 0;
         }
-        answer.error_code
+        response.error_code
     }
 }
 
@@ -265,7 +265,7 @@ pub fn describe(
     let described = eventually(|| {
         let state = client.call(0, &request).transaction_states.remove(0);
         let is_over = !state.transaction_state.starts_with("Prepare");
-        (is_over && !is_passing(state.error_code)).then_some(state)
+        (is_over && !is_transient(state.error_code)).then_some(state)
     });
     described.expect("the transaction did not complete")
 }
@@ -275,6 +275,6 @@ pub fn describe(
 pub fn has_transaction(bootstrap: &str, state: &str) -> bool {
     let request =
         list_transactions::Request { state_filters: vec![state.into()], ..Default::default() };
-    let answer = Client::connect(bootstrap).call(0, &request);
-    !answer.transaction_states.is_empty()
+    let response = Client::connect(bootstrap).call(0, &request);
+    !response.transaction_states.is_empty()
 }

@@ -9,13 +9,13 @@ use crate::client::Client;
 use crate::cluster::wait_until;
 use crate::environment::kafka_tools;
 use crate::java::compiled;
-use crate::process::{PATIENCE, Process};
+use crate::process::{Process, TEST_TIMEOUT};
 use crate::tool::kcat;
 use crate::topics::create_topic;
 use crate::transactions::has_transaction;
 
 /// Number of lines per call of `feed`, which makes a few transactions.
-const FED: usize = 15;
+const LINES_PER_FEED: usize = 15;
 
 /// The config for broker-side task assignment (KIP-1071). Streams 4.3 does not support static members with it.
 pub const BROKER_ASSIGNS: &str = "group.protocol=streams";
@@ -67,7 +67,7 @@ impl WordCount {
 
     /// Feeds the next lines.
     pub fn feed(&mut self) {
-        let next = self.fed.len()..self.fed.len() + FED;
+        let next = self.fed.len()..self.fed.len() + LINES_PER_FEED;
         let lines: Vec<String> =
             next.map(|line| format!("all by-{} of-{}", line % 2, line % 7)).collect();
         let once = "-P -t lines -p -1 -X enable.idempotence=true";
@@ -77,7 +77,7 @@ impl WordCount {
 
     /// Waits until every word that was fed has been counted and the reader has seen it.
     pub fn wait_until_counted(&self) {
-        let _ = self.reader.wait_for_nth_line(" ", self.words() - 1, PATIENCE);
+        let _ = self.reader.wait_for_nth_line(" ", self.words() - 1, TEST_TIMEOUT);
     }
 
     fn words(&self) -> usize {

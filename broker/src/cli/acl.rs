@@ -19,10 +19,10 @@ use broker_security::{CLUSTER_NAME, Operation, ResourceType};
 use clap::{Args, Subcommand};
 
 use self::changes::{AddArgs, ListArgs, RemoveArgs};
-use self::explain::Question;
+use self::explain::AccessCheck;
 use super::failure::{self, Failure};
 use super::output::exit;
-use super::session::{ReachArgs, run_apart};
+use super::session::{ConnectArgs, block_on};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AclCommand {
@@ -62,7 +62,7 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "ADDRESS")]
     host: Option<IpAddr>,
     #[command(flatten)]
-    reach: ReachArgs,
+    reach: ConnectArgs,
     /// Request timeout in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 5000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
@@ -88,8 +88,8 @@ struct ResourceArgs {
 
 fn operation(text: &str) -> Result<Operation, String> {
     let letters = |text: &str| text.replace(['_', '-'], "").to_lowercase();
-    let named = |one: &Operation| letters(operation_name(one.code()).as_str());
-    let found = Operation::ALL.into_iter().find(|one| named(one) == letters(text));
+    let named = |candidate: &Operation| letters(operation_name(candidate.code()).as_str());
+    let found = Operation::ALL.into_iter().find(|candidate| named(candidate) == letters(text));
     found.ok_or_else(|| format!("{text} is not an ACL operation"))
 }
 
@@ -103,7 +103,9 @@ impl AclCommand {
             Self::Remove(args) => return failure::exit(args.run()),
         };
         match args.check() {
-            Ok((may, said)) => exit(io::stdout().write_all(said.as_bytes()).map(|()| may)),
+            Ok((is_allowed, report)) => {
+                exit(io::stdout().write_all(report.as_bytes()).map(|()| is_allowed))
+            }
             Err(failure) => failure::exit(Err(failure)),
         }
     }
@@ -112,20 +114,23 @@ impl AclCommand {
 impl CheckArgs {
     fn check(self) -> Result<(bool, String), Failure> {
         let (kind, name) = self.resource.named();
-        let question = Question {
+        let check = AccessCheck {
             principal: Principal::parse_or_user(&self.user),
             address: self.host.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
             operation: self.operation,
             kind,
             name,
         };
-        let patience = Duration::from_millis(self.timeout);
-        let asked = run_apart(async || asking::ask(&self.reach, patience).await);
-        let (known, asked) = asked?;
+        let timeout = Duration::from_millis(self.timeout);
+        let result = block_on(async || asking::fetch(&self.reach, timeout).await);
+        let (state, tool_args) = result?;
         // The suggested commands need no -b for local nodes.
-        let broker =
-            if self.reach.nodes().are_named() { format!(" -b {asked}") } else { String::new() };
-        Ok(explain::explain(&known, &question, &broker))
+        let broker = if self.reach.nodes().is_explicit() {
+            format!(" -b {tool_args}")
+        } else {
+            String::new()
+        };
+        Ok(explain::explain(&state, &check, &broker))
     }
 }
 

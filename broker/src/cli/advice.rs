@@ -8,29 +8,30 @@ use broker_config::table::Scope;
 use protocol_codec::{ApiKey, ErrorCode};
 
 /// Returns a hint for an "Unknown config name" error.
-pub(super) fn meant_key(error: &ClusterError) -> Option<String> {
-    let said = error.to_string();
-    let (unknown, typed) = said.rsplit_once(" config name: ")?;
+pub(super) fn unknown_key_hint(error: &ClusterError) -> Option<String> {
+    let message = error.to_string();
+    let (unknown, typed) = message.rsplit_once(" config name: ")?;
     let of = |scope: &Scope| unknown.ends_with(scope.noun());
     let scope = [Scope::Topic, Scope::Group].into_iter().find(of)?;
-    meant(scope, typed)
+    key_hint(scope, typed)
 }
 
 /// Returns a hint for a key that is unknown in `scope`: a similar key, or the scope that it belongs to.
-pub(super) fn meant(scope: Scope, typed: &str) -> Option<String> {
+pub(super) fn key_hint(scope: Scope, typed: &str) -> Option<String> {
     if let Some(near) = nearest(typed, table::keys(scope).map(|key| key.name)) {
         return Some(format!("did you mean {near}?"));
     }
     let others = [Scope::Topic, Scope::Group, Scope::Broker].into_iter();
-    let owner =
-        others.filter(|other| *other != scope).find(|one| table::find(*one, typed).is_some());
+    let owner = others
+        .filter(|other| *other != scope)
+        .find(|candidate| table::find(*candidate, typed).is_some());
     Some(format!("that is a {} config", owner?.noun()))
 }
 
 /// Returns the suggested fix. For an unreachable broker, the `unreachable` module may find a better one.
 pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
     Some(match error {
-        ClusterError::NobodyAnswers(_) => {
+        ClusterError::NoBrokerReachable(_) => {
             "specify a broker with -b HOST:PORT, and credentials with --command-config FILE"
         }
         ClusterError::Call(ClientError::Unreachable { .. }) => {
@@ -49,12 +50,12 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         {
             return None;
         }
-        ClusterError::Refused { code, .. } => return of_code(*code),
+        ClusterError::Refused { code, .. } => return advice_for_code(*code),
         _ => return None,
     })
 }
 
-fn of_code(code: ErrorCode) -> Option<&'static str> {
+fn advice_for_code(code: ErrorCode) -> Option<&'static str> {
     Some(match code {
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
@@ -115,9 +116,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mistyped_key_leads_to_the_right_one() {
-        let meant = |of: &str, key: &str| {
-            meant_key(&ClusterError::Refused {
+    fn suggests_the_intended_key() {
+        let hint = |of: &str, key: &str| {
+            unknown_key_hint(&ClusterError::Refused {
                 code: ErrorCode::InvalidConfig,
                 message: Some(format!("Unknown {of} config name: {key}")),
             })
@@ -128,7 +129,7 @@ mod tests {
             ("group", "retention.ms", Some("that is a topic config")),
             ("topic", "share.isolation.level", Some("that is a group config")),
         ] {
-            assert_eq!(meant(of, key).as_deref(), advice, "{of} {key}");
+            assert_eq!(hint(of, key).as_deref(), advice, "{of} {key}");
         }
     }
 }

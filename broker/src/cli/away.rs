@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use broker_client::ClientError;
-use broker_client::cluster::{Cluster, ClusterError, To};
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_common::address::Address;
 use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};
 use tokio::time::timeout;
@@ -12,47 +12,54 @@ use tokio::time::timeout;
 use super::failure::Failure;
 
 /// A short timeout, because the user has already waited for the failed request.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_secs(2);
 
 const NO_CONTROLLER: &str = "the cluster has no active controller because too few voters are running; start the stopped \
      nodes, which barnabas cluster status lists";
 
 /// Improves the advice of a retriable failure with the cluster's view of its brokers.
 pub(super) async fn explain(cluster: &Cluster, failure: Failure) -> Failure {
-    let Some(cause) = failure.cause.as_deref().filter(|cause| cause.may_pass_later()) else {
+    let Some(cause) =
+        failure.cause.as_deref().filter(|cause| cause.is_transient_or_unknown_topic())
+    else {
         return failure;
     };
     let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let asked = timeout(ANSWER_TIME, cluster.ask(To::Any, &request)).await;
-    let Ok(Ok(said)) = asked else { return failure };
-    let advice = judge(cause, &said).or(failure.advice);
+    let result = timeout(DIAGNOSIS_TIMEOUT, cluster.send(SendTo::Any, &request)).await;
+    let Ok(Ok(response)) = result else { return failure };
+    let advice = diagnose(cause, &response).or(failure.advice);
     Failure { advice, ..failure }
 }
 
 /// Returns the IDs of the fenced brokers.
-pub(super) async fn missed(cluster: &Cluster) -> Result<Vec<i32>, ClusterError> {
+pub(super) async fn fenced_ids(cluster: &Cluster) -> Result<Vec<i32>, ClusterError> {
     let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let said = match cluster.ask(To::Any, &request).await {
+    let response = match cluster.send(SendTo::Any, &request).await {
         // Old brokers do not report fenced brokers.
         Err(ClusterError::Unsupported { .. }) => return Ok(Vec::new()),
-        said => said?,
+        response => response?,
     };
-    Ok(said.brokers.iter().filter(|one| one.is_fenced).map(|one| one.broker_id).collect())
+    Ok(response
+        .brokers
+        .iter()
+        .filter(|broker| broker.is_fenced)
+        .map(|broker| broker.broker_id)
+        .collect())
 }
 
-fn judge(cause: &ClusterError, said: &describe_cluster::Response) -> Option<String> {
+fn diagnose(cause: &ClusterError, response: &describe_cluster::Response) -> Option<String> {
     // Without an active controller, stopped brokers are not fenced.
-    if said.controller_id < 0 {
+    if response.controller_id < 0 {
         return Some(NO_CONTROLLER.to_owned());
     }
-    let is_meant = |broker: &&DescribeClusterBroker| match cause {
+    let is_affected = |broker: &&DescribeClusterBroker| match cause {
         ClusterError::NoSuchBroker(id) => broker.broker_id == *id,
         ClusterError::Call(
             ClientError::Unreachable { peer, .. } | ClientError::Disconnected { peer, .. },
         ) => is_at(broker, peer),
         _ => false,
     };
-    let id = said.brokers.iter().filter(|one| one.is_fenced).find(is_meant)?.broker_id;
+    let id = response.brokers.iter().filter(|broker| broker.is_fenced).find(is_affected)?.broker_id;
     Some(format!(
         "broker {id} is offline; start it, or check its log if it is running (barnabas cluster \
          status shows the affected partitions)"
@@ -68,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_has_stopped_is_to_be_started() {
+    fn advises_starting_a_fenced_broker() {
         let broker = |broker_id, is_fenced| DescribeClusterBroker {
             broker_id,
             host: "kafka".into(),
@@ -77,20 +84,23 @@ mod tests {
             ..Default::default()
         };
         let brokers = vec![broker(1, false), broker(2, true)];
-        let mut said =
+        let mut response =
             describe_cluster::Response { brokers, controller_id: 1, ..Default::default() };
         let unreachable = |port| {
             let peer = Address::new("kafka", port);
-            ClusterError::Call(ClientError::Unreachable { peer, why: "refused".into() })
+            ClusterError::Call(ClientError::Unreachable { peer, reason: "refused".into() })
         };
         for cause in [unreachable(2), ClusterError::NoSuchBroker(2)] {
-            assert!(judge(&cause, &said).unwrap().starts_with("broker 2 is offline"), "{cause}");
+            assert!(
+                diagnose(&cause, &response).unwrap().starts_with("broker 2 is offline"),
+                "{cause}"
+            );
         }
         // Broker 1 is not fenced, and broker 3 is not registered.
         for cause in [unreachable(1), ClusterError::NoSuchBroker(3)] {
-            assert_eq!(judge(&cause, &said), None, "{cause}");
+            assert_eq!(diagnose(&cause, &response), None, "{cause}");
         }
-        said.controller_id = -1;
-        assert_eq!(judge(&unreachable(1), &said).as_deref(), Some(NO_CONTROLLER));
+        response.controller_id = -1;
+        assert_eq!(diagnose(&unreachable(1), &response).as_deref(), Some(NO_CONTROLLER));
     }
 }

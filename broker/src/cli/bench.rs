@@ -21,7 +21,7 @@ use tokio::time::interval;
 use self::consume::ConsumeArgs;
 use self::latency::LatencyArgs;
 use self::produce::ProduceArgs;
-use super::consume::end::Stop;
+use super::consume::end::StopSignal;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs};
 use super::zone::now_ms;
@@ -44,7 +44,7 @@ pub(super) enum BenchCommand {
 
 /// The cluster and topic for a benchmark.
 #[derive(Debug, Args)]
-pub(super) struct PlaceArgs {
+pub(super) struct TargetArgs {
     /// An existing topic [default: a temporary topic that is deleted afterwards].
     topic: Option<String>,
     /// Number of partitions of the temporary topic.
@@ -71,7 +71,7 @@ impl BenchCommand {
     }
 }
 
-impl PlaceArgs {
+impl TargetArgs {
     /// Runs `work` on the given topic, or on a temporary one.
     async fn on_topic<T>(
         &self,
@@ -88,13 +88,13 @@ impl PlaceArgs {
             ..NewTopic::default()
         };
         let _created = topics::create(cluster, &topic, false).await?;
-        let ended = until_interrupted(work(&topic.name)).await;
+        let result = until_interrupted(work(&topic.name)).await;
         let deleted = topics::delete(cluster, &topic.name).await.map_err(|error| {
-            let why = Failure::from(error).message;
-            Failure::new(format!("failed to delete topic {}: {why}", topic.name))
+            let reason = Failure::from(error).message;
+            Failure::new(format!("failed to delete topic {}: {reason}", topic.name))
         });
         // An error from the benchmark is more useful than one from the cleanup.
-        let done = ended?;
+        let done = result?;
         deleted.map(|()| done)
     }
 }
@@ -102,9 +102,9 @@ impl PlaceArgs {
 async fn until_interrupted<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, Failure> {
-    let mut stop = Stop::new(true)?;
+    let mut stop = StopSignal::new(true)?;
     tokio::select! {
-        ended = work => ended,
+        result = work => result,
         () = stop.reached() => Err(Failure::new("interrupted")),
     }
 }
@@ -113,12 +113,12 @@ async fn until_interrupted<T>(
 #[derive(Debug)]
 struct Progress {
     done: AtomicU64,
-    wanted: Option<u64>,
+    total: Option<u64>,
 }
 
 impl Progress {
-    fn new(wanted: Option<u64>) -> Self {
-        Self { done: AtomicU64::new(0), wanted }
+    fn new(total: Option<u64>) -> Self {
+        Self { done: AtomicU64::new(0), total }
     }
 
     fn add(&self, records: u64) {
@@ -128,21 +128,21 @@ impl Progress {
     /// Waits for `work`, printing progress every second if stderr is a terminal.
     async fn watch<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         const CLEAR_LINE: &str = "\r\x1b[K";
-        let is_seen = io::stderr().is_terminal();
-        let mut every = interval(PROGRESS_INTERVAL);
+        let is_terminal = io::stderr().is_terminal();
+        let mut ticker = interval(PROGRESS_INTERVAL);
         let mut before = 0;
         tokio::pin!(work);
         loop {
             tokio::select! {
-                ended = &mut work => {
-                    if is_seen {
+                result = &mut work => {
+                    if is_terminal {
                         write!(io::stderr(), "{CLEAR_LINE}")?;
                     }
-                    return ended;
+                    return result;
                 }
-                _ = every.tick(), if is_seen => {
+                _ = ticker.tick(), if is_terminal => {
                     let done = self.done.load(Ordering::Relaxed);
-                    let of = self.wanted.map(|all| format!(" of {all}")).unwrap_or_default();
+                    let of = self.total.map(|all| format!(" of {all}")).unwrap_or_default();
                     let now = done - before;
                     write!(io::stderr(), "{CLEAR_LINE}{done}{of} records, {now} in the last second")?;
                     before = done;

@@ -15,13 +15,13 @@ use rcgen::{
 };
 
 /// The CA files are stored next to the certificates that they sign.
-const AUTHORITY: &str = "ca.pem";
-const AUTHORITY_KEY: &str = "ca.key";
+const CA_FILE: &str = "ca.pem";
+const CA_KEY_FILE: &str = "ca.key";
 
-const AUTHORITY_DAYS: u32 = 3650;
+const CA_VALIDITY_DAYS: u32 = 3650;
 
 /// Certificates are backdated by this much, because other machines' clocks may be behind.
-const BEHIND: Duration = Duration::from_secs(3600);
+const CLOCK_SKEW: Duration = Duration::from_secs(3600);
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
@@ -52,8 +52,8 @@ impl CertificateArgs {
         }
         let directory = self.file.parent().unwrap_or(Path::new(""));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (authority, issuer) = authority(directory, now)?;
-        let mut params = named(name, &self.hosts, now, self.days)?;
+        let (ca, issuer) = load_or_create_ca(directory, now)?;
+        let mut params = certificate_params(name, &self.hosts, now, self.days)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // A node also acts as a TLS client of other nodes.
         params.extended_key_usages =
@@ -70,24 +70,24 @@ impl CertificateArgs {
             "{}: CN={name}, for {hosts}, valid until {}, signed by {}\n",
             self.file.display(),
             params.not_after.date(),
-            authority.display()
+            ca.display()
         ))
     }
 }
 
 /// Loads the CA in `directory`, creating it if necessary. Also returns the path of its certificate.
-fn authority(
+fn load_or_create_ca(
     directory: &Path,
     now: Duration,
 ) -> Result<(PathBuf, Issuer<'static, KeyPair>), String> {
-    let (file, key_file) = (directory.join(AUTHORITY), directory.join(AUTHORITY_KEY));
+    let (file, key_file) = (directory.join(CA_FILE), directory.join(CA_KEY_FILE));
     let invalid = |file: &Path, error: rcgen::Error| format!("{}: {error}", file.display());
     if file.exists() || key_file.exists() {
         let key = KeyPair::from_pem(&read(&key_file)?).map_err(|e| invalid(&key_file, e))?;
         let issuer = Issuer::from_ca_cert_pem(&read(&file)?, key).map_err(|e| invalid(&file, e))?;
         return Ok((file, issuer));
     }
-    let mut params = named(&authority_name(now), &[], now, AUTHORITY_DAYS)?;
+    let mut params = certificate_params(&ca_name(now), &[], now, CA_VALIDITY_DAYS)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let key = KeyPair::generate().map_err(|error| error.to_string())?;
@@ -100,26 +100,26 @@ fn authority(
 
 /// Returns a unique CA name. A client that trusts two CAs with the same name tries only the first and then reports a
 /// bad signature.
-fn authority_name(now: Duration) -> String {
+fn ca_name(now: Duration) -> String {
     /// Keeps the name within the X.509 length limit.
     const HOST_CHARS_MAX: usize = 24;
     let system = rustix::system::uname();
     let host: String = system.nodename().to_string_lossy().chars().take(HOST_CHARS_MAX).collect();
-    let made = date_time_ymd(1970, 1, 1) + now;
-    let (hour, minute, second) = made.time().as_hms();
-    format!("Barnabas authority {host} {} {hour:02}:{minute:02}:{second:02}", made.date())
+    let created = date_time_ymd(1970, 1, 1) + now;
+    let (hour, minute, second) = created.time().as_hms();
+    format!("Barnabas authority {host} {} {hour:02}:{minute:02}:{second:02}", created.date())
 }
 
-fn named(
+fn certificate_params(
     name: &str,
     hosts: &[String],
     now: Duration,
     days: u32,
 ) -> Result<CertificateParams, String> {
-    let is_more = |host: &&String| {
+    let has_scheme_or_port = |host: &&String| {
         host.contains('/') || (host.contains(':') && host.parse::<IpAddr>().is_err())
     };
-    if let Some(host) = hosts.iter().find(is_more) {
+    if let Some(host) = hosts.iter().find(has_scheme_or_port) {
         return Err(format!(
             "{host}: expected a host name or IP address alone, without a scheme or port"
         ));
@@ -128,7 +128,7 @@ fn named(
         .map_err(|_| format!("invalid host name among: {}", hosts.join(", ")))?;
     params.distinguished_name.push(DnType::CommonName, name);
     let epoch = date_time_ymd(1970, 1, 1);
-    params.not_before = epoch + now.saturating_sub(BEHIND);
+    params.not_before = epoch + now.saturating_sub(CLOCK_SKEW);
     params.not_after = epoch + now + DAY * days;
     Ok(params)
 }
@@ -156,9 +156,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_authorities_have_one_name() {
-        let names =
-            [0, 1].map(|seconds| authority_name(Duration::from_secs(1_800_000_000 + seconds)));
+    fn ca_names_are_unique() {
+        let names = [0, 1].map(|seconds| ca_name(Duration::from_secs(1_800_000_000 + seconds)));
         assert!(
             names[0].starts_with("Barnabas authority ")
                 && names[0].ends_with(" 2027-01-15 08:00:00")
@@ -168,31 +167,31 @@ mod tests {
     }
 
     #[test]
-    fn one_authority_signs_all() {
+    fn one_ca_signs_all_certificates() {
         let directory = tempfile::tempdir().unwrap();
         let file = |name: &str| directory.path().join(name);
-        let make = |name: &str, hosts: &[&str]| {
+        let create = |name: &str, hosts: &[&str]| {
             let hosts = hosts.iter().map(|host| (*host).to_owned()).collect();
             CertificateArgs { file: file(name), hosts, days: 1 }.run()
         };
-        let said = make("node.pem", &["localhost", "127.0.0.1"]).unwrap();
-        assert!(said.contains("CN=node, for localhost, 127.0.0.1, valid until "), "{said}");
-        let (authority, first) = (read(&file("ca.pem")).unwrap(), read(&file("node.pem")).unwrap());
-        make("node.pem", &["localhost"]).unwrap();
-        make("alice.pem", &[]).unwrap();
-        assert_eq!(read(&file("ca.pem")).unwrap(), authority);
+        let summary = create("node.pem", &["localhost", "127.0.0.1"]).unwrap();
+        assert!(summary.contains("CN=node, for localhost, 127.0.0.1, valid until "), "{summary}");
+        let (ca, first) = (read(&file("ca.pem")).unwrap(), read(&file("node.pem")).unwrap());
+        create("node.pem", &["localhost"]).unwrap();
+        create("alice.pem", &[]).unwrap();
+        assert_eq!(read(&file("ca.pem")).unwrap(), ca);
         assert_ne!(read(&file("node.pem")).unwrap(), first);
         for name in ["ca.key", "node.pem", "alice.pem"] {
             assert_eq!(fs::metadata(file(name)).unwrap().permissions().mode() & 0o777, 0o600);
         }
-        assert!(make("ca.pem", &[]).is_err());
-        assert!(make("node.pem", &["not a host\u{e9}"]).is_err());
+        assert!(create("ca.pem", &[]).is_err());
+        assert!(create("node.pem", &["not a host\u{e9}"]).is_err());
         for more in ["localhost:9092", "https://localhost", "[::1]:9092"] {
-            assert!(make("node.pem", &[more]).unwrap_err().contains("alone"), "{more}");
+            assert!(create("node.pem", &[more]).unwrap_err().contains("alone"), "{more}");
         }
-        make("node.pem", &["::1"]).unwrap();
+        create("node.pem", &["::1"]).unwrap();
         // Creating a new CA here would invalidate the existing certificates.
         fs::remove_file(file("ca.key")).unwrap();
-        assert!(make("node.pem", &[]).unwrap_err().starts_with("cannot read"));
+        assert!(create("node.pem", &[]).unwrap_err().starts_with("cannot read"));
     }
 }

@@ -27,11 +27,11 @@ use self::drain::DrainArgs;
 use self::elect::ElectArgs;
 use self::quorum::QuorumArgs;
 use self::reassign::ReassignArgs;
-use self::stopping::Stopping;
+use self::stopping::StopCheck;
 use self::view::ClusterView;
 use super::failure;
-use super::output::{complain, exit};
-use super::session::{Output, OutputArgs, ReachArgs, run_apart};
+use super::output::{exit, print_stderr};
+use super::session::{ConnectArgs, Output, OutputArgs, block_on};
 
 /// The polling interval of `--wait`. Clients are not notified when a replica rejoins the ISR.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -75,7 +75,7 @@ const REASSIGN_EXAMPLES: &str = "Examples:\n  barnabas cluster reassign --broker
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
-    reach: ReachArgs,
+    reach: ConnectArgs,
     /// Check whether node N can be stopped safely. The exit code is 0 if every partition keeps enough in-sync replicas
     /// and the controllers keep their majority, and 1 otherwise.
     #[arg(long, value_name = "N")]
@@ -110,68 +110,68 @@ impl ClusterCommand {
 }
 
 impl StatusArgs {
-    fn is_for_programs(&self) -> bool {
-        self.output.form() == Output::Json
+    fn is_json(&self) -> bool {
+        self.output.format() == Output::Json
     }
 
-    fn look(&self) -> Result<ClusterView, String> {
-        let patience = Duration::from_millis(self.timeout);
-        let looked = run_apart(async || asking::ask(&self.reach, patience).await);
-        looked.map_err(|failure| failure.to_string())
+    fn fetch_view(&self) -> Result<ClusterView, String> {
+        let timeout = Duration::from_millis(self.timeout);
+        let result = block_on(async || asking::fetch_view(&self.reach, timeout).await);
+        result.map_err(|failure| failure.to_string())
     }
 
     fn show(&self) -> ExitCode {
         loop {
-            let said = match self.look() {
-                Ok(view) if self.is_for_programs() => Ok(json::status(&view) + "\n"),
+            let output = match self.fetch_view() {
+                Ok(view) if self.is_json() => Ok(json::status(&view) + "\n"),
                 Ok(view) => Ok(text::status(&view)),
                 Err(error) => Err(error),
             };
-            let shown = match &said {
-                Ok(said) => self.print(said),
+            let printed = match &output {
+                Ok(output) => self.print(output),
                 Err(error) => {
-                    complain(error);
+                    print_stderr(error);
                     Ok(())
                 }
             };
-            if !self.watch || shown.is_err() {
-                return exit(shown.map(|()| said.is_ok()));
+            if !self.watch || printed.is_err() {
+                return exit(printed.map(|()| output.is_ok()));
             }
             sleep(WATCH_INTERVAL);
         }
     }
 
     /// Prints the output. With `--watch` on a terminal, clears the screen first.
-    fn print(&self, said: &str) -> io::Result<()> {
+    fn print(&self, output: &str) -> io::Result<()> {
         const CLEAR: &str = "\x1b[H\x1b[2J";
         let mut out = io::stdout().lock();
-        if self.watch && !self.is_for_programs() && out.is_terminal() {
+        if self.watch && !self.is_json() && out.is_terminal() {
             out.write_all(CLEAR.as_bytes())?;
         }
-        out.write_all(said.as_bytes())?;
+        out.write_all(output.as_bytes())?;
         out.flush()
     }
 
     fn can_stop(&self, node: i32) -> ExitCode {
-        let mut said = String::new();
+        let mut last_reason = String::new();
         loop {
-            let judged = self.look().and_then(|view| Stopping::judge(&view, node));
-            let why_not = match judged {
-                Ok(stopping) if stopping.is_fine() || !self.wait => {
-                    let is_json = self.is_for_programs();
-                    let answer = if is_json { stopping.json() + "\n" } else { stopping.text() };
-                    return exit(self.print(&answer).map(|()| stopping.is_fine()));
+            let check = self.fetch_view().and_then(|view| StopCheck::evaluate(&view, node));
+            let reason = match check {
+                Ok(stopping) if stopping.is_safe() || !self.wait => {
+                    let is_json = self.is_json();
+                    let report = if is_json { stopping.json() + "\n" } else { stopping.text() };
+                    return exit(self.print(&report).map(|()| stopping.is_safe()));
                 }
                 Ok(stopping) => stopping.text(),
                 Err(error) if !self.wait => {
-                    complain(&error);
+                    print_stderr(&error);
                     return ExitCode::FAILURE;
                 }
                 Err(error) => error,
             };
-            if why_not != said {
-                complain(&format!("waiting: {}", why_not.trim_end()));
-                said = why_not;
+            if reason != last_reason {
+                print_stderr(&format!("waiting: {}", reason.trim_end()));
+                last_reason = reason;
             }
             sleep(WAIT_INTERVAL);
         }

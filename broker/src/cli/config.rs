@@ -6,7 +6,7 @@ mod explain;
 mod get;
 mod set;
 
-use broker_client::admin::configs::Resource;
+use broker_client::admin::configs::ConfigTarget;
 use clap::{Args, Subcommand};
 
 use self::check::CheckArgs;
@@ -75,12 +75,12 @@ struct TargetArgs {
 }
 
 impl TargetArgs {
-    fn resource(&self) -> Resource {
+    fn resource(&self) -> ConfigTarget {
         match (&self.topic, self.broker, &self.group) {
-            (Some(topic), _, _) => Resource::Topic(topic.clone()),
-            (_, Some(id), _) => Resource::Broker(id),
-            (_, _, Some(group)) => Resource::Group(group.clone()),
-            (None, None, None) => Resource::AllBrokers,
+            (Some(topic), _, _) => ConfigTarget::Topic(topic.clone()),
+            (_, Some(id), _) => ConfigTarget::Broker(id),
+            (_, _, Some(group)) => ConfigTarget::Group(group.clone()),
+            (None, None, None) => ConfigTarget::AllBrokers,
         }
     }
 }

@@ -5,10 +5,10 @@ use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use clap::Args;
 
 use super::failure::Failure;
-use super::session::{OutputArgs, Shown};
+use super::session::{OutputArgs, Printable};
 
 #[derive(Debug, Args)]
-pub(super) struct ConsentArgs {
+pub(super) struct ConfirmArgs {
     /// Do not prompt for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -17,9 +17,13 @@ pub(super) struct ConsentArgs {
     dry_run: bool,
 }
 
-impl ConsentArgs {
+impl ConfirmArgs {
     /// Prints a harmless plan without prompting, and returns whether to apply it.
-    pub(super) fn tell(&self, plan: &impl Shown, output: &OutputArgs) -> Result<bool, Failure> {
+    pub(super) fn announce(
+        &self,
+        plan: &impl Printable,
+        output: &OutputArgs,
+    ) -> Result<bool, Failure> {
         output.show(plan)?;
         Ok(!self.dry_run)
     }
@@ -28,15 +32,15 @@ impl ConsentArgs {
     ///
     /// # Errors
     /// The user declines, or there is no terminal to prompt on, in which case nothing is printed.
-    pub(super) fn ask(
+    pub(super) fn confirm(
         &self,
-        plan: &impl Shown,
+        plan: &impl Printable,
         output: &OutputArgs,
-        question: &str,
+        prompt: &str,
     ) -> Result<bool, Failure> {
         let is_decided = self.yes || self.dry_run;
-        let is_anybody_here = io::stdin().is_terminal() && io::stderr().is_terminal();
-        if !(is_decided || is_anybody_here) {
+        let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
+        if !(is_decided || is_interactive) {
             return Err(Failure::usage(
                 "confirmation required, but stdin or stderr is not a terminal; pass --yes to \
                  proceed, or --dry-run to preview the changes",
@@ -46,10 +50,10 @@ impl ConsentArgs {
         if is_decided {
             return Ok(self.yes);
         }
-        write!(io::stderr(), "{question} [y/N] ")?;
-        let mut answer = String::new();
-        io::stdin().lock().read_line(&mut answer)?;
-        match answer.trim() {
+        write!(io::stderr(), "{prompt} [y/N] ")?;
+        let mut reply = String::new();
+        io::stdin().lock().read_line(&mut reply)?;
+        match reply.trim() {
             "y" | "Y" | "yes" => Ok(true),
             _ => Err(Failure::new("cancelled; nothing was changed")),
         }

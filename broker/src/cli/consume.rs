@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 use broker_client::admin::topics;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_client::consumer::offsets::{Place, find};
-use broker_client::consumer::{Consumer, Section};
+use broker_client::consumer::offsets::{SeekPosition, find};
+use broker_client::consumer::{Consumer, FetchRange};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use clap::{Args, ValueEnum};
@@ -25,11 +25,11 @@ use protocol_codec::ErrorCode;
 use regex::bytes::Regex;
 use tokio::time::{sleep, timeout};
 
-use self::delivery::{Delivery, LAST_TIME};
-use self::end::Stop;
-use self::form::Form;
+use self::delivery::{DRAIN_TIMEOUT, StdoutWriter};
+use self::end::StopSignal;
+use self::form::RecordFormat;
 use self::printer::Printer;
-use self::reading::{Absence, Reading, Until};
+use self::reading::{FetchLoop, OutageReport, Until};
 use super::failure::Failure;
 use super::session::ClusterArgs;
 use super::zone::{ZoneArgs, now_ms};
@@ -86,8 +86,8 @@ pub(super) struct ConsumeArgs {
     #[arg(short, long, value_enum, value_name = "FORMAT", default_value_t = Output::Text)]
     output: Output,
     /// A kcat-style format string for each record; see the examples.
-    #[arg(long, value_name = "PATTERN", value_parser = Form::pattern)]
-    format: Option<Form>,
+    #[arg(long, value_name = "PATTERN", value_parser = RecordFormat::pattern)]
+    format: Option<RecordFormat>,
     /// Schema registry URL, such as http://user:password@host. Keys and values encoded with Avro, Protobuf or JSON
     /// Schema are printed as JSON.
     #[arg(long, value_name = "URL")]
@@ -108,34 +108,34 @@ enum Output {
 
 /// The parsed options that determine which records are read.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Range {
-    pub(super) from: Place,
+pub(super) struct ReadRange {
+    pub(super) from: SeekPosition,
     pub(super) until: Until,
     pub(super) isolation: Isolation,
-    pub(super) patience: Duration,
+    pub(super) timeout: Duration,
 }
 
 /// The topic, partitions and group to read with.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reader<'a> {
+pub(super) struct TopicReader<'a> {
     pub(super) topic: &'a str,
     /// Empty selects all partitions. Unused with a group, which assigns them.
     pub(super) partitions: &'a [i32],
     pub(super) group: Option<&'a str>,
-    pub(super) range: Range,
+    pub(super) range: ReadRange,
 }
 
 impl ConsumeArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let range = self.range(now_ms()).map_err(Failure::usage)?;
         let mut printer = Printer::new(self)?;
-        self.cluster.run_beside(async |cluster| {
+        self.cluster.run_threaded(async |cluster| {
             // A group member must handle signals so that it can leave the group.
             let (stop, delivery) = match self.group {
-                Some(_) => (Stop::new(true)?, Delivery::patient()),
-                None => (Stop::new(false)?, Delivery::blocking()),
+                Some(_) => (StopSignal::new(true)?, StdoutWriter::non_blocking()),
+                None => (StopSignal::new(false)?, StdoutWriter::blocking()),
             };
-            let reader = Reader {
+            let reader = TopicReader {
                 topic: &self.topic,
                 partitions: &self.partition,
                 group: self.group.as_deref(),
@@ -145,35 +145,35 @@ impl ConsumeArgs {
         })
     }
 
-    fn range(&self, now_ms: i64) -> Result<Range, String> {
-        let place = |text: &String| place::place(text, &self.zone, now_ms);
-        let from = place(&self.from)?;
-        let until = match self.until.as_ref().map(place).transpose()? {
-            Some(Place::Time(time)) if time > now_ms => Until::Later(time),
-            Some(place) => Until::Place(place),
-            None if self.follow || from == Place::End => Until::Never,
-            None => Until::Place(Place::End),
+    fn range(&self, now_ms: i64) -> Result<ReadRange, String> {
+        let parse = |text: &String| place::parse(text, &self.zone, now_ms);
+        let from = parse(&self.from)?;
+        let until = match self.until.as_ref().map(parse).transpose()? {
+            Some(SeekPosition::Time(time)) if time > now_ms => Until::Later(time),
+            Some(spec) => Until::Position(spec),
+            None if self.follow || from == SeekPosition::End => Until::Never,
+            None => Until::Position(SeekPosition::End),
         };
         let isolation =
             if self.uncommitted { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };
-        Ok(Range { from, until, isolation, patience: self.cluster.patience() })
+        Ok(ReadRange { from, until, isolation, timeout: self.cluster.timeout() })
     }
 }
 
-impl Reader<'_> {
+impl TopicReader<'_> {
     /// Reads until the end of the range or until `stop`.
     pub(super) async fn read(
         &self,
         cluster: &Cluster,
-        (printer, delivery): (&mut Printer, &Delivery),
-        mut stop: Stop,
+        (printer, delivery): (&mut Printer, &StdoutWriter),
+        mut stop: StopSignal,
     ) -> Result<(), Failure> {
         let Self { topic, partitions, group, range } = *self;
         if let Some(group) = group {
             let output = (printer, delivery);
             return grouped::consume(cluster, (group, topic), range, output, stop).await;
         }
-        let begin = || async {
+        let open = || async {
             let topic = Topic::find(cluster, topic).await?;
             let chosen = match partitions {
                 [] => topic.leaders.keys().copied().collect(),
@@ -181,21 +181,21 @@ impl Reader<'_> {
             };
             let from = chosen.into_iter().map(|partition| (partition, range.from));
             let sections = range.sections(cluster, &topic, &Vec::from_iter(from)).await?;
-            let consumer = Consumer::new(cluster, topic, sections, range.isolation, range.patience);
-            let is_of_all = partitions.is_empty() && range.until.is_to_come();
-            Ok(if is_of_all { consumer.of_all_partitions() } else { consumer })
+            let consumer = Consumer::new(cluster, topic, sections, range.isolation, range.timeout);
+            let follows_new_partitions = partitions.is_empty() && range.until.is_following();
+            Ok(if follows_new_partitions { consumer.with_new_partitions() } else { consumer })
         };
-        let consumer = match cluster.persist(begin).await {
+        let consumer = match cluster.retry(open).await {
             Ok(consumer) => consumer,
-            Err(error) => return Err(not_begun(cluster, topic, error).await),
+            Err(error) => return Err(startup_failure(cluster, topic, error).await),
         };
-        let reading = Reading::new(consumer, (&mut *printer, delivery), range.until);
+        let reading = FetchLoop::new(consumer, (&mut *printer, delivery), range.until);
         tokio::select! {
             printed = reading.print() => printed,
             () = stop.reached() => {
                 printer.pause(delivery);
                 // Finish a partially written record if stdout is still being read.
-                let _ = timeout(LAST_TIME, delivery.write()).await;
+                let _ = timeout(DRAIN_TIMEOUT, delivery.write()).await;
                 Ok(())
             }
         }
@@ -203,36 +203,37 @@ impl Reader<'_> {
 }
 
 /// Converts a startup error, suggesting a similar name for an unknown topic.
-async fn not_begun(cluster: &Cluster, topic: &str, error: ClusterError) -> Failure {
+async fn startup_failure(cluster: &Cluster, topic: &str, error: ClusterError) -> Failure {
     if error.code() != Some(ErrorCode::UnknownTopicOrPartition) {
         return error.into();
     }
-    match topics::perhaps_misspelt(cluster, &[topic], error).await {
+    match topics::with_suggestion(cluster, &[topic], error).await {
         Ok(error) | Err(error) => error.into(),
     }
 }
 
 /// The retry backoff while no broker responds.
-const ABSENCE_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
-impl Range {
+impl ReadRange {
     /// Retries while brokers are unavailable: forever when following, and otherwise until the timeout.
-    async fn outlast<T, A>(&self, attempt: impl Fn() -> A) -> Result<T, ClusterError>
+    async fn retry<T, A>(&self, attempt: impl Fn() -> A) -> Result<T, ClusterError>
     where
         A: Future<Output = Result<T, ClusterError>>,
     {
-        let began = Instant::now();
-        let is_patient = || self.until.is_to_come() || began.elapsed() < self.patience;
-        let may_pass =
-            |error: &ClusterError| error.may_pass_later() && !error.is_of_unknown_topic();
-        let mut absence = Absence::Unsaid;
+        let started = Instant::now();
+        let may_retry = || self.until.is_following() || started.elapsed() < self.timeout;
+        let is_retriable = |error: &ClusterError| {
+            error.is_transient_or_unknown_topic() && !error.is_unknown_topic()
+        };
+        let mut outage = OutageReport::Pending;
         loop {
             match attempt().await {
-                Err(error) if may_pass(&error) && is_patient() => {
-                    absence = absence.tell(Some((&error, began.elapsed())));
-                    sleep(ABSENCE_PAUSE).await;
+                Err(error) if is_retriable(&error) && may_retry() => {
+                    outage = outage.update(Some((&error, started.elapsed())));
+                    sleep(RETRY_BACKOFF).await;
                 }
-                ended => return ended,
+                result => return result,
             }
         }
     }
@@ -242,19 +243,18 @@ impl Range {
         &self,
         cluster: &Cluster,
         topic: &Topic,
-        from: &[(i32, Place)],
-    ) -> Result<Vec<(i32, Section)>, ClusterError> {
+        from: &[(i32, SeekPosition)],
+    ) -> Result<Vec<(i32, FetchRange)>, ClusterError> {
         let until = match self.until {
-            Until::Place(place) => {
-                let places: Vec<_> =
-                    from.iter().map(|(partition, _)| (*partition, place)).collect();
-                find(cluster, topic, &places, self.isolation).await?
+            Until::Position(spec) => {
+                let specs: Vec<_> = from.iter().map(|(partition, _)| (*partition, spec)).collect();
+                find(cluster, topic, &specs, self.isolation).await?
             }
             Until::Never | Until::Later(_) => BTreeMap::new(),
         };
         let from = find(cluster, topic, from, self.isolation).await?;
         let section = |(partition, from): (&i32, &i64)| {
-            (*partition, Section { from: *from, until: until.get(partition).copied() })
+            (*partition, FetchRange { from: *from, until: until.get(partition).copied() })
         };
         Ok(from.iter().map(section).collect())
     }

@@ -21,15 +21,15 @@ use broker_client::admin;
 use clap::Args;
 
 use self::finding::{Check, Finding, Report};
-use super::access::Asked;
+use super::access::BootstrapTarget;
 use super::cluster::asking;
 use super::cluster::view::ClusterView;
-use super::failure::{Failure, Kind};
-use super::running::{self, Here};
-use super::session::{ClusterArgs, OutputArgs, run_apart};
+use super::failure::{Failure, FailureKind};
+use super::running::{self, NodeProcess};
+use super::session::{ClusterArgs, OutputArgs, block_on};
 
 /// The timeout for the first requests to the cluster.
-const FIRST_LOOK: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Args)]
 pub(super) struct DoctorArgs {
@@ -52,25 +52,27 @@ impl DoctorArgs {
                     file.display()
                 )));
             }
-            let judged = settings::look(file, environment);
-            report.findings.extend(judged.findings);
-            log_dirs = judged.log_dirs;
+            let checked = settings::check(file, environment);
+            report.findings.extend(checked.findings);
+            log_dirs = checked.log_dirs;
         }
         // An explicitly selected cluster may run on other machines.
-        if !self.cluster.reach().nodes().are_named() {
-            for Here { process, log_dirs: of_node } in running::here(Path::new("/proc")) {
-                report.findings.extend(machine::look(&process));
-                log_dirs.extend(of_node);
+        if !self.cluster.reach().nodes().is_explicit() {
+            for NodeProcess { process, log_dirs: node_dirs } in
+                running::processes(Path::new("/proc"))
+            {
+                report.findings.extend(machine::check(&process));
+                log_dirs.extend(node_dirs);
             }
         }
         // Skip missing directories, which the first startup creates.
         let log_dirs: BTreeSet<PathBuf> =
             log_dirs.iter().filter_map(|path| path.canonicalize().ok()).collect();
-        log_dirs.iter().for_each(|path| report.add(Check::Disks, disks::look_here(path)));
+        log_dirs.iter().for_each(|path| report.add(Check::Disks, disks::check_local(path)));
         match self.cluster.reach().nodes().find() {
-            Ok(asked) => self.examine_cluster(&asked, &mut report)?,
-            Err(why) if self.file.is_some() => report.leave_out(Check::Cluster, why),
-            Err(why) => return Err(Failure::new(why)),
+            Ok(targets) => self.examine_cluster(&targets, &mut report)?,
+            Err(reason) if self.file.is_some() => report.skip(Check::Cluster, reason),
+            Err(reason) => return Err(Failure::new(reason)),
         }
         self.output.show(&report)?;
         match report.problems() {
@@ -80,20 +82,26 @@ impl DoctorArgs {
         }
     }
 
-    fn examine_cluster(&self, asked: &[Asked], report: &mut Report) -> Result<(), Failure> {
-        let looked = run_apart(async || asking::ask(self.cluster.reach(), FIRST_LOOK).await);
-        let view = match looked {
+    fn examine_cluster(
+        &self,
+        targets: &[BootstrapTarget],
+        report: &mut Report,
+    ) -> Result<(), Failure> {
+        let result =
+            block_on(async || asking::fetch_view(self.cluster.reach(), CONNECT_TIMEOUT).await);
+        let view = match result {
             Ok(view) => view,
-            Err(why) => {
-                report.findings.push(Finding::problem(Check::Cluster, why.to_string()));
+            Err(reason) => {
+                report.findings.push(Finding::problem(Check::Cluster, reason.to_string()));
                 return Ok(());
             }
         };
-        report.findings.extend(partitions::judge(&view));
-        report.findings.extend(clocks::judge(view.ahead_ms));
+        report.findings.extend(partitions::evaluate(&view));
+        report.findings.extend(clocks::evaluate(view.ahead_ms));
         // All targets belong to the same cluster and listener, so they share their security settings.
-        let security = asked.first().map(|one| one.access.clone().security()).unwrap_or_default();
-        run_apart(async || self.examine_brokers(&view, &security, report).await)
+        let security =
+            targets.first().map(|target| target.access.clone().security()).unwrap_or_default();
+        block_on(async || self.examine_brokers(&view, &security, report).await)
     }
 
     /// Runs the checks that connect to each broker at its advertised address.
@@ -104,32 +112,32 @@ impl DoctorArgs {
         report: &mut Report,
     ) -> Result<(), Failure> {
         if self.cluster.reach().follows_advertised() {
-            let unreached = addresses::look(view, security).await;
-            if !unreached.is_empty() {
-                report.findings.extend(unreached);
-                let why = "some brokers are unreachable from this machine";
-                report.leave_out(Check::Disks, why);
-                report.leave_out(Check::Groups, why);
+            let unreachable = addresses::check(view, security).await;
+            if !unreachable.is_empty() {
+                report.findings.extend(unreachable);
+                let reason = "some brokers are unreachable from this machine";
+                report.skip(Check::Disks, reason);
+                report.skip(Check::Groups, reason);
                 return Ok(());
             }
         }
         let cluster = self.cluster.connect().await?;
-        let of_brokers = admin::disks::of_brokers(&cluster, cluster.brokers()).await;
-        if of_brokers.values().any(Vec::is_empty) {
-            report.leave_out(
+        let broker_disks = admin::disks::describe(&cluster, cluster.brokers()).await;
+        if broker_disks.values().any(Vec::is_empty) {
+            report.skip(
                 Check::Disks,
                 "some brokers did not report their log directories, which requires Describe on the cluster",
             );
         }
-        report.findings.extend(disks::judge(&of_brokers));
-        match groups::look(&cluster).await {
-            Ok(found) => report.findings.extend(found),
-            Err(why) => report.leave_out(Check::Groups, why.to_string()),
+        report.findings.extend(disks::evaluate(&broker_disks));
+        match groups::check(&cluster).await {
+            Ok(findings) => report.findings.extend(findings),
+            Err(reason) => report.skip(Check::Groups, reason.to_string()),
         }
         Ok(())
     }
 }
 
 fn unhealthy(message: &str) -> Failure {
-    Failure::of_kind(Kind::Unhealthy, message)
+    Failure::of_kind(FailureKind::Unhealthy, message)
 }

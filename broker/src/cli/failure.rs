@@ -9,12 +9,12 @@ use broker_client::consumer::ConsumeError;
 use broker_client::producer::ProduceError;
 
 use super::advice;
-use super::output::complain;
+use super::output::print_stderr;
 
 /// The error of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Failure {
-    pub(super) kind: Kind,
+    pub(super) kind: FailureKind,
     /// Describes the problem.
     pub(super) message: String,
     /// A suggested fix, if the message does not include one.
@@ -25,7 +25,7 @@ pub(super) struct Failure {
 
 /// The kind of failure. The discriminant is the exit code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FailureKind {
     /// The operation failed, at least in part.
     Failed = 1,
     /// The arguments are invalid.
@@ -38,14 +38,14 @@ pub(super) enum Kind {
 
 impl Failure {
     pub(super) fn new(message: impl Into<String>) -> Self {
-        Self::of_kind(Kind::Failed, message)
+        Self::of_kind(FailureKind::Failed, message)
     }
 
     pub(super) fn usage(message: impl Into<String>) -> Self {
-        Self::of_kind(Kind::Usage, message)
+        Self::of_kind(FailureKind::Usage, message)
     }
 
-    pub(super) fn of_kind(kind: Kind, message: impl Into<String>) -> Self {
+    pub(super) fn of_kind(kind: FailureKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), advice: None, cause: None }
     }
 
@@ -66,7 +66,7 @@ impl fmt::Display for Failure {
 
 impl From<ClusterError> for Failure {
     fn from(error: ClusterError) -> Self {
-        let advice = advice::meant_key(&error);
+        let advice = advice::unknown_key_hint(&error);
         let advice = advice.or_else(|| advice::advice(&error).map(str::to_owned));
         Self { advice, cause: Some(Box::new(error.clone())), ..Self::new(error.to_string()) }
     }
@@ -102,24 +102,26 @@ impl From<ProduceError> for Failure {
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         let kind = match error.kind() {
-            io::ErrorKind::BrokenPipe => Kind::Closed,
-            _ => Kind::Failed,
+            io::ErrorKind::BrokenPipe => FailureKind::Closed,
+            _ => FailureKind::Failed,
         };
         Self::of_kind(kind, error.to_string())
     }
 }
 
 /// Splits the results of independent operations into their values and an overall result, which fails if any did.
-pub(super) fn settle<T>(attempts: Vec<Result<T, Failure>>) -> (Vec<T>, Result<(), Failure>) {
+pub(super) fn collect_results<T>(
+    attempts: Vec<Result<T, Failure>>,
+) -> (Vec<T>, Result<(), Failure>) {
     let mut done = Vec::new();
     let mut failed = Ok(());
     for attempt in attempts {
         match attempt {
-            Ok(one) => done.push(one),
+            Ok(value) => done.push(value),
             // The last failure is printed when the command exits.
             Err(failure) => {
                 if let Err(earlier) = std::mem::replace(&mut failed, Err(failure)) {
-                    complain(&earlier.to_string());
+                    print_stderr(&earlier.to_string());
                 }
             }
         }
@@ -130,8 +132,8 @@ pub(super) fn settle<T>(attempts: Vec<Result<T, Failure>>) -> (Vec<T>, Result<()
 /// Prints a command's failure, if any, and returns its exit code.
 pub(super) fn exit(result: Result<(), Failure>) -> ExitCode {
     let Err(failure) = result else { return ExitCode::SUCCESS };
-    if failure.kind != Kind::Closed {
-        complain(&failure.to_string());
+    if failure.kind != FailureKind::Closed {
+        print_stderr(&failure.to_string());
     }
     ExitCode::from(failure.kind as u8)
 }

@@ -19,7 +19,7 @@ use self::seek::SeekArgs;
 use super::failure::Failure;
 
 /// The maximum number of members to list in a message.
-const NAMED_MAX: usize = 5;
+const LISTED_MAX: usize = 5;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum GroupCommand {
@@ -60,9 +60,9 @@ fn no_such_group(group: &str) -> Failure {
 }
 
 /// Describes a group, and fails if it has active members.
-async fn without_members(cluster: &Cluster, group: &str) -> Result<GroupDescription, Failure> {
+async fn require_inactive(cluster: &Cluster, group: &str) -> Result<GroupDescription, Failure> {
     let described = groups::describe(cluster, group).await?;
-    match in_it(&described) {
+    match member_list(&described) {
         None => Ok(described),
         Some(members) => Err(Failure::new(format!(
             "group {group} has active members; stop them first: {members}"
@@ -71,9 +71,10 @@ async fn without_members(cluster: &Cluster, group: &str) -> Result<GroupDescript
 }
 
 /// Lists a group's members for a message. Returns `None` if there are none.
-fn in_it(group: &GroupDescription) -> Option<String> {
-    let named = |member: &groups::Member| format!("{} at {}", member.client_id, member.host);
-    let mut members: Vec<String> = group.members.iter().take(NAMED_MAX).map(named).collect();
+fn member_list(group: &GroupDescription) -> Option<String> {
+    let named =
+        |member: &groups::MemberDescription| format!("{} at {}", member.client_id, member.host);
+    let mut members: Vec<String> = group.members.iter().take(LISTED_MAX).map(named).collect();
     let more = group.members.len() - members.len();
     if more > 0 {
         members.push(format!("{more} more"));

@@ -15,9 +15,9 @@ use protocol_codec::codes::endpoint;
 use protocol_codec::messages::{api_versions, describe_cluster};
 use tokio::time::timeout;
 
-use super::access::{Access, Asked};
+use super::access::{BootstrapTarget, ClientAccess};
 use super::running;
-use super::session::{CLIENT_ID, client};
+use super::session::{CLIENT_ID, client_config};
 
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {
@@ -35,7 +35,7 @@ pub(super) struct HealthArgs {
 
 /// The kind of health check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Question {
+pub(super) enum HealthProbe {
     /// The node responds to requests.
     Alive,
     /// A broker serves clients, or a controller is a member of a quorum that has a leader.
@@ -44,11 +44,11 @@ pub(super) enum Question {
 
 /// The reason why a health check failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Unhealthy {
+pub(super) enum HealthError {
     #[error("{0}; specify the node with --bootstrap HOST:PORT")]
-    Unclear(String),
-    #[error("no response from a broker at {address}: {why}")]
-    NoAnswer { address: String, why: String },
+    NoTarget(String),
+    #[error("no response from a broker at {address}: {reason}")]
+    NoResponse { address: String, reason: String },
     #[error("{address} did not respond like a Kafka broker")]
     NoBroker { address: String },
     #[error(
@@ -61,8 +61,8 @@ pub(super) enum Unhealthy {
 
 /// The result of a probe that reached the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verdict {
-    Yes,
+enum ProbeResult {
+    Healthy,
     NoBroker,
     NoController,
     Fenced,
@@ -70,62 +70,64 @@ enum Verdict {
 
 impl HealthArgs {
     /// Runs the check once. The error explains why the node is unhealthy.
-    pub(super) fn run(&self) -> Result<(), Unhealthy> {
-        let question = if self.ready { Question::Ready } else { Question::Alive };
+    pub(super) fn run(&self) -> Result<(), HealthError> {
+        let probe = if self.ready { HealthProbe::Ready } else { HealthProbe::Alive };
         let (address, access) = match &self.bootstrap {
             Some(bootstrap) => {
-                let Asked { address, access, .. } = running::asked(Path::new("/proc"), bootstrap);
+                let BootstrapTarget { address, access, .. } =
+                    running::target_at(Path::new("/proc"), bootstrap);
                 (address, access)
             }
-            None => running::address(Path::new("/proc"), question).map_err(Unhealthy::Unclear)?,
+            None => running::address(Path::new("/proc"), probe).map_err(HealthError::NoTarget)?,
         };
-        let at: Address = address.parse().map_err(Unhealthy::Unclear)?;
-        let patience = Duration::from_millis(self.timeout);
+        let target: Address = address.parse().map_err(HealthError::NoTarget)?;
+        let timeout_after = Duration::from_millis(self.timeout);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| Unhealthy::Unclear(error.to_string()))?;
-        let asked =
-            runtime.block_on(async { timeout(patience, question.ask(at, access, patience)).await });
-        match asked {
-            Ok(Ok(Verdict::Yes)) => Ok(()),
-            Ok(Ok(Verdict::NoController)) => Err(Unhealthy::NoController { address }),
-            Ok(Ok(Verdict::Fenced)) => Err(Unhealthy::Fenced { address }),
+        let runtime = runtime.map_err(|error| HealthError::NoTarget(error.to_string()))?;
+        let result = runtime.block_on(async {
+            timeout(timeout_after, probe.run(target, access, timeout_after)).await
+        });
+        match result {
+            Ok(Ok(ProbeResult::Healthy)) => Ok(()),
+            Ok(Ok(ProbeResult::NoController)) => Err(HealthError::NoController { address }),
+            Ok(Ok(ProbeResult::Fenced)) => Err(HealthError::Fenced { address }),
             // The connection or the authentication failed.
-            Ok(Err(ClientError::Unreachable { why, .. })) => {
-                Err(Unhealthy::NoAnswer { address, why: why.to_string() })
+            Ok(Err(ClientError::Unreachable { reason, .. })) => {
+                Err(HealthError::NoResponse { address, reason: reason.to_string() })
             }
-            Ok(Ok(Verdict::NoBroker) | Err(_)) => Err(Unhealthy::NoBroker { address }),
+            Ok(Ok(ProbeResult::NoBroker) | Err(_)) => Err(HealthError::NoBroker { address }),
             Err(_late) => {
-                let why = format!("timed out after {} ms", self.timeout);
-                Err(Unhealthy::NoAnswer { address, why })
+                let reason = format!("timed out after {} ms", self.timeout);
+                Err(HealthError::NoResponse { address, reason })
             }
         }
     }
 }
 
-impl Question {
-    async fn ask(
+impl HealthProbe {
+    async fn run(
         self,
-        at: Address,
-        access: Access,
-        patience: Duration,
-    ) -> Result<Verdict, ClientError> {
+        target: Address,
+        access: ClientAccess,
+        timeout_after: Duration,
+    ) -> Result<ProbeResult, ClientError> {
         // Liveness needs no authentication. Without credentials it also implies readiness, because a broker opens its
         // client listeners only once it serves clients.
-        let needs_login = self == Self::Ready && !access.is_stranger;
+        let needs_login = self == Self::Ready && !access.lacks_credentials;
         let access = if needs_login { access } else { access.without_login() };
-        let config = ClientConfig { security: access.security(), ..client(patience) };
-        let node = Client::connect(at, config);
+        let config = ClientConfig { security: access.security(), ..client_config(timeout_after) };
+        let node = Client::connect(target, config);
         if needs_login { is_ready(&node).await } else { is_alive(&node).await }
     }
 }
 
-async fn is_alive(node: &Client) -> Result<Verdict, ClientError> {
-    let answer = node.call(0, &api_versions::Request::default()).await?;
-    let is_fine = answer.error_code == ErrorCode::None.code();
-    Ok(if is_fine { Verdict::Yes } else { Verdict::NoBroker })
+async fn is_alive(node: &Client) -> Result<ProbeResult, ClientError> {
+    let response = node.call(0, &api_versions::Request::default()).await?;
+    let is_fine = response.error_code == ErrorCode::None.code();
+    Ok(if is_fine { ProbeResult::Healthy } else { ProbeResult::NoBroker })
 }
 
-async fn is_ready(node: &Client) -> Result<Verdict, ClientError> {
+async fn is_ready(node: &Client) -> Result<ProbeResult, ClientError> {
     let mut cluster = node.call(0, &describe_cluster::Request::default()).await?;
     if cluster.error_code == ErrorCode::MismatchedEndpointType.code() {
         let endpoint_type = endpoint::CONTROLLER;
@@ -133,10 +135,10 @@ async fn is_ready(node: &Client) -> Result<Verdict, ClientError> {
         cluster = node.call(1, &request).await?;
     }
     if cluster.error_code != ErrorCode::None.code() {
-        return Ok(Verdict::NoBroker);
+        return Ok(ProbeResult::NoBroker);
     }
     if cluster.controller_id < 0 {
-        return Ok(Verdict::NoController);
+        return Ok(ProbeResult::NoController);
     }
     // The response lists the unfenced brokers or the quorum members, but not which of them sent it. A node rejects an
     // ApiVersions request that names another node ID (KIP-1242), so try each ID.
@@ -148,10 +150,10 @@ async fn is_ready(node: &Client) -> Result<Verdict, ClientError> {
             ..Default::default()
         };
         if node.call(5, &request).await?.error_code == ErrorCode::None.code() {
-            return Ok(Verdict::Yes);
+            return Ok(ProbeResult::Healthy);
         }
     }
-    Ok(Verdict::Fenced)
+    Ok(ProbeResult::Fenced)
 }
 
 #[cfg(test)]

@@ -35,47 +35,47 @@ use clap::Parser;
 use clap::error::{ContextKind, ErrorKind};
 
 use super::KAFKA_VERSION;
-use super::failure::{self, Failure, Kind};
+use super::failure::{self, Failure, FailureKind};
 
 /// An emulated Kafka tool.
 struct Tool {
     name: &'static str,
     /// The equivalent `barnabas` command.
     native: &'static str,
-    run: fn(&Call) -> Result<(), Failure>,
+    run: fn(&ToolCall) -> Result<(), Failure>,
 }
 
 const TOOLS: &[Tool] = &[
-    Tool { name: "kafka-acls", native: "acl", run: begin::<acls::Acls> },
+    Tool { name: "kafka-acls", native: "acl", run: parse_and_run::<acls::Acls> },
     Tool {
         name: "kafka-broker-api-versions",
         native: "health",
-        run: begin::<api_versions::ApiVersions>,
+        run: parse_and_run::<api_versions::ApiVersions>,
     },
-    Tool { name: "kafka-cluster", native: "cluster", run: begin::<cluster::ClusterTool> },
-    Tool { name: "kafka-configs", native: "config", run: begin::<configs::Configs> },
+    Tool { name: "kafka-cluster", native: "cluster", run: parse_and_run::<cluster::ClusterTool> },
+    Tool { name: "kafka-configs", native: "config", run: parse_and_run::<configs::Configs> },
     Tool {
         name: "kafka-console-consumer",
         native: "consume",
-        run: begin::<console_consumer::ConsoleConsumer>,
+        run: parse_and_run::<console_consumer::ConsoleConsumer>,
     },
     Tool {
         name: "kafka-console-producer",
         native: "produce",
-        run: begin::<console_producer::ConsoleProducer>,
+        run: parse_and_run::<console_producer::ConsoleProducer>,
     },
-    Tool { name: "kafka-consumer-groups", native: "group", run: begin::<groups::Groups> },
+    Tool { name: "kafka-consumer-groups", native: "group", run: parse_and_run::<groups::Groups> },
     Tool {
         name: "kafka-get-offsets",
         native: "topic offsets",
-        run: begin::<get_offsets::GetOffsets>,
+        run: parse_and_run::<get_offsets::GetOffsets>,
     },
-    Tool { name: "kafka-storage", native: "storage", run: begin::<storage::Storage> },
-    Tool { name: "kafka-topics", native: "topic", run: begin::<topics::Topics> },
+    Tool { name: "kafka-storage", native: "storage", run: parse_and_run::<storage::Storage> },
+    Tool { name: "kafka-topics", native: "topic", run: parse_and_run::<topics::Topics> },
 ];
 
 /// The parsed options of a tool.
-trait Options: Parser {
+trait ToolOptions: Parser {
     /// Rewrites the arguments before parsing, for tools in which their order matters.
     fn prepare(arguments: Vec<OsString>) -> Vec<OsString> {
         arguments
@@ -85,12 +85,12 @@ trait Options: Parser {
 }
 
 /// An invocation of a Kafka tool.
-pub(super) struct Call {
+pub(super) struct ToolCall {
     tool: &'static Tool,
     arguments: Vec<OsString>,
 }
 
-impl Call {
+impl ToolCall {
     /// Recognizes a tool by the program name or the first argument.
     pub(super) fn of(words: &[OsString]) -> Option<Self> {
         let called = |word: &OsString| {
@@ -109,71 +109,71 @@ impl Call {
     }
 
     pub(super) fn run(&self) -> ExitCode {
-        let ended = match self.arguments.iter().any(|word| word == "--version") {
-            true => say(&format!("{KAFKA_VERSION}\n")),
+        let result = match self.arguments.iter().any(|word| word == "--version") {
+            true => print(&format!("{KAFKA_VERSION}\n")),
             false => (self.tool.run)(self),
         };
-        failure::exit(ended.map_err(|failure| match failure.kind {
+        failure::exit(result.map_err(|failure| match failure.kind {
             // Kafka's tools use exit code 1 for all errors.
-            Kind::Usage => Failure { kind: Kind::Failed, ..failure },
-            Kind::Failed | Kind::Unhealthy | Kind::Closed => failure,
+            FailureKind::Usage => Failure { kind: FailureKind::Failed, ..failure },
+            FailureKind::Failed | FailureKind::Unhealthy | FailureKind::Closed => failure,
         }))
     }
 
-    fn misread(&self, error: &clap::Error) -> Failure {
+    fn usage_error(&self, error: &clap::Error) -> Failure {
         let Tool { name, native, .. } = self.tool;
-        let instead = format!("see barnabas {native} --help for the native command");
+        let hint = format!("see barnabas {native} --help for the native command");
         let message = match (error.kind(), error.get(ContextKind::InvalidArg)) {
             (ErrorKind::UnknownArgument, Some(argument))
                 if argument.to_string().starts_with('-') =>
             {
-                format!("{name} does not support {argument} in Barnabas; {instead}")
+                format!("{name} does not support {argument} in Barnabas; {hint}")
             }
             // Do not print the argument, because it may be part of a password.
             (ErrorKind::UnknownArgument, _) => {
                 format!(
-                    "{name} takes no positional arguments (quote values that contain spaces); {instead}"
+                    "{name} takes no positional arguments (quote values that contain spaces); {hint}"
                 )
             }
             _ => {
                 let text = error.to_string();
-                let said = text.split("\n\n").next().unwrap_or_default();
-                let said = said.strip_prefix("error: ").unwrap_or(said);
-                let said = said.split_whitespace().collect::<Vec<_>>().join(" ");
-                format!("{said}; {instead}")
+                let summary = text.split("\n\n").next().unwrap_or_default();
+                let summary = summary.strip_prefix("error: ").unwrap_or(summary);
+                let summary = summary.split_whitespace().collect::<Vec<_>>().join(" ");
+                format!("{summary}; {hint}")
             }
         };
         Failure::new(message)
     }
 }
 
-impl std::fmt::Debug for Call {
+impl std::fmt::Debug for ToolCall {
     /// Omits the arguments, which may contain passwords.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ToolCall").field("tool", &self.tool.name).finish_non_exhaustive()
     }
 }
 
-fn begin<O: Options>(call: &Call) -> Result<(), Failure> {
+fn parse_and_run<O: ToolOptions>(call: &ToolCall) -> Result<(), Failure> {
     let arguments = O::prepare(call.arguments.clone());
     let words = [OsString::from(call.tool.name)].into_iter().chain(arguments);
     match O::try_parse_from(words) {
         Ok(options) => options.run(),
-        Err(error) if error.use_stderr() => Err(call.misread(&error)),
+        Err(error) if error.use_stderr() => Err(call.usage_error(&error)),
         // The user passed `--help`.
-        Err(help) => say(&help.to_string()),
+        Err(help) => print(&help.to_string()),
     }
 }
 
 /// Writes to stdout.
-fn say(text: &str) -> Result<(), Failure> {
+fn print(text: &str) -> Result<(), Failure> {
     let mut out = io::stdout();
     out.write_all(text.as_bytes())?;
     Ok(out.flush()?)
 }
 
 /// Strips the `subject: ` prefix from an error message, to match the output of Kafka's tools.
-fn plain(error: ClusterError, subject: &str) -> ClusterError {
+fn without_subject(error: ClusterError, subject: &str) -> ClusterError {
     match error {
         ClusterError::Refused { code, message: Some(message) } => {
             let rest = message.strip_prefix(subject).and_then(|rest| rest.strip_prefix(": "));
@@ -191,11 +191,11 @@ mod tests {
 
     fn called(line: &str) -> Option<(&'static str, usize)> {
         let words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
-        Call::of(&words).map(|call| (call.tool.name, call.arguments.len()))
+        ToolCall::of(&words).map(|call| (call.tool.name, call.arguments.len()))
     }
 
     #[test]
-    fn tools_are_called_by_link_or_by_word() {
+    fn recognizes_tool_by_program_name_or_first_argument() {
         assert_eq!(called("/opt/kafka/bin/kafka-topics.sh --list"), Some(("kafka-topics", 1)));
         assert_eq!(called("kafka-topics --list -x"), Some(("kafka-topics", 2)));
         assert_eq!(called("barnabas kafka-topics --list"), Some(("kafka-topics", 1)));
@@ -205,22 +205,22 @@ mod tests {
     }
 
     #[test]
-    fn an_option_that_is_missing_names_the_native_command() {
+    fn unsupported_option_points_to_native_command() {
         let words = ["kafka-topics", "--list", "--bootstrap-server", "x", "--zookeeper", "y"];
-        let call = Call::of(&words.map(OsString::from)).unwrap();
-        let said = begin::<topics::Topics>(&call).unwrap_err().message;
+        let call = ToolCall::of(&words.map(OsString::from)).unwrap();
+        let summary = parse_and_run::<topics::Topics>(&call).unwrap_err().message;
         assert_eq!(
-            said,
+            summary,
             "kafka-topics does not support --zookeeper in Barnabas; see barnabas topic --help for \
              the native command"
         );
-        let call = Call::of(&["kafka-topics", "--list"].map(OsString::from)).unwrap();
-        let said = begin::<topics::Topics>(&call).unwrap_err().message;
-        assert!(said.contains("--bootstrap-server") && !said.contains('\n'), "{said}");
+        let call = ToolCall::of(&["kafka-topics", "--list"].map(OsString::from)).unwrap();
+        let summary = parse_and_run::<topics::Topics>(&call).unwrap_err().message;
+        assert!(summary.contains("--bootstrap-server") && !summary.contains('\n'), "{summary}");
     }
 
     #[test]
-    fn the_definitions_are_sound() {
+    fn clap_definitions_are_valid() {
         acls::Acls::command().debug_assert();
         api_versions::ApiVersions::command().debug_assert();
         cluster::ClusterTool::command().debug_assert();

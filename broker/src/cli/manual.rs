@@ -44,9 +44,9 @@ impl CompletionsArgs {
 
 impl ManArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let place = self.directory.display();
+        let path = self.directory.display();
         let written = fs::create_dir_all(&self.directory)
             .and_then(|()| clap_mangen::generate_to(Cli::command(), &self.directory));
-        written.map_err(|error| Failure::new(format!("cannot write to {place}: {error}")))
+        written.map_err(|error| Failure::new(format!("cannot write to {path}: {error}")))
     }
 }

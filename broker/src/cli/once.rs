@@ -2,18 +2,18 @@
 
 use std::process::ExitCode;
 
-use super::output::complain;
+use super::output::print_stderr;
 use super::storage::StorageCommand;
 use super::{Command, failure};
 
 /// A parsed command and the process's environment, which commands that load a node's config need.
 #[derive(Debug)]
-pub struct Once {
+pub struct CliCommand {
     pub(super) command: Command,
     pub(super) environment: Vec<(String, String)>,
 }
 
-impl Once {
+impl CliCommand {
     /// Runs the command and prints any error to stderr.
     pub fn run(self) -> ExitCode {
         let Self { command, environment } = self;
@@ -21,7 +21,7 @@ impl Once {
             // Unreachable: `server` is parsed into `Invocation::Serve`.
             Command::Server(_) => ExitCode::FAILURE,
             Command::Health(check) => {
-                tell(check.run().map(|()| String::new()).map_err(|error| error.to_string()))
+                print_result(check.run().map(|()| String::new()).map_err(|error| error.to_string()))
             }
             Command::Topic(command) => failure::exit(command.run()),
             Command::Group(command) => failure::exit(command.run()),
@@ -33,7 +33,7 @@ impl Once {
             Command::Man(command) => failure::exit(command.run()),
             Command::KafkaTool(call) => call.run(),
             Command::Doctor(command) => failure::exit(command.run(environment)),
-            Command::Certificate(certificate) => tell(certificate.run()),
+            Command::Certificate(certificate) => print_result(certificate.run()),
             Command::Cluster(command) => command.run(),
             Command::Acl(command) => command.run(),
             Command::User(command) => failure::exit(command.run()),
@@ -43,24 +43,24 @@ impl Once {
             Command::Storage(StorageCommand::Info(info)) => info.run(),
             Command::Storage(StorageCommand::Repair(repair)) => repair.run(),
             Command::Storage(StorageCommand::Import(import)) => {
-                tell(import.into_import(environment).run())
+                print_result(import.into_import(environment).run())
             }
             Command::Storage(StorageCommand::OnlyVoter(command)) => {
-                tell(command.into_command(environment).run())
+                print_result(command.into_command(environment).run())
             }
         }
     }
 }
 
 #[allow(clippy::print_stdout, reason = "this is the command's output")]
-fn tell(said: Result<String, String>) -> ExitCode {
-    match said {
+fn print_result(result: Result<String, String>) -> ExitCode {
+    match result {
         Ok(text) => {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Err(sentence) => {
-            complain(&sentence);
+        Err(message) => {
+            print_stderr(&message);
             ExitCode::FAILURE
         }
     }

@@ -184,8 +184,8 @@ fn hex(bytes: &[u8], out: &mut String) {
 /// Formats fields as `name: value name: value`, like `kafka-dump-log`.
 pub(super) fn text_line(fields: &Fields<'_>) -> String {
     let mut out = String::new();
-    for (at, (name, value)) in fields.iter().enumerate() {
-        let separator = if at == 0 { "" } else { " " };
+    for (index, (name, value)) in fields.iter().enumerate() {
+        let separator = if index == 0 { "" } else { " " };
         let _ = write!(out, "{separator}{name}: ");
         value.text(&mut out);
     }
@@ -209,9 +209,9 @@ pub(super) fn stdout() -> BufWriter<StdoutLock<'static>> {
 }
 
 /// Prints a message to stderr, prefixed with the program name.
-pub(super) fn complain(sentence: &str) {
+pub(super) fn print_stderr(message: &str) {
     // There is nowhere to report a failure to write to stderr.
-    let _ = writeln!(io::stderr(), "barnabas: {sentence}");
+    let _ = writeln!(io::stderr(), "barnabas: {message}");
 }
 
 /// Converts a command's result to an exit code. A closed stdout counts as success.
@@ -221,7 +221,7 @@ pub(super) fn exit(result: io::Result<bool>) -> std::process::ExitCode {
         Ok(false) => std::process::ExitCode::FAILURE,
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::ExitCode::SUCCESS,
         Err(error) => {
-            complain(&error.to_string());
+            print_stderr(&error.to_string());
             std::process::ExitCode::FAILURE
         }
     }
@@ -247,13 +247,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_shown_as_text_where_they_are() {
+    fn escapes_non_text_bytes() {
         assert_eq!(escaped("grüße\t\u{7}\\".as_bytes()), r"grüße\t\x07\\");
         assert_eq!(escaped(&[b'a', 0xff, 0, b'b']), r"a\xff\x00b");
     }
 
     #[test]
-    fn a_line_has_two_forms() {
+    fn formats_line_as_text_and_json() {
         let fields = [
             ("offset", Value::from(7_i64)),
             ("key", Value::Bytes(vec![0xff, 1])),

@@ -15,13 +15,13 @@ use broker_client::producer::{Acks, ProducerConfig, ProducerRecord};
 use clap::Args;
 
 use self::batches::BatchArgs;
-use self::input::{Block, Input};
-use self::pace::Pace;
-use self::parse::Parser;
-use self::schemas::{Part, Schemas};
-use self::target::Target;
-use super::failure::{Failure, Kind};
-use super::output::complain;
+use self::input::{Input, InputBlock};
+use self::pace::RateLimiter;
+use self::parse::LineParser;
+use self::schemas::{RecordPart, SchemaEncoder};
+use self::target::TargetTopic;
+use super::failure::{Failure, FailureKind};
+use super::output::print_stderr;
 use super::session::ClusterArgs;
 use super::zone::now_ms;
 
@@ -81,9 +81,9 @@ pub(super) struct ProduceArgs {
 
 impl ProduceArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let parser = Parser::new(self).map_err(Failure::usage)?;
-        self.cluster.run_beside(async |cluster| {
-            let config = self.batches.config(self.cluster.patience());
+        let parser = LineParser::new(self).map_err(Failure::usage)?;
+        self.cluster.run_threaded(async |cluster| {
+            let config = self.batches.config(self.cluster.timeout());
             self.produce(&cluster, config, &parser).await
         })
     }
@@ -92,34 +92,34 @@ impl ProduceArgs {
         &self,
         cluster: &Cluster,
         config: ProducerConfig,
-        parser: &Parser,
+        parser: &LineParser,
     ) -> Result<(), Failure> {
-        let mut target = Target::find(cluster, &self.topic, config).await?;
-        let (is_dialogue, is_seen) =
+        let mut target = TargetTopic::find(cluster, &self.topic, config).await?;
+        let (is_interactive, is_terminal) =
             (self.files.is_empty() && io::stdin().is_terminal(), io::stderr().is_terminal());
-        if is_dialogue {
+        if is_interactive {
             let record = if self.whole {
                 "the whole input becomes one record"
             } else {
                 "each line becomes a record"
             };
-            complain(&format!("{record}; press Ctrl-D to finish"));
+            print_stderr(&format!("{record}; press Ctrl-D to finish"));
         }
         let mut input = Input::open(self.files.clone(), self.whole);
         let sent = self.send_all(&mut target, &mut input, parser).await;
         // Flush even after an error, so that the earlier records are written.
         let (count, finished) = target.finish().await;
-        let done = if config.acks == Acks::Nobody { "sent" } else { "written" };
+        let done = if config.acks == Acks::Zero { "sent" } else { "written" };
         let done =
             if count == 1 { format!("1 record {done}") } else { format!("{count} records {done}") };
         match sent.and(finished) {
             Ok(()) => {
-                if is_seen {
-                    complain(&format!("{done} to {}", self.topic));
+                if is_terminal {
+                    print_stderr(&format!("{done} to {}", self.topic));
                 }
                 Ok(())
             }
-            Err(failure) if failure.kind == Kind::Failed => {
+            Err(failure) if failure.kind == FailureKind::Failed => {
                 let message = format!("{} ({done})", failure.message);
                 Err(Failure { message, ..failure })
             }
@@ -129,12 +129,12 @@ impl ProduceArgs {
 
     async fn send_all(
         &self,
-        target: &mut Target<'_>,
+        target: &mut TargetTopic<'_>,
         input: &mut Input,
-        parser: &Parser,
+        parser: &LineParser,
     ) -> Result<(), Failure> {
-        let mut pace = self.rate.map(Pace::new);
-        let mut schemas = Schemas::new(self.registry.as_deref(), &self.topic);
+        let mut pace = self.rate.map(RateLimiter::new);
+        let mut schemas = SchemaEncoder::new(self.registry.as_deref(), &self.topic);
         let mut line = 0;
         loop {
             let block = tokio::select! {
@@ -142,25 +142,26 @@ impl ProduceArgs {
                 error = target.failure() => return Err(error.into()),
             };
             let Some(block) = block else { return Ok(()) };
-            let Block { file, is_first, bytes } = block?;
+            let InputBlock { file, is_first, bytes } = block?;
             line = if is_first { 0 } else { line };
             let now = now_ms();
             for record in parser.records(&bytes, self.whole) {
                 line += 1;
-                let wrong = |why| {
+                let invalid = |reason| {
                     let file = file.as_ref().map(|file| format!("{}, ", file.display()));
-                    Failure::new(format!("{}line {line}: {why}", file.unwrap_or_default()))
+                    Failure::new(format!("{}line {line}: {reason}", file.unwrap_or_default()))
                 };
-                let mut said = record.map_err(wrong)?;
-                let key = schemas.write(Part::Key, said.key.take()).map_err(wrong)?;
-                let value = schemas.write(Part::Value, said.value.take()).map_err(wrong)?;
+                let mut parsed = record.map_err(invalid)?;
+                let key = schemas.write(RecordPart::Key, parsed.key.take()).map_err(invalid)?;
+                let value =
+                    schemas.write(RecordPart::Value, parsed.value.take()).map_err(invalid)?;
                 if let Some(pace) = &mut pace {
                     pace.wait().await;
                 }
-                let headers = said.headers();
+                let headers = parsed.headers();
                 let record = ProducerRecord {
-                    partition: self.partition.or(said.partition),
-                    timestamp_ms: said.timestamp_ms.unwrap_or(now),
+                    partition: self.partition.or(parsed.partition),
+                    timestamp_ms: parsed.timestamp_ms.unwrap_or(now),
                     key: key.as_deref(),
                     value: value.as_deref(),
                     headers: &headers,

@@ -1,12 +1,12 @@
 //! `barnabas quota`: lists, sets and removes client quotas.
 
 use broker_client::admin::quotas;
-use broker_client::admin::quotas::{Entity, Match, Quota};
+use broker_client::admin::quotas::{Entity, EntityFilter, Quota};
 use clap::{Args, Subcommand};
 
-use super::consent::ConsentArgs;
+use super::consent::ConfirmArgs;
 use super::failure::Failure;
-use super::session::{ClusterArgs, OutputArgs, Shown};
+use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::table::{heading, table};
 
 #[derive(Debug, Subcommand)]
@@ -29,7 +29,7 @@ const SET_EXAMPLES: &str = "Examples:\n  barnabas quota set --user alice --produ
 
 /// The quota entity.
 #[derive(Debug, Args)]
-struct WhoArgs {
+struct EntityArgs {
     /// The quota of this user.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -53,7 +53,7 @@ struct WhoArgs {
 #[derive(Debug, Args)]
 pub(super) struct ListArgs {
     #[command(flatten)]
-    who: WhoArgs,
+    target: EntityArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub(super) struct ListArgs {
 #[derive(Debug, Args)]
 pub(super) struct SetArgs {
     #[command(flatten)]
-    who: WhoArgs,
+    target: EntityArgs,
     #[command(flatten)]
     limits: LimitArgs,
     #[command(flatten)]
@@ -93,9 +93,9 @@ struct LimitArgs {
 #[derive(Debug, Args)]
 pub(super) struct RemoveArgs {
     #[command(flatten)]
-    who: WhoArgs,
+    target: EntityArgs,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -116,7 +116,7 @@ pub(super) fn amount(text: &str) -> Result<f64, String> {
         .ok_or_else(|| format!("invalid size {text}; expected a number of bytes, such as 10M"))
 }
 
-impl WhoArgs {
+impl EntityArgs {
     /// Returns each selected entity type with its name, where `None` is the default entity.
     fn parts(&self) -> Vec<(&'static str, Option<&str>)> {
         fn part<'a>(
@@ -134,9 +134,10 @@ impl WhoArgs {
         parts.into_iter().flatten().collect()
     }
 
-    fn matches(&self) -> Vec<(&'static str, Match)> {
-        let named =
-            |name: Option<&str>| name.map_or(Match::Default, |name| Match::Named(name.to_owned()));
+    fn matches(&self) -> Vec<(&'static str, EntityFilter)> {
+        let named = |name: Option<&str>| {
+            name.map_or(EntityFilter::Default, |name| EntityFilter::Named(name.to_owned()))
+        };
         self.parts().into_iter().map(|(kind, name)| (kind, named(name))).collect()
     }
 
@@ -173,12 +174,13 @@ impl QuotaCommand {
     pub(super) fn run(self) -> Result<(), Failure> {
         match self {
             Self::List(args) => {
-                let find =
-                    async |cluster| Ok(quotas::find(&cluster, &args.who.matches(), false).await?);
+                let find = async |cluster| {
+                    Ok(quotas::find(&cluster, &args.target.matches(), false).await?)
+                };
                 args.output.show(&args.cluster.run(find)?)
             }
             Self::Set(args) => {
-                let entity = args.who.entity()?;
+                let entity = args.target.entity()?;
                 let changes = args.limits.changes();
                 args.cluster
                     .run(async |cluster| Ok(quotas::alter(&cluster, &entity, &changes).await?))
@@ -190,15 +192,15 @@ impl QuotaCommand {
 
 impl RemoveArgs {
     fn run(&self) -> Result<(), Failure> {
-        let entity = self.who.entity()?;
+        let entity = self.target.entity()?;
         self.cluster.run(async |cluster| {
-            let found = quotas::find(&cluster, &self.who.matches(), true).await?;
+            let found = quotas::find(&cluster, &self.target.matches(), true).await?;
             if found.is_empty() {
                 return Err(Failure::new(
                     "no matching quota; run barnabas quota list to see the existing ones",
                 ));
             }
-            if self.consent.ask(&found, &self.output, "Remove these quotas?")? {
+            if self.consent.confirm(&found, &self.output, "Remove these quotas?")? {
                 let keys = found.iter().flat_map(|quota| quota.values.keys());
                 let changes: Vec<_> = keys.map(|key| (key.clone(), None)).collect();
                 quotas::alter(&cluster, &entity, &changes).await?;
@@ -208,7 +210,7 @@ impl RemoveArgs {
     }
 }
 
-impl Shown for Vec<Quota> {
+impl Printable for Vec<Quota> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["USER", "CLIENT", "IP", "QUOTA", "VALUE"])];
         for quota in self {
@@ -217,9 +219,9 @@ impl Shown for Vec<Quota> {
                 Some(None) => "(default)".to_owned(),
                 Some(Some(name)) => name.clone(),
             };
-            let who = ["user", "client-id", "ip"].map(name);
+            let names = ["user", "client-id", "ip"].map(name);
             rows.extend(quota.values.iter().map(|(key, value)| {
-                who.iter().cloned().chain([key.clone(), value.to_string()]).collect()
+                names.iter().cloned().chain([key.clone(), value.to_string()]).collect()
             }));
         }
         let mut out = String::new();
@@ -236,8 +238,8 @@ mod tests {
     fn amounts_may_have_a_unit() {
         assert_eq!(amount("10M"), Ok(10_485_760.0));
         assert_eq!([amount("1.5k"), amount("7")], [Ok(1536.0), Ok(7.0)]);
-        for wrong in ["", "M", "10 M B", "inf", "ü"] {
-            assert!(amount(wrong).is_err(), "{wrong}");
+        for invalid in ["", "M", "10 M B", "inf", "ü"] {
+            assert!(amount(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use broker_server::import::kafka_has_not_run_since;
 use clap::Args;
 use storage::fs::{Fs, RealFs};
-use storage::inspect::repair::{Cut, LogRepair, PartitionRepair, Removal, Repair, RepairError};
+use storage::inspect::repair::{
+    FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, Repair, RepairError,
+};
 
 #[derive(Debug, Args)]
 pub(super) struct RepairArgs {
@@ -62,7 +64,7 @@ fn repair(
         written.map_err(failed)?;
     }
     out.flush().map_err(failed)?;
-    Ok(repair.left.is_empty() && (!dry_run || repair.is_nothing()))
+    Ok(repair.unrepaired.is_empty() && (!dry_run || repair.is_empty()))
 }
 
 fn write_plan(repair: &Repair, dry_run: bool, out: &mut dyn Write) -> io::Result<()> {
@@ -75,10 +77,10 @@ fn write_plan(repair: &Repair, dry_run: bool, out: &mut dyn Write) -> io::Result
             writeln!(out, "{}: {verb}{line}", partition.partition)?;
         }
     }
-    for damage in &repair.left {
+    for damage in &repair.unrepaired {
         writeln!(out, "cannot repair: {damage}")?;
     }
-    if repair.is_nothing() {
+    if repair.is_empty() {
         writeln!(out, "nothing to repair")?;
     }
     Ok(())
@@ -87,17 +89,17 @@ fn write_plan(repair: &Repair, dry_run: bool, out: &mut dyn Write) -> io::Result
 fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
     let log = match &partition.log {
         None => None,
-        Some(LogRepair::Cut(cut)) => Some(cut_text(cut)),
-        Some(LogRepair::Accept { end, lost }) => Some(format!(
+        Some(LogRepair::Truncate(cut)) => Some(truncation_text(cut)),
+        Some(LogRepair::AcceptLoss { end, lost }) => Some(format!(
             "end the log at offset {end}, where its last segment ends; {}",
             lost_text(lost)
         )),
-        Some(LogRepair::BeginAnew { lost }) => Some(format!(
+        Some(LogRepair::Recreate { lost }) => Some(format!(
             "restart the log at offset {}, because it has no segments; {}",
             lost.end,
             lost_text(lost)
         )),
-        Some(LogRepair::Forget { checkpoint, end }) => Some(format!(
+        Some(LogRepair::RemoveFromCheckpoints { checkpoint, end }) => Some(format!(
             "drop the partition: its directory {} is missing, although {checkpoint} shows that \
              the offsets before {end} were durable; unless the directory is restored, the log \
              restarts at offset 0",
@@ -107,8 +109,8 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
     log.into_iter().chain(partition.files.iter().map(removal_text)).collect()
 }
 
-fn cut_text(cut: &Cut) -> String {
-    let Cut { offset, segment, position, why, later, bytes, lost } = cut;
+fn truncation_text(cut: &PlannedTruncation) -> String {
+    let PlannedTruncation { offset, segment, position, reason: why, later, bytes, lost } = cut;
     let with = match later.len() {
         0 => String::new(),
         1 => ", and the following segment".to_owned(),
@@ -130,8 +132,8 @@ fn lost_text(lost: &Range<i64>) -> String {
     }
 }
 
-fn removal_text(removal: &Removal) -> String {
-    format!("remove {}, which is then rebuilt ({})", removal.path.display(), removal.why)
+fn removal_text(removal: &FileRemoval) -> String {
+    format!("remove {}, which is then rebuilt ({})", removal.path.display(), removal.reason)
 }
 
 fn done_line(partition: &PartitionRepair, kept: &[PathBuf]) -> String {

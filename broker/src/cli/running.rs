@@ -14,12 +14,12 @@ use std::path::{Path, PathBuf};
 use broker_config::{BrokerConfig, Endpoint, Listeners, SecurityProtocol, Sources};
 use clap::Parser as _;
 
-use super::access::{Access, Asked};
-use super::health::Question;
+use super::access::{BootstrapTarget, ClientAccess};
+use super::health::HealthProbe;
 use super::{Cli, Command, Invocation, ServerArgs, as_text, invocation};
 
 /// A running local node.
-struct Running {
+struct LocalNode {
     config: BrokerConfig,
     /// The node's working directory, against which relative paths are resolved.
     directory: PathBuf,
@@ -33,100 +33,106 @@ struct ServerLine {
 }
 
 /// A local node's `/proc` directory and log directories.
-pub(super) struct Here {
+pub(super) struct NodeProcess {
     pub(super) process: PathBuf,
     pub(super) log_dirs: Vec<PathBuf>,
 }
 
 /// Returns the local nodes that can be inspected.
-pub(super) fn here(proc: &Path) -> Vec<Here> {
-    let here = |node: Running| {
+pub(super) fn processes(proc: &Path) -> Vec<NodeProcess> {
+    let local = |node: LocalNode| {
         let process = node.directory.parent()?.to_owned();
         let directory = node.directory.read_link().ok()?;
         let log_dirs =
             node.config.storage.log_dirs.iter().map(|path| directory.join(path)).collect();
-        Some(Here { process, log_dirs })
+        Some(NodeProcess { process, log_dirs })
     };
-    all(proc).unwrap_or_default().into_iter().flatten().filter_map(here).collect()
+    all(proc).unwrap_or_default().into_iter().flatten().filter_map(local).collect()
 }
 
 /// Returns the address and credentials for a health probe of the only local node.
 ///
 /// # Errors
 /// There is not exactly one local node, or its configuration cannot be used.
-pub(super) fn address(proc: &Path, question: Question) -> Result<(String, Access), String> {
+pub(super) fn address(proc: &Path, probe: HealthProbe) -> Result<(String, ClientAccess), String> {
     let mut nodes = nodes(proc)?;
     let node = nodes.pop().ok_or(NO_LOCAL_SERVER)?;
     if !nodes.is_empty() {
         return Err("more than one node is running on this machine".to_owned());
     }
     let controller = node.config.listeners.controller.first();
-    let asked = match question {
+    let target = match probe {
         // While a controller waits for its quorum, only its controller listener responds.
-        Question::Alive => controller.or(node.of_nodes()),
+        HealthProbe::Alive => controller.or(node.inter_broker_listener()),
         // A controller-only node has no other listener.
-        Question::Ready => node.of_nodes().or(controller),
+        HealthProbe::Ready => node.inter_broker_listener().or(controller),
     };
-    let asked = asked.ok_or("the node has no listener")?;
-    Ok((reachable(asked), node.access(asked)?))
+    let target = target.ok_or("the node has no listener")?;
+    Ok((reachable(target), node.access(target)?))
 }
 
-impl Running {
+impl LocalNode {
     /// Returns the inter-broker listener, for which the node has its own credentials.
-    fn of_nodes(&self) -> Option<&Endpoint> {
+    fn inter_broker_listener(&self) -> Option<&Endpoint> {
         let Listeners { bound, inter_broker, .. } = &self.config.listeners;
         bound.iter().find(|endpoint| endpoint.name == *inter_broker).or(bound.first())
     }
 
-    fn access(&self, at: &Endpoint) -> Result<Access, String> {
-        Access::of_node(&self.config, &at.name, &self.directory)
+    fn access(&self, listener: &Endpoint) -> Result<ClientAccess, String> {
+        ClientAccess::from_node(&self.config, &listener.name, &self.directory)
     }
 
-    fn asked(&self, at: &Endpoint) -> Result<Asked, String> {
-        Ok(Asked { address: reachable(at), access: self.access(at)?, tools: self.tools() })
+    fn target(&self, listener: &Endpoint) -> Result<BootstrapTarget, String> {
+        Ok(BootstrapTarget {
+            address: reachable(listener),
+            access: self.access(listener)?,
+            tool_args: self.tool_args(),
+        })
     }
 
     /// Returns the connection arguments for Kafka's tools, preferring a client listener over the inter-broker one.
-    fn tools(&self) -> String {
+    fn tool_args(&self) -> String {
         let Listeners { bound, inter_broker, .. } = &self.config.listeners;
-        let of_clients = bound.iter().find(|endpoint| endpoint.name != *inter_broker);
-        let Some(at) = of_clients.or(self.of_nodes()) else { return String::new() };
-        match self.config.listeners.protocol(&at.name) {
-            SecurityProtocol::Plaintext => reachable(at),
-            _ => format!("{} --command-config admin.properties", reachable(at)),
+        let client_listener = bound.iter().find(|endpoint| endpoint.name != *inter_broker);
+        let Some(listener) = client_listener.or(self.inter_broker_listener()) else {
+            return String::new();
+        };
+        match self.config.listeners.protocol(&listener.name) {
+            SecurityProtocol::Plaintext => reachable(listener),
+            _ => format!("{} --command-config admin.properties", reachable(listener)),
         }
     }
 }
 
 /// Returns the target for an address, with a local node's credentials if the address is one of its listeners.
-pub(super) fn asked(proc: &Path, address: &str) -> Asked {
-    let find = |node: &Running| {
+pub(super) fn target_at(proc: &Path, address: &str) -> BootstrapTarget {
+    let find = |node: &LocalNode| {
         let Listeners { bound, controller, .. } = &node.config.listeners;
-        let at = bound.iter().chain(controller).find(|endpoint| is_at(endpoint, address))?;
-        Some(Asked { address: address.to_owned(), ..node.asked(at).ok()? })
+        let listener = bound.iter().chain(controller).find(|endpoint| is_at(endpoint, address))?;
+        Some(BootstrapTarget { address: address.to_owned(), ..node.target(listener).ok()? })
     };
     // Ignore other nodes that cannot be inspected.
-    let here =
-        all(proc).ok().and_then(|nodes| nodes.into_iter().flatten().find_map(|one| find(&one)));
-    here.unwrap_or_else(|| Asked {
+    let local =
+        all(proc).ok().and_then(|nodes| nodes.into_iter().flatten().find_map(|entry| find(&entry)));
+    local.unwrap_or_else(|| BootstrapTarget {
         address: address.to_owned(),
-        access: Access::default(),
-        tools: address.to_owned(),
+        access: ClientAccess::default(),
+        tool_args: address.to_owned(),
     })
 }
 
 /// Returns advice if one of these addresses belongs to a local node that is waiting for a quorum, and therefore not
 /// serving clients yet.
-pub(super) fn waiting(proc: &Path, addresses: &[&str]) -> Option<String> {
-    let nodes: Vec<Running> = all(proc).ok()?.into_iter().flatten().collect();
-    let is_asked = |node: &&Running| {
+pub(super) fn quorum_advice(proc: &Path, addresses: &[&str]) -> Option<String> {
+    let nodes: Vec<LocalNode> = all(proc).ok()?.into_iter().flatten().collect();
+    let is_target = |node: &&LocalNode| {
         let mut bound = node.config.listeners.bound.iter();
         bound.any(|endpoint| addresses.iter().any(|address| is_at(endpoint, address)))
     };
-    let asked = nodes.iter().find(is_asked)?;
-    let runs = |id: Option<i32>| nodes.iter().any(|one| Some(one.config.node_id) == id);
-    let missing = asked.config.controller.quorum.iter().filter(|one| !runs(one.node_id));
-    let missing: Vec<String> = missing.map(|one| one.address.to_string()).collect();
+    let target = nodes.iter().find(is_target)?;
+    let runs = |id: Option<i32>| nodes.iter().any(|entry| Some(entry.config.node_id) == id);
+    let missing = target.config.controller.quorum.iter().filter(|entry| !runs(entry.node_id));
+    let missing: Vec<String> = missing.map(|entry| entry.address.to_string()).collect();
     (!missing.is_empty()).then(|| {
         let missing = missing.join(" or ");
         format!("the local node is waiting for a controller quorum; start the node at {missing}")
@@ -147,26 +153,27 @@ fn is_at(endpoint: &Endpoint, address: &str) -> bool {
 ///
 /// # Errors
 /// There is no local node, or the nodes belong to different clusters.
-pub(super) fn cluster(proc: &Path) -> Result<Vec<Asked>, String> {
+pub(super) fn cluster(proc: &Path) -> Result<Vec<BootstrapTarget>, String> {
     let nodes = nodes(proc)?;
     if nodes.is_empty() {
         return Err(NO_LOCAL_SERVER.to_owned());
     }
-    let listeners = nodes.iter().filter_map(|node| Some((node, node.of_nodes()?)));
-    let mut listeners: Vec<_> = listeners.map(|(node, at)| (reachable(at), node, at)).collect();
-    listeners.sort_by(|one, other| one.0.cmp(&other.0));
+    let listeners = nodes.iter().filter_map(|node| Some((node, node.inter_broker_listener()?)));
+    let mut listeners: Vec<_> =
+        listeners.map(|(node, listener)| (reachable(listener), node, listener)).collect();
+    listeners.sort_by(|a, b| a.0.cmp(&b.0));
     if !are_one_cluster(&nodes) {
         let addresses: Vec<String> = listeners.into_iter().map(|(address, ..)| address).collect();
         let addresses = addresses.join(", ");
         return Err(format!("nodes of several clusters are running on this machine ({addresses})"));
     }
     // Each node is only sent its own credentials.
-    let asked = listeners.into_iter().map(|(_, node, at)| node.asked(at));
-    asked.collect()
+    let target = listeners.into_iter().map(|(_, node, listener)| node.target(listener));
+    target.collect()
 }
 
 /// Returns whether all nodes list the same voters. A standalone controller matches if the others list only it.
-fn are_one_cluster(nodes: &[Running]) -> bool {
+fn are_one_cluster(nodes: &[LocalNode]) -> bool {
     let configs = nodes.iter().map(|node| &node.config);
     let (alone, listing): (Vec<_>, Vec<_>) =
         configs.partition(|node| node.controller.quorum.is_empty());
@@ -174,7 +181,7 @@ fn are_one_cluster(nodes: &[Running]) -> bool {
         return nodes.len() == 1;
     };
     let is_listed = |node: &&BrokerConfig| {
-        let is_at = |port: u16| node.listeners.controller.iter().any(|one| one.port == port);
+        let is_at = |port: u16| node.listeners.controller.iter().any(|entry| entry.port == port);
         let is_it = |id: Option<i32>| id.is_none_or(|id| id == node.node_id);
         matches!(&quorum[..], [only] if is_at(only.address.port) && is_it(only.node_id))
     };
@@ -191,12 +198,12 @@ const SET_ID_BITS: u32 = 0o6000;
 const SHARED_CONTEXT: [&str; 3] = ["ns/mnt", "ns/net", "root"];
 
 /// Loads the configuration of every local node.
-fn nodes(proc: &Path) -> Result<Vec<Running>, String> {
+fn nodes(proc: &Path) -> Result<Vec<LocalNode>, String> {
     all(proc)?.into_iter().collect()
 }
 
 /// Like `nodes`, with a separate result for each node.
-fn all(proc: &Path) -> Result<Vec<Result<Running, String>>, String> {
+fn all(proc: &Path) -> Result<Vec<Result<LocalNode, String>>, String> {
     let processes = std::fs::read_dir(proc)
         .map_err(|error| format!("cannot list {}: {error}", proc.display()))?;
     let nodes = processes
@@ -205,7 +212,7 @@ fn all(proc: &Path) -> Result<Vec<Result<Running, String>>, String> {
     let load = |(sources, directory): (Result<Sources, String>, PathBuf)| match BrokerConfig::load(
         &sources?,
     ) {
-        Ok(loaded) => Ok(Running { config: loaded.config, directory }),
+        Ok(loaded) => Ok(LocalNode { config: loaded.config, directory }),
         Err(error) => Err(format!("the local node's configuration is no longer valid: {error}")),
     };
     Ok(nodes.map(load).collect())
@@ -228,7 +235,7 @@ fn node(process: &Path) -> Option<Result<Sources, String>> {
         }
         _ => return None,
     };
-    let environment = match is_heard(process) {
+    let environment = match is_trusted(process) {
         Ok(false) => return None,
         Ok(true) => std::fs::read(process.join("environ")),
         Err(error) => Err(error),
@@ -245,7 +252,7 @@ fn node(process: &Path) -> Option<Result<Sources, String>> {
 
 /// Returns whether this user owns and started a process. Any user can choose the arguments and environment of a setuid
 /// program.
-fn is_heard(process: &Path) -> io::Result<bool> {
+fn is_trusted(process: &Path) -> io::Result<bool> {
     let owner = process.metadata()?.uid();
     if owner != rustix::process::geteuid().as_raw() {
         return Ok(false);
@@ -316,7 +323,7 @@ mod tests {
         process(proc.path(), "7", line, environment);
         process(proc.path(), "9", "barnabas health", "KAFKA_LISTENERS=PLAINTEXT://:1");
         std::fs::write(proc.path().join("7/cwd/f"), file).unwrap();
-        address(proc.path(), Question::Alive).map(|(address, _)| address)
+        address(proc.path(), HealthProbe::Alive).map(|(address, _)| address)
     }
 
     const IN_A_QUORUM: &str = "KAFKA_LISTENERS=PLAINTEXT://:4,CONTROLLER://:5 \
@@ -329,7 +336,7 @@ mod tests {
                             KAFKA_CONTROLLER_QUORUM_VOTERS=2@b:5";
 
     #[test]
-    fn the_node_says_where_it_listens() {
+    fn finds_address_from_node_config() {
         let variable = "A=b KAFKA_LISTENERS=PLAINTEXT://:2";
         let file = "listeners=PLAINTEXT://[::1]:3";
         for (line, environment, address) in [
@@ -346,21 +353,21 @@ mod tests {
     }
 
     #[test]
-    fn whether_it_is_ready_is_asked_where_clients_are_served() {
+    fn readiness_probe_uses_client_listener() {
         let proc = tempfile::tempdir().unwrap();
         process(proc.path(), "1", "barnabas server", IN_A_QUORUM);
-        assert_eq!(address(proc.path(), Question::Ready).unwrap().0, "localhost:4");
+        assert_eq!(address(proc.path(), HealthProbe::Ready).unwrap().0, "localhost:4");
         process(proc.path(), "1", "barnabas server", A_CONTROLLER);
-        assert_eq!(address(proc.path(), Question::Ready).unwrap().0, "localhost:5");
+        assert_eq!(address(proc.path(), HealthProbe::Ready).unwrap().0, "localhost:5");
     }
 
     fn addresses(proc: &Path) -> Vec<String> {
-        cluster(proc).unwrap().into_iter().map(|asked| asked.address).collect()
+        cluster(proc).unwrap().into_iter().map(|target| target.address).collect()
     }
 
     /// For example, `sudo` runs as root under the name `barnabas` while it waits for a password.
     #[test]
-    fn what_others_have_started_is_not_heard() {
+    fn setuid_process_is_ignored() {
         let proc = tempfile::tempdir().unwrap();
         process(proc.path(), "1", "barnabas server", "KAFKA_LISTENERS=PLAINTEXT://:2");
         let exe = proc.path().join("1/exe");
@@ -384,44 +391,47 @@ mod tests {
     }
 
     #[test]
-    fn any_node_here_tells_of_its_cluster() {
+    fn lists_local_nodes_of_one_cluster() {
         let proc = tempfile::tempdir().unwrap();
         process(proc.path(), "1", "barnabas server", IN_A_QUORUM);
         let second = IN_A_QUORUM.replace(":4,", ":6,") + " KAFKA_NODE_ID=2";
         process(proc.path(), "2", "barnabas server", &second);
         assert_eq!(addresses(proc.path()), ["localhost:4", "localhost:6"]);
         process(proc.path(), "3", "barnabas", "");
-        let said = cluster(proc.path()).unwrap_err();
+        let message = cluster(proc.path()).unwrap_err();
         let found = "localhost:4, localhost:6, localhost:9092";
         assert_eq!(
-            said,
+            message,
             format!("nodes of several clusters are running on this machine ({found})")
         );
     }
 
     #[test]
-    fn a_node_here_is_asked_as_itself_at_any_of_its_listeners() {
+    fn uses_node_credentials_for_its_own_listeners() {
         let proc = tempfile::tempdir().unwrap();
         let secured = "KAFKA_LISTENERS=CLIENTS://:4,NODES://:5 KAFKA_INTER_BROKER_LISTENER_NAME=NODES \
                        KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512 \
                        KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CLIENTS:SASL_PLAINTEXT,NODES:PLAINTEXT";
         process(proc.path(), "1", "barnabas server", secured);
         process(proc.path(), "2", "barnabas server", "KAFKA_LISTENERS=PLAINTEXT://:6");
-        let asked = |address: &str| asked(proc.path(), address);
+        let target_for = |address: &str| target_at(proc.path(), address);
         for (address, is_known) in [
             ("localhost:4", true),
             ("127.0.0.1:4", true),
             ("localhost:5", false),
             ("other:4", false),
         ] {
-            assert_eq!(asked(address).access.is_stranger, is_known, "{address}");
+            assert_eq!(target_for(address).access.lacks_credentials, is_known, "{address}");
         }
-        assert_eq!(asked("[::1]:5").tools, "localhost:4 --command-config admin.properties");
-        assert_eq!(asked("localhost:6").tools, "localhost:6");
+        assert_eq!(
+            target_for("[::1]:5").tool_args,
+            "localhost:4 --command-config admin.properties"
+        );
+        assert_eq!(target_for("localhost:6").tool_args, "localhost:6");
     }
 
     #[test]
-    fn who_waits_for_others_says_for_whom() {
+    fn advice_names_the_missing_voters() {
         let proc = tempfile::tempdir().unwrap();
         process(
             proc.path(),
@@ -429,12 +439,12 @@ mod tests {
             "barnabas server",
             &(IN_A_QUORUM.to_owned() + " KAFKA_NODE_ID=2"),
         );
-        let said = waiting(proc.path(), &["localhost:4"]).unwrap();
-        assert!(said.ends_with("start the node at a:5 or c:5"), "{said}");
-        assert_eq!(waiting(proc.path(), &["localhost:9092"]), None);
+        let message = quorum_advice(proc.path(), &["localhost:4"]).unwrap();
+        assert!(message.ends_with("start the node at a:5 or c:5"), "{message}");
+        assert_eq!(quorum_advice(proc.path(), &["localhost:9092"]), None);
         // A single node does not wait for a quorum.
         process(proc.path(), "1", "barnabas", "");
-        assert_eq!(waiting(proc.path(), &["localhost:9092"]), None);
+        assert_eq!(quorum_advice(proc.path(), &["localhost:9092"]), None);
     }
 
     #[test]
@@ -443,14 +453,14 @@ mod tests {
         process(proc.path(), "1", "barnabas server", A_CONTROLLER);
         process(proc.path(), "2", "barnabas server", A_BROKER);
         assert_eq!(addresses(proc.path()), ["localhost:6"]);
-        let of_other = A_CONTROLLER.replace(":5", ":7");
-        process(proc.path(), "1", "barnabas server", &of_other);
-        let said = cluster(proc.path()).unwrap_err();
-        assert_eq!(said, "nodes of several clusters are running on this machine (localhost:6)");
+        let other_cluster = A_CONTROLLER.replace(":5", ":7");
+        process(proc.path(), "1", "barnabas server", &other_cluster);
+        let message = cluster(proc.path()).unwrap_err();
+        assert_eq!(message, "nodes of several clusters are running on this machine (localhost:6)");
     }
 
     #[test]
-    fn what_is_unclear_is_said() {
+    fn reports_missing_invalid_and_ambiguous_nodes() {
         let nothing = address_of("cat barnabas", "", "").unwrap_err();
         assert_eq!(nothing, NO_LOCAL_SERVER);
         let refused = address_of("barnabas server f", "", "listeners=x").unwrap_err();
@@ -458,7 +468,7 @@ mod tests {
         let proc = tempfile::tempdir().unwrap();
         process(proc.path(), "1", "barnabas", "");
         process(proc.path(), "2", "barnabas server", "");
-        let said = address(proc.path(), Question::Alive).unwrap_err();
-        assert_eq!(said, "more than one node is running on this machine");
+        let message = address(proc.path(), HealthProbe::Alive).unwrap_err();
+        assert_eq!(message, "more than one node is running on this machine");
     }
 }

@@ -10,7 +10,7 @@ use broker_common::address::Address;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use super::access::{Asked, NodesArgs};
+use super::access::{BootstrapTarget, NodesArgs};
 use super::away;
 use super::failure::Failure;
 use super::running;
@@ -22,7 +22,7 @@ pub(super) const CLIENT_ID: &str = "barnabas-cli";
 /// Options that select a cluster and the route to its brokers.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Connection")]
-pub(super) struct ReachArgs {
+pub(super) struct ConnectArgs {
     #[command(flatten)]
     nodes: NodesArgs,
     /// Connect to every broker at the bootstrap address, ignoring advertised addresses. Use this with a single tunnel
@@ -39,7 +39,7 @@ pub(super) struct ReachArgs {
 #[command(next_help_heading = "Connection")]
 pub(super) struct ClusterArgs {
     #[command(flatten)]
-    reach: ReachArgs,
+    reach: ConnectArgs,
     /// Request timeout in milliseconds.
     #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u64).range(1..))]
     timeout: u64,
@@ -63,7 +63,7 @@ pub(super) enum Output {
 }
 
 /// Command output that can be printed as text or serialized as JSON.
-pub(super) trait Shown: Serialize {
+pub(super) trait Printable: Serialize {
     /// Returns the text form, ending with a newline.
     fn text(&self) -> String;
 }
@@ -79,7 +79,7 @@ impl ClusterArgs {
     }
 
     /// Like `run`, but with worker threads, so that connections stay alive while `work` blocks on stdin or stdout.
-    pub(super) fn run_beside<T>(
+    pub(super) fn run_threaded<T>(
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
@@ -100,21 +100,21 @@ impl ClusterArgs {
     }
 
     /// Returns how long to wait for a response or for an offline broker.
-    pub(super) fn patience(&self) -> Duration {
+    pub(super) fn timeout(&self) -> Duration {
         Duration::from_millis(self.timeout)
     }
 
-    pub(super) fn reach(&self) -> &ReachArgs {
+    pub(super) fn reach(&self) -> &ConnectArgs {
         &self.reach
     }
 
     pub(super) async fn connect(&self) -> Result<Cluster, Failure> {
-        let asked = self.reach.nodes.find().map_err(Failure::new)?;
-        self.reach.connect(&asked, self.patience()).await
+        let targets = self.reach.nodes.find().map_err(Failure::new)?;
+        self.reach.connect(&targets, self.timeout()).await
     }
 }
 
-impl ReachArgs {
+impl ConnectArgs {
     pub(super) fn nodes(&self) -> &NodesArgs {
         &self.nodes
     }
@@ -127,15 +127,16 @@ impl ReachArgs {
     /// Connects to whichever of these nodes responds first.
     pub(super) async fn connect(
         &self,
-        asked: &[Asked],
-        patience: Duration,
+        targets: &[BootstrapTarget],
+        timeout: Duration,
     ) -> Result<Cluster, Failure> {
-        let seeds = asked.iter().map(seed).collect::<Result<Vec<_>, Failure>>()?;
-        Cluster::connect(&seeds, self.route(), client(patience)).await.map_err(|error| {
-            let addresses: Vec<String> = seeds.iter().map(|one| one.address.to_string()).collect();
+        let seeds = targets.iter().map(seed).collect::<Result<Vec<_>, Failure>>()?;
+        Cluster::connect(&seeds, self.route(), client_config(timeout)).await.map_err(|error| {
+            let addresses: Vec<String> =
+                seeds.iter().map(|entry| entry.address.to_string()).collect();
             let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
             let failure = Failure::from(error);
-            let advice = running::waiting(Path::new("/proc"), &addresses).or(failure.advice);
+            let advice = running::quorum_advice(Path::new("/proc"), &addresses).or(failure.advice);
             Failure { advice, ..failure }
         })
     }
@@ -149,23 +150,23 @@ impl ReachArgs {
     }
 }
 
-fn seed(asked: &Asked) -> Result<Seed, Failure> {
-    let address: Address = asked.address.parse().map_err(Failure::usage)?;
-    Ok(Seed { address, security: asked.access.clone().security() })
+fn seed(target: &BootstrapTarget) -> Result<Seed, Failure> {
+    let address: Address = target.address.parse().map_err(Failure::usage)?;
+    Ok(Seed { address, security: target.access.clone().security() })
 }
 
 /// Runs `work`, which makes its own connections, on a new runtime.
-pub(super) fn run_apart<T>(work: impl AsyncFnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(super) fn block_on<T>(work: impl AsyncFnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work())
 }
 
 /// Returns the client config for one command: a refused connection is not retried, and requests time out.
-pub(super) fn client(patience: Duration) -> ClientConfig {
+pub(super) fn client_config(timeout: Duration) -> ClientConfig {
     ClientConfig {
         client_id: CLIENT_ID.into(),
-        request_timeout: patience,
-        lost_after: patience,
-        start_time: Duration::ZERO,
+        request_timeout: timeout,
+        lost_after: timeout,
+        startup_grace: Duration::ZERO,
         ..Default::default()
     }
 }
@@ -178,27 +179,27 @@ fn mapped(text: &str) -> Result<(Address, Address), String> {
 }
 
 impl OutputArgs {
-    pub(super) fn form(&self) -> Output {
+    pub(super) fn format(&self) -> Output {
         if self.json { Output::Json } else { self.output }
     }
 
     /// Prints a value to stdout in the selected format.
-    pub(super) fn show(&self, shown: &impl Shown) -> Result<(), Failure> {
-        let text = match self.form() {
-            Output::Table => shown.text(),
-            Output::Json => serde_json::to_string_pretty(shown).map_err(io::Error::from)? + "\n",
+    pub(super) fn show(&self, value: &impl Printable) -> Result<(), Failure> {
+        let text = match self.format() {
+            Output::Table => value.text(),
+            Output::Json => serde_json::to_string_pretty(value).map_err(io::Error::from)? + "\n",
         };
         Ok(io::stdout().write_all(text.as_bytes())?)
     }
 
     /// Prints one update of `--watch`. A terminal is cleared first, and JSON is printed on a single line.
-    pub(super) fn show_anew(&self, shown: &impl Shown) -> Result<(), Failure> {
+    pub(super) fn show_update(&self, value: &impl Printable) -> Result<(), Failure> {
         const CLEAR: &str = "\x1b[H\x1b[2J";
         let mut out = io::stdout().lock();
-        let text = match self.form() {
-            Output::Table if out.is_terminal() => CLEAR.to_owned() + &shown.text(),
-            Output::Table => shown.text(),
-            Output::Json => serde_json::to_string(shown).map_err(io::Error::from)? + "\n",
+        let text = match self.format() {
+            Output::Table if out.is_terminal() => CLEAR.to_owned() + &value.text(),
+            Output::Table => value.text(),
+            Output::Json => serde_json::to_string(value).map_err(io::Error::from)? + "\n",
         };
         out.write_all(text.as_bytes())?;
         Ok(out.flush()?)
@@ -206,7 +207,7 @@ impl OutputArgs {
 }
 
 /// Parses a `key=value` config argument. For keys that end in `.ms`, durations such as `7d` are converted.
-pub(super) fn setting(text: &str) -> Result<(String, String), String> {
+pub(super) fn parse_config(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => {
             let span = span_ms(value).filter(|_| key.ends_with(".ms"));
@@ -222,23 +223,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_have_units_where_they_are_times() {
-        let value = |text| setting(text).map(|(_, value)| value);
+    fn converts_durations_only_for_ms_keys() {
+        let value = |text| parse_config(text).map(|(_, value)| value);
         assert_eq!(value("retention.ms=7d").as_deref(), Ok("604800000"));
         assert_eq!(value("retention.ms=-1").as_deref(), Ok("-1"));
         assert_eq!(value("name=7d").as_deref(), Ok("7d"));
-        assert!(setting("retention.ms").is_err() && setting("=1").is_err());
+        assert!(parse_config("retention.ms").is_err() && parse_config("=1").is_err());
     }
 
     #[test]
-    fn addresses_have_a_host_and_perhaps_a_port() {
+    fn parses_addresses_with_optional_port() {
         let read = |text: &str| text.parse::<Address>().map(|address| address.to_string());
         assert_eq!(read("h:1").unwrap(), "h:1");
         assert_eq!(read("h").unwrap(), "h:9092");
         assert_eq!(read("[::1]:1").unwrap(), "[::1]:1");
         assert_eq!(read("::1").unwrap(), "[::1]:9092");
-        for wrong in ["", ":1", "h:x", "h:70000", "http://h:1"] {
-            assert!(read(wrong).is_err(), "{wrong}");
+        for invalid in ["", ":1", "h:x", "h:70000", "http://h:1"] {
+            assert!(read(invalid).is_err(), "{invalid}");
         }
         assert!(mapped("a:1=b:2").is_ok() && mapped("a:1").is_err());
     }

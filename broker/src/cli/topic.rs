@@ -64,10 +64,10 @@ impl TopicCommand {
 }
 
 /// Formats a count as `1 partition` or `3 partitions`.
-fn counted(count: impl Into<i64>, what: &str) -> String {
+fn counted(count: impl Into<i64>, noun: &str) -> String {
     match count.into() {
-        1 => format!("1 {what}"),
-        count => format!("{count} {what}s"),
+        1 => format!("1 {noun}"),
+        count => format!("{count} {noun}s"),
     }
 }
 

@@ -7,10 +7,10 @@ use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand};
 use storage::TopicPartition;
 
-use super::chosen::{self, Chosen};
-use super::consent::ConsentArgs;
+use super::chosen::{self, PartitionSelector};
+use super::consent::ConfirmArgs;
 use super::failure::Failure;
-use super::session::{ClusterArgs, OutputArgs, Shown};
+use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::table::{heading, table};
 use super::zone::ZoneArgs;
 
@@ -60,7 +60,7 @@ pub(super) struct DescribeArgs {
 pub(super) struct OpenArgs {
     /// Topics or partitions to check [default: all].
     #[arg(value_name = "TOPIC[:N,N]")]
-    topics: Vec<Chosen>,
+    topics: Vec<PartitionSelector>,
     #[command(flatten)]
     zone: ZoneArgs,
     #[command(flatten)]
@@ -77,9 +77,9 @@ pub(super) struct AbortArgs {
     id: Option<String>,
     /// Abort the hanging transactions in this partition.
     #[arg(long, group = "which", value_name = "TOPIC:N")]
-    partition: Option<Chosen>,
+    partition: Option<PartitionSelector>,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -89,7 +89,7 @@ pub(super) struct AbortArgs {
 /// Open transactions and the time zone for displaying them.
 #[derive(Debug, serde::Serialize)]
 #[serde(transparent)]
-struct Open {
+struct OpenTransactions {
     all: Vec<OpenTransaction>,
     #[serde(skip)]
     zone: ZoneArgs,
@@ -97,7 +97,7 @@ struct Open {
 
 #[derive(Debug, serde::Serialize)]
 #[serde(transparent)]
-struct Described {
+struct TransactionDetails {
     transaction: Transaction,
     #[serde(skip)]
     zone: ZoneArgs,
@@ -113,7 +113,7 @@ impl TxnCommand {
             }
             Self::Describe(DescribeArgs { id, zone, output, cluster }) => {
                 let describe = async |cluster| Ok(transactions::describe(&cluster, &id).await?);
-                output.show(&Described { transaction: cluster.run(describe)?, zone })
+                output.show(&TransactionDetails { transaction: cluster.run(describe)?, zone })
             }
             Self::Open(OpenArgs { topics, zone, output, cluster }) => {
                 let all = cluster.run(async |cluster| {
@@ -124,7 +124,7 @@ impl TxnCommand {
                     };
                     Ok(transactions::open(&cluster, &partitions).await?)
                 })?;
-                output.show(&Open { all, zone })
+                output.show(&OpenTransactions { all, zone })
             }
             Self::Abort(args) => args.run(),
         }
@@ -148,8 +148,8 @@ impl AbortArgs {
 
     async fn abort(&self, cluster: &Cluster, id: &str) -> Result<(), Failure> {
         let transaction = transactions::describe(cluster, id).await?;
-        let shown = Described { transaction, zone: ZoneArgs::default() };
-        if self.consent.ask(
+        let shown = TransactionDetails { transaction, zone: ZoneArgs::default() };
+        if self.consent.confirm(
             &shown,
             &self.output,
             "Abort this transaction and fence its producer?",
@@ -159,38 +159,42 @@ impl AbortArgs {
         Ok(())
     }
 
-    async fn abort_hanging(&self, cluster: &Cluster, chosen: &Chosen) -> Result<(), Failure> {
+    async fn abort_hanging(
+        &self,
+        cluster: &Cluster,
+        chosen: &PartitionSelector,
+    ) -> Result<(), Failure> {
         let partitions = chosen::partitions(cluster, std::slice::from_ref(chosen)).await?;
-        let (living, hanging): (Vec<_>, Vec<_>) = transactions::open(cluster, &partitions)
+        let (active, hanging): (Vec<_>, Vec<_>) = transactions::open(cluster, &partitions)
             .await?
             .into_iter()
-            .partition(|one| one.transactional_id.is_some());
+            .partition(|entry| entry.transactional_id.is_some());
         // Aborting an active transaction in only one partition would break its atomicity.
-        if let (Some(one), []) = (living.first(), &hanging[..]) {
-            let id = one.transactional_id.as_deref().unwrap_or_default();
+        if let (Some(entry), []) = (active.first(), &hanging[..]) {
+            let id = entry.transactional_id.as_deref().unwrap_or_default();
             return Err(Failure::new(format!(
                 "no transaction is hanging in this partition; the open one belongs to {id}, so \
                  abort it with barnabas txn abort {id}"
             )));
         }
-        let shown = Open { all: hanging, zone: ZoneArgs::default() };
+        let shown = OpenTransactions { all: hanging, zone: ZoneArgs::default() };
         if shown.all.is_empty() {
             return Err(Failure::new("no transaction is open in this partition"));
         }
-        if self.consent.ask(&shown, &self.output, "Abort these hanging transactions?")? {
-            for one in &shown.all {
-                transactions::abort_hanging(cluster, one).await?;
+        if self.consent.confirm(&shown, &self.output, "Abort these hanging transactions?")? {
+            for entry in &shown.all {
+                transactions::abort_hanging(cluster, entry).await?;
             }
         }
         Ok(())
     }
 }
 
-impl Shown for Vec<TransactionListing> {
+impl Printable for Vec<TransactionListing> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["TRANSACTIONAL ID", "STATE", "PRODUCER"])];
-        rows.extend(self.iter().map(|one| {
-            vec![one.transactional_id.clone(), one.state.clone(), one.producer_id.to_string()]
+        rows.extend(self.iter().map(|entry| {
+            vec![entry.transactional_id.clone(), entry.state.clone(), entry.producer_id.to_string()]
         }));
         let mut out = String::new();
         table(&mut out, &rows);
@@ -198,7 +202,7 @@ impl Shown for Vec<TransactionListing> {
     }
 }
 
-impl Shown for Described {
+impl Printable for TransactionDetails {
     fn text(&self) -> String {
         let Transaction { transactional_id, state, started_ms, partitions, .. } = &self.transaction;
         let since = started_ms.map_or("-".to_owned(), |ms| self.zone.show(ms));
@@ -221,19 +225,19 @@ impl Shown for Described {
     }
 }
 
-impl Shown for Open {
+impl Printable for OpenTransactions {
     fn text(&self) -> String {
         let names =
             ["TOPIC", "PARTITION", "FROM OFFSET", "LAST WRITTEN", "PRODUCER", "TRANSACTIONAL ID"];
         let mut rows = vec![heading(&names)];
-        rows.extend(self.all.iter().map(|one| {
+        rows.extend(self.all.iter().map(|entry| {
             vec![
-                one.topic.clone(),
-                one.partition.to_string(),
-                one.start_offset.to_string(),
-                one.last_written_ms.map_or("-".to_owned(), |ms| self.zone.show(ms)),
-                one.producer_id.to_string(),
-                one.transactional_id.clone().unwrap_or_else(|| "(hanging)".to_owned()),
+                entry.topic.clone(),
+                entry.partition.to_string(),
+                entry.start_offset.to_string(),
+                entry.last_written_ms.map_or("-".to_owned(), |ms| self.zone.show(ms)),
+                entry.producer_id.to_string(),
+                entry.transactional_id.clone().unwrap_or_else(|| "(hanging)".to_owned()),
             ]
         }));
         let mut out = String::new();

@@ -11,9 +11,9 @@ use broker_common::scram::ScramMechanism;
 use clap::{Args, Subcommand, ValueEnum};
 
 use self::password::PasswordArgs;
-use super::consent::ConsentArgs;
+use super::consent::ConfirmArgs;
 use super::failure::Failure;
-use super::session::{ClusterArgs, OutputArgs, Shown};
+use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::table::{heading, table};
 
 #[derive(Debug, Subcommand)]
@@ -76,7 +76,7 @@ pub(super) struct RemoveArgs {
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -130,7 +130,7 @@ impl AddArgs {
             }
             let password = self.password.read(&self.name)?;
             let both = [Mechanism::Sha256, Mechanism::Sha512];
-            for mechanism in both.into_iter().filter(|one| self.mechanism.is_none_or(|wanted| wanted == *one)) {
+            for mechanism in both.into_iter().filter(|entry| self.mechanism.is_none_or(|selected| selected == *entry)) {
                 let mechanism = mechanism.scram();
                 users::set_password(&cluster, &self.name, mechanism, self.iterations, &password).await?;
             }
@@ -145,9 +145,9 @@ impl ChangeArgs {
         self.cluster.run(async |cluster| {
             let user = existing(&cluster, &self.name).await?;
             let password = self.password.read(&self.name)?;
-            for one in &user.credentials {
-                let mechanism = ScramMechanism::from_name(&one.mechanism);
-                let iterations = u32::try_from(one.iterations).ok().and_then(NonZeroU32::new);
+            for entry in &user.credentials {
+                let mechanism = ScramMechanism::from_name(&entry.mechanism);
+                let iterations = u32::try_from(entry.iterations).ok().and_then(NonZeroU32::new);
                 if let (Some(mechanism), Some(iterations)) = (mechanism, iterations) {
                     users::set_password(&cluster, &user.name, mechanism, iterations, &password)
                         .await?;
@@ -161,15 +161,19 @@ impl ChangeArgs {
 impl RemoveArgs {
     fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
-            let mut doomed = Vec::new();
+            let mut to_remove = Vec::new();
             for name in &self.names {
-                doomed.push(existing(&cluster, name).await?);
+                to_remove.push(existing(&cluster, name).await?);
             }
-            if self.consent.ask(&doomed, &self.output, "Delete the credentials of these users?")? {
-                for user in &doomed {
+            if self.consent.confirm(
+                &to_remove,
+                &self.output,
+                "Delete the credentials of these users?",
+            )? {
+                for user in &to_remove {
                     let mechanisms = user.credentials.iter();
                     for mechanism in
-                        mechanisms.filter_map(|one| ScramMechanism::from_name(&one.mechanism))
+                        mechanisms.filter_map(|entry| ScramMechanism::from_name(&entry.mechanism))
                     {
                         users::remove_password(&cluster, &user.name, mechanism).await?;
                     }
@@ -189,13 +193,13 @@ async fn existing(cluster: &Cluster, name: &str) -> Result<User, Failure> {
     })
 }
 
-impl Shown for Vec<User> {
+impl Printable for Vec<User> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["USER", "MECHANISM", "ITERATIONS"])];
         let credentials =
-            self.iter().flat_map(|user| user.credentials.iter().map(move |one| (user, one)));
-        rows.extend(credentials.map(|(user, one)| {
-            vec![user.name.clone(), one.mechanism.clone(), one.iterations.to_string()]
+            self.iter().flat_map(|user| user.credentials.iter().map(move |entry| (user, entry)));
+        rows.extend(credentials.map(|(user, entry)| {
+            vec![user.name.clone(), entry.mechanism.clone(), entry.iterations.to_string()]
         }));
         let mut out = String::new();
         table(&mut out, &rows);

@@ -12,52 +12,52 @@ use super::access::NodesArgs;
 
 /// The selected cluster. The default value means the local nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Whom {
+pub(super) struct ClusterSelection {
     /// Addresses that override those in the file.
     pub(super) addresses: Vec<String>,
     /// The client properties file, with credentials and possibly addresses.
     pub(super) file: Option<PathBuf>,
     /// The addresses to use if the file has none either.
-    otherwise: Vec<String>,
+    fallback: Vec<String>,
 }
 
 /// Combines the arguments and environment variables.
 ///
 /// # Errors
 /// The profile does not exist.
-pub(super) fn choose(
-    typed: &NodesArgs,
+pub(super) fn select(
+    args: &NodesArgs,
     variable: impl Fn(&str) -> Option<String>,
-) -> Result<Whom, String> {
+) -> Result<ClusterSelection, String> {
     let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
     let by_variable = || variable(BOOTSTRAP_VARIABLE).as_deref().map(list).unwrap_or_default();
-    let addresses = typed.bootstrap.clone();
-    let file = match &typed.profile {
+    let addresses = args.bootstrap.clone();
+    let file = match &args.profile {
         Some(profile) => Some(profile_file(profile, variable)?),
-        None => typed.command_config.clone(),
+        None => args.command_config.clone(),
     };
     if file.is_some() {
-        return Ok(Whom { addresses, file, otherwise: by_variable() });
+        return Ok(ClusterSelection { addresses, file, fallback: by_variable() });
     }
     let file = variable(COMMAND_CONFIG_VARIABLE).map(PathBuf::from);
     if !addresses.is_empty() {
-        return Ok(Whom { addresses, file, otherwise: Vec::new() });
+        return Ok(ClusterSelection { addresses, file, fallback: Vec::new() });
     }
     match variable(PROFILE_VARIABLE) {
         Some(profile) => {
             let file = Some(profile_file(&profile, variable)?);
-            Ok(Whom { addresses, file, otherwise: by_variable() })
+            Ok(ClusterSelection { addresses, file, fallback: by_variable() })
         }
-        None => Ok(Whom { addresses: by_variable(), file, otherwise: Vec::new() }),
+        None => Ok(ClusterSelection { addresses: by_variable(), file, fallback: Vec::new() }),
     }
 }
 
-impl Whom {
+impl ClusterSelection {
     /// Returns the addresses to use, given the file's properties.
     pub(super) fn addresses(&self, settings: &[(String, String)]) -> Option<Vec<String>> {
-        let said = settings.iter().rev().find(|(key, _)| key == "bootstrap.servers");
-        let said = said.map(|(_, value)| list(value)).unwrap_or_default();
-        let all = [&self.addresses, &said, &self.otherwise];
+        let from_file = settings.iter().rev().find(|(key, _)| key == "bootstrap.servers");
+        let from_file = from_file.map(|(_, value)| list(value)).unwrap_or_default();
+        let all = [&self.addresses, &from_file, &self.fallback];
         all.into_iter().find(|addresses| !addresses.is_empty()).cloned()
     }
 }
@@ -111,25 +111,25 @@ mod tests {
 
     /// Returns the selected addresses and file name, assuming that the file has `bootstrap.servers=file:1`.
     fn chosen(home: &Path, words: &str, variables: &[(&str, &str)]) -> String {
-        let typed = Line::parse_from(["x"].into_iter().chain(words.split_whitespace())).nodes;
+        let args = Line::parse_from(["x"].into_iter().chain(words.split_whitespace())).nodes;
         let variable = |name: &str| {
             let home = ("XDG_CONFIG_HOME", home.to_str()?);
             let found = variables.iter().chain([&home]).find(|(known, _)| *known == name);
             found.map(|(_, value)| (*value).to_owned())
         };
-        let whom = match choose(&typed, variable) {
-            Ok(whom) => whom,
-            Err(why) => return why,
+        let selection = match select(&args, variable) {
+            Ok(selection) => selection,
+            Err(message) => return message,
         };
         let settings = [("bootstrap.servers".to_owned(), "file:1".to_owned())];
-        let settings = if whom.file.is_some() { &settings[..] } else { &[] };
-        let file = whom.file.as_deref().and_then(Path::file_stem).unwrap_or_default();
-        let addresses = whom.addresses(settings).unwrap_or_default().join("+");
+        let settings = if selection.file.is_some() { &settings[..] } else { &[] };
+        let file = selection.file.as_deref().and_then(Path::file_stem).unwrap_or_default();
+        let addresses = selection.addresses(settings).unwrap_or_default().join("+");
         format!("{addresses} {}", file.display())
     }
 
     #[test]
-    fn what_was_typed_counts_before_variables_and_a_profile_stays_with_its_cluster() {
+    fn arguments_override_variables_and_profile_stays_with_its_cluster() {
         let home = tempfile::tempdir().unwrap();
         let profiles = home.path().join("barnabas/profiles");
         fs::create_dir_all(&profiles).unwrap();

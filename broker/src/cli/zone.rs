@@ -49,8 +49,8 @@ impl ZoneArgs {
         if let Ok(time) = text.parse::<Timestamp>() {
             return Ok(time.as_millisecond());
         }
-        let here = text.parse::<DateTime>().and_then(|time| time.to_zoned(self.zone.clone()));
-        here.map(|time| time.timestamp().as_millisecond()).map_err(|_| {
+        let zoned = text.parse::<DateTime>().and_then(|time| time.to_zoned(self.zone.clone()));
+        zoned.map(|time| time.timestamp().as_millisecond()).map_err(|_| {
             format!("invalid time {text}; expected a time such as 2026-12-17T10:00 or -10m")
         })
     }
@@ -95,7 +95,7 @@ mod tests {
     const TEN: i64 = 1_797_501_600_000;
 
     #[test]
-    fn times_are_of_the_zone_that_was_named() {
+    fn parses_and_formats_in_selected_zone() {
         let utc = ZoneArgs { zone: TimeZone::UTC };
         let east = ZoneArgs { zone: TimeZone::fixed(jiff::tz::offset(2)) };
         assert_eq!(utc.show(TEN + 5), "2026-12-17T10:00:00.005Z");
@@ -113,8 +113,8 @@ mod tests {
         }
         assert_eq!(east.read("2026-12-17T12:00", 0), Ok(TEN));
         assert_eq!(east.read(&east.show(TEN), 0), Ok(TEN));
-        for wrong in ["", "-", "-5", "-5y", "@", "@x", "soon", "2026-13-01"] {
-            assert!(utc.read(wrong, 0).is_err(), "{wrong}");
+        for invalid in ["", "-", "-5", "-5y", "@", "@x", "soon", "2026-13-01"] {
+            assert!(utc.read(invalid, 0).is_err(), "{invalid}");
         }
     }
 }

@@ -3,14 +3,14 @@
 use std::fmt::Write as _;
 
 use broker_config::table;
-use broker_config::table::{ConfigKey, OWN_PREFIX, Scope, Treatment};
+use broker_config::table::{ConfigKey, OWN_PREFIX, Scope, Support};
 use broker_config::value::allowed;
 
-use super::{begun, compare};
+use super::{compare, header};
 
 /// The extra column of a section's table, in addition to the key, default, values and description.
 #[derive(Clone, Copy)]
-enum Column {
+enum ExtraColumn {
     /// The dynamic update mode.
     Update,
     /// The broker keys that provide the default for a topic config.
@@ -19,7 +19,7 @@ enum Column {
 }
 
 fn document() -> String {
-    let mut page = begun("Configuration");
+    let mut page = header("Configuration");
     page.push_str(
         "Barnabas uses Kafka's config keys, plus its own that begin with `barnabas.`. `barnabas \
          config explain KEY` prints the description of a key, and `barnabas config check \
@@ -40,19 +40,19 @@ fn document() -> String {
     page
 }
 
-fn keys(scope: Scope, treatment: Treatment) -> impl Iterator<Item = &'static ConfigKey> {
+fn keys(scope: Scope, treatment: Support) -> impl Iterator<Item = &'static ConfigKey> {
     let is_shown = move |key: &&ConfigKey| {
         let has_own_section = scope == Scope::Broker && key.name.starts_with(OWN_PREFIX);
-        key.treatment == treatment && !key.internal && !has_own_section
+        key.support == treatment && !key.internal && !has_own_section
     };
     table::keys(scope).filter(is_shown)
 }
 
 fn topics(page: &mut String) {
     page.push_str("## Topics\n\n");
-    let acted = keys(Scope::Topic, Treatment::Acted);
-    section(page, "### Supported", "", acted, Column::BrokerKeys);
-    ignored(page, Scope::Topic, Column::BrokerKeys);
+    let acted = keys(Scope::Topic, Support::Implemented);
+    section(page, "### Supported", "", acted, ExtraColumn::BrokerKeys);
+    ignored(page, Scope::Topic, ExtraColumn::BrokerKeys);
     page.push_str(
         "`message.format.version`, `message.downconversion.enable` and \
          `message.timestamp.difference.max.ms`, which old clients still send when they create a \
@@ -63,25 +63,25 @@ fn topics(page: &mut String) {
 fn brokers(page: &mut String) {
     page.push_str("## Brokers\n\n");
     let own = table::keys(Scope::Broker).filter(|key| key.name.starts_with(OWN_PREFIX));
-    section(page, "### Barnabas-specific keys", "", own, Column::Update);
-    let acted = keys(Scope::Broker, Treatment::Acted);
-    section(page, "### Supported", "", acted, Column::Update);
+    section(page, "### Barnabas-specific keys", "", own, ExtraColumn::Update);
+    let acted = keys(Scope::Broker, Support::Implemented);
+    section(page, "### Supported", "", acted, ExtraColumn::Update);
     section(
         page,
         "### Read by the authorizer",
         "Kafka does not list these keys by default. `--describe` shows them if they are set.",
         table::AUTHORIZER_KEYS.iter(),
-        Column::Update,
+        ExtraColumn::Update,
     );
     section(
         page,
         "### Rejected",
         "These security features are not implemented yet. The broker does not start with these \
          keys, unless their value is the default or has no effect.",
-        keys(Scope::Broker, Treatment::Protects),
-        Column::Update,
+        keys(Scope::Broker, Support::Rejected),
+        ExtraColumn::Update,
     );
-    ignored(page, Scope::Broker, Column::Update);
+    ignored(page, Scope::Broker, ExtraColumn::Update);
     page.push_str(
         "Keys that Kafka 4 removed (`zookeeper.*`, `password.encoder.*`, \
          `inter.broker.protocol.version`, `log.message.format.version` and so on) are ignored \
@@ -96,22 +96,22 @@ fn others(page: &mut String) {
         (Scope::Group, "Groups", "`barnabas config set --group NAME` sets them."),
         (Scope::ClientMetrics, "Client metrics", "`kafka-client-metrics.sh` sets them."),
     ] {
-        let acted = keys(scope, Treatment::Acted);
-        section(page, &format!("### {title}: supported"), note, acted, Column::None);
-        ignored(page, scope, Column::None);
+        let acted = keys(scope, Support::Implemented);
+        section(page, &format!("### {title}: supported"), note, acted, ExtraColumn::None);
+        ignored(page, scope, ExtraColumn::None);
     }
 }
 
 /// Writes the sections of the keys that are accepted and ignored.
-fn ignored(page: &mut String, scope: Scope, column: Column) {
+fn ignored(page: &mut String, scope: Scope, column: ExtraColumn) {
     for (treatment, title, introduction) in [
         (
-            Treatment::NotApplicable,
+            Support::NotApplicable,
             "### Not applicable",
             "These keys tune parts of Kafka's implementation that Barnabas does not have.",
         ),
         (
-            Treatment::NotImplemented,
+            Support::NotImplemented,
             "### Not implemented yet",
             "These keys belong to features that Barnabas does not have yet.",
         ),
@@ -125,7 +125,7 @@ fn section<'a>(
     title: &str,
     introduction: &str,
     keys: impl Iterator<Item = &'a ConfigKey>,
-    column: Column,
+    column: ExtraColumn,
 ) {
     let mut keys: Vec<&ConfigKey> = keys.collect();
     keys.sort_by_key(|key| key.name);
@@ -137,11 +137,11 @@ fn section<'a>(
         let _ = write!(page, "{introduction}\n\n");
     }
     page.push_str(match column {
-        Column::Update => "| key | default | update | values | |\n|---|---|---|---|---|\n",
-        Column::BrokerKeys => {
+        ExtraColumn::Update => "| key | default | update | values | |\n|---|---|---|---|---|\n",
+        ExtraColumn::BrokerKeys => {
             "| key | default | the broker's key | values | |\n|---|---|---|---|---|\n"
         }
-        Column::None => "| key | default | values | |\n|---|---|---|---|\n",
+        ExtraColumn::None => "| key | default | values | |\n|---|---|---|---|\n",
     });
     for key in keys {
         page.push_str(&row(key, column));
@@ -149,7 +149,7 @@ fn section<'a>(
     page.push('\n');
 }
 
-fn row(key: &ConfigKey, column: Column) -> String {
+fn row(key: &ConfigKey, column: ExtraColumn) -> String {
     let default = match key.default {
         None if key.required => "(required)".to_owned(),
         None => "null".to_owned(),
@@ -157,13 +157,13 @@ fn row(key: &ConfigKey, column: Column) -> String {
         Some(value) => format!("`{value}`"),
     };
     let more = match column {
-        Column::Update => format!(" {} |", key.update.name()),
-        Column::BrokerKeys => {
+        ExtraColumn::Update => format!(" {} |", key.update.name()),
+        ExtraColumn::BrokerKeys => {
             let names: Vec<String> =
                 key.broker_defaults.iter().map(|name| format!("`{name}`")).collect();
             format!(" {} |", names.join(", "))
         }
-        Column::None => String::new(),
+        ExtraColumn::None => String::new(),
     };
     let [values, doc] = [allowed(key).as_str(), key.doc].map(|text| text.replace('|', "\\|"));
     let reason = match key.reason {
@@ -174,17 +174,17 @@ fn row(key: &ConfigKey, column: Column) -> String {
 }
 
 #[test]
-fn the_page_of_keys_is_up_to_date() {
+fn configuration_doc_is_up_to_date() {
     compare("CONFIGURATION.md", &document());
 }
 
 #[test]
-fn every_key_that_acts_is_on_it() {
+fn every_supported_key_is_documented() {
     let page = document();
     let all = [Scope::Broker, Scope::Topic, Scope::Group, Scope::ClientMetrics]
         .into_iter()
         .flat_map(table::keys);
-    for key in all.filter(|key| key.treatment == Treatment::Acted && !key.internal) {
+    for key in all.filter(|key| key.support == Support::Implemented && !key.internal) {
         assert!(page.contains(&format!("\n| `{}` |", key.name)), "{}", key.name);
     }
 }

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
-use broker_security::tls::examine;
+use broker_security::tls::verify_client_chain;
 use rustls_pki_types::{CertificateDer, UnixTime};
 
 const LEAF: u8 = 0;
@@ -114,7 +114,7 @@ pub(super) fn run(input: &[u8]) -> bool {
         _ => [leaf, sign(rest, "root")],
     };
     let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
-    let Some(name) = examine(vec![root], &chain, now) else { return false };
+    let Some(name) = verify_client_chain(vec![root], &chain, now) else { return false };
     // The CA certificates are valid leaves too, for a client that has their keys.
     let is_ca = CHAIN[..2].contains(&chain[0]);
     assert!(selector % 3 == UNSIGNED_LEAF || is_ca || name.starts_with("CN=client,"), "{name}");

@@ -9,8 +9,8 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use broker_config::ClaimRules;
 use broker_config::oauth::UnsecuredRules;
-use broker_security::oauth::jws::Jws;
-use broker_security::oauth::key_set::KeySet;
+use broker_security::oauth::jws::Jwt;
+use broker_security::oauth::key_set::Jwks;
 use broker_security::oauth::{claims, unsecured};
 
 /// A complete token.
@@ -25,7 +25,7 @@ const CLAIMS: &str = r#"{"sub":"alice","iss":"idp","aud":["web","kafka"],"iat":9
 
 static KEY: LazyLock<Ed25519KeyPair> =
     LazyLock::new(|| Ed25519KeyPair::from_seed_unchecked(&[1; 32]).unwrap());
-static KEYS: LazyLock<KeySet> = LazyLock::new(|| KeySet::parse(key_set().as_bytes()).unwrap());
+static KEYS: LazyLock<Jwks> = LazyLock::new(|| Jwks::parse(key_set().as_bytes()).unwrap());
 static VALID_TOKEN: LazyLock<String> = LazyLock::new(|| sign(HEADER.as_bytes(), CLAIMS.as_bytes()));
 
 fn base64(bytes: &[u8]) -> String {
@@ -80,11 +80,11 @@ pub(super) fn run(input: &[u8]) -> bool {
             );
             validate(&sign(header, claims), &KEYS)
         }
-        _ => KeySet::parse(rest).is_ok_and(|keys| validate(&VALID_TOKEN, &keys)),
+        _ => Jwks::parse(rest).is_ok_and(|keys| validate(&VALID_TOKEN, &keys)),
     }
 }
 
-fn validate(token: &str, keys: &KeySet) -> bool {
+fn validate(token: &str, keys: &Jwks) -> bool {
     let rules = ClaimRules {
         expected_audience: vec!["kafka".to_owned()],
         expected_issuer: Some("idp".to_owned()),
@@ -92,8 +92,8 @@ fn validate(token: &str, keys: &KeySet) -> bool {
         scope_claim_name: "scope".to_owned(),
         sub_claim_name: "sub".to_owned(),
     };
-    let Ok(jws) = Jws::parse(token) else { return false };
-    let _ = jws.life(NOW_SECONDS * 1000);
+    let Ok(jws) = Jwt::parse(token) else { return false };
+    let _ = jws.remaining_lifetime(NOW_SECONDS * 1000);
     let (Ok(()), Ok(bearer)) =
         (keys.verify(&jws), claims::check(&rules, &jws.claims, NOW_SECONDS * 1000))
     else {

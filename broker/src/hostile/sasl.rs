@@ -10,10 +10,10 @@ use broker_common::principal::Principal;
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::LoginModules;
 use broker_config::oauth::UnsecuredRules;
-use broker_security::oauth::{OauthServer, Validator};
+use broker_security::oauth::{OauthServer, TokenValidator};
 use broker_security::sasl::plain::PlainServer;
 use broker_security::sasl::scram::{ScramClient, ScramServer, ScramUsers};
-use broker_security::sasl::{Credential, Login, Mechanism, Step};
+use broker_security::sasl::{Credential, Login, Mechanism, SaslStep};
 
 const PLAIN: u8 = 0;
 const SCRAM_SHA_256: u8 = 1;
@@ -26,7 +26,8 @@ const PASSWORD: &str = "secret";
 
 static KEYS: LazyLock<[ScramKeys; 2]> = LazyLock::new(|| {
     let iterations = NonZeroU32::new(4096).unwrap();
-    ScramMechanism::ALL.map(|one| ScramKeys::from_password(one, PASSWORD, vec![7; 16], iterations))
+    ScramMechanism::ALL
+        .map(|mechanism| ScramKeys::from_password(mechanism, PASSWORD, vec![7; 16], iterations))
 });
 
 static SEEDS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
@@ -41,10 +42,10 @@ static SEEDS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
     for (selector, mechanism) in [SCRAM_SHA_256, SCRAM_SHA_512].into_iter().zip(ScramMechanism::ALL)
     {
         let client = || ScramClient::new(mechanism, USER, PASSWORD, "client-nonce");
-        for client in [client(), client().by_token()] {
+        for client in [client(), client().with_token_auth()] {
             let step = server(selector).step(&client.first(), 0);
-            let Ok(Step::Challenge(challenge)) = step else { panic!("{step:?}") };
-            let (proof, _) = client.answer(&challenge).unwrap();
+            let Ok(SaslStep::Challenge(challenge)) = step else { panic!("{step:?}") };
+            let (proof, _) = client.respond(&challenge).unwrap();
             seeds.push([vec![selector], client.first(), vec![b'\n'], proof].concat());
         }
     }
@@ -82,7 +83,7 @@ fn server(selector: u8) -> Box<dyn Mechanism> {
         SCRAM_SHA_256 => Box::new(scram(ScramMechanism::Sha256)),
         SCRAM_SHA_512 => Box::new(scram(ScramMechanism::Sha512)),
         _ => {
-            let validator = Validator::Unsecured(UnsecuredRules::new(|_| None).unwrap());
+            let validator = TokenValidator::Unsecured(UnsecuredRules::new(|_| None).unwrap());
             Box::new(OauthServer::new(Arc::new(validator)))
         }
     }
@@ -100,8 +101,8 @@ pub(super) fn run(input: &[u8]) -> bool {
     let mut server = server(selector);
     for message in messages.split(|&byte| byte == b'\n') {
         let login = match server.step(message, 1000) {
-            Ok(Step::Challenge(_)) => continue,
-            Ok(Step::Done { login, .. }) => login,
+            Ok(SaslStep::Challenge(_)) => continue,
+            Ok(SaslStep::Done { login, .. }) => login,
             Err(_) => return false,
         };
         // Anyone can write an unsecured token.

@@ -15,7 +15,7 @@ pub enum HostPattern {
         prefix_len: u8,
     },
     /// Not a valid address or range. Kafka also stores such ACLs, and they match no client.
-    Nobody,
+    Invalid,
 }
 
 /// An invalid CIDR range. The message matches that of the library that Kafka parses ranges with.
@@ -35,11 +35,11 @@ impl HostPattern {
             return Self::Any;
         }
         if host.contains('/') {
-            return Self::range(host).unwrap_or(Self::Nobody);
+            return Self::range(host).unwrap_or(Self::Invalid);
         }
         // Java appends the interface to a link-local address. Client addresses here never include it.
         let address = host.split('%').next().unwrap_or_default().parse::<IpAddr>();
-        address.map_or(Self::Nobody, |address| Self::Address(address.to_canonical()))
+        address.map_or(Self::Invalid, |address| Self::Address(address.to_canonical()))
     }
 
     /// Parses a range such as `10.0.0.0/8` or `2001:db8::/32`. Address bits beyond the prefix are ignored.
@@ -56,7 +56,7 @@ impl HostPattern {
     pub fn contains(&self, address: IpAddr) -> bool {
         match *self {
             Self::Any => true,
-            Self::Address(one) => one == address,
+            Self::Address(expected) => expected == address,
             Self::Range { network: IpAddr::V4(network), prefix_len } => match address {
                 IpAddr::V4(address) => {
                     let differ = network.to_bits() ^ address.to_bits();
@@ -71,26 +71,26 @@ impl HostPattern {
                 }
                 IpAddr::V4(_) => false,
             },
-            Self::Nobody => false,
+            Self::Invalid => false,
         }
     }
 }
 
 fn ipv4_range(host: &str) -> Result<(IpAddr, u8), InvalidHost> {
-    let unreadable = || InvalidHost(format!("Could not parse [{host}]"));
-    let (address, prefix_len) = host.split_once('/').ok_or_else(unreadable)?;
+    let parse_error = || InvalidHost(format!("Could not parse [{host}]"));
+    let (address, prefix_len) = host.split_once('/').ok_or_else(parse_error)?;
     let number = |text: &str, digits_max: usize| {
         let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         let fits = is_number && text.len() <= digits_max;
-        fits.then(|| text.parse::<u16>().ok()).flatten().ok_or_else(unreadable)
+        fits.then(|| text.parse::<u16>().ok()).flatten().ok_or_else(parse_error)
     };
     // Parse all numbers before checking their ranges, so that syntax errors take precedence.
     let parts = address.split('.').map(|part| number(part, 3)).collect::<Result<Vec<_>, _>>()?;
-    let parts = <[u16; 4]>::try_from(parts).map_err(|_| unreadable())?;
+    let parts = <[u16; 4]>::try_from(parts).map_err(|_| parse_error())?;
     let prefix_len = number(prefix_len, 2)?;
-    let within = |value: u16, most: u8| {
-        let fits = u8::try_from(value).ok().filter(|value| *value <= most);
-        fits.ok_or_else(|| InvalidHost(format!("Value [{value}] not in range [0,{most}]")))
+    let within = |value: u16, max: u8| {
+        let fits = u8::try_from(value).ok().filter(|value| *value <= max);
+        fits.ok_or_else(|| InvalidHost(format!("Value [{value}] not in range [0,{max}]")))
     };
     let mut octets = [0; 4];
     for (octet, part) in octets.iter_mut().zip(parts) {
@@ -100,7 +100,8 @@ fn ipv4_range(host: &str) -> Result<(IpAddr, u8), InvalidHost> {
 }
 
 fn ipv6_range(host: &str) -> Result<(IpAddr, u8), InvalidHost> {
-    let invalid = |what: &str, why: &str| InvalidHost(format!("Could not parse [{what}]{why}"));
+    let invalid =
+        |input: &str, detail: &str| InvalidHost(format!("Could not parse [{input}]{detail}"));
     let (address, prefix_len) = host.split_once('/').ok_or_else(|| invalid(host, ""))?;
     let prefix_len = prefix_len.parse::<i32>();
     let prefix_len = prefix_len.map_err(|_| invalid(host, " - invalid prefix length"))?;
@@ -125,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_is_all_one_or_a_range() {
+    fn matches_wildcard_address_and_range() {
         let cases = [
             ("*", "1.2.3.4", true),
             ("1.2.3.4", "1.2.3.4", true),
@@ -153,7 +154,7 @@ mod tests {
 
     /// The expected messages come from `CidrUtils` in Kafka 4.4.0.
     #[test]
-    fn refusals_are_kafkas() {
+    fn range_errors_match_kafka() {
         let cases = [
             ("10.0.0.0/33", "Value [33] not in range [0,32]"),
             ("300.1.1.400/99", "Value [300] not in range [0,255]"),

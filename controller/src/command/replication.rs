@@ -7,7 +7,7 @@ use crate::error::ApiError;
 
 /// The state that a broker requests with each heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum BrokerWish {
+pub enum BrokerIntent {
     /// The broker wants to start or continue serving clients.
     Serve,
     /// The broker requests a controlled shutdown: its leaderships are moved first.

@@ -35,7 +35,7 @@ pub struct ScramDeletion {
 
 /// The result of altering the SCRAM credentials of one user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UserResult {
+pub struct ScramUserResult {
     pub user: Arc<str>,
     pub result: Result<(), ApiError>,
 }

@@ -8,12 +8,12 @@ use protocol_codec::messages::quorum_fetch::{QuorumEntry, Request, Response};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::command::Outcome;
+use crate::command::CommandOutcome;
 use crate::handle::ControllerHandle;
 use crate::image::LogPosition;
 use crate::image::voters::Voter;
-use crate::raft::driver::Event;
-use crate::raft::node::Rest;
+use crate::raft::driver::RaftEvent;
+use crate::raft::node::LogSuffix;
 use crate::raft::{snapshot, store};
 use crate::status::{ControllerState, QuorumStatus};
 
@@ -29,10 +29,12 @@ impl ControllerHandle {
             term: request.last_term.cast_unsigned(),
         };
         let from = Voter { node_id: request.from_node, directory_id: request.from_directory };
-        self.shared().observers.lock().heard(from, last.index, Instant::now());
-        let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)).min(WAIT_MAX);
+        self.shared().observers.lock().record_fetch(from, last.index, Instant::now());
+        let wait =
+            Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)).min(FETCH_MAX_WAIT);
         // After a timeout the response still identifies the leader.
-        let _news = tokio::time::timeout(wait, self.applied(last.index.saturating_add(1))).await;
+        let _new_entries =
+            tokio::time::timeout(wait, self.wait_for_applied(last.index.saturating_add(1))).await;
         let status = self.quorum_status();
         let image = self.image();
         let mut response = Response {
@@ -47,16 +49,16 @@ impl ControllerHandle {
             response.error_code = ErrorCode::NotLeaderOrFollower.code();
             return response;
         }
-        if has_parted(last, committed) {
+        if has_diverged(last, committed) {
             response.error_code = ErrorCode::FencedLeaderEpoch.code();
             return response;
         }
         if committed.index <= last.index {
             return response;
         }
-        let bytes_max = request.max_bytes.clamp(0, BYTES_MAX).cast_unsigned();
+        let bytes_max = request.max_bytes.clamp(0, FETCH_MAX_BYTES).cast_unsigned();
         match self.entries_after(last, bytes_max.into()).await {
-            Some(Rest::Entries(entries)) => {
+            Some(LogSuffix::Entries(entries)) => {
                 let entries = entries.into_iter().map(|entry| QuorumEntry {
                     index: entry.index.cast_signed(),
                     term: entry.term.cast_signed(),
@@ -64,8 +66,8 @@ impl ControllerHandle {
                 });
                 response.entries = entries.collect();
             }
-            Some(Rest::Parted) => response.error_code = ErrorCode::FencedLeaderEpoch.code(),
-            Some(Rest::Truncated) | None => {
+            Some(LogSuffix::Diverged) => response.error_code = ErrorCode::FencedLeaderEpoch.code(),
+            Some(LogSuffix::Truncated) | None => {
                 // The snapshot may be large, so encode it without blocking the runtime.
                 let encoded = tokio::task::spawn_blocking(move || snapshot::encode(&image)).await;
                 response.snapshot = encoded.ok().map(Into::into);
@@ -74,21 +76,23 @@ impl ControllerHandle {
         response
     }
 
-    async fn entries_after(&self, last: LogPosition, bytes_max: u64) -> Option<Rest> {
+    async fn entries_after(&self, last: LogPosition, bytes_max: u64) -> Option<LogSuffix> {
         let (reply, entries) = oneshot::channel();
-        self.tell(|room| Event::Read { last, bytes_max, reply, room });
+        self.send_peer_event(|room| RaftEvent::Read { last, bytes_max, reply, permit: room });
         entries.await.ok()
     }
 
     /// Adds the observers to a DescribeQuorum outcome.
-    pub(crate) fn with_observers(&self, outcome: Outcome) -> Outcome {
+    pub(crate) fn with_observers(&self, outcome: CommandOutcome) -> CommandOutcome {
         match outcome {
-            Outcome::DescribeQuorum(status) => Outcome::DescribeQuorum(self.observed(status)),
+            CommandOutcome::DescribeQuorum(status) => {
+                CommandOutcome::DescribeQuorum(self.add_observers(status))
+            }
             other => other,
         }
     }
 
-    pub(crate) fn observed(&self, mut status: QuorumStatus) -> QuorumStatus {
+    pub(crate) fn add_observers(&self, mut status: QuorumStatus) -> QuorumStatus {
         let members: Vec<i32> =
             status.voters.iter().chain(&status.observers).map(|member| member.node_id).collect();
         let observers = self.shared().observers.lock();
@@ -100,13 +104,13 @@ impl ControllerHandle {
 }
 
 /// Returns whether the observer's committed log has diverged from the local one. Terms never decrease along a log.
-fn has_parted(last: LogPosition, committed: LogPosition) -> bool {
+fn has_diverged(last: LogPosition, committed: LogPosition) -> bool {
     let is_older = last.history() < committed.history();
     last.index > 0 && (is_older || last.index >= committed.index && last.term < committed.term)
 }
 
 /// How long a voter may hold a fetch while there are no new entries.
-pub(crate) const WAIT_MAX: Duration = Duration::from_millis(500);
+pub(crate) const FETCH_MAX_WAIT: Duration = Duration::from_millis(500);
 
 /// The maximum size of a fetch response. A single entry may be larger.
-pub(crate) const BYTES_MAX: i32 = 1024 * 1024;
+pub(crate) const FETCH_MAX_BYTES: i32 = 1024 * 1024;

@@ -107,13 +107,14 @@ impl BrokersImage {
     }
 
     pub(super) fn unregister(&mut self, broker_id: i32, epoch: i64) -> Result<(), ApplyError> {
-        self.checked(broker_id, epoch)?;
+        self.get_with_epoch(broker_id, epoch)?;
         self.by_id.remove(&broker_id);
         Ok(())
     }
 
     pub(super) fn change(&mut self, change: &BrokerRegistrationChange) -> Result<(), ApplyError> {
-        let registration = Arc::make_mut(self.checked(change.broker_id, change.broker_epoch)?);
+        let registration =
+            Arc::make_mut(self.get_with_epoch(change.broker_id, change.broker_epoch)?);
         if let Some(fenced) = change.fenced {
             registration.fenced = fenced;
         }
@@ -126,7 +127,7 @@ impl BrokersImage {
         Ok(())
     }
 
-    fn checked(
+    fn get_with_epoch(
         &mut self,
         broker_id: i32,
         epoch: i64,

@@ -35,15 +35,15 @@ pub type Quotas = OrdMap<Arc<str>, f64>;
 
 /// The quota that applies to a client, and the group of clients that share it.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Limit {
-    pub share: Share,
+pub struct QuotaLimit {
+    pub scope: QuotaScope,
     pub amount: f64,
 }
 
 /// The clients whose usage counts against the same quota: those with the same user, the same client ID, or both. An
 /// unused part is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Share {
+pub struct QuotaScope {
     pub user: Arc<str>,
     pub client_id: Arc<str>,
 }
@@ -81,7 +81,7 @@ impl QuotaKey {
     }
 
     /// Returns whether the key applies to IP addresses. The other keys apply to users and client IDs.
-    pub fn is_of_ip(self) -> bool {
+    pub fn is_ip_quota(self) -> bool {
         self == Self::ConnectionCreationRate
     }
 
@@ -97,7 +97,7 @@ impl QuotaKey {
 
 impl ClientQuotasImage {
     /// Returns the quotas that are set for exactly this entity.
-    pub fn of(&self, entity: &QuotaEntity) -> Option<&Quotas> {
+    pub fn get(&self, entity: &QuotaEntity) -> Option<&Quotas> {
         self.by_entity.get(entity)
     }
 
@@ -113,31 +113,31 @@ impl ClientQuotasImage {
 
     /// Returns the most specific quota that matches a client, in Kafka's order of precedence. As in Kafka, only user
     /// quotas apply to a client with an empty client ID.
-    pub fn limit(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<Limit> {
+    pub fn limit(&self, key: QuotaKey, user: &str, client_id: &str) -> Option<QuotaLimit> {
         let has_client_id = !client_id.is_empty();
         let applies =
             |entity: &QuotaEntity| has_client_id || entity.iter().all(|(kind, _)| **kind == *USER);
         let (user, client_id) = (Arc::<str>::from(user), Arc::<str>::from(client_id));
-        let of_user = |name: Option<&Arc<str>>| (Arc::from(USER), name.cloned());
-        let of_client = |name: Option<&Arc<str>>| (Arc::from(CLIENT_ID), name.cloned());
-        let both = || Share { user: user.clone(), client_id: client_id.clone() };
-        let all_of_user = || Share { user: user.clone(), ..Share::default() };
-        let all_of_client = || Share { client_id: client_id.clone(), ..Share::default() };
+        let user_part = |name: Option<&Arc<str>>| (Arc::from(USER), name.cloned());
+        let client_part = |name: Option<&Arc<str>>| (Arc::from(CLIENT_ID), name.cloned());
+        let both = || QuotaScope { user: user.clone(), client_id: client_id.clone() };
+        let user_scope = || QuotaScope { user: user.clone(), ..QuotaScope::default() };
+        let client_scope = || QuotaScope { client_id: client_id.clone(), ..QuotaScope::default() };
         let (user, client_id) = (Some(&user), Some(&client_id));
-        let by_precedence: [(QuotaEntity, &dyn Fn() -> Share); 8] = [
-            (vec![of_client(client_id), of_user(user)], &both),
-            (vec![of_client(None), of_user(user)], &both),
-            (vec![of_user(user)], &all_of_user),
-            (vec![of_client(client_id), of_user(None)], &both),
-            (vec![of_client(None), of_user(None)], &both),
-            (vec![of_user(None)], &all_of_user),
-            (vec![of_client(client_id)], &all_of_client),
-            (vec![of_client(None)], &all_of_client),
+        let by_precedence: [(QuotaEntity, &dyn Fn() -> QuotaScope); 8] = [
+            (vec![client_part(client_id), user_part(user)], &both),
+            (vec![client_part(None), user_part(user)], &both),
+            (vec![user_part(user)], &user_scope),
+            (vec![client_part(client_id), user_part(None)], &both),
+            (vec![client_part(None), user_part(None)], &both),
+            (vec![user_part(None)], &user_scope),
+            (vec![client_part(client_id)], &client_scope),
+            (vec![client_part(None)], &client_scope),
         ];
         by_precedence.into_iter().filter(|(entity, _)| applies(entity)).find_map(
-            |(entity, share)| {
-                let amount = *self.of(&entity)?.get(key.name())?;
-                Some(Limit { share: share(), amount })
+            |(entity, scope)| {
+                let amount = *self.get(&entity)?.get(key.name())?;
+                Some(QuotaLimit { scope: scope(), amount })
             },
         )
     }
@@ -162,12 +162,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_most_specific_quota_counts_and_says_who_shares_it() {
+    fn most_specific_quota_applies_and_sets_the_scope() {
         let key = QuotaKey::ProducerByteRate;
         let mut quotas = ClientQuotasImage::default();
         let part = |kind: &str, name: &str| (kind.into(), (!name.is_empty()).then(|| name.into()));
         // In order of increasing precedence, so each quota overrides all previous ones.
-        for (amount, client_id, user, share) in [
+        for (amount, client_id, user, scope) in [
             (1.0, Some(""), None, ("", "c")),
             (2.0, Some("c"), None, ("", "c")),
             (3.0, None, Some(""), ("u", "")),
@@ -181,8 +181,12 @@ mod tests {
             let user = user.map(|name| part(USER, name));
             let entity = client_id.into_iter().chain(user).collect();
             quotas.set(&entity, &key.name().into(), Some(amount));
-            let share = Share { user: share.0.into(), client_id: share.1.into() };
-            assert_eq!(quotas.limit(key, "u", "c"), Some(Limit { share, amount }), "{entity:?}");
+            let scope = QuotaScope { user: scope.0.into(), client_id: scope.1.into() };
+            assert_eq!(
+                quotas.limit(key, "u", "c"),
+                Some(QuotaLimit { scope, amount }),
+                "{entity:?}"
+            );
         }
         assert_eq!(quotas.limit(key, "v", "d").map(|limit| limit.amount), Some(4.0));
         assert_eq!(quotas.limit(QuotaKey::ConsumerByteRate, "u", "c"), None);

@@ -84,13 +84,13 @@ impl ConfigResource {
 
 impl ConfigsImage {
     /// Returns the configs of a resource, if it has any.
-    pub fn of(&self, resource: &ConfigResource) -> Option<&ResourceConfigs> {
+    pub fn get(&self, resource: &ConfigResource) -> Option<&ResourceConfigs> {
         self.by_resource.get(resource)
     }
 
     /// Returns the value of one config of a resource.
     pub fn value(&self, resource: &ConfigResource, name: &str) -> Option<&Arc<str>> {
-        self.of(resource)?.get(name)
+        self.get(resource)?.get(name)
     }
 
     /// Returns all resources that have configs, in order.

@@ -12,7 +12,7 @@ pub struct ControllerRegistration {
     pub id: i32,
     /// The endpoint that the node advertised. An address in the local configuration takes precedence.
     pub endpoint: Option<ControllerEndpoint>,
-    pub standing: Standing,
+    pub voter_override: VoterOverride,
 }
 
 /// An address of a controller listener.
@@ -24,10 +24,10 @@ pub struct ControllerEndpoint {
 
 /// An operator's override of whether a node votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Standing {
+pub enum VoterOverride {
     /// The node votes if the configuration lists it.
     #[default]
-    AsListed,
+    AsConfigured,
     /// AddRaftVoter added the node with this directory ID. It votes regardless of the configuration.
     Added(Uuid),
     /// RemoveRaftVoter removed the node with this directory ID. It does not vote regardless of the configuration.
@@ -52,8 +52,9 @@ impl ControllersImage {
     }
 
     /// Returns the voter override of a node.
-    pub fn standing(&self, node_id: i32) -> Standing {
-        self.get(node_id).map_or(Standing::AsListed, |registration| registration.standing)
+    pub fn voter_override(&self, node_id: i32) -> VoterOverride {
+        self.get(node_id)
+            .map_or(VoterOverride::AsConfigured, |registration| registration.voter_override)
     }
 
     pub(crate) fn register(&mut self, registration: &ControllerRegistration) {

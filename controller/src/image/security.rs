@@ -95,8 +95,9 @@ impl ScramCredential {
     pub fn shape(&self) -> ScramShape {
         let is_digit = |byte: &u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
         // Only one in 36^4 of Kafka's salts is shorter.
-        let is_kafkas = (22..=26).contains(&self.salt.len()) && self.salt.iter().all(is_digit);
-        let salt_bytes = (!is_kafkas).then_some(self.salt.len());
+        let is_kafka_format =
+            (22..=26).contains(&self.salt.len()) && self.salt.iter().all(is_digit);
+        let salt_bytes = (!is_kafka_format).then_some(self.salt.len());
         ScramShape { iterations: self.iterations, salt_bytes }
     }
 }
@@ -172,7 +173,7 @@ impl ScramImage {
     }
 
     /// Returns all credentials of a user, ordered by mechanism.
-    pub fn of_user(&self, user: &str) -> impl Iterator<Item = &Arc<ScramCredential>> {
+    pub fn for_user(&self, user: &str) -> impl Iterator<Item = &Arc<ScramCredential>> {
         let user: Arc<str> = Arc::from(user);
         let range = (user.clone(), i8::MIN)..=(user, i8::MAX);
         self.by_user.range(range).map(|(_, credential)| credential)
@@ -201,7 +202,7 @@ impl ScramImage {
         self.removed.remove(&key);
         *self.shapes.entry((credential.mechanism, credential.shape())).or_default() += 1;
         if let Some(before) = self.by_user.insert(key, Arc::new(credential.clone())) {
-            self.uncount(&before);
+            self.decrement_shape_count(&before);
         }
     }
 
@@ -210,7 +211,7 @@ impl ScramImage {
     pub(super) fn remove(&mut self, user: &Arc<str>, mechanism: i8) {
         let key = (user.clone(), mechanism);
         if let Some(before) = self.by_user.remove(&key) {
-            self.uncount(&before);
+            self.decrement_shape_count(&before);
         }
         if self.removed.len() >= REMOVED_MAX
             && !self.removed.contains(&key)
@@ -221,7 +222,7 @@ impl ScramImage {
         self.removed.insert(key);
     }
 
-    fn uncount(&mut self, credential: &ScramCredential) {
+    fn decrement_shape_count(&mut self, credential: &ScramCredential) {
         let key = (credential.mechanism, credential.shape());
         let others = self.shapes.get(&key).map_or(0, |count| count - 1);
         if others == 0 {

@@ -64,7 +64,7 @@ fn changed<K: Ord + Clone, V: PartialEq>(
 
 proptest! {
     #[test]
-    fn a_delta_says_exactly_what_differs(
+    fn delta_reports_exactly_the_changes(
         before in vec(related_record(), 0..60), between in vec(related_record(), 0..30)
     ) {
         let old = Arc::new(replay_all(&MetadataImage::default(), &before));
@@ -81,7 +81,7 @@ proptest! {
         let deleted: BTreeSet<Uuid> = delta.topics_deleted.keys().copied().collect();
         prop_assert_eq!(deleted, &old_topics - &new_topics);
 
-        let told: BTreeSet<(Uuid, i32)> = delta
+        let reported: BTreeSet<(Uuid, i32)> = delta
             .partitions_changed
             .iter()
             .flat_map(|(topic, ids)| ids.iter().map(|id| (*topic, *id)))
@@ -90,14 +90,14 @@ proptest! {
         let after = partitions(&new);
         let mut changed_partitions = changed(&partitions(&old), &after);
         changed_partitions.retain(|key| after.contains_key(key));
-        prop_assert_eq!(told, changed_partitions);
+        prop_assert_eq!(reported, changed_partitions);
 
-        let told: BTreeSet<(ConfigResource, Arc<str>)> = delta
+        let reported: BTreeSet<(ConfigResource, Arc<str>)> = delta
             .configs_changed
             .iter()
             .flat_map(|(resource, names)| names.iter().map(|name| (resource.clone(), name.clone())))
             .collect();
-        prop_assert_eq!(told, changed(&configs(&old), &configs(&new)));
+        prop_assert_eq!(reported, changed(&configs(&old), &configs(&new)));
 
         let brokers = |image: &MetadataImage| -> BTreeMap<i32, _> {
             image.brokers.iter().map(|broker| (broker.id, broker.clone())).collect()
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn an_image_is_made_again_from_its_own_records(records in vec(related_record(), 0..80)) {
+    fn image_round_trips_through_its_records(records in vec(related_record(), 0..80)) {
         let image = replay_all(&MetadataImage::default(), &records);
         let mut written = Vec::new();
         image.to_records(|record| written.push(record));
@@ -150,7 +150,7 @@ fn topic(name: &str, id: u8) -> MetadataRecord {
 }
 
 #[test]
-fn records_that_contradict_the_image_are_refused() {
+fn rejects_records_that_contradict_the_image() {
     let image = replay_all(
         &MetadataImage { cluster_id: Some("c".into()), ..MetadataImage::default() },
         &[topic("a", 1)],
@@ -174,7 +174,7 @@ fn records_that_contradict_the_image_are_refused() {
 }
 
 #[test]
-fn topics_are_listed_by_name_from_any_name_on() {
+fn lists_topics_in_order_from_a_start_name() {
     let records = [topic("b", 1), topic("a", 2), topic("d", 3)];
     let image = replay_all(&MetadataImage::default(), &records);
     let from = |name: &str| -> Vec<&str> {
@@ -187,7 +187,7 @@ fn topics_are_listed_by_name_from_any_name_on() {
 }
 
 #[test]
-fn the_numbers_of_config_resources_are_kafkas() {
+fn config_resource_codes_match_kafka() {
     for code in i8::MIN..=i8::MAX {
         let known = ConfigResourceType::from_code(code);
         assert_eq!(
@@ -198,7 +198,7 @@ fn the_numbers_of_config_resources_are_kafkas() {
 }
 
 #[test]
-fn access_and_quotas_can_be_taken_back() {
+fn acls_credentials_and_quotas_can_be_removed() {
     let id = Uuid::from_bytes([5; 16]);
     let acl = AccessControlEntry {
         id,
@@ -217,7 +217,7 @@ fn access_and_quotas_can_be_taken_back() {
         key: key.into(),
         value,
     };
-    let given = replay_all(
+    let granted = replay_all(
         &MetadataImage::default(),
         &[
             MetadataRecord::AccessControlEntry(acl),
@@ -229,28 +229,31 @@ fn access_and_quotas_can_be_taken_back() {
     let counts = |image: &MetadataImage| {
         (image.acls.iter().count(), image.scram.iter().count(), image.client_quotas.iter().count())
     };
-    assert_eq!(counts(&given), (1, 1, 1));
+    assert_eq!(counts(&granted), (1, 1, 1));
     let shown = format!("{credential:?}");
     assert!(!shown.contains("key") && !shown.contains("salt"), "{shown}");
 
     let remove_acl = MetadataRecord::RemoveAccessControlEntry { id };
-    let taken = [
+    let revoked = [
         remove_acl.clone(),
         MetadataRecord::RemoveUserScramCredential { user: "a".into(), mechanism: 1 },
         quota("a", None),
         quota("b", None),
     ];
-    let taken = replay_all(&given, &taken);
-    assert_eq!(counts(&taken), (0, 0, 0));
-    let says = |image: &MetadataImage| {
+    let revoked = replay_all(&granted, &revoked);
+    assert_eq!(counts(&revoked), (0, 0, 0));
+    let scram_state = |image: &MetadataImage| {
         let iterations: Vec<_> = image.scram.shapes(1).map(|shape| shape.iterations).collect();
         (image.scram.is_removed("a", 1), iterations)
     };
-    assert_eq!((says(&given), says(&taken)), ((false, vec![4096]), (true, vec![])));
+    assert_eq!(
+        (scram_state(&granted), scram_state(&revoked)),
+        ((false, vec![4096]), (true, vec![]))
+    );
     let credential = ScramCredential { iterations: 8192, ..credential };
-    let back = replay_all(&taken, &[MetadataRecord::UserScramCredential(credential)]);
-    assert_eq!(says(&back), (false, vec![8192]));
-    let again = apply(&taken, LogPosition::default(), &[remove_acl]);
+    let recreated = replay_all(&revoked, &[MetadataRecord::UserScramCredential(credential)]);
+    assert_eq!(scram_state(&recreated), (false, vec![8192]));
+    let again = apply(&revoked, LogPosition::default(), &[remove_acl]);
     assert_eq!(again, Err(ApplyError::UnknownAcl(id)));
 }
 

@@ -76,14 +76,14 @@ impl PartitionRegistration {
     }
 
     /// Returns whether the broker's replica is in the ISR or the ELR, and therefore has all committed records.
-    pub fn is_safe(&self, broker_id: i32) -> bool {
+    pub fn is_in_isr_or_elr(&self, broker_id: i32) -> bool {
         self.isr.contains(&broker_id) || self.eligible_leader_replicas.contains(&broker_id)
     }
 
     /// Returns whether this broker's replica may be needed to recover the committed records: it is in the ISR, the
     /// ELR or the last known ELR.
     pub fn is_holder(&self, broker_id: i32) -> bool {
-        self.is_safe(broker_id) || self.last_known_elr.contains(&broker_id)
+        self.is_in_isr_or_elr(broker_id) || self.last_known_elr.contains(&broker_id)
     }
 
     /// Returns whether the ELR or the last known ELR has members. The leader commits nothing until both are empty.
@@ -92,8 +92,8 @@ impl PartitionRegistration {
     }
 
     /// Returns the ISR size required to commit a record.
-    pub fn in_sync_min(&self, min_insync_replicas: usize) -> usize {
-        in_sync_min(min_insync_replicas, self.replicas.len(), self.adding_replicas.len())
+    pub fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
+        effective_min_isr(min_insync_replicas, self.replicas.len(), self.adding_replicas.len())
     }
 
     /// Returns the log directory of the broker's replica, or `None` if the broker has no replica.
@@ -131,7 +131,11 @@ impl PartitionRegistration {
 
 /// Returns `min.insync.replicas`, capped at the number of replicas. Replicas that a reassignment is adding do not
 /// count, so that the partition stays writable while they catch up.
-pub(crate) fn in_sync_min(min_insync_replicas: usize, replicas: usize, adding: usize) -> usize {
+pub(crate) fn effective_min_isr(
+    min_insync_replicas: usize,
+    replicas: usize,
+    adding: usize,
+) -> usize {
     min_insync_replicas.min(replicas.saturating_sub(adding)).max(1)
 }
 

@@ -44,7 +44,7 @@ impl Voter {
 
 impl VoterSet {
     /// Creates a quorum with these voters and no learners.
-    pub fn of(voters: Vec<Voter>) -> Self {
+    pub fn new(voters: Vec<Voter>) -> Self {
         VoterSet { voters, ..VoterSet::default() }
     }
 

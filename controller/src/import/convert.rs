@@ -9,7 +9,7 @@ use protocol_codec::metadata_records::{
     RegisterBrokerRecord, UserScramCredentialRecord,
 };
 
-use super::TakeoverError;
+use super::ReplayError;
 use crate::acl::AclBinding;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
 use crate::image::configs::{ConfigResource, ConfigResourceType};
@@ -23,7 +23,7 @@ const NO_LEADER_CHANGE: i32 = -2;
 const NO_RECOVERY_CHANGE: i8 = -1;
 
 /// Converts one record. Returns `None` if it needs no equivalent.
-pub(super) fn record(record: KafkaMetadata) -> Result<Option<MetadataRecord>, TakeoverError> {
+pub(super) fn record(record: KafkaMetadata) -> Result<Option<MetadataRecord>, ReplayError> {
     use KafkaMetadata as K;
     Ok(Some(match record {
         K::RegisterBroker(broker) => MetadataRecord::RegisterBroker(registration(broker)),
@@ -176,9 +176,9 @@ fn partition_change(change: PartitionChangeRecord) -> PartitionChange {
     }
 }
 
-fn config_change(config: &ConfigRecord) -> Result<MetadataRecord, TakeoverError> {
+fn config_change(config: &ConfigRecord) -> Result<MetadataRecord, ReplayError> {
     let kind = ConfigResourceType::from_code(config.resource_type)
-        .ok_or(TakeoverError::UnknownResourceType(config.resource_type))?;
+        .ok_or(ReplayError::UnknownResourceType(config.resource_type))?;
     Ok(MetadataRecord::Config {
         resource: ConfigResource::new(kind, text(&config.resource_name)),
         name: text(&config.name),

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use super::{Takeover, TakeoverError};
+use super::{MetadataImporter, ReplayError};
 use crate::image::configs::ConfigResource;
 use crate::image::features::METADATA_VERSION;
 use crate::image::topics::PartitionRegistration;
 use crate::state::features::{METADATA_VERSION_LATEST, METADATA_VERSION_MIN};
 
 /// The states of a ZooKeeper migration in progress. 0 means not started, and 3 or above means finished.
-const ZK_MIGRATION_UNDER_WAY: std::ops::RangeInclusive<i8> = 1..=2;
+const ZK_MIGRATION_IN_PROGRESS: std::ops::RangeInclusive<i8> = 1..=2;
 
 /// A condition that prevents an import. Each message includes the fix.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Obstacle {
+pub enum ImportBlocker {
     #[error(
         "metadata.version {level} is newer than {METADATA_VERSION_LATEST} (4.4), the newest that \
          this release supports: downgrade it with kafka-features.sh, or use a newer Barnabas"
@@ -76,85 +76,89 @@ pub enum Obstacle {
     )]
     Tiered { topic: Arc<str> },
     #[error(transparent)]
-    Contradiction(TakeoverError),
+    Contradiction(ReplayError),
 }
 
 /// Returns all import blockers in a stable order.
-pub(super) fn find(takeover: &Takeover, node_id: i32, is_unused: bool) -> Vec<Obstacle> {
-    let mut found = Vec::new();
-    features(takeover, &mut found);
+pub(super) fn find(
+    importer: &MetadataImporter,
+    node_id: i32,
+    is_unused: bool,
+) -> Vec<ImportBlocker> {
+    let mut blockers = Vec::new();
+    check_metadata_version(importer, &mut blockers);
     if is_unused {
-        let voters = &takeover.voters;
-        let is_alone = if takeover.has_dynamic_voters {
+        let voters = &importer.voters;
+        let is_alone = if importer.has_dynamic_voters {
             voters.iter().eq([&node_id])
         } else {
             // A static quorum lists its voters in the configuration.
             voters.is_empty()
         };
-        found.extend((!is_alone).then_some(Obstacle::FormattedForOthers(node_id)));
-        return found;
+        blockers.extend((!is_alone).then_some(ImportBlocker::FormattedForOthers(node_id)));
+        return blockers;
     }
-    cluster(takeover, node_id, &mut found);
-    for topic in takeover.image.topics.iter() {
-        let remote = takeover
+    check_cluster(importer, node_id, &mut blockers);
+    for topic in importer.image.topics.iter() {
+        let remote = importer
             .image
             .configs
             .value(&ConfigResource::topic(topic.name.clone()), "remote.storage.enable");
         if remote.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            found.push(Obstacle::Tiered { topic: topic.name.clone() });
+            blockers.push(ImportBlocker::Tiered { topic: topic.name.clone() });
         }
         for (partition, registration) in topic.numbered_partitions() {
-            found.extend(replicas(&topic.name, partition, registration, node_id));
+            blockers.extend(check_replicas(&topic.name, partition, registration, node_id));
         }
     }
-    found
+    blockers
 }
 
-fn features(takeover: &Takeover, found: &mut Vec<Obstacle>) {
-    match takeover.image.features.level(METADATA_VERSION) {
+fn check_metadata_version(importer: &MetadataImporter, blockers: &mut Vec<ImportBlocker>) {
+    match importer.image.features.level(METADATA_VERSION) {
         level if level > METADATA_VERSION_LATEST => {
-            found.push(Obstacle::NewerMetadataVersion { level });
+            blockers.push(ImportBlocker::NewerMetadataVersion { level });
         }
         level if level < METADATA_VERSION_MIN => {
-            found.push(Obstacle::OlderMetadataVersion { level });
+            blockers.push(ImportBlocker::OlderMetadataVersion { level });
         }
         _ => {}
     }
 }
 
-fn cluster(takeover: &Takeover, node_id: i32, found: &mut Vec<Obstacle>) {
-    if ZK_MIGRATION_UNDER_WAY.contains(&takeover.zk_migration_state) {
-        found.push(Obstacle::ZkMigration);
+fn check_cluster(importer: &MetadataImporter, node_id: i32, blockers: &mut Vec<ImportBlocker>) {
+    if ZK_MIGRATION_IN_PROGRESS.contains(&importer.zk_migration_state) {
+        blockers.push(ImportBlocker::ZkMigration);
     }
     // The record that lists the voters may have been deleted with the segments that a snapshot covers.
-    let known = if takeover.voters.is_empty() { &takeover.controllers } else { &takeover.voters };
+    let known = if importer.voters.is_empty() { &importer.controllers } else { &importer.voters };
     let voters: Vec<i32> = known.iter().copied().collect();
     if voters.is_empty() {
-        found.push(Obstacle::UnknownVoters);
+        blockers.push(ImportBlocker::UnknownVoters);
     } else if voters != [node_id] {
-        found.push(Obstacle::OtherVoters { node_id, voters });
+        blockers.push(ImportBlocker::OtherVoters { node_id, voters });
     }
-    if takeover.image.brokers.get(node_id).is_none() {
-        found.push(Obstacle::NotABroker(node_id));
+    if importer.image.brokers.get(node_id).is_none() {
+        blockers.push(ImportBlocker::NotABroker(node_id));
     }
-    for broker in takeover.image.brokers.iter().filter(|broker| broker.id != node_id) {
-        found.push(Obstacle::OtherBroker { node_id, broker_id: broker.id });
+    for broker in importer.image.brokers.iter().filter(|broker| broker.id != node_id) {
+        blockers.push(ImportBlocker::OtherBroker { node_id, broker_id: broker.id });
     }
 }
 
-fn replicas(
+fn check_replicas(
     topic: &Arc<str>,
     partition: i32,
     registration: &PartitionRegistration,
     node_id: i32,
-) -> Option<Obstacle> {
+) -> Option<ImportBlocker> {
     let topic = topic.clone();
     if registration.replicas != [node_id] {
         let replicas = registration.replicas.clone();
-        return Some(Obstacle::OtherReplicas { topic, partition, replicas, node_id });
+        return Some(ImportBlocker::OtherReplicas { topic, partition, replicas, node_id });
     }
     if !registration.adding_replicas.is_empty() || !registration.removing_replicas.is_empty() {
-        return Some(Obstacle::Reassignment { topic, partition });
+        return Some(ImportBlocker::Reassignment { topic, partition });
     }
-    (registration.isr != [node_id]).then_some(Obstacle::NotInSync { topic, partition })
+    (registration.isr != [node_id]).then_some(ImportBlocker::NotInSync { topic, partition })
 }

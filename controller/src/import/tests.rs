@@ -63,9 +63,9 @@ fn voters(ids: &[i32]) -> QuorumRecord {
 }
 
 /// Returns an importer that has replayed an importable single-node cluster, followed by `more`.
-fn node_and(more: Vec<KafkaMetadata>) -> Takeover {
-    let mut takeover = Takeover::default();
-    takeover.quorum(&voters(&[1]));
+fn importer_with(more: Vec<KafkaMetadata>) -> MetadataImporter {
+    let mut importer = MetadataImporter::default();
+    importer.replay_control_record(&voters(&[1]));
     let base = [
         feature("metadata.version", 33),
         broker(1),
@@ -73,22 +73,22 @@ fn node_and(more: Vec<KafkaMetadata>) -> Takeover {
         KafkaMetadata::Partition(partition()),
     ];
     for record in base.into_iter().chain(more) {
-        takeover.replay(record).unwrap();
+        importer.replay(record).unwrap();
     }
-    takeover
+    importer
 }
 
-fn taken(more: Vec<KafkaMetadata>) -> TakenOver {
-    node_and(more).finish(1, "c", 42, 9).unwrap()
+fn import(more: Vec<KafkaMetadata>) -> ImportedMetadata {
+    importer_with(more).finish(1, "c", 42, 9).unwrap()
 }
 
-fn refused(takeover: Takeover) -> Vec<Obstacle> {
-    takeover.finish(1, "c", 42, 9).unwrap_err()
+fn blockers(importer: MetadataImporter) -> Vec<ImportBlocker> {
+    importer.finish(1, "c", 42, 9).unwrap_err()
 }
 
 #[test]
-fn facts_come_over_under_the_same_names() {
-    let taken = taken(vec![
+fn imports_topics_configs_and_producer_ids() {
+    let imported = import(vec![
         config("retention.ms", Some("1")),
         config("segment.ms", Some("2")),
         config("segment.ms", None),
@@ -105,7 +105,7 @@ fn facts_come_over_under_the_same_names() {
         }),
         KafkaMetadata::NoOp(kafka::NoOpRecord::default()),
     ]);
-    let image = taken.image;
+    let image = imported.image;
     assert_eq!(image.cluster_id.as_deref(), Some("c"));
     assert_eq!(image.last_applied, LogPosition { index: 42, term: 9 });
     assert_eq!(image.features.level("metadata.version"), 33);
@@ -115,12 +115,12 @@ fn facts_come_over_under_the_same_names() {
     assert_eq!((topic.id, partition.directory(1)), (TOPIC, Some(DIRECTORY)));
     let numbers = (partition.leader, partition.leader_epoch, partition.partition_epoch);
     assert_eq!(numbers, (NO_LEADER, 4, 5));
-    let configs = image.configs.of(&ConfigResource::topic("t")).unwrap();
+    let configs = image.configs.get(&ConfigResource::topic("t")).unwrap();
     assert_eq!(configs.keys().map(|name| &**name).collect::<Vec<_>>(), ["retention.ms"]);
 }
 
 #[test]
-fn access_and_quotas_are_kept() {
+fn imports_acls_credentials_tokens_and_quotas() {
     let quota = |value, remove| {
         let pair = |entity_type: &str, name: Option<&str>| kafka::client_quota::EntityData {
             entity_type: entity_type.into(),
@@ -153,7 +153,7 @@ fn access_and_quotas_are_kept() {
         ..Default::default()
     };
     let removed = kafka::RemoveAccessControlEntryRecord { id: Uuid::from_bytes([2; 16]) };
-    let image = taken(vec![
+    let image = import(vec![
         quota(10.0, false),
         quota(20.5, false),
         KafkaMetadata::AccessControlEntry(acl(1)),
@@ -173,48 +173,48 @@ fn access_and_quotas_are_kept() {
     assert_eq!((&*credential.user, credential.mechanism), ("a", 2));
     assert_eq!((&credential.salt[..], &credential.stored_key[..]), (&[1][..], &[2][..]));
     assert_eq!(&*image.delegation_tokens.iter().next().unwrap().token_id, "i");
-    assert_eq!(node_and(vec![quota(0.0, true)]).image.client_quotas.iter().count(), 0);
+    assert_eq!(importer_with(vec![quota(0.0, true)]).image.client_quotas.iter().count(), 0);
 }
 
 #[test]
-fn a_change_counts_as_a_whole_or_not_at_all() {
+fn transactions_are_applied_atomically() {
     let begin = || KafkaMetadata::BeginTransaction(kafka::BeginTransactionRecord::default());
     let end = || KafkaMetadata::EndTransaction(kafka::EndTransactionRecord::default());
     let abort = || KafkaMetadata::AbortTransaction(kafka::AbortTransactionRecord::default());
     let set = || config("retention.ms", Some("1"));
-    for (records, counts) in [
+    for (records, is_applied) in [
         (vec![begin(), set(), end()], true),
         (vec![begin(), set(), abort()], false),
         (vec![begin(), set()], false),
     ] {
-        let image = taken(records).image;
-        assert_eq!(image.configs.of(&ConfigResource::topic("t")).is_some(), counts);
+        let image = import(records).image;
+        assert_eq!(image.configs.get(&ConfigResource::topic("t")).is_some(), is_applied);
     }
 }
 
 #[test]
-fn features_come_no_higher_than_they_work_here() {
+fn lowers_unsupported_feature_levels() {
     const UNKNOWN: &str = "eligible.leader.replicas.version";
     let known = features::supported_level(SHARE_VERSION);
-    let taken = taken(vec![feature(UNKNOWN, 1), feature(SHARE_VERSION, known + 1)]);
+    let imported = import(vec![feature(UNKNOWN, 1), feature(SHARE_VERSION, known + 1)]);
     let lowered = |name: &str, level_in_kafka, level| LoweredFeature {
         name: name.into(),
         level_in_kafka,
         level,
     };
     let lowered = [lowered(UNKNOWN, 1, 0), lowered(SHARE_VERSION, known + 1, known)];
-    assert_eq!(taken.features_lowered, lowered);
-    let level = |name| taken.image.features.level(name);
+    assert_eq!(imported.features_lowered, lowered);
+    let level = |name| imported.image.features.level(name);
     assert_eq!((level(UNKNOWN), level(SHARE_VERSION)), (0, known));
 }
 
 #[test]
-fn what_older_kafkas_wrote_is_understood() {
+fn imports_records_from_older_kafka_versions() {
     let fence = kafka::UnfenceBrokerRecord { id: 1, epoch: 5 };
     let old = kafka::PartitionRecord { partition_id: 1, directories: Vec::new(), ..partition() };
     let cleared = ClearElrRecord::default();
     let elr = kafka::PartitionRecord { eligible_leader_replicas: Some(vec![1]), ..partition() };
-    let image = taken(vec![
+    let image = import(vec![
         KafkaMetadata::UnfenceBroker(fence),
         KafkaMetadata::Partition(old),
         KafkaMetadata::Partition(elr),
@@ -240,25 +240,25 @@ fn the_only_eligible_leader_is_in_sync() {
             ..partition()
         })
     };
-    let image = taken(vec![record(&[1], &[])]).image;
+    let image = import(vec![record(&[1], &[])]).image;
     let partition = image.topics.by_name("t").unwrap().partition(0).unwrap().clone();
     assert_eq!(partition.isr, [1]);
     assert!(partition.eligible_leader_replicas.is_empty());
     // The last known leader may be missing records, so Kafka must resolve this.
-    let lost = Obstacle::NotInSync { topic: "t".into(), partition: 0 };
-    assert_eq!(refused(node_and(vec![record(&[], &[1])])), [lost]);
+    let lost = ImportBlocker::NotInSync { topic: "t".into(), partition: 0 };
+    assert_eq!(blockers(importer_with(vec![record(&[], &[1])])), [lost]);
 }
 
 #[test]
-fn each_obstacle_is_found() {
-    let with = |record| refused(node_and(vec![record]));
+fn finds_each_import_blocker() {
+    let with = |record| blockers(importer_with(vec![record]));
     let version = |level| with(feature("metadata.version", level));
-    assert_eq!(version(34), [Obstacle::NewerMetadataVersion { level: 34 }]);
-    assert_eq!(version(6), [Obstacle::OlderMetadataVersion { level: 6 }]);
+    assert_eq!(version(34), [ImportBlocker::NewerMetadataVersion { level: 34 }]);
+    assert_eq!(version(6), [ImportBlocker::OlderMetadataVersion { level: 6 }]);
     let zk = kafka::ZkMigrationStateRecord { zk_migration_state: 2 };
-    assert_eq!(with(KafkaMetadata::ZkMigrationState(zk)), [Obstacle::ZkMigration]);
-    assert_eq!(with(broker(2)), [Obstacle::OtherBroker { node_id: 1, broker_id: 2 }]);
-    let tiered = Obstacle::Tiered { topic: "t".into() };
+    assert_eq!(with(KafkaMetadata::ZkMigrationState(zk)), [ImportBlocker::ZkMigration]);
+    assert_eq!(with(broker(2)), [ImportBlocker::OtherBroker { node_id: 1, broker_id: 2 }]);
+    let tiered = ImportBlocker::Tiered { topic: "t".into() };
     assert_eq!(with(config("remote.storage.enable", Some("true"))), [tiered]);
 
     let (topic, partition_id) = (Arc::<str>::from("t"), 0);
@@ -267,61 +267,61 @@ fn each_obstacle_is_found() {
         change(&mut record);
         with(KafkaMetadata::Partition(record))
     };
-    let other = Obstacle::OtherReplicas {
+    let other = ImportBlocker::OtherReplicas {
         topic: topic.clone(),
         partition: partition_id,
         replicas: vec![1, 2],
         node_id: 1,
     };
     assert_eq!(partition_with(|p| p.replicas = vec![1, 2]), [other]);
-    let moving = Obstacle::Reassignment { topic: topic.clone(), partition: partition_id };
+    let moving = ImportBlocker::Reassignment { topic: topic.clone(), partition: partition_id };
     assert_eq!(partition_with(|p| p.adding_replicas = vec![2]), [moving]);
-    let lost = Obstacle::NotInSync { topic, partition: partition_id };
+    let lost = ImportBlocker::NotInSync { topic, partition: partition_id };
     assert_eq!(partition_with(|p| p.isr = vec![]), [lost]);
 }
 
 #[test]
-fn only_the_sole_voter_knows_what_is_committed() {
+fn requires_a_sole_voter() {
     let with_voters = |ids: &[i32]| {
-        let mut takeover = node_and(Vec::new());
-        takeover.quorum(&voters(ids));
-        takeover
+        let mut importer = importer_with(Vec::new());
+        importer.replay_control_record(&voters(ids));
+        importer
     };
-    let others = Obstacle::OtherVoters { node_id: 1, voters: vec![1, 2] };
-    assert_eq!(refused(with_voters(&[2, 1])), [others]);
-    assert_eq!(refused(with_voters(&[])), [Obstacle::UnknownVoters]);
+    let others = ImportBlocker::OtherVoters { node_id: 1, voters: vec![1, 2] };
+    assert_eq!(blockers(with_voters(&[2, 1])), [others]);
+    assert_eq!(blockers(with_voters(&[])), [ImportBlocker::UnknownVoters]);
     let mut by_registration = with_voters(&[]);
     let controller = kafka::RegisterControllerRecord { controller_id: 1, ..Default::default() };
     by_registration.replay(KafkaMetadata::RegisterController(controller)).unwrap();
     assert!(by_registration.finish(1, "c", 1, 1).is_ok());
-    let not_a_broker = node_and(Vec::new()).finish(3, "c", 1, 1).unwrap_err();
-    assert!(not_a_broker.contains(&Obstacle::NotABroker(3)), "{not_a_broker:?}");
+    let not_a_broker = importer_with(Vec::new()).finish(3, "c", 1, 1).unwrap_err();
+    assert!(not_a_broker.contains(&ImportBlocker::NotABroker(3)), "{not_a_broker:?}");
 }
 
 #[test]
 fn a_contradiction_names_the_record() {
-    let mut takeover = node_and(Vec::new());
-    let said = takeover.replay(topic()).unwrap_err().to_string();
-    assert!(said.starts_with("a TopicRecord contradicts the preceding records"), "{said}");
+    let mut importer = importer_with(Vec::new());
+    let message = importer.replay(topic()).unwrap_err().to_string();
+    assert!(message.starts_with("a TopicRecord contradicts the preceding records"), "{message}");
     let odd = kafka::ConfigRecord { resource_type: 9, ..Default::default() };
-    let error = takeover.replay(KafkaMetadata::Config(odd));
-    assert_eq!(error, Err(TakeoverError::UnknownResourceType(9)));
+    let error = importer.replay(KafkaMetadata::Config(odd));
+    assert_eq!(error, Err(ReplayError::UnknownResourceType(9)));
 }
 
 mod written {
     use super::*;
     use crate::config::ControllerConfig;
     use crate::raft::sled_store::{METADATA_DIR, SledStore};
-    use crate::testing::{block_on, register_and_unfence, start_alone};
+    use crate::testing::{block_on, register_and_unfence, start_without_peers};
 
     #[test]
-    fn a_node_goes_on_with_the_image() {
+    fn node_starts_from_the_imported_image() {
         let dir = tempfile::tempdir().unwrap();
         // Simulates the leftovers of an earlier attempt that crashed.
         std::fs::create_dir(dir.path().join("__cluster_metadata-2")).unwrap();
         std::fs::write(dir.path().join("__cluster_metadata-2/rest"), "x").unwrap();
-        let taken = taken(vec![config("retention.ms", Some("1"))]);
-        write(dir.path(), &taken.image, ("beside", b"x")).unwrap();
+        let imported = import(vec![config("retention.ms", Some("1"))]);
+        write(dir.path(), &imported.image, ("beside", b"x")).unwrap();
         assert_eq!(std::fs::read(dir.path().join(METADATA_DIR).join("beside")).unwrap(), b"x");
         let names: Vec<_> =
             std::fs::read_dir(dir.path()).unwrap().map(|e| e.unwrap().file_name()).collect();
@@ -331,9 +331,9 @@ mod written {
             let store = Box::new(SledStore::open(dir.path()).unwrap());
             let config = ControllerConfig::sole_voter(1, "c");
             let listener = Box::new(|_: &_, _: &_| {});
-            let handle = start_alone(config, store, listener).unwrap();
+            let handle = start_without_peers(config, store, listener).unwrap();
             let image = block_on(handle.ready()).unwrap();
-            assert_eq!(image.configs, taken.image.configs);
+            assert_eq!(image.configs, imported.image.configs);
             assert!(image.last_applied.index >= 42 && image.last_applied.term > 9);
             let epoch = block_on(register_and_unfence(&handle, 1));
             assert!(epoch > 42, "start {start}: {epoch}");

@@ -14,7 +14,7 @@ use crate::raft::store::{RaftStore, StoreError};
 /// The directory in which the metadata is written before it is renamed. Kafka ignores directories named like a
 /// partition of its metadata topic, so leftovers of a crash do not prevent it from starting. Barnabas ignores this
 /// directory too.
-const UNFINISHED_DIR: &str = "__cluster_metadata-2";
+const STAGING_DIR: &str = "__cluster_metadata-2";
 
 /// Writes the image and one additional file as the metadata of `metadata_log_dir`, which must not have metadata yet.
 /// The write is atomic and durable.
@@ -26,11 +26,11 @@ pub fn write(
     image: &MetadataImage,
     (name, content): (&str, &[u8]),
 ) -> Result<(), StoreError> {
-    let unfinished = metadata_log_dir.join(UNFINISHED_DIR);
-    if unfinished.exists() {
-        std::fs::remove_dir_all(&unfinished).map_err(files::io("remove", &unfinished))?;
+    let staging = metadata_log_dir.join(STAGING_DIR);
+    if staging.exists() {
+        std::fs::remove_dir_all(&staging).map_err(files::io("remove", &staging))?;
     }
-    let mut store = SledStore::open_folder(metadata_log_dir, UNFINISHED_DIR)?;
+    let mut store = SledStore::open_dir(metadata_log_dir, STAGING_DIR)?;
     store.install_snapshot(image.last_applied, &snapshot::encode(image))?;
     let hard_state = HardState {
         term: image.last_applied.term,
@@ -39,12 +39,12 @@ pub fn write(
     };
     store.append(&[], Some(&hard_state))?;
     drop(store);
-    let beside = unfinished.join(name);
-    File::create(&beside)
+    let extra_file = staging.join(name);
+    File::create(&extra_file)
         .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
-        .map_err(files::io("write", &beside))?;
-    files::sync_dir(&unfinished)?;
-    let finished = metadata_log_dir.join(METADATA_DIR);
-    std::fs::rename(&unfinished, &finished).map_err(files::io("rename", &unfinished))?;
+        .map_err(files::io("write", &extra_file))?;
+    files::sync_dir(&staging)?;
+    let target = metadata_log_dir.join(METADATA_DIR);
+    std::fs::rename(&staging, &target).map_err(files::io("rename", &staging))?;
     files::sync_dir(metadata_log_dir)
 }

@@ -6,8 +6,8 @@ use super::*;
 use crate::image::controllers::ControllerRegistration;
 
 /// Returns a voter whose directory ID depends on `generation`, which increases when a node loses its directory.
-fn voter(node_id: i32, life: u8) -> Voter {
-    let mut directory = [life; 16];
+fn voter(node_id: i32, generation: u8) -> Voter {
+    let mut directory = [generation; 16];
     directory[0] = u8::try_from(node_id).unwrap();
     Voter { node_id, directory_id: Uuid::from_bytes(directory) }
 }
@@ -16,25 +16,25 @@ fn voters(node_ids: &[i32]) -> Vec<Voter> {
     node_ids.iter().map(|id| voter(*id, 0)).collect()
 }
 
-fn view(members: &[i32], listed: &[i32]) -> View {
-    View {
-        me: voter(1, 0),
-        members: Arc::new(VoterSet::of(voters(members))),
-        listed: listed.to_vec(),
-        ..View::default()
+fn view(members: &[i32], configured: &[i32]) -> MembershipView {
+    MembershipView {
+        local: voter(1, 0),
+        members: Arc::new(VoterSet::new(voters(members))),
+        configured_voters: configured.to_vec(),
+        ..MembershipView::default()
     }
 }
 
 /// Records an operator's voter override for a node.
-fn say(view: &mut View, id: i32, standing: Standing) {
-    view.controllers.register(&ControllerRegistration { id, endpoint: None, standing });
+fn set_override(view: &mut MembershipView, id: i32, voter_override: VoterOverride) {
+    view.controllers.register(&ControllerRegistration { id, endpoint: None, voter_override });
 }
 
 /// Applies steps until none is left. All members catch up before each step.
-fn settle(mut view: View) -> Vec<VoterSet> {
+fn converge(mut view: MembershipView) -> Vec<VoterSet> {
     let mut history = Vec::new();
-    while let Some(step) = view.next() {
-        let Step::Change(members) = step else { panic!("{step:?}") };
+    while let Some(step) = view.next_step() {
+        let MembershipStep::Change(members) = step else { panic!("{step:?}") };
         history.push(members.clone());
         assert!(history.len() < 20, "{history:?}");
         view.caught_up = members.members().copied().collect();
@@ -45,38 +45,42 @@ fn settle(mut view: View) -> Vec<VoterSet> {
 
 #[test]
 fn one_node_becomes_three_in_one_joint_change() {
-    let mut one = view(&[1], &[1, 2, 3]);
-    one.joining = voters(&[2, 3]);
-    let history = settle(one);
+    let mut single = view(&[1], &[1, 2, 3]);
+    single.joining = voters(&[2, 3]);
+    let history = converge(single);
     let sizes: Vec<_> = history.iter().map(|set| (set.voters.len(), set.outgoing.len())).collect();
     assert_eq!(sizes, [(1, 0), (1, 0), (3, 1), (3, 0)]);
 }
 
 #[test]
-fn a_quorum_does_not_become_even_on_its_way() {
-    let mut one = view(&[1], &[1, 2, 3]);
-    one.joining = voters(&[2]);
-    let only_two = settle(one.clone());
+fn growing_quorum_avoids_even_sizes() {
+    let mut single = view(&[1], &[1, 2, 3]);
+    single.joining = voters(&[2]);
+    let only_two = converge(single.clone());
     assert_eq!(
         only_two.last().unwrap().voters,
         voters(&[1]),
         "promotion waits for the third voter"
     );
 
-    one.listed = vec![1, 2, 3, 4, 5];
-    one.joining = voters(&[2, 3, 4]);
-    assert_eq!(settle(one.clone()).last().unwrap().voters, voters(&[1, 2, 3]));
+    single.configured_voters = vec![1, 2, 3, 4, 5];
+    single.joining = voters(&[2, 3, 4]);
+    assert_eq!(converge(single.clone()).last().unwrap().voters, voters(&[1, 2, 3]));
 
-    one.listed = vec![1, 2];
-    one.joining = voters(&[2]);
-    assert_eq!(settle(one).last().unwrap().voters, voters(&[1, 2]), "the desired set is complete");
+    single.configured_voters = vec![1, 2];
+    single.joining = voters(&[2]);
+    assert_eq!(
+        converge(single).last().unwrap().voters,
+        voters(&[1, 2]),
+        "the desired set is complete"
+    );
 }
 
 #[test]
-fn a_node_that_lost_its_directory_takes_its_own_place() {
+fn node_with_new_directory_replaces_its_old_voter() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
     three.joining = vec![voter(2, 1)];
-    let history = settle(three);
+    let history = converge(three);
     assert_eq!(history[1].voters, [voter(1, 0), voter(2, 1), voter(3, 0)]);
     assert_eq!(history[1].outgoing, voters(&[1, 2, 3]));
     assert!(history.last().unwrap().learners.is_empty());
@@ -84,81 +88,81 @@ fn a_node_that_lost_its_directory_takes_its_own_place() {
 
 /// The node lost its directory again before it caught up.
 #[test]
-fn a_learner_that_came_back_as_another_is_dropped() {
+fn learner_with_new_directory_replaces_old_learner() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
     let learners = vec![voter(2, 1)];
-    three.members = Arc::new(VoterSet { learners, ..VoterSet::of(voters(&[1, 2, 3])) });
+    three.members = Arc::new(VoterSet { learners, ..VoterSet::new(voters(&[1, 2, 3])) });
     three.joining = vec![voter(2, 2)];
-    let last = settle(three).pop().unwrap();
-    assert_eq!(last, VoterSet::of(vec![voter(1, 0), voter(2, 2), voter(3, 0)]));
+    let last = converge(three).pop().unwrap();
+    assert_eq!(last, VoterSet::new(vec![voter(1, 0), voter(2, 2), voter(3, 0)]));
 }
 
 #[test]
-fn who_is_not_listed_learns_and_does_not_vote() {
+fn unlisted_node_stays_a_learner() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
     three.joining = voters(&[4]);
-    let last = settle(three).pop().unwrap();
+    let last = converge(three).pop().unwrap();
     assert_eq!((last.voters, last.learners), (voters(&[1, 2, 3]), voters(&[4])));
 }
 
 #[test]
-fn a_joint_change_of_a_former_leader_is_ended_first() {
+fn joint_change_of_previous_leader_completes_first() {
     let mut joint = view(&[1, 2, 3], &[1, 2, 3]);
     joint.members =
-        Arc::new(VoterSet { outgoing: voters(&[1]), ..VoterSet::of(voters(&[1, 2, 3])) });
-    say(&mut joint, 3, Standing::Removed(voter(3, 0).directory_id));
-    let ended = VoterSet::of(voters(&[1, 2, 3]));
-    assert_eq!(joint.next(), Some(Step::Change(ended)));
+        Arc::new(VoterSet { outgoing: voters(&[1]), ..VoterSet::new(voters(&[1, 2, 3])) });
+    set_override(&mut joint, 3, VoterOverride::Removed(voter(3, 0).directory_id));
+    let ended = VoterSet::new(voters(&[1, 2, 3]));
+    assert_eq!(joint.next_step(), Some(MembershipStep::Change(ended)));
 }
 
 #[test]
-fn a_leader_hands_over_before_it_leaves() {
+fn removed_leader_transfers_leadership_first() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
-    say(&mut three, 1, Standing::Removed(voter(1, 0).directory_id));
-    assert_eq!(three.next(), None, "no other voter has caught up");
+    set_override(&mut three, 1, VoterOverride::Removed(voter(1, 0).directory_id));
+    assert_eq!(three.next_step(), None, "no other voter has caught up");
     three.caught_up = voters(&[1, 3]);
-    assert_eq!(three.next(), Some(Step::HandOver(voter(3, 0))));
-    three.me = voter(3, 0);
-    assert_eq!(settle(three).pop(), Some(VoterSet::of(voters(&[2, 3]))));
+    assert_eq!(three.next_step(), Some(MembershipStep::TransferLeadership(voter(3, 0))));
+    three.local = voter(3, 0);
+    assert_eq!(converge(three).pop(), Some(VoterSet::new(voters(&[2, 3]))));
 }
 
 #[test]
-fn what_an_operator_said_goes_before_the_list() {
+fn operator_override_takes_precedence_over_configuration() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
-    say(&mut three, 3, Standing::Removed(voter(3, 0).directory_id));
-    say(&mut three, 4, Standing::Added(voter(4, 0).directory_id));
+    set_override(&mut three, 3, VoterOverride::Removed(voter(3, 0).directory_id));
+    set_override(&mut three, 4, VoterOverride::Added(voter(4, 0).directory_id));
     three.joining = voters(&[4]);
-    let mut last = settle(three.clone()).pop().unwrap();
-    assert_eq!(last, VoterSet::of(voters(&[1, 2, 4])));
+    let mut last = converge(three.clone()).pop().unwrap();
+    assert_eq!(last, VoterSet::new(voters(&[1, 2, 4])));
 
     // Neither a restart nor a new disk restores the vote of a removed node.
     three.members = Arc::new(last);
     three.joining = vec![voter(3, 1)];
-    last = settle(three).pop().unwrap();
+    last = converge(three).pop().unwrap();
     assert_eq!((last.voters, last.learners), (voters(&[1, 2, 4]), vec![voter(3, 1)]));
 }
 
 #[test]
-fn a_voter_that_was_named_does_not_wait_for_an_odd_number() {
+fn added_voter_does_not_wait_for_an_odd_size() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3, 5]);
-    say(&mut three, 4, Standing::Added(voter(4, 0).directory_id));
+    set_override(&mut three, 4, VoterOverride::Added(voter(4, 0).directory_id));
     three.joining = voters(&[4]);
-    assert_eq!(settle(three).pop().unwrap().voters, voters(&[1, 2, 3, 4]));
+    assert_eq!(converge(three).pop().unwrap().voters, voters(&[1, 2, 3, 4]));
 }
 
 #[test]
-fn who_follows_and_is_gone_is_left_out() {
+fn expired_learner_is_removed() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
     let learners = voters(&[4, 5]);
-    three.members = Arc::new(VoterSet { learners, ..VoterSet::of(voters(&[1, 2, 3])) });
-    three.gone = voters(&[4]);
-    assert_eq!(settle(three).pop().unwrap().learners, voters(&[5]));
+    three.members = Arc::new(VoterSet { learners, ..VoterSet::new(voters(&[1, 2, 3])) });
+    three.expired = voters(&[4]);
+    assert_eq!(converge(three).pop().unwrap().learners, voters(&[5]));
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_a_reason() {
+fn rejects_invalid_voter_changes() {
     let mut three = view(&[1, 2, 3], &[1, 2, 3]);
-    let code = |view: &View, change| view.check(&change).map_err(|error| error.code);
+    let code = |view: &MembershipView, change| view.check(&change).map_err(|error| error.code);
     let join = |voter| VoterChange::Join { voter, endpoint: None };
     assert_eq!(code(&three, join(voter(2, 1))), Ok(()));
     three.alive = voters(&[1, 2]);
@@ -169,7 +173,7 @@ fn what_cannot_be_is_refused_with_a_reason() {
     assert_eq!(code(&three, remove(4)), Err(ErrorCode::VoterNotFound));
     for node_id in [1, 2] {
         assert_eq!(code(&three, remove(node_id)), Ok(()));
-        say(&mut three, node_id, Standing::Removed(voter(node_id, 0).directory_id));
+        set_override(&mut three, node_id, VoterOverride::Removed(voter(node_id, 0).directory_id));
     }
     assert_eq!(
         code(&three, remove(3)),

@@ -9,11 +9,11 @@ use std::time::Duration;
 use protocol_codec::ErrorCode;
 use tokio::time::{Instant, sleep};
 
-use super::{Observer, RETRY, fetch_request};
+use super::{Observer, RETRY_BACKOFF, fetch_request};
 use crate::config::ControllerConfig;
 use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
-use crate::publisher::Publications;
+use crate::publisher::PublicationSender;
 use crate::status::ControllerState;
 
 /// The raft thread completes a round at least every 100 ms. It counts as blocked after this time without one.
@@ -29,18 +29,18 @@ const WARN_AFTER: Duration = Duration::from_secs(3);
 pub(crate) async fn run(
     handle: ControllerHandle,
     config: ControllerConfig,
-    publications: Publications,
+    publications: PublicationSender,
 ) {
     loop {
         let rounds = handle.shared().rounds();
         sleep(CHECK_INTERVAL).await;
         let state = handle.state().borrow().clone();
-        if state.is_over() {
+        if state.is_terminated() {
             return;
         }
         // The thread of a sole voter sleeps while it has no commands.
         if state != ControllerState::Ready
-            || handle.is_alone()
+            || handle.is_sole_voter()
             || handle.shared().rounds() != rounds
         {
             continue;
@@ -60,12 +60,13 @@ pub(crate) async fn run(
 }
 
 async fn fetch_while_blocked(handle: &ControllerHandle, mut observer: Observer, rounds: u64) {
-    let is_blocked = || handle.shared().rounds() == rounds && !handle.state().borrow().is_over();
+    let is_blocked =
+        || handle.shared().rounds() == rounds && !handle.state().borrow().is_terminated();
     let mut next_voter = handle.leader().filter(|leader| *leader != handle.node_id());
     let (epoch, since) = (handle.quorum_status().leader_epoch, Instant::now());
     let mut has_warned = false;
     while is_blocked() {
-        let Some(voter) = next_voter.or_else(|| handle.next_to_ask(None)) else { return };
+        let Some(voter) = next_voter.or_else(|| handle.next_peer(None)) else { return };
         let request = fetch_request(handle, observer.image.last_applied, FETCH_WAIT);
         let response = handle.peers().fetch(voter, request).await.ok().filter(|response| {
             // While this node is still the leader, nothing can have been committed without it.
@@ -76,12 +77,12 @@ async fn fetch_while_blocked(handle: &ControllerHandle, mut observer: Observer, 
             is_current && has_other_leader && is_blocked()
         });
         let Some(response) = response else {
-            next_voter = handle.next_to_ask(Some(voter));
-            sleep(RETRY).await;
+            next_voter = handle.next_peer(Some(voter));
+            sleep(RETRY_BACKOFF).await;
             continue;
         };
         next_voter = Some(response.leader_id);
-        if let Err(error) = observer.take(response) {
+        if let Err(error) = observer.apply_response(response) {
             tracing::error!(%error, "Cannot apply the metadata fetched from another voter");
             return;
         }

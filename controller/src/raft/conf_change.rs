@@ -36,9 +36,9 @@ pub(super) fn between(before: &VoterSet, after: &VoterSet) -> ConfChangeV2 {
         single.set_change_type(kind);
         change.changes.push(single);
     };
-    for gone in before.voters.iter().chain(&before.learners) {
-        if !after.voters.contains(gone) && !after.learners.contains(gone) {
-            add(ConfChangeType::RemoveNode, gone);
+    for member in before.voters.iter().chain(&before.learners) {
+        if !after.voters.contains(member) && !after.learners.contains(member) {
+            add(ConfChangeType::RemoveNode, member);
         }
     }
     for voter in after.voters.iter().filter(|voter| !before.voters.contains(voter)) {

@@ -10,12 +10,12 @@ const CONTACTS_MAX: usize = 64;
 
 /// A member that sends nothing for this many ticks may be replaced. That is four heartbeats, and followers respond to
 /// each one.
-const SILENCE_TICKS: u64 = 8;
+const LIVENESS_TIMEOUT_TICKS: u64 = 8;
 
 /// All recent senders, including those that the local metadata does not list yet. An empty node must be able to respond
 /// to the leader that replicates to it.
 #[derive(Debug, Default)]
-pub(super) struct Contacts {
+pub(super) struct PeerContacts {
     now: u64,
     by_raft_id: BTreeMap<u64, Contact>,
     /// The unreachable nodes.
@@ -27,10 +27,10 @@ pub(super) struct Contacts {
 #[derive(Clone, Copy, Debug)]
 struct Contact {
     node_id: i32,
-    heard_at: u64,
+    last_seen: u64,
 }
 
-impl Contacts {
+impl PeerContacts {
     pub(super) fn tick(&mut self) {
         self.now += 1;
     }
@@ -46,12 +46,12 @@ impl Contacts {
     }
 
     /// Marks a node as unreachable.
-    pub(super) fn lost(&mut self, node_id: i32) {
+    pub(super) fn mark_lost(&mut self, node_id: i32) {
         self.lost.insert(node_id);
     }
 
     /// Records that a node has returned as a different member, so its previous incarnation is dead.
-    pub(super) fn replaced(&mut self, node_id: i32) {
+    pub(super) fn mark_replaced(&mut self, node_id: i32) {
         self.replaced.insert(node_id);
     }
 
@@ -61,7 +61,7 @@ impl Contacts {
     }
 
     /// Marks a node as reachable.
-    pub(super) fn found(&mut self, node_id: i32) {
+    pub(super) fn mark_reachable(&mut self, node_id: i32) {
         self.lost.remove(&node_id);
     }
 
@@ -71,30 +71,30 @@ impl Contacts {
     }
 
     /// Records a message from `node_id` with this raft ID.
-    pub(super) fn heard(&mut self, raft_id: u64, node_id: i32) {
+    pub(super) fn record_message(&mut self, raft_id: u64, node_id: i32) {
         if self.by_raft_id.len() == CONTACTS_MAX && !self.by_raft_id.contains_key(&raft_id) {
-            let oldest = self.by_raft_id.iter().min_by_key(|(_, contact)| contact.heard_at);
+            let oldest = self.by_raft_id.iter().min_by_key(|(_, contact)| contact.last_seen);
             if let Some(oldest) = oldest.map(|(raft_id, _)| *raft_id) {
                 self.by_raft_id.remove(&oldest);
             }
         }
-        self.by_raft_id.insert(raft_id, Contact { node_id, heard_at: self.now });
+        self.by_raft_id.insert(raft_id, Contact { node_id, last_seen: self.now });
     }
 
     pub(super) fn node_id(&self, raft_id: u64, members: &VoterSet) -> Option<i32> {
         let member = members.members().find(|voter| voter.raft_id() == raft_id);
-        let heard = || self.by_raft_id.get(&raft_id).map(|contact| contact.node_id);
-        member.map(|voter| voter.node_id).or_else(heard)
+        let from_contacts = || self.by_raft_id.get(&raft_id).map(|contact| contact.node_id);
+        member.map(|voter| voter.node_id).or_else(from_contacts)
     }
 
     /// Returns the time since the last message from a member.
-    pub(super) fn silent_ms(&self, voter: &Voter) -> Option<i64> {
+    pub(super) fn ms_since_contact(&self, voter: &Voter) -> Option<i64> {
         let contact = self.by_raft_id.get(&voter.raft_id())?;
-        i64::try_from(self.now - contact.heard_at).ok()?.checked_mul(TICK_MS)
+        i64::try_from(self.now - contact.last_seen).ok()?.checked_mul(TICK_MS)
     }
 
     pub(super) fn is_alive(&self, voter: &Voter) -> bool {
         let contact = self.by_raft_id.get(&voter.raft_id());
-        contact.is_some_and(|contact| self.now - contact.heard_at < SILENCE_TICKS)
+        contact.is_some_and(|contact| self.now - contact.last_seen < LIVENESS_TIMEOUT_TICKS)
     }
 }

@@ -19,13 +19,13 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::oneshot;
 
 use super::liveness::TICK_MS;
-use super::node::{Node, NodeError, Rest};
+use super::node::{LogSuffix, RaftNode, RaftNodeError};
 use super::store::StoreError;
 use crate::command::Command;
 use crate::image::LogPosition;
 use crate::peers::Peers;
 use crate::publisher::{Publisher, Reply, panic_message};
-use crate::shared::Shared;
+use crate::shared::SharedState;
 use crate::status::ControllerState;
 
 /// The tick interval. A sole voter normally does not tick.
@@ -35,41 +35,59 @@ const TICK: Duration = Duration::from_millis(TICK_MS.cast_unsigned());
 const EVENTS_PER_ROUND_MAX: usize = 256;
 
 /// An input to the raft thread.
-pub(crate) enum Event {
-    Submit { command: Command, reply: Reply },
-    Receive { from: i32, messages: Vec<RaftMessage>, room: Room },
-    PeerLost { node_id: i32, room: Room },
-    PeerFound { node_id: i32, room: Room },
-    Read { last: LogPosition, bytes_max: u64, reply: oneshot::Sender<Rest>, room: Room },
-    Fetched(Fetched),
-    HandOver,
+pub(crate) enum RaftEvent {
+    Submit {
+        command: Command,
+        reply: Reply,
+    },
+    Receive {
+        from: i32,
+        messages: Vec<RaftMessage>,
+        permit: QueuePermit,
+    },
+    PeerLost {
+        node_id: i32,
+        permit: QueuePermit,
+    },
+    PeerReconnected {
+        node_id: i32,
+        permit: QueuePermit,
+    },
+    Read {
+        last: LogPosition,
+        bytes_max: u64,
+        reply: oneshot::Sender<LogSuffix>,
+        permit: QueuePermit,
+    },
+    Fetched(FetchedMetadata),
+    TransferLeadership,
     Shutdown,
 }
 
 /// Reserves a queue slot for a peer's event until the event is processed.
-pub(crate) type Room = tokio::sync::OwnedSemaphorePermit;
+pub(crate) type QueuePermit = tokio::sync::OwnedSemaphorePermit;
 
-pub(crate) struct Driver {
-    node: Node,
+pub(crate) struct RaftDriver {
+    node: RaftNode,
     publisher: Publisher,
-    events: Receiver<Event>,
-    shared: Arc<Shared>,
+    events: Receiver<RaftEvent>,
+    shared: Arc<SharedState>,
     peers: Arc<dyn Peers>,
-    seeds: Seeds,
+    seeds: SeedGenerator,
     snapshots: SnapshotThread,
 }
 
-impl Driver {
+impl RaftDriver {
     pub(crate) fn new(
-        node: Node,
+        node: RaftNode,
         publisher: Publisher,
-        events: Receiver<Event>,
-        shared: Arc<Shared>,
+        events: Receiver<RaftEvent>,
+        shared: Arc<SharedState>,
         peers: Arc<dyn Peers>,
     ) -> std::io::Result<Self> {
-        let seeds = Seeds::from_system()?;
+        let seeds = SeedGenerator::from_system()?;
         let snapshots = SnapshotThread::default();
-        Ok(Driver { node, publisher, events, shared, peers, seeds, snapshots })
+        Ok(RaftDriver { node, publisher, events, shared, peers, seeds, snapshots })
     }
 
     /// Runs until shutdown, until the last handle is dropped or until the node fails, and then sets the final state.
@@ -85,7 +103,7 @@ impl Driver {
         if let ControllerState::Failed(reason) = &state {
             tracing::error!(%reason, "The metadata controller failed and is stopping");
         }
-        let Driver { mut node, publisher, mut snapshots, shared, .. } = self;
+        let RaftDriver { mut node, publisher, mut snapshots, shared, .. } = self;
         publisher.publish(node.take_publication());
         drop(publisher);
         snapshots.join();
@@ -94,11 +112,11 @@ impl Driver {
         shared.set_state(state);
     }
 
-    fn drive(&mut self) -> Result<(), NodeError> {
+    fn drive(&mut self) -> Result<(), RaftNodeError> {
         let mut next_tick = Instant::now() + TICK;
         // Replay the committed entries first, because they may add other voters.
         self.round()?;
-        if self.node.is_alone() {
+        if self.node.is_only_member() {
             self.node.campaign()?;
             self.round()?;
         }
@@ -111,7 +129,7 @@ impl Driver {
             };
             match event {
                 Ok(event) => {
-                    if !self.take(event)? {
+                    if !self.handle_event(event)? {
                         return Ok(());
                     }
                 }
@@ -121,7 +139,7 @@ impl Driver {
             let mut stop = false;
             for _ in 1..EVENTS_PER_ROUND_MAX {
                 match self.events.try_recv() {
-                    Ok(event) => stop |= !self.take(event)?,
+                    Ok(event) => stop |= !self.handle_event(event)?,
                     Err(TryRecvError::Empty | TryRecvError::Disconnected) => break,
                 }
             }
@@ -137,48 +155,48 @@ impl Driver {
     }
 
     /// Handles one event and returns whether to keep running.
-    fn take(&mut self, event: Event) -> Result<bool, NodeError> {
+    fn handle_event(&mut self, event: RaftEvent) -> Result<bool, RaftNodeError> {
         Ok(match event {
-            Event::Submit { command, reply } => {
+            RaftEvent::Submit { command, reply } => {
                 let seed = self.seeds.next();
                 self.node.submit(now_ms(), seed, command, reply);
                 true
             }
-            Event::Receive { from, messages, room } => {
-                drop(room);
+            RaftEvent::Receive { from, messages, permit } => {
+                drop(permit);
                 for message in messages {
                     self.node.step(from, message)?;
                 }
                 true
             }
-            Event::PeerLost { node_id, room } => {
-                drop(room);
+            RaftEvent::PeerLost { node_id, permit } => {
+                drop(permit);
                 self.node.peer_lost(now_ms(), node_id)?;
                 true
             }
-            Event::PeerFound { node_id, room } => {
-                drop(room);
-                self.node.peer_found(node_id);
+            RaftEvent::PeerReconnected { node_id, permit } => {
+                drop(permit);
+                self.node.peer_reconnected(node_id);
                 true
             }
-            Event::Read { last, bytes_max, reply, room } => {
-                drop(room);
+            RaftEvent::Read { last, bytes_max, reply, permit } => {
+                drop(permit);
                 // The caller may have been cancelled.
-                let _gone = reply.send(self.node.entries_after(last, bytes_max)?);
+                let _cancelled = reply.send(self.node.entries_after(last, bytes_max)?);
                 true
             }
             // Only observers fetch.
-            Event::Fetched(_) => true,
-            Event::HandOver => {
+            RaftEvent::Fetched(_) => true,
+            RaftEvent::TransferLeadership => {
                 // Without a successor, the other voters elect a leader after this node has stopped.
-                let _has_heir = self.node.hand_over();
+                let _has_successor = self.node.transfer_leadership();
                 true
             }
-            Event::Shutdown => false,
+            RaftEvent::Shutdown => false,
         })
     }
 
-    fn round(&mut self) -> Result<(), NodeError> {
+    fn round(&mut self) -> Result<(), RaftNodeError> {
         self.node.process(now_ms())?;
         self.shared.count_round();
         self.send();
@@ -199,7 +217,7 @@ impl Driver {
         }
     }
 
-    fn snapshot_if_due(&mut self) -> Result<(), NodeError> {
+    fn snapshot_if_due(&mut self) -> Result<(), RaftNodeError> {
         if let Some(written) = self.snapshots.take_finished() {
             match written {
                 Ok((at, bytes)) => self.node.snapshot_written(at, bytes)?,
@@ -223,18 +241,18 @@ impl Driver {
 /// At most one thread that writes a snapshot. Its result is not urgent, and is collected with the next event.
 #[derive(Debug, Default)]
 struct SnapshotThread {
-    thread: Option<JoinHandle<SnapshotWritten>>,
+    thread: Option<JoinHandle<SnapshotResult>>,
 }
 
 /// The position and size of a written snapshot.
-type SnapshotWritten = Result<(LogPosition, usize), StoreError>;
+type SnapshotResult = Result<(LogPosition, usize), StoreError>;
 
 impl SnapshotThread {
     fn is_running(&self) -> bool {
         self.thread.is_some()
     }
 
-    fn start(&mut self, write: impl FnOnce() -> SnapshotWritten + Send + 'static) {
+    fn start(&mut self, write: impl FnOnce() -> SnapshotResult + Send + 'static) {
         let builder = std::thread::Builder::new().name("metadata-snapshot".to_owned());
         match builder.spawn(write) {
             Ok(thread) => self.thread = Some(thread),
@@ -242,37 +260,37 @@ impl SnapshotThread {
         }
     }
 
-    fn take_finished(&mut self) -> Option<SnapshotWritten> {
-        self.thread.take_if(|thread| thread.is_finished()).and_then(written)
+    fn take_finished(&mut self) -> Option<SnapshotResult> {
+        self.thread.take_if(|thread| thread.is_finished()).and_then(join_snapshot_thread)
     }
 
     fn join(&mut self) {
-        if let Some(Err(error)) = self.thread.take().and_then(written) {
+        if let Some(Err(error)) = self.thread.take().and_then(join_snapshot_thread) {
             tracing::warn!(%error, "Cannot write a metadata snapshot");
         }
     }
 }
 
 /// Joins a snapshot thread and returns its result. A panic is logged and yields `None`.
-fn written(thread: JoinHandle<SnapshotWritten>) -> Option<SnapshotWritten> {
-    let said = |panic: &Box<dyn Any + Send>| {
+fn join_snapshot_thread(thread: JoinHandle<SnapshotResult>) -> Option<SnapshotResult> {
+    let log_panic = |panic: &Box<dyn Any + Send>| {
         tracing::error!(reason = panic_message(&**panic), "The snapshot thread panicked");
     };
-    thread.join().inspect_err(said).ok()
+    thread.join().inspect_err(log_panic).ok()
 }
 
 /// Generates seeds for commands: 128 random bits from the OS, plus a counter spread over both halves.
 #[derive(Debug)]
-struct Seeds {
+struct SeedGenerator {
     base: u128,
     count: u64,
 }
 
-impl Seeds {
+impl SeedGenerator {
     fn from_system() -> std::io::Result<Self> {
         let mut bytes = [0; 16];
         std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-        Ok(Seeds { base: u128::from_le_bytes(bytes), count: 0 })
+        Ok(SeedGenerator { base: u128::from_le_bytes(bytes), count: 0 })
     }
 
     fn next(&mut self) -> u128 {
@@ -283,7 +301,7 @@ impl Seeds {
     }
 }
 
-pub(crate) fn queue(bound: usize) -> (SyncSender<Event>, Receiver<Event>) {
+pub(crate) fn queue(bound: usize) -> (SyncSender<RaftEvent>, Receiver<RaftEvent>) {
     sync_channel(bound)
 }
 
@@ -293,9 +311,9 @@ fn now_ms() -> i64 {
 }
 
 /// A fetch response from a voter, queued for the observer thread.
-pub(crate) struct Fetched {
+pub(crate) struct FetchedMetadata {
     pub(crate) response: Response,
     /// Receives the position of the image after the response is applied.
     pub(crate) replayed: oneshot::Sender<LogPosition>,
-    pub(crate) room: Room,
+    pub(crate) permit: QueuePermit,
 }

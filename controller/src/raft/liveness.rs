@@ -2,11 +2,11 @@
 //!
 //! Time is measured in ticks that this node has processed, so sessions do not expire while it is paused or slow.
 
-use super::node::Node;
-use crate::command::{BypassLinks, Command, HeartbeatState, Outcome};
+use super::node::RaftNode;
+use crate::command::{BypassLinks, Command, CommandOutcome, HeartbeatState};
 use crate::config_rules::LeaderBalance;
 use crate::publisher::Reply;
-use crate::sessions::{Expired, Sessions};
+use crate::sessions::{BrokerSessions, ExpiredSession};
 
 /// The tick interval.
 pub(super) const TICK_MS: i64 = 100;
@@ -16,34 +16,38 @@ pub(super) fn ticks(ms: i64) -> usize {
     usize::try_from(ms / TICK_MS).unwrap_or(0)
 }
 
-impl Node {
+impl RaftNode {
     /// Returns whether the node needs ticks, because it has peers or brokers to monitor, or pending timed work.
     pub fn needs_ticks(&self) -> bool {
-        let others = || self.image.brokers.unfenced().any(|broker| broker.id != self.me().node_id);
-        !self.is_alone() || others() || self.is_waited_for() || self.is_recovering_sole_voter()
+        let others =
+            || self.image.brokers.unfenced().any(|broker| broker.id != self.local_voter().node_id);
+        !self.is_only_member()
+            || others()
+            || self.has_pending_voter_changes()
+            || self.is_recovering_sole_voter()
     }
 
     /// Starts tracking broker sessions. Each broker gets a full session timeout.
-    pub(super) fn watch_brokers(&mut self) {
-        self.sessions = Some(Sessions::new(self.config.session_timeout_ms));
+    pub(super) fn start_broker_sessions(&mut self) {
+        self.sessions = Some(BrokerSessions::new(self.config.session_timeout_ms));
     }
 
     /// Renews a broker's session on a heartbeat, regardless of the command's result. For a stale heartbeat from before
     /// the broker was fenced, returns an outcome that changes nothing.
-    pub(super) fn note_heartbeat(&mut self, command: &Command) -> Option<Outcome> {
+    pub(super) fn record_heartbeat(&mut self, command: &Command) -> Option<CommandOutcome> {
         let Command::BrokerHeartbeat { broker_id, broker_epoch, applied, links, .. } = command
         else {
             return None;
         };
         let now_ms = self.contacts.now_ms();
         let sessions = self.sessions.as_mut()?;
-        if !sessions.is_proof(*broker_id, *applied) {
+        if !sessions.proves_liveness(*broker_id, *applied) {
             let behind = HeartbeatState { caught_up: false, fenced: true, may_shut_down: false };
-            return Some(Outcome::BrokerHeartbeat(Ok(behind)));
+            return Some(CommandOutcome::BrokerHeartbeat(Ok(behind)));
         }
         sessions.touch(*broker_id, *broker_epoch, *applied, now_ms);
         sessions.links.report(*broker_id, links);
-        self.contacts.found(*broker_id);
+        self.contacts.mark_reachable(*broker_id);
         None
     }
 
@@ -56,7 +60,7 @@ impl Node {
         let BypassLinks { links, demoted, .. } = bypass.clone();
         // A failed command is repeated while the links stay broken.
         let log: Reply = Box::new(move |outcome| {
-            if let Ok(Outcome::BypassLinks(partitions @ 1..)) = outcome {
+            if let Ok(CommandOutcome::BypassLinks(partitions @ 1..)) = outcome {
                 tracing::warn!(
                     ?links,
                     ?demoted,
@@ -69,8 +73,9 @@ impl Node {
     }
 
     /// Submits the periodic partition maintenance when it is due.
-    pub(super) fn tend_partitions(&mut self, now_ms: i64) {
-        let LeaderBalance { check_interval_ms, prefer } = self.rules.leader_balance();
+    pub(super) fn maintain_partitions(&mut self, now_ms: i64) {
+        let LeaderBalance { check_interval_ms, auto_rebalance: prefer } =
+            self.rules.leader_balance();
         let is_due = self.contacts.now_ms() % check_interval_ms.max(TICK_MS) < TICK_MS;
         if is_due && self.speculative.is_some() {
             // The preferred leader may be a broker that its followers cannot reach.
@@ -82,18 +87,18 @@ impl Node {
 
     /// Fences the brokers whose session has expired and those whose node is unreachable, because closed connections
     /// indicate that the process has exited. If the broker is alive after all, its next heartbeat unfences it.
-    pub(super) fn fence_silent(&mut self, now_ms: i64) {
+    pub(super) fn fence_dead_brokers(&mut self, now_ms: i64) {
         let (Some(sessions), Some(image)) = (&mut self.sessions, &self.speculative) else { return };
-        let mut silent = sessions.expired(&image.brokers, self.contacts.now_ms());
+        let mut dead = sessions.expired(&image.brokers, self.contacts.now_ms());
         let replaced = self.contacts.take_replaced();
         let lost = image
             .brokers
             .unfenced()
             .filter(|broker| replaced.contains(&broker.id) || self.contacts.is_lost(broker.id));
-        silent.extend(
-            lost.map(|broker| Expired { broker_id: broker.id, broker_epoch: broker.epoch }),
+        dead.extend(
+            lost.map(|broker| ExpiredSession { broker_id: broker.id, broker_epoch: broker.epoch }),
         );
-        for Expired { broker_id, broker_epoch } in silent {
+        for ExpiredSession { broker_id, broker_epoch } in dead {
             tracing::warn!(broker_id, "Fencing an unresponsive broker and moving its leaderships");
             // The outcome is not needed: if the command fails, the next tick retries it.
             let fence = Command::FenceBroker { broker_id, broker_epoch };

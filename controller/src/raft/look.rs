@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::node::NodeError;
+use super::node::RaftNodeError;
 use super::sled_store::{METADATA_DIR, SledStore, files};
 use super::start;
 use super::store::StoreError;
@@ -22,9 +22,9 @@ const COPY_BYTES_MAX: u64 = 256 << 20;
 
 /// An error while reading the metadata of a stopped node.
 #[derive(Debug, thiserror::Error)]
-pub enum LookError {
+pub enum InspectError {
     #[error("{0}")]
-    Node(#[from] NodeError),
+    Node(#[from] RaftNodeError),
     #[error(
         "{} has {bytes} bytes, but at most {COPY_BYTES_MAX} bytes of metadata are copied for inspection",
         path.display()
@@ -32,7 +32,7 @@ pub enum LookError {
     TooLarge { path: PathBuf, bytes: u64 },
 }
 
-impl From<StoreError> for LookError {
+impl From<StoreError> for InspectError {
     fn from(error: StoreError) -> Self {
         Self::Node(error.into())
     }
@@ -42,40 +42,42 @@ impl From<StoreError> for LookError {
 ///
 /// # Errors
 /// [`InspectError`] if the store cannot be read or is too large to copy.
-pub fn look(metadata_log_dir: &Path) -> Result<MetadataImage, LookError> {
-    let copy = Scratch::new()?;
+pub fn read_image(metadata_log_dir: &Path) -> Result<MetadataImage, InspectError> {
+    let copy = ScratchDir::new()?;
     copy_store(metadata_log_dir, &copy.path)?;
     let image = read(&copy.path);
     image.map_err(|error| match error {
-        NodeError::Store(error) => error.of_original(metadata_log_dir, &copy.path).into(),
+        RaftNodeError::Store(error) => {
+            error.with_original_path(metadata_log_dir, &copy.path).into()
+        }
         error => error.into(),
     })
 }
 
-fn read(metadata_log_dir: &Path) -> Result<MetadataImage, NodeError> {
+fn read(metadata_log_dir: &Path) -> Result<MetadataImage, RaftNodeError> {
     let store = SledStore::open(metadata_log_dir)?;
     start::replay_all(&store)
 }
 
 /// Copies the files that a startup reads, which excludes the reserve file and incomplete files.
-fn copy_store(from: &Path, to: &Path) -> Result<(), LookError> {
-    let mut left = COPY_BYTES_MAX;
+fn copy_store(from: &Path, to: &Path) -> Result<(), InspectError> {
+    let mut remaining = COPY_BYTES_MAX;
     let mut folders = vec![PathBuf::from(METADATA_DIR)];
     while let Some(folder) = folders.pop() {
-        let (here, there) = (from.join(&folder), to.join(&folder));
-        fs::create_dir(&there).map_err(files::io("create", &there))?;
-        for entry in fs::read_dir(&here).map_err(files::io("list", &here))? {
-            let entry = entry.map_err(files::io("list", &here))?;
+        let (source_dir, target_dir) = (from.join(&folder), to.join(&folder));
+        fs::create_dir(&target_dir).map_err(files::io("create", &target_dir))?;
+        for entry in fs::read_dir(&source_dir).map_err(files::io("list", &source_dir))? {
+            let entry = entry.map_err(files::io("list", &source_dir))?;
             let path = entry.path();
             let metadata = entry.metadata().map_err(files::io("stat", &path))?;
             if metadata.is_dir() {
                 folders.push(folder.join(entry.file_name()));
             } else if metadata.is_file() && files::is_read_at_start(&entry.file_name()) {
                 let bytes = metadata.len();
-                left = left
+                remaining = remaining
                     .checked_sub(bytes)
-                    .ok_or_else(|| LookError::TooLarge { path: path.clone(), bytes })?;
-                let target = there.join(entry.file_name());
+                    .ok_or_else(|| InspectError::TooLarge { path: path.clone(), bytes })?;
+                let target = target_dir.join(entry.file_name());
                 fs::copy(&path, target).map_err(files::io("copy", &path))?;
             }
         }
@@ -85,18 +87,18 @@ fn copy_store(from: &Path, to: &Path) -> Result<(), LookError> {
 
 /// A temporary directory that is locked while in use and removed on drop.
 #[derive(Debug)]
-struct Scratch {
+struct ScratchDir {
     path: PathBuf,
     _lock: File,
 }
 
 const SCRATCH_PREFIX: &str = "barnabas-look-";
 
-impl Scratch {
+impl ScratchDir {
     /// Creates a new directory. An existing one is never reused, because it may belong to another process.
     fn new() -> Result<Self, StoreError> {
         let temporary = std::env::temp_dir();
-        remove_left_behind(&temporary);
+        remove_abandoned(&temporary);
         let mut number = 0;
         loop {
             let name = format!("{SCRATCH_PREFIX}{}-{number}", std::process::id());
@@ -124,7 +126,7 @@ fn lock(path: &Path) -> Option<File> {
 }
 
 /// Removes the scratch directories of killed processes.
-fn remove_left_behind(temporary: &Path) {
+fn remove_abandoned(temporary: &Path) {
     let Ok(entries) = fs::read_dir(temporary) else { return };
     for entry in entries.flatten() {
         let is_scratch = entry.file_name().to_string_lossy().starts_with(SCRATCH_PREFIX)
@@ -136,7 +138,7 @@ fn remove_left_behind(temporary: &Path) {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.path) {
             tracing::warn!(path = %self.path.display(), %error, "Failed to remove a temporary copy of the metadata");
@@ -149,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_nobody_uses_is_left_behind() {
+    fn removes_only_unlocked_scratch_directories() {
         let temporary = tempfile::tempdir().unwrap();
         let folder = |name: &str| {
             let path = temporary.path().join(name);
@@ -157,13 +159,13 @@ mod tests {
             fs::write(path.join("copy"), "credentials").unwrap();
             path
         };
-        let (left, used) = (folder("barnabas-look-1-0"), folder("barnabas-look-2-0"));
+        let (abandoned, used) = (folder("barnabas-look-1-0"), folder("barnabas-look-2-0"));
         let other = folder("someone-elses");
         let lock = lock(&used).unwrap();
-        remove_left_behind(temporary.path());
-        assert!(!left.exists() && used.exists() && other.exists());
+        remove_abandoned(temporary.path());
+        assert!(!abandoned.exists() && used.exists() && other.exists());
         drop(lock);
-        remove_left_behind(temporary.path());
+        remove_abandoned(temporary.path());
         assert!(!used.exists());
     }
 }

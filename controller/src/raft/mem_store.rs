@@ -11,11 +11,11 @@ use crate::image::LogPosition;
 /// An in-memory [`RaftStore`]. Clones share their state, so a test can restart a node from the same store.
 #[derive(Clone, Debug, Default)]
 pub struct MemStore {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<MemStoreState>>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct State {
+struct MemStoreState {
     hard_state: HardState,
     truncated: LogPosition,
     entries: Vec<Entry>,
@@ -48,7 +48,7 @@ impl MemStore {
     }
 }
 
-impl State {
+impl MemStoreState {
     fn last(&self) -> LogPosition {
         let last = self.entries.last();
         last.map_or(self.truncated, |entry| LogPosition { index: entry.index, term: entry.term })
@@ -148,7 +148,7 @@ impl RaftStore for MemStore {
         Ok(())
     }
 
-    fn has_room(&mut self, _bytes: usize, may_use_reserve: bool) -> bool {
+    fn has_space(&mut self, _bytes: usize, may_use_reserve: bool) -> bool {
         may_use_reserve || !self.state.lock().full
     }
 }

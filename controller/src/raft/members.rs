@@ -8,15 +8,15 @@ use raft::eraftpb::HardState;
 use raft::{ProgressState, SnapshotStatus};
 
 use super::conf_change;
-use super::node::{Node, NodeError};
-use crate::command::Outcome;
+use super::node::{RaftNode, RaftNodeError};
+use crate::command::CommandOutcome;
 use crate::error::ApiError;
 use crate::error::ControllerError;
 use crate::image::LogPosition;
-use crate::image::controllers::{ControllerRegistration, Standing};
+use crate::image::controllers::{ControllerRegistration, VoterOverride};
 use crate::image::record::MetadataRecord;
 use crate::image::voters::{Voter, VoterSet};
-use crate::membership::{Step, View, VoterChange};
+use crate::membership::{MembershipStep, MembershipView, VoterChange};
 use crate::publisher::Reply;
 use crate::record::encoding;
 
@@ -28,45 +28,45 @@ const LAG_MAX: u64 = 100;
 
 /// A snapshot is resent after this many ticks. Raft sends nothing else to a member while a snapshot is in flight, and
 /// would wait forever for a lost one.
-const SNAPSHOT_TICKS: usize = 30;
+const SNAPSHOT_TIMEOUT_TICKS: usize = 30;
 
 /// The timeout of a voter change request. The change itself may still complete later.
-const CHANGE_TICKS: usize = 100;
+const CHANGE_TIMEOUT_TICKS: usize = 100;
 
 /// A learner is removed after this many ticks without contact (five minutes, as in Kafka). It rejoins when it returns.
-const GONE_TICKS: usize = 3000;
+const LEARNER_TIMEOUT_TICKS: usize = 3000;
 
 /// The leader's pending membership requests and their timers.
 #[derive(Default)]
-pub(super) struct Wishes {
+pub(super) struct PendingMembership {
     /// The nodes that have requested to join. They repeat the request until they are members.
     joining: Vec<Voter>,
-    changes: Vec<Wish>,
+    changes: Vec<PendingVoterChange>,
     /// The ticks that each snapshot has been in flight, by raft ID of the receiver.
     snapshots: BTreeMap<u64, usize>,
     /// The ticks that each unresponsive learner has been without contact.
-    silent: BTreeMap<Voter, usize>,
+    unresponsive: BTreeMap<Voter, usize>,
 }
 
 /// A voter change and the callback of its requester.
-struct Wish {
+struct PendingVoterChange {
     change: VoterChange,
     reply: Reply,
     ticks_left: usize,
 }
 
-impl Wishes {
+impl PendingMembership {
     /// Returns whether a different change for the same node is pending. Each is recorded repeatedly until it completes,
     /// so the two would keep undoing each other.
-    fn contradict(&self, new: &VoterChange) -> bool {
-        let is_operators = !matches!(new, VoterChange::Join { .. });
-        let contradicts =
+    fn conflicts_with(&self, new: &VoterChange) -> bool {
+        let is_from_operator = !matches!(new, VoterChange::Join { .. });
+        let conflicts =
             |old: &VoterChange| old != new && old.voter().node_id == new.voter().node_id;
-        is_operators && self.changes.iter().any(|wish| contradicts(&wish.change))
+        is_from_operator && self.changes.iter().any(|pending| conflicts(&pending.change))
     }
 }
 
-impl Node {
+impl RaftNode {
     /// Handles a voter change request. An operator's request completes when the change is committed.
     pub(super) fn change_voters(&mut self, change: VoterChange, reply: Reply) {
         if !self.is_ready() {
@@ -74,13 +74,13 @@ impl Node {
         }
         let checked = self.view().check(&change);
         if checked.is_err() {
-            return self.answer_change(checked, reply);
+            return self.reply_to_change(checked, reply);
         }
-        if self.wishes.contradict(&change) {
+        if self.pending_membership.conflicts_with(&change) {
             let busy =
                 "Request timed out waiting for leader to handle previous voter change request.";
             let busy = ApiError::new(ErrorCode::RequestTimedOut, busy);
-            return self.answer_change(Err(busy), reply);
+            return self.reply_to_change(Err(busy), reply);
         }
         if let Err(error) = self.register(&change) {
             return reply(Err(error));
@@ -88,26 +88,30 @@ impl Node {
         match change {
             VoterChange::Join { voter, .. } => {
                 if !self.image.voters.is_member(&voter) {
-                    self.take_in(voter);
+                    self.add_joining(voter);
                 }
-                self.answer_change(Ok(()), reply);
+                self.reply_to_change(Ok(()), reply);
             }
             VoterChange::Add(_) | VoterChange::Remove(_) => {
-                if self.wishes.changes.len() == CHANGES_MAX {
+                if self.pending_membership.changes.len() == CHANGES_MAX {
                     return reply(Err(ControllerError::NotController { leader: None }));
                 }
-                self.wishes.changes.push(Wish { change, reply, ticks_left: CHANGE_TICKS });
+                self.pending_membership.changes.push(PendingVoterChange {
+                    change,
+                    reply,
+                    ticks_left: CHANGE_TIMEOUT_TICKS,
+                });
             }
         }
     }
 
-    fn take_in(&mut self, voter: Voter) {
+    fn add_joining(&mut self, voter: Voter) {
         if self.image.voters.members().any(|old| old.node_id == voter.node_id) {
-            self.contacts.replaced(voter.node_id);
+            self.contacts.mark_replaced(voter.node_id);
         }
-        self.wishes.joining.retain(|other| other.node_id != voter.node_id);
-        self.wishes.joining.truncate(CHANGES_MAX - 1);
-        self.wishes.joining.push(voter);
+        self.pending_membership.joining.retain(|other| other.node_id != voter.node_id);
+        self.pending_membership.joining.truncate(CHANGES_MAX - 1);
+        self.pending_membership.joining.push(voter);
     }
 
     /// Records the endpoint or voter override of a change, so that later leaders honor it. An added voter is recorded
@@ -115,20 +119,24 @@ impl Node {
     fn register(&mut self, change: &VoterChange) -> Result<(), ControllerError> {
         let Some(speculative) = &self.speculative else { return Ok(()) };
         let id = change.voter().node_id;
-        let known = speculative.controllers.get(id).cloned();
-        let mut now = known.clone().unwrap_or_default();
-        now.id = id;
+        let current = speculative.controllers.get(id).cloned();
+        let mut updated = current.clone().unwrap_or_default();
+        updated.id = id;
         match change {
             VoterChange::Join { endpoint: None, .. } => {}
-            VoterChange::Join { endpoint, .. } => now.endpoint.clone_from(endpoint),
+            VoterChange::Join { endpoint, .. } => updated.endpoint.clone_from(endpoint),
             VoterChange::Add(voter) if !self.may_vote(voter) => {}
-            VoterChange::Add(voter) => now.standing = Standing::Added(voter.directory_id),
-            VoterChange::Remove(voter) => now.standing = Standing::Removed(voter.directory_id),
+            VoterChange::Add(voter) => {
+                updated.voter_override = VoterOverride::Added(voter.directory_id)
+            }
+            VoterChange::Remove(voter) => {
+                updated.voter_override = VoterOverride::Removed(voter.directory_id)
+            }
         }
-        if now == known.unwrap_or(ControllerRegistration { id, ..Default::default() }) {
+        if updated == current.unwrap_or(ControllerRegistration { id, ..Default::default() }) {
             return Ok(());
         }
-        let records = [MetadataRecord::RegisterController(now)];
+        let records = [MetadataRecord::RegisterController(updated)];
         self.propose_entry(&records, encoding::encode_entry(&records))
     }
 
@@ -138,78 +146,89 @@ impl Node {
     }
 
     /// Returns whether any voter change request is pending.
-    pub(super) fn is_waited_for(&self) -> bool {
-        !self.wishes.changes.is_empty()
+    pub(super) fn has_pending_voter_changes(&self) -> bool {
+        !self.pending_membership.changes.is_empty()
     }
 
-    fn answer_change(&mut self, result: Result<(), ApiError>, reply: Reply) {
-        self.answered.push((reply, Outcome::ChangeVoters(result)));
+    fn reply_to_change(&mut self, result: Result<(), ApiError>, reply: Reply) {
+        self.replies.push((reply, CommandOutcome::ChangeVoters(result)));
     }
 
     /// Starts the next membership step if the previous one is complete.
-    pub(super) fn tend_members(&mut self) {
+    pub(super) fn advance_membership(&mut self) {
         if !self.is_ready() {
             return;
         }
-        self.tend_wishes();
+        self.advance_voter_changes();
         let members = self.image.voters.clone();
-        self.wishes.joining.retain(|voter| !members.is_member(voter));
+        self.pending_membership.joining.retain(|voter| !members.is_member(voter));
         let is_removed = |voter: &Voter| {
-            matches!(self.image.controllers.standing(voter.node_id), Standing::Removed(_))
+            matches!(
+                self.image.controllers.voter_override(voter.node_id),
+                VoterOverride::Removed(_)
+            )
         };
-        let settled = members.outgoing.is_empty()
+        let is_stable = members.outgoing.is_empty()
             && members.learners.is_empty()
-            && self.wishes.joining.is_empty()
+            && self.pending_membership.joining.is_empty()
             && !members.voters.iter().any(is_removed);
-        if settled {
+        if is_stable {
             return;
         }
-        match self.view().next() {
-            Some(Step::Change(after)) => {
+        match self.view().next_step() {
+            Some(MembershipStep::Change(after)) => {
                 self.propose_members(&Arc::new(after));
             }
-            Some(Step::HandOver(heir)) => self.raw.transfer_leader(heir.raft_id()),
+            Some(MembershipStep::TransferLeadership(successor)) => {
+                self.raw.transfer_leader(successor.raft_id())
+            }
             None => {}
         }
     }
 
     /// Completes the requests whose changes are committed, and advances the others.
-    fn tend_wishes(&mut self) {
-        for wish in std::mem::take(&mut self.wishes.changes) {
-            if !wish.change.is_done(&self.image.voters, &self.image.controllers) {
+    fn advance_voter_changes(&mut self) {
+        for pending in std::mem::take(&mut self.pending_membership.changes) {
+            if !pending.change.is_done(&self.image.voters, &self.image.controllers) {
                 // A failure is retried on the next event.
-                let _later = self.register(&wish.change);
-                self.wishes.changes.push(wish);
+                let _retried_later = self.register(&pending.change);
+                self.pending_membership.changes.push(pending);
                 continue;
             }
-            if let VoterChange::Remove(voter) = &wish.change
+            if let VoterChange::Remove(voter) = &pending.change
                 && self.contacts.is_alive(voter)
             {
                 // The node keeps running as a broker and still needs the metadata.
-                self.take_in(*voter);
+                self.add_joining(*voter);
             }
-            self.answer_change(Ok(()), wish.reply);
+            self.reply_to_change(Ok(()), pending.reply);
         }
     }
 
     /// Advances the timeouts of pending voter changes and unresponsive learners by one tick.
-    pub(super) fn tend_silent(&mut self) {
-        for mut wish in std::mem::take(&mut self.wishes.changes) {
-            if wish.ticks_left > 0 {
-                wish.ticks_left -= 1;
-                self.wishes.changes.push(wish);
+    pub(super) fn tick_membership_timeouts(&mut self) {
+        for mut pending in std::mem::take(&mut self.pending_membership.changes) {
+            if pending.ticks_left > 0 {
+                pending.ticks_left -= 1;
+                self.pending_membership.changes.push(pending);
             } else {
-                let late = ApiError::new(ErrorCode::RequestTimedOut, self.why_late(&wish.change));
-                self.answer_change(Err(late), wish.reply);
+                let timeout = ApiError::new(
+                    ErrorCode::RequestTimedOut,
+                    self.timeout_message(&pending.change),
+                );
+                self.reply_to_change(Err(timeout), pending.reply);
             }
         }
         let learners = self.image.voters.learners.iter();
-        let silent = learners.filter(|learner| !self.contacts.is_alive(learner));
-        let waited = |voter: &Voter| self.wishes.silent.get(voter).map_or(0, |ticks| ticks + 1);
-        self.wishes.silent = silent.map(|voter| (*voter, waited(voter))).collect();
+        let unresponsive = learners.filter(|learner| !self.contacts.is_alive(learner));
+        let waited = |voter: &Voter| {
+            self.pending_membership.unresponsive.get(voter).map_or(0, |ticks| ticks + 1)
+        };
+        self.pending_membership.unresponsive =
+            unresponsive.map(|voter| (*voter, waited(voter))).collect();
     }
 
-    fn why_late(&self, change: &VoterChange) -> String {
+    fn timeout_message(&self, change: &VoterChange) -> String {
         match change {
             VoterChange::Join { voter, .. } | VoterChange::Add(voter)
                 if !self.image.voters.is_member(voter) =>
@@ -228,10 +247,10 @@ impl Node {
     }
 
     /// Fails all pending requests after the loss of leadership, so that they are retried on the new leader.
-    pub(super) fn drop_wishes(&mut self) {
+    pub(super) fn fail_voter_changes(&mut self) {
         let leader = self.leader();
-        for wish in std::mem::take(&mut self.wishes).changes {
-            (wish.reply)(Err(ControllerError::NotController { leader }));
+        for pending in std::mem::take(&mut self.pending_membership).changes {
+            (pending.reply)(Err(ControllerError::NotController { leader }));
         }
     }
 
@@ -260,7 +279,7 @@ impl Node {
     ///
     /// The commit index is persisted first. Otherwise a restart with the old membership could find a majority that no
     /// longer exists, or a former sole voter could elect itself.
-    pub(super) fn take_over_members(&mut self, before: &VoterSet) -> Result<(), NodeError> {
+    pub(super) fn apply_membership(&mut self, before: &VoterSet) -> Result<(), RaftNodeError> {
         let commit = self.image.last_applied.index;
         let hard_state = HardState { commit, ..self.raw.raft.hard_state() };
         self.raw.mut_store().append(&[], Some(&hard_state))?;
@@ -271,32 +290,43 @@ impl Node {
     }
 
     /// Reports timed-out snapshots as failed, so that raft resends them.
-    pub(super) fn tend_snapshots(&mut self) {
+    pub(super) fn retry_lost_snapshots(&mut self) {
         let progress = self.raw.raft.prs().iter();
-        let under_way = progress.filter(|(_, progress)| progress.state == ProgressState::Snapshot);
-        let waited = |id: &u64| self.wishes.snapshots.get(id).map_or(0, |ticks| ticks + 1);
-        self.wishes.snapshots = under_way.map(|(id, _)| (*id, waited(id))).collect();
-        let lost = self.wishes.snapshots.iter().filter(|(_, ticks)| **ticks >= SNAPSHOT_TICKS);
+        let in_flight = progress.filter(|(_, progress)| progress.state == ProgressState::Snapshot);
+        let waited =
+            |id: &u64| self.pending_membership.snapshots.get(id).map_or(0, |ticks| ticks + 1);
+        self.pending_membership.snapshots = in_flight.map(|(id, _)| (*id, waited(id))).collect();
+        let lost = self
+            .pending_membership
+            .snapshots
+            .iter()
+            .filter(|(_, ticks)| **ticks >= SNAPSHOT_TIMEOUT_TICKS);
         for id in lost.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.wishes.snapshots.remove(&id);
+            self.pending_membership.snapshots.remove(&id);
             self.raw.report_snapshot(id, SnapshotStatus::Failure);
         }
     }
 
-    fn view(&self) -> View {
+    fn view(&self) -> MembershipView {
         let members = self.image.voters.clone();
-        let of = |is_so: &dyn Fn(&Voter) -> bool| {
-            members.members().filter(|member| is_so(member)).copied().collect()
+        let members_where = |predicate: &dyn Fn(&Voter) -> bool| {
+            members.members().filter(|member| predicate(member)).copied().collect()
         };
-        let gone = self.wishes.silent.iter().filter(|(_, ticks)| **ticks >= GONE_TICKS);
-        View {
-            me: *self.me(),
-            listed: self.config.listed.clone(),
+        let expired = self
+            .pending_membership
+            .unresponsive
+            .iter()
+            .filter(|(_, ticks)| **ticks >= LEARNER_TIMEOUT_TICKS);
+        MembershipView {
+            local: *self.local_voter(),
+            configured_voters: self.config.configured_voters.clone(),
             controllers: self.image.controllers.clone(),
-            joining: self.wishes.joining.clone(),
-            gone: gone.map(|(voter, _)| *voter).collect(),
-            caught_up: of(&|member| self.has_caught_up(member)),
-            alive: of(&|member| member == self.me() || self.contacts.is_alive(member)),
+            joining: self.pending_membership.joining.clone(),
+            expired: expired.map(|(voter, _)| *voter).collect(),
+            caught_up: members_where(&|member| self.has_caught_up(member)),
+            alive: members_where(&|member| {
+                member == self.local_voter() || self.contacts.is_alive(member)
+            }),
             members: members.clone(),
         }
     }

@@ -84,7 +84,7 @@ pub(crate) fn decode(message: RaftMessage) -> Result<Message, MessageError> {
     if let Some(bytes) = message.snapshot {
         let image = snapshot::decode(&bytes);
         let image = image.map_err(|error| MessageError::Snapshot(error.to_string()))?;
-        decoded.set_snapshot(store::snapshot_of(image.last_applied, bytes, &image.voters));
+        decoded.set_snapshot(store::raft_snapshot(image.last_applied, bytes, &image.voters));
     }
     Ok(decoded)
 }
@@ -125,7 +125,7 @@ mod tests {
 
     /// The three-node tests cover valid messages.
     #[test]
-    fn a_peer_cannot_send_what_raft_makes_for_itself() {
+    fn rejects_local_and_malformed_messages() {
         let of_kind = |kind| decode(RaftMessage { kind, ..RaftMessage::default() });
         for kind in [0, 1, 2, 10, 11, 12, 13, 19, -1, i8::MAX] {
             assert_eq!(of_kind(kind), Err(MessageError::Kind(kind)));
@@ -133,10 +133,10 @@ mod tests {
         let entries = vec![RaftEntry { kind: 1, ..RaftEntry::default() }];
         let append = RaftMessage { kind: 3, entries, ..RaftMessage::default() };
         assert_eq!(decode(append), Err(MessageError::EntryKind(1)));
-        let refused = MessageError::ReadIndex { entries: 0, term: 0 };
-        assert_eq!(of_kind(15), Err(refused));
+        let rejected = MessageError::ReadIndex { entries: 0, term: 0 };
+        assert_eq!(of_kind(15), Err(rejected));
         let snapshot = Some(b"no snapshot".to_vec().into());
-        let damaged = RaftMessage { kind: 7, snapshot, ..RaftMessage::default() };
-        assert!(matches!(decode(damaged), Err(MessageError::Snapshot(_))));
+        let corrupt = RaftMessage { kind: 7, snapshot, ..RaftMessage::default() };
+        assert!(matches!(decode(corrupt), Err(MessageError::Snapshot(_))));
     }
 }

@@ -5,10 +5,10 @@
 //! - A command runs against the *speculative* image, which includes everything that this leader has proposed.
 //!   That image exists only while the node is the leader and has applied an entry of its own term.
 //! - A reply is sent only after all entries that the command saw are committed and applied, even if it wrote no
-//!   records. It is published with an image that includes them ([`Node::take_publication`]).
+//!   records. It is published with an image that includes them ([`RaftNode::take_publication`]).
 //! - A node is current once it has applied everything that was committed when it first found a leader (raft's
 //!   read index). Until then its image may be stale.
-//! - All commands submitted between two calls of [`Node::process`] share one store write.
+//! - All commands submitted between two calls of [`RaftNode::process`] share one store write.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,27 +17,27 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{RawNode, StateRole};
 
-use super::contacts::Contacts;
+use super::contacts::PeerContacts;
 use super::liveness::ticks;
-use super::members::Wishes;
+use super::members::PendingMembership;
 use super::message;
-pub use super::node_error::NodeError;
-use super::recovery::{self, Recovery};
+pub use super::node_error::RaftNodeError;
+use super::recovery::{self, RestoreRecovery};
 use super::snapshot;
-use super::spreading::Spreading;
+use super::spreading::AccessPropagation;
 use super::store::{self, RaftStorage, RaftStore, SnapshotWriter};
 use super::{conf_change, start};
-use crate::command::{Command, Outcome};
+use crate::command::{Command, CommandOutcome};
 use crate::config::ControllerConfig;
 use crate::config_rules::ConfigRules;
 use crate::error::ControllerError;
 use crate::image::voters::Voter;
 use crate::image::{LogPosition, MetadataImage, history_of};
 use crate::log_reports::LogReports;
-use crate::mutation_quota::Buckets;
+use crate::mutation_quota::MutationBuckets;
 use crate::publisher::{Publication, Reply};
 use crate::record::encoding;
-use crate::sessions::Sessions;
+use crate::sessions::BrokerSessions;
 use crate::state::features;
 
 /// The maximum number of commands that wait for a new leader to become ready. Further ones are rejected.
@@ -49,7 +49,7 @@ enum CatchUp {
     /// No read index request is in flight.
     Behind,
     /// A read index request was sent to the leader.
-    Asked,
+    Requested,
     /// The node must apply all entries up to this index.
     Until(u64),
     /// The node has caught up but has not published that yet.
@@ -58,30 +58,30 @@ enum CatchUp {
 }
 
 /// One member of the quorum.
-pub struct Node {
+pub struct RaftNode {
     pub(super) config: ControllerConfig,
     pub(super) rules: Arc<dyn ConfigRules>,
     pub(super) raw: RawNode<RaftStorage>,
     pub(super) image: MetadataImage,
-    pub(super) contacts: Contacts,
-    pub(super) wishes: Wishes,
-    pub(super) recovery: Recovery,
+    pub(super) contacts: PeerContacts,
+    pub(super) pending_membership: PendingMembership,
+    pub(super) recovery: RestoreRecovery,
     catch_up: CatchUp,
     /// The position of the last published image.
     published: LogPosition,
-    pub(super) answered: Vec<(Reply, Outcome)>,
+    pub(super) replies: Vec<(Reply, CommandOutcome)>,
     /// The image with all proposed entries. It is present only while this node is the active controller.
     pub(super) speculative: Option<MetadataImage>,
     /// The tick at which this node last resigned because its disk was full.
-    pub(super) left_full_disk: Option<u64>,
+    pub(super) full_disk_resigned_at: Option<u64>,
     /// The broker sessions, while this node is the active controller.
-    pub(super) sessions: Option<Sessions>,
+    pub(super) sessions: Option<BrokerSessions>,
     /// The logs of leaderless partitions, while this node is the active controller.
     pub(super) log_reports: LogReports,
     /// The mutation quota buckets, while this node is the active controller.
-    pub(super) buckets: Buckets,
+    pub(super) buckets: MutationBuckets,
     pub(super) proposals: VecDeque<Proposal>,
-    pub(super) spreading: Spreading,
+    pub(super) access_propagation: AccessPropagation,
     /// Commands that arrived after the election but before this leader was ready.
     waiting: VecDeque<(Command, u128, Reply)>,
     /// The term in which this node is the leader, or 0 if it is not.
@@ -92,7 +92,7 @@ pub struct Node {
     outgoing: Vec<Message>,
 }
 
-impl std::fmt::Debug for Node {
+impl std::fmt::Debug for RaftNode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("RaftNode")
             .field("config", &self.config)
@@ -104,36 +104,36 @@ impl std::fmt::Debug for Node {
 
 /// The result of reading the log after an observer's last entry.
 #[derive(Debug)]
-pub enum Rest {
+pub enum LogSuffix {
     Entries(Vec<Entry>),
     /// The entry has been compacted, so the observer needs a snapshot.
     Truncated,
     /// The log has a different entry at that index, so the observer's log has diverged.
-    Parted,
+    Diverged,
 }
 
 /// An outcome that is held until the entries that it depends on are applied.
 pub(super) struct Proposal {
     pub(super) at: LogPosition,
-    pub(super) outcome: Outcome,
+    pub(super) outcome: CommandOutcome,
     pub(super) reply: Reply,
     /// The index of the entry that all brokers must apply before the reply is sent.
-    pub(super) spreads: Option<u64>,
+    pub(super) propagate_index: Option<u64>,
 }
 
-impl Node {
+impl RaftNode {
     /// Creates a node that resumes from the state in `store`.
     ///
     /// # Errors
-    /// [`NodeError`] if the store cannot be read or raft rejects the configuration.
+    /// [`RaftNodeError`] if the store cannot be read or raft rejects the configuration.
     pub fn new(
         config: ControllerConfig,
         mut store: Box<dyn RaftStore>,
         rules: Arc<dyn ConfigRules>,
-    ) -> Result<Node, NodeError> {
+    ) -> Result<RaftNode, RaftNodeError> {
         let (image, snapshot_bytes) = start::start_image(&mut *store, &config)?;
         let raft_config = raft::Config {
-            id: config.me.raft_id(),
+            id: config.local.raft_id(),
             election_tick: ticks(config.election_timeout_ms).max(ELECTION_TICKS_MIN),
             heartbeat_tick: HEARTBEAT_TICKS,
             applied: image.last_applied.index,
@@ -145,28 +145,28 @@ impl Node {
             pre_vote: true,
             ..raft::Config::default()
         };
-        let recovery = Recovery::new(store.is_restored());
+        let recovery = RestoreRecovery::new(store.is_restored());
         let storage = RaftStorage::new(store, &image.voters, image.last_applied.index);
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let raw = RawNode::new(&raft_config, storage, &logger)?;
-        Ok(Node {
+        Ok(RaftNode {
             config,
             rules,
             raw,
             image,
-            contacts: Contacts::default(),
-            wishes: Wishes::default(),
+            contacts: PeerContacts::default(),
+            pending_membership: PendingMembership::default(),
             recovery,
             catch_up: CatchUp::Behind,
             published: LogPosition::default(),
-            answered: Vec::new(),
+            replies: Vec::new(),
             speculative: None,
             sessions: None,
             log_reports: LogReports::default(),
-            buckets: Buckets::default(),
-            left_full_disk: None,
+            buckets: MutationBuckets::default(),
+            full_disk_resigned_at: None,
             proposals: VecDeque::new(),
-            spreading: Spreading::default(),
+            access_propagation: AccessPropagation::default(),
             waiting: VecDeque::new(),
             leader_term: 0,
             bytes_since_snapshot: 0,
@@ -176,22 +176,22 @@ impl Node {
     }
 
     /// Returns the identity of this node in the quorum.
-    pub fn me(&self) -> &Voter {
-        &self.config.me
+    pub fn local_voter(&self) -> &Voter {
+        &self.config.local
     }
 
     /// Returns whether this node is the only member, in which case it needs no ticks or election timeout.
-    pub fn is_alone(&self) -> bool {
+    pub fn is_only_member(&self) -> bool {
         let mut members = self.image.voters.members();
-        members.next() == Some(self.me()) && members.next().is_none()
+        members.next() == Some(self.local_voter()) && members.next().is_none()
     }
 
     /// Starts an election, which a sole voter wins immediately. Does nothing on a non-voter, because raft would also
     /// elect a node that knows no voters.
     ///
     /// # Errors
-    /// [`NodeError`] if raft cannot start the election.
-    pub fn campaign(&mut self) -> Result<(), NodeError> {
+    /// [`RaftNodeError`] if raft cannot start the election.
+    pub fn campaign(&mut self) -> Result<(), RaftNodeError> {
         if self.raw.raft.promotable() && !self.is_recovering_sole_voter() {
             self.raw.campaign()?;
         }
@@ -205,12 +205,12 @@ impl Node {
         }
         self.contacts.tick();
         self.send_probes();
-        self.tend_snapshots();
-        self.tend_silent();
-        self.fence_silent(now_ms);
+        self.retry_lost_snapshots();
+        self.tick_membership_timeouts();
+        self.fence_dead_brokers(now_ms);
         self.bypass_broken_links(now_ms);
-        self.tend_partitions(now_ms);
-        if self.catch_up == CatchUp::Asked {
+        self.maintain_partitions(now_ms);
+        if self.catch_up == CatchUp::Requested {
             // The request or its response may have been lost, so send it again.
             self.catch_up = CatchUp::Behind;
         }
@@ -223,8 +223,8 @@ impl Node {
     /// respond on its behalf.
     ///
     /// # Errors
-    /// [`NodeError`] if the local log has diverged from the cluster or the store fails.
-    pub fn step(&mut self, from: i32, message: RaftMessage) -> Result<(), NodeError> {
+    /// [`RaftNodeError`] if the local log has diverged from the cluster or the store fails.
+    pub fn step(&mut self, from: i32, message: RaftMessage) -> Result<(), RaftNodeError> {
         if message.term.cast_unsigned().saturating_sub(self.raw.raft.term) > TERMS_AHEAD_MAX {
             tracing::warn!(
                 from,
@@ -248,15 +248,15 @@ impl Node {
             tracing::debug!(from, to = message.to, "dropped a raft message for another member");
             return Ok(());
         }
-        self.contacts.heard(message.from, from);
-        let is_of_leader = matches!(
+        self.contacts.record_message(message.from, from);
+        let is_from_leader = matches!(
             message.get_msg_type(),
             MessageType::MsgHeartbeat | MessageType::MsgAppend | MessageType::MsgSnapshot
         );
         let own = self.raw.store().store.last();
-        if is_of_leader && own.index > 0 && own.history() < history_of(message.term) {
+        if is_from_leader && own.index > 0 && own.history() < history_of(message.term) {
             // Raft would detect that locally committed entries are not committed, and panic.
-            return Err(NodeError::Parted);
+            return Err(RaftNodeError::Diverged);
         }
         self.detect_lost_entries(&message)?;
         if !self.recovery.may_receive(&message) {
@@ -273,11 +273,11 @@ impl Node {
         self.speculative.is_some()
     }
 
-    /// Submits a command. `reply` is called after a later [`Node::process`], or immediately if this node cannot execute
-    /// the command. `seed` must be freshly random.
+    /// Submits a command. `reply` is called after a later [`RaftNode::process`], or immediately if this node cannot
+    /// execute the command. `seed` must be freshly random.
     pub fn submit(&mut self, now_ms: i64, seed: u128, command: Command, reply: Reply) {
-        if let Some(outcome) = self.note_heartbeat(&command) {
-            self.answered.push((reply, outcome));
+        if let Some(outcome) = self.record_heartbeat(&command) {
+            self.replies.push((reply, outcome));
         } else if let Command::ChangeVoters(change) = command {
             self.change_voters(change, reply);
         } else if command == Command::DescribeQuorum {
@@ -293,12 +293,12 @@ impl Node {
         }
     }
 
-    /// Persists and applies everything that raft has ready. Collect the output with [`Node::take_publication`] and
-    /// [`Node::take_messages`].
+    /// Persists and applies everything that raft has ready. Collect the output with [`RaftNode::take_publication`] and
+    /// [`RaftNode::take_messages`].
     ///
     /// # Errors
-    /// [`NodeError`] on a fatal error. The node must then be dropped, because its store is in an unknown state.
-    pub fn process(&mut self, now_ms: i64) -> Result<(), NodeError> {
+    /// [`RaftNodeError`] on a fatal error. The node must then be dropped, because its store is in an unknown state.
+    pub fn process(&mut self, now_ms: i64) -> Result<(), RaftNodeError> {
         loop {
             while self.raw.has_ready() {
                 self.process_ready()?;
@@ -309,9 +309,9 @@ impl Node {
                 continue;
             }
             self.rebase_speculative();
-            self.answer();
+            self.complete_proposals();
             self.become_ready(now_ms);
-            self.tend_members();
+            self.advance_membership();
             self.catch_up();
             if !self.raw.has_ready() {
                 return Ok(());
@@ -333,7 +333,7 @@ impl Node {
         }
         Publication {
             image: is_new.then(|| Arc::new(self.image.clone())),
-            answers: std::mem::take(&mut self.answered),
+            replies: std::mem::take(&mut self.replies),
             is_current,
         }
     }
@@ -342,7 +342,7 @@ impl Node {
         self.catch_up = match self.catch_up {
             CatchUp::Behind if self.raw.raft.leader_id != raft::INVALID_ID => {
                 self.raw.read_index(self.raw.raft.id.to_le_bytes().to_vec());
-                CatchUp::Asked
+                CatchUp::Requested
             }
             CatchUp::Until(index)
                 if self.image.last_applied.index >= index
@@ -354,7 +354,7 @@ impl Node {
         };
     }
 
-    fn process_ready(&mut self) -> Result<(), NodeError> {
+    fn process_ready(&mut self) -> Result<(), RaftNodeError> {
         let mut ready = self.raw.ready();
         let leads = self.raw.raft.state == StateRole::Leader;
         let leader_term = if leads { self.raw.raft.term } else { 0 };
@@ -365,7 +365,8 @@ impl Node {
             self.leader_term = leader_term;
         }
         self.outgoing.append(&mut ready.take_messages());
-        if let (CatchUp::Asked, Some(read)) = (self.catch_up, ready.take_read_states().first()) {
+        if let (CatchUp::Requested, Some(read)) = (self.catch_up, ready.take_read_states().first())
+        {
             self.catch_up = CatchUp::Until(read.index);
         }
         if !ready.snapshot().is_empty() {
@@ -386,7 +387,7 @@ impl Node {
         Ok(())
     }
 
-    fn replay(&mut self, entries: Vec<Entry>) -> Result<(), NodeError> {
+    fn replay(&mut self, entries: Vec<Entry>) -> Result<(), RaftNodeError> {
         for entry in entries {
             assert_eq!(
                 entry.index,
@@ -396,7 +397,7 @@ impl Node {
             let before = self.image.voters.clone();
             replay_entry(&mut self.image, &entry)?;
             if entry.get_entry_type() != EntryType::EntryNormal {
-                self.take_over_members(&before)?;
+                self.apply_membership(&before)?;
             }
             self.bytes_since_snapshot += store::content(&entry).len() as u64 + ENTRY_OVERHEAD;
         }
@@ -405,7 +406,7 @@ impl Node {
         Ok(())
     }
 
-    fn install_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), NodeError> {
+    fn install_snapshot(&mut self, snapshot: &Snapshot) -> Result<(), RaftNodeError> {
         let image = snapshot::decode(&snapshot.data)?;
         self.raw.mut_store().install_snapshot(image.last_applied, &snapshot.data)?;
         self.raw.mut_store().set_conf_state(conf_change::conf_state(&image.voters));
@@ -415,12 +416,12 @@ impl Node {
     }
 
     /// Releases the replies whose entries have been applied.
-    fn answer(&mut self) {
+    fn complete_proposals(&mut self) {
         let applied = self.image.last_applied;
         while let Some(proposal) = self.proposals.pop_front_if(|next| next.at <= applied) {
-            self.let_go(proposal);
+            self.release_reply(proposal);
         }
-        self.let_go_what_has_spread();
+        self.release_propagated_replies();
     }
 
     /// Becomes the active controller once an entry of this leader's own term is applied.
@@ -431,14 +432,14 @@ impl Node {
             return;
         }
         self.speculative = Some(self.image.clone());
-        self.watch_brokers();
+        self.start_broker_sessions();
         if let Some(cluster_id) = self.config.cluster_id.clone() {
-            let credentials = self.config.first_credentials.clone();
+            let credentials = self.config.bootstrap_credentials.clone();
             let bootstrap = Command::Bootstrap { cluster_id, credentials };
             self.propose(now_ms, 0, &bootstrap, Box::new(|_| {}));
         }
         // A broker that was lost with the previous leader must not keep its leaderships for another session timeout.
-        self.fence_silent(now_ms);
+        self.fence_dead_brokers(now_ms);
         for (command, seed, reply) in std::mem::take(&mut self.waiting) {
             self.submit(now_ms, seed, command, reply);
         }
@@ -463,12 +464,12 @@ impl Node {
         self.speculative = None;
         self.sessions = None;
         self.log_reports = LogReports::default();
-        self.let_go_what_has_spread();
-        self.buckets = Buckets::default();
+        self.release_propagated_replies();
+        self.buckets = MutationBuckets::default();
         for proposal in std::mem::take(&mut self.proposals) {
             (proposal.reply)(Err(ControllerError::OutcomeUnknown));
         }
-        self.drop_wishes();
+        self.fail_voter_changes();
         let leader = self.leader();
         for (_, _, reply) in std::mem::take(&mut self.waiting) {
             reply(Err(ControllerError::NotController { leader }));
@@ -498,21 +499,25 @@ impl Node {
     /// Returns the applied entries after `last` for an observer: up to `bytes_max`, but at least one if there are any.
     ///
     /// # Errors
-    /// [`NodeError`] if the store cannot be read.
-    pub fn entries_after(&self, last: LogPosition, bytes_max: u64) -> Result<Rest, NodeError> {
+    /// [`RaftNodeError`] if the store cannot be read.
+    pub fn entries_after(
+        &self,
+        last: LogPosition,
+        bytes_max: u64,
+    ) -> Result<LogSuffix, RaftNodeError> {
         let store = &self.raw.store().store;
         let end = self.image.last_applied.index + 1;
         if last.index < store.truncated().index {
-            return Ok(Rest::Truncated);
+            return Ok(LogSuffix::Truncated);
         }
         match store.term(last.index) {
-            Some(term) if term == last.term => Ok(Rest::Entries(store.entries(
+            Some(term) if term == last.term => Ok(LogSuffix::Entries(store.entries(
                 last.index + 1,
                 end.max(last.index + 1),
                 bytes_max,
             )?)),
-            Some(_) => Ok(Rest::Parted),
-            None => Ok(Rest::Truncated),
+            Some(_) => Ok(LogSuffix::Diverged),
+            None => Ok(LogSuffix::Truncated),
         }
     }
 
@@ -531,8 +536,8 @@ impl Node {
     /// Records the size of a written snapshot and compacts the log that it covers.
     ///
     /// # Errors
-    /// [`NodeError`] if the store cannot be compacted.
-    pub fn snapshot_written(&mut self, at: LogPosition, bytes: usize) -> Result<(), NodeError> {
+    /// [`RaftNodeError`] if the store cannot be compacted.
+    pub fn snapshot_written(&mut self, at: LogPosition, bytes: usize) -> Result<(), RaftNodeError> {
         self.snapshot_bytes = bytes as u64;
         let kept = self.config.entries_kept(&self.image.voters);
         self.raw.mut_store().snapshot_written();
@@ -551,11 +556,11 @@ impl Node {
 }
 
 /// Applies one log entry to an image that includes all earlier entries.
-pub(crate) fn replay_entry(image: &mut MetadataImage, entry: &Entry) -> Result<(), NodeError> {
+pub(crate) fn replay_entry(image: &mut MetadataImage, entry: &Entry) -> Result<(), RaftNodeError> {
     let index = entry.index;
-    let unreadable = |source| NodeError::Record { index, source };
+    let decode_error = |source| RaftNodeError::Record { index, source };
     if entry.get_entry_type() != EntryType::EntryNormal {
-        image.voters = encoding::decode_voters_entry(&entry.context).map_err(unreadable)?;
+        image.voters = encoding::decode_voters_entry(&entry.context).map_err(decode_error)?;
         image.last_applied = LogPosition { index, term: entry.term };
         return Ok(());
     }
@@ -563,10 +568,10 @@ pub(crate) fn replay_entry(image: &mut MetadataImage, entry: &Entry) -> Result<(
     let records = if entry.data.is_empty() {
         Vec::new()
     } else {
-        encoding::decode_entry(&entry.data).map_err(unreadable)?
+        encoding::decode_entry(&entry.data).map_err(decode_error)?
     };
     for record in &records {
-        image.replay(record).map_err(|source| NodeError::Apply { index, source })?;
+        image.replay(record).map_err(|source| RaftNodeError::Apply { index, source })?;
     }
     image.last_applied = LogPosition { index, term: entry.term };
     Ok(())
@@ -576,16 +581,16 @@ pub(crate) fn replay_entry(image: &mut MetadataImage, entry: &Entry) -> Result<(
 pub(crate) fn check_cluster(
     image: &MetadataImage,
     config: &ControllerConfig,
-) -> Result<(), NodeError> {
+) -> Result<(), RaftNodeError> {
     if let (Some(stored), Some(given)) = (&image.cluster_id, &config.cluster_id)
         && stored != given
     {
-        return Err(NodeError::ClusterId { stored: stored.clone(), given: given.clone() });
+        return Err(RaftNodeError::ClusterId { stored: stored.clone(), given: given.clone() });
     }
     for (name, level) in image.features.iter() {
         let supported = features::supported_level(name);
         if level > supported {
-            return Err(NodeError::Feature { name: name.clone(), level, supported });
+            return Err(RaftNodeError::Feature { name: name.clone(), level, supported });
         }
     }
     Ok(())

@@ -9,7 +9,7 @@ use crate::record::encoding::RecordError;
 
 /// An error that stops the node, because its state could otherwise diverge from the log.
 #[derive(Debug, thiserror::Error)]
-pub enum NodeError {
+pub enum RaftNodeError {
     #[error("{0}")]
     Store(#[from] StoreError),
     #[error("raft error: {0}")]
@@ -26,7 +26,7 @@ pub enum NodeError {
          only-voter' was used or an old backup was restored. Restart this node: it adopts the \
          cluster's current metadata and keeps the logs of topics that the cluster no longer knows"
     )]
-    Parted,
+    Diverged,
     #[error(
         "the metadata belongs to the cluster {stored}, but this node is configured for {given}"
     )]
@@ -39,16 +39,16 @@ pub enum NodeError {
 }
 
 /// The fix for a corrupt metadata store.
-const DAMAGED_METADATA_REMEDY: &str = "if this node is the only controller, stop the broker-only nodes and restore the whole \
+const CORRUPT_METADATA_REMEDY: &str = "if this node is the only controller, stop the broker-only nodes and restore the whole \
      directory __cluster_metadata-1 from a backup that was taken while the node was stopped. \
      Later changes to topics, configs and other metadata are lost, but no records are. Without a \
      backup the topics cannot be served: 'barnabas log dump --records' shows their contents. In a \
      cluster with several controllers, remove the directory __cluster_metadata-1 instead: the \
      node then fetches the metadata from the others";
 
-impl NodeError {
+impl RaftNodeError {
     /// Returns whether the stored metadata is corrupt.
-    pub fn is_damage(&self) -> bool {
+    pub fn is_corruption(&self) -> bool {
         match self {
             Self::Store(StoreError::Corrupt { .. } | StoreError::Sled { .. })
             | Self::Apply { .. } => true,
@@ -58,7 +58,7 @@ impl NodeError {
             Self::Snapshot(error) => !matches!(error, SnapshotError::NewerFormat(_)),
             Self::Store(StoreError::Io { .. } | StoreError::NewerFormat { .. })
             | Self::Raft(_)
-            | Self::Parted
+            | Self::Diverged
             | Self::ClusterId { .. }
             | Self::Feature { .. } => false,
         }
@@ -66,9 +66,9 @@ impl NodeError {
 
     /// Returns the error message for the operator, including the fix if there is one.
     pub fn with_remedy(&self) -> String {
-        if self.is_damage() {
-            format!("{self}. To recover: {DAMAGED_METADATA_REMEDY}")
-        } else if matches!(self, Self::Parted) {
+        if self.is_corruption() {
+            format!("{self}. To recover: {CORRUPT_METADATA_REMEDY}")
+        } else if matches!(self, Self::Diverged) {
             format!("{self}. Before the restart, remove its directory __cluster_metadata-1")
         } else {
             self.to_string()

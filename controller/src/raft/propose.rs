@@ -6,14 +6,14 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use super::node::{Node, Proposal};
-use crate::command::{Command, Outcome};
+use super::node::{Proposal, RaftNode};
+use crate::command::{Command, CommandOutcome};
 use crate::error::ControllerError;
 use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
 use crate::publisher::{Reply, panic_message};
 use crate::record::encoding;
-use crate::state::{Context, Decision, decide};
+use crate::state::{CommandDecision, DecisionContext, decide};
 
 /// The maximum number of records per entry of a non-atomic command. A partition change takes about 80 bytes.
 pub(super) const RECORDS_PER_ENTRY_MAX: usize = 5000;
@@ -22,18 +22,18 @@ pub(super) const RECORDS_PER_ENTRY_MAX: usize = 5000;
 /// timeout expires.
 const REQUESTED_BYTES_MAX: usize = 8 << 20;
 
-impl Node {
+impl RaftNode {
     pub(super) fn propose(&mut self, now_ms: i64, seed: u128, command: &Command, reply: Reply) {
-        let node_id = self.me().node_id;
+        let node_id = self.local_voter().node_id;
         let Some(speculative) = &self.speculative else {
             return reply(Err(ControllerError::NotController { leader: self.leader() }));
         };
         let burst_s = self.rules.mutation_burst_seconds();
-        let (command, (purse, share)) = match command {
+        let (command, (budget, scope)) = match command {
             Command::Charged(charged) => {
                 let quotas = &speculative.client_quotas;
-                let purse = self.buckets.purse(quotas, &charged.client, burst_s, now_ms);
-                (&charged.command, purse)
+                let budget = self.buckets.budget(quotas, &charged.client, burst_s, now_ms);
+                (&charged.command, budget)
             }
             own => (own, Default::default()),
         };
@@ -41,28 +41,32 @@ impl Node {
             self.log_reports.record(speculative, request);
         }
         let log_reports = &self.log_reports;
-        let context = Context { rules: &*self.rules, now_ms, seed, node_id, purse, log_reports };
-        let Decision { records, outcome, purse } = match try_decide(speculative, command, &context)
-        {
-            Ok(decision) => decision,
-            Err(error) => return reply(Err(error)),
-        };
-        self.buckets.give_back(share, &purse, burst_s, now_ms);
-        let throttle_ms = purse.throttle_ms;
+        let context =
+            DecisionContext { rules: &*self.rules, now_ms, seed, node_id, budget, log_reports };
+        let CommandDecision { records, outcome, budget } =
+            match try_decide(speculative, command, &context) {
+                Ok(decision) => decision,
+                Err(error) => return reply(Err(error)),
+            };
+        self.buckets.store_remaining(scope, &budget, burst_s, now_ms);
+        let throttle_ms = budget.throttle_ms;
         let outcome = match throttle_ms {
             0 => outcome,
-            _ => Outcome::Throttled { outcome: Box::new(outcome), throttle_ms },
+            _ => CommandOutcome::Throttled { outcome: Box::new(outcome), throttle_ms },
         };
-        let most = if command.is_atomic() { usize::MAX } else { RECORDS_PER_ENTRY_MAX };
-        let entries: Vec<(&[MetadataRecord], Vec<u8>)> =
-            records.chunks(most).map(|entry| (entry, encoding::encode_entry(entry))).collect();
+        let records_per_entry =
+            if command.is_atomic() { usize::MAX } else { RECORDS_PER_ENTRY_MAX };
+        let entries: Vec<(&[MetadataRecord], Vec<u8>)> = records
+            .chunks(records_per_entry)
+            .map(|entry| (entry, encoding::encode_entry(entry)))
+            .collect();
         let bytes = entries.iter().map(|(_, data)| data.len()).sum();
-        if bytes > REQUESTED_BYTES_MAX && command.is_of_client() {
+        if bytes > REQUESTED_BYTES_MAX && command.is_from_client() {
             return reply(Err(ControllerError::TooLarge { bytes, max: REQUESTED_BYTES_MAX }));
         }
         let may_use_reserve = command.may_use_reserve();
-        if bytes > 0 && !self.raw.mut_store().store.has_room(bytes, may_use_reserve) {
-            return reply(Err(if self.leave_full_disk() {
+        if bytes > 0 && !self.raw.mut_store().store.has_space(bytes, may_use_reserve) {
+            return reply(Err(if self.resign_on_full_disk() {
                 ControllerError::NotController { leader: None }
             } else {
                 ControllerError::NoSpace
@@ -83,8 +87,8 @@ impl Node {
         let at =
             self.speculative.as_ref().map_or_else(LogPosition::default, |image| image.last_applied);
         let new = Some(at.index).filter(|_| !records.is_empty());
-        let spreads = command.is_about_access().then(|| self.spreading.note(new));
-        self.proposals.push_back(Proposal { at, outcome, reply, spreads });
+        let propagate_index = command.changes_access().then(|| self.access_propagation.track(new));
+        self.proposals.push_back(Proposal { at, outcome, reply, propagate_index });
     }
 
     pub(super) fn propose_entry(
@@ -116,8 +120,8 @@ impl Node {
 fn try_decide(
     image: &MetadataImage,
     command: &Command,
-    context: &Context<'_>,
-) -> Result<Decision, ControllerError> {
+    context: &DecisionContext<'_>,
+) -> Result<CommandDecision, ControllerError> {
     catch_unwind(AssertUnwindSafe(|| decide(image, command, context))).map_err(|panic| {
         let reason = panic_message(&*panic);
         tracing::error!(reason, ?command, "A controller command panicked");

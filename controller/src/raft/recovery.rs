@@ -23,7 +23,7 @@ use std::sync::Arc;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Message, MessageType};
 
-use super::node::{Node, NodeError};
+use super::node::{RaftNode, RaftNodeError};
 use crate::image::voters::VoterSet;
 use crate::record::encoding;
 
@@ -36,8 +36,8 @@ const LOG_INTERVAL_TICKS: u64 = 50;
 
 /// The recovery state of a node.
 #[derive(Debug, Default)]
-pub(super) struct Recovery {
-    phase: Phase,
+pub(super) struct RestoreRecovery {
+    phase: RecoveryPhase,
     /// Whether this node has probed other voters since it started.
     has_probed: bool,
     /// Probes and responses to send, with the node ID of the receiver.
@@ -45,19 +45,19 @@ pub(super) struct Recovery {
 }
 
 #[derive(Debug, Default)]
-enum Phase {
+enum RecoveryPhase {
     /// The store can be trusted.
     #[default]
     Done,
     /// Holds the responses so far, by node ID.
     Probing(BTreeMap<i32, PeerState>),
     /// Holds the highest log end that a voter reported.
-    CatchingUp(LogEnd),
+    CatchingUp(RaftLogEnd),
 }
 
 /// The term and index of the last entry of a log, in the order in which raft compares logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct LogEnd {
+struct RaftLogEnd {
     term: u64,
     index: u64,
 }
@@ -66,14 +66,15 @@ struct LogEnd {
 #[derive(Debug)]
 struct PeerState {
     term: u64,
-    log_end: LogEnd,
+    log_end: RaftLogEnd,
     /// `None` if the node has no metadata yet.
     voters: Option<Arc<VoterSet>>,
 }
 
-impl Recovery {
+impl RestoreRecovery {
     pub(super) fn new(is_restored: bool) -> Self {
-        let phase = if is_restored { Phase::Probing(BTreeMap::new()) } else { Phase::Done };
+        let phase =
+            if is_restored { RecoveryPhase::Probing(BTreeMap::new()) } else { RecoveryPhase::Done };
         Self { phase, ..Self::default() }
     }
 
@@ -83,16 +84,16 @@ impl Recovery {
 
     /// Returns whether a raft message may be sent.
     pub(super) fn may_send(&self, message: &Message) -> bool {
-        matches!(self.phase, Phase::Done) || !is_vote_request(message)
+        matches!(self.phase, RecoveryPhase::Done) || !is_vote_request(message)
     }
 
     /// Returns whether a received message may be passed to raft.
     pub(super) fn may_receive(&self, message: &Message) -> bool {
         match &self.phase {
-            Phase::Done => true,
-            Phase::Probing(_) => false,
-            Phase::CatchingUp(required) => {
-                let candidate = LogEnd { term: message.log_term, index: message.index };
+            RecoveryPhase::Done => true,
+            RecoveryPhase::Probing(_) => false,
+            RecoveryPhase::CatchingUp(required) => {
+                let candidate = RaftLogEnd { term: message.log_term, index: message.index };
                 !is_vote_request(message) || candidate >= *required
             }
         }
@@ -108,7 +109,7 @@ fn is_vote_request(message: &Message) -> bool {
     matches!(message.get_msg_type(), MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
 }
 
-impl Node {
+impl RaftNode {
     /// Returns whether this node has found, since it started, that its store may be out of date.
     pub fn was_restored(&self) -> bool {
         self.recovery.has_probed
@@ -117,7 +118,8 @@ impl Node {
     /// Returns whether this node is recovering and is the only voter according to its own metadata. Raft
     /// would elect it without sending a vote request, so it must not tick or campaign.
     pub(super) fn is_recovering_sole_voter(&self) -> bool {
-        !matches!(self.recovery.phase, Phase::Done) && self.image.voters.is_sole_voter(self.me())
+        !matches!(self.recovery.phase, RecoveryPhase::Done)
+            && self.image.voters.is_sole_voter(self.local_voter())
     }
 
     /// Handles a probe or the response to one.
@@ -126,12 +128,12 @@ impl Node {
             return self.respond_to_probe(from, message.from.cast_unsigned());
         }
         if self.voters_to_probe().contains(&from)
-            && let Phase::Probing(responses) = &mut self.recovery.phase
+            && let RecoveryPhase::Probing(responses) = &mut self.recovery.phase
         {
             let (term, index) = (message.log_term.cast_unsigned(), message.index.cast_unsigned());
             let state = PeerState {
                 term: message.term.cast_unsigned(),
-                log_end: LogEnd { term, index },
+                log_end: RaftLogEnd { term, index },
                 voters: encoding::decode_voters_entry(&message.context).ok(),
             };
             responses.insert(from, state);
@@ -161,11 +163,11 @@ impl Node {
 
     /// Starts recovery if a heartbeat commits an entry that this node does not have. A leader sends only
     /// a commit index that the follower has acknowledged.
-    pub(super) fn detect_lost_entries(&mut self, message: &Message) -> Result<(), NodeError> {
+    pub(super) fn detect_lost_entries(&mut self, message: &Message) -> Result<(), RaftNodeError> {
         let log = &self.raw.raft.raft_log;
         if message.get_msg_type() != MessageType::MsgHeartbeat
             || message.commit <= log.committed
-            || matches!(self.recovery.phase, Phase::Probing(_))
+            || matches!(self.recovery.phase, RecoveryPhase::Probing(_))
         {
             return Ok(());
         }
@@ -174,14 +176,14 @@ impl Node {
             message.commit_term != 0 && !log.match_term(message.commit, message.commit_term);
         if message.commit > log.last_index() || differs {
             self.raw.mut_store().store.set_restored(true)?;
-            self.recovery.phase = Phase::Probing(BTreeMap::new());
+            self.recovery.phase = RecoveryPhase::Probing(BTreeMap::new());
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, raft::INVALID_ID);
         }
         Ok(())
     }
 
-    /// Adds the term of the committed entry to a heartbeat, for [`Node::detect_lost_entries`].
+    /// Adds the term of the committed entry to a heartbeat, for [`RaftNode::detect_lost_entries`].
     pub(super) fn with_commit_term(&self, mut message: Message) -> Message {
         if message.get_msg_type() == MessageType::MsgHeartbeat {
             message.commit_term = self.raw.raft.raft_log.term(message.commit).unwrap_or(0);
@@ -210,13 +212,14 @@ impl Node {
     }
 
     /// Moves to the next phase if the current one is complete.
-    pub(super) fn advance_recovery(&mut self) -> Result<(), NodeError> {
-        if let Phase::Probing(responses) = &self.recovery.phase
+    pub(super) fn advance_recovery(&mut self) -> Result<(), RaftNodeError> {
+        if let RecoveryPhase::Probing(responses) = &self.recovery.phase
             && self.voters_to_probe().is_empty()
         {
             let term = responses.values().map(|peer| peer.term).fold(self.raw.raft.term, u64::max);
             let ends = responses.values().map(|peer| peer.log_end);
-            self.recovery.phase = Phase::CatchingUp(ends.fold(self.own_log_end(), LogEnd::max));
+            self.recovery.phase =
+                RecoveryPhase::CatchingUp(ends.fold(self.own_log_end(), RaftLogEnd::max));
             let raft = &mut self.raw.raft;
             raft.become_follower(term, raft::INVALID_ID);
             if raft.vote == raft::INVALID_ID {
@@ -224,16 +227,16 @@ impl Node {
             }
         }
         // The term, the vote and the entries must be durable before the store is trusted again.
-        if let Phase::CatchingUp(required) = self.recovery.phase
+        if let RecoveryPhase::CatchingUp(required) = self.recovery.phase
             && !self.raw.has_ready()
             && self.own_log_end() >= required
         {
             self.raw.mut_store().store.set_restored(false)?;
-            self.recovery.phase = Phase::Done;
+            self.recovery.phase = RecoveryPhase::Done;
             if self.recovery.has_probed {
                 tracing::info!("The restored metadata is up to date, and this node votes again");
             }
-            if self.is_alone() {
+            if self.is_only_member() {
                 self.campaign()?;
             }
         }
@@ -243,24 +246,27 @@ impl Node {
     /// Returns the node IDs of the other voters whose response is missing. The voters may have changed
     /// since the backup, so the node with the most recent log decides who they are.
     fn voters_to_probe(&self) -> BTreeSet<i32> {
-        let Phase::Probing(responses) = &self.recovery.phase else { return BTreeSet::new() };
+        let RecoveryPhase::Probing(responses) = &self.recovery.phase else {
+            return BTreeSet::new();
+        };
         let reported =
             responses.values().filter_map(|peer| Some((peer.log_end, peer.voters.as_ref()?)));
         let newest = reported.chain([(self.own_log_end(), &self.image.voters)]);
         let newest = newest.max_by_key(|(log_end, _)| *log_end).map(|(_, voters)| voters);
-        let mut node_ids: BTreeSet<i32> = match newest
-            .filter(|set| !set.is_empty() && !set.is_sole_voter(self.me()))
-        {
-            Some(set) => set.voters.iter().chain(&set.outgoing).map(|one| one.node_id).collect(),
-            // The backup may be older than the addition of the other controllers.
-            None => self.config.listed.iter().copied().collect(),
-        };
-        node_ids.retain(|id| *id != self.me().node_id && !responses.contains_key(id));
+        let mut node_ids: BTreeSet<i32> =
+            match newest.filter(|set| !set.is_empty() && !set.is_sole_voter(self.local_voter())) {
+                Some(set) => {
+                    set.voters.iter().chain(&set.outgoing).map(|voter| voter.node_id).collect()
+                }
+                // The backup may be older than the addition of the other controllers.
+                None => self.config.configured_voters.iter().copied().collect(),
+            };
+        node_ids.retain(|id| *id != self.local_voter().node_id && !responses.contains_key(id));
         node_ids
     }
 
-    fn own_log_end(&self) -> LogEnd {
+    fn own_log_end(&self) -> RaftLogEnd {
         let log = &self.raw.raft.raft_log;
-        LogEnd { term: log.last_term(), index: log.last_index() }
+        RaftLogEnd { term: log.last_term(), index: log.last_index() }
     }
 }

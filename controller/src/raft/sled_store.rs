@@ -6,7 +6,7 @@
 //!     00000000000000000042-0000000003.checkpoint    snapshot of index 42, term 3
 //!     durable                              the last entry that is known to be durable
 //!     origin                               detects that this folder is a copy
-//!     reserve                              space for a start, and for what frees space, on a full disk
+//!     reserve                              space for startup and for deletions on a full disk
 //! ```
 //!
 //! Keys of the sled tree (integers are big-endian, so that keys sort numerically):
@@ -41,7 +41,7 @@ mod origin;
 mod values;
 
 use self::files::{DurableMark, SnapshotFiles, sync_dir};
-use self::values::{Key, PIECE_SIZE_MAX};
+use self::values::{PIECE_SIZE_MAX, StoreKey};
 
 /// The name of the metadata directory. Kafka 4.x ignores partition directories of its metadata topic, so it can still
 /// start on a log directory that contains this one.
@@ -93,17 +93,17 @@ impl SledStore {
     /// # Errors
     /// [`StoreError`] if the store is corrupt, has a newer format or cannot be accessed.
     pub fn open(metadata_log_dir: &Path) -> Result<SledStore, StoreError> {
-        Self::open_folder(metadata_log_dir, METADATA_DIR)
+        Self::open_dir(metadata_log_dir, METADATA_DIR)
     }
 
     /// Like [`SledStore::open`], with a different directory name.
-    pub(crate) fn open_folder(
+    pub(crate) fn open_dir(
         metadata_log_dir: &Path,
-        folder: &str,
+        dir_name: &str,
     ) -> Result<SledStore, StoreError> {
-        let path = metadata_log_dir.join(folder);
+        let path = metadata_log_dir.join(dir_name);
         files::create_private(&path).map_err(files::io("create", &path))?;
-        files::make_room(&path, SPARE_BYTES);
+        files::release_reserve_if_low(&path, SPARE_BYTES);
         let durable = DurableMark::open(&path)?;
         let snapshots = Arc::new(SnapshotFiles::open(&path)?);
         let unfinished = !durable.exists() && snapshots.newest().is_none();
@@ -133,10 +133,10 @@ impl SledStore {
             has_reserve: false,
             is_restored: false,
         };
-        let nothing_yet = store.durable.at().index == 0
+        let is_empty = store.durable.at().index == 0
             && store.snapshots.newest().is_none()
             && store.tree.is_empty();
-        if nothing_yet {
+        if is_empty {
             store.format(metadata_log_dir)?;
         } else {
             store.load()?;
@@ -150,7 +150,7 @@ impl SledStore {
     /// acknowledged and the store may be incomplete.
     fn format(&mut self, metadata_log_dir: &Path) -> Result<(), StoreError> {
         let mut batch = sled::Batch::default();
-        values::put(&mut batch, &Key::Format, &FORMAT.to_le_bytes());
+        values::put(&mut batch, &StoreKey::Format, &FORMAT.to_le_bytes());
         // This is fsynced with the first entry.
         self.tree.apply_batch(batch).map_err(|source| self.sled_error(source))?;
         if self.durable.exists() {
@@ -167,7 +167,7 @@ impl SledStore {
 
     /// Loads and validates the whole store.
     fn load(&mut self) -> Result<(), StoreError> {
-        let format = self.get(&Key::Format)?.and_then(|value| value.try_into().ok());
+        let format = self.get(&StoreKey::Format)?.and_then(|value| value.try_into().ok());
         match format.map(u32::from_le_bytes) {
             Some(FORMAT) => {}
             Some(found) if found > FORMAT => {
@@ -176,13 +176,13 @@ impl SledStore {
             }
             Some(_) | None => return Err(self.corrupt("the format version is missing".to_owned())),
         }
-        if let Some(value) = self.get(&Key::HardState)? {
+        if let Some(value) = self.get(&StoreKey::HardState)? {
             let fields = values::numbers::<3>(&value);
             let [term, vote, commit] = fields
                 .ok_or_else(|| self.corrupt("the hard state has an invalid size".to_owned()))?;
             self.hard_state = HardState { term, vote, commit, ..HardState::default() };
         }
-        if let Some(value) = self.get(&Key::Truncated)? {
+        if let Some(value) = self.get(&StoreKey::Truncated)? {
             let fields = values::numbers::<2>(&value);
             let [index, term] = fields.ok_or_else(|| {
                 self.corrupt("the log start position has an invalid size".to_owned())
@@ -190,7 +190,7 @@ impl SledStore {
             self.truncated = LogPosition { index, term };
         }
         self.load_entries()?;
-        self.meet_snapshot()?;
+        self.reconcile_with_snapshot()?;
         let (durable, last) = (self.durable.at(), self.last());
         if durable.index > last.index {
             return Err(self.corrupt(format!(
@@ -207,7 +207,7 @@ impl SledStore {
         let mut parts = 0;
         for item in self.tree.scan_prefix([values::ENTRY_PREFIX]) {
             let (key, value) = item.map_err(|source| self.sled_error(source))?;
-            let value = values::checked(&key, &value).map_err(|what| self.corrupt(what))?;
+            let value = values::checked(&key, &value).map_err(|reason| self.corrupt(reason))?;
             let (index, part) = values::entry_key(&key)
                 .ok_or_else(|| self.corrupt("an entry has an invalid key".to_owned()))?;
             let (entry_parts, term, _) = values::piece(value)
@@ -233,7 +233,7 @@ impl SledStore {
 
     /// Checks that there is no gap between the snapshot and the log. A snapshot ahead of the log came from the leader
     /// and its installation was interrupted, so this completes it.
-    fn meet_snapshot(&mut self) -> Result<(), StoreError> {
+    fn reconcile_with_snapshot(&mut self) -> Result<(), StoreError> {
         let newest = self.snapshots.newest();
         let snapshot = newest.unwrap_or_default();
         if snapshot.index < self.truncated.index {
@@ -243,18 +243,18 @@ impl SledStore {
             )));
         }
         if newest.is_some() && self.term(snapshot.index) != Some(snapshot.term) {
-            self.replace_log_by(snapshot)?;
+            self.reset_log_to(snapshot)?;
         }
         Ok(())
     }
 
-    fn replace_log_by(&mut self, snapshot: LogPosition) -> Result<(), StoreError> {
+    fn reset_log_to(&mut self, snapshot: LogPosition) -> Result<(), StoreError> {
         self.durable.lower(snapshot)?;
         let mut batch = sled::Batch::default();
         for (index, pieces) in (self.truncated.index + 1..).zip(&self.pieces) {
             values::remove_entry(&mut batch, index, *pieces);
         }
-        values::put(&mut batch, &Key::Truncated, &values::position(snapshot));
+        values::put(&mut batch, &StoreKey::Truncated, &values::position(snapshot));
         self.write(batch)?;
         self.truncated = snapshot;
         self.terms.clear();
@@ -264,7 +264,7 @@ impl SledStore {
 
     /// Removes the entries up to and including `index`. This is not fsynced: after a crash the entries reappear, and a
     /// snapshot covers them.
-    fn drop_front(&mut self, index: u64) -> Result<(), StoreError> {
+    fn truncate_prefix(&mut self, index: u64) -> Result<(), StoreError> {
         let dropped = usize::try_from(index - self.truncated.index).unwrap_or(usize::MAX);
         let term = self.term(index).unwrap_or_default();
         let truncated = LogPosition { index, term };
@@ -272,7 +272,7 @@ impl SledStore {
         for (index, pieces) in (self.truncated.index + 1..).zip(&self.pieces[..dropped]) {
             values::remove_entry(&mut batch, index, *pieces);
         }
-        values::put(&mut batch, &Key::Truncated, &values::position(truncated));
+        values::put(&mut batch, &StoreKey::Truncated, &values::position(truncated));
         self.tree.apply_batch(batch).map_err(|source| self.sled_error(source))?;
         self.terms.drain(..dropped);
         self.pieces.drain(..dropped);
@@ -280,11 +280,11 @@ impl SledStore {
         Ok(())
     }
 
-    fn get(&self, key: &Key) -> Result<Option<Vec<u8>>, StoreError> {
+    fn get(&self, key: &StoreKey) -> Result<Option<Vec<u8>>, StoreError> {
         let key = key.bytes();
         let value = self.tree.get(&key).map_err(|source| self.sled_error(source))?;
         let Some(value) = value else { return Ok(None) };
-        let value = values::checked(&key, &value).map_err(|what| self.corrupt(what))?;
+        let value = values::checked(&key, &value).map_err(|reason| self.corrupt(reason))?;
         Ok(Some(value.to_vec()))
     }
 
@@ -307,20 +307,20 @@ impl SledStore {
         let mut content = Vec::new();
         for part in 0..pieces {
             let missing = || self.corrupt(format!("entry {index} has no part {part}"));
-            let value = self.get(&Key::Entry { index, part })?.ok_or_else(missing)?;
+            let value = self.get(&StoreKey::Entry { index, part })?.ok_or_else(missing)?;
             let (_, term, piece) = values::piece(&value).ok_or_else(missing)?;
             at.term = term;
             content.extend_from_slice(piece);
         }
-        Ok(store::entry_of(at, content))
+        Ok(store::entry_from_content(at, content))
     }
 
     fn sled_error(&self, source: sled::Error) -> StoreError {
         sled_error(&self.path, source)
     }
 
-    fn corrupt(&self, what: String) -> StoreError {
-        StoreError::Corrupt { path: self.path.clone(), what }
+    fn corrupt(&self, reason: String) -> StoreError {
+        StoreError::Corrupt { path: self.path.clone(), reason }
     }
 }
 
@@ -398,7 +398,11 @@ impl RaftStore for SledStore {
         }
         if let Some(hard_state) = hard_state {
             let HardState { term, vote, commit, .. } = hard_state;
-            values::put(&mut batch, &Key::HardState, &values::bytes_of([*term, *vote, *commit]));
+            values::put(
+                &mut batch,
+                &StoreKey::HardState,
+                &values::bytes_of([*term, *vote, *commit]),
+            );
         }
         self.write(batch)?;
         self.terms.truncate(kept);
@@ -428,14 +432,14 @@ impl RaftStore for SledStore {
         }
         while self.truncated.index < index {
             let end = index.min(self.truncated.index + ENTRIES_PER_COMPACTION);
-            self.drop_front(end)?;
+            self.truncate_prefix(end)?;
         }
         self.snapshots.remove_older()
     }
 
     fn install_snapshot(&mut self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError> {
         self.snapshots.write(at, bytes)?;
-        self.replace_log_by(at)?;
+        self.reset_log_to(at)?;
         self.snapshots.remove_older()
     }
 
@@ -449,7 +453,7 @@ impl RaftStore for SledStore {
         Ok(())
     }
 
-    fn has_room(&mut self, bytes: usize, may_use_reserve: bool) -> bool {
+    fn has_space(&mut self, bytes: usize, may_use_reserve: bool) -> bool {
         let has_free = |needed| files::free_bytes(&self.path).is_none_or(|free| free >= needed);
         if has_free(ORDINARY_SPARE_BYTES + bytes as u64) {
             // Recreate the reserve if it was released while the disk was full.
@@ -464,7 +468,7 @@ impl RaftStore for SledStore {
             return true;
         }
         self.has_reserve = false;
-        files::give_up_reserve(&self.path);
+        files::release_reserve(&self.path);
         files::can_allocate(&self.path, needed)
     }
 }
@@ -489,7 +493,7 @@ fn open_sled(path: &Path) -> Result<sled::Db, StoreError> {
 /// exited. The log directory's lock excludes other processes.
 fn try_open_sled(sled_dir: &Path) -> sled::Result<sled::Db> {
     const ATTEMPTS: u32 = 100;
-    const PAUSE: Duration = Duration::from_millis(20);
+    const RETRY_BACKOFF: Duration = Duration::from_millis(20);
     let mut attempt = 1;
     loop {
         let config =
@@ -501,7 +505,7 @@ fn try_open_sled(sled_dir: &Path) -> sled::Result<sled::Db> {
             Err(sled::Error::Io(error))
                 if attempt < ATTEMPTS && error.to_string().contains("could not acquire lock") =>
             {
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(RETRY_BACKOFF);
                 attempt += 1;
             }
             opened => return opened,
@@ -514,7 +518,7 @@ fn sled_error(path: &Path, source: sled::Error) -> StoreError {
     match source {
         sled::Error::Io(source) => StoreError::Io { action: "use", path, source },
         sled::Error::Corruption { .. } | sled::Error::ReportableBug(_) => {
-            StoreError::Corrupt { path, what: source.to_string() }
+            StoreError::Corrupt { path, reason: source.to_string() }
         }
         source => StoreError::Sled { path, source },
     }

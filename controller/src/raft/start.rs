@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::node::{NodeError, check_cluster, replay_entry};
+use super::node::{RaftNodeError, check_cluster, replay_entry};
 use super::snapshot;
 use super::store::RaftStore;
 use crate::config::ControllerConfig;
@@ -19,7 +19,7 @@ const FIRST: LogPosition = LogPosition { index: 1, term: 1 };
 pub(super) fn start_image(
     store: &mut dyn RaftStore,
     config: &ControllerConfig,
-) -> Result<(MetadataImage, u64), NodeError> {
+) -> Result<(MetadataImage, u64), RaftNodeError> {
     let newest = store.read_snapshot()?;
     let bytes = newest.as_ref().map_or(0, |(_, bytes)| bytes.len() as u64);
     let image = match newest {
@@ -29,36 +29,36 @@ pub(super) fn start_image(
             store.compact(at, config.entries_kept(&image.voters))?;
             image
         }
-        None if store.last().index == 0 && config.voters.contains(&config.me) => {
+        None if store.last().index == 0 && config.voters.contains(&config.local) => {
             let image = MetadataImage {
                 cluster_id: config.cluster_id.clone(),
-                voters: Arc::new(VoterSet::of(config.voters.clone())),
+                voters: Arc::new(VoterSet::new(config.voters.clone())),
                 ..MetadataImage::default()
             };
             return install(store, image, FIRST);
         }
         None => MetadataImage::default(),
     };
-    if !is_mine_alone(&image.voters, config) || store.last().index == 0 {
+    if !needs_sole_voter_rewrite(&image.voters, config) || store.last().index == 0 {
         return Ok((image, bytes));
     }
     let mut image = replay_all(store)?;
-    if !is_mine_alone(&image.voters, config) {
+    if !needs_sole_voter_rewrite(&image.voters, config) {
         return Ok((image, bytes));
     }
     check_cluster(&image, config)?;
-    image.voters = Arc::new(VoterSet::of(vec![config.me]));
+    image.voters = Arc::new(VoterSet::new(vec![config.local]));
     let at = image.last_applied;
     install(store, image, at)
 }
 
 /// Returns whether the voter set must be rewritten to this node alone: either an earlier single-node release wrote the
 /// metadata without voters, or the sole voter has a new directory ID, which affects no other node.
-fn is_mine_alone(stored: &VoterSet, config: &ControllerConfig) -> bool {
+fn needs_sole_voter_rewrite(stored: &VoterSet, config: &ControllerConfig) -> bool {
     let mut members = stored.members();
     match (members.next(), members.next()) {
         (None, _) => true,
-        (Some(only), None) => only.node_id == config.me.node_id && *only != config.me,
+        (Some(only), None) => only.node_id == config.local.node_id && *only != config.local,
         (Some(_), Some(_)) => false,
     }
 }
@@ -67,7 +67,7 @@ pub(super) fn install(
     store: &mut dyn RaftStore,
     mut image: MetadataImage,
     at: LogPosition,
-) -> Result<(MetadataImage, u64), NodeError> {
+) -> Result<(MetadataImage, u64), RaftNodeError> {
     image.last_applied = at;
     let bytes = snapshot::encode(&image);
     store.install_snapshot(at, &bytes)?;
@@ -76,9 +76,9 @@ pub(super) fn install(
 
 /// Returns an image that identifies the cluster, or `None` if the node has no metadata. It may be stale, because the
 /// cluster ID never changes.
-pub(crate) fn newest_with_cluster(
+pub(crate) fn image_with_cluster_id(
     store: &dyn RaftStore,
-) -> Result<Option<MetadataImage>, NodeError> {
+) -> Result<Option<MetadataImage>, RaftNodeError> {
     if let Some((_, bytes)) = store.read_snapshot()? {
         return Ok(Some(snapshot::decode(&bytes)?));
     }
@@ -88,7 +88,7 @@ pub(crate) fn newest_with_cluster(
 }
 
 /// Returns the image after replaying the whole log, which is fully committed on a sole voter.
-pub(super) fn replay_all(store: &dyn RaftStore) -> Result<MetadataImage, NodeError> {
+pub(super) fn replay_all(store: &dyn RaftStore) -> Result<MetadataImage, RaftNodeError> {
     let mut image = match store.read_snapshot()? {
         Some((_, bytes)) => snapshot::decode(&bytes)?,
         None => MetadataImage::default(),

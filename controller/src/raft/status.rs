@@ -2,14 +2,14 @@
 
 use raft::StateRole;
 
-use super::node::Node;
-use crate::command::Outcome;
+use super::node::RaftNode;
+use crate::command::CommandOutcome;
 use crate::error::ControllerError;
 use crate::image::voters::Voter;
 use crate::publisher::Reply;
 use crate::status::{QuorumStatus, VoterStatus};
 
-impl Node {
+impl RaftNode {
     /// Returns this node's view of the quorum.
     pub fn quorum_status(&self) -> QuorumStatus {
         let raft = &self.raw.raft;
@@ -18,7 +18,7 @@ impl Node {
             node_id: voter.node_id,
             directory_id: voter.directory_id,
             log_end_offset: self.log_end(voter),
-            silent_ms: self.silent_ms(voter),
+            silent_ms: self.ms_since_contact(voter),
         };
         QuorumStatus {
             leader: self.leader(),
@@ -29,12 +29,12 @@ impl Node {
         }
     }
 
-    fn silent_ms(&self, voter: &Voter) -> Option<i64> {
+    fn ms_since_contact(&self, voter: &Voter) -> Option<i64> {
         if self.raw.raft.state != StateRole::Leader {
             return None;
         }
         // The leader is always in contact with itself.
-        if voter == self.me() { Some(0) } else { self.contacts.silent_ms(voter) }
+        if voter == self.local_voter() { Some(0) } else { self.contacts.ms_since_contact(voter) }
     }
 
     /// Replies with the state of the quorum. Only the leader knows the progress of all members.
@@ -42,12 +42,12 @@ impl Node {
         if !self.is_ready() {
             return reply(Err(ControllerError::NotController { leader: self.leader() }));
         }
-        self.answered.push((reply, Outcome::DescribeQuorum(self.quorum_status())));
+        self.replies.push((reply, CommandOutcome::DescribeQuorum(self.quorum_status())));
     }
 
     fn log_end(&self, voter: &Voter) -> Option<i64> {
         let raft = &self.raw.raft;
-        if voter == self.me() {
+        if voter == self.local_voter() {
             return Some(end_offset(raft.raft_log.last_index()));
         }
         let leads = raft.state == StateRole::Leader;

@@ -26,8 +26,8 @@ pub enum StoreError {
     Io { action: &'static str, path: PathBuf, source: io::Error },
     #[error("the metadata store {} failed: {source}", path.display())]
     Sled { path: PathBuf, source: sled::Error },
-    #[error("the metadata in {} is corrupt: {what}", path.display())]
-    Corrupt { path: PathBuf, what: String },
+    #[error("the metadata in {} is corrupt: {reason}", path.display())]
+    Corrupt { path: PathBuf, reason: String },
     #[error(
         "the metadata in {} has format {found}, written by a newer release; this one reads up to \
          format {known}", path.display()
@@ -37,7 +37,7 @@ pub enum StoreError {
 
 impl StoreError {
     /// Rewrites the error's path from a temporary `copy` of the store to the `original`.
-    pub(crate) fn of_original(mut self, original: &Path, copy: &Path) -> Self {
+    pub(crate) fn with_original_path(mut self, original: &Path, copy: &Path) -> Self {
         let (Self::Io { path, .. }
         | Self::Sled { path, .. }
         | Self::Corrupt { path, .. }
@@ -94,7 +94,7 @@ pub trait RaftStore: Send + std::fmt::Debug {
     fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError>;
 
     /// Returns whether the disk has space for `bytes` plus a margin. The margin is smaller with `may_use_reserve`.
-    fn has_room(&mut self, bytes: usize, may_use_reserve: bool) -> bool;
+    fn has_space(&mut self, bytes: usize, may_use_reserve: bool) -> bool;
 }
 
 /// Writes snapshots. Only one thread uses it at a time.
@@ -110,7 +110,7 @@ pub(crate) fn content(entry: &Entry) -> &Bytes {
 }
 
 /// Rebuilds an entry from its position and content.
-pub(crate) fn entry_of(at: LogPosition, content: Vec<u8>) -> Entry {
+pub(crate) fn entry_from_content(at: LogPosition, content: Vec<u8>) -> Entry {
     let mut entry = Entry { index: at.index, term: at.term, ..Entry::default() };
     if encoding::is_voters_entry(&content) {
         entry.set_entry_type(EntryType::EntryConfChangeV2);
@@ -233,7 +233,7 @@ impl Storage for RaftStorage {
         if let Some(entries) = self.recent_entries(low, high, bytes_max) {
             return Ok(entries);
         }
-        self.store.entries(low, high, bytes_max).map_err(other)
+        self.store.entries(low, high, bytes_max).map_err(to_raft_error)
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
@@ -253,13 +253,13 @@ impl Storage for RaftStorage {
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<Snapshot> {
         if !self.needs_newer_snapshot.get()
-            && let Some((at, bytes)) = self.store.read_snapshot().map_err(other)?
+            && let Some((at, bytes)) = self.store.read_snapshot().map_err(to_raft_error)?
             && at.index >= request_index
         {
             let image =
                 snapshot::decode(&bytes).map_err(|error| StorageError::Other(error.into()))?;
             if image.voters.members().any(|member| member.raft_id() == to) {
-                return Ok(snapshot_of(at, bytes.into(), &image.voters));
+                return Ok(raft_snapshot(at, bytes.into(), &image.voters));
             }
         }
         self.needs_newer_snapshot.set(true);
@@ -268,7 +268,7 @@ impl Storage for RaftStorage {
 }
 
 /// Builds a snapshot in the raft crate's format.
-pub(super) fn snapshot_of(at: LogPosition, data: Bytes, members: &VoterSet) -> Snapshot {
+pub(super) fn raft_snapshot(at: LogPosition, data: Bytes, members: &VoterSet) -> Snapshot {
     let mut snapshot = Snapshot { data, ..Snapshot::default() };
     let metadata = snapshot.mut_metadata();
     metadata.index = at.index;
@@ -277,6 +277,6 @@ pub(super) fn snapshot_of(at: LogPosition, data: Bytes, members: &VoterSet) -> S
     snapshot
 }
 
-fn other(error: StoreError) -> raft::Error {
+fn to_raft_error(error: StoreError) -> raft::Error {
     StorageError::Other(Box::new(error)).into()
 }

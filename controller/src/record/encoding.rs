@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use protocol_codec::Uuid;
 
-use super::wire::{Reader, WireError, Writer};
+use super::wire::{FieldReader, FieldWriter, WireError};
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
 use crate::image::configs::{ConfigResource, ConfigResourceType};
-use crate::image::controllers::{ControllerEndpoint, ControllerRegistration, Standing};
+use crate::image::controllers::{ControllerEndpoint, ControllerRegistration, VoterOverride};
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::topics::PartitionRegistration;
 use crate::image::voters::{Voter, VoterSet};
@@ -79,9 +79,9 @@ pub enum RecordError {
     #[error("a record has the unknown config resource type {0}")]
     UnknownResourceType(i8),
     #[error("a controller registration has the unknown voter override {0}")]
-    UnknownStanding(u8),
+    UnknownVoterOverride(u8),
     #[error("a record is corrupt: {0}")]
-    Damaged(#[from] WireError),
+    Corrupt(#[from] WireError),
 }
 
 impl RecordError {
@@ -105,7 +105,7 @@ pub fn encode_entry<'a>(records: impl IntoIterator<Item = &'a MetadataRecord>) -
 /// # Errors
 /// [`RecordError`] if the entry is corrupt or requires a newer release.
 pub fn decode_entry(bytes: &[u8]) -> Result<Vec<MetadataRecord>, RecordError> {
-    let mut reader = Reader::new(bytes, "an entry");
+    let mut reader = FieldReader::new(bytes, "an entry");
     match reader.u8()? {
         ENTRY_FORMAT => {}
         other => return Err(RecordError::NewerEntry(other)),
@@ -127,7 +127,7 @@ pub(crate) fn is_voters_entry(bytes: &[u8]) -> bool {
 
 /// Decodes the quorum members from a voter change entry.
 pub(crate) fn decode_voters_entry(bytes: &[u8]) -> Result<Arc<VoterSet>, RecordError> {
-    let mut reader = Reader::new(bytes, "an entry");
+    let mut reader = FieldReader::new(bytes, "an entry");
     match reader.u8()? {
         VOTERS_ENTRY_FORMAT => {}
         other => return Err(RecordError::NewerEntry(other)),
@@ -141,9 +141,9 @@ pub(crate) fn decode_voters_entry(bytes: &[u8]) -> Result<Arc<VoterSet>, RecordE
 /// Appends one record to a sequence of records.
 pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
     let start = out.len();
-    let readable_from = if may_be_left_out(record) { 0 } else { RECORD_VERSION };
+    let readable_from = if is_skippable(record) { 0 } else { RECORD_VERSION };
     out.extend_from_slice(&[kind_of(record), RECORD_VERSION, readable_from, 0, 0, 0, 0]);
-    encode_body(record, &mut Writer(out));
+    encode_body(record, &mut FieldWriter(out));
     let length = out.len() - start - RECORD_HEADER_SIZE;
     let length = u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes();
     out[start + 3..start + RECORD_HEADER_SIZE].copy_from_slice(&length);
@@ -151,10 +151,10 @@ pub(crate) fn encode_record(record: &MetadataRecord, out: &mut Vec<u8>) {
 
 /// Decodes a sequence of records that has no format byte.
 pub(crate) fn decode_record_sequence(bytes: &[u8]) -> Result<Vec<MetadataRecord>, RecordError> {
-    decode_records(Reader::new(bytes, "a sequence of records"))
+    decode_records(FieldReader::new(bytes, "a sequence of records"))
 }
 
-fn decode_records(mut reader: Reader<'_>) -> Result<Vec<MetadataRecord>, RecordError> {
+fn decode_records(mut reader: FieldReader<'_>) -> Result<Vec<MetadataRecord>, RecordError> {
     let mut records = Vec::new();
     while reader.remaining() > 0 {
         records.extend(decode_record(&mut reader)?);
@@ -163,12 +163,12 @@ fn decode_records(mut reader: Reader<'_>) -> Result<Vec<MetadataRecord>, RecordE
 }
 
 /// Decodes one record. Returns `None` for a skippable record from a newer release.
-fn decode_record(reader: &mut Reader<'_>) -> Result<Option<MetadataRecord>, RecordError> {
+fn decode_record(reader: &mut FieldReader<'_>) -> Result<Option<MetadataRecord>, RecordError> {
     let kind = reader.u8()?;
     let version = reader.u8()?;
     let readable_from = reader.u8()?;
     let length = reader.u32()? as usize;
-    let mut body = Reader::new(reader.take(length)?, "a record");
+    let mut body = FieldReader::new(reader.take(length)?, "a record");
 
     let known = if (CLUSTER_ID..=LAST_KIND).contains(&kind) { RECORD_VERSION } else { 0 };
     if readable_from > known {
@@ -183,7 +183,7 @@ fn decode_record(reader: &mut Reader<'_>) -> Result<Option<MetadataRecord>, Reco
 
 /// Returns whether an older release may skip the record. A release without voter sets assumes a sole voter, which is
 /// correct if there is one member. A release that skips `DeletedTopic` only keeps logs that it could delete.
-fn may_be_left_out(record: &MetadataRecord) -> bool {
+fn is_skippable(record: &MetadataRecord) -> bool {
     matches!(record, MetadataRecord::Voters(set) if set.members().count() == 1)
         || matches!(record, MetadataRecord::DeletedTopic { .. })
 }
@@ -214,7 +214,7 @@ fn kind_of(record: &MetadataRecord) -> u8 {
     }
 }
 
-fn encode_body(record: &MetadataRecord, w: &mut Writer<'_>) {
+fn encode_body(record: &MetadataRecord, w: &mut FieldWriter<'_>) {
     match record {
         MetadataRecord::ClusterId { cluster_id } => w.string(cluster_id),
         MetadataRecord::Voters(set) => {
@@ -240,7 +240,7 @@ fn encode_body(record: &MetadataRecord, w: &mut Writer<'_>) {
             w.i64(change.broker_epoch);
             w.option(change.fenced.as_ref(), |w, fenced| w.bool(*fenced));
             w.option(change.in_controlled_shutdown.as_ref(), |w, flag| w.bool(*flag));
-            w.option(change.log_dirs.as_ref(), |w, dirs| w.array(dirs, Writer::uuid));
+            w.option(change.log_dirs.as_ref(), |w, dirs| w.array(dirs, FieldWriter::uuid));
         }
         MetadataRecord::Topic { name, topic_id } => {
             w.string(name);
@@ -284,7 +284,7 @@ fn encode_body(record: &MetadataRecord, w: &mut Writer<'_>) {
 }
 
 /// Decodes a record body. Returns `None` for an unknown kind.
-fn decode_body(kind: u8, r: &mut Reader<'_>) -> Result<Option<MetadataRecord>, RecordError> {
+fn decode_body(kind: u8, r: &mut FieldReader<'_>) -> Result<Option<MetadataRecord>, RecordError> {
     Ok(Some(match kind {
         CLUSTER_ID => MetadataRecord::ClusterId { cluster_id: r.string()? },
         VOTERS => MetadataRecord::Voters(Arc::new(VoterSet {
@@ -302,9 +302,9 @@ fn decode_body(kind: u8, r: &mut Reader<'_>) -> Result<Option<MetadataRecord>, R
             MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
                 broker_id: r.i32()?,
                 broker_epoch: r.i64()?,
-                fenced: r.option(Reader::bool)?,
-                in_controlled_shutdown: r.option(Reader::bool)?,
-                log_dirs: r.option(|r| r.array(16, Reader::uuid))?,
+                fenced: r.option(FieldReader::bool)?,
+                in_controlled_shutdown: r.option(FieldReader::bool)?,
+                log_dirs: r.option(|r| r.array(16, FieldReader::uuid))?,
             })
         }
         TOPIC => MetadataRecord::Topic { name: r.string()?, topic_id: r.uuid()? },
@@ -323,7 +323,7 @@ fn decode_body(kind: u8, r: &mut Reader<'_>) -> Result<Option<MetadataRecord>, R
             MetadataRecord::Config {
                 resource: ConfigResource { kind, name: r.string()? },
                 name: r.string()?,
-                value: r.option(Reader::string)?,
+                value: r.option(FieldReader::string)?,
             }
         }
         PRODUCER_IDS => MetadataRecord::ProducerIds {
@@ -340,7 +340,7 @@ fn decode_body(kind: u8, r: &mut Reader<'_>) -> Result<Option<MetadataRecord>, R
         CLIENT_QUOTA => MetadataRecord::ClientQuota {
             entity: security::decode_quota_entity(r)?,
             key: r.string()?,
-            value: r.option(Reader::f64)?,
+            value: r.option(FieldReader::f64)?,
         },
         DELEGATION_TOKEN => MetadataRecord::DelegationToken(security::decode_token(r)?),
         REMOVE_DELEGATION_TOKEN => MetadataRecord::RemoveDelegationToken { token_id: r.string()? },
@@ -348,7 +348,7 @@ fn decode_body(kind: u8, r: &mut Reader<'_>) -> Result<Option<MetadataRecord>, R
     }))
 }
 
-fn encode_broker(broker: &BrokerRegistration, w: &mut Writer<'_>) {
+fn encode_broker(broker: &BrokerRegistration, w: &mut FieldWriter<'_>) {
     w.i32(broker.id);
     w.i64(broker.epoch);
     w.uuid(&broker.incarnation_id);
@@ -366,10 +366,10 @@ fn encode_broker(broker: &BrokerRegistration, w: &mut Writer<'_>) {
     w.option(broker.rack.as_ref(), |w, rack| w.string(rack));
     w.bool(broker.fenced);
     w.bool(broker.in_controlled_shutdown);
-    w.array(&broker.log_dirs, Writer::uuid);
+    w.array(&broker.log_dirs, FieldWriter::uuid);
 }
 
-fn decode_broker(r: &mut Reader<'_>) -> Result<BrokerRegistration, WireError> {
+fn decode_broker(r: &mut FieldReader<'_>) -> Result<BrokerRegistration, WireError> {
     Ok(BrokerRegistration {
         id: r.i32()?,
         epoch: r.i64()?,
@@ -389,56 +389,56 @@ fn decode_broker(r: &mut Reader<'_>) -> Result<BrokerRegistration, WireError> {
                 max_supported: r.i16()?,
             })
         })?,
-        rack: r.option(Reader::string)?,
+        rack: r.option(FieldReader::string)?,
         fenced: r.bool()?,
         in_controlled_shutdown: r.bool()?,
-        log_dirs: r.array(16, Reader::uuid)?,
+        log_dirs: r.array(16, FieldReader::uuid)?,
     })
 }
 
-fn read_voters(r: &mut Reader<'_>) -> Result<Vec<Voter>, WireError> {
+fn read_voters(r: &mut FieldReader<'_>) -> Result<Vec<Voter>, WireError> {
     r.array(20, |r| Ok(Voter { node_id: r.i32()?, directory_id: r.uuid()? }))
 }
 
-fn encode_controller(controller: &ControllerRegistration, w: &mut Writer<'_>) {
+fn encode_controller(controller: &ControllerRegistration, w: &mut FieldWriter<'_>) {
     w.i32(controller.id);
     w.option(controller.endpoint.as_ref(), |w, endpoint| {
         w.string(&endpoint.host);
         w.u16(endpoint.port);
     });
-    let (standing, directory_id) = match controller.standing {
-        Standing::AsListed => (0, Uuid::ZERO),
-        Standing::Added(directory_id) => (1, directory_id),
-        Standing::Removed(directory_id) => (2, directory_id),
+    let (voter_override, directory_id) = match controller.voter_override {
+        VoterOverride::AsConfigured => (0, Uuid::ZERO),
+        VoterOverride::Added(directory_id) => (1, directory_id),
+        VoterOverride::Removed(directory_id) => (2, directory_id),
     };
-    w.u8(standing);
+    w.u8(voter_override);
     w.uuid(&directory_id);
 }
 
-fn decode_controller(r: &mut Reader<'_>) -> Result<ControllerRegistration, RecordError> {
+fn decode_controller(r: &mut FieldReader<'_>) -> Result<ControllerRegistration, RecordError> {
     Ok(ControllerRegistration {
         id: r.i32()?,
         endpoint: r.option(|r| Ok(ControllerEndpoint { host: r.string()?, port: r.u16()? }))?,
-        standing: match (r.u8()?, r.uuid()?) {
-            (0, _) => Standing::AsListed,
-            (1, directory_id) => Standing::Added(directory_id),
-            (2, directory_id) => Standing::Removed(directory_id),
-            (other, _) => return Err(RecordError::UnknownStanding(other)),
+        voter_override: match (r.u8()?, r.uuid()?) {
+            (0, _) => VoterOverride::AsConfigured,
+            (1, directory_id) => VoterOverride::Added(directory_id),
+            (2, directory_id) => VoterOverride::Removed(directory_id),
+            (other, _) => return Err(RecordError::UnknownVoterOverride(other)),
         },
     })
 }
 
-fn write_ids(w: &mut Writer<'_>, ids: &[i32]) {
+fn write_ids(w: &mut FieldWriter<'_>, ids: &[i32]) {
     w.array(ids, |w, id| w.i32(*id));
 }
 
-fn read_ids(r: &mut Reader<'_>) -> Result<Vec<i32>, WireError> {
-    r.array(4, Reader::i32)
+fn read_ids(r: &mut FieldReader<'_>) -> Result<Vec<i32>, WireError> {
+    r.array(4, FieldReader::i32)
 }
 
-fn encode_partition(partition: &PartitionRegistration, w: &mut Writer<'_>) {
+fn encode_partition(partition: &PartitionRegistration, w: &mut FieldWriter<'_>) {
     write_ids(w, &partition.replicas);
-    w.array(&partition.directories, Writer::uuid);
+    w.array(&partition.directories, FieldWriter::uuid);
     write_ids(w, &partition.isr);
     write_ids(w, &partition.removing_replicas);
     write_ids(w, &partition.adding_replicas);
@@ -450,10 +450,10 @@ fn encode_partition(partition: &PartitionRegistration, w: &mut Writer<'_>) {
     w.i32(partition.partition_epoch);
 }
 
-fn decode_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, WireError> {
+fn decode_partition(r: &mut FieldReader<'_>) -> Result<PartitionRegistration, WireError> {
     Ok(PartitionRegistration {
         replicas: read_ids(r)?,
-        directories: r.array(16, Reader::uuid)?,
+        directories: r.array(16, FieldReader::uuid)?,
         isr: read_ids(r)?,
         removing_replicas: read_ids(r)?,
         adding_replicas: read_ids(r)?,
@@ -466,8 +466,8 @@ fn decode_partition(r: &mut Reader<'_>) -> Result<PartitionRegistration, WireErr
     })
 }
 
-fn encode_partition_change(change: &PartitionChange, w: &mut Writer<'_>) {
-    fn ids(w: &mut Writer<'_>, ids: Option<&Vec<i32>>) {
+fn encode_partition_change(change: &PartitionChange, w: &mut FieldWriter<'_>) {
+    fn ids(w: &mut FieldWriter<'_>, ids: Option<&Vec<i32>>) {
         w.option(ids, |w, ids| write_ids(w, ids));
     }
     w.uuid(&change.topic_id);
@@ -478,22 +478,22 @@ fn encode_partition_change(change: &PartitionChange, w: &mut Writer<'_>) {
     ids(w, change.removing_replicas.as_ref());
     ids(w, change.adding_replicas.as_ref());
     w.option(change.leader_recovery_state.as_ref(), |w, state| w.i8(*state));
-    w.option(change.directories.as_ref(), |w, dirs| w.array(dirs, Writer::uuid));
+    w.option(change.directories.as_ref(), |w, dirs| w.array(dirs, FieldWriter::uuid));
     ids(w, change.eligible_leader_replicas.as_ref());
     ids(w, change.last_known_elr.as_ref());
 }
 
-fn decode_partition_change(r: &mut Reader<'_>) -> Result<PartitionChange, WireError> {
+fn decode_partition_change(r: &mut FieldReader<'_>) -> Result<PartitionChange, WireError> {
     Ok(PartitionChange {
         topic_id: r.uuid()?,
         partition_id: r.i32()?,
         isr: r.option(read_ids)?,
-        leader: r.option(Reader::i32)?,
+        leader: r.option(FieldReader::i32)?,
         replicas: r.option(read_ids)?,
         removing_replicas: r.option(read_ids)?,
         adding_replicas: r.option(read_ids)?,
-        leader_recovery_state: r.option(Reader::i8)?,
-        directories: r.option(|r| r.array(16, Reader::uuid))?,
+        leader_recovery_state: r.option(FieldReader::i8)?,
+        directories: r.option(|r| r.array(16, FieldReader::uuid))?,
         eligible_leader_replicas: r.option(read_ids)?,
         last_known_elr: r.option(read_ids)?,
     })

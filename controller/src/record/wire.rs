@@ -18,9 +18,9 @@ pub enum WireError {
 
 /// Appends fields to a buffer.
 #[derive(Debug)]
-pub(super) struct Writer<'a>(pub(super) &'a mut Vec<u8>);
+pub(super) struct FieldWriter<'a>(pub(super) &'a mut Vec<u8>);
 
-impl Writer<'_> {
+impl FieldWriter<'_> {
     pub(super) fn u8(&mut self, value: u8) {
         self.0.push(value);
     }
@@ -94,15 +94,15 @@ impl Writer<'_> {
 
 /// Reads fields from the front of a slice.
 #[derive(Debug)]
-pub(super) struct Reader<'a> {
+pub(super) struct FieldReader<'a> {
     bytes: &'a [u8],
     what: &'static str,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> FieldReader<'a> {
     /// Creates a reader. `what` describes the input in error messages.
     pub(super) fn new(bytes: &'a [u8], what: &'static str) -> Self {
-        Reader { bytes, what }
+        FieldReader { bytes, what }
     }
 
     pub(super) fn remaining(&self) -> usize {

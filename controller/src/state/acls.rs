@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, HashSet};
 use protocol_codec::{ErrorCode, Uuid};
 
 use super::random::SeededRandom;
-use super::{Context, RECORDS_PER_USER_OP_MAX};
+use super::{DecisionContext, RECORDS_PER_USER_OP_MAX};
 use crate::acl::{
     ALLOW, ANY, AclBinding, AclBindingFilter, DENY, HostPattern, LITERAL, OPERATIONS,
-    PATTERN_TYPES, PERMISSION_TYPES, PREFIXED, RESOURCE_TYPES, WILDCARD, word,
+    PATTERN_TYPES, PERMISSION_TYPES, PREFIXED, RESOURCE_TYPES, WILDCARD, code_name,
 };
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -17,7 +17,7 @@ use crate::image::record::MetadataRecord;
 use crate::image::security::AccessControlEntry;
 
 /// 4.4-IV1, the first `metadata.version` that supports CIDR ranges in ACL hosts.
-const METADATA_VERSION_OF_RANGES: i16 = 32;
+const METADATA_VERSION_CIDR: i16 = 32;
 
 /// The maximum number of filter-to-ACL comparisons per request, during which the controller is blocked. It takes a few
 /// tenths of a second, and allows a separate filter for each of 10,000 ACLs.
@@ -27,15 +27,16 @@ const COMPARISONS_MAX: usize = RECORDS_PER_USER_OP_MAX * RECORDS_PER_USER_OP_MAX
 pub(super) fn create(
     image: &MetadataImage,
     acls: &[AclBinding],
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<Result<(), ApiError>> {
     let mut random = SeededRandom::new(context.seed);
-    let mut known: HashSet<&AclBinding> = image.acls.iter().map(|entry| &entry.binding).collect();
+    let mut existing: HashSet<&AclBinding> =
+        image.acls.iter().map(|entry| &entry.binding).collect();
     let mut results = Vec::with_capacity(acls.len());
     for acl in acls {
         let result = check(image, acl);
-        if result.is_ok() && known.insert(acl) {
+        if result.is_ok() && existing.insert(acl) {
             let id = random.topic_id();
             let entry = AccessControlEntry { id, binding: acl.clone() };
             out.push(MetadataRecord::AccessControlEntry(entry));
@@ -53,19 +54,22 @@ pub(super) fn create(
 /// Validates an ACL with Kafka's checks, in the same order and with the same messages.
 fn check(image: &MetadataImage, acl: &AclBinding) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
-    let resource_type = word(RESOURCE_TYPES, acl.resource_type);
-    if resource_type == word(RESOURCE_TYPES, 0) || acl.resource_type == ANY {
+    let resource_type = code_name(RESOURCE_TYPES, acl.resource_type);
+    if resource_type == code_name(RESOURCE_TYPES, 0) || acl.resource_type == ANY {
         return invalid(format!("Invalid resourceType {resource_type}"));
     }
     if ![LITERAL, PREFIXED].contains(&acl.pattern_type) {
-        return invalid(format!("Invalid patternType {}", word(PATTERN_TYPES, acl.pattern_type)));
+        return invalid(format!(
+            "Invalid patternType {}",
+            code_name(PATTERN_TYPES, acl.pattern_type)
+        ));
     }
-    let operation = word(OPERATIONS, acl.operation);
-    if operation == word(OPERATIONS, 0) || acl.operation == ANY {
+    let operation = code_name(OPERATIONS, acl.operation);
+    if operation == code_name(OPERATIONS, 0) || acl.operation == ANY {
         return invalid(format!("Invalid operation {operation}"));
     }
     if ![DENY, ALLOW].contains(&acl.permission_type) {
-        let permission = word(PERMISSION_TYPES, acl.permission_type);
+        let permission = code_name(PERMISSION_TYPES, acl.permission_type);
         return invalid(format!("Invalid permissionType {permission}"));
     }
     if acl.resource_name.is_empty() {
@@ -89,14 +93,14 @@ fn check_host(image: &MetadataImage, host: &str) -> Result<(), ApiError> {
     if host == WILDCARD || !host.contains('/') {
         return Ok(());
     }
-    if image.features.level(METADATA_VERSION) < METADATA_VERSION_OF_RANGES {
+    if image.features.level(METADATA_VERSION) < METADATA_VERSION_CIDR {
         let message = "CIDR-based ACL host patterns require metadata version 4.4-IV1 or higher.";
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
-    let invalid = |why| format!("Invalid CIDR notation '{host}': {why}");
+    let invalid = |reason| format!("Invalid CIDR notation '{host}': {reason}");
     HostPattern::range(host)
         .map(drop)
-        .map_err(|why| ApiError::new(ErrorCode::InvalidRequest, invalid(why)))
+        .map_err(|reason| ApiError::new(ErrorCode::InvalidRequest, invalid(reason)))
 }
 
 /// Deletes ACLs and returns the matches of each filter, including those that another filter also matched.
@@ -105,41 +109,41 @@ pub(super) fn delete(
     filters: &[AclBindingFilter],
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<Result<Vec<AclBinding>, ApiError>> {
-    let refused = |message: String| {
+    let reject_all = |message: String| {
         let error = ApiError::new(ErrorCode::InvalidRequest, message);
         vec![Err(error); filters.len()]
     };
     let entries = image.acls.iter().count();
     if filters.len().saturating_mul(entries) > COMPARISONS_MAX {
         let count = filters.len();
-        return refused(format!("Too many filters for one request: {count} for {entries} acls"));
+        return reject_all(format!("Too many filters for one request: {count} for {entries} acls"));
     }
     let mut removed: BTreeSet<Uuid> = BTreeSet::new();
     let mut results = Vec::with_capacity(filters.len());
-    let mut named = 0;
+    let mut matched = 0;
     for filter in filters {
         if let Err(error) = check_filter(filter) {
             results.push(Err(error));
             continue;
         }
-        let found = image.acls.iter().filter(|entry| filter.matches(&entry.binding));
+        let matches = image.acls.iter().filter(|entry| filter.matches(&entry.binding));
         // An ACL that matches several filters counts once for each of them.
-        let found: Vec<_> = found.take(RECORDS_PER_USER_OP_MAX + 1 - named).collect();
-        named += found.len();
-        if named > RECORDS_PER_USER_OP_MAX {
-            return refused(format!(
+        let matches: Vec<_> = matches.take(RECORDS_PER_USER_OP_MAX + 1 - matched).collect();
+        matched += matches.len();
+        if matched > RECORDS_PER_USER_OP_MAX {
+            return reject_all(format!(
                 "Cannot remove more than {RECORDS_PER_USER_OP_MAX} acls in a single delete operation."
             ));
         }
-        removed.extend(found.iter().map(|entry| entry.id));
-        results.push(Ok(found.into_iter().map(|entry| entry.binding.clone()).collect()));
+        removed.extend(matches.iter().map(|entry| entry.id));
+        results.push(Ok(matches.into_iter().map(|entry| entry.binding.clone()).collect()));
     }
     out.extend(removed.into_iter().map(|id| MetadataRecord::RemoveAccessControlEntry { id }));
     results
 }
 
 fn check_filter(filter: &AclBindingFilter) -> Result<(), ApiError> {
-    let unknown = |what| Err(ApiError::new(ErrorCode::InvalidRequest, what));
+    let unknown = |message| Err(ApiError::new(ErrorCode::InvalidRequest, message));
     if filter.has_unknown_pattern() {
         return unknown("Unknown patternFilter.");
     }
@@ -157,21 +161,21 @@ mod tests {
     use crate::image::{LogPosition, apply};
 
     #[test]
-    fn ranges_wait_until_every_node_knows_them() {
+    fn cidr_hosts_require_metadata_version() {
         let checked = |level| {
             let name = METADATA_VERSION.into();
             let finalized = [MetadataRecord::FeatureLevel { name, level }];
             let image = apply(&MetadataImage::default(), LogPosition::default(), &finalized);
             check_host(&image.unwrap(), "10.0.0.0/8").map_err(|error| error.to_string())
         };
-        let refusal = "UnsupportedVersion: CIDR-based ACL host patterns require metadata version \
+        let expected = "UnsupportedVersion: CIDR-based ACL host patterns require metadata version \
                        4.4-IV1 or higher.";
-        assert_eq!(checked(31), Err(refusal.to_owned()));
+        assert_eq!(checked(31), Err(expected.to_owned()));
         assert_eq!(checked(32), Ok(()));
     }
 
     #[test]
-    fn one_request_finds_so_many_entries_in_all() {
+    fn delete_limits_matches_and_comparisons() {
         let binding = |number: usize| AclBinding {
             resource_type: 2,
             resource_name: number.to_string().into(),

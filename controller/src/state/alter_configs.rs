@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
 
-use super::limits::Usage;
-use super::{Context, RECORDS_PER_USER_OP_MAX, elections, topic_name};
+use super::limits::MetadataUsage;
+use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, elections, topic_name};
 use crate::command::{
     AlterConfigs, AlterConfigsResult, ConfigChange, ConfigOperation, ConfigOperations,
 };
@@ -21,23 +21,23 @@ const VALUE_LENGTH_MAX: usize = 32767;
 const VALUE_TOO_LONG: &str = "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.";
 
 /// The new value of each changed config. `None` removes the config.
-type Changes = BTreeMap<Arc<str>, Option<Arc<str>>>;
+type ConfigValueChanges = BTreeMap<Arc<str>, Option<Arc<str>>>;
 
 /// Returns the results in request order. Every occurrence of a duplicate resource is rejected.
 pub(super) fn decide(
     image: &MetadataImage,
     request: &AlterConfigs,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<AlterConfigsResult> {
-    let mut times: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&ConfigResource, usize> = BTreeMap::new();
     for change in &request.changes {
-        *times.entry(&change.resource).or_default() += 1;
+        *occurrences.entry(&change.resource).or_default() += 1;
     }
     let mut results = Vec::with_capacity(request.changes.len());
-    let mut usage = Usage::new(image, context);
+    let mut usage = MetadataUsage::new(image, context);
     for change in &request.changes {
-        let result = if times.get(&change.resource) == Some(&1) {
+        let result = if occurrences.get(&change.resource) == Some(&1) {
             let before = out.len();
             alter(image, change, context, out)
                 .and_then(|()| usage.try_add(&out[before..]))
@@ -50,14 +50,14 @@ pub(super) fn decide(
     if request.validate_only {
         out.clear();
     }
-    elections::follow_configs(image, context, out);
+    elections::apply_min_isr_change(image, context, out);
     results
 }
 
 fn alter(
     image: &MetadataImage,
     change: &ConfigChange,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     let resource = &change.resource;
@@ -65,7 +65,7 @@ fn alter(
     check_resource(resource)?;
     let existing: ConfigMap = image
         .configs
-        .of(resource)
+        .get(resource)
         .into_iter()
         .flatten()
         .map(|(name, value)| (name.clone(), value.clone()))
@@ -115,15 +115,15 @@ fn incremental_changes(
     resource: &ConfigResource,
     operations: &[(Arc<str>, ConfigOperation)],
     existing: &ConfigMap,
-    context: &Context<'_>,
-) -> Result<Changes, ApiError> {
-    let mut changes = Changes::new();
+    context: &DecisionContext<'_>,
+) -> Result<ConfigValueChanges, ApiError> {
+    let mut changes = ConfigValueChanges::new();
     for (name, operation) in operations {
         let value = match operation {
             ConfigOperation::Set(value) => value.clone(),
             ConfigOperation::Delete => None,
             ConfigOperation::Append(value) => {
-                let mut list = list_of(resource, name, "APPEND", existing, context)?;
+                let mut list = current_list(resource, name, "APPEND", existing, context)?;
                 let mut present: HashSet<String> = list.iter().cloned().collect();
                 for element in elements(value.as_ref()) {
                     if present.insert(element.to_owned()) {
@@ -133,15 +133,15 @@ fn incremental_changes(
                 Some(list.join(",").into())
             }
             ConfigOperation::Subtract(value) => {
-                let mut list = list_of(resource, name, "SUBTRACT", existing, context)?;
-                let mut gone: HashMap<&str, usize> = HashMap::new();
+                let mut list = current_list(resource, name, "SUBTRACT", existing, context)?;
+                let mut to_remove: HashMap<&str, usize> = HashMap::new();
                 for element in elements(value.as_ref()) {
-                    *gone.entry(element).or_default() += 1;
+                    *to_remove.entry(element).or_default() += 1;
                 }
                 // A duplicate element is removed as many times as the request lists it.
-                list.retain(|element| match gone.get_mut(&**element) {
-                    Some(times) if *times > 0 => {
-                        *times -= 1;
+                list.retain(|element| match to_remove.get_mut(&**element) {
+                    Some(occurrences) if *occurrences > 0 => {
+                        *occurrences -= 1;
                         false
                     }
                     Some(_) | None => true,
@@ -156,7 +156,7 @@ fn incremental_changes(
 
 /// Rejects duplicate keys and missing values.
 fn check_well_formed(operations: &ConfigOperations) -> Result<(), ApiError> {
-    let named: Vec<(&Arc<str>, bool)> = match operations {
+    let entries: Vec<(&Arc<str>, bool)> = match operations {
         ConfigOperations::Incremental(operations) => {
             operations.iter().map(|(name, operation)| (name, operation.lacks_value())).collect()
         }
@@ -164,12 +164,12 @@ fn check_well_formed(operations: &ConfigOperations) -> Result<(), ApiError> {
             configs.iter().map(|(name, value)| (name, value.is_none())).collect()
         }
     };
-    let names: BTreeSet<&Arc<str>> = named.iter().map(|(name, _)| *name).collect();
-    if names.len() < named.len() {
+    let names: BTreeSet<&Arc<str>> = entries.iter().map(|(name, _)| *name).collect();
+    if names.len() < entries.len() {
         return Err(invalid_request("Error due to duplicate config keys"));
     }
     let without_value: Vec<&str> =
-        named.iter().filter(|(_, lacks_value)| *lacks_value).map(|(name, _)| &***name).collect();
+        entries.iter().filter(|(_, lacks_value)| *lacks_value).map(|(name, _)| &***name).collect();
     if !without_value.is_empty() {
         let names = without_value.join(", ");
         return Err(invalid_request(&format!("Null value not supported for : {names}")));
@@ -178,12 +178,12 @@ fn check_well_formed(operations: &ConfigOperations) -> Result<(), ApiError> {
 }
 
 /// Returns the current elements of a list config.
-fn list_of(
+fn current_list(
     resource: &ConfigResource,
     name: &Arc<str>,
     operation: &str,
     existing: &ConfigMap,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
 ) -> Result<Vec<String>, ApiError> {
     if !context.rules.is_list(resource.kind, name) {
         return Err(ApiError::new(
@@ -203,8 +203,12 @@ fn elements(value: Option<&Arc<str>>) -> impl Iterator<Item = &str> {
     value.into_iter().flat_map(|value| value.split(','))
 }
 
-fn replacing_changes(configs: &[(Arc<str>, Option<Arc<str>>)], existing: &ConfigMap) -> Changes {
-    let mut changes: Changes = existing.keys().map(|name| (name.clone(), None)).collect();
+fn replacing_changes(
+    configs: &[(Arc<str>, Option<Arc<str>>)],
+    existing: &ConfigMap,
+) -> ConfigValueChanges {
+    let mut changes: ConfigValueChanges =
+        existing.keys().map(|name| (name.clone(), None)).collect();
     changes.extend(configs.iter().cloned());
     changes
 }

@@ -4,7 +4,7 @@
 use protocol_codec::ErrorCode;
 
 use super::partition_update::PartitionUpdate;
-use super::{Context, checked_broker, leadership};
+use super::{DecisionContext, checked_broker, leadership};
 use crate::command::{InSyncReplica, IsrChange, IsrChangeResult};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -15,7 +15,7 @@ pub(super) fn decide(
     image: &MetadataImage,
     (broker_id, broker_epoch): (i32, i64),
     changes: &[IsrChange],
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<Vec<IsrChangeResult>, ApiError> {
     checked_broker(image, broker_id, broker_epoch)?;
@@ -44,7 +44,7 @@ fn alter(
     image: &MetadataImage,
     broker_id: i32,
     change: &IsrChange,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     let IsrChange { topic_id, partition_id, .. } = *change;
@@ -63,7 +63,7 @@ fn alter(
     update.isr = change.isr.iter().map(|replica| replica.broker_id).collect();
     update.leader_recovery_state = LEADER_RECOVERED;
     update.flushed = change.flushed;
-    let Some(update) = update.change(topic_id, partition_id) else {
+    let Some(update) = update.build(topic_id, partition_id) else {
         // The controller's min.insync.replicas is higher than the leader's. After a successful response the leader
         // would wait for a metadata change that never comes.
         return if change.flushed {
@@ -88,28 +88,28 @@ fn check(
     broker_id: i32,
     change: &IsrChange,
 ) -> Result<(), ApiError> {
-    let refused = |code| Err(ApiError::bare(code));
+    let reject = |code| Err(ApiError::bare(code));
     // If the leader has newer epochs, this controller has been replaced.
     if change.leader_epoch > partition.leader_epoch
         || change.partition_epoch > partition.partition_epoch
     {
-        return refused(ErrorCode::NotController);
+        return reject(ErrorCode::NotController);
     }
     if change.leader_epoch < partition.leader_epoch {
-        return refused(ErrorCode::FencedLeaderEpoch);
+        return reject(ErrorCode::FencedLeaderEpoch);
     }
     if broker_id != partition.leader {
-        return refused(ErrorCode::InvalidRequest);
+        return reject(ErrorCode::InvalidRequest);
     }
     if change.partition_epoch < partition.partition_epoch {
-        return refused(ErrorCode::InvalidUpdateVersion);
+        return reject(ErrorCode::InvalidUpdateVersion);
     }
     let mut ids: Vec<i32> = change.isr.iter().map(|replica| replica.broker_id).collect();
     ids.sort_unstable();
     let is_repeated = ids.windows(2).any(|pair| pair[0] == pair[1]);
     let are_replicas = ids.iter().all(|id| partition.has_replica(*id));
     if is_repeated || !are_replicas || !ids.contains(&partition.leader) {
-        return refused(ErrorCode::InvalidRequest);
+        return reject(ErrorCode::InvalidRequest);
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use protocol_codec::Uuid;
 
 use super::leadership::{self, BrokerEvent};
 use super::partition_update::PartitionUpdate;
-use super::{Context, checked_broker, internal_topics};
+use super::{DecisionContext, checked_broker, internal_topics};
 use crate::command::{RegisterBroker, ReplicaDirectory};
 use crate::error::ApiError;
 use crate::image::brokers::BrokerRegistration;
@@ -17,7 +17,7 @@ use crate::image::{MetadataImage, apply};
 pub(super) fn register(
     image: &MetadataImage,
     request: &RegisterBroker,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<i64, ApiError> {
     check_registration(image, request)?;
@@ -33,7 +33,7 @@ pub(super) fn register(
             format!("Expected to replace broker epoch {replaces}, but it is {}", current.epoch),
         ));
     }
-    let is_whole = if let Some(earlier) = image.brokers.get(request.broker_id) {
+    let is_clean = if let Some(earlier) = image.brokers.get(request.broker_id) {
         check_is_same_node(earlier, request)?;
         // The same process has lost no data. It is retrying a registration whose response was lost.
         let is_repeated = request.incarnation_id == earlier.incarnation_id;
@@ -44,8 +44,8 @@ pub(super) fn register(
         // An unregistered broker may still be in an ELR, and it is unknown whether its shutdown was clean.
         false
     };
-    let event = if is_whole { BrokerEvent::Restarts } else { BrokerEvent::RestartsUnclean };
-    leadership::follow(image, context, event(request.broker_id), out);
+    let event = if is_clean { BrokerEvent::CleanRestart } else { BrokerEvent::UncleanRestart };
+    leadership::apply_event(image, context, event(request.broker_id), out);
     // As in Kafka, the epoch is the log position of the registration, so it always increases.
     let epoch = i64::try_from(image.last_applied.index + 1).unwrap_or(i64::MAX);
     out.push(MetadataRecord::RegisterBroker(BrokerRegistration {
@@ -95,8 +95,8 @@ fn check_is_same_node(
     request: &RegisterBroker,
 ) -> Result<(), ApiError> {
     let shares_directory = request.log_dirs.iter().any(|dir| earlier.log_dirs.contains(dir));
-    let says_nothing = request.log_dirs.is_empty() || earlier.log_dirs.is_empty();
-    if earlier.fenced || shares_directory || says_nothing {
+    let has_no_dir_ids = request.log_dirs.is_empty() || earlier.log_dirs.is_empty();
+    if earlier.fenced || shares_directory || has_no_dir_ids {
         return Ok(());
     }
     Err(ApiError::new(
@@ -109,7 +109,7 @@ fn check_is_same_node(
 pub(super) fn unregister(
     image: &MetadataImage,
     broker_id: i32,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     let Some(broker) = image.brokers.get(broker_id) else {
@@ -118,24 +118,24 @@ pub(super) fn unregister(
             format!("Broker ID {broker_id} is not currently registered"),
         ));
     };
-    let orphans = orphans(image, broker_id);
-    if !orphans.is_empty() {
+    let sole_replicas = sole_replica_partitions(image, broker_id);
+    if !sole_replicas.is_empty() {
         return Err(ApiError::new(
             ErrorCode::InvalidRequest,
             format!(
                 "Broker {broker_id} has the only replica of {}. Reassign these partitions to \
                  other brokers or delete their topics first.",
-                orphans.join(", ")
+                sole_replicas.join(", ")
             ),
         ));
     }
-    leadership::follow(image, context, BrokerEvent::Leaves(broker_id), out);
+    leadership::apply_event(image, context, BrokerEvent::Deactivated(broker_id), out);
     out.push(MetadataRecord::UnregisterBroker { broker_id, broker_epoch: broker.epoch });
     Ok(())
 }
 
 /// Returns the names of up to five partitions whose only replica is on this broker.
-fn orphans(image: &MetadataImage, broker_id: i32) -> Vec<String> {
+fn sole_replica_partitions(image: &MetadataImage, broker_id: i32) -> Vec<String> {
     const NAMED_MAX: usize = 5;
     leadership::partitions(image)
         .filter(|(_, _, partition)| partition.replicas == [broker_id])
@@ -148,13 +148,13 @@ pub(super) fn fence(
     image: &MetadataImage,
     broker_id: i32,
     broker_epoch: i64,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     if checked_broker(image, broker_id, broker_epoch)?.fenced {
         return Ok(());
     }
-    leadership::follow(image, context, BrokerEvent::Leaves(broker_id), out);
+    leadership::apply_event(image, context, BrokerEvent::Deactivated(broker_id), out);
     out.push(fenced_record(broker_id, broker_epoch, true));
     Ok(())
 }
@@ -163,18 +163,18 @@ pub(super) fn unfence(
     image: &MetadataImage,
     broker_id: i32,
     broker_epoch: i64,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     if !checked_broker(image, broker_id, broker_epoch)?.fenced {
         return Ok(());
     }
     let first = out.len();
-    leadership::follow(image, context, BrokerEvent::Returns(broker_id), out);
+    leadership::apply_event(image, context, BrokerEvent::Unfenced(broker_id), out);
     // Only a partition with a leader can gain replicas, and this broker may have just become that leader.
     let elected = apply(image, image.last_applied, &out[first..])
         .map_err(|error| ApiError::new(ErrorCode::UnknownServerError, error.to_string()))?;
-    internal_topics::grow(&elected, Some(broker_id), context, out);
+    internal_topics::add_missing_replicas(&elected, Some(broker_id), context, out);
     out.push(fenced_record(broker_id, broker_epoch, false));
     Ok(())
 }
@@ -188,7 +188,7 @@ pub(super) fn assign_replicas_to_dirs(
     image: &MetadataImage,
     (broker_id, broker_epoch): (i32, i64),
     replicas: &[ReplicaDirectory],
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     let broker = checked_broker(image, broker_id, broker_epoch)?;
@@ -224,10 +224,10 @@ pub(super) fn assign_replicas_to_dirs(
             let may_lead = |id| leadership::may_lead(image, &moved, id, None);
             let config = context.rules.election(&image.configs, &topic.name);
             let update = PartitionUpdate::new(&moved, config, &may_lead);
-            update.change(*topic_id, *partition_id).unwrap_or_default()
+            update.build(*topic_id, *partition_id).unwrap_or_default()
         };
-        let has_lost = moved.eligible_leader_replicas != partition.eligible_leader_replicas;
-        let eligible = has_lost.then_some(moved.eligible_leader_replicas);
+        let left_elr = moved.eligible_leader_replicas != partition.eligible_leader_replicas;
+        let eligible = left_elr.then_some(moved.eligible_leader_replicas);
         let last_known = Some(moved.last_known_elr).filter(|ids| *ids != partition.last_known_elr);
         out.push(MetadataRecord::PartitionChange(PartitionChange {
             topic_id: *topic_id,

@@ -3,7 +3,7 @@
 //! [`crate::broken_links`] chooses the demoted brokers.
 
 use super::partition_update::PartitionUpdate;
-use super::{Context, leadership};
+use super::{DecisionContext, leadership};
 use crate::command::{BrokenLink, BypassLinks};
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
@@ -13,7 +13,7 @@ use crate::image::topics::PartitionRegistration;
 pub(super) fn decide(
     image: &MetadataImage,
     bypass: &BypassLinks,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> usize {
     let before = out.len();
@@ -36,7 +36,7 @@ pub(super) fn decide(
         let config = context.rules.election(&image.configs, &topic.name);
         let mut update = PartitionUpdate::new(partition, config, &may_lead);
         update.isr.retain(|id| !leaves(*id));
-        out.extend(update.change(topic.id, partition_id).map(MetadataRecord::PartitionChange));
+        out.extend(update.build(topic.id, partition_id).map(MetadataRecord::PartitionChange));
     }
     out.len() - before
 }

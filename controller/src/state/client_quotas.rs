@@ -21,18 +21,18 @@ pub(super) fn decide(
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<QuotaAlterationResult> {
     let mut results: Vec<QuotaAlterationResult> = Vec::with_capacity(request.alterations.len());
-    let mut places: BTreeMap<&QuotaEntity, usize> = BTreeMap::new();
+    let mut result_indexes: BTreeMap<&QuotaEntity, usize> = BTreeMap::new();
     for alteration in &request.alterations {
         let entity = &alteration.entity;
-        if let Some(place) = places.get(entity).copied() {
+        if let Some(index) = result_indexes.get(entity).copied() {
             let message = format!("Ignoring duplicate entity {}", display(entity));
-            if let Some(first) = results.get_mut(place) {
+            if let Some(first) = results.get_mut(index) {
                 // As in Kafka, the changes of the first occurrence still apply.
                 first.result = Err(invalid(message));
             }
             continue;
         }
-        places.insert(entity, results.len());
+        result_indexes.insert(entity, results.len());
         let result = alter(image, alteration, out);
         results.push(QuotaAlterationResult { entity: entity.clone(), result });
     }
@@ -40,7 +40,7 @@ pub(super) fn decide(
         out.clear();
         let message = "Unable to perform excessively large batch operation.";
         let error = ApiError::new(ErrorCode::PolicyViolation, message);
-        results.iter_mut().for_each(|one| one.result = Err(error.clone()));
+        results.iter_mut().for_each(|entry| entry.result = Err(error.clone()));
     }
     if request.validate_only {
         out.clear();
@@ -62,7 +62,7 @@ fn alter(
         }
     }
     check_entity(entity)?;
-    let current = image.client_quotas.of(entity);
+    let current = image.client_quotas.get(entity);
     let mut records = Vec::new();
     for (key, value) in changes {
         if let Some(value) = value {
@@ -90,7 +90,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), ApiError> {
             return Err(invalid(format!("Empty {kind} not supported")));
         }
     }
-    if is_of_ip(entity) && entity.len() > 1 {
+    if is_ip_entity(entity) && entity.len() > 1 {
         return Err(invalid(
             "Invalid quota entity combination, IP entity shouldnot be combined with User or \
              ClientId",
@@ -100,15 +100,16 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), ApiError> {
 }
 
 fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), ApiError> {
-    let quota = QuotaKey::from_name(key).filter(|quota| quota.is_of_ip() == is_of_ip(entity));
+    let quota =
+        QuotaKey::from_name(key).filter(|quota| quota.is_ip_quota() == is_ip_entity(entity));
     let Some(quota) = quota else {
         return Err(invalid(format!("Invalid configuration key {key}")));
     };
     if value <= 0.0 {
         return Err(invalid(format!("Quota {key} must be greater than 0")));
     }
-    let Some((kind, most)) = quota.integer() else { return Ok(()) };
-    if value > most {
+    let Some((kind, max)) = quota.integer() else { return Ok(()) };
+    if value > max {
         return Err(invalid(format!("Proposed value for {key} is too large for {kind}.")));
     }
     if (value % 1.0).abs() > 1e-6 {
@@ -117,7 +118,7 @@ fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), ApiErr
     Ok(())
 }
 
-fn is_of_ip(entity: &QuotaEntity) -> bool {
+fn is_ip_entity(entity: &QuotaEntity) -> bool {
     entity.iter().any(|(kind, _)| **kind == *IP)
 }
 

@@ -6,55 +6,55 @@ use std::sync::Arc;
 use protocol_codec::ErrorCode;
 
 use super::create_topics::{assigned_partition, new_partition};
-use super::limits::Usage;
+use super::limits::MetadataUsage;
 use super::random::SeededRandom;
-use super::{Context, RECORDS_PER_USER_OP_MAX, placement};
+use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, placement};
 use crate::command::{CreatePartitionsResult, NewPartitions};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{PartitionRegistration, TopicImage};
-use crate::mutation_quota::Purse;
+use crate::mutation_quota::MutationBudget;
 
 /// Returns the results in request order. A duplicate topic gets a single error.
 pub(super) fn decide(
     image: &MetadataImage,
     topics: &[NewPartitions],
-    context: &Context<'_>,
-    purse: &mut Purse,
+    context: &DecisionContext<'_>,
+    budget: &mut MutationBudget,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<CreatePartitionsResult> {
     let mut random = SeededRandom::new(context.seed);
-    let mut times: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
     for topic in topics {
-        *times.entry(&topic.name).or_default() += 1;
+        *occurrences.entry(&topic.name).or_default() += 1;
     }
     if too_many_partitions(image, topics) {
         let error = ApiError::new(
             ErrorCode::PolicyViolation,
             "Excessively large number of additional partitions per request.",
         );
-        let names = times.into_keys().cloned();
+        let names = occurrences.into_keys().cloned();
         return names
             .map(|name| CreatePartitionsResult { name, result: Err(error.clone()) })
             .collect();
     }
     let mut results = Vec::with_capacity(topics.len());
-    let mut usage = Usage::new(image, context);
+    let mut usage = MetadataUsage::new(image, context);
     for topic in topics {
-        let result = match times.get(&topic.name) {
+        let result = match occurrences.get(&topic.name) {
             Some(1) => {
                 let before = out.len();
                 let added = add_partitions(image, topic, context, &mut random, out);
                 let added = added.and_then(|()| usage.try_add(&out[before..]));
-                let paid = added.and_then(|()| purse.pay(out.len() - before));
-                if paid.is_err() {
+                let charged = added.and_then(|()| budget.charge(out.len() - before));
+                if charged.is_err() {
                     out.truncate(before);
                 }
-                paid
+                charged
             }
             Some(_) => {
-                times.remove(&topic.name);
+                occurrences.remove(&topic.name);
                 Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name."))
             }
             None => continue,
@@ -79,7 +79,7 @@ fn too_many_partitions(image: &MetadataImage, topics: &[NewPartitions]) -> bool 
 fn add_partitions(
     image: &MetadataImage,
     request: &NewPartitions,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     random: &mut SeededRandom,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
@@ -100,7 +100,7 @@ fn add_partitions(
             .zip(assignments)
             .map(|(id, brokers)| assigned_partition(image, id, brokers, Some(replicas)))
             .collect::<Result<Vec<_>, _>>()?,
-        None => placed(image, additional, replicas, random)?,
+        None => auto_assigned_partitions(image, additional, replicas, random)?,
     };
     for (partition_id, registration) in (topic.partition_count()..).zip(added) {
         out.push(MetadataRecord::Partition { topic_id: topic.id, partition_id, registration });
@@ -136,7 +136,7 @@ fn additional_partitions(request: &NewPartitions, topic: &TopicImage) -> Result<
     }
 }
 
-fn placed(
+fn auto_assigned_partitions(
     image: &MetadataImage,
     count: usize,
     replicas: usize,
@@ -144,7 +144,7 @@ fn placed(
 ) -> Result<Vec<PartitionRegistration>, ApiError> {
     let error = |message| ApiError::new(ErrorCode::InvalidReplicationFactor, message);
     let replication_factor = i16::try_from(replicas).unwrap_or(i16::MAX);
-    placement::place(&image.brokers, count, replication_factor, random)
+    placement::assign_replicas(&image.brokers, count, replication_factor, random)
         .map_err(|reason| error(reason.to_string()))?
         .into_iter()
         .map(|brokers| {

@@ -7,10 +7,10 @@ use protocol_codec::ErrorCode;
 use protocol_codec::Uuid;
 
 use super::alter_configs::check_value_length;
-use super::limits::Usage;
+use super::limits::MetadataUsage;
 use super::placement;
 use super::random::SeededRandom;
-use super::{Context, RECORDS_PER_USER_OP_MAX, topic_name};
+use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, topic_name};
 use crate::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
 use crate::config_rules::ConfigMap;
 use crate::error::ApiError;
@@ -18,31 +18,31 @@ use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration, UNASSIGNED_DIRECTORY};
-use crate::mutation_quota::Purse;
+use crate::mutation_quota::MutationBudget;
 
 /// Returns the results in request order, followed by the errors for duplicates and for the metadata topic.
 pub(super) fn decide(
     image: &MetadataImage,
     request: &CreateTopics,
-    context: &Context<'_>,
-    purse: &mut Purse,
+    context: &DecisionContext<'_>,
+    budget: &mut MutationBudget,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<CreateTopicResult> {
     let mut random = SeededRandom::new(context.seed);
-    let mut times: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
     for topic in &request.topics {
-        *times.entry(&topic.name).or_default() += 1;
+        *occurrences.entry(&topic.name).or_default() += 1;
     }
-    if let Some(error) = too_many_partitions(request, &times) {
-        let names: BTreeSet<&Arc<str>> = times.into_keys().collect();
+    if let Some(error) = too_many_partitions(request, &occurrences) {
+        let names: BTreeSet<&Arc<str>> = occurrences.into_keys().collect();
         return names.into_iter().map(|name| failed(name, error.clone())).collect();
     }
 
     let mut results = Vec::with_capacity(request.topics.len());
     let mut last_results = Vec::new();
-    let mut usage = Usage::new(image, context);
+    let mut usage = MetadataUsage::new(image, context);
     for topic in &request.topics {
-        match times.get(&topic.name) {
+        match occurrences.get(&topic.name) {
             Some(1) if &*topic.name == topic_name::CLUSTER_METADATA_TOPIC => {
                 let message = "Creation of internal topic __cluster_metadata is prohibited.";
                 last_results.push(failed(&topic.name, invalid_request(message)));
@@ -55,7 +55,7 @@ pub(super) fn decide(
                     if context.rules.internal_replication_factor(&topic.name).is_none() {
                         usage.try_add(&out[before..])?;
                     }
-                    purse.pay(usize::try_from(created.num_partitions).unwrap_or(0))?;
+                    budget.charge(usize::try_from(created.num_partitions).unwrap_or(0))?;
                     Ok(created)
                 });
                 if result.is_err() {
@@ -64,7 +64,7 @@ pub(super) fn decide(
                 results.push(CreateTopicResult { name: topic.name.clone(), result });
             }
             Some(_) => {
-                times.remove(&topic.name);
+                occurrences.remove(&topic.name);
                 last_results.push(failed(&topic.name, invalid_request("Duplicate topic name.")));
             }
             None => {}
@@ -80,12 +80,12 @@ pub(super) fn decide(
 /// Checks the per-request limit before any replicas are placed or memory is allocated.
 fn too_many_partitions(
     request: &CreateTopics,
-    times: &BTreeMap<&Arc<str>, usize>,
+    occurrences: &BTreeMap<&Arc<str>, usize>,
 ) -> Option<ApiError> {
     let total: usize = request
         .topics
         .iter()
-        .filter(|topic| times.get(&topic.name) == Some(&1))
+        .filter(|topic| occurrences.get(&topic.name) == Some(&1))
         .map(|topic| match topic.num_partitions {
             _ if !topic.assignments.is_empty() => topic.assignments.len(),
             -1 => usize::try_from(request.default_num_partitions).unwrap_or(0),
@@ -104,14 +104,14 @@ fn create(
     image: &MetadataImage,
     request: &CreateTopics,
     topic: &NewTopic,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     random: &mut SeededRandom,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<CreatedTopic, ApiError> {
     check_name(image, &topic.name)?;
     let configs = checked_configs(topic, context)?;
     let partitions = if topic.assignments.is_empty() {
-        placed_partitions(image, request, topic, random)?
+        auto_assigned_partitions(image, request, topic, random)?
     } else {
         assigned_partitions(image, topic)?
     };
@@ -150,7 +150,7 @@ fn check_name(image: &MetadataImage, name: &Arc<str>) -> Result<(), ApiError> {
     topic_name::invalid_reason(name).map_or(Ok(()), invalid)
 }
 
-fn checked_configs(topic: &NewTopic, context: &Context<'_>) -> Result<ConfigMap, ApiError> {
+fn checked_configs(topic: &NewTopic, context: &DecisionContext<'_>) -> Result<ConfigMap, ApiError> {
     let without_value: Vec<&str> = topic
         .configs
         .iter()
@@ -176,7 +176,7 @@ fn checked_configs(topic: &NewTopic, context: &Context<'_>) -> Result<ConfigMap,
     Ok(configs)
 }
 
-fn placed_partitions(
+fn auto_assigned_partitions(
     image: &MetadataImage,
     request: &CreateTopics,
     topic: &NewTopic,
@@ -211,9 +211,9 @@ fn placed_partitions(
         )
     };
     let count = usize::try_from(num_partitions).unwrap_or(0);
-    let placed = placement::place(&image.brokers, count, replication_factor, random)
+    let assignments = placement::assign_replicas(&image.brokers, count, replication_factor, random)
         .map_err(|error| unable(error.to_string()))?;
-    placed
+    assignments
         .into_iter()
         .map(|replicas| {
             new_partition(image, replicas).ok_or_else(|| {
@@ -228,9 +228,9 @@ fn assigned_partitions(
     image: &MetadataImage,
     topic: &NewTopic,
 ) -> Result<Vec<PartitionRegistration>, ApiError> {
-    let unset = |what: &str| {
+    let unset = |field: &str| {
         let message =
-            format!("A manual partition assignment was specified, but {what} was not set to -1.");
+            format!("A manual partition assignment was specified, but {field} was not set to -1.");
         Err(invalid_request(&message))
     };
     if topic.replication_factor != -1 {

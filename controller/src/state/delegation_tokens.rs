@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
 
-use super::Context;
+use super::DecisionContext;
 use super::random::SeededRandom;
 use crate::command::{
     ChangeDelegationToken, CreateDelegationToken, RequesterCredential, TokenChange,
@@ -22,7 +22,7 @@ const USER_PREFIX: &str = "User:";
 pub(super) fn create(
     image: &MetadataImage,
     request: &CreateDelegationToken,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<DelegationToken, ApiError> {
     let prefix = match request.requester_credential {
@@ -59,7 +59,7 @@ pub(super) fn create(
 fn check_share(
     image: &MetadataImage,
     token: &DelegationToken,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
 ) -> Result<(), ApiError> {
     let held = image.delegation_tokens.bytes_of(&token.requester);
     let mut share = FairShare::new(context.rules.metadata_limits().delegation_token_bytes);
@@ -75,7 +75,7 @@ fn check_share(
 }
 
 /// Removes the tokens that the deleted SCRAM `users` own or requested. A requester also knows the token's secret.
-pub(super) fn remove_of_users(
+pub(super) fn remove_for_users(
     image: &MetadataImage,
     users: &BTreeSet<&str>,
     out: &mut Vec<MetadataRecord>,
@@ -94,25 +94,25 @@ pub(super) fn remove_of_users(
 pub(super) fn change(
     image: &MetadataImage,
     request: &ChangeDelegationToken,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<i64, ApiError> {
-    let refused = |code| Err(ApiError::bare(code));
+    let reject = |code| Err(ApiError::bare(code));
     let Some(token) = image.delegation_tokens.get(&request.token_id) else {
-        return refused(ErrorCode::DelegationTokenNotFound);
+        return reject(ErrorCode::DelegationTokenNotFound);
     };
     let now = context.now_ms;
     let is_allowed = token.is_managed_by(&request.requester);
     let mismatch = (!is_allowed).then_some(ErrorCode::DelegationTokenOwnerMismatch);
     let expired = token.is_expired(now).then_some(ErrorCode::DelegationTokenExpired);
     // If both errors apply, the precedence matches Kafka's.
-    let (refusal, period_ms) = match request.change {
+    let (rejection, period_ms) = match request.change {
         TokenChange::Renew { period_ms } => (expired.or(mismatch), Some(period_ms)),
         TokenChange::Expire { period_ms } => (mismatch.or(expired), Some(period_ms)),
         TokenChange::Remove => (mismatch, None),
     };
-    if let Some(code) = refusal {
-        return refused(code);
+    if let Some(code) = rejection {
+        return reject(code);
     }
     let Some(period_ms) = period_ms else {
         out.push(MetadataRecord::RemoveDelegationToken { token_id: token.token_id.clone() });
@@ -129,7 +129,7 @@ pub(super) fn change(
 /// Removes the expired tokens and returns their number.
 pub(super) fn remove_expired(
     image: &MetadataImage,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> usize {
     let expired = image.delegation_tokens.iter().filter(|token| token.is_expired(context.now_ms));

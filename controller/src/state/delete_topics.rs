@@ -10,7 +10,7 @@ use crate::command::{DeleteTopicResult, TopicRef};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
-use crate::mutation_quota::Purse;
+use crate::mutation_quota::MutationBudget;
 
 /// Kafka's default message for `UNKNOWN_TOPIC_OR_PARTITION`, sent when the name lookup fails.
 const UNKNOWN_NAME: &str = "This server does not host this topic-partition.";
@@ -21,7 +21,7 @@ pub const UNKNOWN_ID: &str = "This server does not host this topic ID.";
 pub(super) fn decide(
     image: &MetadataImage,
     topics: &[TopicRef],
-    purse: &mut Purse,
+    budget: &mut MutationBudget,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<DeleteTopicResult> {
     let mut times_given: BTreeMap<(Option<&str>, Uuid), usize> = BTreeMap::new();
@@ -54,11 +54,11 @@ pub(super) fn decide(
             Ok((name, id)) => {
                 let partitions =
                     image.topics.by_id(&id).map_or(0, |topic| topic.partitions().len());
-                let paid = purse.pay(partitions);
-                if paid.is_ok() {
+                let charged = budget.charge(partitions);
+                if charged.is_ok() {
                     out.push(MetadataRecord::RemoveTopic { topic_id: id });
                 }
-                (Some(name), id, paid)
+                (Some(name), id, charged)
             }
             Err(error) => (topic.name.clone(), topic.id, Err(error)),
         };

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use protocol_codec::ErrorCode;
 
-use super::partition_update::{Election, PartitionUpdate, Recovery};
-use super::{Context, internal_topics, leadership, unclean_recovery};
+use super::partition_update::{ElectionPolicy, PartitionUpdate, RecoveredLeader};
+use super::{DecisionContext, internal_topics, leadership, unclean_recovery};
 use crate::command::{ElectionType, PartitionRef, PartitionResult};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -17,23 +17,23 @@ pub(super) fn elect(
     image: &MetadataImage,
     election: ElectionType,
     partitions: Option<&[PartitionRef]>,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<PartitionResult> {
     let Some(partitions) = partitions else {
         return elect_all(image, election, context, out);
     };
     // A duplicate partition gets the same result without a second election.
-    let mut answered: BTreeMap<&PartitionRef, Result<(), ApiError>> = BTreeMap::new();
+    let mut results: BTreeMap<&PartitionRef, Result<(), ApiError>> = BTreeMap::new();
     for partition in partitions {
-        answered
+        results
             .entry(partition)
             .or_insert_with(|| elect_named(image, election, partition, context, out));
     }
     partitions
         .iter()
         .filter_map(|partition| {
-            let result = answered.get(partition)?.clone();
+            let result = results.get(partition)?.clone();
             Some(PartitionResult { partition: partition.clone(), result })
         })
         .collect()
@@ -41,40 +41,40 @@ pub(super) fn elect(
 
 /// Elects a leader for every partition without an active one, and runs preferred leader elections if `prefer` is set.
 /// Returns the number of changed partitions.
-pub(super) fn tend(
+pub(super) fn maintain_partitions(
     image: &MetadataImage,
     prefer: bool,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> usize {
     let before = out.len();
-    let election = if prefer { Election::Preferred } else { Election::IfNeeded };
+    let election = if prefer { ElectionPolicy::Preferred } else { ElectionPolicy::IfNeeded };
     for (topic, partition_id, partition) in leadership::partitions(image) {
-        let is_fine = image.brokers.is_active(partition.leader)
+        let is_healthy = image.brokers.is_active(partition.leader)
             && (!prefer || partition.replicas.first() == Some(&partition.leader))
             // The ISR may now be large enough, if a node's static `min.insync.replicas` has changed.
             && !partition.has_elr();
-        if !is_fine {
-            let change = change(image, topic, partition_id, election, None, context);
+        if !is_healthy {
+            let change = election_change(image, topic, partition_id, election, None, context);
             out.extend(change.map(MetadataRecord::PartitionChange));
         }
     }
     if out.len() == before {
         // Both steps may change the same partition, so they run in separate rounds.
-        internal_topics::grow(image, None, context, out);
+        internal_topics::add_missing_replicas(image, None, context, out);
     }
     out.len() - before
 }
 
 /// Updates the partitions that have an ELR after a change of `min.insync.replicas`. With a lower value, records are
 /// committed without the ELR members, which then stop being eligible.
-pub(super) fn follow_configs(
+pub(super) fn apply_min_isr_change(
     image: &MetadataImage,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) {
-    let decides = |record: &MetadataRecord| matches!(record, MetadataRecord::Config { name, .. } if &**name == "min.insync.replicas");
-    if !out.iter().any(decides) {
+    let changes_min_isr = |record: &MetadataRecord| matches!(record, MetadataRecord::Config { name, .. } if &**name == "min.insync.replicas");
+    if !out.iter().any(changes_min_isr) {
         return;
     }
     let mut next = image.clone();
@@ -85,7 +85,14 @@ pub(super) fn follow_configs(
     }
     for (topic, partition_id, partition) in leadership::partitions(image) {
         if partition.has_elr() {
-            let change = change(&next, topic, partition_id, Election::IfNeeded, None, context);
+            let change = election_change(
+                &next,
+                topic,
+                partition_id,
+                ElectionPolicy::IfNeeded,
+                None,
+                context,
+            );
             out.extend(change.map(MetadataRecord::PartitionChange));
         }
     }
@@ -94,7 +101,7 @@ pub(super) fn follow_configs(
 fn elect_all(
     image: &MetadataImage,
     election: ElectionType,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<PartitionResult> {
     let mut results = Vec::new();
@@ -111,11 +118,11 @@ fn elect_all(
 fn elect_named(
     image: &MetadataImage,
     election: ElectionType,
-    named: &PartitionRef,
-    context: &Context<'_>,
+    requested: &PartitionRef,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
-    let PartitionRef { topic: name, partition_id } = named;
+    let PartitionRef { topic: name, partition_id } = requested;
     let unknown = |message| Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
     let Some(topic) = image.topics.by_name(name) else {
         return unknown(format!("No such topic as {name}"));
@@ -144,24 +151,24 @@ fn elect_one(
     election: ElectionType,
     topic: &TopicImage,
     partition_id: i32,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     let (election, recovery, code, message) = match election {
         ElectionType::Preferred => (
-            Election::Preferred,
+            ElectionPolicy::Preferred,
             None,
             ErrorCode::PreferredLeaderNotAvailable,
             "The preferred leader was not available.",
         ),
         ElectionType::Unclean => (
-            Election::IfNeeded,
+            ElectionPolicy::IfNeeded,
             unclean_recovery::choose(image, topic, partition_id, true, context),
             ErrorCode::EligibleLeadersNotAvailable,
             "Eligible topic partition leaders are not available.",
         ),
     };
-    let change = change(image, topic, partition_id, election, recovery, context);
+    let change = election_change(image, topic, partition_id, election, recovery, context);
     match change.filter(|change| change.leader.is_some()) {
         Some(change) => out.push(MetadataRecord::PartitionChange(change)),
         None => return Err(ApiError::new(code, message)),
@@ -169,13 +176,13 @@ fn elect_one(
     Ok(())
 }
 
-fn change(
+fn election_change(
     image: &MetadataImage,
     topic: &TopicImage,
     partition_id: i32,
-    election: Election,
-    recovery: Option<Recovery>,
-    context: &Context<'_>,
+    election: ElectionPolicy,
+    recovery: Option<RecoveredLeader>,
+    context: &DecisionContext<'_>,
 ) -> Option<PartitionChange> {
     let partition = topic.partition(partition_id)?;
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
@@ -183,5 +190,5 @@ fn change(
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
     update.election = election;
     update.recovery = recovery;
-    update.change(topic.id, partition_id)
+    update.build(topic.id, partition_id)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
 
-use super::Context;
+use super::DecisionContext;
 use crate::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -74,9 +74,10 @@ pub(super) fn bootstrap(
             out.push(MetadataRecord::FeatureLevel { name, level });
         }
     }
-    let is_new = |one: &&ScramCredential| {
+    let is_new = |credential: &&ScramCredential| {
         let scram = &image.scram;
-        scram.get(&one.user, one.mechanism).is_none() && !scram.is_removed(&one.user, one.mechanism)
+        scram.get(&credential.user, credential.mechanism).is_none()
+            && !scram.is_removed(&credential.user, credential.mechanism)
     };
     let new = credentials.iter().filter(is_new).cloned();
     out.extend(new.map(MetadataRecord::UserScramCredential));
@@ -86,7 +87,7 @@ pub(super) fn bootstrap(
 pub(super) fn update(
     image: &MetadataImage,
     request: &UpdateFeatures,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     for update in &request.updates {
@@ -108,35 +109,35 @@ pub(super) fn update(
 fn check(
     image: &MetadataImage,
     update: &FeatureUpdate,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
 ) -> Result<(), ApiError> {
     let FeatureUpdate { ref name, level, upgrade_type } = *update;
-    let refused = |reason: String| {
+    let reject = |reason: String| {
         let message = format!("Invalid update version {level} for feature {name}. {reason}");
         Err(ApiError::new(ErrorCode::InvalidUpdateVersion, message))
     };
     let Some(upgrade_type) = upgrade_type else {
-        return refused("The controller does not support the given upgrade type.".to_owned());
+        return reject("The controller does not support the given upgrade type.".to_owned());
     };
     if level < 0 {
-        return refused("A feature version cannot be less than 0.".to_owned());
+        return reject("A feature version cannot be less than 0.".to_owned());
     }
     if let Some(reason) = reason_not_supported(image, name, level, context.node_id) {
-        return refused(reason);
+        return reject(reason);
     }
     if !SUPPORTED.iter().any(|feature| *feature.name == **name) {
-        return refused(format!("Feature {name} not found."));
+        return reject(format!("Feature {name} not found."));
     }
     let current = image.features.level(name);
     if level < current && upgrade_type == UpgradeType::Upgrade {
-        return refused(
+        return reject(
             "Can't downgrade the version of this feature without setting the upgrade type to either \
              safe or unsafe downgrade."
                 .to_owned(),
         );
     }
     if level > current && upgrade_type != UpgradeType::Upgrade {
-        return refused("Can't downgrade to a newer version.".to_owned());
+        return reject("Can't downgrade to a newer version.".to_owned());
     }
     if **name == *METADATA_VERSION { check_metadata_version(current, update) } else { Ok(()) }
 }
@@ -159,15 +160,15 @@ fn reason_not_supported(
     std::iter::once((format!("Local controller {controller_id}"), own))
         .chain(brokers)
         .find(|(_, (min, max))| !(*min..=*max).contains(&level))
-        .map(|(who, range)| match range {
-            (_, 0) => format!("{who} does not support this feature."),
-            (min, max) => format!("{who} only supports versions {min}-{max}"),
+        .map(|(node, range)| match range {
+            (_, 0) => format!("{node} does not support this feature."),
+            (min, max) => format!("{node} only supports versions {min}-{max}"),
         })
 }
 
 fn check_metadata_version(current: i16, update: &FeatureUpdate) -> Result<(), ApiError> {
-    let passed = |change: &i16| update.level < *change && *change <= current;
-    if !METADATA_CHANGES.iter().any(passed) {
+    let is_crossed = |change: &i16| update.level < *change && *change <= current;
+    if !METADATA_CHANGES.iter().any(is_crossed) {
         return Ok(());
     }
     let reason = if update.upgrade_type == Some(UpgradeType::UnsafeDowngrade) {

@@ -4,8 +4,8 @@
 use protocol_codec::Uuid;
 
 use super::leadership::{self, BrokerEvent};
-use super::{Context, brokers, checked_broker};
-use crate::command::{BrokerWish, HeartbeatState};
+use super::{DecisionContext, brokers, checked_broker};
+use crate::command::{BrokerIntent, HeartbeatState};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
@@ -17,7 +17,7 @@ pub(super) struct Heartbeat<'a> {
     pub(super) broker_id: i32,
     pub(super) broker_epoch: i64,
     pub(super) applied: u64,
-    pub(super) wish: BrokerWish,
+    pub(super) intent: BrokerIntent,
     pub(super) offline_dirs: &'a [Uuid],
     pub(super) full_dirs: &'a [Uuid],
     pub(super) hung_dirs: &'a [Uuid],
@@ -26,7 +26,7 @@ pub(super) struct Heartbeat<'a> {
 pub(super) fn decide(
     image: &MetadataImage,
     heartbeat: &Heartbeat<'_>,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<HeartbeatState, ApiError> {
     let Heartbeat { broker_id, broker_epoch, .. } = *heartbeat;
@@ -34,25 +34,25 @@ pub(super) fn decide(
     // A broker epoch is the log position of its registration.
     let caught_up = i64::try_from(heartbeat.applied).unwrap_or(i64::MAX) >= broker_epoch;
     let state = HeartbeatState { caught_up, fenced: broker.fenced, may_shut_down: false };
-    match heartbeat.wish {
-        BrokerWish::ShutDown | BrokerWish::HandOver => {
-            Ok(shut_down(image, broker, heartbeat.wish, state, context, out))
+    match heartbeat.intent {
+        BrokerIntent::ShutDown | BrokerIntent::HandOver => {
+            Ok(shut_down(image, broker, heartbeat.intent, state, context, out))
         }
         // A shutdown is final within a broker epoch, so this heartbeat was delayed.
-        BrokerWish::Serve if broker.in_controlled_shutdown => Ok(state),
+        BrokerIntent::Serve if broker.in_controlled_shutdown => Ok(state),
         // A fenced broker is unfenced on its next heartbeat, after the failed directories are removed.
-        BrokerWish::Serve if lose_directories(image, broker, heartbeat, context, out) => Ok(state),
-        BrokerWish::Serve if broker.fenced && caught_up => {
+        BrokerIntent::Serve if handle_failed_dirs(image, broker, heartbeat, context, out) => {
+            Ok(state)
+        }
+        BrokerIntent::Serve if broker.fenced && caught_up => {
             brokers::unfence(image, broker_id, broker_epoch, context, out)?;
             Ok(HeartbeatState { fenced: false, ..state })
         }
-        BrokerWish::Serve => {
-            let full =
-                heartbeat.full_dirs.iter().map(|id| BrokerEvent::FillsDirectory(broker_id, *id));
-            let hung =
-                heartbeat.hung_dirs.iter().map(|id| BrokerEvent::HangsDirectory(broker_id, *id));
+        BrokerIntent::Serve => {
+            let full = heartbeat.full_dirs.iter().map(|id| BrokerEvent::DirFull(broker_id, *id));
+            let hung = heartbeat.hung_dirs.iter().map(|id| BrokerEvent::DirHung(broker_id, *id));
             for event in full.chain(hung) {
-                leadership::follow(image, context, event, out);
+                leadership::apply_event(image, context, event, out);
             }
             Ok(state)
         }
@@ -66,20 +66,20 @@ pub(super) fn decide(
 fn shut_down(
     image: &MetadataImage,
     broker: &BrokerRegistration,
-    wish: BrokerWish,
+    intent: BrokerIntent,
     state: HeartbeatState,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> HeartbeatState {
-    let is_alone = image.brokers.unfenced().all(|other| other.id == broker.id);
-    if broker.fenced || is_alone {
+    let is_only_broker = image.brokers.unfenced().all(|other| other.id == broker.id);
+    if broker.fenced || is_only_broker {
         return HeartbeatState { may_shut_down: true, ..state };
     }
-    if wish == BrokerWish::HandOver && broker.in_controlled_shutdown {
+    if intent == BrokerIntent::HandOver && broker.in_controlled_shutdown {
         return state;
     }
-    let fences = wish == BrokerWish::ShutDown && !leadership::leads(image, broker.id);
-    leadership::follow(image, context, BrokerEvent::Leaves(broker.id), out);
+    let fences = intent == BrokerIntent::ShutDown && !leadership::leads_any(image, broker.id);
+    leadership::apply_event(image, context, BrokerEvent::Deactivated(broker.id), out);
     out.push(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
         broker_id: broker.id,
         broker_epoch: broker.epoch,
@@ -92,11 +92,11 @@ fn shut_down(
 
 /// Moves leaderships out of newly failed directories and removes their replicas from the ISR. Returns whether there
 /// were any such directories.
-fn lose_directories(
+fn handle_failed_dirs(
     image: &MetadataImage,
     broker: &BrokerRegistration,
     heartbeat: &Heartbeat<'_>,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> bool {
     let (lost, online): (Vec<Uuid>, Vec<Uuid>) =
@@ -105,8 +105,8 @@ fn lose_directories(
         return false;
     }
     for directory in lost {
-        let event = BrokerEvent::LosesDirectory(broker.id, directory);
-        leadership::follow(image, context, event, out);
+        let event = BrokerEvent::DirFailed(broker.id, directory);
+        leadership::apply_event(image, context, event, out);
     }
     out.push(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
         broker_id: broker.id,

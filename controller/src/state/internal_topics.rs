@@ -3,17 +3,17 @@
 
 use std::collections::BTreeMap;
 
-use super::{Context, reassignments};
+use super::{DecisionContext, reassignments};
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::record::MetadataRecord;
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
 
 /// Starts reassignments that add the missing replicas. `joining` is a broker that is about to be unfenced.
-pub(super) fn grow(
+pub(super) fn add_missing_replicas(
     image: &MetadataImage,
     joining: Option<i32>,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) {
     let brokers: Vec<&BrokerRegistration> = image
@@ -25,13 +25,12 @@ pub(super) fn grow(
     for topic in image.topics.iter() {
         let Some(factor) = context.rules.internal_replication_factor(&topic.name) else { continue };
         let replicas = factor.min(brokers.len());
-        let mut shares = Shares::of(topic);
+        let mut load = ReplicaLoad::of(topic);
         for (partition_id, partition) in topic.numbered_partitions() {
             // Skip partitions that have no leader or are being reassigned to other brokers.
-            let is_settled =
-                partition.leader != NO_LEADER && partition.removing_replicas.is_empty();
-            if is_settled && partition.replicas.len() < replicas {
-                let target = shares.extend(image, partition, replicas, &brokers);
+            let is_stable = partition.leader != NO_LEADER && partition.removing_replicas.is_empty();
+            if is_stable && partition.replicas.len() < replicas {
+                let target = load.extend(image, partition, replicas, &brokers);
                 let change = reassignments::reassign(
                     image,
                     topic,
@@ -47,23 +46,23 @@ pub(super) fn grow(
 }
 
 /// The number of replicas and preferred leaderships that each broker has in one topic.
-struct Shares {
+struct ReplicaLoad {
     replicas: BTreeMap<i32, usize>,
     preferred: BTreeMap<i32, usize>,
 }
 
-impl Shares {
+impl ReplicaLoad {
     fn of(topic: &TopicImage) -> Self {
-        let mut shares = Shares { replicas: BTreeMap::new(), preferred: BTreeMap::new() };
+        let mut load = ReplicaLoad { replicas: BTreeMap::new(), preferred: BTreeMap::new() };
         for partition in topic.partitions() {
             for id in &partition.replicas {
-                *shares.replicas.entry(*id).or_default() += 1;
+                *load.replicas.entry(*id).or_default() += 1;
             }
             if let Some(id) = partition.replicas.first() {
-                *shares.preferred.entry(*id).or_default() += 1;
+                *load.preferred.entry(*id).or_default() += 1;
             }
         }
-        shares
+        load
     }
 
     /// Returns the partition's replicas extended to `replicas`. It prefers unused racks, then the least loaded brokers.
@@ -81,19 +80,20 @@ impl Shares {
             let has_rack = |rack| {
                 image.brokers.iter().any(|other| target.contains(&other.id) && other.rack == rack)
             };
-            let share = |id: i32| self.replicas.get(&id).copied().unwrap_or(0);
+            let replica_count = |id: i32| self.replicas.get(&id).copied().unwrap_or(0);
             let free = brokers.iter().filter(|broker| !target.contains(&broker.id));
-            let next = free
-                .min_by_key(|broker| (has_rack(broker.rack.clone()), share(broker.id), broker.id));
+            let next = free.min_by_key(|broker| {
+                (has_rack(broker.rack.clone()), replica_count(broker.id), broker.id)
+            });
             let Some(next) = next else { break };
             *self.replicas.entry(next.id).or_default() += 1;
             target.push(next.id);
         }
-        self.prefer_least(partition, &mut target);
+        self.choose_preferred_leader(partition, &mut target);
         target
     }
 
-    fn prefer_least(&mut self, partition: &PartitionRegistration, target: &mut [i32]) {
+    fn choose_preferred_leader(&mut self, partition: &PartitionRegistration, target: &mut [i32]) {
         if let Some(id) = partition.replicas.first() {
             self.preferred.entry(*id).and_modify(|count| *count = count.saturating_sub(1));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol_codec::Uuid;
 
-use super::Context;
+use super::DecisionContext;
 use super::partition_update::PartitionUpdate;
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
@@ -16,38 +16,38 @@ use crate::image::topics::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BrokerEvent {
     /// The broker is fenced or shutting down. It loses all leaderships and leaves all ISRs.
-    Leaves(i32),
+    Deactivated(i32),
     /// A log directory has failed. Its replicas lose their leaderships and leave the ISR.
-    LosesDirectory(i32, Uuid),
+    DirFailed(i32, Uuid),
     /// A log directory is full but still readable. Its replicas leave the partitions that another ISR member can lead.
-    FillsDirectory(i32, Uuid),
+    DirFull(i32, Uuid),
     /// A log directory does not respond. Its replicas leave the partitions that another replica can lead.
-    HangsDirectory(i32, Uuid),
+    DirHung(i32, Uuid),
     /// The broker registers again with all its data, whether or not its shutdown was noticed.
-    Restarts(i32),
+    CleanRestart(i32),
     /// The broker registers again and may have lost data, so it leaves all ISRs and ELRs (KIP-966).
-    RestartsUnclean(i32),
+    UncleanRestart(i32),
     /// The broker is unfenced and may lead again.
-    Returns(i32),
+    Unfenced(i32),
 }
 
 /// Appends the changes for all partitions that the event affects.
-pub(super) fn follow(
+pub(super) fn apply_event(
     image: &MetadataImage,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     event: BrokerEvent,
     out: &mut Vec<MetadataRecord>,
 ) {
     for (topic, partition_id, partition) in partitions(image) {
-        if !event.concerns(partition) {
+        if !event.affects(partition) {
             continue;
         }
-        if let BrokerEvent::Restarts(id) | BrokerEvent::RestartsUnclean(id) = event
+        if let BrokerEvent::CleanRestart(id) | BrokerEvent::UncleanRestart(id) = event
             && partition.replicas == [id]
         {
             // The only replica stays the leader. If it may have lost records, it gets a new leader epoch.
-            if event == BrokerEvent::RestartsUnclean(id) && partition.leader == id {
-                out.push(same_leader(topic, partition_id, id));
+            if event == BrokerEvent::UncleanRestart(id) && partition.leader == id {
+                out.push(bump_leader_epoch(topic, partition_id, id));
             }
             continue;
         }
@@ -55,8 +55,8 @@ pub(super) fn follow(
         let can_lead = |ids: &[i32]| ids.iter().any(|id| may_lead(*id));
         let has_successor = match event {
             // A full leader still serves reads, and two full replicas must not take turns.
-            BrokerEvent::FillsDirectory(..) => can_lead(&partition.isr),
-            BrokerEvent::HangsDirectory(id, _) => {
+            BrokerEvent::DirFull(..) => can_lead(&partition.isr),
+            BrokerEvent::DirHung(id, _) => {
                 can_lead(&partition.isr)
                     || partition.isr == [id] && can_lead(&partition.eligible_leader_replicas)
             }
@@ -68,16 +68,16 @@ pub(super) fn follow(
         let config = context.rules.election(&image.configs, &topic.name);
         let mut update = PartitionUpdate::new(partition, config, &may_lead);
         update.isr.retain(|id| event.allows(*id));
-        if let BrokerEvent::RestartsUnclean(broker_id) = event {
+        if let BrokerEvent::UncleanRestart(broker_id) = event {
             update.lost = Some(broker_id);
         }
-        let change = update.change(topic.id, partition_id);
+        let change = update.build(topic.id, partition_id);
         out.extend(change.map(MetadataRecord::PartitionChange));
     }
 }
 
 /// Returns whether a broker leads any partition.
-pub(super) fn leads(image: &MetadataImage, broker_id: i32) -> bool {
+pub(super) fn leads_any(image: &MetadataImage, broker_id: i32) -> bool {
     partitions(image).any(|(_, _, partition)| partition.leader == broker_id)
 }
 
@@ -107,38 +107,38 @@ pub(super) fn has_directory(
 }
 
 impl BrokerEvent {
-    fn concerns(self, partition: &PartitionRegistration) -> bool {
-        let counts_on = |id: i32| partition.leader == id || partition.isr.contains(&id);
+    fn affects(self, partition: &PartitionRegistration) -> bool {
+        let is_leader_or_isr = |id: i32| partition.leader == id || partition.isr.contains(&id);
         match self {
-            BrokerEvent::Leaves(id) | BrokerEvent::Restarts(id) => counts_on(id),
-            BrokerEvent::RestartsUnclean(id) => {
-                counts_on(id) || partition.eligible_leader_replicas.contains(&id)
+            BrokerEvent::Deactivated(id) | BrokerEvent::CleanRestart(id) => is_leader_or_isr(id),
+            BrokerEvent::UncleanRestart(id) => {
+                is_leader_or_isr(id) || partition.eligible_leader_replicas.contains(&id)
             }
-            BrokerEvent::LosesDirectory(id, directory)
-            | BrokerEvent::HangsDirectory(id, directory)
-            | BrokerEvent::FillsDirectory(id, directory) => {
-                counts_on(id) && partition.directory(id) == Some(directory)
+            BrokerEvent::DirFailed(id, directory)
+            | BrokerEvent::DirHung(id, directory)
+            | BrokerEvent::DirFull(id, directory) => {
+                is_leader_or_isr(id) && partition.directory(id) == Some(directory)
             }
-            BrokerEvent::Returns(_) => partition.leader == NO_LEADER,
+            BrokerEvent::Unfenced(_) => partition.leader == NO_LEADER,
         }
     }
 
     /// Returns whether the broker may lead and be in the ISR after the event.
     fn allows(self, broker_id: i32) -> bool {
         match self {
-            BrokerEvent::Leaves(id)
-            | BrokerEvent::LosesDirectory(id, _)
-            | BrokerEvent::HangsDirectory(id, _)
-            | BrokerEvent::FillsDirectory(id, _)
-            | BrokerEvent::Restarts(id)
-            | BrokerEvent::RestartsUnclean(id) => id != broker_id,
-            BrokerEvent::Returns(_) => true,
+            BrokerEvent::Deactivated(id)
+            | BrokerEvent::DirFailed(id, _)
+            | BrokerEvent::DirHung(id, _)
+            | BrokerEvent::DirFull(id, _)
+            | BrokerEvent::CleanRestart(id)
+            | BrokerEvent::UncleanRestart(id) => id != broker_id,
+            BrokerEvent::Unfenced(_) => true,
         }
     }
 
     fn returning(self) -> Option<i32> {
         match self {
-            BrokerEvent::Returns(id) => Some(id),
+            BrokerEvent::Unfenced(id) => Some(id),
             _ => None,
         }
     }
@@ -154,7 +154,7 @@ pub(super) fn partitions(
 }
 
 /// Returns a record that increments the leader epoch without changing the leader.
-fn same_leader(topic: &TopicImage, partition_id: i32, leader: i32) -> MetadataRecord {
+fn bump_leader_epoch(topic: &TopicImage, partition_id: i32, leader: i32) -> MetadataRecord {
     MetadataRecord::PartitionChange(PartitionChange {
         topic_id: topic.id,
         partition_id,

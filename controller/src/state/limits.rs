@@ -5,7 +5,7 @@
 
 use protocol_codec::ErrorCode;
 
-use super::Context;
+use super::DecisionContext;
 use crate::config_rules::MetadataLimits;
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -13,22 +13,22 @@ use crate::image::configs::ConfigResourceType;
 use crate::image::record::MetadataRecord;
 
 /// The size of the metadata, including the changes of one command that were accepted so far.
-pub(super) struct Usage<'a> {
+pub(super) struct MetadataUsage<'a> {
     image: &'a MetadataImage,
     limits: MetadataLimits,
-    totals: Totals,
+    totals: UsageTotals,
 }
 
 #[derive(Clone, Copy)]
-struct Totals {
+struct UsageTotals {
     partitions: usize,
     topic_config_bytes: usize,
     group_config_bytes: usize,
 }
 
-impl<'a> Usage<'a> {
-    pub(super) fn new(image: &'a MetadataImage, context: &Context<'_>) -> Self {
-        let totals = Totals {
+impl<'a> MetadataUsage<'a> {
+    pub(super) fn new(image: &'a MetadataImage, context: &DecisionContext<'_>) -> Self {
+        let totals = UsageTotals {
             partitions: image.topics.partition_count(),
             topic_config_bytes: image.configs.topic_bytes(),
             group_config_bytes: image.configs.group_bytes(),
@@ -69,7 +69,7 @@ impl<'a> Usage<'a> {
         Ok(())
     }
 
-    fn totals_with(&self, records: &[MetadataRecord]) -> Totals {
+    fn totals_with(&self, records: &[MetadataRecord]) -> UsageTotals {
         let mut totals = self.totals;
         for record in records {
             match record {

@@ -15,12 +15,12 @@ use crate::config_rules::ElectionConfig;
 use crate::image::record::PartitionChange;
 use crate::image::topics::{
     LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER, PartitionRegistration, UNASSIGNED_DIRECTORY,
-    in_sync_min,
+    effective_min_isr,
 };
 
 /// The condition under which a new leader is elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Election {
+pub(super) enum ElectionPolicy {
     /// Only if the current leader cannot continue.
     IfNeeded,
     /// Also if the preferred replica, which is the first one, can lead.
@@ -29,7 +29,7 @@ pub(super) enum Election {
 
 /// The replica that unclean recovery has chosen as the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Recovery {
+pub(super) enum RecoveredLeader {
     /// The replica has every committed record, unless several machines lost data at once.
     Complete(i32),
     /// The replica may lack committed records.
@@ -44,7 +44,7 @@ pub(super) struct PartitionUpdate<'a> {
     current: &'a PartitionRegistration,
     config: ElectionConfig,
     may_lead: &'a dyn Fn(i32) -> bool,
-    pub(super) election: Election,
+    pub(super) election: ElectionPolicy,
     /// All replicas, including those being added and removed.
     pub(super) replicas: Vec<i32>,
     pub(super) adding: Vec<i32>,
@@ -55,7 +55,7 @@ pub(super) struct PartitionUpdate<'a> {
     /// The only ISR member has fsynced every committed record.
     pub(super) flushed: bool,
     /// The leader to elect if no ISR or ELR member can lead.
-    pub(super) recovery: Option<Recovery>,
+    pub(super) recovery: Option<RecoveredLeader>,
     pub(super) leader_recovery_state: i8,
     elr: Vec<i32>,
     last_known_elr: Vec<i32>,
@@ -73,7 +73,7 @@ impl<'a> PartitionUpdate<'a> {
             current,
             config,
             may_lead,
-            election: Election::IfNeeded,
+            election: ElectionPolicy::IfNeeded,
             replicas: current.replicas.clone(),
             adding: current.adding_replicas.clone(),
             removing: current.removing_replicas.clone(),
@@ -89,20 +89,20 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     /// Returns the resulting change, or `None` if nothing changes.
-    pub(super) fn change(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChange> {
+    pub(super) fn build(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChange> {
         self.complete_reassignment();
-        self.work_out_elr();
+        self.compute_elr();
         self.elect();
         debug_assert_eq!(self.broken_invariant(), None, "after a change of {:?}", self.current);
         let current = self.current;
         // As in Kafka, removing replicas increments the leader epoch, so that the removed replicas stop fetching.
         let lost_replicas = current.replicas.iter().any(|id| !self.replicas.contains(id));
-        let names_leader = self.leader != current.leader || lost_replicas;
+        let bumps_epoch = self.leader != current.leader || lost_replicas;
         let directories = changed(self.directories(), &current.directories);
         let change = PartitionChange {
             topic_id,
             partition_id,
-            leader: names_leader.then_some(self.leader),
+            leader: bumps_epoch.then_some(self.leader),
             isr: changed(self.isr, &current.isr),
             replicas: changed(self.replicas, &current.replicas),
             adding_replicas: changed(self.adding, &current.adding_replicas),
@@ -123,7 +123,8 @@ impl<'a> PartitionUpdate<'a> {
         members.sort_unstable();
         let is_new_leader = self.leader != NO_LEADER && self.leader != self.current.leader;
         // The ISR change that completes a reassignment may elect the replica that it adds.
-        let was_eligible = self.current.is_safe(self.leader) || self.current.leader != NO_LEADER;
+        let was_eligible =
+            self.current.is_in_isr_or_elr(self.leader) || self.current.leader != NO_LEADER;
         if !members.is_sorted_by(|a, b| a < b) {
             Some("the ISR, the ELR and the last known ELR must be disjoint")
         } else if !members.iter().all(|id| self.replicas.contains(id)) {
@@ -159,12 +160,12 @@ impl<'a> PartitionUpdate<'a> {
     /// Returns whether the ISR may commit records and survives a power failure without any other replica.
     fn is_isr_sufficient(&self) -> bool {
         let min = self.config.min_insync_replicas;
-        self.isr.len() >= in_sync_min(min, self.replicas.len(), self.adding.len())
+        self.isr.len() >= effective_min_isr(min, self.replicas.len(), self.adding.len())
             && (self.isr.len() >= 2 || self.flushed)
     }
 
     /// Computes the ELR and the last known ELR. Both are empty once the ISR is sufficient.
-    fn work_out_elr(&mut self) {
+    fn compute_elr(&mut self) {
         if self.is_isr_sufficient() {
             return;
         }
@@ -173,7 +174,7 @@ impl<'a> PartitionUpdate<'a> {
         outside.retain(|id| !self.isr.contains(id));
         outside.sort_unstable();
         for id in outside {
-            if current.is_safe(id) && self.lost != Some(id) {
+            if current.is_in_isr_or_elr(id) && self.lost != Some(id) {
                 self.elr.push(id);
             } else if current.is_holder(id) {
                 self.last_known_elr.push(id);
@@ -186,7 +187,8 @@ impl<'a> PartitionUpdate<'a> {
             let is_safe = self.isr.contains(id) || self.isr.is_empty() && self.elr.contains(id);
             is_safe && (self.may_lead)(*id)
         };
-        let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
+        let preferred =
+            self.replicas.first().filter(|_| self.election == ElectionPolicy::Preferred);
         let current = Some(&self.leader);
         let mut clean = preferred.into_iter().chain(current).chain(&self.replicas).copied();
         if let Some(leader) = clean.find(is_valid) {
@@ -206,13 +208,14 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    fn recover(&mut self, recovery: Recovery) {
-        let (Recovery::Complete(leader) | Recovery::Incomplete(leader) | Recovery::Empty(leader)) =
-            recovery;
+    fn recover(&mut self, recovery: RecoveredLeader) {
+        let (RecoveredLeader::Complete(leader)
+        | RecoveredLeader::Incomplete(leader)
+        | RecoveredLeader::Empty(leader)) = recovery;
         self.leader = leader;
         self.isr = vec![leader];
         self.elr.clear();
-        if recovery == Recovery::Complete(leader) {
+        if recovery == RecoveredLeader::Complete(leader) {
             // The other members remain a second copy until the ISR is sufficient again.
             self.last_known_elr.retain(|id| *id != leader);
             self.leader_recovery_state = LEADER_RECOVERED;
@@ -225,7 +228,7 @@ impl<'a> PartitionUpdate<'a> {
     /// A replica keeps its directory. The broker of a new or empty replica chooses one and registers it later.
     fn directories(&self) -> Vec<Uuid> {
         let directory = |id: &i32| {
-            let is_empty = self.recovery == Some(Recovery::Empty(*id));
+            let is_empty = self.recovery == Some(RecoveredLeader::Empty(*id));
             self.current.directory(*id).filter(|_| !is_empty).unwrap_or(UNASSIGNED_DIRECTORY)
         };
         self.replicas.iter().map(directory).collect()

@@ -26,7 +26,7 @@ pub(super) enum PlacementError {
 }
 
 /// Returns the replicas of `partitions` new partitions, each with the preferred leader first.
-pub(super) fn place(
+pub(super) fn assign_replicas(
     brokers: &BrokersImage,
     partitions: usize,
     replication_factor: i16,
@@ -43,7 +43,7 @@ pub(super) fn place(
     if replicas > brokers.len() {
         return Err(PlacementError::TooFewBrokers { replication_factor, brokers: brokers.len() });
     }
-    Ok((0..partitions).map(|_| racks.place(replicas, random)).collect())
+    Ok((0..partitions).map(|_| racks.next_assignment(replicas, random)).collect())
 }
 
 /// A list of brokers that are returned in turn, from an offset that advances with each epoch.
@@ -118,7 +118,7 @@ impl Racks {
 
     /// Returns the replicas of one partition. Both loops terminate because the caller has checked that there are enough
     /// brokers and that one is unfenced.
-    fn place(&mut self, replicas: usize, random: &mut SeededRandom) -> Vec<i32> {
+    fn next_assignment(&mut self, replicas: usize, random: &mut SeededRandom) -> Vec<i32> {
         // With a single unfenced broker the epoch is not reset, because that would return the broker twice.
         if self.epoch == self.unfenced && self.unfenced > 1 {
             self.shuffle(random);
@@ -126,28 +126,28 @@ impl Racks {
         }
         let count = self.racks.len();
         self.offset %= count;
-        let mut placed = Vec::with_capacity(replicas);
+        let mut assigned = Vec::with_capacity(replicas);
         let mut first_rack = None;
         for rack_index in (self.offset..count).chain(0..self.offset) {
             if let Some(broker) = self.racks[rack_index].unfenced.next(self.epoch) {
-                placed.push(broker);
+                assigned.push(broker);
                 first_rack = Some(rack_index);
                 break;
             }
         }
         let mut rack_index = self.offset;
-        while placed.len() < replicas {
+        while assigned.len() < replicas {
             // Skip the leader's rack in the first round.
             if first_rack == Some(rack_index) {
                 first_rack = None;
             } else if let Some(broker) = self.racks[rack_index].next(self.epoch) {
-                placed.push(broker);
+                assigned.push(broker);
             }
             rack_index = (rack_index + 1) % count;
         }
         self.epoch += 1;
         self.offset += 1;
-        placed
+        assigned
     }
 
     fn shuffle(&mut self, random: &mut SeededRandom) {

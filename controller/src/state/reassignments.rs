@@ -10,7 +10,7 @@ use protocol_codec::ErrorCode;
 
 use super::create_topics::check_assignment;
 use super::partition_update::PartitionUpdate;
-use super::{Context, leadership};
+use super::{DecisionContext, leadership};
 use crate::command::{AlterPartitionReassignments, PartitionRef, PartitionResult, Reassignment};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -21,16 +21,16 @@ use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
 pub(super) fn decide(
     image: &MetadataImage,
     request: &AlterPartitionReassignments,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Vec<PartitionResult> {
-    let mut times: BTreeMap<&PartitionRef, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&PartitionRef, usize> = BTreeMap::new();
     for reassignment in &request.reassignments {
-        *times.entry(&reassignment.partition).or_default() += 1;
+        *occurrences.entry(&reassignment.partition).or_default() += 1;
     }
     let mut results = Vec::with_capacity(request.reassignments.len());
     for Reassignment { partition, replicas } in &request.reassignments {
-        let result = if times.get(partition).is_some_and(|times| *times > 1) {
+        let result = if occurrences.get(partition).is_some_and(|occurrences| *occurrences > 1) {
             Err(ApiError::new(ErrorCode::InvalidRequest, "Duplicate partition."))
         } else {
             let change = find(image, partition).and_then(|(topic, current)| match replicas {
@@ -52,9 +52,9 @@ pub(super) fn decide(
 
 fn find<'a>(
     image: &'a MetadataImage,
-    named: &PartitionRef,
+    requested: &PartitionRef,
 ) -> Result<(&'a TopicImage, &'a PartitionRegistration), ApiError> {
-    let PartitionRef { topic: name, partition_id } = named;
+    let PartitionRef { topic: name, partition_id } = requested;
     let unknown = |message| ApiError::new(ErrorCode::UnknownTopicOrPartition, message);
     let topic = image
         .topics
@@ -89,30 +89,30 @@ pub(super) fn reassign(
     partition_id: i32,
     partition: &PartitionRegistration,
     target: &[i32],
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
 ) -> Option<MetadataRecord> {
     // A replica that an earlier reassignment was adding counts only once it has been in sync.
-    let is_there = |id: &i32| {
+    let is_established = |id: &i32| {
         let joins = partition.adding_replicas.contains(id) && !partition.is_holder(*id);
         partition.replicas.contains(id) && !joins
     };
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
     let config = context.rules.election(&image.configs, &topic.name);
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
-    update.adding = target.iter().copied().filter(|id| !is_there(id)).collect();
+    update.adding = target.iter().copied().filter(|id| !is_established(id)).collect();
     update.removing = partition.replicas.clone();
-    update.removing.retain(|id| is_there(id) && !target.contains(id));
+    update.removing.retain(|id| is_established(id) && !target.contains(id));
     update.replicas = [target, &update.removing].concat();
-    update.change(topic.id, partition_id).map(MetadataRecord::PartitionChange)
+    update.build(topic.id, partition_id).map(MetadataRecord::PartitionChange)
 }
 
 /// Cancels a reassignment: drops the replicas being added and keeps those being removed.
 fn cancel(
     image: &MetadataImage,
     topic: &TopicImage,
-    named: &PartitionRef,
+    requested: &PartitionRef,
     partition: &PartitionRegistration,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
 ) -> Result<Option<MetadataRecord>, ApiError> {
     let adding = &partition.adding_replicas;
     if adding.is_empty() && partition.removing_replicas.is_empty() {
@@ -122,14 +122,14 @@ fn cancel(
     let stays = |id: &i32| !adding.contains(id);
     let is_unclean = adding.iter().any(|id| partition.is_holder(*id))
         && (partition.leader == NO_LEADER
-            || !partition.replicas.iter().any(|id| stays(id) && partition.is_safe(*id)));
+            || !partition.replicas.iter().any(|id| stays(id) && partition.is_in_isr_or_elr(*id)));
     if is_unclean && !config.unclean {
         return Err(ApiError::new(
             ErrorCode::InvalidReplicaAssignment,
             format!(
                 "Unable to revert partition assignment for {}:{} because it would require an \
                  unclean leader election.",
-                named.topic, named.partition_id
+                requested.topic, requested.partition_id
             ),
         ));
     }
@@ -139,6 +139,6 @@ fn cancel(
     update.isr.retain(stays);
     update.adding.clear();
     update.removing.clear();
-    let change = update.change(topic.id, named.partition_id);
+    let change = update.build(topic.id, requested.partition_id);
     Ok(change.map(MetadataRecord::PartitionChange))
 }

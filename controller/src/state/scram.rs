@@ -9,7 +9,7 @@ use protocol_codec::ErrorCode;
 use super::{RECORDS_PER_USER_OP_MAX, delegation_tokens};
 use crate::command::{
     AlterUserScramCredentials, SCRAM_ITERATIONS_MAX, SCRAM_ITERATIONS_MIN, SCRAM_SHA_256,
-    SCRAM_SHA_512, ScramDeletion, UserResult,
+    SCRAM_SHA_512, ScramDeletion, ScramUserResult,
 };
 use crate::error::ApiError;
 use crate::image::MetadataImage;
@@ -20,56 +20,56 @@ use crate::image::security::ScramCredential;
 const SALT_BYTES_MAX: usize = 1024;
 
 /// The record or error for each user.
-type Judged = BTreeMap<Arc<str>, Result<MetadataRecord, ApiError>>;
+type UserChanges = BTreeMap<Arc<str>, Result<MetadataRecord, ApiError>>;
 
 pub(super) fn decide(
     image: &MetadataImage,
     request: &AlterUserScramCredentials,
     out: &mut Vec<MetadataRecord>,
-) -> Vec<UserResult> {
-    let mut judged = Judged::new();
+) -> Vec<ScramUserResult> {
+    let mut changes = UserChanges::new();
     for deletion in &request.deletions {
-        judge(&mut judged, &deletion.user, || delete(image, deletion));
+        add_change(&mut changes, &deletion.user, || delete(image, deletion));
     }
     for credential in &request.upsertions {
-        judge(&mut judged, &credential.user, || set(credential));
+        add_change(&mut changes, &credential.user, || set(credential));
     }
-    if judged.len() > RECORDS_PER_USER_OP_MAX {
+    if changes.len() > RECORDS_PER_USER_OP_MAX {
         let message = format!("A request can change at most {RECORDS_PER_USER_OP_MAX} users");
         let result = Err(ApiError::new(ErrorCode::PolicyViolation, message));
-        return judged
+        return changes
             .into_keys()
-            .map(|user| UserResult { user, result: result.clone() })
+            .map(|user| ScramUserResult { user, result: result.clone() })
             .collect();
     }
     // A user that keeps a credential for the other mechanism is not deleted.
-    let deleted: BTreeSet<&str> = judged
+    let deleted: BTreeSet<&str> = changes
         .iter()
         .filter(|(_, result)| {
             matches!(result, Ok(MetadataRecord::RemoveUserScramCredential { .. }))
         })
         .map(|(user, _)| &**user)
-        .filter(|user| image.scram.of_user(user).count() == 1)
+        .filter(|user| image.scram.for_user(user).count() == 1)
         .collect();
     if !deleted.is_empty() {
-        delegation_tokens::remove_of_users(image, &deleted, out);
+        delegation_tokens::remove_for_users(image, &deleted, out);
     }
-    let mut answer = |(user, result): (_, Result<_, _>)| {
+    let mut to_result = |(user, result): (_, Result<_, _>)| {
         let result = result.map(|record| out.push(record));
-        UserResult { user, result }
+        ScramUserResult { user, result }
     };
-    judged.into_iter().map(&mut answer).collect()
+    changes.into_iter().map(&mut to_result).collect()
 }
 
 /// Records the change for a user. A second change is a duplicate error, unless the first already failed.
-fn judge(
-    judged: &mut Judged,
+fn add_change(
+    changes: &mut UserChanges,
     user: &Arc<str>,
     change: impl FnOnce() -> Result<MetadataRecord, ApiError>,
 ) {
-    match judged.get_mut(user) {
+    match changes.get_mut(user) {
         None => {
-            judged.insert(user.clone(), change());
+            changes.insert(user.clone(), change());
         }
         Some(result) if result.is_ok() => {
             *result = Err(ApiError::new(
@@ -95,16 +95,16 @@ fn delete(image: &MetadataImage, deletion: &ScramDeletion) -> Result<MetadataRec
 
 fn set(credential: &ScramCredential) -> Result<MetadataRecord, ApiError> {
     check_user(&credential.user, credential.mechanism)?;
-    let refused = |why| Err(ApiError::new(ErrorCode::UnacceptableCredential, why));
+    let reject = |message| Err(ApiError::new(ErrorCode::UnacceptableCredential, message));
     if credential.salt.len() > SALT_BYTES_MAX {
-        return refused("Salt is too long");
+        return reject("Salt is too long");
     }
     match credential.iterations {
-        ..SCRAM_ITERATIONS_MIN => refused("Too few iterations"),
+        ..SCRAM_ITERATIONS_MIN => reject("Too few iterations"),
         SCRAM_ITERATIONS_MIN..=SCRAM_ITERATIONS_MAX => {
             Ok(MetadataRecord::UserScramCredential(credential.clone()))
         }
-        _ => refused("Too many iterations"),
+        _ => reject("Too many iterations"),
     }
 }
 

@@ -9,14 +9,14 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use crate::command::{Command, Outcome};
+use crate::command::{Command, CommandOutcome};
 use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
 use crate::log_reports::LogReports;
-use crate::mutation_quota::Purse;
+use crate::mutation_quota::MutationBudget;
 use crate::record::encoding::{decode_entry, encode_entry};
-use crate::state::{Context, decide};
-use crate::testing::AnyConfig;
+use crate::state::{DecisionContext, decide};
+use crate::testing::TestConfigRules;
 
 mod invariants;
 mod parse;
@@ -56,7 +56,7 @@ fn first_difference(expected: &str, actual: &str) -> String {
 
 /// Returns the script with the actual output of its commands.
 fn run(script: &str) -> String {
-    let mut cluster = Cluster::default();
+    let mut cluster = ScenarioCluster::default();
     let mut out = String::new();
     let mut skipping = false;
     for line in script.lines() {
@@ -75,19 +75,19 @@ fn run(script: &str) -> String {
 
 /// The image after the commands so far, and the records that produced it.
 #[derive(Default)]
-struct Cluster {
+struct ScenarioCluster {
     /// The static configuration of the active controller.
-    rules: AnyConfig,
+    rules: TestConfigRules,
     image: MetadataImage,
     log: Vec<Vec<MetadataRecord>>,
     log_reports: LogReports,
     commands: u32,
 }
 
-impl Cluster {
+impl ScenarioCluster {
     fn run(&mut self, line: &str) -> String {
-        if let Some(what) = line.strip_prefix("show") {
-            return print::show(&self.image, what.trim());
+        if let Some(subject) = line.strip_prefix("show") {
+            return print::show(&self.image, subject.trim());
         }
         // Simulates a failover to a controller with a different properties file.
         if let Some(min) = line.strip_prefix("file min.insync.replicas=") {
@@ -107,14 +107,15 @@ impl Cluster {
         text
     }
 
-    fn decide(&mut self, command: &Command) -> Outcome {
+    fn decide(&mut self, command: &Command) -> CommandOutcome {
         self.commands += 1;
         let seed = u128::from(self.commands);
         if let Command::ReportLogs(request) = command {
             self.log_reports.record(&self.image, request);
         }
-        let (rules, log_reports, purse) = (&self.rules, &self.log_reports, Purse::default());
-        let context = Context { rules, now_ms: 0, seed, node_id: 1, purse, log_reports };
+        let (rules, log_reports, budget) =
+            (&self.rules, &self.log_reports, MutationBudget::default());
+        let context = DecisionContext { rules, now_ms: 0, seed, node_id: 1, budget, log_reports };
         let decision = decide(&self.image, command, &context);
         assert_eq!(decision, decide(&self.image, command, &context), "decisions are deterministic");
         let records = decode_entry(&encode_entry(&decision.records)).unwrap();

@@ -16,19 +16,19 @@
 
 use std::collections::BTreeSet;
 
-use super::partition_update::{PartitionUpdate, Recovery};
-use super::{Context, checked_broker, leadership};
+use super::partition_update::{PartitionUpdate, RecoveredLeader};
+use super::{DecisionContext, checked_broker, leadership};
 use crate::command::{LogEnd, LogReport, LogState, ReportLogs};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
 
-/// Elects leaders for the reported partitions where possible. The reports are already in [`Context::log_reports`].
+/// Elects leaders for the reported partitions where possible. The reports are already in [`DecisionContext::log_reports`].
 pub(super) fn report_logs(
     image: &MetadataImage,
     request: &ReportLogs,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
     checked_broker(image, request.broker_id, request.broker_epoch)?;
@@ -44,7 +44,7 @@ fn change_for_report(
     image: &MetadataImage,
     broker_id: i32,
     log: &LogReport,
-    context: &Context<'_>,
+    context: &DecisionContext<'_>,
 ) -> Option<PartitionChange> {
     let topic = image.topics.by_id(&log.topic_id)?;
     let partition = topic.partition(log.partition_id)?;
@@ -65,7 +65,7 @@ fn change_for_report(
     } else {
         return None;
     }
-    update.change(topic.id, log.partition_id)
+    update.build(topic.id, log.partition_id)
 }
 
 /// Returns the replica to elect for a leaderless partition, or `None` if the election has to wait.
@@ -75,14 +75,14 @@ pub(super) fn choose(
     topic: &TopicImage,
     partition_id: i32,
     allow_data_loss: bool,
-    context: &Context<'_>,
-) -> Option<Recovery> {
+    context: &DecisionContext<'_>,
+) -> Option<RecoveredLeader> {
     let partition = topic.partition(partition_id)?;
     let replica = |id: &i32| {
         let report = context.log_reports.get(image, topic.id, partition_id, *id);
-        Replica::new(image, partition, *id, report)
+        RecoveryReplica::new(image, partition, *id, report)
     };
-    let replicas: Vec<Replica> = partition.replicas.iter().map(replica).collect();
+    let replicas: Vec<RecoveryReplica> = partition.replicas.iter().map(replica).collect();
     // A running broker reports within milliseconds, and its log may be the most complete one.
     if replicas.iter().any(|replica| replica.is_active && replica.log.is_none()) {
         return None;
@@ -94,7 +94,7 @@ pub(super) fn choose(
 
 /// A replica of a leaderless partition.
 #[derive(Clone, Copy, Debug)]
-struct Replica {
+struct RecoveryReplica {
     id: i32,
     is_holder: bool,
     /// A reassignment is adding the replica, so it may never have had any records.
@@ -105,7 +105,7 @@ struct Replica {
     log: Option<LogState>,
 }
 
-impl Replica {
+impl RecoveryReplica {
     fn new(
         image: &MetadataImage,
         partition: &PartitionRegistration,
@@ -118,7 +118,7 @@ impl Replica {
             (LogState::Present(_), true) | (LogState::Absent, false) => log,
             _ => LogState::Offline,
         });
-        Replica {
+        RecoveryReplica {
             id,
             is_holder: partition.is_holder(id),
             is_new: partition.adding_replicas.contains(&id),
@@ -145,22 +145,23 @@ impl Replica {
 }
 
 /// Elects a leader without an operator's permission, if waiting longer cannot bring back any committed record.
-fn automatic(replicas: &[Replica], is_internal: bool) -> Option<Recovery> {
+fn automatic(replicas: &[RecoveryReplica], is_internal: bool) -> Option<RecoveredLeader> {
     if replicas.iter().any(|replica| replica.is_holder && !replica.is_known()) {
         return None;
     }
     let best = most_complete(replicas.iter());
     if replicas.iter().any(|replica| replica.is_holder && replica.position().is_some()) {
-        return best.filter(|best| best.is_active).map(|best| Recovery::Complete(best.id));
+        return best.filter(|best| best.is_active).map(|best| RecoveredLeader::Complete(best.id));
     }
-    if !replicas.iter().all(Replica::is_known) {
+    if !replicas.iter().all(RecoveryReplica::is_known) {
         return None;
     }
     // A missing directory may only be unmounted, so an operator must decide before all records are discarded.
-    let has_survivor = replicas.iter().any(|one| !one.is_new && one.position().is_some());
+    let has_survivor =
+        replicas.iter().any(|replica| !replica.is_new && replica.position().is_some());
     match best {
         Some(best) if has_survivor || is_internal => {
-            best.is_active.then_some(Recovery::Incomplete(best.id))
+            best.is_active.then_some(RecoveredLeader::Incomplete(best.id))
         }
         None if is_internal => unclean(replicas),
         _ => None,
@@ -168,10 +169,15 @@ fn automatic(replicas: &[Replica], is_internal: bool) -> Option<Recovery> {
 }
 
 /// Chooses the most complete log among the active brokers, or else an empty one.
-fn unclean(replicas: &[Replica]) -> Option<Recovery> {
+fn unclean(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
     let active = replicas.iter().filter(|replica| replica.is_active);
-    let best = most_complete(active.clone()).map(|best| Recovery::Incomplete(best.id));
-    best.or_else(|| active.clone().find(|one| one.is_absent()).map(|one| Recovery::Empty(one.id)))
+    let best = most_complete(active.clone()).map(|best| RecoveredLeader::Incomplete(best.id));
+    best.or_else(|| {
+        active
+            .clone()
+            .find(|replica| replica.is_absent())
+            .map(|replica| RecoveredLeader::Empty(replica.id))
+    })
 }
 
 /// Returns the replica with the most complete log; the first one in the assignment wins a tie.
@@ -179,14 +185,14 @@ fn unclean(replicas: &[Replica]) -> Option<Recovery> {
 /// A replica that is not a holder can end with uncommitted records of a newer leader epoch than the last committed
 /// record. It therefore replaces a holder only if it provably has all of that holder's committed records.
 fn most_complete<'a>(
-    replicas: impl DoubleEndedIterator<Item = &'a Replica> + Clone,
-) -> Option<&'a Replica> {
+    replicas: impl DoubleEndedIterator<Item = &'a RecoveryReplica> + Clone,
+) -> Option<&'a RecoveryReplica> {
     let logs = replicas.rev().filter_map(|replica| Some((replica, replica.position()?)));
     // A log whose records were all deleted has no last epoch, but everything before its end was committed.
     let emptied = logs.clone().filter(|(replica, log)| replica.is_holder && log.last_epoch < 0);
     let committed = emptied.map(|(_, log)| log.end_offset).max().unwrap_or(0);
     let logs = logs.filter(move |(_, log)| log.end_offset >= committed);
-    let rank = |(_, log): &(&Replica, LogEnd)| (log.last_epoch, log.end_offset);
+    let rank = |(_, log): &(&RecoveryReplica, LogEnd)| (log.last_epoch, log.end_offset);
     let holder = logs.clone().filter(|(replica, _)| replica.is_holder).max_by_key(rank);
     let candidates = logs.filter(|(replica, log)| {
         replica.is_holder
@@ -194,5 +200,7 @@ fn most_complete<'a>(
                 log.last_epoch == held.last_epoch || log.high_watermark >= held.end_offset
             })
     });
-    candidates.max_by_key(|one| (rank(one), one.0.is_holder)).map(|(replica, _)| replica)
+    candidates
+        .max_by_key(|replica| (rank(replica), replica.0.is_holder))
+        .map(|(replica, _)| replica)
 }

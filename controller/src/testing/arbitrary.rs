@@ -11,7 +11,7 @@ use crate::acl::AclBinding;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
 use crate::image::client_quotas::QuotaEntity;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
-use crate::image::controllers::{ControllerEndpoint, ControllerRegistration, Standing};
+use crate::image::controllers::{ControllerEndpoint, ControllerRegistration, VoterOverride};
 use crate::image::record::{BrokerRegistrationChange, MetadataRecord, PartitionChange};
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
 use crate::image::topics::PartitionRegistration;
@@ -188,13 +188,13 @@ fn voters() -> impl Strategy<Value = MetadataRecord> {
 fn controller() -> impl Strategy<Value = MetadataRecord> {
     let endpoint =
         (text(), any::<u16>()).prop_map(|(host, port)| ControllerEndpoint { host, port });
-    let standing = prop_oneof![
-        Just(Standing::AsListed),
-        uuid().prop_map(Standing::Added),
-        uuid().prop_map(Standing::Removed),
+    let voter_override = prop_oneof![
+        Just(VoterOverride::AsConfigured),
+        uuid().prop_map(VoterOverride::Added),
+        uuid().prop_map(VoterOverride::Removed),
     ];
-    (0..9_i32, option::of(endpoint), standing).prop_map(|(id, endpoint, standing)| {
-        MetadataRecord::RegisterController(ControllerRegistration { id, endpoint, standing })
+    (0..9_i32, option::of(endpoint), voter_override).prop_map(|(id, endpoint, voter_override)| {
+        MetadataRecord::RegisterController(ControllerRegistration { id, endpoint, voter_override })
     })
 }
 

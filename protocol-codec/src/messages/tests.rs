@@ -4,11 +4,11 @@
 use bytes::{Bytes, BytesMut};
 
 use super::*;
-use crate::wire::{Elsewhere, Records};
+use crate::wire::{ExternalRecords, Records};
 use crate::{StrBytes, Uuid};
 
 #[test]
-fn the_table_of_apis_and_the_schemas_agree() {
+fn api_table_matches_schemas() {
     for key in ApiKey::ALL {
         let mut empty = Reader::new(Bytes::new());
         let unsupported =
@@ -38,7 +38,7 @@ fn encoded<M: Message>(message: &M, version: i16) -> Result<Bytes, EncodeError> 
 }
 
 #[test]
-fn fields_outside_their_versions() {
+fn rejects_fields_outside_their_versions() {
     let request = metadata::Request {
         topics: None,
         include_cluster_authorized_operations: true,
@@ -86,10 +86,10 @@ fn unknown_tags_are_skipped() {
 }
 
 #[test]
-fn a_fetch_response_is_a_list_of_pieces() {
+fn fetch_response_splices_external_records() {
     let partition = |slot, len| fetch::PartitionData {
         partition_index: slot as i32,
-        records: Some(Records::Elsewhere(Elsewhere { len, slot })),
+        records: Some(Records::External(ExternalRecords { len, slot })),
         ..Default::default()
     };
     let response = fetch::Response {

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_version_of_a_newer_record_is_read() {
+    fn decodes_newer_record_as_version_0() {
         // Version 1 adds each voter's directory ID, which is ignored.
         let mut newer = vec![0, 1, 0, 0, 0, 7, 1, 1, 0];
         newer.extend([9; 16]);

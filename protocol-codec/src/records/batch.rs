@@ -160,7 +160,7 @@ impl Batches {
         self.position
     }
 
-    fn explain(&self, rest: &[u8], source: BatchError) -> SplitError {
+    fn classify_error(&self, rest: &[u8], source: BatchError) -> SplitError {
         let position = self.position;
         match source {
             BatchError::Truncated { needed, available } => {
@@ -189,7 +189,7 @@ impl Iterator for Batches {
             }
             Err(error) => {
                 self.failed = true;
-                Some(Err(self.explain(&rest, error)))
+                Some(Err(self.classify_error(&rest, error)))
             }
         }
     }
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_buffer_of_batches() {
+    fn splits_buffer_into_batches() {
         let values: Vec<_> = split_batches(joined())
             .map(|batch| {
                 let batch = batch.unwrap();
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_is_torn_and_keeps_the_batches_before_it() {
+    fn truncated_buffer_yields_whole_batches_then_torn() {
         let bytes = joined();
         let ends: Vec<_> = split_batches(bytes.clone())
             .scan(0, |end, batch| {
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_are_torn_and_other_nonsense_is_corrupt() {
+    fn zero_tail_is_torn_and_garbage_is_corrupt() {
         let first = batch("one");
         for zeros in 1..80 {
             let bytes: Bytes = [first.as_ref(), &vec![0; zeros]].concat().into();

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_appended_is_read_back() {
+    fn appended_records_round_trip() {
         let mut builder = BatchBuilder::new()
             .base_offset(100)
             .leader_epoch(3)
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_timestamp_out_of_reach_is_refused_and_leaves_the_builder_as_it_was() {
+    fn rejects_overflowing_timestamp_without_changing_builder() {
         let mut builder = BatchBuilder::new();
         builder.append(i64::MIN, None, None, &[]).unwrap();
         let before = builder.uncompressed_size();

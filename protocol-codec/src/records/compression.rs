@@ -73,7 +73,7 @@ pub enum CompressError {
 }
 
 #[expect(clippy::large_enum_variant, reason = "one at a time, on the stack; a box would allocate")]
-enum Stream<'a> {
+enum CodecStream<'a> {
     Plain(&'a [u8]),
     Gzip(gzip::Stream<'a>),
     Snappy(snappy::Stream<'a>),
@@ -83,7 +83,7 @@ enum Stream<'a> {
 
 /// Reads decompressed bytes, one window at a time.
 pub struct Decompressor<'a> {
-    stream: Stream<'a>,
+    stream: CodecStream<'a>,
     scratch: Scratch,
     // The range of the scratch window that is produced but not yet consumed.
     start: usize,
@@ -109,11 +109,11 @@ impl<'a> Decompressor<'a> {
     pub fn new(kind: Compression, input: &'a [u8], limit: usize) -> Result<Self, DecompressError> {
         let mut scratch = scratch::take();
         let stream = match kind {
-            Compression::None => Stream::Plain(input),
-            Compression::Gzip => Stream::Gzip(gzip::Stream::new(input)),
-            Compression::Snappy => Stream::Snappy(snappy::Stream::new(input)?),
-            Compression::Lz4 => Stream::Lz4(lz4::Stream::new(input)?),
-            Compression::Zstd => Stream::Zstd(zstd::Stream::new(input, &mut scratch)?),
+            Compression::None => CodecStream::Plain(input),
+            Compression::Gzip => CodecStream::Gzip(gzip::Stream::new(input)),
+            Compression::Snappy => CodecStream::Snappy(snappy::Stream::new(input)?),
+            Compression::Lz4 => CodecStream::Lz4(lz4::Stream::new(input)?),
+            Compression::Zstd => CodecStream::Zstd(zstd::Stream::new(input, &mut scratch)?),
         };
         Ok(Self { stream, scratch, start: 0, end: 0, produced: 0, limit })
     }
@@ -128,7 +128,7 @@ impl<'a> Decompressor<'a> {
             self.fill()?;
         }
         Ok(match &self.stream {
-            Stream::Plain(input) => input,
+            CodecStream::Plain(input) => input,
             _ => self.scratch.window.get(self.start..self.end).unwrap_or_default(),
         })
     }
@@ -137,7 +137,7 @@ impl<'a> Decompressor<'a> {
     #[inline]
     pub fn consume(&mut self, count: usize) {
         match &mut self.stream {
-            Stream::Plain(input) => *input = input.get(count..).unwrap_or_default(),
+            CodecStream::Plain(input) => *input = input.get(count..).unwrap_or_default(),
             _ => self.start = self.end.min(self.start + count),
         }
     }
@@ -152,39 +152,39 @@ impl<'a> Decompressor<'a> {
     /// meaningful after [`window`](Self::window) has returned an empty slice.
     pub(super) const fn trailing_bytes(&self) -> usize {
         match &self.stream {
-            Stream::Gzip(stream) => stream.unread_bytes(),
-            Stream::Snappy(stream) => stream.unread_bytes(),
-            Stream::Lz4(stream) => stream.unread_bytes(),
-            Stream::Plain(_) | Stream::Zstd(_) => 0,
+            CodecStream::Gzip(stream) => stream.unread_bytes(),
+            CodecStream::Snappy(stream) => stream.unread_bytes(),
+            CodecStream::Lz4(stream) => stream.unread_bytes(),
+            CodecStream::Plain(_) | CodecStream::Zstd(_) => 0,
         }
     }
 
     #[cold]
     fn fill(&mut self) -> Result<(), DecompressError> {
-        let room = self.limit - self.produced;
+        let remaining = self.limit - self.produced;
         let produced = match &mut self.stream {
             // Uncompressed input serves as the window, and is counted on first use.
-            Stream::Plain(input) => {
-                return if self.produced > 0 || input.len() <= room {
+            CodecStream::Plain(input) => {
+                return if self.produced > 0 || input.len() <= remaining {
                     self.produced = self.produced.max(input.len());
                     Ok(())
                 } else {
                     Err(DecompressError::TooLarge { limit: self.limit })
                 };
             }
-            Stream::Gzip(stream) => stream.fill(&mut self.scratch),
-            Stream::Snappy(stream) => stream.fill(&mut self.scratch, room),
-            Stream::Lz4(stream) => stream.fill(&mut self.scratch),
-            Stream::Zstd(stream) => {
+            CodecStream::Gzip(stream) => stream.fill(&mut self.scratch),
+            CodecStream::Snappy(stream) => stream.fill(&mut self.scratch, remaining),
+            CodecStream::Lz4(stream) => stream.fill(&mut self.scratch),
+            CodecStream::Zstd(stream) => {
                 // zstd touches its window only as output fills it, so a small batch never waits.
-                if self.produced > scratch::KEPT_WINDOW {
+                if self.produced > scratch::CACHED_WINDOW_MAX {
                     let bytes = self.scratch.zstd.as_ref().map_or(0, |context| context.sizeof());
                     self.scratch.reserve(bytes);
                 }
                 stream.fill(&mut self.scratch)
             }
         }?;
-        if produced > room {
+        if produced > remaining {
             return Err(DecompressError::TooLarge { limit: self.limit });
         }
         self.produced += produced;
@@ -195,7 +195,7 @@ impl<'a> Decompressor<'a> {
 
 impl Drop for Decompressor<'_> {
     fn drop(&mut self) {
-        scratch::give_back(std::mem::take(&mut self.scratch));
+        scratch::release(std::mem::take(&mut self.scratch));
     }
 }
 

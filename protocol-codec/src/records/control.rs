@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_marker() {
+    fn rejects_invalid_markers() {
         let batch = |control: bool, key: &[u8], value: &[u8]| {
             let mut builder = BatchBuilder::new().control(control);
             builder.append(0, Some(key), Some(value), &[]).unwrap();

@@ -267,7 +267,7 @@ impl BatchHeader {
     /// `Truncated`, `InvalidLength` or `UnsupportedMagic`.
     pub fn read(bytes: &[u8]) -> Result<Self, BatchError> {
         let Some(mut head) = bytes.first_chunk::<BATCH_OVERHEAD>().map(<[u8; 61]>::as_slice) else {
-            return Err(Self::why_too_short(bytes));
+            return Err(Self::short_header_error(bytes));
         };
         let header = Self {
             base_offset: head.get_i64(),
@@ -293,7 +293,7 @@ impl BatchHeader {
     }
 
     // Even a partial header can prove that the data is corrupt and not merely torn, which matters to recovery.
-    fn why_too_short(bytes: &[u8]) -> BatchError {
+    fn short_header_error(bytes: &[u8]) -> BatchError {
         let available = bytes.len();
         let length = bytes.get(8..LOG_OVERHEAD).map(|mut field| field.get_i32());
         match (length, bytes.get(16)) {
@@ -416,7 +416,7 @@ mod tests {
     }
 
     #[test]
-    fn every_field_stands_where_the_byte_map_says() {
+    fn fields_match_documented_layout() {
         let bytes = header().to_bytes();
         assert_eq!(bytes[..8], [1, 2, 3, 4, 5, 6, 7, 8]);
         assert_eq!(bytes[8..12], [0, 0, 0x0a, 0x0b]);
@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_header() {
+    fn rejects_invalid_headers() {
         let read = |change: fn(&mut [u8; 61])| {
             let mut bytes = header().to_bytes();
             change(&mut bytes);
@@ -482,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn the_check_value_of_crc_32c() {
+    fn crc32c_matches_check_value() {
         assert_eq!(crc32c(b"123456789"), 0xe306_9283);
     }
 }

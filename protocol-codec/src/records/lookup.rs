@@ -7,7 +7,7 @@ use super::batch::BatchView;
 use super::compression::{DecompressError, decompress};
 use super::header::{BatchHeader, Compression, NO_TIMESTAMP, TimestampType};
 use super::record::{MalformedRecord, RecordIter};
-use super::stream::{Limits, ReadError, RecordShape, walk};
+use super::stream::{DecompressLimits, ReadError, RecordMeta, walk};
 
 /// The uncompressed records of a batch.
 #[derive(Clone, Debug)]
@@ -108,22 +108,22 @@ impl<'a> BatchView<'a> {
 
     fn find(
         &self,
-        wanted: impl Fn(&TimestampAndOffset) -> bool,
+        predicate: impl Fn(&TimestampAndOffset) -> bool,
     ) -> Result<Option<TimestampAndOffset>, ReadError> {
         let header = *self.header();
-        let mut answer = None;
+        let mut result = None;
         self.walk(|shape| {
             let found = TimestampAndOffset {
                 timestamp: header.timestamp_of(shape.timestamp_delta),
                 offset: header.offset_of(shape.offset_delta),
             };
-            if wanted(&found) {
-                answer = Some(found);
+            if predicate(&found) {
+                result = Some(found);
                 return ControlFlow::Break(());
             }
             ControlFlow::Continue(())
         })?;
-        Ok(answer)
+        Ok(result)
     }
 
     /// Calls `each` with every record's offset delta, in bounded memory.
@@ -137,8 +137,8 @@ impl<'a> BatchView<'a> {
         })
     }
 
-    fn walk(&self, mut each: impl FnMut(RecordShape) -> ControlFlow<()>) -> Result<(), ReadError> {
-        let limits = Limits { total: usize::MAX, record: usize::MAX };
+    fn walk(&self, mut each: impl FnMut(RecordMeta) -> ControlFlow<()>) -> Result<(), ReadError> {
+        let limits = DecompressLimits { total: usize::MAX, record: usize::MAX };
         let (kind, count) = (self.compression()?, self.header().records_count);
         walk(self.payload(), kind, count, limits, |shape| Ok::<_, ReadError>(each(shape)))?;
         Ok(())
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn append_time_is_every_records_time() {
+    fn log_append_time_applies_to_all_records() {
         let bytes = batch(BatchBuilder::new().log_append_time(77));
         let view = BatchView::read(&bytes).unwrap();
         let found = Some(TimestampAndOffset { timestamp: 77, offset: 100 });

@@ -145,10 +145,10 @@ impl<'a> Headers<'a> {
             return Ok(Self::default());
         }
         // A header takes at least two bytes, so the record's size bounds the count and the loop below.
-        let lie = MalformedRecord::HeaderCount { count: found, remaining: body.len() };
-        let count = usize::try_from(found).map_err(|_| lie)?;
+        let invalid = MalformedRecord::HeaderCount { count: found, remaining: body.len() };
+        let count = usize::try_from(found).map_err(|_| invalid)?;
         if count > body.len() {
-            return Err(lie);
+            return Err(invalid);
         }
         let whole = *body;
         for _ in 0..count {

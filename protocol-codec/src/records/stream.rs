@@ -35,7 +35,7 @@ pub enum ReadError {
 
 /// Limits on the decompressed size.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct DecompressLimits {
     /// Bytes of all records.
     pub(super) total: usize,
     /// Bytes of one record.
@@ -44,7 +44,7 @@ pub(super) struct Limits {
 
 /// The fields of a record that remain available after it has been streamed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct RecordShape {
+pub(super) struct RecordMeta {
     pub(super) timestamp_delta: i64,
     pub(super) offset_delta: i32,
     pub(super) has_key: bool,
@@ -52,7 +52,7 @@ pub(super) struct RecordShape {
 
 /// The sizes that [`walk`] found.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sizes {
+pub(super) struct PayloadSizes {
     /// Bytes that were decompressed.
     pub(super) decompressed_bytes: usize,
     /// Bytes of the payload after the end of the compressed data; 0 if the walk stopped early.
@@ -64,33 +64,33 @@ pub(super) fn walk<E: From<ReadError>>(
     payload: &[u8],
     kind: Compression,
     count: i32,
-    limits: Limits,
-    mut each: impl FnMut(RecordShape) -> Result<ControlFlow<()>, E>,
-) -> Result<Sizes, E> {
+    limits: DecompressLimits,
+    mut each: impl FnMut(RecordMeta) -> Result<ControlFlow<()>, E>,
+) -> Result<PayloadSizes, E> {
     let mut input =
         Decompressor::new(kind, payload, limits.total).map_err(ReadError::Decompress)?;
     for _ in 0..count {
-        let shape = match whole_record(&mut input, limits.record)? {
-            Some(shape) => shape,
+        let meta = match whole_record(&mut input, limits.record)? {
+            Some(meta) => meta,
             None => straddling_record(&mut input, limits.record)?,
         };
-        if each(shape)?.is_break() {
-            return Ok(Sizes { decompressed_bytes: input.produced(), trailing_bytes: 0 });
+        if each(meta)?.is_break() {
+            return Ok(PayloadSizes { decompressed_bytes: input.produced(), trailing_bytes: 0 });
         }
     }
     let remaining = input.window().map_err(ReadError::Decompress)?.len();
     if remaining > 0 {
         return Err(ReadError::from(MalformedRecord::TrailingRecords(remaining)).into());
     }
-    Ok(Sizes { decompressed_bytes: input.produced(), trailing_bytes: input.trailing_bytes() })
+    Ok(PayloadSizes {
+        decompressed_bytes: input.produced(),
+        trailing_bytes: input.trailing_bytes(),
+    })
 }
 
 /// Reads the next record if all of it is in the window.
 #[inline]
-fn whole_record(
-    input: &mut Decompressor<'_>,
-    max: usize,
-) -> Result<Option<RecordShape>, ReadError> {
+fn whole_record(input: &mut Decompressor<'_>, max: usize) -> Result<Option<RecordMeta>, ReadError> {
     let window = input.window()?;
     let mut rest = window;
     let size = match read_varint(&mut rest) {
@@ -103,14 +103,14 @@ fn whole_record(
     }
     let mut rest = window;
     let record = RecordView::read(&mut rest)?;
-    let shape = RecordShape {
+    let meta = RecordMeta {
         timestamp_delta: record.timestamp_delta,
         offset_delta: record.offset_delta,
         has_key: record.key.is_some(),
     };
     let used = window.len() - rest.len();
     input.consume(used);
-    Ok(Some(shape))
+    Ok(Some(meta))
 }
 
 fn body_size(length: i32, remaining: usize, max: usize) -> Result<usize, ReadError> {
@@ -120,11 +120,11 @@ fn body_size(length: i32, remaining: usize, max: usize) -> Result<usize, ReadErr
 }
 
 #[cold]
-fn straddling_record(input: &mut Decompressor<'_>, max: usize) -> Result<RecordShape, ReadError> {
-    let mut prefix = Body { input, left: MAX_VARINT_LEN };
+fn straddling_record(input: &mut Decompressor<'_>, max: usize) -> Result<RecordMeta, ReadError> {
+    let mut prefix = RecordBody { input, left: MAX_VARINT_LEN };
     let length = prefix.varint()?;
     let left = body_size(length, 0, max)?;
-    let mut body = Body { input, left };
+    let mut body = RecordBody { input, left };
     body.byte()?;
     let timestamp_delta = body.varlong()?;
     let offset_delta = body.varint()?;
@@ -134,16 +134,16 @@ fn straddling_record(input: &mut Decompressor<'_>, max: usize) -> Result<RecordS
     if body.left > 0 {
         return Err(MalformedRecord::TrailingBytes(body.left).into());
     }
-    Ok(RecordShape { timestamp_delta, offset_delta, has_key })
+    Ok(RecordMeta { timestamp_delta, offset_delta, has_key })
 }
 
 /// The unread part of a record, which is the next `left` bytes of the stream.
-struct Body<'d, 'a> {
+struct RecordBody<'d, 'a> {
     input: &'d mut Decompressor<'a>,
     left: usize,
 }
 
-impl Body<'_, '_> {
+impl RecordBody<'_, '_> {
     fn byte(&mut self) -> Result<u8, ReadError> {
         let truncated = MalformedRecord::Varint(VarintError::Truncated);
         self.left = self.left.checked_sub(1).ok_or(truncated)?;
@@ -172,10 +172,10 @@ impl Body<'_, '_> {
     fn skip_headers(&mut self) -> Result<(), ReadError> {
         let found = self.varint()?;
         // A header takes at least two bytes, so the record's size bounds this loop.
-        let lie = MalformedRecord::HeaderCount { count: found, remaining: self.left };
-        let count = usize::try_from(found).map_err(|_| lie)?;
+        let invalid = MalformedRecord::HeaderCount { count: found, remaining: self.left };
+        let count = usize::try_from(found).map_err(|_| invalid)?;
         if count > self.left {
-            return Err(lie.into());
+            return Err(invalid.into());
         }
         for _ in 0..count {
             let length = self.varint()?;
@@ -189,13 +189,13 @@ impl Body<'_, '_> {
     }
 
     fn skip(&mut self, length: i32, field: &'static str) -> Result<(), ReadError> {
-        let lie = |remaining| MalformedRecord::Field { field, length, remaining };
+        let invalid = |remaining| MalformedRecord::Field { field, length, remaining };
         let mut count = usize::try_from(length).unwrap_or(usize::MAX);
-        self.left = self.left.checked_sub(count).ok_or(lie(self.left))?;
+        self.left = self.left.checked_sub(count).ok_or(invalid(self.left))?;
         while count > 0 {
             let step = count.min(self.input.window()?.len());
             if step == 0 {
-                return Err(lie(0).into());
+                return Err(invalid(0).into());
             }
             self.input.consume(step);
             count -= step;

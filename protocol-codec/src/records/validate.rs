@@ -18,7 +18,7 @@ use thiserror::Error;
 use super::batch::{Batch, BatchView};
 use super::compression::DecompressError;
 use super::header::{BatchError, BatchHeader, Compression, TimestampType};
-use super::stream::{self, Limits, ReadError, Sizes};
+use super::stream::{self, DecompressLimits, PayloadSizes, ReadError};
 use super::validated::ValidatedBatch;
 use crate::ErrorCode;
 use check::RecordCheck;
@@ -293,35 +293,35 @@ pub fn validate_produce(
     let compression = view.header().attributes.compression().map_err(|_| {
         RecordError::Compression("the compression type of the record batch is unknown")
     })?;
-    let found = check_records(&view, compression, rules, now_ms)?;
+    let scan = check_records(&view, compression, rules, now_ms)?;
 
     let mut header = *view.header();
-    stamp(&mut header, &found, rules, now_ms);
+    set_timestamps(&mut header, &scan, rules, now_ms);
     let mut payload = batch.payload();
-    let is_repaired = repair(&mut header, &mut payload, compression, &found)?;
+    let is_repaired = repair(&mut header, &mut payload, compression, &scan)?;
     if is_repaired || header != *view.header() {
         header.crc = header.checksum(&payload);
     }
     match rules.compression {
         Some((kind, level)) if kind != compression => {
-            recompress(header, &payload, (kind, level), &found, rules)
+            recompress(header, &payload, (kind, level), &scan, rules)
         }
-        _ => Ok(found.batch(header, payload)),
+        _ => Ok(scan.to_validated(header, payload)),
     }
 }
 
 /// The result of scanning a batch's records.
 #[derive(Clone, Copy, Debug)]
-struct Found {
+struct RecordScan {
     max_timestamp: i64,
     max_timestamp_delta: i32,
     /// Whether each record's offset delta is its index.
-    is_counted: bool,
-    sizes: Sizes,
+    is_sequential: bool,
+    sizes: PayloadSizes,
 }
 
-impl Found {
-    fn batch(&self, header: BatchHeader, payload: Bytes) -> ValidatedBatch {
+impl RecordScan {
+    fn to_validated(&self, header: BatchHeader, payload: Bytes) -> ValidatedBatch {
         let Self { max_timestamp_delta, sizes, .. } = *self;
         ValidatedBatch::assemble(header, payload, max_timestamp_delta, sizes.decompressed_bytes)
     }
@@ -381,22 +381,24 @@ fn check_records(
     compression: Compression,
     rules: &ProduceRules,
     now_ms: i64,
-) -> Result<Found, RecordError> {
+) -> Result<RecordScan, RecordError> {
     let header = view.header();
     let mut check = RecordCheck::new(header, rules, now_ms);
     let sizes = match (compression, rules.compressed_check) {
         (Compression::None, _) => {
             plain::check(view, &mut check)?;
-            Sizes::default()
+            PayloadSizes::default()
         }
         // A record without a key would break compaction, so compacted topics are always fully checked.
         (_, CompressedCheck::Header) if !rules.compacted => {
             check.header_only(header);
-            Sizes::default()
+            PayloadSizes::default()
         }
         (kind, _) => {
-            let limits =
-                Limits { total: rules.decompressed_budget, record: rules.max_record_bytes };
+            let limits = DecompressLimits {
+                total: rules.decompressed_budget,
+                record: rules.max_record_bytes,
+            };
             stream::walk(view.payload(), kind, header.records_count, limits, |shape| {
                 check.record(shape.timestamp_delta, shape.offset_delta, shape.has_key)?;
                 Ok::<_, RecordError>(ControlFlow::Continue(()))
@@ -406,9 +408,9 @@ fn check_records(
     check.finish(sizes)
 }
 
-fn stamp(header: &mut BatchHeader, found: &Found, rules: &ProduceRules, now_ms: i64) {
+fn set_timestamps(header: &mut BatchHeader, scan: &RecordScan, rules: &ProduceRules, now_ms: i64) {
     let max_timestamp = match rules.timestamp_type {
-        TimestampType::CreateTime => found.max_timestamp,
+        TimestampType::CreateTime => scan.max_timestamp,
         TimestampType::LogAppendTime => now_ms,
     };
     let unchanged = header.attributes.timestamp_type() == rules.timestamp_type

@@ -129,10 +129,10 @@ mod tests {
     }
 
     #[test]
-    fn an_internal_batch_is_whole_and_has_its_checksum() {
+    fn internal_rejects_truncated_or_corrupt_batch() {
         let bytes = batch();
-        let cut = ValidatedBatch::internal(&bytes.slice(..bytes.len() - 1)).unwrap_err();
-        assert!(matches!(cut, BatchError::Truncated { .. }));
+        let truncated = ValidatedBatch::internal(&bytes.slice(..bytes.len() - 1)).unwrap_err();
+        assert!(matches!(truncated, BatchError::Truncated { .. }));
         let mut flipped = bytes.to_vec();
         flipped[70] ^= 1;
         let flipped = ValidatedBatch::internal(&flipped.into()).unwrap_err();

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn too_long_and_truncated_are_told_apart_and_consume_nothing() {
+    fn too_long_and_truncated_differ_and_consume_nothing() {
         let mut long = [0x80_u8; 11].as_slice();
         assert_eq!(read_varint(&mut long), Err(VarintError::TooLong(5)));
         assert_eq!(read_varlong(&mut long), Err(VarintError::TooLong(10)));

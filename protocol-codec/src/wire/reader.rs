@@ -31,7 +31,7 @@ pub const MAX_STRING_LENGTH: usize = i16::MAX as usize;
 // A growing array briefly holds both its old and new buffer, at most twice its final size. The array budget is
 // therefore half of the allocation limit.
 const ARRAY_BYTES_PER_FRAME_BYTE: usize = 20;
-const ARRAY_BYTES_OF_ANY_FRAME: usize = 16 * 1024;
+const ARRAY_BYTES_BASE: usize = 16 * 1024;
 const MAX_ARRAY_BYTES: usize = 60 * 1024 * 1024;
 // Allocator and reference count overhead of a copied string.
 const COPIED_STRING_OVERHEAD: usize = 64;
@@ -46,7 +46,7 @@ pub fn allocation_limit(frame_len: usize) -> usize {
 fn array_limit(frame_len: usize) -> usize {
     frame_len
         .saturating_mul(ARRAY_BYTES_PER_FRAME_BYTE)
-        .saturating_add(ARRAY_BYTES_OF_ANY_FRAME)
+        .saturating_add(ARRAY_BYTES_BASE)
         .min(MAX_ARRAY_BYTES)
 }
 
@@ -196,7 +196,7 @@ impl Reader {
         self.check_remaining(length)?;
         let text = match StrBytes::try_from(self.rest.slice(..length)) {
             Ok(text) => text,
-            Err(_) => self.replaced_text(length)?,
+            Err(_) => self.lossy_string(length)?,
         };
         self.rest.advance(length);
         self.longest_string = self.longest_string.max(text.len());
@@ -204,7 +204,7 @@ impl Reader {
     }
 
     /// Copies a string with invalid UTF-8. The copy can be three times as long, so it is charged to the array budget.
-    fn replaced_text(&mut self, length: usize) -> Result<StrBytes, DecodeError> {
+    fn lossy_string(&mut self, length: usize) -> Result<StrBytes, DecodeError> {
         let text = string::decode_as_java(&self.rest.slice(..length));
         self.charge(text.len().saturating_add(COPIED_STRING_OVERHEAD))?;
         Ok(text.into())

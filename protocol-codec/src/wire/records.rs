@@ -9,13 +9,13 @@ pub enum Records {
     /// The bytes are in memory. In a decoded message they are a slice of the frame.
     Memory(Bytes),
     /// Bytes that are not in memory, such as a region of a log segment.
-    Elsewhere(Elsewhere),
+    External(ExternalRecords),
 }
 
 /// A placeholder for `len` bytes that the sender inserts itself. Encoding records their position as a
 /// [`Splice`](super::Splice).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Elsewhere {
+pub struct ExternalRecords {
     /// Number of bytes, which is encoded as the field's length.
     pub len: usize,
     /// An identifier that the sender chooses for these bytes.
@@ -28,7 +28,7 @@ impl Records {
     pub fn len(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
-            Self::Elsewhere(elsewhere) => elsewhere.len,
+            Self::External(external) => external.len,
         }
     }
 
@@ -43,7 +43,7 @@ impl Records {
     pub fn in_memory(&self) -> Option<&Bytes> {
         match self {
             Self::Memory(bytes) => Some(bytes),
-            Self::Elsewhere(_) => None,
+            Self::External(_) => None,
         }
     }
 }

@@ -18,7 +18,7 @@ fn reader(bytes: &'static [u8]) -> Reader {
 
 proptest! {
     #[test]
-    fn numbers_come_back(a: i8, b: i16, c: i32, d: i64, e: u16, f: u32, g: bool, h: [u8; 16]) {
+    fn numbers_round_trip(a: i8, b: i16, c: i32, d: i64, e: u16, f: u32, g: bool, h: [u8; 16]) {
         let uuid = Uuid::from_bytes(h);
         let bytes = written(|w| {
             w.i8(a);
@@ -45,7 +45,7 @@ proptest! {
     }
 
     #[test]
-    fn strings_and_bytes_come_back(text: Option<String>, bytes: Option<Vec<u8>>, flexible: bool) {
+    fn strings_and_bytes_round_trip(text: Option<String>, bytes: Option<Vec<u8>>, flexible: bool) {
         let encoded = written(|w| {
             w.nullable_string(text.as_deref(), flexible).unwrap();
             w.nullable_bytes(bytes.as_deref(), flexible).unwrap();
@@ -67,7 +67,7 @@ proptest! {
 }
 
 #[test]
-fn varints_are_those_of_kafka() {
+fn varints_match_kafka() {
     for (value, bytes) in [
         (0, &[0][..]),
         (127, &[0x7f]),
@@ -80,22 +80,22 @@ fn varints_are_those_of_kafka() {
 }
 
 #[test]
-fn over_long_varints_are_refused() {
+fn rejects_overlong_varints() {
     let too_long = Err(DecodeError::VarintTooLong);
     assert_eq!(reader(&[0xff, 0xff, 0xff, 0xff, 0xff, 0]).unsigned_varint(), too_long);
     assert_eq!(reader(&[0x80, 0x80, 0x80, 0x80, 0x80, 0]).unsigned_varint(), too_long);
     // The fifth byte may use only four bits.
     assert_eq!(reader(&[0xff, 0xff, 0xff, 0xff, 0x10]).unsigned_varint(), too_long);
-    let cut = Err(DecodeError::Truncated { wanted: 2, remaining: 1 });
-    assert_eq!(reader(&[0xff]).unsigned_varint(), cut);
+    let truncated = Err(DecodeError::Truncated { wanted: 2, remaining: 1 });
+    assert_eq!(reader(&[0xff]).unsigned_varint(), truncated);
 }
 
 #[test]
 fn lengths_are_checked_before_anything_is_allocated() {
     let huge: &[u8] = &[0x7f, 0xff, 0xff, 0xff, 1, 2];
-    let cut = DecodeError::Truncated { wanted: 0x7fff_ffff, remaining: 2 };
-    assert_eq!(reader(huge).bytes(false), Err(cut));
-    assert_eq!(reader(huge).i32_array(false), Err(cut));
+    let truncated = DecodeError::Truncated { wanted: 0x7fff_ffff, remaining: 2 };
+    assert_eq!(reader(huge).bytes(false), Err(truncated));
+    assert_eq!(reader(huge).i32_array(false), Err(truncated));
     // Any negative length is null.
     assert_eq!(reader(&[0xff, 0xff, 0xff, 0xfe]).nullable_bytes(false), Ok(None));
     assert_eq!(reader(&[0xff, 0xff]).string(false), Err(DecodeError::UnexpectedNull));
@@ -103,7 +103,7 @@ fn lengths_are_checked_before_anything_is_allocated() {
 }
 
 #[test]
-fn strings_that_are_not_utf8_are_taken_and_paid_for() {
+fn invalid_utf8_is_replaced_and_charged() {
     let mut r = reader(&[4, 0xc3, 0x28, 0xff, 2, b'x']);
     assert_eq!(r.string(true).as_deref(), Ok("\u{fffd}(\u{fffd}"));
     assert_eq!(r.string(true).as_deref(), Ok("x"));
@@ -181,11 +181,11 @@ fn tags_are_skipped_and_counted() {
 }
 
 #[test]
-fn records_elsewhere_leave_a_splice() {
+fn external_records_leave_a_splice() {
     let mut w = Writer::new(BytesMut::new());
     w.begin_frame();
     w.i32(7);
-    w.records(&Records::Elsewhere(Elsewhere { len: 1000, slot: 5 }), false).unwrap();
+    w.records(&Records::External(ExternalRecords { len: 1000, slot: 5 }), false).unwrap();
     w.i8(9);
     w.end_frame().unwrap();
     let encoded = w.finish();

@@ -97,8 +97,8 @@ impl Writer {
     pub fn end_frame(&mut self) -> Result<(), EncodeError> {
         let length = self.buf.len().saturating_sub(4) + self.spliced;
         let length = wire_length(length)?;
-        if let Some(room) = self.buf.first_chunk_mut::<4>() {
-            *room = length.to_be_bytes();
+        if let Some(slot) = self.buf.first_chunk_mut::<4>() {
+            *slot = length.to_be_bytes();
         }
         Ok(())
     }
@@ -220,11 +220,11 @@ impl Writer {
     pub fn records(&mut self, value: &Records, flexible: bool) -> Result<(), EncodeError> {
         match value {
             Records::Memory(bytes) => self.bytes(bytes, flexible)?,
-            Records::Elsewhere(elsewhere) => {
-                self.length(elsewhere.len, flexible)?;
+            Records::External(external) => {
+                self.length(external.len, flexible)?;
                 let at = self.buf.len();
-                self.splices.push(Splice { at, len: elsewhere.len, slot: elsewhere.slot });
-                self.spliced += elsewhere.len;
+                self.splices.push(Splice { at, len: external.len, slot: external.slot });
+                self.spliced += external.len;
             }
         }
         Ok(())
@@ -311,16 +311,16 @@ impl Writer {
         let bytes = bytes.get(..length).unwrap_or_default();
         self.buf.put_slice(bytes);
         self.buf.copy_within(tag.at..end, tag.at + length);
-        if let Some(room) = self.buf.get_mut(tag.at..tag.at + length) {
-            room.copy_from_slice(bytes);
+        if let Some(slot) = self.buf.get_mut(tag.at..tag.at + length) {
+            slot.copy_from_slice(bytes);
         }
         Ok(())
     }
 
     /// Ends the tagged fields of a struct.
     pub fn end_tags(&mut self, tags: &OpenTags) {
-        if let Some(room) = self.buf.get_mut(tags.at) {
-            *room = tags.count;
+        if let Some(slot) = self.buf.get_mut(tags.at) {
+            *slot = tags.count;
         }
     }
 

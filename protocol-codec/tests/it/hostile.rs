@@ -41,7 +41,7 @@ fn every_version() -> impl Iterator<Item = (Golden, i16)> {
 }
 
 #[test]
-fn the_limit_is_that_of_the_design() {
+fn allocation_limit_matches_design() {
     for frame in [0, 1, 1_000, 1_000_000, 100 << 20] {
         let limit = allocation_limit(frame);
         assert!(limit <= 40 * frame + 32 * 1024);
@@ -54,8 +54,12 @@ fn every_truncation_is_an_error() {
     for (line, version) in every_version() {
         assert!(decode(&line, version, line.bytes.to_vec()));
         for length in 0..line.bytes.len() {
-            let cut = line.bytes[..length].to_vec();
-            assert!(!decode(&line, version, cut), "{} truncated to {length}", line.title(version));
+            let truncated = line.bytes[..length].to_vec();
+            assert!(
+                !decode(&line, version, truncated),
+                "{} truncated to {length}",
+                line.title(version)
+            );
         }
     }
 }
@@ -72,13 +76,13 @@ fn bytes_after_the_end_are_an_error() {
 fn huge_lengths_at_every_position_are_harmless() {
     // Try the largest plain and compact length at every position, and similar values at a sample of positions.
     let everywhere: [&[u8]; 2] = [&[0x7f, 0xff, 0xff, 0xff], &[0xff, 0xff, 0xff, 0xff, 0x07]];
-    let relatives: [&[u8]; 3] = [&[0x80, 0, 0, 0], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0x7f, 0xff]];
+    let variants: [&[u8]; 3] = [&[0x80, 0, 0, 0], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0x7f, 0xff]];
     let mut random = Random(4);
     for line in golden::messages() {
         let version = line.versions[0];
         for position in 0..line.bytes.len() {
-            let relatives = if random.below(8) == 0 { &relatives[..] } else { &[] };
-            for length in everywhere.iter().chain(relatives) {
+            let variants = if random.below(8) == 0 { &variants[..] } else { &[] };
+            for length in everywhere.iter().chain(variants) {
                 let mut bytes = line.bytes.to_vec();
                 let end = bytes.len().min(position + length.len());
                 bytes.splice(position..end, length.iter().copied());
@@ -123,13 +127,13 @@ fn mutants_are_harmless() {
 
 /// Decodes each message as another type or version.
 #[test]
-fn strangers_are_harmless() {
+fn other_message_types_are_harmless() {
     let lines: Vec<_> = golden::messages().collect();
     let mut random = Random(3);
     for line in &lines {
         for _ in 0..20 {
-            let stranger = &lines[random.below(lines.len())];
-            decode(line, line.versions[0], stranger.bytes.to_vec());
+            let other = &lines[random.below(lines.len())];
+            decode(line, line.versions[0], other.bytes.to_vec());
         }
     }
 }

@@ -12,12 +12,12 @@ const DEFAULTS_TO_TRUE: [&str; 4] =
     ["/allowautotopiccreation", "/ackwhencommitted", "/isfenced", "/allowreplicationfactorchange"];
 
 #[test]
-fn every_value_stands_in_the_field_of_its_name() {
+fn every_value_is_in_the_right_field() {
     for line in golden::messages().filter(|line| line.filling != "default") {
         for version in &line.versions {
             let decoded = line.decode(*version, line.bytes.clone()).unwrap();
             let text = format!("{decoded:?}");
-            let mut walk = Walk { rest: &text, found: 0 };
+            let mut walk = DebugWalker { rest: &text, found: 0 };
             walk.value(line.filling);
             assert_eq!(walk.rest, "");
             assert_eq!(walk.found, line.leaves, "{}: {text}", line.title(*version));
@@ -26,12 +26,12 @@ fn every_value_stands_in_the_field_of_its_name() {
 }
 
 /// A parser of `Debug` output that counts the values found in the right field.
-struct Walk<'a> {
+struct DebugWalker<'a> {
     rest: &'a str,
     found: usize,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> DebugWalker<'a> {
     fn value(&mut self, path: &str) {
         if self.skip("[") {
             let mut at = 0;
@@ -81,7 +81,7 @@ impl<'a> Walk<'a> {
             // A false value proves nothing, because the field may be absent. Some absent fields default to true.
             let defaults_to_true = DEFAULTS_TO_TRUE.iter().any(|name| path.ends_with(name));
             assert!(hash(path) & 1 == 1 || defaults_to_true, "{path} is {value}");
-        } else if made_from(path).contains(&value.to_owned()) {
+        } else if expected_values(path).contains(&value.to_owned()) {
             self.found += 1;
         }
     }
@@ -98,7 +98,7 @@ impl<'a> Walk<'a> {
 }
 
 /// Returns the values that `Golden.java` would generate for this path, one for each possible type.
-fn made_from(path: &str) -> Vec<String> {
+fn expected_values(path: &str) -> Vec<String> {
     let h = i64::from(hash(path));
     let sign = if h >> 31 == 1 { -1 } else { 1 };
     let wide = |path: &str| i64::from(hash(&format!("{path}#"))) << 32 | i64::from(hash(path));

@@ -7,7 +7,7 @@ use protocol_codec::ApiKey;
 use crate::golden;
 
 #[test]
-fn every_message_comes_back_byte_by_byte() {
+fn every_message_round_trips_byte_for_byte() {
     let mut compared = 0;
     for line in golden::messages() {
         for version in &line.versions {

@@ -37,16 +37,16 @@ fn is_control(name: &str) -> bool {
 }
 
 #[test]
-fn batches_of_kafka_are_read_record_by_record() {
+fn reads_kafka_batches_record_by_record() {
     let batches = golden();
     for golden in &batches {
-        assert_eq!(text::of(&golden.bytes), golden.text, "{}", golden.name);
+        assert_eq!(text::format_batches(&golden.bytes), golden.text, "{}", golden.name);
     }
     assert!(batches.len() > 20);
 }
 
 #[test]
-fn what_kafka_writes_is_valid() {
+fn kafka_batches_pass_validation() {
     for golden in golden().into_iter().filter(|golden| !is_control(golden.name)) {
         // Reset the base offset to 0, as a producer sends it.
         let append_time = golden.name.starts_with("append-time");
@@ -99,7 +99,7 @@ fn the_builder_writes_kafkas_bytes() {
 }
 
 #[test]
-fn transaction_markers_are_kafkas() {
+fn transaction_markers_match_kafka() {
     for committed in [true, false] {
         let name = if committed { "marker-COMMIT" } else { "marker-ABORT" };
         let golden = golden().into_iter().find(|golden| golden.name == name).unwrap();

@@ -7,7 +7,7 @@ use protocol_codec::Uuid;
 use storage::fs::RealFs;
 use storage::log::sync_queue::SyncQueue;
 use storage::log::{LogContext, OpenFiles};
-use storage::{Committed, Log, LogConfig, LogDir, TopicPartition};
+use storage::{CommitLimit, Log, LogConfig, LogDir, TopicPartition};
 
 /// Creates a log for a new topic `name` in `dir`.
 pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
@@ -23,6 +23,6 @@ pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
     let path = dir.join(partition.dir_name());
     let log = Log::create(context, partition, Uuid::ONE, &path, config);
     log.become_leader(0);
-    log.set_committed(Committed::Alone);
+    log.set_committed(CommitLimit::SoleReplica);
     log
 }

@@ -2,9 +2,9 @@
 //!
 //! A log has a clean part, a cleanable dirty part and an uncleanable part. The last covers the active segment, records
 //! beyond the last stable offset, records younger than `min.compaction.lag.ms` and, unlike in Kafka, records that are
-//! not yet durable (see [`LogFacts::recovery_point`]).
+//! not yet durable (see [`LogSummary::recovery_point`]).
 
-use crate::log::cleaning::{LogFacts, SegmentFacts};
+use crate::log::cleaning::{LogSummary, SegmentSummary};
 
 /// The reason why a log's checkpointed first dirty offset is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(crate) enum InvalidCheckpoint {
 
 /// The range of a log that may be compacted.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Cleanable {
+pub(crate) struct CleanableRange {
     pub(crate) first_dirty_offset: i64,
     /// Always the base offset of a segment.
     pub(crate) first_uncleanable_offset: i64,
@@ -26,7 +26,7 @@ pub(crate) struct Cleanable {
     pub(crate) delay_ms: i64,
 }
 
-impl Cleanable {
+impl CleanableRange {
     /// Returns the dirty ratio: cleanable bytes as a fraction of clean and cleanable bytes.
     pub(crate) fn ratio(&self) -> f64 {
         let total = self.clean_bytes + self.cleanable_bytes;
@@ -40,7 +40,7 @@ impl Cleanable {
 }
 
 /// Returns the cleanable range of a log at `now_ms`.
-pub(crate) fn cleanable(facts: &LogFacts, now_ms: i64) -> Cleanable {
+pub(crate) fn cleanable(facts: &LogSummary, now_ms: i64) -> CleanableRange {
     let start = facts.log_start_offset;
     let checkpoint = facts.checkpoint.unwrap_or(start);
     let (first_dirty_offset, invalid_checkpoint) = if checkpoint < start {
@@ -56,7 +56,7 @@ pub(crate) fn cleanable(facts: &LogFacts, now_ms: i64) -> Cleanable {
     let from = first_dirty_offset.min(first_uncleanable_offset);
     let cleanable = between(facts, from, first_uncleanable_offset);
     let clean = facts.segments.iter().filter(|segment| segment.base_offset < first_dirty_offset);
-    Cleanable {
+    CleanableRange {
         first_dirty_offset,
         first_uncleanable_offset,
         invalid_checkpoint,
@@ -67,12 +67,12 @@ pub(crate) fn cleanable(facts: &LogFacts, now_ms: i64) -> Cleanable {
 }
 
 /// Returns the index of the dirtiest log that is due.
-pub(crate) fn dirtiest(logs: &[(Cleanable, f64)]) -> Option<usize> {
+pub(crate) fn dirtiest(logs: &[(CleanableRange, f64)]) -> Option<usize> {
     let due = logs.iter().enumerate().filter(|(_, (log, min_ratio))| log.is_due(*min_ratio));
     due.max_by(|(_, (a, _)), (_, (b, _))| a.ratio().total_cmp(&b.ratio())).map(|(at, _)| at)
 }
 
-fn first_uncleanable(facts: &LogFacts, first_dirty_offset: i64, now_ms: i64) -> i64 {
+fn first_uncleanable(facts: &LogSummary, first_dirty_offset: i64, now_ms: i64) -> i64 {
     let active = active_base(facts);
     let bound = active.min(facts.last_stable_offset).min(facts.recovery_point);
     if facts.min_compaction_lag_ms <= 0 {
@@ -80,34 +80,34 @@ fn first_uncleanable(facts: &LogFacts, first_dirty_offset: i64, now_ms: i64) -> 
     }
     let since_ms = now_ms.saturating_sub(facts.min_compaction_lag_ms);
     let is_young =
-        |segment: &&SegmentFacts| segment.largest_timestamp.is_some_and(|t| t > since_ms);
+        |segment: &&SegmentSummary| segment.largest_timestamp.is_some_and(|t| t > since_ms);
     let young = inactive_from(facts, first_dirty_offset).iter().find(is_young);
     young.map_or(bound, |segment| bound.min(segment.base_offset))
 }
 
-fn delay_ms(facts: &LogFacts, first_dirty_offset: i64, now_ms: i64) -> i64 {
+fn delay_ms(facts: &LogSummary, first_dirty_offset: i64, now_ms: i64) -> i64 {
     let until_ms = now_ms.saturating_sub(facts.max_compaction_lag_ms.max(0));
     let times = inactive_from(facts, first_dirty_offset).iter().filter_map(|s| s.first_timestamp);
     let earliest = times.filter(|timestamp| *timestamp > 0).min().unwrap_or(i64::MAX);
     until_ms.saturating_sub(earliest).max(0)
 }
 
-fn active_base(facts: &LogFacts) -> i64 {
+fn active_base(facts: &LogSummary) -> i64 {
     facts.segments.last().map_or(0, |active| active.base_offset)
 }
 
 /// Returns the base offset of the inactive segment that holds `offset`, or else of the active segment.
-fn segment_of(facts: &LogFacts, offset: i64) -> i64 {
+fn segment_of(facts: &LogSummary, offset: i64) -> i64 {
     inactive_from(facts, offset).first().map_or(active_base(facts), |segment| segment.base_offset)
 }
 
-fn inactive_from(facts: &LogFacts, offset: i64) -> &[SegmentFacts] {
+fn inactive_from(facts: &LogSummary, offset: i64) -> &[SegmentSummary] {
     let active = active_base(facts);
     if offset > active { &[] } else { between(facts, offset, active) }
 }
 
 /// Returns the segments that overlap the offsets `from..to`.
-fn between(facts: &LogFacts, from: i64, to: i64) -> &[SegmentFacts] {
+fn between(facts: &LogSummary, from: i64, to: i64) -> &[SegmentSummary] {
     if from >= to {
         return &[];
     }
@@ -121,14 +121,14 @@ mod tests {
     use super::*;
 
     /// Returns a log that ends at 35, with 100-byte segments at 0, 10, 20 and 30. The last is active.
-    fn facts() -> LogFacts {
-        let segment = |base_offset: i64| SegmentFacts {
+    fn facts() -> LogSummary {
+        let segment = |base_offset: i64| SegmentSummary {
             base_offset,
             bytes: 100,
             largest_timestamp: Some(1000 + base_offset + 9),
             first_timestamp: Some(1000 + base_offset),
         };
-        LogFacts {
+        LogSummary {
             segments: [0, 10, 20, 30].map(segment).to_vec(),
             log_start_offset: 0,
             log_end_offset: 35,
@@ -140,7 +140,7 @@ mod tests {
         }
     }
 
-    fn range(facts: &LogFacts) -> (i64, i64) {
+    fn range(facts: &LogSummary) -> (i64, i64) {
         let found = cleanable(facts, 2000);
         (found.first_dirty_offset, found.first_uncleanable_offset)
     }
@@ -154,53 +154,53 @@ mod tests {
     }
 
     #[test]
-    fn the_clean_part_counts_against_it() {
-        let found = cleanable(&LogFacts { checkpoint: Some(20), ..facts() }, 2000);
+    fn clean_bytes_lower_the_dirty_ratio() {
+        let found = cleanable(&LogSummary { checkpoint: Some(20), ..facts() }, 2000);
         assert_eq!((found.clean_bytes, found.cleanable_bytes), (200, 100));
         assert!(!found.is_due(0.5) && found.is_due(0.3));
         // A segment that is half clean counts on both sides, as in Kafka.
-        let found = cleanable(&LogFacts { checkpoint: Some(15), ..facts() }, 2000);
+        let found = cleanable(&LogSummary { checkpoint: Some(15), ..facts() }, 2000);
         assert_eq!((found.clean_bytes, found.cleanable_bytes), (200, 200));
-        let found = cleanable(&LogFacts { checkpoint: Some(30), ..facts() }, 2000);
+        let found = cleanable(&LogSummary { checkpoint: Some(30), ..facts() }, 2000);
         assert_eq!((found.cleanable_bytes, found.ratio()), (0, 0.0));
-        assert_eq!(range(&LogFacts { checkpoint: Some(33), ..facts() }), (33, 30));
+        assert_eq!(range(&LogSummary { checkpoint: Some(33), ..facts() }), (33, 30));
     }
 
     #[test]
-    fn only_whole_segments_before_every_limit() {
+    fn range_ends_at_segment_boundary_before_every_limit() {
         for (limit, end) in [(35, 30), (30, 30), (29, 20), (20, 20), (9, 0)] {
-            assert_eq!(range(&LogFacts { last_stable_offset: limit, ..facts() }), (0, end));
-            assert_eq!(range(&LogFacts { recovery_point: limit, ..facts() }), (0, end));
+            assert_eq!(range(&LogSummary { last_stable_offset: limit, ..facts() }), (0, end));
+            assert_eq!(range(&LogSummary { recovery_point: limit, ..facts() }), (0, end));
         }
     }
 
     #[test]
-    fn young_segments_are_left_alone() {
-        let young = |lag| range(&LogFacts { min_compaction_lag_ms: lag, ..facts() }).1;
+    fn young_segments_are_uncleanable() {
+        let young = |lag| range(&LogSummary { min_compaction_lag_ms: lag, ..facts() }).1;
         assert_eq!((young(971), young(972), young(981), young(982)), (30, 20, 20, 10));
         assert_eq!(young(i64::MAX), 0);
     }
 
     #[test]
-    fn an_old_record_makes_a_log_due_however_clean_it_is() {
+    fn max_compaction_lag_overrides_dirty_ratio() {
         let old = |lag, checkpoint| {
-            let facts = LogFacts { max_compaction_lag_ms: lag, checkpoint, ..facts() };
+            let facts = LogSummary { max_compaction_lag_ms: lag, checkpoint, ..facts() };
             cleanable(&facts, 2000)
         };
         assert_eq!((old(1000, None).delay_ms, old(999, None).delay_ms), (0, 1));
         assert_eq!(old(970, Some(20)).delay_ms, 10);
         assert!(old(970, Some(20)).is_due(0.9) && !old(980, Some(20)).is_due(0.9));
         // Nothing is cleanable.
-        let none = LogFacts { recovery_point: 0, max_compaction_lag_ms: 1, ..facts() };
+        let none = LogSummary { recovery_point: 0, max_compaction_lag_ms: 1, ..facts() };
         assert!(!cleanable(&none, 2000).is_due(0.0));
     }
 
     #[test]
-    fn a_checkpoint_outside_of_the_log_is_reset_to_its_start() {
-        let facts = LogFacts { log_start_offset: 12, ..facts() };
+    fn out_of_range_checkpoint_resets_to_log_start() {
+        let facts = LogSummary { log_start_offset: 12, ..facts() };
         let invalid = |checkpoint| {
             let found =
-                cleanable(&LogFacts { checkpoint: Some(checkpoint), ..facts.clone() }, 2000);
+                cleanable(&LogSummary { checkpoint: Some(checkpoint), ..facts.clone() }, 2000);
             (found.first_dirty_offset, found.invalid_checkpoint)
         };
         assert_eq!(invalid(11), (12, Some(InvalidCheckpoint::BeforeStart)));
@@ -210,8 +210,8 @@ mod tests {
     }
 
     #[test]
-    fn the_dirtiest_log_comes_first_if_it_is_due() {
-        let log = |clean_bytes, cleanable_bytes, delay_ms| Cleanable {
+    fn selects_dirtiest_due_log() {
+        let log = |clean_bytes, cleanable_bytes, delay_ms| CleanableRange {
             first_dirty_offset: 0,
             first_uncleanable_offset: 9,
             invalid_checkpoint: None,

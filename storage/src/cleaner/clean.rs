@@ -12,10 +12,10 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use super::choose::Cleanable;
-use super::filter::Filter;
+use super::choose::CleanableRange;
+use super::filter::BatchFilter;
 use super::group::{GroupLimits, SegmentSizes, group};
-use super::mapping::Plain;
+use super::mapping::PlainSegment;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
 use crate::files::names::LOG_SUFFIX;
@@ -61,7 +61,7 @@ impl From<ReplaceError> for CleanError {
 
 /// The memory limits of one cleaner thread.
 #[derive(Debug)]
-pub(crate) struct Limits {
+pub(crate) struct CleanerLimits {
     /// Size of the offset map in bytes.
     pub(crate) map_bytes: u64,
     pub(crate) load_factor: f64,
@@ -70,7 +70,7 @@ pub(crate) struct Limits {
 }
 
 /// Called with the number of bytes read or written. It may block, and returns whether to continue.
-pub(crate) type Pace<'a> = dyn Fn(u64) -> bool + 'a;
+pub(crate) type ThrottleFn<'a> = dyn Fn(u64) -> bool + 'a;
 
 /// Called once before files are replaced, to checkpoint a recovery point at or after the offset. Returns whether that
 /// succeeded.
@@ -93,32 +93,32 @@ pub struct CleanedStats {
 }
 
 /// One compaction run of one log.
-pub(crate) struct Cleaning<'a> {
+pub(crate) struct CompactionRun<'a> {
     pub(crate) log: &'a Arc<Log>,
-    pub(crate) range: Cleanable,
-    pub(crate) limits: &'a Limits,
+    pub(crate) range: CleanableRange,
+    pub(crate) limits: &'a CleanerLimits,
     pub(crate) now_ms: i64,
-    pub(crate) pace: &'a Pace<'a>,
+    pub(crate) throttle: &'a ThrottleFn<'a>,
     pub(crate) before_replacing: &'a BeforeReplacing<'a>,
 }
 
 /// State that is shared across the segments of a compaction run.
-pub(super) struct Work {
+pub(super) struct CompactionState {
     pub(super) config: Arc<LogConfig>,
     /// The segments to clean, followed by the next one.
-    pub(super) row: Vec<Arc<Segment>>,
+    pub(super) segments: Vec<Arc<Segment>>,
     pub(super) map: OffsetMap,
     pub(super) last_records: HashMap<i64, LastRecord>,
     pub(super) transactions: CleanedTransactions,
     /// Keyed by segment base offset.
-    pub(super) plain: HashMap<i64, Plain>,
-    pub(super) filter: Filter,
+    pub(super) plain: HashMap<i64, PlainSegment>,
+    pub(super) filter: BatchFilter,
     pub(super) buffer: Vec<u8>,
     pub(super) stats: CleanedStats,
     pub(super) may_replace: bool,
 }
 
-impl Cleaning<'_> {
+impl CompactionRun<'_> {
     /// Compacts the log. Segments that were replaced before an error stay replaced.
     pub(crate) fn run(&self) -> Result<CleanedStats, CleanError> {
         self.clean()
@@ -133,25 +133,25 @@ impl Cleaning<'_> {
             }
             _ => None,
         };
-        let row = self.log.segment_row();
-        let is_in_row =
-            |path: &PathBuf| row.iter().any(|segment| segment.path(LOG_SUFFIX) == *path);
-        missing.is_some_and(|path| !is_in_row(path)) || self.log.failure().is_some()
+        let segments = self.log.segment_list();
+        let is_in_log =
+            |path: &PathBuf| segments.iter().any(|segment| segment.path(LOG_SUFFIX) == *path);
+        missing.is_some_and(|path| !is_in_log(path)) || self.log.failure().is_some()
     }
 
     fn clean(&self) -> Result<CleanedStats, CleanError> {
-        let segments = self.log.segment_row();
+        let segments = self.log.segment_list();
         let dirty = self.range.first_dirty_offset..self.range.first_uncleanable_offset;
         let aborted = self.log.aborted_transactions(dirty.start, dirty.end)?;
         let limits = self.limits;
-        let mut work = Work {
+        let mut work = CompactionState {
             config: self.log.config(),
-            row: Vec::new(),
-            map: OffsetMap::of_range(limits.map_bytes, limits.load_factor, &dirty),
+            segments: Vec::new(),
+            map: OffsetMap::for_range(limits.map_bytes, limits.load_factor, &dirty),
             last_records: self.log.last_records(),
             transactions: CleanedTransactions::default(),
             plain: HashMap::new(),
-            filter: Filter::default(),
+            filter: BatchFilter::default(),
             buffer: vec![0; self.buffer_bytes()],
             stats: CleanedStats { first_dirty_offset: dirty.start, ..CleanedStats::default() },
             may_replace: false,
@@ -168,7 +168,7 @@ impl Cleaning<'_> {
         let bound = segments.get(end).map_or(dirty.end, |next| next.base_offset());
         work.transactions.add_aborted(self.log.aborted_transactions(first, bound)?);
 
-        work.row = segments.get(..=end).unwrap_or_default().to_vec();
+        work.segments = segments.get(..=end).unwrap_or_default().to_vec();
         let segments = segments.get(..end).unwrap_or_default();
         for range in self.groups(&work, segments)? {
             self.clean_group(&mut work, segments.get(range).unwrap_or_default())?;
@@ -176,13 +176,13 @@ impl Cleaning<'_> {
         Ok(work.stats)
     }
 
-    pub(super) fn go_on(&self, bytes: u64) -> Result<(), CleanError> {
-        if (self.pace)(bytes) { Ok(()) } else { Err(CleanError::Aborted) }
+    pub(super) fn throttle_or_abort(&self, bytes: u64) -> Result<(), CleanError> {
+        if (self.throttle)(bytes) { Ok(()) } else { Err(CleanError::Aborted) }
     }
 
     fn groups(
         &self,
-        work: &Work,
+        work: &CompactionState,
         segments: &[Arc<Segment>],
     ) -> Result<Vec<Range<usize>>, SegmentError> {
         let fs = self.log.fs();

@@ -36,7 +36,7 @@ const CONTROL_BYTES_MAX: usize = 1 << 20;
 
 /// The inputs that are the same for all batches of a cleaning.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules<'a> {
+pub(crate) struct FilterRules<'a> {
     pub(crate) map: &'a OffsetMap,
     pub(crate) last_records: &'a HashMap<i64, LastRecord>,
     pub(crate) high_watermark: i64,
@@ -48,7 +48,7 @@ pub(crate) struct Rules<'a> {
     pub(crate) decompressed_bytes_max: usize,
 }
 
-impl Rules<'_> {
+impl FilterRules<'_> {
     /// Returns whether the batch must be retained even if it has no records.
     fn retains_empty(&self, header: &BatchHeader) -> bool {
         let is_last = self.last_records.get(&header.producer_id).is_some_and(|last| {
@@ -68,9 +68,9 @@ impl Rules<'_> {
     }
 
     /// Returns whether every record of a data batch was mapped and is superseded by a later record.
-    pub(crate) fn are_overtaken(&self, header: &BatchHeader) -> bool {
+    pub(crate) fn are_superseded(&self, header: &BatchHeader) -> bool {
         !header.attributes.is_control()
-            && self.map.has_overtaken(header.base_offset, header.last_offset())
+            && self.map.is_superseded(header.base_offset, header.last_offset())
     }
 }
 
@@ -95,19 +95,19 @@ impl From<VarintError> for FilterError {
 
 /// The part of a batch that survives filtering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Left {
+pub(crate) enum Retained {
     #[default]
     Nothing,
     /// The batch is unchanged. Nothing was written to the output.
     Whole,
     /// A rewritten batch with this header was written to the output.
-    New(BatchHeader),
+    Rewritten(BatchHeader),
 }
 
 /// The result of filtering one batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Filtered {
-    pub(crate) left: Left,
+pub(crate) struct FilterResult {
+    pub(crate) retained: Retained,
     pub(crate) records_read: u64,
     pub(crate) records_kept: u64,
     /// Number of records without a key. They are invalid in a compacted log and are dropped.
@@ -118,78 +118,79 @@ pub(crate) struct Filtered {
 
 /// A retained record and its byte range within the batch's records.
 #[derive(Clone, Copy, Debug)]
-struct Kept {
+struct RetainedRecord {
     start: usize,
     end: usize,
     timestamp: i64,
     offset: i64,
     is_tombstone: bool,
     /// The key hash, if the record still has to be looked up in the offset map.
-    unasked: Option<[u64; 2]>,
+    lookup_hash: Option<[u64; 2]>,
 }
 
 /// The decision for a record before any offset map lookup.
-enum Fate {
-    Goes,
-    Stays,
+enum RecordRetention {
+    Discard,
+    Retain,
     /// Depends on the offset map's entry for this key hash.
-    InMap([u64; 2]),
+    Lookup([u64; 2]),
 }
 
 /// The decision for a batch as a whole, made before its records are read.
-struct BatchVerdict {
+struct BatchRetention {
     discard_records: bool,
     /// Retain the header even if no record is retained.
     retain_empty: bool,
     /// The batch is a marker whose transaction has no data left.
-    marker_may_go: bool,
+    can_discard_marker: bool,
 }
 
 /// Filters the batches of one cleaning in log order, reusing its buffers.
 #[derive(Debug, Default)]
-pub(crate) struct Filter {
+pub(crate) struct BatchFilter {
     /// An earlier batch was too large to inspect and was retained. It may contain any key, so deleting a later
     /// tombstone could resurrect that key.
-    has_passed_over: bool,
-    kept: Vec<Kept>,
+    has_skipped_batch: bool,
+    kept: Vec<RetainedRecord>,
     plain: Vec<u8>,
 }
 
-impl Filter {
+impl BatchFilter {
     /// Filters `batch` and appends the result to `out`, unless the batch is unchanged.
     pub(crate) fn filter(
         &mut self,
         batch: &BatchView<'_>,
-        rules: &Rules<'_>,
+        rules: &FilterRules<'_>,
         transactions: &mut CleanedTransactions,
         out: &mut Vec<u8>,
-    ) -> Result<Filtered, FilterError> {
+    ) -> Result<FilterResult, FilterError> {
         let header = batch.header();
-        let mut done = Filtered::default();
-        let verdict = judge(batch, rules, transactions, &mut done)?;
-        if verdict.discard_records && !verdict.retain_empty {
-            return Ok(done);
+        let mut result = FilterResult::default();
+        let decision = check_batch_retention(batch, rules, transactions, &mut result)?;
+        if decision.discard_records && !decision.retain_empty {
+            return Ok(result);
         }
         let records = match bounded_records(batch, rules.decompressed_bytes_max) {
             Err(DecompressError::TooLarge { .. }) => {
-                self.has_passed_over |= !verdict.discard_records;
-                done.left = if verdict.discard_records { empty(header, out) } else { Left::Whole };
-                return Ok(done);
+                self.has_skipped_batch |= !decision.discard_records;
+                result.retained =
+                    if decision.discard_records { empty(header, out) } else { Retained::Whole };
+                return Ok(result);
             }
             records => records?,
         };
-        let has_tombstone = self.choose(header, &records, rules, &verdict, &mut done)?;
+        let has_tombstone = self.select_records(header, &records, rules, &decision, &mut result)?;
         if self.kept.is_empty() {
-            if verdict.retain_empty {
-                done.left = empty(header, out);
+            if decision.retain_empty {
+                result.retained = empty(header, out);
             }
-            return Ok(done);
+            return Ok(result);
         }
         let had_horizon = header.attributes.has_delete_horizon();
-        let needs_horizon = (has_tombstone || verdict.marker_may_go) && !had_horizon;
-        if done.records_kept == done.records_read && !needs_horizon {
-            done.left = Left::Whole;
-            return Ok(done);
+        let needs_horizon = (has_tombstone || decision.can_discard_marker) && !had_horizon;
+        if result.records_kept == result.records_read && !needs_horizon {
+            result.retained = Retained::Whole;
+            return Ok(result);
         }
         // If the horizon overflows, tombstones are retained forever.
         let new_horizon = rules.now_ms.checked_add(rules.delete_retention_ms);
@@ -198,72 +199,73 @@ impl Filter {
         } else {
             new_horizon.filter(|_| needs_horizon)
         };
-        done.left = Left::New(self.rewrite(header, records.bytes(), horizon, out)?);
-        Ok(done)
+        result.retained =
+            Retained::Rewritten(self.rewrite(header, records.bytes(), horizon, out)?);
+        Ok(result)
     }
 
     /// Like `filter`, for a data batch whose records are all superseded. Needs only the header.
-    pub(crate) fn filter_overtaken(
+    pub(crate) fn filter_superseded(
         header: &BatchHeader,
-        rules: &Rules<'_>,
+        rules: &FilterRules<'_>,
         transactions: &mut CleanedTransactions,
         out: &mut Vec<u8>,
-    ) -> Filtered {
+    ) -> FilterResult {
         transactions.on_batch(header);
         let retains_empty = rules.retains_empty(header);
-        let left = if retains_empty { empty(header, out) } else { Left::Nothing };
+        let left = if retains_empty { empty(header, out) } else { Retained::Nothing };
         let records_read = u64::try_from(header.records_count).unwrap_or(0);
-        Filtered { left, records_read, ..Filtered::default() }
+        FilterResult { retained: left, records_read, ..FilterResult::default() }
     }
 
     /// Collects the records to retain. Returns whether they include a tombstone.
-    fn choose(
+    fn select_records(
         &mut self,
         header: &BatchHeader,
         records: &PlainRecords<'_>,
-        rules: &Rules<'_>,
-        verdict: &BatchVerdict,
-        done: &mut Filtered,
+        rules: &FilterRules<'_>,
+        decision: &BatchRetention,
+        result: &mut FilterResult,
     ) -> Result<bool, FilterError> {
         self.kept.clear();
-        let tombstones_go = rules.is_past_horizon(header) && !self.has_passed_over;
-        let whole = records.bytes().len();
+        let discard_tombstones = rules.is_past_horizon(header) && !self.has_skipped_batch;
+        let total_len = records.bytes().len();
         let mut rest = records.bytes();
         for _ in 0..header.records_count {
-            let start = whole - rest.len();
+            let start = total_len - rest.len();
             let record = RecordView::read(&mut rest)?;
-            done.records_read += 1;
+            result.records_read += 1;
             let is_control = header.attributes.is_control();
-            done.keyless += u64::from(!is_control && record.key.is_none());
-            let unasked = match fate(header, &record, rules, tombstones_go) {
-                _ if verdict.discard_records => continue,
+            result.keyless += u64::from(!is_control && record.key.is_none());
+            let lookup_hash = match record_retention(header, &record, rules, discard_tombstones) {
+                _ if decision.discard_records => continue,
                 _ if is_control => None,
-                Fate::Goes => continue,
-                Fate::Stays => None,
-                Fate::InMap(hash) => Some(hash),
+                RecordRetention::Discard => continue,
+                RecordRetention::Retain => None,
+                RecordRetention::Lookup(hash) => Some(hash),
             };
-            self.kept.push(Kept {
+            self.kept.push(RetainedRecord {
                 start,
-                end: whole - rest.len(),
+                end: total_len - rest.len(),
                 timestamp: header.timestamp_of(record.timestamp_delta),
                 offset: header.offset_of(record.offset_delta),
                 is_tombstone: record.value.is_none(),
-                unasked,
+                lookup_hash,
             });
         }
         if !rest.is_empty() {
             return Err(MalformedRecord::TrailingRecords(rest.len()).into());
         }
-        self.ask(rules.map);
-        done.records_kept = self.kept.len() as u64;
+        self.drop_superseded(rules.map);
+        result.records_kept = self.kept.len() as u64;
         Ok(self.kept.iter().any(|record| record.is_tombstone))
     }
 
     /// Drops the records that are not the latest for their key.
-    fn ask(&mut self, map: &OffsetMap) {
-        map.bring_near(self.kept.iter().filter_map(|record| record.unasked));
+    fn drop_superseded(&mut self, map: &OffsetMap) {
+        map.prefetch(self.kept.iter().filter_map(|record| record.lookup_hash));
         self.kept.retain(|record| {
-            let last = record.unasked.and_then(|hash| map.get(hash));
+            let last = record.lookup_hash.and_then(|hash| map.get(hash));
             last.is_none_or(|last| record.offset >= last)
         });
     }
@@ -315,31 +317,31 @@ pub(super) fn bounded_records<'a>(
     limit: usize,
 ) -> Result<PlainRecords<'a>, DecompressError> {
     let count = usize::try_from(batch.header().records_count).unwrap_or(0);
-    if count > limit / size_of::<Kept>() {
+    if count > limit / size_of::<RetainedRecord>() {
         return Err(DecompressError::TooLarge { limit });
     }
     batch.plain_records(limit)
 }
 
 /// Decides the retention of the whole batch and updates the transaction state.
-fn judge(
+fn check_batch_retention(
     batch: &BatchView<'_>,
-    rules: &Rules<'_>,
+    rules: &FilterRules<'_>,
     transactions: &mut CleanedTransactions,
-    done: &mut Filtered,
-) -> Result<BatchVerdict, FilterError> {
+    result: &mut FilterResult,
+) -> Result<BatchRetention, FilterError> {
     let header = batch.header();
-    let mut marker_may_go = false;
+    let mut can_discard_marker = false;
     let discard_records = if header.attributes.is_control() {
-        let verdict = transactions.on_control(header, control_kind(batch)?);
-        done.aborted = verdict.aborted;
-        marker_may_go = verdict.may_go;
-        marker_may_go && rules.is_past_horizon(header)
+        let decision = transactions.on_control(header, control_kind(batch)?);
+        result.aborted = decision.aborted;
+        can_discard_marker = decision.can_discard;
+        can_discard_marker && rules.is_past_horizon(header)
     } else {
         transactions.on_batch(header)
     };
     let retain_empty = rules.retains_empty(header);
-    Ok(BatchVerdict { discard_records, retain_empty, marker_may_go })
+    Ok(BatchRetention { discard_records, retain_empty, can_discard_marker })
 }
 
 /// Returns the type of a control batch, or `None` if the batch is empty.
@@ -352,30 +354,30 @@ pub(crate) fn control_kind(
     Ok(Some(control_type(&record?).unwrap_or(ControlRecordType::Unknown(-1))))
 }
 
-fn fate(
+fn record_retention(
     header: &BatchHeader,
     record: &RecordView<'_>,
-    rules: &Rules<'_>,
-    tombstones_go: bool,
-) -> Fate {
+    rules: &FilterRules<'_>,
+    discard_tombstones: bool,
+) -> RecordRetention {
     let offset = header.offset_of(record.offset_delta);
     if offset > rules.map.latest_offset() {
-        return Fate::Stays;
+        return RecordRetention::Retain;
     }
-    let Some(key) = record.key else { return Fate::Goes };
-    if record.value.is_none() && tombstones_go {
-        return Fate::Goes;
+    let Some(key) = record.key else { return RecordRetention::Discard };
+    if record.value.is_none() && discard_tombstones {
+        return RecordRetention::Discard;
     }
     match rules.map.is_newest(offset) {
-        Some(true) => Fate::Stays,
-        Some(false) => Fate::Goes,
-        None => Fate::InMap(rules.map.hash(key)),
+        Some(true) => RecordRetention::Retain,
+        Some(false) => RecordRetention::Discard,
+        None => RecordRetention::Lookup(rules.map.hash(key)),
     }
 }
 
 /// Writes the records with new timestamp deltas, the only field that depends on the rewritten header.
 fn write_records(
-    kept: &[Kept],
+    kept: &[RetainedRecord],
     records: &[u8],
     base_timestamp: i64,
     out: &mut Vec<u8>,
@@ -397,14 +399,14 @@ fn write_records(
 }
 
 /// Reduces a batch to its header. Returns `Whole` if it already was just that header.
-fn empty(header: &BatchHeader, out: &mut Vec<u8>) -> Left {
+fn empty(header: &BatchHeader, out: &mut Vec<u8>) -> Retained {
     let start = out.len();
     let new = write_empty(header, out);
     if new == *header {
         out.truncate(start);
-        return Left::Whole;
+        return Retained::Whole;
     }
-    Left::New(new)
+    Retained::Rewritten(new)
 }
 
 /// Writes an empty batch.

@@ -82,33 +82,33 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_are_joined_up_to_the_size_of_a_segment() {
-        let row = [segment(0, 100), segment(10, 100), segment(20, 100), segment(30, 250)];
-        assert_eq!(groups(&row, 300, 1000), [0..3, 3..4]);
-        assert_eq!(groups(&row, 299, 1000), [0..2, 2..3, 3..4]);
-        assert_eq!(groups(&row, 1, 1000), [0..1, 1..2, 2..3, 3..4]);
+    fn groups_adjacent_segments_up_to_segment_size() {
+        let segments = [segment(0, 100), segment(10, 100), segment(20, 100), segment(30, 250)];
+        assert_eq!(groups(&segments, 300, 1000), [0..3, 3..4]);
+        assert_eq!(groups(&segments, 299, 1000), [0..2, 2..3, 3..4]);
+        assert_eq!(groups(&segments, 1, 1000), [0..1, 1..2, 2..3, 3..4]);
         assert_eq!(groups(&[], 1, 1), []);
     }
 
     #[test]
-    fn the_indexes_must_fit_too() {
-        let row = [segment(0, 100), segment(10, 100), segment(20, 100)];
-        assert_eq!(groups(&row, 1000, 24), [0..2, 2..3]);
-        assert_eq!(groups(&row, 1000, 20), [0..1, 1..2, 2..3]);
+    fn respects_index_size_limit() {
+        let segments = [segment(0, 100), segment(10, 100), segment(20, 100)];
+        assert_eq!(groups(&segments, 1000, 24), [0..2, 2..3]);
+        assert_eq!(groups(&segments, 1000, 20), [0..1, 1..2, 2..3]);
     }
 
     #[test]
     fn offsets_must_fit_into_the_index_of_the_first_segment() {
         let far = i64::from(i32::MAX);
         let ends_at = |end_offset| {
-            let row = [segment(0, 1), segment(10, 1)];
-            group(&row, GroupLimits { log_bytes: 9, index_bytes: 99, end_offset })
+            let segments = [segment(0, 1), segment(10, 1)];
+            group(&segments, GroupLimits { log_bytes: 9, index_bytes: 99, end_offset })
         };
         assert_eq!(ends_at(far + 1).len(), 1);
         assert_eq!(ends_at(far + 2), [0..1, 1..2]);
         // An empty segment has no offsets to index.
-        let row = [segment(0, 1), segment(far + 5, 0)];
+        let segments = [segment(0, 1), segment(far + 5, 0)];
         let limits = GroupLimits { log_bytes: 9, index_bytes: 99, end_offset: far + 9 };
-        assert_eq!(group(&row, limits).len(), 1);
+        assert_eq!(group(&segments, limits).len(), 1);
     }
 }

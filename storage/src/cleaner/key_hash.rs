@@ -14,8 +14,8 @@ pub(crate) struct KeyHasher(SipHasher13);
 impl KeyHasher {
     pub(crate) fn random() -> Self {
         // Use the standard library's source of randomness.
-        let chance = |_: u8| RandomState::new().build_hasher().finish();
-        let [first, second] = [0, 1].map(chance);
+        let random = |_: u8| RandomState::new().build_hasher().finish();
+        let [first, second] = [0, 1].map(random);
         Self(SipHasher13::new_with_keys(first, second))
     }
 
@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_bytes_and_the_length_count() {
+    fn hash_depends_on_every_byte_and_length() {
         let hasher = KeyHasher::random();
         let mut seen = std::collections::HashSet::new();
         for length in 0..40 {

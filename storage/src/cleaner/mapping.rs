@@ -6,27 +6,27 @@ use std::sync::Arc;
 use protocol_codec::records::BatchView;
 use protocol_codec::records::compression::DecompressError;
 
-use super::clean::{CleanError, Cleaning, DECOMPRESSED_BYTES_MAX, Work};
+use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
 use super::filter::{FilterError, bounded_records, control_kind};
 use super::offset_map::OffsetMap;
-use super::reader::{BatchReader, Step};
+use super::reader::{BatchReader, ReadStep};
 use crate::segment::Segment;
 
 /// A fully mapped, non-transactional segment in which every record has a key and a value. Such a record is retained
 /// exactly if it is the latest for its key.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Plain {
+pub(super) struct PlainSegment {
     records: u64,
     end_offset: i64,
     /// A producer's batch may have to be retained even if all its records are dropped.
     has_producers: bool,
 }
 
-impl Cleaning<'_> {
+impl CompactionRun<'_> {
     /// Adds the keys of the dirty range to the offset map until it is full.
     pub(super) fn map_keys(
         &self,
-        work: &mut Work,
+        work: &mut CompactionState,
         segments: &[Arc<Segment>],
         dirty: &Range<i64>,
     ) -> Result<(), CleanError> {
@@ -35,7 +35,7 @@ impl Cleaning<'_> {
         for number in first..end {
             let Some(segment) = segments.get(number) else { break };
             let plain = self.map_segment(work, segment, dirty.start)?;
-            work.map.settle();
+            work.map.flush();
             if work.map.has_overflowed() {
                 tracing::debug!(log = %self.log.topic_partition(), %segment, "Offset map is full");
                 return Ok(());
@@ -45,7 +45,7 @@ impl Cleaning<'_> {
             let next = segments.get(number + 1).filter(|_| number + 1 < end);
             let next_offset = next.map_or(dirty.end, |next| next.base_offset());
             work.map.set_latest_offset(next_offset - 1);
-            work.map.settle();
+            work.map.flush();
         }
         Ok(())
     }
@@ -53,25 +53,25 @@ impl Cleaning<'_> {
     /// Maps one segment, stopping early if the map fills up.
     fn map_segment(
         &self,
-        work: &mut Work,
+        work: &mut CompactionState,
         segment: &Segment,
         start_offset: i64,
-    ) -> Result<Option<Plain>, CleanError> {
+    ) -> Result<Option<PlainSegment>, CleanError> {
         let mut plain =
-            Plain { records: 0, end_offset: segment.base_offset(), has_producers: false };
+            PlainSegment { records: 0, end_offset: segment.base_offset(), has_producers: false };
         let mut is_plain = segment.base_offset() >= start_offset;
         let fs = self.log.fs();
         let position = segment.position_before(fs, start_offset)?;
         let mut reader = BatchReader::new(fs, segment, position, &mut work.buffer)?;
         while !work.map.has_overflowed() {
             let (batch, at) = match reader.next()? {
-                Step::Batch(batch, at) => (batch, at),
-                Step::Read(bytes) => {
+                ReadStep::Batch(batch, at) => (batch, at),
+                ReadStep::Read(bytes) => {
                     work.stats.map_bytes_read += bytes as u64;
-                    self.go_on(bytes as u64)?;
+                    self.throttle_or_abort(bytes as u64)?;
                     continue;
                 }
-                Step::Skipped(..) | Step::End => break,
+                ReadStep::Skipped(..) | ReadStep::End => break,
             };
             let header = *batch.header();
             let failed = |error: FilterError| segment.corrupt(at, error);
@@ -96,26 +96,26 @@ impl Cleaning<'_> {
     }
 
     /// Returns whether the map proves that the whole segment is retained, so that it need not be read again.
-    pub(super) fn is_known_to_stay(&self, work: &mut Work, segment: &Segment) -> bool {
+    pub(super) fn is_fully_retained(&self, work: &mut CompactionState, segment: &Segment) -> bool {
         let Some(plain) = work.plain.get(&segment.base_offset()).copied() else { return false };
-        let stays = work.has_newest(segment, &plain, plain.records);
-        if stays {
-            work.note_read_before(segment, &plain);
+        let retained = work.has_newest(segment, &plain, plain.records);
+        if retained {
+            work.count_as_read(segment, &plain);
             work.stats.records_kept += plain.records;
         }
-        stays
+        retained
     }
 
     /// Returns whether the map proves that the whole segment is discarded, so that it need not be read again.
-    pub(super) fn is_known_to_go(&self, work: &mut Work, segment: &Segment) -> bool {
+    pub(super) fn is_fully_discarded(&self, work: &mut CompactionState, segment: &Segment) -> bool {
         let Some(plain) = work.plain.get(&segment.base_offset()).copied() else { return false };
         // This cannot be the last segment, because the last mapped record is always the latest for its key. So it does
         // not contain the batch that ends at the high watermark, which must be retained.
-        let goes = !plain.has_producers && work.has_newest(segment, &plain, 0);
-        if goes {
-            work.note_read_before(segment, &plain);
+        let discarded = !plain.has_producers && work.has_newest(segment, &plain, 0);
+        if discarded {
+            work.count_as_read(segment, &plain);
         }
-        goes
+        discarded
     }
 }
 
@@ -128,7 +128,7 @@ fn map_records(
     let header = batch.header();
     let records = match bounded_records(batch, DECOMPRESSED_BYTES_MAX) {
         Err(DecompressError::TooLarge { .. }) => {
-            map.pass_over();
+            map.disable_bitmap();
             return Ok(false);
         }
         records => records?,
@@ -141,23 +141,23 @@ fn map_records(
         match record.key {
             _ if offset < start_offset => {}
             Some(key) => map.put(key, offset),
-            None => map.pass_over(),
+            None => map.disable_bitmap(),
         }
         if offset > header.last_offset() {
             // Some clients number records from 1. A check by the batch's offset range would miss this record.
-            map.pass_over();
+            map.disable_bitmap();
         }
     }
     Ok(are_plain)
 }
 
-impl Work {
-    fn has_newest(&self, segment: &Segment, plain: &Plain, count: u64) -> bool {
+impl CompactionState {
+    fn has_newest(&self, segment: &Segment, plain: &PlainSegment, count: u64) -> bool {
         self.map.are_newest(&(segment.base_offset()..plain.end_offset), count)
     }
 
     /// Counts a segment that only the first pass had to read.
-    fn note_read_before(&mut self, segment: &Segment, plain: &Plain) {
+    fn count_as_read(&mut self, segment: &Segment, plain: &PlainSegment) {
         self.stats.bytes_read += segment.size();
         self.stats.records_read += plain.records;
     }

@@ -10,12 +10,12 @@ const WORD_BITS: u64 = u64::BITS as u64;
 
 /// One bit per offset of a range, set if that record is the latest for its key.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Newest {
+pub(crate) struct LatestBitmap {
     range: Range<i64>,
     words: Vec<u64>,
 }
 
-impl Newest {
+impl LatestBitmap {
     /// Returns a bitmap that covers no offsets.
     pub(crate) fn none() -> Self {
         Self::default()
@@ -34,12 +34,12 @@ impl Newest {
 
     /// Returns whether the record at `offset` is the latest for its key, or `None` if the offset is not covered.
     pub(crate) fn contains(&self, offset: i64) -> Option<bool> {
-        let (word, bit) = self.place(offset)?;
+        let (word, bit) = self.word_and_mask(offset)?;
         self.words.get(word).map(|word| word & bit != 0)
     }
 
     pub(crate) fn set(&mut self, offset: i64, is_newest: bool) {
-        let Some((word, bit)) = self.place(offset) else { return };
+        let Some((word, bit)) = self.word_and_mask(offset) else { return };
         let Some(word) = self.words.get_mut(word) else { return };
         *word = if is_newest { *word | bit } else { *word & !bit };
     }
@@ -59,7 +59,7 @@ impl Newest {
         is_known.then(|| count() as u64)
     }
 
-    fn place(&self, offset: i64) -> Option<(usize, u64)> {
+    fn word_and_mask(&self, offset: i64) -> Option<(usize, u64)> {
         if !self.range.contains(&offset) {
             return None;
         }
@@ -73,9 +73,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_bit_is_what_was_set_last() {
-        let mut newest = Newest::new(1000..1200);
-        assert_eq!(Newest::bytes_of(&(1000..1200)), 32);
+    fn sets_and_clears_bits() {
+        let mut newest = LatestBitmap::new(1000..1200);
+        assert_eq!(LatestBitmap::bytes_of(&(1000..1200)), 32);
         for offset in [1000, 1063, 1064, 1199] {
             assert_eq!(newest.contains(offset), Some(false));
             newest.set(offset, true);
@@ -89,8 +89,8 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_known_of_other_offsets() {
-        let mut newest = Newest::new(1000..1200);
+    fn offsets_outside_range_are_unknown() {
+        let mut newest = LatestBitmap::new(1000..1200);
         for offset in [999, 1200, i64::MIN, i64::MAX] {
             newest.set(offset, true);
             assert_eq!(newest.contains(offset), None);
@@ -99,8 +99,8 @@ mod tests {
         assert!(!newest.has_none_of(999, 1001) && !newest.has_none_of(1199, 1200));
         assert!(!newest.has_none_of(1001, 1000));
         assert_eq!((newest.count(&(999..1001)), newest.count(&(1199..1201))), (None, None));
-        assert_eq!(Newest::none().count(&(0..1)), None);
-        assert_eq!(Newest::none().contains(0), None);
-        assert!(!Newest::none().has_none_of(0, 0));
+        assert_eq!(LatestBitmap::none().count(&(0..1)), None);
+        assert_eq!(LatestBitmap::none().contains(0), None);
+        assert!(!LatestBitmap::none().has_none_of(0, 0));
     }
 }

@@ -12,19 +12,19 @@ use std::hint::black_box;
 use std::ops::Range;
 
 use super::key_hash::KeyHasher;
-use super::newest::Newest;
+use super::newest::LatestBitmap;
 
 /// Size of one entry.
 const ENTRY_BYTES: u64 = 24;
 /// Number of records inserted together. A CPU overlaps about a dozen cache misses.
-const GROUP: usize = 32;
+const PREFETCH_GROUP: usize = 32;
 
 /// The 128-bit key hash and the offset plus one. An offset field of 0 marks an empty slot.
 type Slot = [u64; 3];
 
 /// A buffered update of the map.
 #[derive(Clone, Copy, Debug)]
-enum Waiting {
+enum PendingUpdate {
     Key {
         hash: [u64; 2],
         offset: i64,
@@ -41,10 +41,10 @@ pub(crate) struct OffsetMap {
     slots_allowed: u64,
     keys: usize,
     keys_max: u64,
-    waiting: Vec<Waiting>,
+    pending: Vec<PendingUpdate>,
     has_overflowed: bool,
     latest_offset: i64,
-    newest: Newest,
+    newest: LatestBitmap,
     hasher: KeyHasher,
 }
 
@@ -63,25 +63,25 @@ impl OffsetMap {
             slots_allowed,
             keys: 0,
             keys_max,
-            waiting: Vec::with_capacity(GROUP),
+            pending: Vec::with_capacity(PREFETCH_GROUP),
             has_overflowed: false,
             latest_offset: -1,
-            newest: Newest::none(),
+            newest: LatestBitmap::none(),
             hasher: KeyHasher::random(),
         }
     }
 
     /// Creates a map for the records in `range`, all of which must be inserted in order.
-    pub(crate) fn of_range(memory_bytes: u64, load_factor: f64, range: &Range<i64>) -> Self {
+    pub(crate) fn for_range(memory_bytes: u64, load_factor: f64, range: &Range<i64>) -> Self {
         let offsets = range.end.saturating_sub(range.start).max(0).unsigned_abs();
         let mut map = Self::new(memory_bytes, load_factor, offsets);
         // The bitmap uses only memory that the load factor leaves free, so it never reduces the key capacity.
-        let bytes = Newest::bytes_of(range);
+        let bytes = LatestBitmap::bytes_of(range);
         let left = memory_bytes.saturating_sub(bytes) / ENTRY_BYTES;
         if bytes <= memory_bytes && left > map.keys_max {
             let slots = usize::try_from(left).unwrap_or(usize::MAX);
             map.slots.truncate(slots);
-            map.newest = Newest::new(range.clone());
+            map.newest = LatestBitmap::new(range.clone());
         }
         map
     }
@@ -94,45 +94,45 @@ impl OffsetMap {
     /// Records that `key` was written at `offset`. The insert may be buffered until `flush`.
     pub(crate) fn put(&mut self, key: &[u8], offset: i64) {
         let hash = self.hasher.hash(key);
-        self.wait(Waiting::Key { hash, offset });
+        self.enqueue(PendingUpdate::Key { hash, offset });
     }
 
     /// Records that all records up to `offset` have been added.
     pub(crate) fn set_latest_offset(&mut self, offset: i64) {
-        self.wait(Waiting::Reached(offset));
+        self.enqueue(PendingUpdate::Reached(offset));
     }
 
     /// Discards the bitmap. Called for a record that it cannot represent, such as one without a key.
-    pub(crate) fn pass_over(&mut self) {
-        self.newest = Newest::none();
+    pub(crate) fn disable_bitmap(&mut self) {
+        self.newest = LatestBitmap::none();
     }
 
-    fn wait(&mut self, what: Waiting) {
-        self.waiting.push(what);
-        if self.waiting.len() >= GROUP {
-            self.settle();
+    fn enqueue(&mut self, update: PendingUpdate) {
+        self.pending.push(update);
+        if self.pending.len() >= PREFETCH_GROUP {
+            self.flush();
         }
     }
 
     /// Applies all buffered updates.
-    pub(crate) fn settle(&mut self) {
-        let waiting = std::mem::take(&mut self.waiting);
-        self.bring_near(waiting.iter().filter_map(|waiting| match waiting {
-            Waiting::Key { hash, .. } => Some(*hash),
-            Waiting::Reached(_) => None,
+    pub(crate) fn flush(&mut self) {
+        let pending = std::mem::take(&mut self.pending);
+        self.prefetch(pending.iter().filter_map(|pending| match pending {
+            PendingUpdate::Key { hash, .. } => Some(*hash),
+            PendingUpdate::Reached(_) => None,
         }));
-        for waiting in &waiting {
+        for pending in &pending {
             if self.has_overflowed {
                 break;
             }
-            match *waiting {
-                Waiting::Key { .. } if self.is_full() => self.has_overflowed = true,
-                Waiting::Key { hash, offset } => self.insert(hash, offset),
-                Waiting::Reached(offset) => self.latest_offset = offset,
+            match *pending {
+                PendingUpdate::Key { .. } if self.is_full() => self.has_overflowed = true,
+                PendingUpdate::Key { hash, offset } => self.insert(hash, offset),
+                PendingUpdate::Reached(offset) => self.latest_offset = offset,
             }
         }
-        self.waiting = waiting;
-        self.waiting.clear();
+        self.pending = pending;
+        self.pending.clear();
     }
 
     /// Returns whether the map accepts no more records, even for existing keys.
@@ -142,13 +142,13 @@ impl OffsetMap {
     }
 
     fn insert(&mut self, hash: [u64; 2], offset: i64) {
-        let at = self.place(hash);
+        let at = self.probe(hash);
         let Some(slot) = self.slots.get_mut(at) else { return };
         let before = std::mem::replace(slot, [hash[0], hash[1], offset.unsigned_abs() + 1]);
         self.keys += usize::from(before[2] == 0);
         if offset <= self.latest_offset {
             // The bitmap requires increasing offsets.
-            self.newest = Newest::none();
+            self.newest = LatestBitmap::none();
         }
         if let Some(before) = before[2].checked_sub(1) {
             self.newest.set(before as i64, false);
@@ -158,7 +158,7 @@ impl OffsetMap {
     }
 
     /// Loads the home slots of these hashes into the CPU cache.
-    pub(crate) fn bring_near(&self, hashes: impl Iterator<Item = [u64; 2]>) {
+    pub(crate) fn prefetch(&self, hashes: impl Iterator<Item = [u64; 2]>) {
         let mut seen = 0;
         for hash in hashes {
             seen ^= self.slots.get(self.home(hash)).map_or(0, |slot| slot[2]);
@@ -172,7 +172,7 @@ impl OffsetMap {
 
     /// Returns the latest offset of the key with this hash.
     pub(crate) fn get(&self, hash: [u64; 2]) -> Option<i64> {
-        let slot = self.slots.get(self.place(hash))?;
+        let slot = self.slots.get(self.probe(hash))?;
         slot[2].checked_sub(1).map(|offset| offset as i64)
     }
 
@@ -182,7 +182,7 @@ impl OffsetMap {
     }
 
     /// Returns whether all records in `first..=last` were mapped and none is the latest for its key.
-    pub(crate) fn has_overtaken(&self, first: i64, last: i64) -> bool {
+    pub(crate) fn is_superseded(&self, first: i64, last: i64) -> bool {
         last <= self.latest_offset && self.newest.has_none_of(first, last)
     }
 
@@ -203,7 +203,7 @@ impl OffsetMap {
     }
 
     /// Returns whether the memory limit is too small to clean any log.
-    pub(crate) fn is_useless(memory_bytes: u64, load_factor: f64) -> bool {
+    pub(crate) fn is_too_small(memory_bytes: u64, load_factor: f64) -> bool {
         (memory_bytes / ENTRY_BYTES) as f64 * load_factor <= 1.0
     }
 
@@ -214,7 +214,7 @@ impl OffsetMap {
     }
 
     /// Returns the slot that holds the key, or the empty slot for it.
-    fn place(&self, hash: [u64; 2]) -> usize {
+    fn probe(&self, hash: [u64; 2]) -> usize {
         let [high, low] = hash;
         let count = self.slots.len();
         let mut at = self.home(hash);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_offset_of_each_key_is_found_even_in_a_crowded_table() {
+    fn finds_latest_offsets_at_high_load() {
         // 950 of 1000 slots are used, so nearly all keys collide.
         let mut map = OffsetMap::new(1000 * ENTRY_BYTES, 0.95, 10_000);
         let mut model = HashMap::new();
@@ -250,7 +250,7 @@ mod tests {
             map.put(key.as_bytes(), offset);
             model.insert(key, offset);
         }
-        map.settle();
+        map.flush();
         for (key, offset) in &model {
             assert_eq!(map.find(key.as_bytes()), Some(*offset), "{key}");
         }
@@ -260,88 +260,88 @@ mod tests {
     }
 
     #[test]
-    fn offset_zero_and_the_empty_key_are_like_others() {
+    fn supports_offset_zero_and_empty_key() {
         let mut map = OffsetMap::new(1 << 20, 0.9, 10);
         map.put(b"", 0);
-        map.settle();
+        map.flush();
         assert_eq!((map.find(b""), map.find(b"\0")), (Some(0), None));
     }
 
     #[test]
-    fn it_is_full_by_the_load_factor_of_the_allowed_memory() {
+    fn overflows_at_load_factor() {
         let mut map = OffsetMap::new(10 * ENTRY_BYTES, 0.5, 1000);
         for offset in 0..5 {
             map.put(&[offset as u8], offset);
         }
         map.set_latest_offset(7);
-        map.settle();
+        map.flush();
         assert!(!map.has_overflowed());
         assert_eq!(map.latest_offset(), 7, "the batch had offsets without records");
         // The next record overflows the map even though its key exists. Later updates are ignored.
         map.put(&[0], 8);
         map.set_latest_offset(9);
-        map.settle();
+        map.flush();
         assert!(map.has_overflowed());
         assert_eq!((map.latest_offset(), map.find(&[0])), (7, Some(0)));
-        assert!(OffsetMap::is_useless(2 * ENTRY_BYTES, 0.5));
-        assert!(!OffsetMap::is_useless(3 * ENTRY_BYTES, 0.5));
+        assert!(OffsetMap::is_too_small(2 * ENTRY_BYTES, 0.5));
+        assert!(!OffsetMap::is_too_small(3 * ENTRY_BYTES, 0.5));
     }
 
     #[test]
-    fn a_map_for_few_keys_is_small_and_holds_them() {
-        let mut map = OffsetMap::of_range(1 << 30, 0.9, &(50..150));
+    fn map_for_small_range_is_small() {
+        let mut map = OffsetMap::for_range(1 << 30, 0.9, &(50..150));
         assert!(map.slots.len() < 1000);
         for offset in 50..150_i64 {
             map.put(&offset.to_be_bytes(), offset);
         }
-        map.settle();
+        map.flush();
         assert!(!map.has_overflowed());
         assert_eq!(map.find(&149_i64.to_be_bytes()), Some(149));
     }
 
     #[test]
-    fn the_bits_say_what_a_search_says() {
-        let mut map = OffsetMap::of_range(1 << 20, 0.9, &(100..2100));
+    fn bitmap_agrees_with_lookup() {
+        let mut map = OffsetMap::for_range(1 << 20, 0.9, &(100..2100));
         let key = |offset: i64| (offset * offset * 31 % 257).to_be_bytes();
         // Every tenth offset has been compacted away.
         let offsets = || (100..2000).filter(|offset| offset % 10 > 0);
         for offset in offsets() {
             map.put(&key(offset), offset);
         }
-        map.settle();
+        map.flush();
         for offset in offsets() {
             let is_last = map.find(&key(offset)) == Some(offset);
             assert_eq!(map.is_newest(offset), Some(is_last), "{offset}");
-            assert_eq!(map.has_overtaken(offset, offset), !is_last);
+            assert_eq!(map.is_superseded(offset, offset), !is_last);
         }
-        assert!(map.has_overtaken(110, 110), "there is no record at all");
+        assert!(map.is_superseded(110, 110), "there is no record at all");
         assert_eq!((map.is_newest(99), map.is_newest(2100)), (None, None));
-        assert!(!map.has_overtaken(1999, 2000), "not reached yet");
+        assert!(!map.is_superseded(1999, 2000), "not reached yet");
         let newest = offsets().filter(|offset| map.is_newest(*offset) == Some(true)).count() as u64;
         assert!(map.are_newest(&(100..2000), newest) && !map.are_newest(&(100..2000), newest + 1));
         assert!(!map.are_newest(&(100..2001), newest), "not reached yet");
     }
 
     #[test]
-    fn no_bits_where_they_could_not_be_right() {
+    fn disables_bitmap_when_unusable() {
         let ready = || {
-            let mut map = OffsetMap::of_range(1 << 20, 0.9, &(0..100));
+            let mut map = OffsetMap::for_range(1 << 20, 0.9, &(0..100));
             map.put(b"a", 5);
-            map.settle();
+            map.flush();
             assert_eq!(map.is_newest(5), Some(true));
             map
         };
         let mut keyless = ready();
-        keyless.pass_over();
+        keyless.disable_bitmap();
         assert_eq!(keyless.is_newest(5), None);
         let mut falling = ready();
         falling.put(b"b", 4);
-        falling.settle();
+        falling.flush();
         assert_eq!(falling.is_newest(5), None);
         // The keys need all of the memory.
-        let full = OffsetMap::of_range(24_000, 1.0, &(0..1000));
+        let full = OffsetMap::for_range(24_000, 1.0, &(0..1000));
         assert_eq!((full.is_newest(5), full.slots.len()), (None, 1000));
-        let far = OffsetMap::of_range(24_000, 0.9, &(0..1_000_000));
+        let far = OffsetMap::for_range(24_000, 0.9, &(0..1_000_000));
         assert_eq!((far.is_newest(5), far.slots.len()), (None, 1000));
     }
 }

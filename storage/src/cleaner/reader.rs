@@ -28,7 +28,7 @@ pub(crate) struct BatchReader<'a> {
 }
 
 /// The result of [`BatchReader::next`].
-pub(crate) enum Step<'b> {
+pub(crate) enum ReadStep<'b> {
     /// A batch and its file position.
     Batch(BatchView<'b>, u64),
     /// The header and file position of a skipped batch.
@@ -59,7 +59,7 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Returns the next batch, or `Read` after refilling the buffer.
-    pub(crate) fn next(&mut self) -> Result<Step<'_>, SegmentError> {
+    pub(crate) fn next(&mut self) -> Result<ReadStep<'_>, SegmentError> {
         self.next_unless(&|_| false)
     }
 
@@ -67,25 +67,25 @@ impl<'a> BatchReader<'a> {
     pub(crate) fn next_unless(
         &mut self,
         skip: &dyn Fn(&BatchHeader) -> bool,
-    ) -> Result<Step<'_>, SegmentError> {
+    ) -> Result<ReadStep<'_>, SegmentError> {
         let at = self.position + self.start as u64;
         if at >= self.end {
-            return Ok(Step::End);
+            return Ok(ReadStep::End);
         }
-        let there = self.buffer.get(self.start..self.filled).unwrap_or_default();
-        let needed = match BatchHeader::read(there) {
+        let buffered = self.buffer.get(self.start..self.filled).unwrap_or_default();
+        let needed = match BatchHeader::read(buffered) {
             Ok(header) if header.size() as u64 <= self.end - at && skip(&header) => {
                 self.next_offset = offset_after(self.segment, at, &header, self.next_offset)?;
                 self.start += header.size();
-                return Ok(Step::Skipped(header, at));
+                return Ok(ReadStep::Skipped(header, at));
             }
-            Ok(header) if header.size() <= there.len() => {
+            Ok(header) if header.size() <= buffered.len() => {
                 let batch = self.take(at, header.size())?;
-                return Ok(Step::Batch(batch, at));
+                return Ok(ReadStep::Batch(batch, at));
             }
             Ok(header) => header.size(),
             Err(BatchError::Truncated { .. }) => BATCH_OVERHEAD,
-            Err(_) if there.len() < BATCH_OVERHEAD => BATCH_OVERHEAD,
+            Err(_) if buffered.len() < BATCH_OVERHEAD => BATCH_OVERHEAD,
             Err(error) => return Err(self.segment.corrupt(at, error)),
         };
         let left = self.end - at;
@@ -93,7 +93,7 @@ impl<'a> BatchReader<'a> {
             let text = format!("the batch needs {needed} bytes but only {left} remain");
             return Err(self.segment.corrupt(at, text));
         }
-        self.fill(needed).map(Step::Read)
+        self.fill(needed).map(ReadStep::Read)
     }
 
     fn take(&mut self, at: u64, size: usize) -> Result<BatchView<'_>, SegmentError> {
@@ -120,9 +120,9 @@ impl<'a> BatchReader<'a> {
             self.buffer.resize(needed, 0);
         }
         let at = self.position + self.filled as u64;
-        let room = usize::try_from(self.end - at).unwrap_or(usize::MAX);
-        let most = if is_peek { needed } else { self.buffer.len() };
-        let to = most.min(self.filled.saturating_add(room));
+        let unread = usize::try_from(self.end - at).unwrap_or(usize::MAX);
+        let limit = if is_peek { needed } else { self.buffer.len() };
+        let to = limit.min(self.filled.saturating_add(unread));
         let target = self.buffer.get_mut(self.filled..to).unwrap_or_default();
         let read =
             read_at_most(&*self.file, target, at).map_err(|error| self.segment.io_error(error))?;
@@ -139,10 +139,10 @@ fn offset_after(
     segment: &Segment,
     at: u64,
     header: &BatchHeader,
-    due: i64,
+    expected: i64,
 ) -> Result<i64, SegmentError> {
-    if header.base_offset < due || header.last_offset_delta < 0 {
-        let text = format!("found offset {}, expected at least {due}", header.base_offset);
+    if header.base_offset < expected || header.last_offset_delta < 0 {
+        let text = format!("found offset {}, expected at least {expected}", header.base_offset);
         return Err(segment.corrupt(at, text));
     }
     Ok(header.next_offset())

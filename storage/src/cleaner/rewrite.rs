@@ -2,28 +2,28 @@
 
 use std::sync::Arc;
 
-use super::clean::{CleanError, Cleaning, DECOMPRESSED_BYTES_MAX, Work};
-use super::filter::{Filter, Left, Rules};
-use super::reader::{BatchReader, Step};
+use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTES_MAX};
+use super::filter::{BatchFilter, FilterRules, Retained};
+use super::reader::{BatchReader, ReadStep};
 use crate::files::names::CLEANED_SUFFIX;
 use crate::fs::read_exact_at;
-use crate::log::replace::Replaced;
+use crate::log::replace::ReplaceOutcome;
 use crate::segment::Segment;
 use crate::segment::cleaned::CleanedSegment;
 
 /// Disk space that must remain free in addition to the new segment.
 const SPACE_RESERVE_BYTES: u64 = 16 << 20;
 
-impl Cleaning<'_> {
+impl CompactionRun<'_> {
     /// Writes the retained records of a group to one new segment and swaps it into the log. A single segment that is
     /// fully retained is not rewritten.
     pub(super) fn clean_group(
         &self,
-        work: &mut Work,
+        work: &mut CompactionState,
         group: &[Arc<Segment>],
     ) -> Result<(), CleanError> {
         let Some(first) = group.first() else { return Ok(()) };
-        if group.len() == 1 && self.is_known_to_stay(work, first) {
+        if group.len() == 1 && self.is_fully_retained(work, first) {
             return Ok(());
         }
         self.check_space(group)?;
@@ -32,7 +32,7 @@ impl Cleaning<'_> {
         let original = (group.len() == 1).then_some(&**first);
         let mut cleaned = CleanedSegment::new(dir, first.base_offset(), interval, original);
         if group.len() > 1 {
-            cleaned.begin(fs)?;
+            cleaned.create_file(fs)?;
         }
         let copied = group
             .iter()
@@ -40,10 +40,10 @@ impl Cleaning<'_> {
             .and_then(|()| self.finish(work, &mut cleaned));
         match copied {
             Err(error) => {
-                self.throw_away(&cleaned)?;
+                self.discard(&cleaned)?;
                 return Err(error);
             }
-            Ok(()) if cleaned.is_the_original() => {
+            Ok(()) if cleaned.is_unchanged() => {
                 tracing::debug!(log = %self.log.topic_partition(), %first, "Segment is unchanged by cleaning");
                 return Ok(());
             }
@@ -55,20 +55,24 @@ impl Cleaning<'_> {
             bytes = cleaned.size(), "Swapping in a cleaned segment"
         );
         match self.log.replace_segments(group, &cleaned, self.now_ms)? {
-            Replaced::Done => Ok(()),
-            Replaced::RowHasChanged => Err(CleanError::Aborted),
+            ReplaceOutcome::Done => Ok(()),
+            ReplaceOutcome::SegmentsChanged => Err(CleanError::Aborted),
         }
     }
 
-    fn finish(&self, work: &mut Work, cleaned: &mut CleanedSegment) -> Result<(), CleanError> {
-        if cleaned.is_the_original() {
+    fn finish(
+        &self,
+        work: &mut CompactionState,
+        cleaned: &mut CleanedSegment,
+    ) -> Result<(), CleanError> {
+        if cleaned.is_unchanged() {
             return Ok(());
         }
         cleaned.finish(self.log.fs())?;
-        self.make_ready(work)
+        self.prepare_replace(work)
     }
 
-    fn throw_away(&self, cleaned: &CleanedSegment) -> Result<(), CleanError> {
+    fn discard(&self, cleaned: &CleanedSegment) -> Result<(), CleanError> {
         Ok(cleaned.remove(self.log.fs(), &[CLEANED_SUFFIX])?)
     }
 
@@ -80,10 +84,10 @@ impl Cleaning<'_> {
     }
 
     /// Ensures that no data before the end of the cleaned range is recovered or replayed from now on.
-    fn make_ready(&self, work: &mut Work) -> Result<(), CleanError> {
+    fn prepare_replace(&self, work: &mut CompactionState) -> Result<(), CleanError> {
         if !work.may_replace {
-            if let Some((next, before)) = work.row.split_last() {
-                self.log.keep_producers_before(before, next)?;
+            if let Some((next, before)) = work.segments.split_last() {
+                self.log.persist_producer_snapshot(before, next)?;
             }
             work.may_replace = (self.before_replacing)(self.range.first_uncleanable_offset);
         }
@@ -91,38 +95,42 @@ impl Cleaning<'_> {
     }
 
     /// Starts the cleaned segment, if not started yet, by copying the unchanged prefix of `segment`.
-    fn begin(&self, cleaned: &mut CleanedSegment, segment: &Segment) -> Result<(), CleanError> {
-        if cleaned.is_begun() {
+    fn start_writing(
+        &self,
+        cleaned: &mut CleanedSegment,
+        segment: &Segment,
+    ) -> Result<(), CleanError> {
+        if cleaned.has_file() {
             return Ok(());
         }
         let fs = self.log.fs();
-        cleaned.begin(fs)?;
+        cleaned.create_file(fs)?;
         let file = segment.file(fs)?;
-        let most = self.buffer_bytes() as u64;
-        let mut buffer = vec![0; cleaned.behind().min(most) as usize];
-        while cleaned.behind() > 0 {
-            let bytes = cleaned.behind().min(most) as usize;
+        let chunk_bytes = self.buffer_bytes() as u64;
+        let mut buffer = vec![0; cleaned.unwritten().min(chunk_bytes) as usize];
+        while cleaned.unwritten() > 0 {
+            let bytes = cleaned.unwritten().min(chunk_bytes) as usize;
             let bytes = buffer.get_mut(..bytes).unwrap_or_default();
             let read = read_exact_at(&*file, bytes, cleaned.written());
             read.map_err(|error| segment.io_error(error))?;
             cleaned.append(bytes)?;
             // Count the bytes twice: they were read and written.
-            self.go_on(2 * bytes.len() as u64)?;
+            self.throttle_or_abort(2 * bytes.len() as u64)?;
         }
         Ok(())
     }
 
     fn copy(
         &self,
-        work: &mut Work,
+        work: &mut CompactionState,
         segment: &Segment,
         cleaned: &mut CleanedSegment,
     ) -> Result<(), CleanError> {
-        if self.is_known_to_go(work, segment) {
-            return self.begin(cleaned, segment);
+        if self.is_fully_discarded(work, segment) {
+            return self.start_writing(cleaned, segment);
         }
         let fs = self.log.fs();
-        let rules = Rules {
+        let rules = FilterRules {
             map: &work.map,
             last_records: &work.last_records,
             high_watermark: self.log.high_watermark(),
@@ -135,52 +143,53 @@ impl Cleaning<'_> {
         loop {
             let transactions = &mut work.transactions;
             let pending = &mut cleaned.pending;
-            let (done, header, at) =
-                match reader.next_unless(&|header| rules.are_overtaken(header))? {
-                    Step::Batch(batch, at) => {
+            let (result, header, at) =
+                match reader.next_unless(&|header| rules.are_superseded(header))? {
+                    ReadStep::Batch(batch, at) => {
                         let filtered = work.filter.filter(&batch, &rules, transactions, pending);
-                        let done = filtered.map_err(|error| segment.corrupt(at, error))?;
-                        if done.left == Left::Whole {
+                        let result = filtered.map_err(|error| segment.corrupt(at, error))?;
+                        if result.retained == Retained::Whole {
                             cleaned.keep(batch.bytes());
                         }
-                        (done, *batch.header(), at)
+                        (result, *batch.header(), at)
                     }
-                    Step::Skipped(header, at) => {
-                        let done = Filter::filter_overtaken(&header, &rules, transactions, pending);
-                        if done.left == Left::Whole {
+                    ReadStep::Skipped(header, at) => {
+                        let result =
+                            BatchFilter::filter_superseded(&header, &rules, transactions, pending);
+                        if result.retained == Retained::Whole {
                             cleaned.keep(&header.to_bytes());
                         }
-                        (done, header, at)
+                        (result, header, at)
                     }
-                    Step::Read(bytes) => {
-                        self.go_on(bytes as u64)?;
+                    ReadStep::Read(bytes) => {
+                        self.throttle_or_abort(bytes as u64)?;
                         continue;
                     }
-                    Step::End => return Ok(()),
+                    ReadStep::End => return Ok(()),
                 };
             work.stats.bytes_read += header.size() as u64;
-            work.stats.records_read += done.records_read;
-            work.stats.records_kept += done.records_kept;
-            work.stats.keyless_records += done.keyless;
-            if let Some(aborted) = done.aborted {
-                cleaned.note_aborted(&aborted);
+            work.stats.records_read += result.records_read;
+            work.stats.records_kept += result.records_kept;
+            work.stats.keyless_records += result.keyless;
+            if let Some(aborted) = result.aborted {
+                cleaned.add_aborted(&aborted);
             }
-            let left = match done.left {
-                Left::Whole => Some(header),
-                Left::New(new) => Some(new),
-                Left::Nothing => None,
+            let retained = match result.retained {
+                Retained::Whole => Some(header),
+                Retained::Rewritten(new) => Some(new),
+                Retained::Nothing => None,
             };
-            if done.left != Left::Whole {
-                self.begin(cleaned, segment)?;
+            if result.retained != Retained::Whole {
+                self.start_writing(cleaned, segment)?;
             }
-            if left.is_some_and(|left| !cleaned.note(&left)) {
+            if retained.is_some_and(|retained| !cleaned.index_batch(&retained)) {
                 let reason = "the offset is too far from the base offset of its segment";
                 return Err(segment.corrupt(at, reason).into());
             }
             if cleaned.pending.len() >= self.buffer_bytes() {
                 let bytes = cleaned.pending.len() as u64;
                 cleaned.write()?;
-                self.go_on(bytes)?;
+                self.throttle_or_abort(bytes)?;
             }
         }
     }

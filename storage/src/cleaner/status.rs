@@ -35,15 +35,15 @@ pub(crate) struct LastCleaning {
 
 impl CleanerStatus {
     /// Updates the metrics from the last cleaning of each thread.
-    pub(crate) fn take_over(&mut self, last: &[LastCleaning]) {
-        let most = |of: fn(&LastCleaning) -> i64| last.iter().map(of).max().unwrap_or(0);
+    pub(crate) fn update(&mut self, last: &[LastCleaning]) {
+        let max_of = |of: fn(&LastCleaning) -> i64| last.iter().map(of).max().unwrap_or(0);
         let written: u64 = last.iter().map(|last| last.stats.bytes_written).sum();
         let read: u64 = last.iter().map(|last| last.stats.bytes_read).sum();
         self.recopy_percent = (100.0 * written as f64 / read.max(1) as f64) as i64;
-        self.max_clean_time_secs = most(|last| last.took_ms / 1000);
-        self.max_compaction_delay_secs = most(|last| last.delay_ms / 1000);
+        self.max_clean_time_secs = max_of(|last| last.took_ms / 1000);
+        self.max_compaction_delay_secs = max_of(|last| last.delay_ms / 1000);
         self.max_buffer_utilization_percent =
-            most(|last| (last.stats.buffer_utilization * 100.0) as i64);
+            max_of(|last| (last.stats.buffer_utilization * 100.0) as i64);
     }
 }
 
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_worst_thread_is_shown_and_bytes_are_summed() {
+    fn reports_maximum_over_threads_and_sums_bytes() {
         let last = |read, written, utilization, took_ms, delay_ms| LastCleaning {
             stats: CleanedStats {
                 bytes_read: read,
@@ -64,16 +64,16 @@ mod tests {
             delay_ms,
         };
         let mut status = CleanerStatus::default();
-        status.take_over(&[last(100, 50, 0.25, 3999, 0), last(300, 50, 0.5, 1000, 7001)]);
-        let wanted = CleanerStatus {
+        status.update(&[last(100, 50, 0.25, 3999, 0), last(300, 50, 0.5, 1000, 7001)]);
+        let expected = CleanerStatus {
             recopy_percent: 25,
             max_clean_time_secs: 3,
             max_compaction_delay_secs: 7,
             max_buffer_utilization_percent: 50,
             ..CleanerStatus::default()
         };
-        assert_eq!(status, wanted);
-        status.take_over(&[]);
+        assert_eq!(status, expected);
+        status.update(&[]);
         assert_eq!(status.recopy_percent, 0);
     }
 }

@@ -14,7 +14,7 @@ impl Throttle {
     }
 
     /// Records `bytes` of I/O and returns the number of milliseconds to wait.
-    pub(crate) fn note(&mut self, bytes: u64, now_ms: i64) -> u64 {
+    pub(crate) fn record(&mut self, bytes: u64, now_ms: i64) -> u64 {
         // An invalid or impossibly high rate means no limit.
         if !(f64::MIN_POSITIVE..1e15).contains(&self.bytes_per_second) {
             return 0;
@@ -30,19 +30,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_pace_is_kept_over_time() {
+    fn enforces_rate() {
         let mut throttle = Throttle::new(1000.0);
-        assert_eq!(throttle.note(100, 5000), 100);
-        assert_eq!(throttle.note(100, 5000), 200, "another thread has used up the time");
-        assert_eq!(throttle.note(50, 5200), 50);
+        assert_eq!(throttle.record(100, 5000), 100);
+        assert_eq!(throttle.record(100, 5000), 200, "another thread has used up the time");
+        assert_eq!(throttle.record(50, 5200), 50);
         // Idle time does not build up credit.
-        assert_eq!(throttle.note(10, 9000), 10);
+        assert_eq!(throttle.record(10, 9000), 10);
     }
 
     #[test]
-    fn without_a_limit_nothing_waits() {
+    fn unlimited_rate_never_waits() {
         for rate in [f64::MAX, f64::INFINITY, 0.0, -1.0, f64::NAN] {
-            assert_eq!(Throttle::new(rate).note(u64::MAX, 1), 0);
+            assert_eq!(Throttle::new(rate).record(u64::MAX, 1), 0);
         }
     }
 }

@@ -11,7 +11,7 @@ use protocol_codec::records::control::ControlRecordType;
 use crate::segment::index::txn::AbortedTxn;
 
 #[derive(Debug)]
-struct Ongoing {
+struct OngoingAbortedTxn {
     transaction: AbortedTxn,
     /// A batch of the transaction has been seen.
     seen: bool,
@@ -19,9 +19,9 @@ struct Ongoing {
 
 /// The retention decision for a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MarkerVerdict {
+pub(crate) struct MarkerRetention {
     /// No batch of the transaction remains.
-    pub(crate) may_go: bool,
+    pub(crate) can_discard: bool,
     /// The transaction to add to the transaction index of the cleaned segment.
     pub(crate) aborted: Option<AbortedTxn>,
 }
@@ -31,7 +31,7 @@ pub(crate) struct MarkerVerdict {
 pub(crate) struct CleanedTransactions {
     /// Aborted transactions not reached yet, keyed by first offset and producer ID.
     ahead: BTreeMap<(i64, i64), AbortedTxn>,
-    aborted: HashMap<i64, Ongoing>,
+    aborted: HashMap<i64, OngoingAbortedTxn>,
     committed: HashSet<i64>,
 }
 
@@ -43,7 +43,7 @@ impl CleanedTransactions {
 
     /// Processes a data batch. Returns whether it belongs to an aborted transaction.
     pub(crate) fn on_batch(&mut self, header: &BatchHeader) -> bool {
-        self.reach(header.last_offset());
+        self.advance_to(header.last_offset());
         if !header.attributes.is_transactional() {
             return false;
         }
@@ -60,30 +60,32 @@ impl CleanedTransactions {
         &mut self,
         header: &BatchHeader,
         kind: Option<ControlRecordType>,
-    ) -> MarkerVerdict {
-        self.reach(header.last_offset());
-        let verdict = |may_go| MarkerVerdict { may_go, aborted: None };
+    ) -> MarkerRetention {
+        self.advance_to(header.last_offset());
+        let decision = |can_discard| MarkerRetention { can_discard, aborted: None };
         match kind {
-            None => verdict(true),
+            None => decision(true),
             Some(ControlRecordType::Abort) => match self.aborted.remove(&header.producer_id) {
-                Some(Ongoing { transaction, seen: true }) => {
-                    MarkerVerdict { may_go: false, aborted: Some(transaction) }
+                Some(OngoingAbortedTxn { transaction, seen: true }) => {
+                    MarkerRetention { can_discard: false, aborted: Some(transaction) }
                 }
-                _ => verdict(true),
+                _ => decision(true),
             },
-            Some(ControlRecordType::Commit) => verdict(!self.committed.remove(&header.producer_id)),
-            Some(_) => verdict(false),
+            Some(ControlRecordType::Commit) => {
+                decision(!self.committed.remove(&header.producer_id))
+            }
+            Some(_) => decision(false),
         }
     }
 
     /// Marks the aborted transactions that start at or before `offset` as ongoing.
-    fn reach(&mut self, offset: i64) {
+    fn advance_to(&mut self, offset: i64) {
         while let Some((_, next)) = self.ahead.first_key_value().map(|(at, next)| (*at, *next)) {
             if next.first_offset > offset {
                 break;
             }
             self.ahead.pop_first();
-            let ongoing = Ongoing { transaction: next, seen: false };
+            let ongoing = OngoingAbortedTxn { transaction: next, seen: false };
             self.aborted.entry(next.producer_id).or_insert(ongoing);
         }
     }
@@ -110,30 +112,33 @@ mod tests {
     }
 
     #[test]
-    fn records_of_an_aborted_transaction_go_and_its_marker_waits_for_the_next_time() {
+    fn drops_aborted_records_and_retains_marker() {
         let mut transactions = CleanedTransactions::default();
         transactions.add_aborted([aborted(1, 10, 12), aborted(2, 11, 20)]);
         assert!(!transactions.on_batch(&batch(1, 5)), "an earlier transaction of producer 1");
         let early = transactions.on_control(&batch(1, 6), marker(ControlRecordType::Commit));
-        assert_eq!(early, MarkerVerdict { may_go: false, aborted: None });
+        assert_eq!(early, MarkerRetention { can_discard: false, aborted: None });
         assert!(transactions.on_batch(&batch(1, 10)));
         assert!(transactions.on_batch(&batch(2, 11)));
-        let verdict = transactions.on_control(&batch(1, 12), marker(ControlRecordType::Abort));
-        assert_eq!(verdict, MarkerVerdict { may_go: false, aborted: Some(aborted(1, 10, 12)) });
+        let decision = transactions.on_control(&batch(1, 12), marker(ControlRecordType::Abort));
+        assert_eq!(
+            decision,
+            MarkerRetention { can_discard: false, aborted: Some(aborted(1, 10, 12)) }
+        );
         assert!(!transactions.on_batch(&batch(1, 13)), "the next transaction of producer 1");
         assert!(transactions.on_batch(&batch(2, 14)));
     }
 
     #[test]
-    fn a_marker_may_go_when_no_batch_of_its_transaction_is_left() {
+    fn discards_marker_without_remaining_batches() {
         let mut transactions = CleanedTransactions::default();
         transactions.add_aborted([aborted(1, 10, 12)]);
-        let gone = MarkerVerdict { may_go: true, aborted: None };
+        let gone = MarkerRetention { can_discard: true, aborted: None };
         for (offset, kind) in [(12, ControlRecordType::Abort), (13, ControlRecordType::Commit)] {
             assert_eq!(transactions.on_control(&batch(1, offset), marker(kind)), gone);
         }
         assert_eq!(transactions.on_control(&batch(1, 14), None), gone);
         let other = transactions.on_control(&batch(1, 15), marker(ControlRecordType::Unknown(9)));
-        assert!(!other.may_go);
+        assert!(!other.can_discard);
     }
 }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::reserved_id::{RESERVED_ID_FILE, RESERVED_ID_TEMPORARY};
 use super::{
-    DataDirsConfig, DataDirsError, KAFKA_METADATA_FOLDER, METADATA_FOLDER, MetadataHome, Opened,
-    meta_file,
+    DataDirsConfig, DataDirsError, KAFKA_METADATA_FOLDER, METADATA_FOLDER, MetadataLocation,
+    OpenedDir, meta_file,
 };
 use crate::TopicPartition;
 use crate::files::dir_lock::LOCK_FILE;
@@ -21,9 +21,9 @@ pub(super) struct Contents {
     /// The directory contains Kafka's metadata log.
     pub(super) has_kafka_metadata: bool,
     /// The name of one partition directory, if there is any.
-    pub(super) a_partition: Option<String>,
+    pub(super) sample_partition: Option<String>,
     /// The name of one entry that a new directory would not contain.
-    pub(super) a_foreign_name: Option<String>,
+    pub(super) unexpected_entry: Option<String>,
 }
 
 impl Contents {
@@ -41,11 +41,11 @@ impl Contents {
                 METADATA_FOLDER => contents.has_metadata = true,
                 KAFKA_METADATA_FOLDER => contents.has_kafka_metadata = true,
                 name if entry.is_dir && TopicPartition::from_dir_name(name).is_some() => {
-                    contents.a_partition = Some(entry.name.clone());
+                    contents.sample_partition = Some(entry.name.clone());
                 }
                 _ => {}
             }
-            contents.a_foreign_name = Some(entry.name.clone());
+            contents.unexpected_entry = Some(entry.name.clone());
         }
         contents
     }
@@ -58,59 +58,60 @@ pub(super) fn duplicate(dirs: &[PathBuf]) -> Option<PathBuf> {
 }
 
 /// Checks that all directories belong to this node and to one cluster, and have distinct IDs.
-pub(super) fn belong_together(
-    opened: &[Opened],
+pub(super) fn check_identities(
+    opened: &[OpenedDir],
     config: &DataDirsConfig,
 ) -> Result<(), DataDirsError> {
     let mut cluster_id = config.cluster_id.as_ref();
     let mut directory_ids = HashMap::new();
-    for one in opened {
-        let Some(meta) = &one.meta else {
+    for entry in opened {
+        let Some(meta) = &entry.meta else {
             continue;
         };
         let expected = *cluster_id.get_or_insert(&meta.cluster_id);
         if meta.cluster_id != *expected {
             return Err(DataDirsError::ForeignCluster {
-                file: meta_file(&one.dir),
+                file: meta_file(&entry.dir),
                 expected: expected.clone(),
                 found: meta.cluster_id.clone(),
             });
         }
         if meta.node_id != config.node_id {
             return Err(DataDirsError::ForeignNode {
-                file: meta_file(&one.dir),
+                file: meta_file(&entry.dir),
                 expected: config.node_id,
                 found: meta.node_id,
             });
         }
         if let Some(id) = meta.directory_id
-            && let Some(other) = directory_ids.insert(id, &one.dir)
+            && let Some(other) = directory_ids.insert(id, &entry.dir)
         {
-            return Err(DataDirsError::SameDirectoryId(other.clone(), one.dir.clone()));
+            return Err(DataDirsError::SameDirectoryId(other.clone(), entry.dir.clone()));
         }
     }
     Ok(())
 }
 
 /// Checks that unformatted directories are empty and that data and metadata are both present or both absent.
-pub(super) fn not_formatted_over(
-    opened: &[Opened],
+pub(super) fn check_contents(
+    opened: &[OpenedDir],
     log_dirs: &[PathBuf],
     metadata_dir: &Path,
-    metadata: MetadataHome,
+    metadata: MetadataLocation,
 ) -> Result<(), DataDirsError> {
     let has_metadata =
-        opened.iter().any(|one| one.dir == metadata_dir && one.contents.has_metadata);
-    let any_formatted = opened.iter().any(|one| one.meta.is_some() && log_dirs.contains(&one.dir));
+        opened.iter().any(|entry| entry.dir == metadata_dir && entry.contents.has_metadata);
+    let any_formatted =
+        opened.iter().any(|entry| entry.meta.is_some() && log_dirs.contains(&entry.dir));
     // Other nodes can refill replaced log directories. A single node would lose its records.
-    let lacks_log_dirs = metadata == MetadataHome::Here && has_metadata && !any_formatted;
-    for one in opened {
-        if one.meta.is_none()
-            && let Some(found) = &one.contents.a_foreign_name
+    let lacks_log_dirs = metadata == MetadataLocation::Local && has_metadata && !any_formatted;
+    for entry in opened {
+        if entry.meta.is_none()
+            && let Some(found) = &entry.contents.unexpected_entry
             // Metadata without log directories has its own error below.
-            && !(one.dir == metadata_dir && lacks_log_dirs)
+            && !(entry.dir == metadata_dir && lacks_log_dirs)
         {
-            return Err(DataDirsError::NotEmpty { dir: one.dir.clone(), found: found.clone() });
+            return Err(DataDirsError::NotEmpty { dir: entry.dir.clone(), found: found.clone() });
         }
     }
     if lacks_log_dirs {
@@ -119,19 +120,19 @@ pub(super) fn not_formatted_over(
     if has_metadata {
         return Ok(());
     }
-    let has_kafkas = opened.iter().any(|one| one.contents.has_kafka_metadata);
-    for one in opened {
-        let kafkas = one.contents.has_kafka_metadata.then_some(KAFKA_METADATA_FOLDER);
-        let partition = one.contents.a_partition.as_deref();
+    let has_kafka_metadata = opened.iter().any(|entry| entry.contents.has_kafka_metadata);
+    for entry in opened {
+        let kafka_metadata = entry.contents.has_kafka_metadata.then_some(KAFKA_METADATA_FOLDER);
+        let partition = entry.contents.sample_partition.as_deref();
         let found = match metadata {
-            MetadataHome::Here => partition.or(kafkas),
+            MetadataLocation::Local => partition.or(kafka_metadata),
             // Kafka brokers keep a copy of the metadata next to their topics. One without topics is freshly formatted.
-            MetadataHome::Elsewhere => partition.filter(|_| has_kafkas),
+            MetadataLocation::Remote => partition.filter(|_| has_kafka_metadata),
         };
         if let Some(found) = found {
-            let (dir, found) = (one.dir.clone(), found.to_owned());
+            let (dir, found) = (entry.dir.clone(), found.to_owned());
             let metadata_dir = metadata_dir.to_owned();
-            return Err(if has_kafkas {
+            return Err(if has_kafka_metadata {
                 DataDirsError::TopicsWithoutMetadata { dir, found, metadata_dir }
             } else {
                 DataDirsError::MetadataMissing { dir, found, metadata_dir }

@@ -94,18 +94,18 @@ impl LogDir {
             return false;
         }
         let mut written = self.checkpoints.lock();
-        let known = written.entry(name).or_default();
-        let offsets = offsets(known);
-        if *known == offsets {
+        let current = written.entry(name).or_default();
+        let offsets = offsets(current);
+        if *current == offsets {
             return true;
         }
         match offsets::write(fs, &self.path, name, &offsets) {
             Ok(()) => {
-                *known = offsets;
+                *current = offsets;
                 true
             }
             Err(error) => {
-                self.judge_write_error(&error, &format!("write of {name}"));
+                self.handle_write_error(&error, &format!("write of {name}"));
                 false
             }
         }
@@ -113,17 +113,20 @@ impl LogDir {
 
     /// Lowers the checkpointed recovery points before a truncation. Returns whether they are durable.
     pub(crate) fn lower_recovery_points(&self, fs: &dyn Fs, to: &[(TopicPartition, i64)]) -> bool {
-        let is_said = {
+        let is_low_enough = {
             let written = self.checkpoints.lock();
-            let known = written.get(RECOVERY_POINT_CHECKPOINT);
-            let known = |partition| known.and_then(|known| known.get(partition));
-            to.iter().all(|(partition, end)| known(partition).is_none_or(|known| known <= end))
+            let current = written.get(RECOVERY_POINT_CHECKPOINT);
+            let current = |partition| current.and_then(|current| current.get(partition));
+            to.iter()
+                .all(|(partition, end)| current(partition).is_none_or(|current| current <= end))
         };
-        is_said
-            || self.write_checkpoint(fs, RECOVERY_POINT_CHECKPOINT, |known| {
-                let mut offsets = known.clone();
+        is_low_enough
+            || self.write_checkpoint(fs, RECOVERY_POINT_CHECKPOINT, |current| {
+                let mut offsets = current.clone();
                 for (partition, end) in to {
-                    offsets.entry(partition.clone()).and_modify(|known| *known = *end.min(known));
+                    offsets
+                        .entry(partition.clone())
+                        .and_modify(|current| *current = *end.min(current));
                 }
                 offsets.retain(|_, offset| *offset > 0);
                 offsets
@@ -196,13 +199,13 @@ impl LogDir {
 
     /// Handles a failed write or fsync: marks a full disk, logs a lack of file descriptors, and otherwise takes the
     /// directory offline. `operation` describes the call and names the file.
-    pub fn judge_write_error(&self, error: &io::Error, what: &str) {
+    pub fn handle_write_error(&self, error: &io::Error, operation: &str) {
         if is_out_of_space(error) {
             self.set_full(true);
         } else if is_out_of_descriptors(error) {
-            tracing::error!(dir = %self.path.display(), what, %error, "Too many open files");
+            tracing::error!(dir = %self.path.display(), operation, %error, "Too many open files");
         } else {
-            self.take_offline(&format!("{what}: {error}"));
+            self.take_offline(&format!("{operation}: {error}"));
         }
     }
 }
@@ -213,7 +216,7 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
 }
 
 /// Returns whether `error` does not indicate a failed disk, so that a retry may succeed.
-pub(crate) fn is_passing(error: &io::Error) -> bool {
+pub(crate) fn is_transient(error: &io::Error) -> bool {
     is_out_of_space(error) || is_out_of_descriptors(error)
 }
 
@@ -228,14 +231,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_passes_and_an_io_error_does_not() {
+    fn full_disk_is_transient_and_io_error_is_permanent() {
         let dir = LogDir::new("/logs");
-        dir.judge_write_error(&io::Error::from(io::ErrorKind::StorageFull), "write");
+        dir.handle_write_error(&io::Error::from(io::ErrorKind::StorageFull), "write");
         assert!(dir.is_full() && !dir.is_offline());
         dir.set_full(false);
         assert!(!dir.is_full());
 
-        dir.judge_write_error(&io::Error::from_raw_os_error(5), "write of 0.log");
+        dir.handle_write_error(&io::Error::from_raw_os_error(5), "write of 0.log");
         dir.take_offline("a later reason");
         assert!(dir.is_offline());
         assert!(dir.offline_reason().unwrap().starts_with("write of 0.log: "));

@@ -7,7 +7,7 @@
 use std::io::{self, IoSlice};
 
 use crate::data_dirs::log_dir::LogDir;
-use crate::fs::{Fs, OpenMode, remove_if_there};
+use crate::fs::{Fs, OpenMode, remove_if_exists};
 
 const RESERVE_FILE: &str = "barnabas-reserve";
 
@@ -21,7 +21,7 @@ const RESERVE_BYTES: u64 = 4 << 20;
 const NEEDED_BYTES: u64 = 2 * RESERVE_BYTES;
 
 /// Deletes the reserve to free its space.
-pub(crate) fn give_up(fs: &dyn Fs, dir: &LogDir) {
+pub(crate) fn release(fs: &dyn Fs, dir: &LogDir) {
     if !dir.is_offline() && fs.remove_file(&dir.path().join(RESERVE_FILE)).is_ok() {
         tracing::warn!(dir = %dir.path().display(), "Released the reserved space because the disk is full");
     }
@@ -38,7 +38,7 @@ pub(crate) fn probe(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     match write(RESERVE_FILE, OpenMode::ReadWrite) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let written = write(PROBE_FILE, OpenMode::Create);
-            remove_if_there(fs, &dir.path().join(PROBE_FILE)).and(written)
+            remove_if_exists(fs, &dir.path().join(PROBE_FILE)).and(written)
         }
         written => written,
     }
@@ -46,17 +46,17 @@ pub(crate) fn probe(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
 
 /// Creates a missing reserve and allows appends. If space is too low for that, for example after a restart on a full
 /// disk, marks the directory as full instead.
-pub(crate) fn care_for(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
+pub(crate) fn maintain(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     let path = dir.path().join(RESERVE_FILE);
     if !dir.is_full() && fs.exists(&path)? {
         return Ok(());
     }
     if fs.space(dir.path())?.usable < NEEDED_BYTES {
         dir.set_full(true);
-        give_up(fs, dir);
+        release(fs, dir);
         return Ok(());
     }
     dir.set_full(false);
     // A partial reserve would never be completed. Some file systems cannot preallocate at all.
-    fs.reserve(&path, RESERVE_BYTES).or_else(|_| remove_if_there(fs, &path))
+    fs.reserve(&path, RESERVE_BYTES).or_else(|_| remove_if_exists(fs, &path))
 }

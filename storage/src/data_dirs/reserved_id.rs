@@ -9,7 +9,7 @@ use std::path::Path;
 
 use protocol_codec::Uuid;
 
-use crate::fs::{Fs, read_file, remove_if_there, replace_file};
+use crate::fs::{Fs, read_file, remove_if_exists, replace_file};
 use crate::random_id::random_uuid;
 
 pub(super) const RESERVED_ID_FILE: &str = "barnabas-directory-id";
@@ -41,5 +41,5 @@ pub(super) fn get_or_reserve(fs: &dyn Fs, dir: &Path) -> io::Result<Uuid> {
 
 /// Deletes the file after the ID has been written to `meta.properties`.
 pub(super) fn remove(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-    remove_if_there(fs, &dir.join(RESERVED_ID_FILE))
+    remove_if_exists(fs, &dir.join(RESERVED_ID_FILE))
 }

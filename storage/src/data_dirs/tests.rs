@@ -1,7 +1,7 @@
 //! Tests of formatting, validation and offline directories.
 
 use super::*;
-use crate::fs::{Fault, FaultyFs, MemFs, Op, OpenMode, RealFs, Rule};
+use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, RealFs};
 
 const A: &str = "/a";
 const B: &str = "/b";
@@ -36,7 +36,7 @@ fn used(dirs: &[&str]) -> (MemFs, DataDirs) {
 }
 
 #[test]
-fn an_empty_directory_is_formatted_and_found_again() {
+fn formats_and_reopens_empty_directory() {
     let fs = MemFs::new();
     let first = open(&fs, &[A]).unwrap();
     assert!(first.is_new && first.log_dirs[0].is_new);
@@ -51,7 +51,7 @@ fn an_empty_directory_is_formatted_and_found_again() {
 
 /// A directory restored from an earlier shutdown lacks later records.
 #[test]
-fn a_node_stopped_cleanly_if_all_its_directories_say_so_of_the_same_epoch() {
+fn clean_shutdown_requires_same_epoch_in_all_directories() {
     let (fs, first) = used(&[A, B]);
     drop(first);
     let stopped = |marks: &[(&str, i64)]| {
@@ -61,7 +61,7 @@ fn a_node_stopped_cleanly_if_all_its_directories_say_so_of_the_same_epoch() {
         for (dir, epoch) in marks {
             clean_shutdown::write(&fs, Path::new(dir), *epoch).unwrap();
         }
-        open(&fs, &[A, B]).unwrap().stopped_broker_epoch()
+        open(&fs, &[A, B]).unwrap().clean_shutdown_broker_epoch()
     };
     assert_eq!(stopped(&[]), None);
     assert_eq!(stopped(&[(A, 7)]), None);
@@ -71,56 +71,59 @@ fn a_node_stopped_cleanly_if_all_its_directories_say_so_of_the_same_epoch() {
 
 /// The node cannot know which replicas were on the old disk.
 #[test]
-fn a_node_did_not_stop_cleanly_if_one_of_its_disks_is_new_or_offline() {
+fn new_or_offline_directory_makes_shutdown_unclean() {
     let (fs, first) = used(&[A]);
     drop(first);
     clean_shutdown::write(&fs, Path::new(A), 7).unwrap();
-    assert_eq!(open(&fs, &[A]).unwrap().stopped_broker_epoch(), Some(7));
+    assert_eq!(open(&fs, &[A]).unwrap().clean_shutdown_broker_epoch(), Some(7));
     let with_new = open(&fs, &[A, B]).unwrap();
     assert!(with_new.log_dirs[1].is_new);
-    assert_eq!(with_new.stopped_broker_epoch(), None);
+    assert_eq!(with_new.clean_shutdown_broker_epoch(), None);
     drop(with_new);
 
     clean_shutdown::write(&fs, Path::new(B), 7).unwrap();
-    assert_eq!(open(&fs, &[A, B]).unwrap().stopped_broker_epoch(), Some(7));
+    assert_eq!(open(&fs, &[A, B]).unwrap().clean_shutdown_broker_epoch(), Some(7));
     let broken = FaultyFs::new(Arc::new(fs));
-    broken.add(Rule { path_contains: "/b/".to_owned(), ..Rule::next(Op::Open, 9, Fault::Io) });
-    assert_eq!(open(&broken, &[A, B]).unwrap().stopped_broker_epoch(), None);
+    broken.add(FaultRule {
+        path_contains: "/b/".to_owned(),
+        ..FaultRule::next(Op::Open, 9, Fault::Io)
+    });
+    assert_eq!(open(&broken, &[A, B]).unwrap().clean_shutdown_broker_epoch(), None);
 }
 
 #[test]
-fn a_wanted_cluster_id_is_taken_and_held_to() {
+fn uses_and_enforces_configured_cluster_id() {
     let fs = MemFs::new();
-    let wanted = |id: &str| DataDirsConfig { cluster_id: Some(id.to_owned()), ..config(&[A]) };
-    assert_eq!(DataDirs::open(&wanted("x"), &fs).unwrap().cluster_id, "x");
+    let with_id = |id: &str| DataDirsConfig { cluster_id: Some(id.to_owned()), ..config(&[A]) };
+    assert_eq!(DataDirs::open(&with_id("x"), &fs).unwrap().cluster_id, "x");
     assert_eq!(DataDirs::open(&config(&[A]), &fs).unwrap().cluster_id, "x");
     assert_eq!(
-        message(DataDirs::open(&wanted("y"), &fs)),
+        message(DataDirs::open(&with_id("y"), &fs)),
         "Invalid cluster.id in: /a/meta.properties. Expected y, but read x: \
          the directory belongs to another cluster"
     );
 }
 
 #[test]
-fn a_node_that_told_others_its_id_keeps_it_until_it_is_formatted() {
+fn reserved_directory_id_survives_crash_and_formatting() {
     let fs = MemFs::new();
     fs.create_dir_all(Path::new(A)).unwrap();
     fs.sync_dir(Path::new("/")).unwrap();
-    let locked = LockedDirs::lock(&config(&[A]), MetadataHome::Here, &fs).unwrap();
+    let locked = LockedDirs::lock(&config(&[A]), MetadataLocation::Local, &fs).unwrap();
     assert!(locked.cluster_id().is_none() && !locked.has_metadata());
-    let told = locked.metadata_directory_id(&fs).unwrap();
+    let reserved_id = locked.metadata_directory_id(&fs).unwrap();
     drop(locked);
     fs.crash();
-    let locked = LockedDirs::lock(&config(&[A]), MetadataHome::Here, &fs).unwrap();
-    assert_eq!(locked.metadata_directory_id(&fs).unwrap(), told);
+    let locked = LockedDirs::lock(&config(&[A]), MetadataLocation::Local, &fs).unwrap();
+    assert_eq!(locked.metadata_directory_id(&fs).unwrap(), reserved_id);
     let formatted = locked.format(Some("formed".to_owned()), &fs).unwrap();
-    assert_eq!((&*formatted.cluster_id, formatted.metadata_directory_id), ("formed", told));
-    assert_eq!(formatted.log_dirs[0].directory_id, Some(told));
+    assert_eq!((&*formatted.cluster_id, formatted.metadata_directory_id), ("formed", reserved_id));
+    assert_eq!(formatted.log_dirs[0].directory_id, Some(reserved_id));
     drop(formatted);
 
-    let again = LockedDirs::lock(&config(&[A]), MetadataHome::Here, &fs).unwrap();
+    let again = LockedDirs::lock(&config(&[A]), MetadataLocation::Local, &fs).unwrap();
     assert_eq!(again.cluster_id(), Some("formed"));
-    assert_eq!(again.metadata_directory_id(&fs).unwrap(), told);
+    assert_eq!(again.metadata_directory_id(&fs).unwrap(), reserved_id);
     let refused = again.format(Some("another".to_owned()), &fs);
     assert!(matches!(refused, Err(DataDirsError::ForeignCluster { .. })));
 }
@@ -159,7 +162,7 @@ fn a_copied_directory_is_refused() {
 }
 
 #[test]
-fn a_new_directory_joins_with_an_id_of_its_own() {
+fn new_directory_gets_its_own_id() {
     let (fs, first) = used(&[A]);
     let both = open(&fs, &[A, B]).unwrap();
     assert_eq!(both.cluster_id, first.cluster_id);
@@ -169,7 +172,7 @@ fn a_new_directory_joins_with_an_id_of_its_own() {
 }
 
 #[test]
-fn nothing_is_formatted_over_data() {
+fn does_not_format_non_empty_directory() {
     let fs = MemFs::new();
     make_dir(&fs, "/a/lost+found");
     make_dir(&fs, "/b/orders-0");
@@ -184,7 +187,7 @@ fn nothing_is_formatted_over_data() {
 }
 
 #[test]
-fn data_and_metadata_go_together() {
+fn rejects_data_without_metadata_and_vice_versa() {
     let fs = MemFs::new();
     drop(open(&fs, &[A]).unwrap());
     make_dir(&fs, "/a/orders-0");
@@ -207,9 +210,9 @@ fn data_and_metadata_go_together() {
 
 /// A broker-only node has topics but no metadata. A Kafka broker is recognized by its copy of the metadata log.
 #[test]
-fn a_broker_whose_metadata_is_on_other_nodes_keeps_only_logs() {
+fn broker_only_node_needs_no_local_metadata() {
     let fs = MemFs::new();
-    let open = || LockedDirs::lock(&config(&[A]), MetadataHome::Elsewhere, &fs)?.format(None, &fs);
+    let open = || LockedDirs::lock(&config(&[A]), MetadataLocation::Remote, &fs)?.format(None, &fs);
     assert!(open().unwrap().is_new);
     make_dir(&fs, "/a/orders-0");
     let again = open().unwrap();
@@ -222,23 +225,23 @@ fn a_broker_whose_metadata_is_on_other_nodes_keeps_only_logs() {
 }
 
 #[test]
-fn metadata_may_lie_outside_of_the_log_directories() {
+fn supports_dedicated_metadata_directory() {
     let fs = MemFs::new();
-    let apart = DataDirsConfig { metadata_dir: Some(PathBuf::from("/m")), ..config(&[A]) };
-    let first = DataDirs::open(&apart, &fs).unwrap();
+    let separate = DataDirsConfig { metadata_dir: Some(PathBuf::from("/m")), ..config(&[A]) };
+    let first = DataDirs::open(&separate, &fs).unwrap();
     assert_eq!((first.log_dirs.len(), first.metadata_dir.as_path()), (1, Path::new("/m")));
     make_dir(&fs, "/m/__cluster_metadata-1");
     make_dir(&fs, "/a/orders-0");
-    let again = DataDirs::open(&apart, &fs).unwrap();
+    let again = DataDirs::open(&separate, &fs).unwrap();
     assert!(!again.is_new);
     assert_eq!(again.cluster_id, first.cluster_id);
 }
 
 #[test]
-fn one_bad_directory_is_offline_and_all_bad_are_an_error() {
+fn bad_log_directory_goes_offline_unless_required() {
     let (mem, _) = used(&[A, B]);
     let fs = FaultyFs::new(Arc::new(mem.clone()));
-    let broken = |dir: &str| Rule {
+    let broken = |dir: &str| FaultRule {
         op: Op::Open,
         path_contains: dir.to_owned(),
         skip: 0,
@@ -246,12 +249,12 @@ fn one_bad_directory_is_offline_and_all_bad_are_an_error() {
         fault: Fault::Io,
     };
     fs.add(broken("/b/"));
-    let one = open(&fs, &[A, B]).unwrap();
-    assert!(!one.log_dirs[0].log_dir.is_offline());
-    assert!(one.log_dirs[1].log_dir.is_offline());
-    let reason = one.log_dirs[1].log_dir.offline_reason().unwrap();
+    let dirs = open(&fs, &[A, B]).unwrap();
+    assert!(!dirs.log_dirs[0].log_dir.is_offline());
+    assert!(dirs.log_dirs[1].log_dir.is_offline());
+    let reason = dirs.log_dirs[1].log_dir.offline_reason().unwrap();
     assert!(reason.starts_with("Cannot use the directory /b: "), "{reason}");
-    assert_eq!(one.online_directory_ids().len(), 1);
+    assert_eq!(dirs.online_directory_ids().len(), 1);
     // The metadata directory is required.
     fs.add(broken("/a/"));
     assert!(message(open(&fs, &[A, B])).starts_with("Cannot use the directory /a: "));
@@ -265,24 +268,27 @@ fn one_bad_directory_is_offline_and_all_bad_are_an_error() {
 #[test]
 fn all_log_directories_offline_is_an_error() {
     let mem = MemFs::new();
-    let apart = DataDirsConfig { metadata_dir: Some(PathBuf::from("/m")), ..config(&[A]) };
-    drop(DataDirs::open(&apart, &mem).unwrap());
+    let separate = DataDirsConfig { metadata_dir: Some(PathBuf::from("/m")), ..config(&[A]) };
+    drop(DataDirs::open(&separate, &mem).unwrap());
     let fs = FaultyFs::new(Arc::new(mem));
-    fs.add(Rule { path_contains: "/a/".to_owned(), ..Rule::next(Op::Open, 9, Fault::Io) });
-    let said = message(DataDirs::open(&apart, &fs));
-    assert!(said.starts_with("All log directories are offline: Cannot use the dir"), "{said}");
+    fs.add(FaultRule {
+        path_contains: "/a/".to_owned(),
+        ..FaultRule::next(Op::Open, 9, Fault::Io)
+    });
+    let text = message(DataDirs::open(&separate, &fs));
+    assert!(text.starts_with("All log directories are offline: Cannot use the dir"), "{text}");
 }
 
 #[test]
-fn a_file_in_the_place_of_a_directory_is_named() {
+fn reports_path_that_is_not_a_directory() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("data");
     std::fs::write(&file, "x").unwrap();
-    let said = message(DataDirs::open(
+    let text = message(DataDirs::open(
         &DataDirsConfig { log_dirs: vec![file.clone()], ..config(&[]) },
         &RealFs,
     ));
-    assert_eq!(said, format!("{} is not a directory", file.display()));
+    assert_eq!(text, format!("{} is not a directory", file.display()));
 }
 
 #[test]
@@ -296,17 +302,17 @@ fn a_directory_in_use_is_refused() {
 }
 
 #[test]
-fn damaged_meta_properties_are_named() {
+fn reports_corrupt_meta_properties() {
     let (fs, _) = used(&[A]);
     let file = fs.open(Path::new("/a/meta.properties"), OpenMode::ReadWrite).unwrap();
     file.set_len(3).unwrap();
-    let said = message(open(&fs, &[A]));
+    let text = message(open(&fs, &[A]));
     let start = "Cannot read /a/meta.properties: version is missing. No records are lost: restore";
-    assert!(said.starts_with(start), "{said}");
+    assert!(text.starts_with(start), "{text}");
 }
 
 #[test]
-fn formatting_may_be_cut_off_anywhere() {
+fn recovers_from_interrupted_formatting() {
     // Inject a failure at each step of formatting in turn.
     for op in [Op::Open, Op::Write, Op::SyncData, Op::Rename, Op::SyncDir] {
         for skip in 0..10 {
@@ -316,7 +322,7 @@ fn formatting_may_be_cut_off_anywhere() {
             }
             mem.sync_dir(Path::new("/")).unwrap();
             let fs = FaultyFs::new(Arc::new(mem.clone()));
-            fs.add(Rule { skip, ..Rule::next(op, 1, Fault::Io) });
+            fs.add(FaultRule { skip, ..FaultRule::next(op, 1, Fault::Io) });
             let first = open(&fs, &[A, B]);
             let formatted = first.as_ref().ok().map(|dirs| dirs.cluster_id.clone());
             drop(first);

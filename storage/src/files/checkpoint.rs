@@ -69,7 +69,7 @@ pub struct CheckpointLine<'a> {
 impl CheckpointLine<'_> {
     /// Returns a `MalformedLine` error for this line.
     pub fn malformed(&self) -> CheckpointError {
-        CheckpointError::MalformedLine { number: self.number, text: shown(self.text) }
+        CheckpointError::MalformedLine { number: self.number, text: abbreviate(self.text) }
     }
 }
 
@@ -93,13 +93,13 @@ impl<'a> CheckpointReader<'a> {
         let mut lines = str::from_utf8(file).map_err(|_| CheckpointError::NotText)?.lines();
         let version = lines.next().unwrap_or_default().trim();
         if version != VERSION {
-            return Err(CheckpointError::UnknownVersion { version: shown(version) });
+            return Err(CheckpointError::UnknownVersion { version: abbreviate(version) });
         }
         let count = lines.next().unwrap_or_default();
         let expected = count
             .trim()
             .parse()
-            .map_err(|_| CheckpointError::MalformedLine { number: 2, text: shown(count) })?;
+            .map_err(|_| CheckpointError::MalformedLine { number: 2, text: abbreviate(count) })?;
         Ok(Self { lines, expected, found: 0 })
     }
 
@@ -120,6 +120,6 @@ impl<'a> CheckpointReader<'a> {
     }
 }
 
-fn shown(text: &str) -> String {
+fn abbreviate(text: &str) -> String {
     text.chars().take(SHOWN_CHARS_MAX).collect()
 }

@@ -71,7 +71,7 @@ mod tests {
     use crate::fs::MemFs;
 
     #[test]
-    fn a_marker_is_written_read_and_taken_away() {
+    fn writes_reads_and_removes_marker() {
         let (fs, dir) = (MemFs::new(), Path::new("/logs"));
         fs.create_dir_all(dir).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_content_is_understood() {
+    fn parses_kafka_marker() {
         let epoch = |json: &str| parse_broker_epoch(json.as_bytes());
         assert_eq!(epoch(r#"{"version":0,"brokerEpoch":42}"#), Some(42));
         assert_eq!(epoch(r#"{ "brokerEpoch" : -1 , "other": [1] }"#), Some(-1));

@@ -141,19 +141,19 @@ mod tests {
             .spawn()
             .unwrap();
         // The test runner's own output surrounds the result, even on the same line.
-        let answer = BufReader::new(child.stdout.as_mut().unwrap())
+        let reply = BufReader::new(child.stdout.as_mut().unwrap())
             .lines()
             .map(Result::unwrap)
             .find_map(|line| ["locked", "refused"].into_iter().find(|a| line.ends_with(a)))
             .unwrap();
-        (child, answer.to_owned())
+        (child, reply.to_owned())
     }
 
     #[test]
-    fn another_process_is_kept_out_and_keeps_us_out() {
+    fn lock_excludes_other_processes() {
         let dir = tempfile::tempdir().unwrap();
-        let (mut holder, answer) = start_child(dir.path());
-        assert_eq!(answer, "locked");
+        let (mut holder, reply) = start_child(dir.path());
+        assert_eq!(reply, "locked");
         let refused = DirLock::acquire(&RealFs, dir.path());
         assert!(matches!(&refused, Err(LockError::Held { dir: d }) if d == dir.path()));
         let held_by = super::holder(&RealFs, dir.path()).unwrap();
@@ -165,19 +165,19 @@ mod tests {
         let ours = DirLock::acquire(&RealFs, dir.path()).unwrap();
         // A second attempt in this process fails without releasing the lock.
         assert!(matches!(DirLock::acquire(&RealFs, dir.path()), Err(LockError::Held { .. })));
-        let (mut late, answer) = start_child(dir.path());
-        assert_eq!(answer, "refused");
+        let (mut late, reply) = start_child(dir.path());
+        assert_eq!(reply, "refused");
         drop(late.stdin.take());
         late.wait().unwrap();
         drop(ours);
-        let (mut next, answer) = start_child(dir.path());
-        assert_eq!(answer, "locked");
+        let (mut next, reply) = start_child(dir.path());
+        assert_eq!(reply, "locked");
         drop(next.stdin.take());
         next.wait().unwrap();
     }
 
     #[test]
-    fn a_file_system_in_memory_has_no_locks() {
+    fn in_memory_file_system_has_no_locks() {
         let (fs, dir) = (MemFs::new(), Path::new("/logs"));
         fs.create_dir_all(dir).unwrap();
         let _held = DirLock::acquire(&fs, dir).unwrap();

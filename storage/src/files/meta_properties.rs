@@ -163,7 +163,7 @@ mod tests {
     use super::*;
     use crate::fs::MemFs;
 
-    fn some() -> MetaProperties {
+    fn sample() -> MetaProperties {
         MetaProperties {
             cluster_id: "5L6g3nShT-eMCtK--X86sw".to_owned(),
             node_id: 1,
@@ -172,34 +172,34 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_own_file_is_read() {
+    fn reads_file_written_by_kafka() {
         // Written by Kafka 4.4.0's PropertiesUtils.
-        let kafkas = "#\n#Fri Nov 20 14:08:04 UTC 2026\nnode.id=1\n\
+        let kafka_file = "#\n#Fri Nov 20 14:08:04 UTC 2026\nnode.id=1\n\
             directory.id=eGooObXnTI6ljtykzAGztw\nversion=1\ncluster.id=a\\=b\\:c d\n";
-        let expected = MetaProperties { cluster_id: "a=b:c d".to_owned(), ..some() };
-        assert_eq!(MetaProperties::decode(kafkas.as_bytes()).unwrap(), expected);
+        let expected = MetaProperties { cluster_id: "a=b:c d".to_owned(), ..sample() };
+        assert_eq!(MetaProperties::decode(kafka_file.as_bytes()).unwrap(), expected);
         assert_eq!(MetaProperties::decode(expected.encode().as_bytes()).unwrap(), expected);
     }
 
     #[test]
-    fn the_file_outlives_a_power_cut() {
+    fn survives_power_failure() {
         let (fs, dir) = (MemFs::new(), Path::new("/logs"));
         fs.create_dir_all(dir).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
         assert!(MetaProperties::read(&fs, dir).unwrap().is_none());
-        some().write(&fs, dir).unwrap();
+        sample().write(&fs, dir).unwrap();
         fs.crash();
-        assert_eq!(MetaProperties::read(&fs, dir).unwrap(), Some(some()));
+        assert_eq!(MetaProperties::read(&fs, dir).unwrap(), Some(sample()));
     }
 
     #[test]
     fn a_directory_id_may_be_missing() {
-        let old = MetaProperties { directory_id: None, ..some() };
+        let old = MetaProperties { directory_id: None, ..sample() };
         assert_eq!(MetaProperties::decode(old.encode().as_bytes()).unwrap(), old);
     }
 
     #[test]
-    fn what_cannot_be_understood_is_said() {
+    fn reports_invalid_contents() {
         let message = |text: &str| MetaProperties::decode(text.as_bytes()).unwrap_err().to_string();
         assert_eq!(message(""), "version is missing");
         assert_eq!(message("version=1\nnode.id=1"), "cluster.id is missing");

@@ -107,22 +107,22 @@ mod tests {
     use super::*;
     use crate::fs::MemFs;
 
-    const KAFKAS: &str = "version: 0\ntopic_id: f9rIx6RvQ4WlvTczMyPI7A";
+    const KAFKA_FILE: &str = "version: 0\ntopic_id: f9rIx6RvQ4WlvTczMyPI7A";
 
     #[test]
-    fn file_has_kafkas_format() {
+    fn matches_kafka_format() {
         let (fs, dir) = (MemFs::new(), Path::new("/logs/t-0"));
         fs.create_dir_all(dir).unwrap();
         assert!(read(&fs, dir).unwrap().is_none());
-        let id = decode(KAFKAS.as_bytes()).unwrap();
-        assert_eq!(encode(id), KAFKAS);
+        let id = decode(KAFKA_FILE.as_bytes()).unwrap();
+        assert_eq!(encode(id), KAFKA_FILE);
         sync(&fs, dir).unwrap();
         write(&fs, dir, id).unwrap();
         assert_eq!(read(&fs, dir).unwrap(), Some(id));
     }
 
     #[test]
-    fn damage_is_said() {
+    fn reports_corruption() {
         for blank in ["", "\u{0}\u{0}"] {
             assert!(matches!(decode(blank.as_bytes()), Err(PartitionMetadataError::Blank)));
         }

@@ -36,16 +36,16 @@ use crate::fs::WindowReader;
 use crate::fs::{Fs, read_file, replace_file};
 
 /// The name of the file in a partition directory.
-pub const SEALED_SUMS_FILE: &str = "barnabas-sealed";
-const HEAD: &str = "barnabas-sealed ";
+pub const SEALED_CHECKSUMS_FILE: &str = "barnabas-sealed";
+const HEADER_PREFIX: &str = "barnabas-sealed ";
 const VERSION: u32 = 1;
-const CRC_WORD: &str = "crc ";
+const CRC_PREFIX: &str = "crc ";
 /// Far more than any partition needs.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The size and checksum of a sealed file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FileSum {
+pub struct FileChecksum {
     pub bytes: u64,
     /// CRC-32C of the whole file.
     pub crc: u32,
@@ -53,13 +53,13 @@ pub struct FileSum {
 
 /// The checksums of one partition's sealed files, by file name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SealedSums {
-    files: BTreeMap<String, FileSum>,
+pub struct SealedChecksums {
+    files: BTreeMap<String, FileChecksum>,
 }
 
 /// An error reading a `barnabas-sealed` file.
 #[derive(Debug, Error)]
-pub enum SealedSumsError {
+pub enum SealedChecksumsError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("unsupported version {0}, expected at most {VERSION}")]
@@ -70,13 +70,13 @@ pub enum SealedSumsError {
     Checksum { stored: u32, computed: u32 },
 }
 
-impl SealedSums {
+impl SealedChecksums {
     /// Reads the checksums of the partition directory `dir`. A missing file has none.
     ///
     /// # Errors
     /// Fails if the file is unreadable or invalid.
-    pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, SealedSumsError> {
-        match read_file(fs, &dir.join(SEALED_SUMS_FILE), FILE_BYTES_MAX) {
+    pub fn read(fs: &dyn Fs, dir: &Path) -> Result<Self, SealedChecksumsError> {
+        match read_file(fs, &dir.join(SEALED_CHECKSUMS_FILE), FILE_BYTES_MAX) {
             Ok(bytes) => Self::decode(&bytes),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
             Err(error) => Err(error.into()),
@@ -88,11 +88,11 @@ impl SealedSums {
     /// # Errors
     /// Returns any I/O error.
     pub fn write(&self, fs: &dyn Fs, dir: &Path) -> io::Result<()> {
-        replace_file(fs, &dir.join(SEALED_SUMS_FILE), self.encode().as_bytes())
+        replace_file(fs, &dir.join(SEALED_CHECKSUMS_FILE), self.encode().as_bytes())
     }
 
     /// Returns the checksum of the file `name`.
-    pub fn get(&self, name: &str) -> Option<FileSum> {
+    pub fn get(&self, name: &str) -> Option<FileChecksum> {
         self.files.get(name).copied()
     }
 
@@ -102,13 +102,13 @@ impl SealedSums {
     }
 
     /// Returns the file names and checksums, sorted by name.
-    pub fn iter(&self) -> impl Iterator<Item = (&str, FileSum)> {
-        self.files.iter().map(|(name, sum)| (name.as_str(), *sum))
+    pub fn iter(&self) -> impl Iterator<Item = (&str, FileChecksum)> {
+        self.files.iter().map(|(name, checksum)| (name.as_str(), *checksum))
     }
 
     /// Adds or replaces the checksum of the file `name`.
-    pub fn set(&mut self, name: String, sum: FileSum) {
-        self.files.insert(name, sum);
+    pub fn set(&mut self, name: String, checksum: FileChecksum) {
+        self.files.insert(name, checksum);
     }
 
     /// Retains the entries whose segment base offset satisfies `keep`. Returns whether any were removed.
@@ -120,13 +120,13 @@ impl SealedSums {
 
     /// Returns the contents of the file.
     pub fn encode(&self) -> String {
-        let mut text = format!("{HEAD}{VERSION}\n");
-        for (name, sum) in &self.files {
+        let mut text = format!("{HEADER_PREFIX}{VERSION}\n");
+        for (name, checksum) in &self.files {
             // Writing to a string cannot fail.
-            let _ = writeln!(text, "{name} {} {:08x}", sum.bytes, sum.crc);
+            let _ = writeln!(text, "{name} {} {:08x}", checksum.bytes, checksum.crc);
         }
         let crc = crc32c(text.as_bytes());
-        let _ = writeln!(text, "{CRC_WORD}{crc:08x}");
+        let _ = writeln!(text, "{CRC_PREFIX}{crc:08x}");
         text
     }
 
@@ -134,47 +134,49 @@ impl SealedSums {
     ///
     /// # Errors
     /// Fails if the file is malformed, has a newer version or fails its checksum.
-    pub fn decode(file: &[u8]) -> Result<Self, SealedSumsError> {
+    pub fn decode(file: &[u8]) -> Result<Self, SealedChecksumsError> {
         let text = String::from_utf8_lossy(file);
-        let malformed = |number: usize, text: &str| SealedSumsError::Malformed {
+        let malformed = |number: usize, text: &str| SealedChecksumsError::Malformed {
             number,
             text: text.chars().take(80).collect(),
         };
         let first = text.lines().next().unwrap_or_default();
-        let version = first.strip_prefix(HEAD).and_then(|version| version.parse().ok());
+        let version = first.strip_prefix(HEADER_PREFIX).and_then(|version| version.parse().ok());
         match version.ok_or_else(|| malformed(1, first))? {
             VERSION => {}
-            version if version > VERSION => return Err(SealedSumsError::NewerVersion(version)),
+            version if version > VERSION => {
+                return Err(SealedChecksumsError::NewerVersion(version));
+            }
             _ => return Err(malformed(1, first)),
         }
-        let mut sums = Self::default();
-        let mut summed = first.len() + 1;
+        let mut checksums = Self::default();
+        let mut covered_len = first.len() + 1;
         for (at, line) in text.lines().enumerate().skip(1) {
-            if let Some(crc) = line.strip_prefix(CRC_WORD) {
+            if let Some(crc) = line.strip_prefix(CRC_PREFIX) {
                 let stored = hex(crc).ok_or_else(|| malformed(at + 1, line))?;
-                let computed = crc32c(file.get(..summed).unwrap_or_default());
-                let is_end = file.len() == summed + line.len() + 1;
+                let computed = crc32c(file.get(..covered_len).unwrap_or_default());
+                let is_end = file.len() == covered_len + line.len() + 1;
                 return match (stored == computed, is_end) {
-                    (true, true) => Ok(sums),
+                    (true, true) => Ok(checksums),
                     (true, false) => Err(malformed(at + 1, line)),
-                    (false, _) => Err(SealedSumsError::Checksum { stored, computed }),
+                    (false, _) => Err(SealedChecksumsError::Checksum { stored, computed }),
                 };
             }
-            let (name, sum) = parse(line).ok_or_else(|| malformed(at + 1, line))?;
-            sums.files.insert(name.to_owned(), sum);
-            summed += line.len() + 1;
+            let (name, checksum) = parse(line).ok_or_else(|| malformed(at + 1, line))?;
+            checksums.files.insert(name.to_owned(), checksum);
+            covered_len += line.len() + 1;
         }
         let end = text.lines().count() + 1;
         Err(malformed(end, "the file ends before its checksum"))
     }
 }
 
-fn parse(line: &str) -> Option<(&str, FileSum)> {
+fn parse(line: &str) -> Option<(&str, FileChecksum)> {
     let mut words = line.split(' ');
     let name = words.next().filter(|name| segment_of(name).is_some())?;
     let bytes = words.next()?.parse().ok()?;
     let crc = hex(words.next()?)?;
-    words.next().is_none().then_some((name, FileSum { bytes, crc }))
+    words.next().is_none().then_some((name, FileChecksum { bytes, crc }))
 }
 
 fn hex(text: &str) -> Option<u32> {
@@ -189,26 +191,30 @@ fn segment_of(name: &str) -> Option<i64> {
 }
 
 /// Computes the current checksum of a file.
-pub(crate) fn sum_file(fs: &dyn Fs, path: &Path) -> io::Result<FileSum> {
-    let (bytes, crc) = WindowReader::open(fs, path)?.with_sum().finish_sum()?;
-    Ok(FileSum { bytes, crc })
+pub(crate) fn checksum_file(fs: &dyn Fs, path: &Path) -> io::Result<FileChecksum> {
+    let (bytes, crc) = WindowReader::open(fs, path)?.with_checksum().finish_checksum()?;
+    Ok(FileChecksum { bytes, crc })
 }
 
 /// Computes the checksums of a segment's existing files.
 ///
 /// # Errors
 /// Fails if one of them cannot be read.
-pub fn sum_segment(fs: &dyn Fs, dir: &Path, base: i64) -> io::Result<Vec<(String, FileSum)>> {
-    let mut sums = Vec::new();
+pub fn checksum_segment(
+    fs: &dyn Fs,
+    dir: &Path,
+    base: i64,
+) -> io::Result<Vec<(String, FileChecksum)>> {
+    let mut checksums = Vec::new();
     for suffix in SEGMENT_SUFFIXES {
         let path = path(dir, base, suffix);
-        match sum_file(fs, &path) {
-            Ok(sum) => sums.push((format!("{base:020}{suffix}"), sum)),
+        match checksum_file(fs, &path) {
+            Ok(checksum) => checksums.push((format!("{base:020}{suffix}"), checksum)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(sums)
+    Ok(checksums)
 }
 
 /// State shared between the logs of one log directory and its scrubber.
@@ -218,9 +224,9 @@ pub(crate) struct SealedFiles {
     /// log's writer lock.
     lock: Mutex<()>,
     /// Base offsets of the sealed segments that have no checksums yet.
-    due: Mutex<BTreeMap<TopicPartition, Vec<i64>>>,
+    pending: Mutex<BTreeMap<TopicPartition, Vec<i64>>>,
     /// Files that were found to be corrupt.
-    damaged: Mutex<BTreeSet<PathBuf>>,
+    corrupt: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl SealedFiles {
@@ -230,55 +236,61 @@ impl SealedFiles {
 
     /// Removes the entries of the segments in `dir` whose base offset satisfies `is_changed`, before their files
     /// change. The caller holds the guard until the log uses the new files. An invalid checksum file is reset.
-    pub(crate) fn forget(
+    pub(crate) fn invalidate(
         &self,
         fs: &dyn Fs,
         dir: &Path,
         is_changed: impl Fn(i64) -> bool,
     ) -> io::Result<MutexGuard<'_, ()>> {
         let guard = self.lock();
-        forget(fs, dir, is_changed)?;
+        invalidate(fs, dir, is_changed)?;
         Ok(guard)
     }
 
     /// Queues newly sealed segments for checksumming, without any I/O.
-    pub(crate) fn sealed(&self, partition: &TopicPartition, bases: impl Iterator<Item = i64>) {
-        self.due.lock().entry(partition.clone()).or_default().extend(bases);
+    pub(crate) fn on_sealed(&self, partition: &TopicPartition, bases: impl Iterator<Item = i64>) {
+        self.pending.lock().entry(partition.clone()).or_default().extend(bases);
     }
 
-    pub(crate) fn take_due(&self) -> BTreeMap<TopicPartition, Vec<i64>> {
-        mem::take(&mut *self.due.lock())
+    pub(crate) fn take_pending(&self) -> BTreeMap<TopicPartition, Vec<i64>> {
+        mem::take(&mut *self.pending.lock())
     }
 
     /// Records a corrupt file. Returns whether it is new.
-    pub(crate) fn note_damaged(&self, file: &Path) -> bool {
-        self.damaged.lock().insert(file.to_owned())
+    pub(crate) fn record_corrupt(&self, file: &Path) -> bool {
+        self.corrupt.lock().insert(file.to_owned())
     }
 
     /// Drops the corrupt files that no longer exist.
-    pub(crate) fn retain_damaged(&self, is_there: impl Fn(&Path) -> bool) {
-        self.damaged.lock().retain(|file| is_there(file));
+    pub(crate) fn retain_corrupt(&self, exists: impl Fn(&Path) -> bool) {
+        self.corrupt.lock().retain(|file| exists(file));
     }
 
-    pub(crate) fn damaged_files(&self) -> usize {
-        self.damaged.lock().len()
+    pub(crate) fn corrupt_files(&self) -> usize {
+        self.corrupt.lock().len()
     }
 }
 
 /// Like [`SealedFiles::invalidate`], without the lock, for a log that is being opened and is not shared yet.
-pub(crate) fn forget(fs: &dyn Fs, dir: &Path, is_changed: impl Fn(i64) -> bool) -> io::Result<()> {
-    match SealedSums::read(fs, dir) {
-        Ok(mut sums) => {
-            if sums.retain(|base| !is_changed(base)) {
-                sums.write(fs, dir)?;
+pub(crate) fn invalidate(
+    fs: &dyn Fs,
+    dir: &Path,
+    is_changed: impl Fn(i64) -> bool,
+) -> io::Result<()> {
+    match SealedChecksums::read(fs, dir) {
+        Ok(mut checksums) => {
+            if checksums.retain(|base| !is_changed(base)) {
+                checksums.write(fs, dir)?;
             }
             Ok(())
         }
-        Err(SealedSumsError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => Err(error),
+        Err(SealedChecksumsError::Io(error)) if error.kind() != io::ErrorKind::InvalidData => {
+            Err(error)
+        }
         Err(error) => {
-            let path = dir.join(SEALED_SUMS_FILE);
+            let path = dir.join(SEALED_CHECKSUMS_FILE);
             tracing::warn!(path = %path.display(), %error, "Rebuilding the checksums of sealed files");
-            SealedSums::default().write(fs, dir)
+            SealedChecksums::default().write(fs, dir)
         }
     }
 }
@@ -288,56 +300,59 @@ mod tests {
     use super::*;
     use crate::fs::MemFs;
 
-    fn some() -> SealedSums {
-        let mut sums = SealedSums::default();
-        sums.set("00000000000000000000.log".to_owned(), FileSum { bytes: 100, crc: 0x89ab_cdef });
-        sums.set("00000000000000000000.index".to_owned(), FileSum { bytes: 0, crc: 0 });
-        sums.set("00000000000000000007.log".to_owned(), FileSum { bytes: 5, crc: 1 });
-        sums
+    fn sample() -> SealedChecksums {
+        let mut checksums = SealedChecksums::default();
+        checksums.set(
+            "00000000000000000000.log".to_owned(),
+            FileChecksum { bytes: 100, crc: 0x89ab_cdef },
+        );
+        checksums.set("00000000000000000000.index".to_owned(), FileChecksum { bytes: 0, crc: 0 });
+        checksums.set("00000000000000000007.log".to_owned(), FileChecksum { bytes: 5, crc: 1 });
+        checksums
     }
 
     #[test]
     fn the_file_is_plain_text() {
-        let text = some().encode();
-        let wanted = "barnabas-sealed 1\n\
+        let text = sample().encode();
+        let expected = "barnabas-sealed 1\n\
             00000000000000000000.index 0 00000000\n\
             00000000000000000000.log 100 89abcdef\n\
             00000000000000000007.log 5 00000001\n\
             crc ";
-        assert_eq!(text.get(..wanted.len()), Some(wanted));
-        assert_eq!(SealedSums::decode(text.as_bytes()).unwrap(), some());
+        assert_eq!(text.get(..expected.len()), Some(expected));
+        assert_eq!(SealedChecksums::decode(text.as_bytes()).unwrap(), sample());
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_noticed() {
-        let good = some().encode().into_bytes();
+    fn detects_every_bit_flip_and_truncation() {
+        let good = sample().encode().into_bytes();
         for len in 0..good.len() {
-            assert!(SealedSums::decode(&good[..len]).is_err(), "{len}");
+            assert!(SealedChecksums::decode(&good[..len]).is_err(), "{len}");
         }
         for at in 0..good.len() {
             for bit in 0..8 {
                 let mut bytes = good.clone();
                 bytes[at] ^= 1 << bit;
-                assert!(SealedSums::decode(&bytes).is_err(), "byte {at} bit {bit}");
+                assert!(SealedChecksums::decode(&bytes).is_err(), "byte {at} bit {bit}");
             }
         }
-        let newer = SealedSums::decode(b"barnabas-sealed 2\n?").unwrap_err();
+        let newer = SealedChecksums::decode(b"barnabas-sealed 2\n?").unwrap_err();
         assert!(newer.to_string().contains("version 2"), "{newer}");
     }
 
     #[test]
-    fn lines_are_forgotten_before_the_files_change() {
+    fn invalidation_is_durable() {
         let (fs, dir) = (MemFs::new(), Path::new("/t-0"));
         fs.create_dir_all(dir).unwrap();
         fs.sync_dir(Path::new("/")).unwrap();
         let sealed = SealedFiles::default();
-        drop(sealed.forget(&fs, dir, |_| true).unwrap());
-        assert!(!fs.exists(&dir.join(SEALED_SUMS_FILE)).unwrap(), "nothing to invalidate");
-        some().write(&fs, dir).unwrap();
-        drop(sealed.forget(&fs, dir, |base| base >= 7).unwrap());
+        drop(sealed.invalidate(&fs, dir, |_| true).unwrap());
+        assert!(!fs.exists(&dir.join(SEALED_CHECKSUMS_FILE)).unwrap(), "nothing to invalidate");
+        sample().write(&fs, dir).unwrap();
+        drop(sealed.invalidate(&fs, dir, |base| base >= 7).unwrap());
         fs.crash();
-        let sums = SealedSums::read(&fs, dir).unwrap();
-        assert_eq!(sums.get("00000000000000000007.log"), None);
-        assert_eq!(sums.iter().count(), 2);
+        let checksums = SealedChecksums::read(&fs, dir).unwrap();
+        assert_eq!(checksums.get("00000000000000000007.log"), None);
+        assert_eq!(checksums.iter().count(), 2);
     }
 }

@@ -44,7 +44,7 @@ pub enum Fault {
 
 /// A rule that selects the operations that fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rule {
+pub struct FaultRule {
     pub op: Op,
     /// A substring of the operation's path. The empty string matches every path.
     pub path_contains: String,
@@ -55,7 +55,7 @@ pub struct Rule {
     pub fault: Fault,
 }
 
-impl Rule {
+impl FaultRule {
     /// Returns a rule that fails the next `times` operations of this kind, on any path.
     pub fn next(op: Op, times: usize, fault: Fault) -> Self {
         Self { op, path_contains: String::new(), skip: 0, times, fault }
@@ -63,14 +63,14 @@ impl Rule {
 }
 
 /// A callback that runs before each fsync.
-type Watcher = Arc<dyn Fn() + Send + Sync>;
+type SyncCallback = Arc<dyn Fn() + Send + Sync>;
 
 /// A file system that injects faults. Clones share the rules.
 #[derive(Clone)]
 pub struct FaultyFs {
     inner: Arc<dyn Fs>,
-    rules: Arc<Mutex<Rules>>,
-    watcher: Arc<Mutex<Option<Watcher>>>,
+    rules: Arc<Mutex<FaultRules>>,
+    watcher: Arc<Mutex<Option<SyncCallback>>>,
 }
 
 impl fmt::Debug for FaultyFs {
@@ -80,8 +80,8 @@ impl fmt::Debug for FaultyFs {
 }
 
 #[derive(Debug, Default)]
-struct Rules {
-    rules: Vec<Rule>,
+struct FaultRules {
+    rules: Vec<FaultRule>,
     counts: Vec<(Op, usize)>,
 }
 
@@ -92,12 +92,12 @@ impl FaultyFs {
     }
 
     /// Adds a rule.
-    pub fn add(&self, rule: Rule) {
+    pub fn add(&self, rule: FaultRule) {
         self.rules.lock().rules.push(rule);
     }
 
     /// Calls `watcher` before each fsync of a file or directory.
-    pub fn at_each_sync(&self, watcher: impl Fn() + Send + Sync + 'static) {
+    pub fn on_each_sync(&self, watcher: impl Fn() + Send + Sync + 'static) {
         *self.watcher.lock() = Some(Arc::new(watcher));
     }
 
@@ -124,14 +124,14 @@ impl FaultyFs {
     }
 }
 
-impl Rules {
+impl FaultRules {
     fn fault(&mut self, op: Op, path: &Path) -> Option<Fault> {
         match self.counts.iter_mut().find(|(counted, _)| *counted == op) {
             Some((_, count)) => *count += 1,
             None => self.counts.push((op, 1)),
         }
         let path = path.to_string_lossy();
-        let matches = |rule: &&mut Rule| {
+        let matches = |rule: &&mut FaultRule| {
             rule.op == op && rule.times > 0 && path.contains(&rule.path_contains)
         };
         let rule = self.rules.iter_mut().find(matches)?;
@@ -219,7 +219,7 @@ impl Fs for FaultyFs {
         let dir = format!("{}/", path.display());
         let is_here =
             |part: &str| !part.starts_with('/') || dir.contains(part) || part.starts_with(&dir);
-        let full = |rule: &Rule| {
+        let full = |rule: &FaultRule| {
             matches!(rule.fault, Fault::NoSpace | Fault::ShortWriteThenNoSpace(_))
                 && rule.times > 0
                 && rule.skip == 0
@@ -290,9 +290,9 @@ mod tests {
     }
 
     #[test]
-    fn the_nth_operation_fails_and_then_none() {
+    fn fails_only_the_nth_operation() {
         let (fs, file) = faulty();
-        fs.add(Rule { skip: 1, ..Rule::next(Op::SyncData, 1, Fault::Io) });
+        fs.add(FaultRule { skip: 1, ..FaultRule::next(Op::SyncData, 1, Fault::Io) });
         assert!(file.sync_data().is_ok());
         assert_eq!(file.sync_data().unwrap_err().raw_os_error(), Some(5));
         assert!(file.sync_data().is_ok());
@@ -300,13 +300,13 @@ mod tests {
     }
 
     #[test]
-    fn a_short_write_is_gone_on_with_and_a_full_disk_is_not() {
+    fn write_all_retries_short_write_but_not_full_disk() {
         let (fs, file) = faulty();
-        fs.add(Rule::next(Op::Write, 1, Fault::ShortWrite(2)));
+        fs.add(FaultRule::next(Op::Write, 1, Fault::ShortWrite(2)));
         write_all_at(&*file, &mut [IoSlice::new(b"ab"), IoSlice::new(b"cde")], 0).unwrap();
         assert_eq!(file.len().unwrap(), 5);
 
-        fs.add(Rule::next(Op::Write, 1, Fault::ShortWriteThenNoSpace(3)));
+        fs.add(FaultRule::next(Op::Write, 1, Fault::ShortWriteThenNoSpace(3)));
         let error = write_all_at(&*file, &mut [IoSlice::new(b"12345")], 5).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::StorageFull);
         assert_eq!(file.len().unwrap(), 8);
@@ -314,10 +314,10 @@ mod tests {
     }
 
     #[test]
-    fn rules_choose_paths() {
+    fn rules_match_paths() {
         let (fs, file) = faulty();
-        let rule = Rule::next(Op::Write, usize::MAX, Fault::NoSpace);
-        fs.add(Rule { path_contains: ".log".to_owned(), ..rule });
+        let rule = FaultRule::next(Op::Write, usize::MAX, Fault::NoSpace);
+        fs.add(FaultRule { path_contains: ".log".to_owned(), ..rule });
         assert!(file.write_at(&[IoSlice::new(b"x")], 0).is_ok());
         let log = fs.open(Path::new("/0.log"), OpenMode::Create).unwrap();
         assert!(log.write_at(&[IoSlice::new(b"x")], 0).is_err());

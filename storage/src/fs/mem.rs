@@ -29,7 +29,7 @@ mod power;
 #[cfg(test)]
 mod tests;
 
-pub use power::{PowerCut, Survivors, Unsynced};
+pub use power::{PowerFailure, Survivors, Unsynced};
 
 /// The size that `space` reports. It is not enforced.
 const SPACE_BYTES: u64 = 1 << 40;
@@ -38,14 +38,14 @@ const SPACE_BYTES: u64 = 1 << 40;
 #[derive(Debug, Clone, Default)]
 pub struct MemFs {
     root: Arc<Mutex<MemDir>>,
-    clock: Clock,
+    clock: LogicalClock,
 }
 
 /// A logical clock that orders the changes of a file system.
 #[derive(Debug, Clone, Default)]
-struct Clock(Arc<AtomicU64>);
+struct LogicalClock(Arc<AtomicU64>);
 
-impl Clock {
+impl LogicalClock {
     fn next(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed)
     }
@@ -63,19 +63,20 @@ impl MemFs {
 
     /// Returns an independent, fully synced copy of the visible state.
     pub fn copy(&self) -> Self {
-        let root = self.root.lock().left(Path::new("/"), &mut |_, times| times.len());
+        let root =
+            self.root.lock().after_power_failure(Path::new("/"), &mut |_, times| times.len());
         Self { root: Arc::new(Mutex::new(root)), clock: self.clock.clone() }
     }
 
     /// Simulates a power failure that loses all unsynced changes.
     pub fn crash(&self) {
-        self.cut_power(PowerCut::NothingUnsynced, 0);
+        self.cut_power(PowerFailure::NothingUnsynced, 0);
     }
 
     /// Simulates a power failure in which `survivors` selects the unsynced changes that persist.
     pub fn cut_power_keeping(&self, survivors: &mut Survivors<'_>) {
         let mut root = self.root.lock();
-        *root = root.left(Path::new("/"), survivors);
+        *root = root.after_power_failure(Path::new("/"), survivors);
     }
 
     fn dir(&self, path: &Path) -> io::Result<Arc<Mutex<MemDir>>> {
@@ -101,12 +102,12 @@ impl MemFs {
     /// Returns the subdirectory `name` of `dir`, creating it if needed.
     fn dir_in(&self, dir: &mut MemDir, name: String) -> io::Result<Arc<Mutex<MemDir>>> {
         match dir.get(&name) {
-            Some(Node::Dir(there)) => Ok(Arc::clone(there)),
+            Some(Node::Dir(existing)) => Ok(Arc::clone(existing)),
             Some(Node::File(_)) => Err(ErrorKind::NotADirectory.into()),
             None => {
-                let made = Arc::default();
-                dir.add(self.clock.next(), name, Node::Dir(Arc::clone(&made)));
-                Ok(made)
+                let created = Arc::default();
+                dir.add(self.clock.next(), name, Node::Dir(Arc::clone(&created)));
+                Ok(created)
             }
         }
     }
@@ -145,8 +146,8 @@ impl Fs for MemFs {
         let (from_dir, from_name) = self.parent(from)?;
         let (to_dir, to_name) = self.parent(to)?;
         let node = from_dir.lock().get(&from_name).cloned().ok_or(ErrorKind::NotFound)?;
-        if let Some(Node::Dir(there)) = to_dir.lock().get(&to_name)
-            && !there.lock().is_empty()
+        if let Some(Node::Dir(existing)) = to_dir.lock().get(&to_name)
+            && !existing.lock().is_empty()
         {
             return Err(ErrorKind::DirectoryNotEmpty.into());
         }

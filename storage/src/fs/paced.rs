@@ -9,34 +9,34 @@ use std::sync::Arc;
 use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
 
 /// Called after each read with its size. It may sleep, or return an error to abort the work.
-type Pace = Arc<dyn Fn(usize) -> io::Result<()> + Send + Sync>;
+type ReadThrottle = Arc<dyn Fn(usize) -> io::Result<()> + Send + Sync>;
 
 /// A file system with throttled reads. Other operations pass through.
 #[derive(Clone)]
-pub(crate) struct PacedFs {
+pub(crate) struct ThrottledFs {
     inner: Arc<dyn Fs>,
-    pace: Pace,
+    throttle: ReadThrottle,
 }
 
-impl PacedFs {
+impl ThrottledFs {
     pub(crate) fn new(
         inner: Arc<dyn Fs>,
-        pace: impl Fn(usize) -> io::Result<()> + Send + Sync + 'static,
+        throttle: impl Fn(usize) -> io::Result<()> + Send + Sync + 'static,
     ) -> Self {
-        Self { inner, pace: Arc::new(pace) }
+        Self { inner, throttle: Arc::new(throttle) }
     }
 }
 
-impl fmt::Debug for PacedFs {
+impl fmt::Debug for ThrottledFs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ThrottledFs").field("inner", &self.inner).finish_non_exhaustive()
     }
 }
 
-impl Fs for PacedFs {
+impl Fs for ThrottledFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let inner = self.inner.open(path, mode)?;
-        Ok(Arc::new(PacedFile { inner, pace: Arc::clone(&self.pace) }))
+        Ok(Arc::new(ThrottledFile { inner, throttle: Arc::clone(&self.throttle) }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -76,25 +76,25 @@ impl Fs for PacedFs {
     }
 }
 
-struct PacedFile {
+struct ThrottledFile {
     inner: Arc<dyn File>,
-    pace: Pace,
+    throttle: ReadThrottle,
 }
 
-impl fmt::Debug for PacedFile {
+impl fmt::Debug for ThrottledFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ThrottledFile").field("inner", &self.inner).finish_non_exhaustive()
     }
 }
 
-impl File for PacedFile {
+impl File for ThrottledFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         self.inner.write_at(parts, position)
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let read = self.inner.read_at(buf, position)?;
-        (self.pace)(read)?;
+        (self.throttle)(read)?;
         Ok(read)
     }
 

@@ -133,7 +133,7 @@ impl File for RealFile {
         self.0.sync_data()
     }
 
-    fn write_out_soon(&self, position: u64, bytes: u64) {
+    fn start_writeback(&self, position: u64, bytes: u64) {
         // DONTNEED makes Linux start writeback of dirty pages without evicting them. Pages that were written back
         // already are evicted, which happens only if this is called long after the write.
         let _ = fadvise(&self.0, position, NonZeroU64::new(bytes), Advice::DontNeed);

@@ -103,8 +103,8 @@ impl File for WatchedFile {
         self.watch.call(Long, || self.inner.sync_data())
     }
 
-    fn write_out_soon(&self, position: u64, bytes: u64) {
-        self.watch.call(Short, || self.inner.write_out_soon(position, bytes));
+    fn start_writeback(&self, position: u64, bytes: u64) {
+        self.watch.call(Short, || self.inner.start_writeback(position, bytes));
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

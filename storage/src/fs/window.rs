@@ -16,7 +16,7 @@ pub(crate) struct WindowReader {
     end: u64,
     window: Vec<u8>,
     window_start: u64,
-    sum: Option<Crc>,
+    checksum: Option<Crc>,
 }
 
 /// The minimum size of a read.
@@ -26,11 +26,11 @@ impl WindowReader {
     pub(crate) fn open(fs: &dyn Fs, path: &Path) -> io::Result<Self> {
         let file = fs.open(path, OpenMode::Read)?;
         let end = file.len()?;
-        Ok(Self { file, end, window: Vec::new(), window_start: 0, sum: None })
+        Ok(Self { file, end, window: Vec::new(), window_start: 0, checksum: None })
     }
 
-    pub(crate) fn with_sum(mut self) -> Self {
-        self.sum = Some(Crc::new());
+    pub(crate) fn with_checksum(mut self) -> Self {
+        self.checksum = Some(Crc::new());
         self
     }
 
@@ -45,7 +45,7 @@ impl WindowReader {
     /// Returns `len` bytes at `position`, or fewer at the end of the file.
     pub(crate) fn bytes_at(&mut self, position: u64, len: usize) -> io::Result<&[u8]> {
         let wanted_end = position.saturating_add(len as u64).min(self.end);
-        if self.sum.is_none() && position > self.window_end() {
+        if self.checksum.is_none() && position > self.window_end() {
             // Without a checksum, the bytes in between can be skipped.
             self.window.clear();
             self.window_start = position;
@@ -67,15 +67,15 @@ impl WindowReader {
         self.window.drain(..dropped);
         self.window_start += dropped as u64;
         let kept = self.window.len();
-        let room = len.saturating_sub(kept).max(WINDOW_BYTES) as u64;
-        let more = room.min(self.end.saturating_sub(window_end)) as usize;
+        let read_size = len.saturating_sub(kept).max(WINDOW_BYTES) as u64;
+        let more = read_size.min(self.end.saturating_sub(window_end)) as usize;
         self.window.resize(kept + more, 0);
         let fresh = self.window.get_mut(kept..).unwrap_or_default();
         let read = read_at_most(&*self.file, fresh, window_end);
         self.window.truncate(kept + read.as_ref().copied().unwrap_or(0));
         let read = read?;
-        if let (Some(sum), Some(fresh)) = (&mut self.sum, self.window.get(kept..)) {
-            sum.update(fresh);
+        if let (Some(checksum), Some(fresh)) = (&mut self.checksum, self.window.get(kept..)) {
+            checksum.update(fresh);
         }
         if read < more {
             // The file has been truncated since it was opened.
@@ -85,14 +85,14 @@ impl WindowReader {
     }
 
     /// Reads the rest of the file and returns its size and CRC-32C.
-    pub(crate) fn finish_sum(mut self) -> io::Result<(u64, u32)> {
+    pub(crate) fn finish_checksum(mut self) -> io::Result<(u64, u32)> {
         loop {
             let at = self.window_end();
             if !self.slide(at, 0)? {
                 break;
             }
         }
-        Ok((self.end, self.sum.map_or(0, |sum| sum.value())))
+        Ok((self.end, self.checksum.map_or(0, |checksum| checksum.value())))
     }
 }
 
@@ -127,12 +127,12 @@ mod tests {
     use crate::fs::{MemFs, replace_file};
 
     #[test]
-    fn a_file_is_read_through_a_window_and_summed_once() {
+    fn overlapping_reads_checksum_each_byte_once() {
         let fs = MemFs::new();
         let path = Path::new("/file");
         let bytes: Vec<u8> = (0..WINDOW_BYTES * 2 + 100).map(|at| (at % 251) as u8).collect();
         replace_file(&fs, path, &bytes).unwrap();
-        let mut reader = WindowReader::open(&fs, path).unwrap().with_sum();
+        let mut reader = WindowReader::open(&fs, path).unwrap().with_checksum();
         let mut at = 0;
         while at < bytes.len() {
             // Overlapping pieces, some larger than the window.
@@ -141,9 +141,10 @@ mod tests {
             assert_eq!(got, &bytes[at..bytes.len().min(at + len)], "{at}");
             at += 500;
         }
-        let sum = reader.finish_sum().unwrap();
-        let whole = WindowReader::open(&fs, path).unwrap().with_sum().finish_sum().unwrap();
-        assert_eq!(sum, whole);
-        assert_eq!(sum, (bytes.len() as u64, protocol_codec::records::crc32c(&bytes)));
+        let checksum = reader.finish_checksum().unwrap();
+        let whole =
+            WindowReader::open(&fs, path).unwrap().with_checksum().finish_checksum().unwrap();
+        assert_eq!(checksum, whole);
+        assert_eq!(checksum, (bytes.len() as u64, protocol_codec::records::crc32c(&bytes)));
     }
 }

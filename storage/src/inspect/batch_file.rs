@@ -45,23 +45,23 @@ impl BatchFile {
         }
         let mut head = vec![0; BATCH_OVERHEAD.min(usize::try_from(left).unwrap_or(usize::MAX))];
         self.read(&mut head)?;
-        let header = BatchHeader::read(&head).map_err(|error| self.damaged(&error))?;
+        let header = BatchHeader::read(&head).map_err(|error| self.corrupt(&error))?;
         let size = header.size();
         if size as u64 > left {
             return Err(
-                self.damaged(&format!("the batch needs {size} bytes but only {left} remain"))
+                self.corrupt(&format!("the batch needs {size} bytes but only {left} remain"))
             );
         }
         let mut bytes = vec![0; size];
         self.read(&mut bytes)?;
-        let batch = Batch::read(&Bytes::from(bytes)).map_err(|error| self.damaged(&error))?;
-        batch.view().verify_checksum().map_err(|error| self.damaged(&error))?;
+        let batch = Batch::read(&Bytes::from(bytes)).map_err(|error| self.corrupt(&error))?;
+        batch.view().verify_checksum().map_err(|error| self.corrupt(&error))?;
         self.position += size as u64;
         Ok(Some(batch))
     }
 
     /// Returns a `Corrupt` error at the end of the last batch read.
-    pub fn damaged(&self, reason: &dyn std::fmt::Display) -> SegmentError {
+    pub fn corrupt(&self, reason: &dyn std::fmt::Display) -> SegmentError {
         let (path, position) = (self.path.clone(), self.position);
         SegmentError::Corrupt { path, position, reason: reason.to_string() }
     }
@@ -95,12 +95,12 @@ pub fn segments(fs: &dyn Fs, dir: &Path) -> Result<Vec<(i64, PathBuf)>, SegmentE
 pub fn scan<E: From<SegmentError>>(
     fs: &dyn Fs,
     dir: &Path,
-    mut show: impl FnMut(&Batch) -> Result<(), E>,
+    mut visit: impl FnMut(&Batch) -> Result<(), E>,
 ) -> Result<(), E> {
     for (_, path) in segments(fs, dir)? {
         let mut file = BatchFile::open(fs, &path)?;
         while let Some(batch) = file.next_batch()? {
-            show(&batch)?;
+            visit(&batch)?;
         }
     }
     Ok(())
@@ -155,17 +155,18 @@ mod tests {
     }
 
     #[test]
-    fn damage_names_file_and_position() {
+    fn corruption_error_names_file_and_position() {
         let good = batch(b"a");
         let mut flipped = good.to_vec();
         *flipped.last_mut().unwrap() ^= 1;
-        let cut = &good[..good.len() - 1];
-        for bad in [&flipped, cut, &[0; 30], &[0; 300]] {
+        let truncated = &good[..good.len() - 1];
+        for bad in [&flipped, truncated, &[0; 30], &[0; 300]] {
             let bytes = [&good, bad].concat();
             let (fs, dir) = dir_with(&[("00000000000000000000.log", &bytes)]);
             let text = count(&fs, &dir).unwrap_err().to_string();
-            let place = format!("00000000000000000000.log is corrupt at position {}", good.len());
-            assert!(text.contains(&place), "{text}");
+            let expected =
+                format!("00000000000000000000.log is corrupt at position {}", good.len());
+            assert!(text.contains(&expected), "{text}");
         }
     }
 }

@@ -28,7 +28,7 @@ pub enum BatchReadError {
 
 /// A batch as read from a file. Its checksum has been computed; its records are not validated.
 #[derive(Debug)]
-pub struct FoundBatch<'a> {
+pub struct ScannedBatch<'a> {
     /// The position of the batch in the file.
     pub position: u64,
     pub header: BatchHeader,
@@ -38,7 +38,7 @@ pub struct FoundBatch<'a> {
     pub view: Option<BatchView<'a>>,
 }
 
-impl FoundBatch<'_> {
+impl ScannedBatch<'_> {
     /// Returns whether the checksum matches.
     pub fn is_valid(&self) -> bool {
         self.header.crc == self.computed_crc
@@ -62,8 +62,8 @@ impl BatchReader {
     }
 
     /// Like `open`, but also computes the checksum of the whole file.
-    pub(crate) fn open_with_sum(fs: &dyn Fs, path: &Path) -> io::Result<Self> {
-        Ok(Self { reader: WindowReader::open(fs, path)?.with_sum(), position: 0 })
+    pub(crate) fn open_with_checksum(fs: &dyn Fs, path: &Path) -> io::Result<Self> {
+        Ok(Self { reader: WindowReader::open(fs, path)?.with_checksum(), position: 0 })
     }
 
     /// Seeks to `position`, which must be the start of a batch.
@@ -90,12 +90,12 @@ impl BatchReader {
         let bytes = self.reader.bytes_at(position, BATCH_OVERHEAD)?;
         let header = match BatchHeader::read(bytes) {
             Ok(header) => header,
-            Err(error) => return Err(self.explain(position, error)?),
+            Err(error) => return Err(self.classify_error(position, error)?),
         };
-        let there = self.reader.end().saturating_sub(position);
+        let remaining = self.reader.end().saturating_sub(position);
         let size = header.size() as u64;
-        if size > there {
-            let text = format!("it needs {size} bytes but only {there} remain");
+        if size > remaining {
+            let text = format!("it needs {size} bytes but only {remaining} remain");
             return Err(BatchReadError::Torn(text));
         }
         self.position = position + size;
@@ -106,13 +106,13 @@ impl BatchReader {
     ///
     /// # Errors
     /// Fails if the batch is unreadable, torn or corrupt. The position is then that of the corruption.
-    pub fn next_batch(&mut self) -> Result<Option<FoundBatch<'_>>, BatchReadError> {
+    pub fn next_batch(&mut self) -> Result<Option<ScannedBatch<'_>>, BatchReadError> {
         let Some((position, header)) = self.next_header()? else { return Ok(None) };
         let size = header.size();
         if size > BATCH_BYTES_MAX {
             let end = position + size as u64;
             let computed_crc = batch_crc(&mut self.reader, position, end)?;
-            return Ok(Some(FoundBatch { position, header, computed_crc, view: None }));
+            return Ok(Some(ScannedBatch { position, header, computed_crc, view: None }));
         }
         let bytes = self.reader.bytes_at(position, size)?;
         let view = match BatchView::read(bytes) {
@@ -127,11 +127,11 @@ impl BatchReader {
             Err(BatchError::Checksum { computed, .. }) => computed,
             _ => header.crc,
         };
-        Ok(Some(FoundBatch { position, header, computed_crc, view: Some(view) }))
+        Ok(Some(ScannedBatch { position, header, computed_crc, view: Some(view) }))
     }
 
     /// Classifies the invalid bytes at `position` as a torn write or as corruption.
-    fn explain(&mut self, position: u64, error: BatchError) -> io::Result<BatchReadError> {
+    fn classify_error(&mut self, position: u64, error: BatchError) -> io::Result<BatchReadError> {
         let text = error.to_string();
         Ok(match error {
             BatchError::Truncated { .. } => BatchReadError::Torn(text),
@@ -155,8 +155,8 @@ impl BatchReader {
     }
 
     /// Reads the rest of the file and returns its size and CRC-32C. Requires `open_with_checksum`.
-    pub(crate) fn finish_sum(self) -> io::Result<(u64, u32)> {
-        self.reader.finish_sum()
+    pub(crate) fn finish_checksum(self) -> io::Result<(u64, u32)> {
+        self.reader.finish_checksum()
     }
 }
 

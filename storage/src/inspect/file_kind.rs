@@ -13,7 +13,7 @@ use crate::files::names::{
     LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, base_offset,
 };
 use crate::files::partition_metadata::PARTITION_METADATA_FILE;
-use crate::files::sealed_sums::SEALED_SUMS_FILE;
+use crate::files::sealed_sums::SEALED_CHECKSUMS_FILE;
 use crate::fs::{DirEntry, Fs};
 use crate::journal::JOURNAL_FILE;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
@@ -41,7 +41,7 @@ pub enum FileKind {
     PartitionMetadata,
     MetaProperties,
     CleanShutdown,
-    SealedSums,
+    SealedChecksums,
     Journal,
 }
 
@@ -59,7 +59,7 @@ impl FileKind {
             PARTITION_METADATA_FILE => Some(Self::PartitionMetadata),
             META_PROPERTIES_FILE => Some(Self::MetaProperties),
             CLEAN_SHUTDOWN_FILE => Some(Self::CleanShutdown),
-            SEALED_SUMS_FILE => Some(Self::SealedSums),
+            SEALED_CHECKSUMS_FILE => Some(Self::SealedChecksums),
             JOURNAL_FILE => Some(Self::Journal),
             name if OFFSET_CHECKPOINTS.contains(&name) => Some(Self::OffsetCheckpoint),
             name if is_metadata_snapshot(name) => Some(Self::MetadataSnapshot),
@@ -93,14 +93,14 @@ fn is_partition(entry: &DirEntry) -> bool {
 fn list_with(
     fs: &dyn Fs,
     dir: &Path,
-    shows_it: impl Fn(&DirEntry) -> bool,
+    is_expected: impl Fn(&DirEntry) -> bool,
 ) -> io::Result<Vec<DirEntry>> {
     let entries = fs.list(dir)?;
-    if entries.iter().any(shows_it) {
+    if entries.iter().any(is_expected) {
         return Ok(entries);
     }
-    let what = "not a log directory: it contains neither meta.properties nor partitions";
-    Err(io::Error::new(io::ErrorKind::InvalidInput, what))
+    let message = "not a log directory: it contains neither meta.properties nor partitions";
+    Err(io::Error::new(io::ErrorKind::InvalidInput, message))
 }
 
 /// Matches Kafka's snapshot names: `<20-digit offset>-<10-digit epoch>.checkpoint`.
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_told_apart() {
+    fn identifies_files_by_name() {
         let kind = FileKind::of;
         assert_eq!(kind("00000000000000000042.log"), Some(FileKind::Log(42)));
         assert_eq!(kind("00000000000000000042.snapshot"), Some(FileKind::ProducerSnapshot(42)));
@@ -125,7 +125,7 @@ mod tests {
             Some(FileKind::MetadataSnapshot)
         );
         assert_eq!(kind("replication-offset-checkpoint"), Some(FileKind::OffsetCheckpoint));
-        assert_eq!(kind("barnabas-sealed"), Some(FileKind::SealedSums));
+        assert_eq!(kind("barnabas-sealed"), Some(FileKind::SealedChecksums));
         for other in ["42.log", "00000000000000000042.log.deleted", "30-1.checkpoint", ".lock"] {
             assert_eq!(kind(other), None, "{other}");
         }

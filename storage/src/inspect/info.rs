@@ -23,9 +23,9 @@ use crate::files::partition_metadata;
 use crate::fs::{DiskSpace, Fs, OpenMode, read_at_most, read_file};
 use crate::inspect::batches::BatchReader;
 use crate::inspect::list_log_dir;
-use crate::inspect::rows::{Row, RowKind, Rows};
+use crate::inspect::rows::{IndexFileEntry, IndexFileReader, IndexKind};
 use crate::journal::JOURNAL_FILE;
-use crate::journal::pending::Pending;
+use crate::journal::pending::ReplayView;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;
@@ -86,10 +86,10 @@ pub fn describe(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<DirInfo> {
     let mut problems = Vec::new();
     let used_by = dir_lock::holder(&**fs, dir).unwrap_or_default();
     let pending = match used_by {
-        Some(_) => Pending::nothing(fs),
-        None => Pending::look(fs, dir).unwrap_or_else(|error| {
+        Some(_) => ReplayView::unchanged(fs),
+        None => ReplayView::open(fs, dir).unwrap_or_else(|error| {
             problems.push(error.to_string());
-            Pending::nothing(fs)
+            ReplayView::unchanged(fs)
         }),
     };
     let fs = &*pending.fs;
@@ -180,9 +180,9 @@ fn log_end(fs: &dyn Fs, dir: &Path, base: i64) -> io::Result<i64> {
 
 fn last_indexed(fs: &dyn Fs, dir: &Path, base: i64, bytes: u64) -> Option<u64> {
     let index = path(dir, base, OFFSET_INDEX_SUFFIX);
-    let mut rows = Rows::open(fs, &index, RowKind::Offset, base).ok()?;
+    let mut rows = IndexFileReader::open(fs, &index, IndexKind::Offset, base).ok()?;
     let mut last = None;
-    while let Ok(Some((_, Row::Offset { position, .. }))) = rows.next_row() {
+    while let Ok(Some((_, IndexFileEntry::Offset { position, .. }))) = rows.next_entry() {
         // Kafka preallocates the active segment's indexes with zeros.
         if position == 0 || u64::from(position) >= bytes {
             break;

@@ -65,7 +65,7 @@ pub struct KafkaMetadataLog {
     /// The leader epoch of the last batch.
     pub epoch: i32,
     /// The errors of the snapshots that were skipped as incomplete.
-    pub passed_over: Vec<SegmentError>,
+    pub skipped_snapshots: Vec<SegmentError>,
 }
 
 impl KafkaMetadataLog {
@@ -85,7 +85,7 @@ impl KafkaMetadataLog {
                     break;
                 }
                 Err(error @ SegmentError::Io { .. }) => return Err(error.into()),
-                Err(error) => log.passed_over.push(error),
+                Err(error) => log.skipped_snapshots.push(error),
             }
         }
         if !has_snapshot && segments.is_empty() {
@@ -178,11 +178,11 @@ fn read_snapshot(fs: &dyn Fs, path: &Path) -> Result<Vec<KafkaRecord>, SegmentEr
     }
     match records.first() {
         Some(KafkaRecord::Quorum(QuorumRecord::SnapshotHeader(_))) => {}
-        _ => return Err(file.damaged(&"the snapshot has no header")),
+        _ => return Err(file.corrupt(&"the snapshot has no header")),
     }
     match records.last() {
         Some(KafkaRecord::Quorum(QuorumRecord::SnapshotFooter(_))) => Ok(records),
-        _ => Err(file.damaged(&"the snapshot ends without its footer")),
+        _ => Err(file.corrupt(&"the snapshot ends without its footer")),
     }
 }
 
@@ -190,13 +190,13 @@ fn read_snapshot(fs: &dyn Fs, path: &Path) -> Result<Vec<KafkaRecord>, SegmentEr
 fn records_of(file: &BatchFile, batch: &Batch) -> Result<Vec<(i64, KafkaRecord)>, SegmentError> {
     let view = batch.view();
     let plain =
-        view.plain_records(DECOMPRESSED_BATCH_BYTES_MAX).map_err(|error| file.damaged(&error))?;
+        view.plain_records(DECOMPRESSED_BATCH_BYTES_MAX).map_err(|error| file.corrupt(&error))?;
     let is_control = batch.header().attributes.is_control();
     let mut records = Vec::new();
     for record in &plain {
-        let record = record.map_err(|error| file.damaged(&error))?;
+        let record = record.map_err(|error| file.corrupt(&error))?;
         let offset = batch.header().offset_of(record.offset_delta);
-        let at = |error: &dyn std::fmt::Display| file.damaged(&format!("offset {offset}: {error}"));
+        let at = |error: &dyn std::fmt::Display| file.corrupt(&format!("offset {offset}: {error}"));
         let record = if is_control {
             KafkaRecord::Quorum(QuorumRecord::decode(&record).map_err(|error| at(&error))?)
         } else {

@@ -34,7 +34,7 @@ use crate::files::clean_shutdown;
 use crate::files::dir_lock::{DirLock, LockError};
 use crate::files::meta_properties::META_PROPERTIES_FILE;
 use crate::fs::Fs;
-use crate::inspect::verify::Damage;
+use crate::inspect::verify::Corruption;
 use crate::journal::{Journal, JournalError};
 
 /// An error planning or applying a repair.
@@ -49,7 +49,7 @@ pub enum RepairError {
     #[error(transparent)]
     Journal(#[from] JournalError),
     #[error("cannot truncate {}: not enough disk space to save the removed bytes", .0.display())]
-    NoRoom(PathBuf),
+    NoSpace(PathBuf),
 }
 
 /// A repair plan for a locked log directory.
@@ -60,9 +60,9 @@ pub struct Repair {
     /// The partitions that need a repair.
     pub partitions: Vec<PartitionRepair>,
     /// Files to delete from the log directory itself.
-    pub files: Vec<Removal>,
+    pub files: Vec<FileRemoval>,
     /// Problems that the repair cannot fix.
-    pub left: Vec<Damage>,
+    pub unrepaired: Vec<Corruption>,
     _lock: DirLock,
 }
 
@@ -73,32 +73,32 @@ pub struct PartitionRepair {
     pub path: PathBuf,
     pub log: Option<LogRepair>,
     /// Files to delete, which the next startup rebuilds.
-    pub files: Vec<Removal>,
+    pub files: Vec<FileRemoval>,
 }
 
 /// The repair of a log's records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogRepair {
     /// The log is corrupt and is truncated.
-    Cut(Cut),
+    Truncate(PlannedTruncation),
     /// The log ends at `end`, below its recovery point. The offsets in `lost` are written off.
-    Accept { end: i64, lost: Range<i64> },
+    AcceptLoss { end: i64, lost: Range<i64> },
     /// The log has no segments and restarts at the end of `lost`.
-    BeginAnew { lost: Range<i64> },
+    Recreate { lost: Range<i64> },
     /// The partition directory is missing, so its checkpoint entries are removed. If the topic still exists, the log
     /// restarts at offset 0.
-    Forget { checkpoint: &'static str, end: i64 },
+    RemoveFromCheckpoints { checkpoint: &'static str, end: i64 },
 }
 
 /// The planned truncation of a corrupt log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Cut {
+pub struct PlannedTruncation {
     /// The log end offset after the truncation.
     pub offset: i64,
     /// The corrupt segment. The corruption starts at `position`.
     pub segment: PathBuf,
     pub position: u64,
-    pub why: String,
+    pub reason: String,
     /// The later segments, which are removed entirely.
     pub later: Vec<PathBuf>,
     /// Total number of bytes removed.
@@ -109,9 +109,9 @@ pub struct Cut {
 
 /// A file to delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Removal {
+pub struct FileRemoval {
     pub path: PathBuf,
-    pub why: String,
+    pub reason: String,
 }
 
 impl Repair {
@@ -128,12 +128,19 @@ impl Repair {
             LockError::Io(source) => failed(source),
             held @ LockError::Held { .. } => RepairError::InUse(held),
         })?;
-        let plan::Plan { partitions, files, left } = plan::plan(fs, dir)?;
-        Ok(Self { fs: Arc::clone(fs), dir: dir.to_owned(), partitions, files, left, _lock: lock })
+        let plan::RepairPlan { partitions, files, unrepaired } = plan::plan(fs, dir)?;
+        Ok(Self {
+            fs: Arc::clone(fs),
+            dir: dir.to_owned(),
+            partitions,
+            files,
+            unrepaired,
+            _lock: lock,
+        })
     }
 
     /// Returns whether there is nothing to repair.
-    pub fn is_nothing(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.partitions.is_empty() && self.files.is_empty()
     }
 
@@ -145,12 +152,12 @@ impl Repair {
     /// Fails on an I/O or journal error, or if there is no space to save the removed bytes.
     pub fn apply(
         &self,
-        done: &mut dyn FnMut(&PartitionRepair, &[PathBuf]),
+        on_repaired: &mut dyn FnMut(&PartitionRepair, &[PathBuf]),
     ) -> Result<(), RepairError> {
         let failed = |source| RepairError::Io { path: self.dir.clone(), source };
         let was_clean = clean_shutdown::read(&*self.fs, &self.dir).map_err(failed)?.is_some();
         let log_dir = Arc::new(LogDir::new(self.dir.clone()));
         Journal::start(&self.fs, &log_dir, was_clean, None)?;
-        apply::apply(&*self.fs, &self.dir, &self.partitions, &self.files, done)
+        apply::apply(&*self.fs, &self.dir, &self.partitions, &self.files, on_repaired)
     }
 }

@@ -3,18 +3,18 @@
 use std::io;
 use std::path::Path;
 
-use crate::files::fields::Fields;
+use crate::files::fields::FieldReader;
 use crate::fs::{Fs, WindowReader};
 
 /// The type of an index file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RowKind {
+pub enum IndexKind {
     Offset,
     Time,
     Txn,
 }
 
-impl RowKind {
+impl IndexKind {
     /// Returns the size of an entry in bytes.
     pub const fn bytes(self) -> usize {
         match self {
@@ -27,7 +27,7 @@ impl RowKind {
 
 /// An index entry, with absolute offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Row {
+pub enum IndexFileEntry {
     /// The batch at `position` has the last offset `offset`.
     Offset { offset: i64, position: u32 },
     /// `timestamp` is the largest timestamp up to the batch that contains `offset`.
@@ -44,19 +44,19 @@ pub enum Row {
 
 /// Reads an index file sequentially.
 #[derive(Debug)]
-pub struct Rows {
+pub struct IndexFileReader {
     reader: WindowReader,
-    kind: RowKind,
+    kind: IndexKind,
     base_offset: i64,
     position: u64,
 }
 
-impl Rows {
+impl IndexFileReader {
     /// Opens an index of the segment with this base offset.
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn open(fs: &dyn Fs, path: &Path, kind: RowKind, base_offset: i64) -> io::Result<Self> {
+    pub fn open(fs: &dyn Fs, path: &Path, kind: IndexKind, base_offset: i64) -> io::Result<Self> {
         let reader = WindowReader::open(fs, path)?;
         Ok(Self { reader, kind, base_offset, position: 0 })
     }
@@ -75,23 +75,23 @@ impl Rows {
     ///
     /// # Errors
     /// Fails if the file cannot be read.
-    pub fn next_row(&mut self) -> io::Result<Option<(u64, Row)>> {
+    pub fn next_entry(&mut self) -> io::Result<Option<(u64, IndexFileEntry)>> {
         let (position, kind, base) = (self.position, self.kind, self.base_offset);
         let bytes = self.reader.bytes_at(position, kind.bytes())?;
-        let mut fields = Fields(bytes);
-        let row = match kind {
-            RowKind::Offset => fields
+        let mut fields = FieldReader(bytes);
+        let entry = match kind {
+            IndexKind::Offset => fields
                 .offset(base)
                 .zip(fields.u32())
-                .map(|(offset, position)| Row::Offset { offset, position }),
-            RowKind::Time => fields
+                .map(|(offset, position)| IndexFileEntry::Offset { offset, position }),
+            IndexKind::Time => fields
                 .i64()
                 .zip(fields.offset(base))
-                .map(|(timestamp, offset)| Row::Time { timestamp, offset }),
-            RowKind::Txn => fields.txn(),
+                .map(|(timestamp, offset)| IndexFileEntry::Time { timestamp, offset }),
+            IndexKind::Txn => fields.txn(),
         };
         self.position += kind.bytes() as u64;
-        Ok(row.map(|row| (position, row)))
+        Ok(entry.map(|entry| (position, entry)))
     }
 
     /// Returns whether only zeros follow from `position`. Kafka preallocates the active segment's indexes and trims
@@ -112,7 +112,7 @@ impl Rows {
     }
 }
 
-impl Fields<'_> {
+impl FieldReader<'_> {
     fn u32(&mut self) -> Option<u32> {
         self.take().map(u32::from_be_bytes)
     }
@@ -123,8 +123,8 @@ impl Fields<'_> {
         Some(base.saturating_add(i64::from(relative)))
     }
 
-    fn txn(&mut self) -> Option<Row> {
-        Some(Row::Txn {
+    fn txn(&mut self) -> Option<IndexFileEntry> {
+        Some(IndexFileEntry::Txn {
             version: self.take().map(i16::from_be_bytes)?,
             producer_id: self.i64()?,
             first_offset: self.i64()?,
@@ -140,29 +140,29 @@ mod tests {
     use crate::fs::{MemFs, replace_file};
 
     #[test]
-    fn entries_are_read_up_to_the_last_whole_one() {
+    fn reads_only_complete_entries() {
         let fs = MemFs::new();
         let path = Path::new("/x");
         replace_file(&fs, path, &[0, 0, 0, 4, 0, 0, 1, 0, 0, 0]).unwrap();
-        let mut rows = Rows::open(&fs, path, RowKind::Offset, 100).unwrap();
-        let row = Row::Offset { offset: 104, position: 256 };
-        assert_eq!(rows.next_row().unwrap(), Some((0, row)));
-        assert_eq!(rows.next_row().unwrap(), None);
-        assert_eq!(rows.excess(), 2);
+        let mut reader = IndexFileReader::open(&fs, path, IndexKind::Offset, 100).unwrap();
+        let entry = IndexFileEntry::Offset { offset: 104, position: 256 };
+        assert_eq!(reader.next_entry().unwrap(), Some((0, entry)));
+        assert_eq!(reader.next_entry().unwrap(), None);
+        assert_eq!(reader.excess(), 2);
 
         let mut txn = vec![0, 0];
         for field in [7_i64, 100, 120, 121] {
             txn.extend_from_slice(&field.to_be_bytes());
         }
         replace_file(&fs, path, &txn).unwrap();
-        let mut rows = Rows::open(&fs, path, RowKind::Txn, 100).unwrap();
-        let row = Row::Txn {
+        let mut reader = IndexFileReader::open(&fs, path, IndexKind::Txn, 100).unwrap();
+        let entry = IndexFileEntry::Txn {
             version: 0,
             producer_id: 7,
             first_offset: 100,
             last_offset: 120,
             last_stable_offset: 121,
         };
-        assert_eq!(rows.next_row().unwrap(), Some((0, row)));
+        assert_eq!(reader.next_entry().unwrap(), Some((0, entry)));
     }
 }

@@ -7,7 +7,7 @@
 //! - Every `barnabas.scrub.interval.ms`, all sealed files are read at `barnabas.scrub.bytes.per.second` and compared
 //!   with `barnabas-sealed`. A segment without an entry (written by Kafka, or sealed just before the process ended)
 //!   is verified with its batch CRCs and gets an entry if it is intact.
-//! - Corruption is logged with file and position and counted (`LogManager::damaged_files`), but not repaired.
+//! - Corruption is logged with file and position and counted (`LogManager::corrupt_files`), but not repaired.
 //!   `barnabas log verify` suggests a remedy.
 //!
 //! Between passes the thread checks for newly sealed segments once per second.
@@ -23,10 +23,10 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::TopicPartition;
 use crate::files::names::{SEGMENT_SUFFIXES, path};
-use crate::files::sealed_sums::{SealedSums, sum_file, sum_segment};
-use crate::fs::{Fs, PacedFs};
-use crate::inspect::verify::{Damage, Remedy, check_sealed};
-use crate::isolate::attempt;
+use crate::files::sealed_sums::{SealedChecksums, checksum_file, checksum_segment};
+use crate::fs::{Fs, ThrottledFs};
+use crate::inspect::verify::{Corruption, Remedy, check_sealed};
+use crate::isolate::catch_panic;
 use crate::log::Log;
 use crate::log_manager::LogManager;
 use crate::segment::Segment;
@@ -45,7 +45,7 @@ pub struct ScrubConfig {
 
 impl ScrubConfig {
     /// Returns how long to sleep after reading `bytes`.
-    fn pause_after(&self, bytes: usize) -> Duration {
+    fn delay_after(&self, bytes: usize) -> Duration {
         Duration::from_secs_f64(bytes as f64 / self.bytes_per_second.max(1) as f64)
     }
 }
@@ -53,7 +53,7 @@ impl ScrubConfig {
 /// A handle that stops the scrubber thread when it is dropped.
 #[derive(Debug)]
 pub struct Scrubber {
-    stop: Arc<Stop>,
+    stop: Arc<StopSignal>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -63,8 +63,9 @@ impl Scrubber {
     /// # Errors
     /// Fails if the thread cannot be spawned.
     pub fn start(manager: &Arc<LogManager>, config: ScrubConfig) -> io::Result<Self> {
-        let stop = Arc::new(Stop::default());
-        let scrub = Scrub { manager: Arc::downgrade(manager), stop: Arc::clone(&stop), config };
+        let stop = Arc::new(StopSignal::default());
+        let scrub =
+            ScrubWorker { manager: Arc::downgrade(manager), stop: Arc::clone(&stop), config };
         let thread = thread::Builder::new().name("scrub".to_owned()).spawn(move || scrub.run())?;
         Ok(Self { stop, thread: Some(thread) })
     }
@@ -82,44 +83,44 @@ impl Drop for Scrubber {
 
 /// A stop flag that interrupts sleeps.
 #[derive(Debug, Default)]
-struct Stop {
-    wanted: Mutex<bool>,
+struct StopSignal {
+    stopped: Mutex<bool>,
     wake: Condvar,
 }
 
-impl Stop {
+impl StopSignal {
     fn set(&self) {
-        *self.wanted.lock() = true;
+        *self.stopped.lock() = true;
         self.wake.notify_all();
     }
 
     fn is_set(&self) -> bool {
-        *self.wanted.lock()
+        *self.stopped.lock()
     }
 
     /// Waits for `time` or until the flag is set. Returns whether it is set.
     fn wait(&self, time: Duration) -> bool {
-        let mut wanted = self.wanted.lock();
-        if !*wanted {
-            self.wake.wait_for(&mut wanted, time);
+        let mut stopped = self.stopped.lock();
+        if !*stopped {
+            self.wake.wait_for(&mut stopped, time);
         }
-        *wanted
+        *stopped
     }
 }
 
-struct Scrub {
+struct ScrubWorker {
     manager: Weak<LogManager>,
-    stop: Arc<Stop>,
+    stop: Arc<StopSignal>,
     config: ScrubConfig,
 }
 
-impl Scrub {
+impl ScrubWorker {
     fn run(&self) {
         let mut waited = Duration::ZERO;
         let mut due = self.config.interval.map(|interval| interval.min(FIRST_PASS_AFTER));
         while !self.stop.wait(TICK) {
             waited += TICK;
-            if !self.sum_what_is_due() {
+            if !self.checksum_pending() {
                 return;
             }
             if due.is_some_and(|due| waited >= due) {
@@ -136,12 +137,14 @@ impl Scrub {
     }
 
     /// Checksums the segments sealed since the last call. Returns `false` if the log manager is closed.
-    fn sum_what_is_due(&self) -> bool {
+    fn checksum_pending(&self) -> bool {
         let Some(manager) = self.manager() else { return false };
         for dir in manager.log_dirs() {
-            for (partition, bases) in dir.sealed().take_due() {
+            for (partition, bases) in dir.sealed().take_pending() {
                 if let Some(log) = manager.get(&partition) {
-                    attempt(format_args!("checksumming {partition}"), || sum_sealed(&log, &bases));
+                    catch_panic(format_args!("checksumming {partition}"), || {
+                        checksum_sealed(&log, &bases)
+                    });
                 }
             }
         }
@@ -154,7 +157,7 @@ impl Scrub {
         let logs: VecDeque<TopicPartition> =
             manager.logs().iter().map(|log| log.topic_partition().clone()).collect();
         tracing::debug!(logs = logs.len(), "Starting scrub of sealed files");
-        manager.forget_removed_damage();
+        manager.prune_corrupt_files();
         drop(manager);
         for partition in logs {
             let Some(log) = self.manager().and_then(|manager| manager.get(&partition)) else {
@@ -164,9 +167,9 @@ impl Scrub {
                 if self.stop.is_set() || log.dir().is_offline() {
                     break;
                 }
-                let what = format_args!("scrubbing {segment}");
-                attempt(what, || self.scrub(&log, &segment, next_base));
-                self.sum_what_is_due();
+                let description = format_args!("scrubbing {segment}");
+                catch_panic(description, || self.scrub(&log, &segment, next_base));
+                self.checksum_pending();
             }
         }
         tracing::debug!("Finished scrub of sealed files");
@@ -174,31 +177,31 @@ impl Scrub {
 
     fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: i64) {
         let (stop, config) = (Arc::clone(&self.stop), self.config);
-        let slow = PacedFs::new(log.shared_fs(), move |bytes| {
-            if stop.wait(config.pause_after(bytes)) {
+        let throttled = ThrottledFs::new(log.shared_fs(), move |bytes| {
+            if stop.wait(config.delay_after(bytes)) {
                 return Err(io::Error::other("the scrubber was stopped"));
             }
             Ok(())
         });
-        let found = scrub_segment(&slow, log, segment, next_base);
+        let found = scrub_segment(&throttled, log, segment, next_base);
         // The result is meaningless if the scrub was interrupted or the segment changed.
         if self.stop.is_set() || !log.is_sealed(segment) {
             return;
         }
-        for damage in found {
-            say(log, &damage);
+        for corruption in found {
+            report_corruption(log, &corruption);
         }
     }
 }
 
-fn say(log: &Log, damage: &Damage) {
-    if log.dir().sealed().note_damaged(&damage.file) {
+fn report_corruption(log: &Log, corruption: &Corruption) {
+    if log.dir().sealed().record_corrupt(&corruption.file) {
         tracing::error!(
-            file = %damage.file.display(),
-            position = damage.position,
-            remedy = %damage.remedy,
+            file = %corruption.file.display(),
+            position = corruption.position,
+            remedy = %corruption.remedy,
             "Corrupt file in a sealed segment: {}",
-            damage.what
+            corruption.description
         );
     }
 }
@@ -210,37 +213,37 @@ fn scrub_segment(
     log: &Arc<Log>,
     segment: &Arc<Segment>,
     next_base: i64,
-) -> Vec<Damage> {
+) -> Vec<Corruption> {
     let (dir, base) = (log.path(), segment.base_offset());
-    let sums = SealedSums::read(fs, dir).unwrap_or_default();
-    if sums.get(&name(dir, base, SEGMENT_SUFFIXES[0])).is_none() {
+    let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
+    if checksums.get(&name(dir, base, SEGMENT_SUFFIXES[0])).is_none() {
         let found = check_sealed(fs, dir, base, next_base);
         if found.is_empty() {
-            add_sums(log, &[(Arc::clone(segment), sum_segment(fs, dir, base))]);
+            store_checksums(log, &[(Arc::clone(segment), checksum_segment(fs, dir, base))]);
         }
         return found;
     }
-    let mut damaged = Vec::new();
+    let mut mismatched = Vec::new();
     for suffix in SEGMENT_SUFFIXES {
-        let Some(wanted) = sums.get(&name(dir, base, suffix)) else { continue };
+        let Some(expected) = checksums.get(&name(dir, base, suffix)) else { continue };
         let file = path(dir, base, suffix);
-        let what = match sum_file(fs, &file) {
-            Ok(sum) if sum == wanted => continue,
+        let description = match checksum_file(fs, &file) {
+            Ok(checksum) if checksum == expected => continue,
             Ok(_) => "its contents have changed since it was sealed".to_owned(),
             Err(error) => format!("it cannot be read: {error}"),
         };
-        damaged.push((file, what));
+        mismatched.push((file, description));
     }
-    if damaged.is_empty() {
+    if mismatched.is_empty() {
         return Vec::new();
     }
     // Try to locate the corruption with the batch CRCs and index checks.
     let mut found = check_sealed(fs, dir, base, next_base);
-    for (file, what) in damaged {
-        if !found.iter().any(|damage| damage.file == file) {
+    for (file, description) in mismatched {
+        if !found.iter().any(|corruption| corruption.file == file) {
             let is_log = file == path(dir, base, SEGMENT_SUFFIXES[0]);
             let remedy = if is_log { Remedy::RepairLog } else { Remedy::DeleteIndex };
-            found.push(Damage { file, position: None, what, remedy });
+            found.push(Corruption { file, position: None, description, remedy });
         }
     }
     found
@@ -252,39 +255,42 @@ fn name(dir: &Path, base: i64, suffix: &str) -> String {
 }
 
 /// Checksums newly sealed segments without verifying them.
-fn sum_sealed(log: &Arc<Log>, bases: &[i64]) {
+fn checksum_sealed(log: &Arc<Log>, bases: &[i64]) {
     let sealed = log.sealed_segments().into_iter().map(|(segment, _)| segment);
-    let summed: Vec<Summed> = sealed
+    let computed: Vec<SegmentChecksums> = sealed
         .filter(|segment| bases.contains(&segment.base_offset()))
         .map(|segment| {
-            let sums = sum_segment(&*log.shared_fs(), log.path(), segment.base_offset());
-            (segment, sums)
+            let checksums = checksum_segment(&*log.shared_fs(), log.path(), segment.base_offset());
+            (segment, checksums)
         })
         .collect();
-    add_sums(log, &summed);
+    store_checksums(log, &computed);
 }
 
-type Summed = (Arc<Segment>, io::Result<Vec<(String, crate::files::sealed_sums::FileSum)>>);
+type SegmentChecksums =
+    (Arc<Segment>, io::Result<Vec<(String, crate::files::sealed_sums::FileChecksum)>>);
 
 /// Adds entries for the segments that are still sealed, and drops those of deleted segments.
-fn add_sums(log: &Arc<Log>, summed: &[Summed]) {
-    if summed.is_empty() {
+fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
+    if computed.is_empty() {
         return;
     }
     let (fs, dir) = (log.shared_fs(), log.path());
-    let _nobody_else = log.dir().sealed().lock();
+    let _guard = log.dir().sealed().lock();
     let bases: Vec<i64> = log.segment_offsets();
-    let Ok(mut sums) = SealedSums::read(&*fs, dir) else { return };
-    sums.retain(|base| bases.contains(&base));
-    for (segment, files) in summed.iter().filter(|(segment, _)| log.is_sealed(segment)) {
+    let Ok(mut checksums) = SealedChecksums::read(&*fs, dir) else { return };
+    checksums.retain(|base| bases.contains(&base));
+    for (segment, files) in computed.iter().filter(|(segment, _)| log.is_sealed(segment)) {
         match files {
-            Ok(files) => files.iter().for_each(|(name, sum)| sums.set(name.clone(), *sum)),
+            Ok(files) => {
+                files.iter().for_each(|(name, checksum)| checksums.set(name.clone(), *checksum))
+            }
             Err(error) => {
                 tracing::warn!(%segment, %error, "Failed to checksum the files of a sealed segment");
             }
         }
     }
-    if let Err(error) = sums.write(&*fs, dir) {
+    if let Err(error) = checksums.write(&*fs, dir) {
         // The checksums are optional, and the next pass adds missing ones.
         tracing::warn!(dir = %dir.display(), %error, "Failed to write the checksums of sealed files");
     }

@@ -10,23 +10,23 @@ use crate::files::names::base_offset;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::{Fs, read_file};
 use crate::log::producer_state::snapshot;
-use crate::log_manager::folders::{Folder, classify};
+use crate::log_manager::folders::{SubdirKind, classify};
 
 const PRODUCER_SNAPSHOT_SUFFIX: &str = ".snapshot";
 
 /// The subdirectories of one log directory.
 #[derive(Debug, Default)]
-pub struct Survey {
-    pub partitions: Vec<FoundPartition>,
+pub struct LogDirSurvey {
+    pub partitions: Vec<SurveyedPartition>,
     /// Future replicas: copies of partitions that are being moved between log directories.
-    pub moving: Vec<PathBuf>,
+    pub future_replicas: Vec<PathBuf>,
     /// Unrecognized directories. Excludes deleted partitions and the metadata.
     pub unknown: Vec<PathBuf>,
 }
 
 /// A partition directory.
 #[derive(Debug)]
-pub struct FoundPartition {
+pub struct SurveyedPartition {
     pub partition: TopicPartition,
     pub path: PathBuf,
     /// The result of reading `partition.metadata`.
@@ -44,18 +44,20 @@ pub struct OpenTransaction {
 ///
 /// # Errors
 /// Fails if `dir` cannot be listed.
-pub fn survey(fs: &dyn Fs, dir: &Path) -> io::Result<Survey> {
-    let mut survey = Survey::default();
+pub fn survey(fs: &dyn Fs, dir: &Path) -> io::Result<LogDirSurvey> {
+    let mut survey = LogDirSurvey::default();
     for entry in fs.list(dir)?.into_iter().filter(|entry| entry.is_dir) {
         let path = dir.join(&entry.name);
         match classify(&entry.name) {
-            Folder::Partition(partition) => {
+            SubdirKind::Partition(partition) => {
                 let topic_id = partition_metadata::read(fs, &path);
-                survey.partitions.push(FoundPartition { partition, path, topic_id });
+                survey.partitions.push(SurveyedPartition { partition, path, topic_id });
             }
-            Folder::LeftAlone if entry.name.ends_with("-future") => survey.moving.push(path),
-            Folder::Unknown => survey.unknown.push(path),
-            Folder::LeftAlone | Folder::Deleted | Folder::NotOurs => {}
+            SubdirKind::StrayOrFuture if entry.name.ends_with("-future") => {
+                survey.future_replicas.push(path)
+            }
+            SubdirKind::Unknown => survey.unknown.push(path),
+            SubdirKind::StrayOrFuture | SubdirKind::Deleted | SubdirKind::Ignored => {}
         }
     }
     Ok(survey)
@@ -101,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_are_told_apart() {
+    fn classifies_subdirectories() {
         let fs = MemFs::new();
         let id = "version: 0\ntopic_id: f9rIx6RvQ4WlvTczMyPI7A";
         write(&fs, "/d/t-0/partition.metadata", id.as_bytes());
@@ -122,7 +124,7 @@ mod tests {
             .map(|found| (found.partition.to_string(), found.topic_id.as_ref().unwrap().is_some()))
             .collect();
         assert_eq!(found, [("t-0".to_owned(), true), ("u-1".to_owned(), false)]);
-        assert_eq!(survey.moving, [Path::new("/d/w-0.00ff-future")]);
+        assert_eq!(survey.future_replicas, [Path::new("/d/w-0.00ff-future")]);
         assert_eq!(survey.unknown, [Path::new("/d/something")]);
     }
 
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_snapshot_tells_of_open_transactions() {
+    fn reads_open_transactions_from_newest_snapshot() {
         let (fs, dir) = (MemFs::new(), Path::new("/d/t-0"));
         fs.create_dir_all(dir).unwrap();
         assert_eq!(open_transactions(&fs, dir).unwrap(), []);
@@ -147,7 +149,7 @@ mod tests {
         write(&fs, "/d/t-0/00000000000000000012.snapshot", &snapshot_with(-1));
         assert_eq!(open_transactions(&fs, dir).unwrap(), []);
         write(&fs, "/d/t-0/00000000000000000013.snapshot", b"damaged");
-        let said = open_transactions(&fs, dir).unwrap_err().to_string();
-        assert!(said.contains("00000000000000000013.snapshot"), "{said}");
+        let message = open_transactions(&fs, dir).unwrap_err().to_string();
+        assert!(message.contains("00000000000000000013.snapshot"), "{message}");
     }
 }

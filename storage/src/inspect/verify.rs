@@ -45,15 +45,15 @@ use crate::TopicPartition;
 use crate::data_dirs::METADATA_FOLDER;
 use crate::fs::Fs;
 use crate::inspect::list_logs;
-use crate::journal::pending::Pending;
+use crate::journal::pending::ReplayView;
 use crate::journal::{JOURNAL_FILE, JournalError};
 
-pub use report::{Damage, Remedy, Report};
+pub use report::{Corruption, Remedy, VerifyReport};
 pub(crate) use segment::check_sealed;
 
 /// A periodic progress update.
 #[derive(Clone, Copy, Debug)]
-pub struct Progress<'a> {
+pub struct VerifyProgress<'a> {
     /// The partition being verified.
     pub partition: &'a Path,
     pub bytes_done: u64,
@@ -62,14 +62,14 @@ pub struct Progress<'a> {
 
 /// Options for [`verify`].
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Options {
+pub struct VerifyOptions {
     /// A broker may be writing to the directory.
     pub is_live: bool,
 }
 
 /// The state that the log directory records for one partition.
 #[derive(Clone, Copy, Debug, Default)]
-struct PartitionFacts {
+struct PartitionCheckpoints {
     recovery_point: Option<i64>,
     /// The durable end offset according to the journal.
     journal_end: Option<i64>,
@@ -82,7 +82,7 @@ struct PartitionFacts {
     is_live: bool,
 }
 
-impl PartitionFacts {
+impl PartitionCheckpoints {
     /// Returns the offset below which all records were durable.
     fn durable_end(&self) -> i64 {
         self.recovery_point.max(self.journal_end).unwrap_or(0)
@@ -100,15 +100,15 @@ type Offsets = HashMap<TopicPartition, i64>;
 pub fn verify(
     fs: &Arc<dyn Fs>,
     dir: &Path,
-    options: Options,
-    progress: &mut dyn FnMut(Progress<'_>),
-) -> io::Result<Report> {
-    let mut report = Report::default();
+    options: VerifyOptions,
+    progress: &mut dyn FnMut(VerifyProgress<'_>),
+) -> io::Result<VerifyReport> {
+    let mut report = VerifyReport::default();
     let entries = list_logs(&**fs, dir)?;
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     if name == METADATA_FOLDER {
-        let what = "this is Barnabas's metadata directory, not a log: verify the log directory that contains it";
-        return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
+        let message = "this is Barnabas's metadata directory, not a log: verify the log directory that contains it";
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
     let is_partition = TopicPartition::from_dir_name(&name).is_some()
         && !entries
@@ -118,9 +118,10 @@ pub fn verify(
     let pending = pending(fs, log_dir, options, &mut report);
     let (fs, journal_ends) = (&*pending.fs, pending.durable_ends);
     if is_partition {
-        let mut checkpoints = directory::Checkpoints::read(fs, log_dir, &mut Report::default());
+        let mut checkpoints =
+            directory::Checkpoints::read(fs, log_dir, &mut VerifyReport::default());
         checkpoints.journal_ends = journal_ends;
-        let mut meter = Meter::new(progress, partition::size(fs, dir));
+        let mut meter = ProgressMeter::new(progress, partition::size(fs, dir));
         partition::verify(fs, dir, options, &checkpoints, &mut meter, &mut report);
         return Ok(report);
     }
@@ -130,11 +131,16 @@ pub fn verify(
 
 /// Returns a view of the files after journal replay. With a running broker nothing needs replay, because the segment
 /// files already contain everything in the journal.
-fn pending(fs: &Arc<dyn Fs>, log_dir: &Path, options: Options, report: &mut Report) -> Pending {
+fn pending(
+    fs: &Arc<dyn Fs>,
+    log_dir: &Path,
+    options: VerifyOptions,
+    report: &mut VerifyReport,
+) -> ReplayView {
     if options.is_live {
-        return Pending::nothing(fs);
+        return ReplayView::unchanged(fs);
     }
-    match Pending::look(fs, log_dir) {
+    match ReplayView::open(fs, log_dir) {
         Ok(pending) => {
             if !pending.lacking.is_empty() {
                 report.note(format!(
@@ -148,12 +154,12 @@ fn pending(fs: &Arc<dyn Fs>, log_dir: &Path, options: Options, report: &mut Repo
         }
         Err(error) => {
             let position = match &error {
-                JournalError::Damaged { position, .. } => Some(*position),
-                JournalError::Io { .. } | JournalError::Newer { .. } => None,
+                JournalError::Corrupt { position, .. } => Some(*position),
+                JournalError::Io { .. } | JournalError::UnsupportedVersion { .. } => None,
             };
             let file = log_dir.join(JOURNAL_FILE);
-            report.damage(&file, position, Remedy::RestoreJournal, error.to_string());
-            Pending::nothing(fs)
+            report.add_corruption(&file, position, Remedy::RestoreJournal, error.to_string());
+            ReplayView::unchanged(fs)
         }
     }
 }
@@ -168,19 +174,19 @@ pub fn log_dir_of(fs: &dyn Fs, dir: &Path) -> PathBuf {
 }
 
 /// Counts verified bytes and reports progress.
-struct Meter<'a> {
-    progress: &'a mut dyn FnMut(Progress<'_>),
+struct ProgressMeter<'a> {
+    progress: &'a mut dyn FnMut(VerifyProgress<'_>),
     partition: PathBuf,
     done: u64,
     total: u64,
 }
 
-impl<'a> Meter<'a> {
-    fn new(progress: &'a mut dyn FnMut(Progress<'_>), total: u64) -> Self {
+impl<'a> ProgressMeter<'a> {
+    fn new(progress: &'a mut dyn FnMut(VerifyProgress<'_>), total: u64) -> Self {
         Self { progress, partition: PathBuf::new(), done: 0, total }
     }
 
-    fn begin(&mut self, partition: &Path) {
+    fn start_partition(&mut self, partition: &Path) {
         partition.clone_into(&mut self.partition);
         self.add(0);
     }
@@ -188,6 +194,6 @@ impl<'a> Meter<'a> {
     fn add(&mut self, bytes: u64) {
         self.done += bytes;
         let (bytes_done, bytes_total) = (self.done, self.total.max(self.done));
-        (self.progress)(Progress { partition: &self.partition, bytes_done, bytes_total });
+        (self.progress)(VerifyProgress { partition: &self.partition, bytes_done, bytes_total });
     }
 }

@@ -4,7 +4,7 @@
 //! ```text
 //! header: magic "barnabas-journal" | version u32 | state u32 (0 closed, 1 open) | generation u64
 //!         | bytes from u64 | crc32c u32
-//! frame:  magic u32 | crc32c u32 of what follows | bytes u32 | entries u32 | generation u64
+//! frame:  magic u32 | crc32c u32 of the rest | bytes u32 | entries u32 | generation u64
 //!         | sequence u64 | tail u64 | entries
 //! entry:  kind u8 | topic bytes u8 | 0 u16 | partition i32 | topic id 16 | leader epoch i32
 //!         | bytes u32 | segment base i64 | position u64 | base offset i64 | end offset i64
@@ -31,7 +31,7 @@ const FRAME_MAGIC: u32 = 0x424a_f001;
 
 /// The first block of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Header {
+pub(super) struct JournalHeader {
     /// `false` after a clean shutdown, when no frame is live.
     pub(super) is_open: bool,
     pub(super) generation: u64,
@@ -41,14 +41,14 @@ pub(super) struct Header {
 
 /// An error decoding the journal header.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum BadHeader {
+pub(super) enum JournalHeaderError {
     /// The file was never written, or its first write was interrupted.
     Blank,
-    Damaged,
-    Newer(u32),
+    Corrupt,
+    UnsupportedVersion(u32),
 }
 
-impl Header {
+impl JournalHeader {
     pub(super) fn encode(self) -> Vec<u8> {
         let mut block = Vec::with_capacity(BLOCK_BYTES as usize);
         block.extend_from_slice(HEADER_MAGIC);
@@ -62,26 +62,27 @@ impl Header {
         block
     }
 
-    pub(super) fn decode(block: &[u8]) -> Result<Self, BadHeader> {
+    pub(super) fn decode(block: &[u8]) -> Result<Self, JournalHeaderError> {
         if block.iter().all(|byte| *byte == 0) {
-            return Err(BadHeader::Blank);
+            return Err(JournalHeaderError::Blank);
         }
-        let fields = block.get(..HEADER_BYTES - 4).ok_or(BadHeader::Damaged)?;
+        let fields = block.get(..HEADER_BYTES - 4).ok_or(JournalHeaderError::Corrupt)?;
         let mut reader = Reader(block);
-        let magic = reader.take(HEADER_MAGIC.len()).ok_or(BadHeader::Damaged)?;
-        let version = reader.u32().ok_or(BadHeader::Damaged)?;
+        let magic = reader.take(HEADER_MAGIC.len()).ok_or(JournalHeaderError::Corrupt)?;
+        let version = reader.u32().ok_or(JournalHeaderError::Corrupt)?;
         if magic != HEADER_MAGIC {
-            return Err(BadHeader::Damaged);
+            return Err(JournalHeaderError::Corrupt);
         }
         if version > VERSION {
-            return Err(BadHeader::Newer(version));
+            return Err(JournalHeaderError::UnsupportedVersion(version));
         }
         let read = |reader: &mut Reader<'_>| {
             Some((reader.u32()?, reader.u64()?, reader.u64()?, reader.u32()?))
         };
-        let (state, generation, bytes_from, crc) = read(&mut reader).ok_or(BadHeader::Damaged)?;
+        let (state, generation, bytes_from, crc) =
+            read(&mut reader).ok_or(JournalHeaderError::Corrupt)?;
         if crc != crc32c(fields) || state > 1 || version != VERSION {
-            return Err(BadHeader::Damaged);
+            return Err(JournalHeaderError::Corrupt);
         }
         Ok(Self { is_open: state == 1, generation, bytes_from })
     }
@@ -119,7 +120,7 @@ impl FrameHead {
     }
 
     /// Returns whether `frame` has the length and checksum in this header.
-    pub(super) fn is_whole(&self, frame: &[u8]) -> bool {
+    pub(super) fn is_intact(&self, frame: &[u8]) -> bool {
         frame.len() == self.bytes && frame.get(8..).is_some_and(|rest| crc32c(rest) == self.crc)
     }
 }
@@ -140,12 +141,12 @@ pub(super) fn finish_frame(
     for number in [generation, sequence, tail] {
         head.extend_from_slice(&number.to_be_bytes());
     }
-    if let Some(place) = frame.get_mut(..FRAME_HEAD_BYTES) {
-        place.copy_from_slice(&head);
+    if let Some(field) = frame.get_mut(..FRAME_HEAD_BYTES) {
+        field.copy_from_slice(&head);
     }
     let crc = frame.get(8..).map_or(0, crc32c);
-    if let Some(place) = frame.get_mut(4..8) {
-        place.copy_from_slice(&crc.to_be_bytes());
+    if let Some(field) = frame.get_mut(4..8) {
+        field.copy_from_slice(&crc.to_be_bytes());
     }
     frame.resize(in_blocks(frame.len()) as usize, 0);
 }
@@ -158,20 +159,20 @@ pub(super) fn in_blocks(bytes: usize) -> u64 {
 /// The type of a frame entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(super) enum Kind {
+pub(super) enum EntryKind {
     /// Bytes of a segment.
     Bytes = 1,
     /// Records a durable end offset, without any bytes.
-    Note = 2,
+    DurableEnd = 2,
     /// Invalidates the partition's earlier entries for segments below the segment base, which may be truncated or
     /// replaced. The end offset is the new durable end offset.
-    Forget = 3,
+    Invalidate = 3,
 }
 
 /// The header of a frame entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EntryHead<'a> {
-    pub(super) kind: Kind,
+    pub(super) kind: EntryKind,
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) topic_id: Uuid,
@@ -255,9 +256,9 @@ impl<'a> Reader<'a> {
     fn entry(&mut self) -> Option<Entry<'a>> {
         let [kind, topic_bytes, _, _] = self.array()?;
         let kind = match kind {
-            1 => Kind::Bytes,
-            2 => Kind::Note,
-            3 => Kind::Forget,
+            1 => EntryKind::Bytes,
+            2 => EntryKind::DurableEnd,
+            3 => EntryKind::Invalidate,
             _ => return None,
         };
         let partition = self.i32()?;
@@ -287,7 +288,7 @@ impl<'a> Reader<'a> {
 mod tests {
     use super::*;
 
-    fn entry(kind: Kind, topic: &str) -> EntryHead<'_> {
+    fn entry(kind: EntryKind, topic: &str) -> EntryHead<'_> {
         EntryHead {
             kind,
             topic,
@@ -303,24 +304,24 @@ mod tests {
 
     fn frame() -> Vec<u8> {
         let mut frame = vec![0; FRAME_HEAD_BYTES];
-        entry(Kind::Bytes, "orders").encode(5, &mut frame);
+        entry(EntryKind::Bytes, "orders").encode(5, &mut frame);
         frame.extend_from_slice(b"bytes");
-        entry(Kind::Note, "o").encode(0, &mut frame);
+        entry(EntryKind::DurableEnd, "o").encode(0, &mut frame);
         finish_frame(&mut frame, 2, 99, 12, 10);
         frame
     }
 
     #[test]
-    fn a_frame_is_read_as_it_was_written() {
+    fn frame_round_trips() {
         let frame = frame();
         assert_eq!(frame.len() as u64, BLOCK_BYTES);
         let head = FrameHead::decode(&frame).unwrap();
         assert_eq!((head.entries, head.generation, head.sequence, head.tail), (2, 99, 12, 10));
         let frame = &frame[..head.bytes];
-        assert!(head.is_whole(frame));
+        assert!(head.is_intact(frame));
         let entries = entries(&head, frame).unwrap();
-        assert_eq!(entries[0], (entry(Kind::Bytes, "orders"), &b"bytes"[..]));
-        assert_eq!(entries[1], (entry(Kind::Note, "o"), &b""[..]));
+        assert_eq!(entries[0], (entry(EntryKind::Bytes, "orders"), &b"bytes"[..]));
+        assert_eq!(entries[1], (entry(EntryKind::DurableEnd, "o"), &b""[..]));
         let size = entries.iter().map(|(head, bytes)| head.size(bytes.len())).sum::<usize>();
         assert_eq!(size + FRAME_HEAD_BYTES, frame.len());
     }
@@ -333,35 +334,35 @@ mod tests {
             let mut frame = good.clone();
             frame[bit / 8] ^= 1 << (bit % 8);
             let is_good = FrameHead::decode(&frame)
-                .is_some_and(|head| frame.get(..head.bytes).is_some_and(|f| head.is_whole(f)));
+                .is_some_and(|head| frame.get(..head.bytes).is_some_and(|f| head.is_intact(f)));
             assert!(!is_good, "bit {bit}");
         }
     }
 
     #[test]
-    fn entries_that_make_no_sense_are_an_error() {
-        for damage in [(40, 9), (41, 255), (71, 255)] {
+    fn rejects_malformed_entries() {
+        for corruption in [(40, 9), (41, 255), (71, 255)] {
             let mut frame = frame();
             let head = FrameHead::decode(&frame).unwrap();
-            frame[damage.0] = damage.1;
-            assert!(entries(&head, &frame[..head.bytes]).is_err(), "{damage:?}");
+            frame[corruption.0] = corruption.1;
+            assert!(entries(&head, &frame[..head.bytes]).is_err(), "{corruption:?}");
         }
     }
 
     #[test]
-    fn a_header_is_old_new_blank_or_damaged() {
-        let header = Header { is_open: true, generation: 5, bytes_from: 7 };
+    fn decodes_valid_blank_corrupt_and_newer_headers() {
+        let header = JournalHeader { is_open: true, generation: 5, bytes_from: 7 };
         let block = header.encode();
-        assert_eq!(Header::decode(&block), Ok(header));
-        assert_eq!(Header::decode(&[0; 4096]), Err(BadHeader::Blank));
-        assert_eq!(Header::decode(&[]), Err(BadHeader::Blank));
+        assert_eq!(JournalHeader::decode(&block), Ok(header));
+        assert_eq!(JournalHeader::decode(&[0; 4096]), Err(JournalHeaderError::Blank));
+        assert_eq!(JournalHeader::decode(&[]), Err(JournalHeaderError::Blank));
         for bit in 0..HEADER_BYTES * 8 {
             let mut block = block.clone();
             block[bit / 8] ^= 1 << (bit % 8);
-            assert!(Header::decode(&block).is_err(), "bit {bit}");
+            assert!(JournalHeader::decode(&block).is_err(), "bit {bit}");
         }
         let mut newer = block;
         newer[19] = 2;
-        assert_eq!(Header::decode(&newer), Err(BadHeader::Newer(2)));
+        assert_eq!(JournalHeader::decode(&newer), Err(JournalHeaderError::UnsupportedVersion(2)));
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use protocol_codec::Uuid;
 
-use super::ring::{Place, Ring};
+use super::ring::{FrameAllocation, FrameRing};
 
 /// Identifies a partition by topic ID, which distinguishes recreated topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -20,7 +20,7 @@ pub struct PartitionKey {
 }
 
 #[derive(Debug)]
-struct Known {
+struct PartitionEntry {
     topic: Arc<str>,
     durable_end: i64,
     /// The newest frame with any entry for the partition, or 0.
@@ -33,7 +33,7 @@ struct Known {
 
 /// A partition's durable end offset, as recorded in a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Note {
+pub(super) struct DurableEndNote {
     pub(super) key: PartitionKey,
     pub(super) topic: Arc<str>,
     pub(super) durable_end: i64,
@@ -41,30 +41,30 @@ pub(super) struct Note {
 
 /// The sequence number, tail and durable end offsets for the next frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Draft {
+pub(super) struct FrameDraft {
     pub(super) sequence: u64,
     pub(super) tail: u64,
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Vec<DurableEndNote>,
 }
 
 /// Maximum number of durable end offsets in one frame, which bounds its size.
 const NOTES_MAX: usize = 1024;
 
 #[derive(Debug)]
-pub(super) struct Ledger {
+pub(super) struct DirtyTable {
     next_sequence: u64,
     /// The tail in the newest durable frame.
     recorded_tail: u64,
-    partitions: HashMap<PartitionKey, Known>,
+    partitions: HashMap<PartitionKey, PartitionEntry>,
     needs: BTreeSet<(u64, PartitionKey)>,
     mentions: BTreeSet<(u64, PartitionKey)>,
     /// Partitions whose current durable end offset is not in any frame yet.
     unwritten: BTreeSet<PartitionKey>,
-    pub(super) ring: Ring,
+    pub(super) ring: FrameRing,
 }
 
-impl Ledger {
-    pub(super) fn new(ring: Ring) -> Self {
+impl DirtyTable {
+    pub(super) fn new(ring: FrameRing) -> Self {
         Self {
             next_sequence: 1,
             recorded_tail: 1,
@@ -78,14 +78,19 @@ impl Ledger {
 
     /// Creates the table after a replay. No partition is dirty; `ends` has each durable end offset and the frame that
     /// holds it.
-    pub(super) fn replayed(ring: Ring, tail: u64, next: u64, ends: &[(u64, Note)]) -> Self {
-        let mut ledger = Self::new(ring);
-        (ledger.recorded_tail, ledger.next_sequence) = (tail, next);
+    pub(super) fn replayed(
+        ring: FrameRing,
+        tail: u64,
+        next: u64,
+        ends: &[(u64, DurableEndNote)],
+    ) -> Self {
+        let mut table = Self::new(ring);
+        (table.recorded_tail, table.next_sequence) = (tail, next);
         for (sequence, note) in ends {
-            ledger.known(note.key, &note.topic).durable_end = note.durable_end;
-            ledger.mention(note.key, *sequence);
+            table.entry(note.key, &note.topic).durable_end = note.durable_end;
+            table.mention(note.key, *sequence);
         }
-        ledger
+        table
     }
 
     /// Returns the sequence number of the newest durable frame.
@@ -108,7 +113,7 @@ impl Ledger {
     }
 
     /// Returns the bookkeeping that the next frame must carry in addition to its own entries.
-    pub(super) fn draft(&self) -> Draft {
+    pub(super) fn draft(&self) -> FrameDraft {
         let wanted = self.tail();
         let mut keys: Vec<PartitionKey> = self.unwritten.iter().take(NOTES_MAX).copied().collect();
         let mut tail = wanted;
@@ -127,17 +132,26 @@ impl Ledger {
             keys.push(*key);
         }
         let note = |key: PartitionKey| {
-            let known = self.partitions.get(&key)?;
-            Some(Note { key, topic: Arc::clone(&known.topic), durable_end: known.durable_end })
+            let entry = self.partitions.get(&key)?;
+            Some(DurableEndNote {
+                key,
+                topic: Arc::clone(&entry.topic),
+                durable_end: entry.durable_end,
+            })
         };
         let notes = keys.into_iter().filter_map(note).collect();
-        Draft { sequence: self.next_sequence, tail, notes }
+        FrameDraft { sequence: self.next_sequence, tail, notes }
     }
 
     /// Records that the frame of `draft` is durable.
-    pub(super) fn wrote(&mut self, draft: &Draft, place: Place, bytes: u64) {
+    pub(super) fn on_frame_written(
+        &mut self,
+        draft: &FrameDraft,
+        slot: FrameAllocation,
+        bytes: u64,
+    ) {
         assert_eq!(draft.sequence, self.next_sequence, "one frame is written at a time");
-        self.ring.push(draft.sequence, place, bytes);
+        self.ring.push(draft.sequence, slot, bytes);
         self.next_sequence += 1;
         for note in &draft.notes {
             self.mention(note.key, draft.sequence);
@@ -148,57 +162,62 @@ impl Ledger {
     }
 
     /// Records that frame `sequence` holds bytes of this partition up to `durable_end`.
-    pub(super) fn owes(
+    pub(super) fn mark_dirty(
         &mut self,
         key: PartitionKey,
         topic: &Arc<str>,
         durable_end: i64,
         sequence: u64,
     ) {
-        let known = self.known(key, topic);
-        (known.durable_end, known.held) = (durable_end, sequence);
-        if known.needed.is_none() {
-            known.needed = Some(sequence);
+        let entry = self.entry(key, topic);
+        (entry.durable_end, entry.held) = (durable_end, sequence);
+        if entry.needed.is_none() {
+            entry.needed = Some(sequence);
             self.needs.insert((sequence, key));
         }
         self.mention(key, sequence);
     }
 
     /// Records that the partition's segments durably contain its bytes of all frames up to `sequence`.
-    pub(super) fn settled(&mut self, key: PartitionKey, sequence: u64) {
-        let Some(known) = self.partitions.get_mut(&key) else { return };
-        let Some(needed) = known.needed.filter(|needed| *needed <= sequence) else { return };
+    pub(super) fn mark_flushed(&mut self, key: PartitionKey, sequence: u64) {
+        let Some(entry) = self.partitions.get_mut(&key) else { return };
+        let Some(needed) = entry.needed.filter(|needed| *needed <= sequence) else { return };
         self.needs.remove(&(needed, key));
-        known.needed = (known.held > sequence).then_some(sequence + 1);
-        if let Some(needed) = known.needed {
+        entry.needed = (entry.held > sequence).then_some(sequence + 1);
+        if let Some(needed) = entry.needed {
             self.needs.insert((needed, key));
         }
     }
 
     /// Records that the partition's segments are durable up to `durable_end`.
-    pub(super) fn note(&mut self, key: PartitionKey, topic: &Arc<str>, durable_end: i64) {
-        let known = self.known(key, topic);
-        if known.mentioned == 0 || known.durable_end != durable_end {
-            known.durable_end = durable_end;
+    pub(super) fn note_durable_end(
+        &mut self,
+        key: PartitionKey,
+        topic: &Arc<str>,
+        durable_end: i64,
+    ) {
+        let entry = self.entry(key, topic);
+        if entry.mentioned == 0 || entry.durable_end != durable_end {
+            entry.durable_end = durable_end;
             self.unwritten.insert(key);
         }
     }
 
     /// Records that frame `sequence` invalidates earlier bytes of the partition. If it `covers_all` segments, the
     /// partition becomes clean.
-    pub(super) fn forgot(
+    pub(super) fn mark_invalidated(
         &mut self,
         key: PartitionKey,
         durable_end: i64,
-        settles: bool,
+        covers_all: bool,
         sequence: u64,
     ) {
-        let Some(known) = self.partitions.get_mut(&key) else { return };
-        known.durable_end = durable_end;
-        if settles {
+        let Some(entry) = self.partitions.get_mut(&key) else { return };
+        entry.durable_end = durable_end;
+        if covers_all {
             // Older frames may still hold its bytes, but replay reads this frame after them.
-            known.held = 0;
-            if let Some(needed) = known.needed.take() {
+            entry.held = 0;
+            if let Some(needed) = entry.needed.take() {
                 self.needs.remove(&(needed, key));
             }
         }
@@ -207,22 +226,22 @@ impl Ledger {
 
     /// Removes a deleted partition.
     pub(super) fn remove(&mut self, key: PartitionKey) {
-        let Some(known) = self.partitions.remove(&key) else { return };
+        let Some(entry) = self.partitions.remove(&key) else { return };
         self.unwritten.remove(&key);
-        self.mentions.remove(&(known.mentioned, key));
-        if let Some(needed) = known.needed {
+        self.mentions.remove(&(entry.mentioned, key));
+        if let Some(needed) = entry.needed {
             self.needs.remove(&(needed, key));
         }
     }
 
     /// Returns the durable end offset to record if an invalidation is needed: a replay would apply bytes of the
     /// partition, or consider it durable beyond `end`.
-    pub(super) fn must_forget(&self, key: PartitionKey, end: Option<i64>) -> Option<i64> {
-        let known = self.partitions.get(&key)?;
-        let end = end.unwrap_or(known.durable_end);
-        let is_held = known.held >= self.recorded_tail;
+    pub(super) fn needs_invalidation(&self, key: PartitionKey, end: Option<i64>) -> Option<i64> {
+        let entry = self.partitions.get(&key)?;
+        let end = end.unwrap_or(entry.durable_end);
+        let is_held = entry.held >= self.recorded_tail;
         // An unwritten durable end offset counts too, because the next frame would record it.
-        (is_held || known.durable_end > end).then_some(end)
+        (is_held || entry.durable_end > end).then_some(end)
     }
 
     /// Drops all frames, which requires that no partition is dirty. The next frames repeat the durable end offsets.
@@ -231,23 +250,23 @@ impl Ledger {
         self.ring.clear();
         self.recorded_tail = self.next_sequence;
         self.mentions.clear();
-        for (key, known) in &mut self.partitions {
-            (known.mentioned, known.held) = (0, 0);
+        for (key, entry) in &mut self.partitions {
+            (entry.mentioned, entry.held) = (0, 0);
             self.unwritten.insert(*key);
         }
     }
 
-    pub(super) fn is_in_debt(&self, key: PartitionKey) -> bool {
-        self.partitions.get(&key).is_some_and(|known| known.needed.is_some())
+    pub(super) fn is_dirty(&self, key: PartitionKey) -> bool {
+        self.partitions.get(&key).is_some_and(|entry| entry.needed.is_some())
     }
 
     /// Returns the dirty partitions, oldest first.
-    pub(super) fn debtors(&self) -> Vec<PartitionKey> {
+    pub(super) fn dirty_partitions(&self) -> Vec<PartitionKey> {
         self.needs.iter().map(|(_, key)| *key).collect()
     }
 
-    fn known(&mut self, key: PartitionKey, topic: &Arc<str>) -> &mut Known {
-        self.partitions.entry(key).or_insert_with(|| Known {
+    fn entry(&mut self, key: PartitionKey, topic: &Arc<str>) -> &mut PartitionEntry {
+        self.partitions.entry(key).or_insert_with(|| PartitionEntry {
             topic: Arc::clone(topic),
             durable_end: 0,
             mentioned: 0,
@@ -257,9 +276,9 @@ impl Ledger {
     }
 
     fn mention(&mut self, key: PartitionKey, sequence: u64) {
-        let Some(known) = self.partitions.get_mut(&key) else { return };
-        self.mentions.remove(&(known.mentioned, key));
-        known.mentioned = sequence;
+        let Some(entry) = self.partitions.get_mut(&key) else { return };
+        self.mentions.remove(&(entry.mentioned, key));
+        entry.mentioned = sequence;
         self.mentions.insert((sequence, key));
         self.unwritten.remove(&key);
     }

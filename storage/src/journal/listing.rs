@@ -5,13 +5,13 @@ use std::path::Path;
 use protocol_codec::Uuid;
 
 use super::JournalError;
-use super::format::{self, Kind};
-use super::replay::{self, Replay};
+use super::format::{self, EntryKind};
+use super::replay::{self, JournalReader};
 use crate::fs::Fs;
 
 /// An item of a journal listing. Items are reported in write order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Listed<'a> {
+pub enum JournalItem<'a> {
     Header {
         /// `false` after a clean shutdown, when no frame is live.
         is_open: bool,
@@ -26,7 +26,7 @@ pub enum Listed<'a> {
         tail: u64,
         bytes: usize,
         /// The frame is live: a replay would use it.
-        counts: bool,
+        is_live: bool,
     },
     /// An entry of the preceding frame.
     Entry {
@@ -51,33 +51,33 @@ pub enum Listed<'a> {
 pub fn list<E: From<JournalError>>(
     fs: &dyn Fs,
     path: &Path,
-    visit: &mut dyn FnMut(Listed<'_>) -> Result<(), E>,
+    visit: &mut dyn FnMut(JournalItem<'_>) -> Result<(), E>,
 ) -> Result<bool, E> {
     let Some(header) = replay::read_header(fs, path)? else { return Ok(false) };
-    let format::Header { is_open, generation, bytes_from } = header;
-    visit(Listed::Header { is_open, generation, bytes_from })?;
+    let format::JournalHeader { is_open, generation, bytes_from } = header;
+    visit(JournalItem::Header { is_open, generation, bytes_from })?;
     let dir = path.parent().unwrap_or(path);
-    let replay = Replay::open(fs, dir, path)?;
+    let replay = JournalReader::open(fs, dir, path)?;
     let frames = replay.scan(generation)?;
     let tail = frames.values().next_back().map_or(0, |newest| newest.head.tail);
     let mut frame = Vec::new();
     for found in frames.values() {
         let head = found.head;
-        visit(Listed::Frame {
+        visit(JournalItem::Frame {
             position: found.position,
             sequence: head.sequence,
             tail: head.tail,
             bytes: head.bytes,
-            counts: is_open && head.sequence >= tail,
+            is_live: is_open && head.sequence >= tail,
         })?;
         replay.read(found, &mut frame)?;
-        let entries = format::entries(&head, &frame).map_err(|_| replay.damaged(found.position))?;
+        let entries = format::entries(&head, &frame).map_err(|_| replay.corrupt(found.position))?;
         for (entry, bytes) in entries {
-            visit(Listed::Entry {
+            visit(JournalItem::Entry {
                 kind: match entry.kind {
-                    Kind::Bytes => "bytes",
-                    Kind::Note => "note",
-                    Kind::Forget => "forget",
+                    EntryKind::Bytes => "bytes",
+                    EntryKind::DurableEnd => "note",
+                    EntryKind::Invalidate => "forget",
                 },
                 topic: entry.topic,
                 partition: entry.partition,
@@ -93,7 +93,7 @@ pub fn list<E: From<JournalError>>(
     }
     if is_open {
         // Fails if a live frame is missing.
-        replay.find(generation)?;
+        replay.live_frames(generation)?;
     }
     Ok(true)
 }

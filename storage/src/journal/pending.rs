@@ -10,8 +10,8 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::format::Header;
-use super::replay::{self, Piece, Replay};
+use super::format::JournalHeader;
+use super::replay::{self, JournalReader, JournaledRange};
 use super::{JOURNAL_FILE, JournalError};
 use crate::TopicPartition;
 use crate::files::clean_shutdown;
@@ -19,7 +19,7 @@ use crate::fs::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode, read_at_most,
 
 /// A view of a log directory after journal replay.
 #[derive(Debug)]
-pub struct Pending {
+pub struct ReplayView {
     /// The files, overlaid with the journal's bytes.
     pub fs: Arc<dyn Fs>,
     /// The durable end offsets recorded in the journal.
@@ -27,13 +27,13 @@ pub struct Pending {
     /// The segments that the replay would modify.
     pub(crate) lacking: Vec<PathBuf>,
     /// The concrete type behind `fs`, if there is a journal to replay.
-    restored: Option<Arc<Restored>>,
+    restored: Option<Arc<ReplayedFs>>,
 }
 
-impl Pending {
+impl ReplayView {
     /// Returns a view of the unmodified files. This is also correct for a running broker, whose segments contain
     /// everything in the journal.
-    pub fn nothing(fs: &Arc<dyn Fs>) -> Self {
+    pub fn unchanged(fs: &Arc<dyn Fs>) -> Self {
         let fs = Arc::clone(fs);
         Self { fs, durable_ends: HashMap::new(), lacking: Vec::new(), restored: None }
     }
@@ -42,7 +42,7 @@ impl Pending {
     ///
     /// # Errors
     /// Fails if the segment cannot be opened.
-    pub fn segment(&self, path: &Path) -> io::Result<Option<RestoredFile>> {
+    pub fn segment(&self, path: &Path) -> io::Result<Option<ReplayedFile>> {
         self.restored.as_ref().map_or(Ok(None), |restored| restored.segment(path))
     }
 
@@ -50,15 +50,15 @@ impl Pending {
     ///
     /// # Errors
     /// Fails if the journal is unreadable or corrupt.
-    pub fn look(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, JournalError> {
+    pub fn open(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Self, JournalError> {
         let path = dir.join(JOURNAL_FILE);
         let failed = |source| JournalError::Io { path: path.clone(), source };
         if clean_shutdown::read(&**fs, dir).map_err(failed)?.is_some() {
-            return Ok(Self::nothing(fs));
+            return Ok(Self::unchanged(fs));
         }
         match replay::read_header(&**fs, &path)? {
             Some(header) if header.is_open => Self::read(fs, dir, &path, header),
-            _ => Ok(Self::nothing(fs)),
+            _ => Ok(Self::unchanged(fs)),
         }
     }
 
@@ -66,15 +66,15 @@ impl Pending {
         fs: &Arc<dyn Fs>,
         dir: &Path,
         path: &Path,
-        header: Header,
+        header: JournalHeader,
     ) -> Result<Self, JournalError> {
-        let replay = Replay::open(&**fs, dir, path)?;
-        let frames = replay.find(header.generation)?;
-        let (segments, ends) = replay.lacking(&frames, header.bytes_from)?;
+        let replay = JournalReader::open(&**fs, dir, path)?;
+        let frames = replay.live_frames(header.generation)?;
+        let (segments, ends) = replay.ranges_to_replay(&frames, header.bytes_from)?;
         let durable_ends = ends.into_iter().map(|(_, note)| {
             (TopicPartition::new(note.topic, note.key.partition), note.durable_end)
         });
-        let restored = Restored {
+        let restored = ReplayedFs {
             inner: Arc::clone(fs),
             journal: Arc::clone(replay.file()),
             segments: segments.into_iter().map(|(path, pieces)| (path, pieces.into())).collect(),
@@ -96,13 +96,13 @@ impl Pending {
 
 /// A file system overlaid with the journal's bytes.
 #[derive(Debug)]
-struct Restored {
+struct ReplayedFs {
     inner: Arc<dyn Fs>,
     journal: Arc<dyn File>,
-    segments: HashMap<PathBuf, Arc<[Piece]>>,
+    segments: HashMap<PathBuf, Arc<[JournaledRange]>>,
 }
 
-impl Restored {
+impl ReplayedFs {
     /// Returns whether the segment exists and the replay would modify it.
     fn lacks(&self, segment: &Path) -> io::Result<bool> {
         match self.segment(segment) {
@@ -113,31 +113,31 @@ impl Restored {
         }
     }
 
-    fn segment(&self, path: &Path) -> io::Result<Option<RestoredFile>> {
+    fn segment(&self, path: &Path) -> io::Result<Option<ReplayedFile>> {
         let Some(pieces) = self.segments.get(path) else { return Ok(None) };
         let inner = self.inner.open(path, OpenMode::Read)?;
         let (journal, pieces) = (Arc::clone(&self.journal), Arc::clone(pieces));
-        Ok(Some(RestoredFile { inner, journal, pieces }))
+        Ok(Some(ReplayedFile { inner, journal, pieces }))
     }
 
-    fn pieces(&self, path: &Path) -> &[Piece] {
+    fn pieces(&self, path: &Path) -> &[JournaledRange] {
         self.segments.get(path).map(|pieces| &**pieces).unwrap_or_default()
     }
 }
 
 /// Returns the largest end position of the ranges.
-fn end_of(pieces: &[Piece]) -> u64 {
-    pieces.iter().map(Piece::end).max().unwrap_or(0)
+fn end_of(pieces: &[JournaledRange]) -> u64 {
+    pieces.iter().map(JournaledRange::end).max().unwrap_or(0)
 }
 
-fn refused<T>() -> io::Result<T> {
+fn read_only<T>() -> io::Result<T> {
     Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
-impl Fs for Restored {
+impl Fs for ReplayedFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         if mode != OpenMode::Read {
-            return refused();
+            return read_only();
         }
         match self.segment(path)? {
             Some(file) => Ok(Arc::new(file)),
@@ -146,19 +146,19 @@ impl Fs for Restored {
     }
 
     fn create_dir_all(&self, _path: &Path) -> io::Result<()> {
-        refused()
+        read_only()
     }
 
     fn rename(&self, _from: &Path, _to: &Path) -> io::Result<()> {
-        refused()
+        read_only()
     }
 
     fn remove_file(&self, _path: &Path) -> io::Result<()> {
-        refused()
+        read_only()
     }
 
     fn remove_dir_all(&self, _path: &Path) -> io::Result<()> {
-        refused()
+        read_only()
     }
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -175,7 +175,7 @@ impl Fs for Restored {
     }
 
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {
-        refused()
+        read_only()
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
@@ -185,26 +185,26 @@ impl Fs for Restored {
 
 /// A segment as it will be after the replay.
 #[derive(Debug)]
-pub struct RestoredFile {
+pub struct ReplayedFile {
     inner: Arc<dyn File>,
     journal: Arc<dyn File>,
-    pieces: Arc<[Piece]>,
+    pieces: Arc<[JournaledRange]>,
 }
 
-impl RestoredFile {
+impl ReplayedFile {
     /// Returns whether the replay would modify this byte range of the segment.
     ///
     /// # Errors
     /// Fails if the segment or the journal cannot be read.
     pub fn lacks(&self, bytes: Range<u64>) -> io::Result<bool> {
-        let (mut wanted, mut there) = (Vec::new(), Vec::new());
+        let (mut wanted, mut actual) = (Vec::new(), Vec::new());
         for piece in self.pieces.iter() {
             let Some((from, size)) = piece.within(&bytes) else { continue };
             wanted.resize(size, 0);
-            there.resize(size, 0);
+            actual.resize(size, 0);
             read_exact_at(&*self.journal, &mut wanted, piece.at + (from - piece.position))?;
-            let read = read_at_most(&*self.inner, &mut there, from)?;
-            if read < size || wanted != there {
+            let read = read_at_most(&*self.inner, &mut actual, from)?;
+            if read < size || wanted != actual {
                 return Ok(true);
             }
         }
@@ -212,7 +212,7 @@ impl RestoredFile {
     }
 }
 
-impl Piece {
+impl JournaledRange {
     fn end(&self) -> u64 {
         self.position + self.bytes as u64
     }
@@ -224,9 +224,9 @@ impl Piece {
     }
 }
 
-impl File for RestoredFile {
+impl File for ReplayedFile {
     fn write_at(&self, _parts: &[IoSlice<'_>], _position: u64) -> io::Result<usize> {
-        refused()
+        read_only()
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
@@ -247,11 +247,11 @@ impl File for RestoredFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        refused()
+        read_only()
     }
 
     fn set_len(&self, _len: u64) -> io::Result<()> {
-        refused()
+        read_only()
     }
 
     fn len(&self) -> io::Result<u64> {

@@ -18,67 +18,68 @@ use parking_lot::Mutex;
 
 use super::JournalError;
 use super::format::{
-    self, BLOCK_BYTES, BadHeader, Entry, FRAME_HEAD_BYTES, FrameHead, Header, Kind, in_blocks,
+    self, BLOCK_BYTES, Entry, EntryKind, FRAME_HEAD_BYTES, FrameHead, JournalHeader,
+    JournalHeaderError, in_blocks,
 };
-use super::ledger::{Note, PartitionKey};
-use super::ring::Placed;
+use super::ledger::{DurableEndNote, PartitionKey};
+use super::ring::FrameLocation;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::{File, Fs, OpenMode, read_at_most, read_exact_at, write_all_at};
 use crate::topic_partition::{TopicPartition, is_legal_topic_name};
 
 /// From this many segments on, one `syncfs` replaces the individual fsyncs.
-const SYNC_TOGETHER_SEGMENTS_MIN: usize = 32;
+const SYNC_ALL_SEGMENTS_MIN: usize = 32;
 /// Number of segments that justifies another replay thread.
-const SEGMENTS_A_THREAD: usize = 16;
+const SEGMENTS_PER_THREAD: usize = 16;
 const THREADS_MAX: usize = 8;
 
 /// The result of a replay.
 #[derive(Debug, Default)]
-pub(super) struct Replayed {
+pub(super) struct ReplayResult {
     /// The latest durable end offset of each existing partition, with its frame's sequence number.
-    pub(super) ends: Vec<(u64, Note)>,
+    pub(super) ends: Vec<(u64, DurableEndNote)>,
     /// The live frames.
-    pub(super) frames: Vec<Placed>,
+    pub(super) frames: Vec<FrameLocation>,
     /// The sequence number after the newest frame.
     pub(super) next_sequence: u64,
     pub(super) segments: usize,
     pub(super) bytes_written: u64,
 }
 
-impl Replayed {
+impl ReplayResult {
     pub(super) fn durable_ends(&self) -> HashMap<PartitionKey, i64> {
         self.ends.iter().map(|(_, end)| (end.key, end.durable_end)).collect()
     }
 }
 
 /// A frame's header and its position in the file.
-pub(super) struct Found {
+pub(super) struct ScannedFrame {
     pub(super) position: u64,
     pub(super) head: FrameHead,
 }
 
 /// A range of `bytes` bytes at `position` in a segment, stored at `at` in the journal.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Piece {
+pub(super) struct JournaledRange {
     pub(super) at: u64,
     pub(super) position: u64,
     pub(super) bytes: usize,
 }
 
 /// A segment's path and the ranges that it may lack.
-pub(super) type Lacking = (PathBuf, Vec<Piece>);
+pub(super) type SegmentRanges = (PathBuf, Vec<JournaledRange>);
 
 /// The latest durable end offset of each existing partition, with its frame's sequence number.
-pub(super) type LastEnds = Vec<(u64, Note)>;
+pub(super) type DurableEnds = Vec<(u64, DurableEndNote)>;
 
 /// The latest durable end offset of each partition, with its frame's sequence number.
-type Ends = BTreeMap<PartitionKey, (u64, Note)>;
+type DurableEndMap = BTreeMap<PartitionKey, (u64, DurableEndNote)>;
 
 /// The journaled ranges of each segment, in write order.
-type Segments = BTreeMap<(PartitionKey, i64), Vec<Piece>>;
+type SegmentRangeMap = BTreeMap<(PartitionKey, i64), Vec<JournaledRange>>;
 
-pub(super) struct Replay<'a> {
+pub(super) struct JournalReader<'a> {
     fs: &'a dyn Fs,
     dir: &'a Path,
     path: &'a Path,
@@ -86,7 +87,7 @@ pub(super) struct Replay<'a> {
 }
 
 /// Reads the header. Returns `None` if there is no journal or its first write was interrupted.
-pub(super) fn read_header(fs: &dyn Fs, path: &Path) -> Result<Option<Header>, JournalError> {
+pub(super) fn read_header(fs: &dyn Fs, path: &Path) -> Result<Option<JournalHeader>, JournalError> {
     let failed = |source| JournalError::Io { path: path.to_owned(), source };
     let file = match fs.open(path, OpenMode::Read) {
         Ok(file) => file,
@@ -96,14 +97,14 @@ pub(super) fn read_header(fs: &dyn Fs, path: &Path) -> Result<Option<Header>, Jo
     let mut block = vec![0; BLOCK_BYTES as usize];
     let read = read_at_most(&*file, &mut block, 0).map_err(failed)?;
     block.truncate(read);
-    match Header::decode(&block) {
+    match JournalHeader::decode(&block) {
         Ok(header) => Ok(Some(header)),
-        Err(BadHeader::Blank) => Ok(None),
-        Err(BadHeader::Damaged) => {
-            Err(JournalError::Damaged { path: path.to_owned(), position: 0 })
+        Err(JournalHeaderError::Blank) => Ok(None),
+        Err(JournalHeaderError::Corrupt) => {
+            Err(JournalError::Corrupt { path: path.to_owned(), position: 0 })
         }
-        Err(BadHeader::Newer(version)) => {
-            Err(JournalError::Newer { path: path.to_owned(), version })
+        Err(JournalHeaderError::UnsupportedVersion(version)) => {
+            Err(JournalError::UnsupportedVersion { path: path.to_owned(), version })
         }
     }
 }
@@ -119,22 +120,22 @@ pub(super) fn replay(
     fs: &dyn Fs,
     dir: &Path,
     path: &Path,
-    header: Header,
-) -> Result<Replayed, JournalError> {
-    let replay = Replay::open(fs, dir, path)?;
-    let frames = replay.find(header.generation)?;
-    let (segments, ends) = replay.lacking(&frames, header.bytes_from)?;
+    header: JournalHeader,
+) -> Result<ReplayResult, JournalError> {
+    let replay = JournalReader::open(fs, dir, path)?;
+    let frames = replay.live_frames(header.generation)?;
+    let (segments, ends) = replay.ranges_to_replay(&frames, header.bytes_from)?;
     // Make the deletion or replacement of partition directories durable.
     fs.sync_dir(dir).map_err(|error| replay.io_error(error))?;
     let bytes_written = replay.write_back(&segments)?;
-    let placed = |found: &Found| Placed {
+    let to_slot = |found: &ScannedFrame| FrameLocation {
         sequence: found.head.sequence,
         position: found.position - BLOCK_BYTES,
         bytes: in_blocks(found.head.bytes),
     };
-    Ok(Replayed {
+    Ok(ReplayResult {
         ends,
-        frames: frames.iter().map(placed).collect(),
+        frames: frames.iter().map(to_slot).collect(),
         next_sequence: frames
             .last()
             .map_or(header.bytes_from, |last| last.head.sequence + 1)
@@ -144,7 +145,7 @@ pub(super) fn replay(
     })
 }
 
-impl<'a> Replay<'a> {
+impl<'a> JournalReader<'a> {
     pub(super) fn open(
         fs: &'a dyn Fs,
         dir: &'a Path,
@@ -160,14 +161,14 @@ impl<'a> Replay<'a> {
     }
 
     /// Returns the ranges to replay for existing partitions, and their durable end offsets.
-    pub(super) fn lacking(
+    pub(super) fn ranges_to_replay(
         &self,
-        frames: &[Found],
+        frames: &[ScannedFrame],
         bytes_from: u64,
-    ) -> Result<(Vec<Lacking>, LastEnds), JournalError> {
+    ) -> Result<(Vec<SegmentRanges>, DurableEnds), JournalError> {
         let (segments, ends) = self.gather(frames, bytes_from)?;
         let mut ends = ends.into_values().collect();
-        let segments = self.still_there(segments, &mut ends)?;
+        let segments = self.retain_existing(segments, &mut ends)?;
         Ok((segments, ends))
     }
 
@@ -175,29 +176,32 @@ impl<'a> Replay<'a> {
         JournalError::Io { path: self.path.to_owned(), source }
     }
 
-    pub(super) fn damaged(&self, position: u64) -> JournalError {
-        JournalError::Damaged { path: self.path.to_owned(), position }
+    pub(super) fn corrupt(&self, position: u64) -> JournalError {
+        JournalError::Corrupt { path: self.path.to_owned(), position }
     }
 
     /// Returns the live frames in order. A torn newest frame is ignored; any other missing frame is corruption.
-    pub(super) fn find(&self, generation: u64) -> Result<Vec<Found>, JournalError> {
+    pub(super) fn live_frames(&self, generation: u64) -> Result<Vec<ScannedFrame>, JournalError> {
         let mut found = self.scan(generation)?;
         let Some(tail) = found.values().next_back().map(|newest| newest.head.tail) else {
             return Ok(Vec::new());
         };
-        let counting: Vec<Found> = found.split_off(&tail).into_values().collect();
+        let live: Vec<ScannedFrame> = found.split_off(&tail).into_values().collect();
         let mut last_end = BLOCK_BYTES;
-        for (expected, frame) in (tail..).zip(&counting) {
+        for (expected, frame) in (tail..).zip(&live) {
             if frame.head.sequence != expected {
-                return Err(self.damaged(last_end));
+                return Err(self.corrupt(last_end));
             }
             last_end = frame.position + in_blocks(frame.head.bytes);
         }
-        Ok(counting)
+        Ok(live)
     }
 
     /// Returns all intact frames of this generation, by sequence number.
-    pub(super) fn scan(&self, generation: u64) -> Result<BTreeMap<u64, Found>, JournalError> {
+    pub(super) fn scan(
+        &self,
+        generation: u64,
+    ) -> Result<BTreeMap<u64, ScannedFrame>, JournalError> {
         let end = self.file.len().map_err(|error| self.io_error(error))?;
         let mut found = BTreeMap::new();
         let mut frame = Vec::new();
@@ -207,14 +211,18 @@ impl<'a> Replay<'a> {
                 position += BLOCK_BYTES;
                 continue;
             };
-            found.insert(head.sequence, Found { position, head });
+            found.insert(head.sequence, ScannedFrame { position, head });
             position += in_blocks(head.bytes);
         }
         Ok(found)
     }
 
     /// Reads the bytes of a scanned frame.
-    pub(super) fn read(&self, found: &Found, frame: &mut Vec<u8>) -> Result<(), JournalError> {
+    pub(super) fn read(
+        &self,
+        found: &ScannedFrame,
+        frame: &mut Vec<u8>,
+    ) -> Result<(), JournalError> {
         frame.resize(found.head.bytes, 0);
         read_exact_at(&*self.file, frame, found.position).map_err(|error| self.io_error(error))
     }
@@ -238,24 +246,28 @@ impl<'a> Replay<'a> {
         };
         frame.resize(head.bytes, 0);
         read_exact_at(&*self.file, frame, position).map_err(|error| self.io_error(error))?;
-        Ok(head.is_whole(frame).then_some(head))
+        Ok(head.is_intact(frame).then_some(head))
     }
 
     /// Collects the frames' ranges by segment, and the latest durable end offset of each partition.
-    fn gather(&self, frames: &[Found], bytes_from: u64) -> Result<(Segments, Ends), JournalError> {
-        let mut segments = Segments::new();
-        let mut ends = Ends::new();
+    fn gather(
+        &self,
+        frames: &[ScannedFrame],
+        bytes_from: u64,
+    ) -> Result<(SegmentRangeMap, DurableEndMap), JournalError> {
+        let mut segments = SegmentRangeMap::new();
+        let mut ends = DurableEndMap::new();
         let mut bytes = Vec::new();
         for found in frames {
             self.read(found, &mut bytes)?;
-            let Found { position, head } = found;
-            let entries = format::entries(head, &bytes).map_err(|_| self.damaged(*position))?;
+            let ScannedFrame { position, head } = found;
+            let entries = format::entries(head, &bytes).map_err(|_| self.corrupt(*position))?;
             let mut at = position + FRAME_HEAD_BYTES as u64;
             for (entry, bytes) in &entries {
                 let size = entry.size(bytes.len());
                 at += (size - bytes.len()) as u64;
-                let note = take(&(*entry, bytes), at, &mut segments);
-                let note = note.ok_or_else(|| self.damaged(*position))?;
+                let note = apply_entry(&(*entry, bytes), at, &mut segments);
+                let note = note.ok_or_else(|| self.corrupt(*position))?;
                 ends.insert(note.key, (head.sequence, note));
                 at += bytes.len() as u64;
             }
@@ -267,11 +279,11 @@ impl<'a> Replay<'a> {
     }
 
     /// Drops the ranges and offsets of partitions that no longer exist.
-    fn still_there(
+    fn retain_existing(
         &self,
-        segments: Segments,
-        ends: &mut Vec<(u64, Note)>,
-    ) -> Result<Vec<Lacking>, JournalError> {
+        segments: SegmentRangeMap,
+        ends: &mut Vec<(u64, DurableEndNote)>,
+    ) -> Result<Vec<SegmentRanges>, JournalError> {
         let mut dirs = HashMap::new();
         for (_, note) in &*ends {
             let partition = TopicPartition::new(Arc::clone(&note.topic), note.key.partition);
@@ -283,10 +295,10 @@ impl<'a> Replay<'a> {
             }
         }
         ends.retain(|(_, note)| dirs.contains_key(&note.key));
-        let there = segments.into_iter().filter_map(|((key, base), pieces)| {
+        let existing = segments.into_iter().filter_map(|((key, base), pieces)| {
             Some((names::path(dirs.get(&key)?, base, LOG_SUFFIX), pieces))
         });
-        Ok(there.collect())
+        Ok(existing.collect())
     }
 
     /// Returns whether the partition directory `dir` has the topic ID of `key`.
@@ -303,16 +315,16 @@ impl<'a> Replay<'a> {
     }
 
     /// Writes the missing bytes to the segments and fsyncs them. Returns the number of bytes written.
-    fn write_back(&self, segments: &[Lacking]) -> Result<u64, JournalError> {
-        let together = segments.len() >= SYNC_TOGETHER_SEGMENTS_MIN && self.fs.can_sync_all();
-        let written = self.write_segments(segments, !together)?;
-        if together {
+    fn write_back(&self, segments: &[SegmentRanges]) -> Result<u64, JournalError> {
+        let sync_all = segments.len() >= SYNC_ALL_SEGMENTS_MIN && self.fs.can_sync_all();
+        let written = self.write_segments(segments, !sync_all)?;
+        if sync_all {
             self.fs.sync_all(self.dir).map_err(|error| self.io_error(error))?;
         }
         Ok(written)
     }
 
-    fn write_segments(&self, segments: &[Lacking], sync: bool) -> Result<u64, JournalError> {
+    fn write_segments(&self, segments: &[SegmentRanges], sync: bool) -> Result<u64, JournalError> {
         let queue = Mutex::new(segments.iter());
         let work = || {
             let mut written = 0;
@@ -323,7 +335,7 @@ impl<'a> Replay<'a> {
                 written += self.write_segment(path, pieces, sync).map_err(failed)?;
             }
         };
-        let threads = (segments.len() / SEGMENTS_A_THREAD).clamp(1, THREADS_MAX);
+        let threads = (segments.len() / SEGMENTS_PER_THREAD).clamp(1, THREADS_MAX);
         if threads == 1 {
             return work();
         }
@@ -337,23 +349,23 @@ impl<'a> Replay<'a> {
     }
 
     /// Fsyncs the segment even if it is complete, because after `kill -9` its data may be only in the page cache.
-    fn write_segment(&self, path: &Path, pieces: &[Piece], sync: bool) -> io::Result<u64> {
+    fn write_segment(&self, path: &Path, pieces: &[JournaledRange], sync: bool) -> io::Result<u64> {
         let file = match self.fs.open(path, OpenMode::ReadWrite) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return self.stay_gone(path, sync).map(|()| 0);
+                return self.sync_deletion(path, sync).map(|()| 0);
             }
             Err(error) => return Err(error),
         };
-        let (mut wanted, mut there) = (Vec::new(), Vec::new());
+        let (mut expected_bytes, mut existing) = (Vec::new(), Vec::new());
         let mut written = 0;
         for piece in pieces {
-            wanted.resize(piece.bytes, 0);
-            there.resize(piece.bytes, 0);
-            read_exact_at(&*self.file, &mut wanted, piece.at)?;
-            let read = read_at_most(&*file, &mut there, piece.position)?;
-            if read < piece.bytes || wanted != there {
-                write_all_at(&*file, &mut [IoSlice::new(&wanted)], piece.position)?;
+            expected_bytes.resize(piece.bytes, 0);
+            existing.resize(piece.bytes, 0);
+            read_exact_at(&*self.file, &mut expected_bytes, piece.at)?;
+            let read = read_at_most(&*file, &mut existing, piece.position)?;
+            if read < piece.bytes || expected_bytes != existing {
+                write_all_at(&*file, &mut [IoSlice::new(&expected_bytes)], piece.position)?;
                 written += piece.bytes as u64;
             }
         }
@@ -364,14 +376,18 @@ impl<'a> Replay<'a> {
     }
 
     /// Makes a segment's deletion durable, so that it cannot reappear after its bytes are invalidated.
-    fn stay_gone(&self, path: &Path, sync: bool) -> io::Result<()> {
+    fn sync_deletion(&self, path: &Path, sync: bool) -> io::Result<()> {
         path.parent().filter(|_| sync).map_or(Ok(()), |dir| self.fs.sync_dir(dir))
     }
 }
 
 /// Applies one entry, whose data is at `at`, to `segments`. Returns the partition's durable end offset, or `None` if
 /// the entry is invalid.
-fn take((entry, bytes): &Entry<'_>, at: u64, segments: &mut Segments) -> Option<Note> {
+fn apply_entry(
+    (entry, bytes): &Entry<'_>,
+    at: u64,
+    segments: &mut SegmentRangeMap,
+) -> Option<DurableEndNote> {
     let is_sane = is_legal_topic_name(entry.topic)
         && entry.partition >= 0
         && entry.segment_base >= 0
@@ -381,15 +397,14 @@ fn take((entry, bytes): &Entry<'_>, at: u64, segments: &mut Segments) -> Option<
     }
     let key = PartitionKey { topic_id: entry.topic_id, partition: entry.partition };
     match entry.kind {
-        Kind::Bytes => segments.entry((key, entry.segment_base)).or_default().push(Piece {
-            at,
-            position: entry.position,
-            bytes: bytes.len(),
-        }),
-        Kind::Note => {}
-        Kind::Forget => {
+        EntryKind::Bytes => segments
+            .entry((key, entry.segment_base))
+            .or_default()
+            .push(JournaledRange { at, position: entry.position, bytes: bytes.len() }),
+        EntryKind::DurableEnd => {}
+        EntryKind::Invalidate => {
             segments.retain(|(of, base), _| *of != key || *base >= entry.segment_base);
         }
     }
-    Some(Note { key, topic: Arc::from(entry.topic), durable_end: entry.end_offset })
+    Some(DurableEndNote { key, topic: Arc::from(entry.topic), durable_end: entry.end_offset })
 }

@@ -10,7 +10,7 @@ const GROWTH_BYTES: u64 = 1 << 20;
 
 /// The space allocated for a new frame. Positions are relative to the end of the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct FrameAllocation {
     pub(super) position: u64,
     /// The size to which the file must be zero-filled before the frame is written.
     pub(super) filled: u64,
@@ -18,7 +18,7 @@ pub(super) struct Place {
 
 /// The location of a written frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Placed {
+pub(super) struct FrameLocation {
     pub(super) sequence: u64,
     pub(super) position: u64,
     pub(super) bytes: u64,
@@ -26,22 +26,22 @@ pub(super) struct Placed {
 
 /// The live frames, oldest first.
 #[derive(Debug)]
-pub(super) struct Ring {
+pub(super) struct FrameRing {
     capacity: u64,
     filled: u64,
     head: u64,
-    frames: VecDeque<Placed>,
+    frames: VecDeque<FrameLocation>,
     used: u64,
 }
 
-impl Ring {
+impl FrameRing {
     /// Creates an empty ring in a file that already has `filled` bytes.
     pub(super) fn new(capacity: u64, filled: u64) -> Self {
         Self { capacity, filled: filled.min(capacity), head: 0, frames: VecDeque::new(), used: 0 }
     }
 
     /// Creates a ring with the frames found by a replay, in order.
-    pub(super) fn found(capacity: u64, filled: u64, frames: Vec<Placed>) -> Self {
+    pub(super) fn with_frames(capacity: u64, filled: u64, frames: Vec<FrameLocation>) -> Self {
         let mut ring = Self::new(capacity, filled);
         ring.head = frames.last().map_or(0, |last| last.position + last.bytes);
         ring.used = frames.iter().map(|frame| frame.bytes).sum();
@@ -63,19 +63,25 @@ impl Ring {
     }
 
     /// Finds space for a frame of `bytes` such that another frame of `spare` bytes still fits.
-    pub(super) fn place(&self, bytes: u64, spare: u64) -> Option<Place> {
+    pub(super) fn allocate(&self, bytes: u64, spare: u64) -> Option<FrameAllocation> {
         let tail = self.frames.front().map(|frame| frame.position);
-        let place = self.fit(self.head, tail, self.filled, bytes)?;
+        let slot = self.fit(self.head, tail, self.filled, bytes)?;
         if spare > 0 {
-            let (head, tail) = (place.position + bytes, tail.unwrap_or(place.position));
-            self.fit(head, Some(tail), place.filled, spare)?;
+            let (head, tail) = (slot.position + bytes, tail.unwrap_or(slot.position));
+            self.fit(head, Some(tail), slot.filled, spare)?;
         }
-        Some(place)
+        Some(slot)
     }
 
     /// Finds space after `head`, given that the oldest live frame is at `tail`.
-    fn fit(&self, head: u64, tail: Option<u64>, filled: u64, bytes: u64) -> Option<Place> {
-        let here = Place { position: head, filled };
+    fn fit(
+        &self,
+        head: u64,
+        tail: Option<u64>,
+        filled: u64,
+        bytes: u64,
+    ) -> Option<FrameAllocation> {
+        let here = FrameAllocation { position: head, filled };
         let Some(tail) = tail else { return self.fit_anywhere(bytes) };
         if head <= tail {
             return (head + bytes <= tail).then_some(here);
@@ -84,32 +90,32 @@ impl Ring {
             return Some(here);
         }
         if bytes <= tail {
-            return Some(Place { position: 0, filled });
+            return Some(FrameAllocation { position: 0, filled });
         }
         self.grown(head, bytes)
     }
 
     /// Finds space in an empty ring.
-    fn fit_anywhere(&self, bytes: u64) -> Option<Place> {
+    fn fit_anywhere(&self, bytes: u64) -> Option<FrameAllocation> {
         let filled = self.filled;
-        let place = [self.head, 0].into_iter().find(|position| position + bytes <= filled);
-        place.map(|position| Place { position, filled }).or_else(|| self.grown(0, bytes))
+        let slot = [self.head, 0].into_iter().find(|position| position + bytes <= filled);
+        slot.map(|position| FrameAllocation { position, filled }).or_else(|| self.grown(0, bytes))
     }
 
-    fn grown(&self, position: u64, bytes: u64) -> Option<Place> {
+    fn grown(&self, position: u64, bytes: u64) -> Option<FrameAllocation> {
         let end = position + bytes;
         let filled = end.next_multiple_of(GROWTH_BYTES).min(self.capacity);
-        (end <= self.capacity).then_some(Place { position, filled })
+        (end <= self.capacity).then_some(FrameAllocation { position, filled })
     }
 
     /// Adds a frame that has been written durably.
-    pub(super) fn push(&mut self, sequence: u64, place: Place, bytes: u64) {
-        assert!(place.position + bytes <= place.filled && place.filled <= self.capacity);
+    pub(super) fn push(&mut self, sequence: u64, slot: FrameAllocation, bytes: u64) {
+        assert!(slot.position + bytes <= slot.filled && slot.filled <= self.capacity);
         assert!(self.frames.back().is_none_or(|last| last.sequence < sequence));
-        self.filled = self.filled.max(place.filled);
-        self.head = place.position + bytes;
+        self.filled = self.filled.max(slot.filled);
+        self.head = slot.position + bytes;
         self.used += bytes;
-        self.frames.push_back(Placed { sequence, position: place.position, bytes });
+        self.frames.push_back(FrameLocation { sequence, position: slot.position, bytes });
     }
 
     /// Releases all frames.
@@ -137,18 +143,18 @@ mod tests {
 
         #[test]
         fn frames_never_overlap(steps in prop::collection::vec((1..9_u64, 0..4_u64), 1..200)) {
-            let mut ring = Ring::new(40, 0);
+            let mut ring = FrameRing::new(40, 0);
             let mut live: VecDeque<(u64, u64, u64)> = VecDeque::new();
             for (sequence, (bytes, released)) in (1..).zip(steps) {
-                if let Some(place) = ring.place(bytes, 2) {
-                    let (start, end) = (place.position, place.position + bytes);
+                if let Some(slot) = ring.allocate(bytes, 2) {
+                    let (start, end) = (slot.position, slot.position + bytes);
                     prop_assert!(end <= 40);
                     for (_, from, to) in &live {
                         prop_assert!(end <= *from || *to <= start, "{start}..{end} in {from}..{to}");
                     }
-                    ring.push(sequence, place, bytes);
+                    ring.push(sequence, slot, bytes);
                     live.push_back((sequence, start, end));
-                    prop_assert!(ring.place(2, 0).is_some(), "the spare space is free");
+                    prop_assert!(ring.allocate(2, 0).is_some(), "the spare space is free");
                 } else {
                     prop_assert!(!live.is_empty(), "an empty ring has space");
                 }
@@ -162,12 +168,12 @@ mod tests {
     }
 
     #[test]
-    fn the_beginning_is_used_again_before_the_file_grows() {
-        let mut ring = Ring::new(64 << 20, 0);
+    fn reuses_start_before_growing() {
+        let mut ring = FrameRing::new(64 << 20, 0);
         for sequence in 1..10_000 {
-            let place = ring.place(4096, 4096).unwrap();
-            assert!(place.filled <= GROWTH_BYTES);
-            ring.push(sequence, place, 4096);
+            let slot = ring.allocate(4096, 4096).unwrap();
+            assert!(slot.filled <= GROWTH_BYTES);
+            ring.push(sequence, slot, 4096);
             ring.release(sequence.saturating_sub(100));
         }
     }

@@ -8,20 +8,20 @@ use parking_lot::MutexGuard;
 use thiserror::Error;
 
 use super::format::{
-    BLOCK_BYTES, EntryHead, FRAME_HEAD_BYTES, Header, Kind, finish_frame, in_blocks,
+    BLOCK_BYTES, EntryHead, EntryKind, FRAME_HEAD_BYTES, JournalHeader, finish_frame, in_blocks,
 };
-use super::ledger::{Draft, Note, PartitionKey};
-use super::ring::Place;
+use super::ledger::{DurableEndNote, FrameDraft, PartitionKey};
+use super::ring::FrameAllocation;
 use super::{Journal, new_generation};
-use crate::data_dirs::log_dir::{is_out_of_descriptors, is_out_of_space, is_passing};
+use crate::data_dirs::log_dir::{is_out_of_descriptors, is_out_of_space, is_transient};
 use crate::fs::{File, Fs, OpenMode, write_all_at};
 
 /// A frame buffer that has grown beyond this size is freed after use.
 const BUFFER_KEPT_BYTES: usize = 2 << 20;
 /// One in this many bytes of the journal is reserved for the frames that free space.
-const ROOM_KEPT_PART: u64 = 16;
+const RESERVE_DIVISOR: u64 = 16;
 /// Maximum number of partitions that one frame invalidates, which bounds its size.
-const FORGOTTEN_MAX: usize = 1024;
+const INVALIDATIONS_MAX: usize = 1024;
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// An error committing a frame.
@@ -57,7 +57,7 @@ impl JournalFile {
 
 /// New bytes of one segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Dirty<'a> {
+pub(crate) struct DirtyRange<'a> {
     pub(crate) key: PartitionKey,
     pub(crate) topic: &'a Arc<str>,
     pub(crate) leader_epoch: i32,
@@ -74,30 +74,30 @@ pub(crate) struct Frame<'a> {
     journal: &'a Journal,
     file: MutexGuard<'a, JournalFile>,
     entries: u32,
-    owing: Vec<(PartitionKey, Arc<str>, i64)>,
-    forgotten: Vec<Forgotten>,
+    dirtied: Vec<(PartitionKey, Arc<str>, i64)>,
+    invalidated: Vec<Invalidation>,
     /// The frame frees space, so it may use the reserve.
-    makes_room: bool,
+    uses_reserve: bool,
 }
 
 #[derive(Clone, Copy)]
-struct ForgetBelow {
+struct InvalidateBelow {
     segment_base: i64,
     /// The new durable end offset, or `None` to keep it.
     durable_end: Option<i64>,
 }
 
 #[derive(Clone, Copy)]
-struct Forgotten {
+struct Invalidation {
     key: PartitionKey,
     durable_end: i64,
     /// All segments are invalidated, so the partition becomes clean.
-    settles: bool,
+    covers_all: bool,
 }
 
 impl Journal {
     /// Starts a frame, waiting for any frame that is being written.
-    pub(crate) fn begin(&self) -> Frame<'_> {
+    pub(crate) fn begin_frame(&self) -> Frame<'_> {
         let mut file = self.file.lock();
         file.buffer.clear();
         file.buffer.resize(FRAME_HEAD_BYTES, 0);
@@ -105,66 +105,66 @@ impl Journal {
             journal: self,
             file,
             entries: 0,
-            owing: Vec::new(),
-            forgotten: Vec::new(),
-            makes_room: false,
+            dirtied: Vec::new(),
+            invalidated: Vec::new(),
+            uses_reserve: false,
         }
     }
 
     /// Invalidates all journaled bytes of a partition before a truncation and sets its durable end offset. The data to
     /// keep must already be fsynced.
-    pub(crate) fn forget_all(
+    pub(crate) fn invalidate_all(
         &self,
         key: PartitionKey,
         topic: &Arc<str>,
         durable_end: i64,
     ) -> Result<(), CommitError> {
-        self.forget(
+        self.invalidate(
             key,
             topic,
-            ForgetBelow { segment_base: i64::MAX, durable_end: Some(durable_end) },
+            InvalidateBelow { segment_base: i64::MAX, durable_end: Some(durable_end) },
         )
     }
 
     /// Invalidates the journaled bytes of the segments below `segment_base` before they are replaced. They must already
     /// be fsynced.
-    pub(crate) fn forget_segments(
+    pub(crate) fn invalidate_segments(
         &self,
         key: PartitionKey,
         topic: &Arc<str>,
         segment_base: i64,
     ) -> Result<(), CommitError> {
-        self.forget(key, topic, ForgetBelow { segment_base, durable_end: None })
+        self.invalidate(key, topic, InvalidateBelow { segment_base, durable_end: None })
     }
 
-    fn forget(
+    fn invalidate(
         &self,
         key: PartitionKey,
         topic: &Arc<str>,
-        below: ForgetBelow,
+        below: InvalidateBelow,
     ) -> Result<(), CommitError> {
-        let mut frame = self.begin();
-        frame.forget(key, topic, below);
-        if frame.forgotten.is_empty() { Ok(()) } else { frame.commit() }
+        let mut frame = self.begin_frame();
+        frame.invalidate(key, topic, below);
+        if frame.invalidated.is_empty() { Ok(()) } else { frame.commit() }
     }
 
     /// Like [`Journal::invalidate_all`] with a durable end offset of 0, for many partitions. Skips dirty partitions,
     /// which must be flushed first.
-    pub(crate) fn forget_many(
+    pub(crate) fn invalidate_many(
         &self,
         partitions: &[(PartitionKey, Arc<str>)],
     ) -> Result<(), CommitError> {
-        for partitions in partitions.chunks(FORGOTTEN_MAX) {
+        for partitions in partitions.chunks(INVALIDATIONS_MAX) {
             // No partition can become dirty meanwhile, because that requires a frame.
-            let mut frame = self.begin();
-            for (key, topic) in partitions.iter().filter(|(key, _)| !self.is_in_debt(*key)) {
-                frame.forget(
+            let mut frame = self.begin_frame();
+            for (key, topic) in partitions.iter().filter(|(key, _)| !self.is_dirty(*key)) {
+                frame.invalidate(
                     *key,
                     topic,
-                    ForgetBelow { segment_base: i64::MAX, durable_end: Some(0) },
+                    InvalidateBelow { segment_base: i64::MAX, durable_end: Some(0) },
                 );
             }
-            if !frame.forgotten.is_empty() {
+            if !frame.invalidated.is_empty() {
                 frame.commit()?;
             }
         }
@@ -172,21 +172,21 @@ impl Journal {
     }
 
     /// Writes the pending durable end offsets.
-    pub(crate) fn write_notes(&self) -> Result<(), CommitError> {
-        while self.has_notes() {
-            self.begin().commit()?;
+    pub(crate) fn write_durable_ends(&self) -> Result<(), CommitError> {
+        while self.has_unwritten_ends() {
+            self.begin_frame().commit()?;
         }
         Ok(())
     }
 
     /// Frees the space of frames that are no longer needed, using the reserve if necessary.
-    pub(crate) fn make_room(&self) -> Result<(), CommitError> {
+    pub(crate) fn reclaim_space(&self) -> Result<(), CommitError> {
         loop {
-            let mut frame = self.begin();
-            if !self.ledger.lock().can_move_tail() {
+            let mut frame = self.begin_frame();
+            if !self.dirty_table.lock().can_move_tail() {
                 return Ok(());
             }
-            frame.makes_room = true;
+            frame.uses_reserve = true;
             match frame.commit() {
                 Ok(()) => {}
                 // With very many partitions, their durable end offsets do not fit into the reserve.
@@ -200,22 +200,22 @@ impl Journal {
     /// before it leaves only the recovery points.
     fn restart(&self) -> Result<(), CommitError> {
         let mut state = self.file.lock();
-        if state.is_closed || !self.debtors().is_empty() {
+        if state.is_closed || !self.dirty_partitions().is_empty() {
             return Ok(());
         }
         let file = match &state.file {
             Some(file) => Arc::clone(file),
             None => match self.fs.open(&self.path, OpenMode::ReadWrite) {
                 Ok(file) => file,
-                Err(error) if is_passing(&error) => return Err(CommitError::Full),
+                Err(error) if is_transient(&error) => return Err(CommitError::Full),
                 Err(source) => return Err(self.io_error("open", source)),
             },
         };
-        if let Err(source) = begin_anew(&mut state, &*file) {
+        if let Err(source) = start_new_generation(&mut state, &*file) {
             state.is_closed = true;
             return Err(self.io_error("write the header of", source));
         }
-        self.ledger.lock().restart();
+        self.dirty_table.lock().restart();
         Ok(())
     }
 
@@ -226,7 +226,7 @@ impl Journal {
         if was_failed || !file.is_open {
             return Ok(());
         }
-        let header = Header { is_open: false, generation: file.generation, bytes_from: 0 };
+        let header = JournalHeader { is_open: false, generation: file.generation, bytes_from: 0 };
         let closed = rewrite_header(&*self.fs, &self.path, header);
         closed.map_err(|source| self.io_error("write the header of", source))
     }
@@ -240,11 +240,11 @@ impl Frame<'_> {
     /// Adds a range of a segment, whose bytes `read` fills in. On an error the frame is unchanged.
     pub(crate) fn add(
         &mut self,
-        dirty: &Dirty<'_>,
+        dirty: &DirtyRange<'_>,
         read: impl FnOnce(&mut [u8]) -> io::Result<()>,
     ) -> io::Result<()> {
         let head = EntryHead {
-            kind: Kind::Bytes,
+            kind: EntryKind::Bytes,
             topic: dirty.topic,
             partition: dirty.key.partition,
             topic_id: dirty.key.topic_id,
@@ -264,7 +264,7 @@ impl Frame<'_> {
             return Err(error);
         }
         self.entries += 1;
-        self.owing.push((dirty.key, Arc::clone(dirty.topic), dirty.end_offset));
+        self.dirtied.push((dirty.key, Arc::clone(dirty.topic), dirty.end_offset));
         Ok(())
     }
 
@@ -280,40 +280,40 @@ impl Frame<'_> {
         let (entries, generation) = (self.entries, self.file.generation);
         finish_frame(&mut self.file.buffer, entries, generation, draft.sequence, draft.tail);
         let bytes = self.file.buffer.len() as u64;
-        let place = self.place(bytes).ok_or(CommitError::Full)?;
-        match self.write(place) {
+        let slot = self.allocate(bytes).ok_or(CommitError::Full)?;
+        match self.write(slot) {
             Ok(()) => {}
-            Err(Failed::Write(error)) if is_passing(&error) => {
+            Err(FrameWriteError::Write(error)) if is_transient(&error) => {
                 tracing::warn!(
                     path = %self.journal.path.display(), %error,
                     "The journal cannot grow; fsyncing segment files instead"
                 );
                 return Err(CommitError::Full);
             }
-            Err(Failed::Write(source)) => {
+            Err(FrameWriteError::Write(source)) => {
                 self.file.is_closed = true;
                 return Err(self.journal.io_error("write", source));
             }
-            Err(Failed::Sync(source)) => {
+            Err(FrameWriteError::Sync(source)) => {
                 self.file.is_closed = true;
                 return Err(self.journal.io_error("sync", source));
             }
         }
-        self.take_over(&draft, place, bytes);
+        self.record_commit(&draft, slot, bytes);
         Ok(())
     }
 
-    fn place(&self, bytes: u64) -> Option<Place> {
-        let ledger = self.journal.ledger.lock();
-        let kept = (ledger.ring.capacity() / ROOM_KEPT_PART).next_multiple_of(BLOCK_BYTES);
-        ledger.ring.place(bytes, if self.makes_room { 0 } else { kept })
+    fn allocate(&self, bytes: u64) -> Option<FrameAllocation> {
+        let table = self.journal.dirty_table.lock();
+        let reserve = (table.ring.capacity() / RESERVE_DIVISOR).next_multiple_of(BLOCK_BYTES);
+        table.ring.allocate(bytes, if self.uses_reserve { 0 } else { reserve })
     }
 
-    fn forget(&mut self, key: PartitionKey, topic: &Arc<str>, below: ForgetBelow) {
-        let must_forget = self.journal.ledger.lock().must_forget(key, below.durable_end);
-        let Some(durable_end) = must_forget else { return };
-        let forget = EntryHead {
-            kind: Kind::Forget,
+    fn invalidate(&mut self, key: PartitionKey, topic: &Arc<str>, below: InvalidateBelow) {
+        let needed = self.journal.dirty_table.lock().needs_invalidation(key, below.durable_end);
+        let Some(durable_end) = needed else { return };
+        let head = EntryHead {
+            kind: EntryKind::Invalidate,
             topic,
             partition: key.partition,
             topic_id: key.topic_id,
@@ -323,26 +323,26 @@ impl Frame<'_> {
             base_offset: 0,
             end_offset: durable_end,
         };
-        forget.encode(0, &mut self.file.buffer);
+        head.encode(0, &mut self.file.buffer);
         self.entries += 1;
-        let settles = below.segment_base == i64::MAX;
-        self.forgotten.push(Forgotten { key, durable_end, settles });
+        let covers_all = below.segment_base == i64::MAX;
+        self.invalidated.push(Invalidation { key, durable_end, covers_all });
     }
 
     /// Returns the dirty table's draft without the partitions that this frame already covers.
-    fn draft(&self) -> Draft {
-        let mut draft = self.journal.ledger.lock().draft();
-        let said = |key: PartitionKey| {
-            self.forgotten.iter().any(|forgotten| forgotten.key == key)
-                || self.owing.iter().any(|(owing, ..)| *owing == key)
+    fn draft(&self) -> FrameDraft {
+        let mut draft = self.journal.dirty_table.lock().draft();
+        let is_in_frame = |key: PartitionKey| {
+            self.invalidated.iter().any(|invalidation| invalidation.key == key)
+                || self.dirtied.iter().any(|(dirtied, ..)| *dirtied == key)
         };
-        draft.notes.retain(|note| !said(note.key));
+        draft.notes.retain(|note| !is_in_frame(note.key));
         draft
     }
 
-    fn add_note(&mut self, note: &Note) {
+    fn add_note(&mut self, note: &DurableEndNote) {
         let head = EntryHead {
-            kind: Kind::Note,
+            kind: EntryKind::DurableEnd,
             topic: &note.topic,
             partition: note.key.partition,
             topic_id: note.key.topic_id,
@@ -356,47 +356,48 @@ impl Frame<'_> {
         self.entries += 1;
     }
 
-    fn write(&mut self, place: Place) -> Result<(), Failed> {
+    fn write(&mut self, slot: FrameAllocation) -> Result<(), FrameWriteError> {
         let journal = self.journal;
         let state = &mut *self.file;
         let (file, is_new) = match &state.file {
             Some(file) => (Arc::clone(file), false),
-            None => journal.open_file(state).map_err(Failed::Write)?,
+            None => journal.open_file(state).map_err(FrameWriteError::Write)?,
         };
         if !state.is_open {
-            let header = Header { is_open: true, generation: state.generation, bytes_from: 0 };
+            let header =
+                JournalHeader { is_open: true, generation: state.generation, bytes_from: 0 };
             if let Err(error) = write_at(&*file, &header.encode(), 0) {
                 // The file has no live data, and a partial header would look like corruption.
                 let _ = file.set_len(0);
-                return Err(Failed::Write(error));
+                return Err(FrameWriteError::Write(error));
             }
         }
-        while state.filled < place.filled {
-            let bytes = (place.filled - state.filled).min(ZEROS.len() as u64);
+        while state.filled < slot.filled {
+            let bytes = (slot.filled - state.filled).min(ZEROS.len() as u64);
             let zeros = ZEROS.get(..bytes as usize).unwrap_or_default();
-            write_at(&*file, zeros, BLOCK_BYTES + state.filled).map_err(Failed::Write)?;
+            write_at(&*file, zeros, BLOCK_BYTES + state.filled).map_err(FrameWriteError::Write)?;
             state.filled += bytes;
         }
-        let position = BLOCK_BYTES + place.position;
-        write_at(&*file, &state.buffer, position).map_err(Failed::Write)?;
-        file.sync_data().map_err(Failed::Sync)?;
+        let position = BLOCK_BYTES + slot.position;
+        write_at(&*file, &state.buffer, position).map_err(FrameWriteError::Write)?;
+        file.sync_data().map_err(FrameWriteError::Sync)?;
         if is_new {
-            journal.fs.sync_dir(journal.dir.path()).map_err(Failed::of_names)?;
+            journal.fs.sync_dir(journal.dir.path()).map_err(FrameWriteError::from_dir_sync)?;
         }
         state.is_open = true;
         state.file = Some(file);
         Ok(())
     }
 
-    fn take_over(mut self, draft: &Draft, place: Place, bytes: u64) {
+    fn record_commit(mut self, draft: &FrameDraft, slot: FrameAllocation, bytes: u64) {
         {
-            let mut ledger = self.journal.ledger.lock();
-            ledger.wrote(draft, place, bytes);
-            for (key, topic, end) in &self.owing {
-                ledger.owes(*key, topic, *end, draft.sequence);
+            let mut table = self.journal.dirty_table.lock();
+            table.on_frame_written(draft, slot, bytes);
+            for (key, topic, end) in &self.dirtied {
+                table.mark_dirty(*key, topic, *end, draft.sequence);
             }
-            for &Forgotten { key, durable_end, settles } in &self.forgotten {
-                ledger.forgot(key, durable_end, settles, draft.sequence);
+            for &Invalidation { key, durable_end, covers_all } in &self.invalidated {
+                table.mark_invalidated(key, durable_end, covers_all, draft.sequence);
             }
         }
         if self.file.buffer.capacity() > BUFFER_KEPT_BYTES {
@@ -421,14 +422,14 @@ impl std::fmt::Debug for Frame<'_> {
     }
 }
 
-enum Failed {
+enum FrameWriteError {
     Write(io::Error),
     Sync(io::Error),
 }
 
-impl Failed {
+impl FrameWriteError {
     /// Classifies a failed directory fsync. Without a file descriptor, no fsync was attempted.
-    fn of_names(error: io::Error) -> Self {
+    fn from_dir_sync(error: io::Error) -> Self {
         if is_out_of_descriptors(&error) { Self::Write(error) } else { Self::Sync(error) }
     }
 }
@@ -445,9 +446,9 @@ impl Journal {
 }
 
 /// Invalidates all frames by starting a new generation.
-fn begin_anew(state: &mut JournalFile, file: &dyn File) -> io::Result<()> {
+fn start_new_generation(state: &mut JournalFile, file: &dyn File) -> io::Result<()> {
     let generation = new_generation()?;
-    let header = Header { is_open: true, generation, bytes_from: 0 };
+    let header = JournalHeader { is_open: true, generation, bytes_from: 0 };
     match write_at(file, &header.encode(), 0) {
         Ok(()) => state.generation = generation,
         // On some file systems even an overwrite needs space. An empty file has the same meaning and leaves no partial
@@ -462,7 +463,7 @@ fn begin_anew(state: &mut JournalFile, file: &dyn File) -> io::Result<()> {
 }
 
 /// Durably replaces the header of an existing journal.
-pub(super) fn rewrite_header(fs: &dyn Fs, path: &Path, header: Header) -> io::Result<()> {
+pub(super) fn rewrite_header(fs: &dyn Fs, path: &Path, header: JournalHeader) -> io::Result<()> {
     let file = fs.open(path, OpenMode::ReadWrite)?;
     write_at(&*file, &header.encode(), 0)?;
     file.sync_data()

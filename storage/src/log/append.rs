@@ -18,11 +18,11 @@ use crate::data_dirs::log_dir::is_out_of_space;
 use crate::data_dirs::reserve;
 use crate::files::partition_metadata;
 use crate::log::config::LogConfig;
-use crate::log::producer_state::admission::{Admission, Refused, admit};
+use crate::log::producer_state::admission::{Admission, AdmissionError, admit};
 use crate::log::producer_state::verification::{Verification, VerificationGuard};
+use crate::log::producer_state::{AppendDecision, ProducerStateError};
 use crate::log::producer_state::{AppendOrigin, BatchMetadata, ProducerBatch};
-use crate::log::producer_state::{ProducerStateError, Verdict};
-use crate::segment::{BatchFacts, SegmentError, WriteError};
+use crate::segment::{BatchInfo, SegmentError, WriteError};
 
 /// The `acks` of a produce request, which decides whether consumers see a batch before it is fsynced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub enum RequiredAcks {
 
 /// The result of an append, like Kafka's `LogAppendInfo`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Appended {
+pub struct AppendInfo {
     pub base_offset: i64,
     pub last_offset: i64,
     /// -1 unless the topic uses `LogAppendTime`.
@@ -101,8 +101,8 @@ pub enum AppendError {
 
 /// The source of an append and the checks that apply to it.
 #[derive(Clone, Copy)]
-struct Origin<'a> {
-    appends: AppendOrigin,
+struct AppendSource<'a> {
+    kind: AppendOrigin,
     /// Set if the batch is a transaction marker.
     end: Option<&'a EndTransaction>,
     admission: Admission<'a>,
@@ -122,7 +122,7 @@ impl Log {
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         self.append_verified(batch, Verification::Off, leader_epoch, acks, now_ms)
     }
 
@@ -138,9 +138,9 @@ impl Log {
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let origin =
-            Origin { appends: AppendOrigin::Client, end: None, admission: admission.into() };
+            AppendSource { kind: AppendOrigin::Client, end: None, admission: admission.into() };
         self.append(batch, origin, leader_epoch, acks, now_ms)
     }
 
@@ -155,9 +155,9 @@ impl Log {
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
-        let (appends, admission) = (AppendOrigin::Coordinator, Verification::Off.into());
-        let origin = Origin { appends, end: None, admission };
+    ) -> Result<AppendInfo, AppendError> {
+        let (kind, admission) = (AppendOrigin::Coordinator, Verification::Off.into());
+        let origin = AppendSource { kind, end: None, admission };
         self.append(batch, origin, leader_epoch, acks, now_ms)
     }
 
@@ -168,23 +168,23 @@ impl Log {
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
-        let (appends, admission) = (AppendOrigin::Coordinator, Verification::Off.into());
-        let origin = Origin { appends, end: Some(end), admission };
+    ) -> Result<AppendInfo, AppendError> {
+        let (kind, admission) = (AppendOrigin::Coordinator, Verification::Off.into());
+        let origin = AppendSource { kind, end: Some(end), admission };
         self.append(batch, origin, leader_epoch, acks, now_ms)
     }
 
     fn append(
         self: &Arc<Self>,
         batch: &ValidatedBatch,
-        origin: Origin<'_>,
+        origin: AppendSource<'_>,
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let config = self.config.load();
         check_size(batch.size(), &config)?;
-        if origin.appends == AppendOrigin::Client {
+        if origin.kind == AppendOrigin::Client {
             self.check_space()?;
         }
         if batch.header().attributes.is_control() != origin.end.is_some() {
@@ -194,7 +194,7 @@ impl Log {
         }
 
         let mut writer = self.lock_to_append()?;
-        if !writer.role.takes(origin.appends, leader_epoch) {
+        if !writer.role.accepts(origin.kind, leader_epoch) {
             let log = self.topic_partition.to_string();
             return Err(AppendError::NotLeader { log, epoch: leader_epoch });
         }
@@ -208,33 +208,33 @@ impl Log {
             .checked_add(i64::from(batch.header().last_offset_delta))
             .filter(|last| *last < i64::MAX)
             .ok_or(AppendError::OffsetsExhausted(base_offset))?;
-        let facts = BatchFacts {
+        let info = BatchInfo {
             base_offset,
             last_offset,
             max_timestamp: batch.header().max_timestamp,
             size: batch.size() as u64,
         };
-        self.roll_if_due(&mut writer, &config, &facts, now_ms);
+        self.roll_if_due(&mut writer, &config, &info, now_ms);
         if origin.end.is_some() {
             self.prepare_for_marker(&writer)?;
         }
-        match self.write(&mut writer, batch, leader_epoch, &facts, &config) {
+        match self.write(&mut writer, batch, leader_epoch, &info, &config) {
             // The failed write released the reserve, which coordinators may use.
-            Err(AppendError::NoSpace { .. }) if origin.appends == AppendOrigin::Coordinator => {
-                self.write(&mut writer, batch, leader_epoch, &facts, &config)?;
+            Err(AppendError::NoSpace { .. }) if origin.kind == AppendOrigin::Coordinator => {
+                self.write(&mut writer, batch, leader_epoch, &info, &config)?;
             }
             written => written?,
         }
 
-        writer.take_over(batch.header(), origin.end, leader_epoch, &facts, acks, now_ms);
-        let position = writer.active.size() - facts.size;
+        writer.apply_batch(batch.header(), origin.end, leader_epoch, &info, acks, now_ms);
+        let position = writer.active.size() - info.size;
         self.publish_end(&mut writer, Some((base_offset, position)));
-        let flush = self.note_written(&mut writer, facts.size, &config, now_ms);
+        let flush = self.after_append(&mut writer, info.size, &config, now_ms);
         drop(writer);
         if flush {
             self.flush()?;
         }
-        Ok(Appended {
+        Ok(AppendInfo {
             base_offset,
             last_offset,
             log_append_time_ms: batch.log_append_time_ms(),
@@ -244,7 +244,7 @@ impl Log {
     }
 
     /// Schedules `flush.ms` after an append. Returns whether `flush.messages` requires a flush.
-    pub(super) fn note_written(
+    pub(super) fn after_append(
         self: &Arc<Self>,
         writer: &mut Writer,
         bytes: u64,
@@ -260,8 +260,8 @@ impl Log {
         writer.unflushed.records >= config.flush_messages.unsigned_abs()
     }
 
-    fn duplicate(&self, original: &BatchMetadata) -> Appended {
-        Appended {
+    fn duplicate(&self, original: &BatchMetadata) -> AppendInfo {
+        AppendInfo {
             base_offset: original.base_offset(),
             last_offset: original.last_offset,
             // Kafka returns the batch's timestamp here, regardless of the timestamp type.
@@ -276,7 +276,7 @@ impl Log {
         let dir = &self.context.dir;
         if dir.is_full() && !dir.is_hung() {
             // On an error the directory stays marked as full.
-            let _ = reserve::care_for(self.fs(), dir);
+            let _ = reserve::maintain(self.fs(), dir);
         }
         if dir.is_full() { Err(self.no_space()) } else { Ok(()) }
     }
@@ -290,12 +290,12 @@ impl Log {
         writer: &mut Writer,
         batch: &ValidatedBatch,
         leader_epoch: i32,
-        facts: &BatchFacts,
+        info: &BatchInfo,
         config: &LogConfig,
     ) -> Result<(), AppendError> {
-        let head = batch.head(facts.base_offset, leader_epoch);
+        let head = batch.head(info.base_offset, leader_epoch);
         let mut parts = [IoSlice::new(&head), IoSlice::new(batch.payload())];
-        self.write_parts(writer, &mut parts, slice::from_ref(facts), config)
+        self.write_parts(writer, &mut parts, slice::from_ref(info), config)
     }
 
     /// Appends batches to the active segment's file.
@@ -303,13 +303,13 @@ impl Log {
         &self,
         writer: &mut Writer,
         parts: &mut [IoSlice<'_>],
-        facts: &[BatchFacts],
+        info: &[BatchInfo],
         config: &LogConfig,
     ) -> Result<(), AppendError> {
-        self.make_active_file(writer).map_err(|error| self.write_error(error))?;
+        self.create_active_file(writer).map_err(|error| self.write_error(error))?;
         let interval = u64::try_from(config.index_interval_bytes).unwrap_or(0);
-        let written = writer.active.append(self.fs(), parts, facts, interval);
-        written.map_err(|WriteError { error, cut_back }| {
+        let written = writer.active.append(self.fs(), parts, info, interval);
+        written.map_err(|WriteError { error, rolled_back: cut_back }| {
             if !cut_back {
                 let reason = "failed to truncate a partially written batch";
                 self.context.dir.take_offline(reason);
@@ -319,16 +319,16 @@ impl Log {
     }
 
     /// Creates the active segment's file, and the partition directory, if they are missing.
-    pub(super) fn make_active_file(&self, writer: &mut Writer) -> io::Result<()> {
+    pub(super) fn create_active_file(&self, writer: &mut Writer) -> io::Result<()> {
         if writer.active.has_file() {
             return Ok(());
         }
-        if writer.names.is_folder_missing() {
+        if writer.names.is_dir_missing() {
             self.create_dir()?;
-            writer.names.note_folder_made();
+            writer.names.mark_dir_created();
         }
         if writer.active.create_file(self.fs())? {
-            writer.names.note_changed();
+            writer.names.mark_changed();
         }
         Ok(())
     }
@@ -345,21 +345,21 @@ impl Log {
     /// Handles a failed write. A full disk is temporary; other I/O errors take the directory offline.
     pub(super) fn write_error(&self, source: io::Error) -> AppendError {
         let dir = &self.context.dir;
-        dir.judge_write_error(&source, &format!("cannot write to {}", self.topic_partition));
+        dir.handle_write_error(&source, &format!("cannot write to {}", self.topic_partition));
         if is_out_of_space(&source) {
-            reserve::give_up(self.fs(), dir);
+            reserve::release(self.fs(), dir);
             return self.no_space();
         }
         AppendError::Write { log: self.topic_partition.to_string(), source }
     }
 }
 
-impl From<Refused> for AppendError {
-    fn from(refused: Refused) -> Self {
+impl From<AdmissionError> for AppendError {
+    fn from(refused: AdmissionError) -> Self {
         match refused {
-            Refused::Producer(error) => Self::Producer(error),
-            Refused::Unverified(guard) => Self::Unverified(guard),
-            Refused::NewProducer(message) => Self::NewProducer(message),
+            AdmissionError::Producer(error) => Self::Producer(error),
+            AdmissionError::Unverified(guard) => Self::Unverified(guard),
+            AdmissionError::NewProducer(message) => Self::NewProducer(message),
         }
     }
 }
@@ -369,46 +369,46 @@ impl Writer {
     fn check_producer(
         &mut self,
         producer: &ProducerBatch,
-        origin: Origin<'_>,
+        origin: AppendSource<'_>,
     ) -> Result<Option<BatchMetadata>, AppendError> {
         if let Some(end) = origin.end {
             self.check_marker(end)?;
             return Ok(None);
         }
         let (producers, verifications) = (&self.producers, &mut self.verifications);
-        match admit(producers, verifications, producer, origin.appends, origin.admission)? {
-            Verdict::Append => Ok(None),
-            Verdict::Duplicate(original) => Ok(Some(original)),
+        match admit(producers, verifications, producer, origin.kind, origin.admission)? {
+            AppendDecision::Append => Ok(None),
+            AppendDecision::Duplicate(original) => Ok(Some(original)),
         }
     }
 
     /// Updates the in-memory state after the batch has been written.
-    fn take_over(
+    fn apply_batch(
         &mut self,
         header: &BatchHeader,
         end: Option<&EndTransaction>,
         leader_epoch: i32,
-        facts: &BatchFacts,
+        info: &BatchInfo,
         acks: RequiredAcks,
         now_ms: i64,
     ) {
-        assert_eq!(self.next_offset, facts.base_offset, "offsets are assigned without gaps");
+        assert_eq!(self.next_offset, info.base_offset, "offsets are assigned without gaps");
         match end {
             Some(end) => {
-                self.end_transaction(header, end.marker, facts.base_offset);
+                self.end_transaction(header, end.marker, info.base_offset);
                 if let Some(fence) = end.fence {
                     self.producers.record_marker_attempt(end.producer_id, fence.attempt);
                 }
             }
             None => {
-                self.producers.update(&ProducerBatch::from(header), facts.base_offset);
+                self.producers.update(&ProducerBatch::from(header), info.base_offset);
                 self.verifications.end(header.producer_id);
             }
         }
-        self.note_epoch(leader_epoch, facts.base_offset);
-        self.next_offset = facts.last_offset + 1;
+        self.assign_epoch(leader_epoch, info.base_offset);
+        self.next_offset = info.last_offset + 1;
         if acks == RequiredAcks::All {
-            self.unsynced_commits.add(facts.base_offset);
+            self.unsynced_commits.add(info.base_offset);
         }
         self.unflushed.add(u64::try_from(header.records_count).unwrap_or(0), now_ms);
     }

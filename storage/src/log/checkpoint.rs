@@ -9,11 +9,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::high_watermark::NotDurable;
-use super::writer::Phase;
+use super::writer::WriterPhase;
 use super::{Log, producers};
 use crate::files::names;
 use crate::fs::{Fs, OpenMode, write_whole};
-use crate::segment::saved::SAVED_FILE;
+use crate::segment::saved::INDEX_CHECKPOINT_FILE;
 
 /// Minimum number of new bytes for which the indexes are saved again.
 const SAVE_BYTES_MIN: u64 = 1 << 20;
@@ -22,7 +22,7 @@ const SAVE_SHARE: u64 = 16;
 
 /// The position of a log at its last checkpoint.
 #[derive(Debug, Default)]
-pub(super) struct Checkpointed {
+pub(super) struct CheckpointState {
     /// The base offset and size of the active segment.
     flushed: (i64, u64),
     /// The base offset and size of the segment whose indexes were saved.
@@ -30,11 +30,11 @@ pub(super) struct Checkpointed {
     /// The offset of the checkpoint's producer snapshot. It is not deleted if it is also a segment's base offset.
     snapshot: Option<i64>,
     /// Number of truncations.
-    cuts: u64,
+    truncations: u64,
 }
 
 /// The state to save once the records are durable.
-struct Draft {
+struct CheckpointDraft {
     offset: i64,
     base_offset: i64,
     size: u64,
@@ -48,31 +48,31 @@ impl Log {
         let segments = self.segments.load();
         let since = segments.iter().filter(|segment| segment.base_offset() >= base_offset);
         let bytes: u64 = since.clone().map(|segment| segment.size()).sum();
-        let is_there = since.clone().any(|segment| segment.base_offset() == base_offset);
-        bytes.saturating_sub(if is_there { size } else { 0 })
+        let exists = since.clone().any(|segment| segment.base_offset() == base_offset);
+        bytes.saturating_sub(if exists { size } else { 0 })
     }
 
     /// Records that the whole log is durable.
-    pub(super) fn note_checkpointed(&self) {
+    pub(super) fn mark_checkpointed(&self) {
         let active = Arc::clone(&self.lock_writer().active);
         self.checkpointed.lock().flushed = (active.base_offset(), active.size());
     }
 
     /// Flushes the log and saves its recovery state.
     pub(crate) fn checkpoint(self: &Arc<Self>) -> Result<(), NotDurable> {
-        let cuts = self.checkpointed.lock().cuts;
+        let truncations = self.checkpointed.lock().truncations;
         let Some(draft) = self.draft() else { return Ok(()) };
         self.flush()?;
         // Prevent truncation and deletion while the state is saved.
         let _no_sync = self.sync_lock.lock();
         self.check_writable()?;
         let mut checkpointed = self.checkpointed.lock();
-        if checkpointed.cuts != cuts || self.recovery_point() < draft.offset {
+        if checkpointed.truncations != truncations || self.recovery_point() < draft.offset {
             return Ok(());
         }
         checkpointed.flushed = (draft.base_offset, draft.size);
         let Some(saved) = &draft.saved else { return Ok(()) };
-        if let Err(error) = write(self.fs(), &self.path.join(SAVED_FILE), saved) {
+        if let Err(error) = write(self.fs(), &self.path.join(INDEX_CHECKPOINT_FILE), saved) {
             // This only makes a recovery scan more.
             tracing::warn!(log = %self.topic_partition, %error, "Failed to save the indexes");
             return Ok(());
@@ -87,28 +87,31 @@ impl Log {
     }
 
     /// Captures the current state. Returns `None` if the log is closed or has no files.
-    fn draft(&self) -> Option<Draft> {
+    fn draft(&self) -> Option<CheckpointDraft> {
         let saved = self.checkpointed.lock().saved;
         let writer = self.lock_writer();
-        if writer.phase == Phase::Closed || !self.is_on_disk(&writer) {
+        if writer.phase == WriterPhase::Closed || !self.is_on_disk(&writer) {
             return None;
         }
         let (base_offset, size) = (writer.active.base_offset(), writer.active.size());
         let before = saved.filter(|(base, _)| *base == base_offset).map_or(0, |(_, size)| size);
         let is_due = size.saturating_sub(before) >= SAVE_BYTES_MIN.max(size / SAVE_SHARE);
         let offset = writer.next_offset;
-        let saved = if is_due { writer.active.encode_saved(offset) } else { None };
+        let saved = if is_due { writer.active.encode_index_checkpoint(offset) } else { None };
         if saved.is_some() {
             self.write_producer_snapshot(&writer);
         }
-        Some(Draft { offset, base_offset, size, saved })
+        Some(CheckpointDraft { offset, base_offset, size, saved })
     }
 
     /// Deletes the saved state before a truncation.
-    pub(super) fn forget_checkpoint(&self) -> io::Result<()> {
+    pub(super) fn invalidate_checkpoint(&self) -> io::Result<()> {
         let mut checkpointed = self.checkpointed.lock();
-        *checkpointed = Checkpointed { cuts: checkpointed.cuts + 1, ..Checkpointed::default() };
-        match self.fs().remove_file(&self.path.join(SAVED_FILE)) {
+        *checkpointed = CheckpointState {
+            truncations: checkpointed.truncations + 1,
+            ..CheckpointState::default()
+        };
+        match self.fs().remove_file(&self.path.join(INDEX_CHECKPOINT_FILE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),
         }

@@ -8,14 +8,14 @@ use std::sync::atomic::Ordering;
 use super::producer_state::ProducerStateEntry;
 use super::read::with_next_base;
 use super::replace::ReplaceError;
-use super::writer::Phase;
+use super::writer::WriterPhase;
 use super::{Log, producers};
 use crate::fs::Fs;
 use crate::segment::{Segment, SegmentError};
 
 /// The cleaner's view of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SegmentFacts {
+pub(crate) struct SegmentSummary {
     pub(crate) base_offset: i64,
     pub(crate) bytes: u64,
     /// Looked up only if `min.compaction.lag.ms` needs it.
@@ -26,9 +26,9 @@ pub(crate) struct SegmentFacts {
 
 /// The state of a log that the cleaner uses to select a log and range.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct LogFacts {
+pub(crate) struct LogSummary {
     /// All segments; the last one is active.
-    pub(crate) segments: Vec<SegmentFacts>,
+    pub(crate) segments: Vec<SegmentSummary>,
     pub(crate) log_start_offset: i64,
     pub(crate) log_end_offset: i64,
     pub(crate) last_stable_offset: i64,
@@ -51,7 +51,7 @@ pub(crate) struct LastRecord {
 
 impl Log {
     /// Returns a snapshot of the segment list.
-    pub(crate) fn segment_row(&self) -> Arc<Vec<Arc<Segment>>> {
+    pub(crate) fn segment_list(&self) -> Arc<Vec<Arc<Segment>>> {
         self.segments.load_full()
     }
 
@@ -64,14 +64,14 @@ impl Log {
     }
 
     /// Returns the first offset that has not been compacted, or `None` if the log has never been cleaned.
-    pub fn clean_point(&self) -> Option<i64> {
-        let offset = self.clean_point.load(Ordering::Acquire);
+    pub fn first_dirty_offset(&self) -> Option<i64> {
+        let offset = self.first_dirty_offset.load(Ordering::Acquire);
         (offset >= 0).then_some(offset)
     }
 
     /// Sets the first offset that has not been compacted.
-    pub fn set_clean_point(&self, offset: i64) {
-        self.clean_point.store(offset, Ordering::Release);
+    pub fn set_first_dirty_offset(&self, offset: i64) {
+        self.first_dirty_offset.store(offset, Ordering::Release);
     }
 
     /// Sets whether all replicas are in the ISR. If not, the cleaner retains tombstones and transaction markers,
@@ -86,28 +86,28 @@ impl Log {
 
     /// Fsyncs the partition directory, so that deleted files do not reappear. Returns `false` if that fails or the log
     /// is not writable.
-    pub(crate) fn keep_names(&self) -> bool {
+    pub(crate) fn sync_partition_dir(&self) -> bool {
         // The lock also prevents the deletion of the partition.
         let _no_sync = self.sync_lock.lock();
         if self.lock_to_write().is_err() {
             return false;
         }
-        let synced = self.sync_names(&self.path);
-        synced.map_err(|(error, what)| self.judge_failed_sync(&error, &what)).is_ok()
+        let synced = self.sync_dir(&self.path);
+        synced.map_err(|(error, what)| self.handle_sync_error(&error, &what)).is_ok()
     }
 
     /// Lowers the first dirty offset after a truncation to `offset`.
-    pub(super) fn cut_clean_point(&self, offset: i64) {
-        self.clean_point.fetch_min(offset, Ordering::AcqRel);
+    pub(super) fn truncate_first_dirty_offset(&self, offset: i64) {
+        self.first_dirty_offset.fetch_min(offset, Ordering::AcqRel);
     }
 
     /// Returns whether the log has been closed or deleted.
     pub(crate) fn is_closed(&self) -> bool {
-        self.writer.lock().phase == Phase::Closed
+        self.writer.lock().phase == WriterPhase::Closed
     }
 
     /// Returns the state that the cleaner needs to select a log.
-    pub(crate) fn facts(&self, now_ms: i64) -> Result<LogFacts, SegmentError> {
+    pub(crate) fn cleaner_summary(&self, now_ms: i64) -> Result<LogSummary, SegmentError> {
         let config = self.config.load();
         let segments = self.segments.load();
         // An fsync that races with a roll can advance the recovery point to the end of a segment whose indexes are not
@@ -116,34 +116,34 @@ impl Log {
             let writer = self.writer.lock();
             writer.rolled.iter().map(|segment| segment.base_offset()).min()
         };
-        let mut facts = LogFacts {
+        let mut summary = LogSummary {
             segments: Vec::with_capacity(segments.len()),
             log_start_offset: self.log_start_offset(),
             log_end_offset: self.log_end_offset(),
             last_stable_offset: self.last_stable_offset(),
             recovery_point: unsealed.unwrap_or(i64::MAX).min(self.recovery_point()),
-            checkpoint: self.clean_point(),
+            checkpoint: self.first_dirty_offset(),
             min_compaction_lag_ms: config.min_compaction_lag_ms,
             max_compaction_lag_ms: config.max_compaction_lag_ms,
         };
-        let dirty = facts.checkpoint.unwrap_or(facts.log_start_offset);
+        let dirty = summary.checkpoint.unwrap_or(summary.log_start_offset);
         for (segment, next_base) in with_next_base(&segments, 0) {
             let is_dirty = next_base.is_some_and(|next| next > dirty);
-            let mut segment_facts = SegmentFacts {
+            let mut segment_summary = SegmentSummary {
                 base_offset: segment.base_offset(),
                 bytes: segment.size(),
                 largest_timestamp: None,
                 first_timestamp: None,
             };
             if is_dirty && config.min_compaction_lag_ms > 0 {
-                segment_facts.largest_timestamp = Some(segment.largest_timestamp(self.fs())?);
+                segment_summary.largest_timestamp = Some(segment.largest_timestamp(self.fs())?);
             }
             if is_dirty && config.max_compaction_lag_ms < now_ms {
-                segment_facts.first_timestamp = segment.first_batch_timestamp(self.fs())?;
+                segment_summary.first_timestamp = segment.first_batch_timestamp(self.fs())?;
             }
-            facts.segments.push(segment_facts);
+            summary.segments.push(segment_summary);
         }
-        Ok(facts)
+        Ok(summary)
     }
 
     /// Returns the last record of each producer, by producer ID.
@@ -158,7 +158,7 @@ impl Log {
 
     /// Makes the producer snapshot at the start of `next` durable; `before` are the preceding segments. Recovery from
     /// an older snapshot would miss any transaction marker that compaction removes in between.
-    pub(crate) fn keep_producers_before(
+    pub(crate) fn persist_producer_snapshot(
         &self,
         before: &[Arc<Segment>],
         next: &Segment,
@@ -170,7 +170,7 @@ impl Log {
         }
         let (fs, offset) = (self.fs(), next.base_offset());
         let content = producers::missing_snapshot(fs, &self.path, before, offset)?;
-        let kept = producers::keep(fs, &self.path, offset, content.as_deref());
+        let kept = producers::persist_snapshot(fs, &self.path, offset, content.as_deref());
         let log = || self.topic_partition.to_string();
         kept.map_err(|source| ReplaceError::Io { log: log(), source })
     }

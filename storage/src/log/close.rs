@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use thiserror::Error;
 
-use super::durable::Plan;
+use super::durable::FlushPlan;
 use super::high_watermark::NotDurable;
 use super::{Log, Writer};
 use crate::fs::replace_file_unsynced;
@@ -51,7 +51,7 @@ impl Log {
 
     /// The first phase of closing many logs together: rejects further appends and writes all files without an fsync.
     /// Returns `None` if already closed. The caller fsyncs the whole log directory and then calls [`Log::end_close`].
-    pub(crate) fn begin_close(self: &Arc<Self>) -> Result<Option<Plan>, CloseError> {
+    pub(crate) fn begin_close(self: &Arc<Self>) -> Result<Option<FlushPlan>, CloseError> {
         let _no_sync = self.sync_lock.lock();
         self.check_writable().map_err(NotDurable::from)?;
         let mut writer = self.lock_writer();
@@ -67,7 +67,7 @@ impl Log {
         Ok(Some(plan))
     }
 
-    fn write_out(&self, writer: &mut Writer, plan: &Plan) -> io::Result<()> {
+    fn write_out(&self, writer: &mut Writer, plan: &FlushPlan) -> io::Result<()> {
         for segment in plan.rolled().iter().chain(&writer.rolled.unsealed) {
             segment.seal(self.fs())?;
         }
@@ -82,7 +82,7 @@ impl Log {
     }
 
     /// The second phase, after the written files have become durable.
-    pub(crate) fn end_close(&self, plan: Plan) {
+    pub(crate) fn end_close(&self, plan: FlushPlan) {
         self.publish_durable(plan).call(self);
         let mut writer = self.lock_writer();
         writer.rolled.unsealed.clear();
@@ -90,9 +90,9 @@ impl Log {
     }
 
     /// Returns whether the log has files, but its directory entry and `partition.metadata` are not durable yet.
-    pub(crate) fn is_name_unsynced(&self) -> bool {
+    pub(crate) fn is_dir_unsynced(&self) -> bool {
         let writer = self.lock_writer();
-        writer.names.is_folder_unsynced() && self.is_on_disk(&writer)
+        writer.names.is_dir_unsynced() && self.is_on_disk(&writer)
     }
 
     /// Closes the log for deletion: rejects appends, detaches it from its files and fails all waiters.

@@ -13,9 +13,9 @@ use std::sync::Arc;
 use parking_lot::MutexGuard;
 
 use super::Log;
-use super::high_watermark::Answers;
+use super::high_watermark::Notifications;
 use crate::fs::read_exact_at;
-use crate::journal::{CommitError, Dirty, Frame, Journal, PartitionKey};
+use crate::journal::{CommitError, DirtyRange, Frame, Journal, PartitionKey};
 use crate::segment::Segment;
 
 /// A log with more new bytes fsyncs its own files. Writing 64 KiB twice costs about as much as the fsync that it saves
@@ -25,8 +25,8 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 const GROUP_BYTES_MAX: u64 = 1 << 20;
 
 /// How a log becomes durable.
-enum Way<'a> {
-    Journal(Part<'a>),
+enum SyncMethod<'a> {
+    Journal(CommitPart<'a>),
     Files,
     /// The log is already durable.
     None,
@@ -35,7 +35,7 @@ enum Way<'a> {
 }
 
 /// One log's share of a commit.
-struct Part<'a> {
+struct CommitPart<'a> {
     log: &'a Arc<Log>,
     key: PartitionKey,
     active: Arc<Segment>,
@@ -49,7 +49,7 @@ struct Part<'a> {
 
 /// The outcome of a commit for one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum CommitOutcome {
     /// The log is durable and its waiters have been notified.
     #[default]
     Done,
@@ -62,7 +62,7 @@ pub(super) enum Fate {
 #[derive(Debug, Default)]
 pub(super) struct GroupCommit {
     /// In the order of the logs.
-    pub(super) fates: Vec<Fate>,
+    pub(super) outcomes: Vec<CommitOutcome>,
     /// The journal had no space.
     pub(super) is_full: bool,
 }
@@ -74,43 +74,43 @@ pub(super) fn commit(
     logs: &[Arc<Log>],
     wait: bool,
 ) -> Result<GroupCommit, CommitError> {
-    let mut fates = Vec::with_capacity(logs.len());
+    let mut outcomes = Vec::with_capacity(logs.len());
     let mut parts = Vec::with_capacity(logs.len());
-    let mut room = GROUP_BYTES_MAX;
-    for (place, log) in logs.iter().enumerate() {
-        fates.push(match log.plan_commit(wait, room) {
-            Way::Journal(part) => {
-                room -= part.bytes as u64;
-                parts.push((place, part));
-                Fate::Done
+    let mut budget = GROUP_BYTES_MAX;
+    for (index, log) in logs.iter().enumerate() {
+        outcomes.push(match log.plan_commit(wait, budget) {
+            SyncMethod::Journal(part) => {
+                budget -= part.bytes as u64;
+                parts.push((index, part));
+                CommitOutcome::Done
             }
-            Way::Files => Fate::ByFiles,
-            Way::None => Fate::Done,
-            Way::Busy => Fate::Busy,
+            SyncMethod::Files => CommitOutcome::ByFiles,
+            SyncMethod::None => CommitOutcome::Done,
+            SyncMethod::Busy => CommitOutcome::Busy,
         });
     }
     if parts.is_empty() {
-        return Ok(GroupCommit { fates, is_full: false });
+        return Ok(GroupCommit { outcomes, is_full: false });
     }
-    let mut by_files = |place: usize| {
-        if let Some(fate) = fates.get_mut(place) {
-            *fate = Fate::ByFiles;
+    let mut by_files = |index: usize| {
+        if let Some(outcome) = outcomes.get_mut(index) {
+            *outcome = CommitOutcome::ByFiles;
         }
     };
-    let mut frame = journal.begin();
-    parts.retain(|(place, part)| {
+    let mut frame = journal.begin_frame();
+    parts.retain(|(index, part)| {
         let added = part.add_to(&mut frame).is_ok();
         if !added {
             // Fsyncing the log's own files will report the error.
-            by_files(*place);
+            by_files(*index);
         }
         added
     });
     match frame.commit() {
         Ok(()) => {}
         Err(CommitError::Full) => {
-            parts.iter().for_each(|(place, _)| by_files(*place));
-            return Ok(GroupCommit { fates, is_full: true });
+            parts.iter().for_each(|(index, _)| by_files(*index));
+            return Ok(GroupCommit { outcomes, is_full: true });
         }
         Err(error) => return Err(error),
     }
@@ -119,32 +119,32 @@ pub(super) fn commit(
     for (log, published) in published {
         published.call(log);
     }
-    Ok(GroupCommit { fates, is_full: false })
+    Ok(GroupCommit { outcomes, is_full: false })
 }
 
 impl Log {
-    fn plan_commit(self: &Arc<Self>, wait: bool, room: u64) -> Way<'_> {
+    fn plan_commit(self: &Arc<Self>, wait: bool, budget: u64) -> SyncMethod<'_> {
         let guard = if wait { Some(self.sync_lock.lock()) } else { self.sync_lock.try_lock() };
-        let Some(_no_sync) = guard else { return Way::Busy };
-        let Some((_, key)) = self.journal() else { return Way::Files };
+        let Some(_no_sync) = guard else { return SyncMethod::Busy };
+        let Some((_, key)) = self.journal() else { return SyncMethod::Files };
         if self.check_writable().is_err() {
-            return Way::Files;
+            return SyncMethod::Files;
         }
         let mut writer = self.lock_writer();
-        if !writer.names.make_reliable() || !writer.rolled.unsynced.is_empty() {
-            return Way::Files;
+        if !writer.names.request_durable() || !writer.rolled.unsynced.is_empty() {
+            return SyncMethod::Files;
         }
         let (base_offset, end) = (self.durable_end(), writer.next_offset);
         if base_offset == end {
-            return Way::None;
+            return SyncMethod::None;
         }
         let (position, size) = (writer.durable_bytes, writer.active.size());
         let bytes = size.saturating_sub(position);
-        if bytes == 0 || bytes > LOG_BYTES_MAX.min(room) {
-            return Way::Files;
+        if bytes == 0 || bytes > LOG_BYTES_MAX.min(budget) {
+            return SyncMethod::Files;
         }
         writer.begin_sync();
-        Way::Journal(Part {
+        SyncMethod::Journal(CommitPart {
             log: self,
             key,
             active: Arc::clone(&writer.active),
@@ -158,10 +158,10 @@ impl Log {
     }
 }
 
-impl<'a> Part<'a> {
+impl<'a> CommitPart<'a> {
     /// Copies the new bytes from the segment, where they are in the page cache.
     fn add_to(&self, frame: &mut Frame<'_>) -> Result<(), std::io::Error> {
-        let dirty = Dirty {
+        let dirty = DirtyRange {
             key: self.key,
             topic: &self.log.topic_partition.topic,
             leader_epoch: self.leader_epoch,
@@ -175,7 +175,7 @@ impl<'a> Part<'a> {
         frame.add(&dirty, |buffer| read_exact_at(&*file, buffer, self.position))
     }
 
-    fn publish(self) -> (&'a Log, Answers) {
+    fn publish(self) -> (&'a Log, Notifications) {
         let log = self.log;
         let bytes = self.position + self.bytes as u64;
         let published = log.publish_durable_end(log.lock_writer(), self.end, &self.active, bytes);

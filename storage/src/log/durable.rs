@@ -21,8 +21,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Log;
-use super::high_watermark::{Answers, Durable, NotDurable};
-use super::writer::{NamesToSync, Writer, WriterGuard};
+use super::high_watermark::{Durable, NotDurable, Notifications};
+use super::writer::{DirEntriesToSync, Writer, WriterGuard};
 use crate::data_dirs::log_dir::is_out_of_descriptors;
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
@@ -31,16 +31,16 @@ use crate::segment::Segment;
 
 /// The work of one flush, captured when it starts.
 #[derive(Debug)]
-pub(crate) struct Plan {
+pub(crate) struct FlushPlan {
     end: i64,
     rolled: Vec<Arc<Segment>>,
     active: Arc<Segment>,
     active_bytes: u64,
-    names: NamesToSync,
-    cuts: u64,
+    names: DirEntriesToSync,
+    truncations: u64,
 }
 
-impl Plan {
+impl FlushPlan {
     /// Returns the rolled segments that had unsynced bytes.
     pub(super) fn rolled(&self) -> &[Arc<Segment>] {
         &self.rolled
@@ -53,34 +53,34 @@ impl Log {
     /// # Errors
     /// Fails if the log is not writable or an fsync fails.
     pub fn flush(self: &Arc<Self>) -> Result<Durable, NotDurable> {
-        let (published, end, cuts) = {
-            let _one_at_a_time = self.sync_lock.lock();
+        let (published, end, truncations) = {
+            let _sync_guard = self.sync_lock.lock();
             self.check_writable()?;
             let (plan, sequence) = self.sync_by_files()?;
-            let (end, cuts) = (plan.end, plan.cuts);
+            let (end, truncations) = (plan.end, plan.truncations);
             let published = self.publish_durable(plan);
             if let Some((journal, key)) = self.journal() {
-                journal.settled(key, sequence);
-                journal.note(key, &self.topic_partition.topic, end);
+                journal.mark_flushed(key, sequence);
+                journal.note_durable_end(key, &self.topic_partition.topic, end);
             }
-            (published, end, cuts)
+            (published, end, truncations)
         };
         published.call(self);
-        self.tidy(end, cuts);
+        self.finish_flush(end, truncations);
         Ok(Durable::synced(self.durable_end()))
     }
 
     /// Fsyncs the files. Returns the plan and the last journal frame that it covers. The caller holds `sync_lock`.
-    fn sync_by_files(&self) -> Result<(Plan, u64), NotDurable> {
-        let _no_settling = self.file_lock.lock();
+    fn sync_by_files(&self) -> Result<(FlushPlan, u64), NotDurable> {
+        let _file_guard = self.file_lock.lock();
         // A concurrent background flush may have failed.
         self.check_writable()?;
         let sequence = self.context.sync_queue.journal().map_or(0, |j| j.last_sequence());
         let plan = self.lock_writer().plan_sync();
         match self.sync_files(&plan) {
             Ok(()) => Ok((plan, sequence)),
-            Err((error, what)) => {
-                self.judge_failed_sync(&error, &what);
+            Err((error, operation)) => {
+                self.handle_sync_error(&error, &operation);
                 Err(self.fail_waiters())
             }
         }
@@ -88,15 +88,15 @@ impl Log {
 
     /// Takes the directory offline after a failed fsync. If only a file descriptor was missing, the disk is healthy and
     /// only this log fails.
-    pub(super) fn judge_failed_sync(&self, error: &io::Error, what: &str) {
+    pub(super) fn handle_sync_error(&self, error: &io::Error, operation: &str) {
         if is_out_of_descriptors(error) {
-            self.fail(&format!("{what}: {error}"));
+            self.fail(&format!("{operation}: {error}"));
         } else {
-            self.context.dir.take_offline(&format!("{what}: {error}"));
+            self.context.dir.take_offline(&format!("{operation}: {error}"));
         }
     }
 
-    pub(super) fn sync_files(&self, plan: &Plan) -> Result<(), (io::Error, String)> {
+    pub(super) fn sync_files(&self, plan: &FlushPlan) -> Result<(), (io::Error, String)> {
         for segment in plan.rolled.iter().chain([&plan.active]) {
             self.sync_segment(segment)?;
         }
@@ -107,10 +107,10 @@ impl Log {
             })?;
         }
         if plan.names.files {
-            self.sync_names(&self.path)?;
+            self.sync_dir(&self.path)?;
         }
         if plan.names.folder {
-            self.sync_names(self.context.dir.path())?;
+            self.sync_dir(self.context.dir.path())?;
         }
         Ok(())
     }
@@ -119,13 +119,13 @@ impl Log {
         segment.sync().map_err(|error| (error, format!("cannot sync {segment}")))
     }
 
-    pub(super) fn sync_names(&self, path: &Path) -> Result<(), (io::Error, String)> {
-        let what = || format!("cannot sync directory {}", path.display());
+    pub(super) fn sync_dir(&self, path: &Path) -> Result<(), (io::Error, String)> {
+        let operation = || format!("cannot sync directory {}", path.display());
         let synced = self.context.open_files.with_descriptor(|| self.fs().sync_dir(path));
-        synced.map_err(|error| (error, what()))
+        synced.map_err(|error| (error, operation()))
     }
 
-    pub(super) fn publish_durable(&self, plan: Plan) -> Answers {
+    pub(super) fn publish_durable(&self, plan: FlushPlan) -> Notifications {
         let mut writer = self.lock_writer();
         writer.rolled.unsealed.extend(plan.rolled);
         self.publish_durable_end(writer, plan.end, &plan.active, plan.active_bytes)
@@ -138,7 +138,7 @@ impl Log {
         end: i64,
         active: &Arc<Segment>,
         active_bytes: u64,
-    ) -> Answers {
+    ) -> Notifications {
         assert!(end <= writer.next_offset, "a log must not be truncated during an fsync");
         assert!(end >= self.durable_end(), "the durable end offset must not decrease");
         if Arc::ptr_eq(&writer.active, active) {
@@ -148,20 +148,20 @@ impl Log {
         writer.unsynced_commits.end_sync();
         let high_watermark = self.high_watermark();
         self.publish_high_watermark(&mut writer);
-        self.answer_waiters(writer, high_watermark).after_sync(self)
+        self.complete_waiters(writer, high_watermark).after_sync(self)
     }
 
     /// Writes the indexes and leader epochs after a flush up to `end`, and advances the recovery point. Does nothing if
     /// the log has been truncated since.
-    pub(super) fn tidy(&self, end: i64, cuts: u64) {
+    pub(super) fn finish_flush(&self, end: i64, truncations: u64) {
         let _no_sync = self.sync_lock.lock();
-        if self.check_writable().is_ok() && self.lock_writer().cuts == cuts {
-            self.housekeeping(end);
+        if self.check_writable().is_ok() && self.lock_writer().truncations == truncations {
+            self.advance_recovery_point(end);
         }
     }
 
     /// With a full disk or no file descriptor, the work is retried later and the recovery point stays behind.
-    fn housekeeping(&self, end: i64) {
+    fn advance_recovery_point(&self, end: i64) {
         let (unsealed, epochs) = {
             let mut writer = self.lock_writer();
             // A leader that has never appended has no directory yet.
@@ -176,10 +176,10 @@ impl Log {
         match written {
             Ok(()) => {
                 self.recovery_point.fetch_max(end, Ordering::AcqRel);
-                self.sums_are_due(&unsealed);
+                self.queue_checksums(&unsealed);
             }
-            Err((error, what)) => {
-                self.context.dir.judge_write_error(&error, &what);
+            Err((error, operation)) => {
+                self.context.dir.handle_write_error(&error, &operation);
                 let mut writer = self.lock_writer();
                 writer.epochs_unwritten |= epochs.is_some();
                 writer.rolled.unsealed.splice(..0, unsealed);
@@ -189,32 +189,32 @@ impl Log {
 
     fn seal(&self, segments: &[Arc<Segment>]) -> Result<(), (io::Error, String)> {
         for segment in segments {
-            let what = |error| (error, format!("cannot write the indexes of {segment}"));
-            for file in segment.seal(self.fs()).map_err(what)?.into_iter().flatten() {
-                file.sync_data().map_err(what)?;
+            let operation = |error| (error, format!("cannot write the indexes of {segment}"));
+            for file in segment.seal(self.fs()).map_err(operation)?.into_iter().flatten() {
+                file.sync_data().map_err(operation)?;
             }
         }
-        if segments.is_empty() { Ok(()) } else { self.sync_names(&self.path) }
+        if segments.is_empty() { Ok(()) } else { self.sync_dir(&self.path) }
     }
 
     fn write_epochs(&self, content: Option<&[u8]>) -> Result<(), (io::Error, String)> {
         let Some(content) = content else { return Ok(()) };
         let path = self.path.join(LEADER_EPOCH_CHECKPOINT);
-        let what = |error| (error, format!("cannot write {}", path.display()));
-        replace_file(self.fs(), &path, content).map_err(what)
+        let operation = |error| (error, format!("cannot write {}", path.display()));
+        replace_file(self.fs(), &path, content).map_err(operation)
     }
 }
 
 impl Writer {
-    pub(super) fn plan_sync(&mut self) -> Plan {
+    pub(super) fn plan_sync(&mut self) -> FlushPlan {
         self.begin_sync();
-        Plan {
+        FlushPlan {
             end: self.next_offset,
             rolled: mem::take(&mut self.rolled.unsynced),
             active: Arc::clone(&self.active),
             active_bytes: self.active.size(),
-            cuts: self.cuts,
-            names: self.begin_to_sync_names(),
+            truncations: self.truncations,
+            names: self.begin_names_sync(),
         }
     }
 }

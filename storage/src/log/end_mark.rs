@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering, fence};
 
 /// The end of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct End {
+pub(crate) struct LogEnd {
     /// Offset of the next record.
     pub(crate) offset: i64,
     /// Base offset of the segment for the next record.
@@ -21,7 +21,7 @@ pub(crate) struct End {
     pub(crate) last_batch_position: u64,
 }
 
-impl End {
+impl LogEnd {
     /// Returns the end of a segment that is empty or whose last batch is unknown.
     pub(crate) fn of_segment(offset: i64, segment_base: i64, position: u64) -> Self {
         Self {
@@ -36,7 +36,7 @@ impl End {
 
 /// A [`LogEnd`] behind a seqlock.
 #[derive(Debug)]
-pub(crate) struct EndMark {
+pub(crate) struct AtomicLogEnd {
     sequence: AtomicU64,
     offset: AtomicI64,
     segment_base: AtomicI64,
@@ -45,8 +45,8 @@ pub(crate) struct EndMark {
     last_batch_position: AtomicU64,
 }
 
-impl EndMark {
-    pub(crate) fn new(end: End) -> Self {
+impl AtomicLogEnd {
+    pub(crate) fn new(end: LogEnd) -> Self {
         Self {
             sequence: AtomicU64::new(0),
             offset: AtomicI64::new(end.offset),
@@ -58,7 +58,7 @@ impl EndMark {
     }
 
     /// Publishes a new end. The caller must hold the log's writer lock.
-    pub(crate) fn publish(&self, end: End) {
+    pub(crate) fn publish(&self, end: LogEnd) {
         let sequence = self.sequence.load(Ordering::Relaxed);
         debug_assert_eq!(sequence % 2, 0, "one writer at a time");
         self.sequence.store(sequence + 1, Ordering::Relaxed);
@@ -77,10 +77,10 @@ impl EndMark {
         self.offset.load(Ordering::Acquire)
     }
 
-    pub(crate) fn load(&self) -> End {
+    pub(crate) fn load(&self) -> LogEnd {
         loop {
             let before = self.sequence.load(Ordering::Acquire);
-            let end = End {
+            let end = LogEnd {
                 offset: self.offset.load(Ordering::Relaxed),
                 segment_base: self.segment_base.load(Ordering::Relaxed),
                 position: self.position.load(Ordering::Relaxed),
@@ -100,8 +100,8 @@ impl EndMark {
 mod tests {
     use super::*;
 
-    fn end(number: i64) -> End {
-        End {
+    fn end(number: i64) -> LogEnd {
+        LogEnd {
             offset: number,
             segment_base: number * 2,
             position: number as u64 * 3,
@@ -111,9 +111,9 @@ mod tests {
     }
 
     #[test]
-    fn readers_never_see_a_mixture() {
+    fn readers_never_see_torn_value() {
         const LAST: i64 = 50_000;
-        let mark = EndMark::new(end(0));
+        let mark = AtomicLogEnd::new(end(0));
         std::thread::scope(|scope| {
             for _ in 0..2 {
                 scope.spawn(|| {

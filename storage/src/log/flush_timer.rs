@@ -14,29 +14,29 @@ use parking_lot::{Condvar, Mutex};
 
 use super::Log;
 
-const LOOK_INTERVAL_MS: i64 = 1000;
+const CHECK_INTERVAL_MS: i64 = 1000;
 
 /// A handle to the `flush.ms` timer. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct FlushTimer {
-    shared: Arc<Shared>,
+    shared: Arc<TimerShared>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
-    state: Mutex<State>,
+struct TimerShared {
+    state: Mutex<TimerState>,
     wake: Condvar,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct TimerState {
     /// Ordered by earliest deadline.
-    due: BinaryHeap<Due>,
+    due: BinaryHeap<ScheduledFlush>,
     stopped: bool,
 }
 
 #[derive(Debug)]
-struct Due {
+struct ScheduledFlush {
     due_ms: i64,
     log: Weak<Log>,
 }
@@ -52,7 +52,7 @@ impl FlushTimer {
     pub(super) fn add(&self, due_ms: i64, log: &Arc<Log>) {
         let mut state = self.shared.state.lock();
         let is_first = state.due.peek().is_none_or(|first| due_ms < first.due_ms);
-        state.due.push(Due { due_ms, log: Arc::downgrade(log) });
+        state.due.push(ScheduledFlush { due_ms, log: Arc::downgrade(log) });
         if is_first {
             self.shared.wake.notify_one();
         }
@@ -100,7 +100,7 @@ impl FlushTimer {
             match state.due.peek().map(|first| first.due_ms.saturating_sub(clock())) {
                 None => self.shared.wake.wait(&mut state),
                 Some(ms) if ms > 0 => {
-                    let ms = ms.min(LOOK_INTERVAL_MS).unsigned_abs();
+                    let ms = ms.min(CHECK_INTERVAL_MS).unsigned_abs();
                     self.shared.wake.wait_for(&mut state, Duration::from_millis(ms));
                 }
                 Some(_) => {}
@@ -142,22 +142,22 @@ impl Drop for FlushTimerThread {
     }
 }
 
-impl Ord for Due {
+impl Ord for ScheduledFlush {
     fn cmp(&self, other: &Self) -> Ordering {
         other.due_ms.cmp(&self.due_ms)
     }
 }
 
-impl PartialOrd for Due {
+impl PartialOrd for ScheduledFlush {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Due {
+impl PartialEq for ScheduledFlush {
     fn eq(&self, other: &Self) -> bool {
         self.due_ms == other.due_ms
     }
 }
 
-impl Eq for Due {}
+impl Eq for ScheduledFlush {}

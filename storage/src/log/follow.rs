@@ -19,11 +19,11 @@ use super::truncate::TruncateError;
 use super::{Log, Unwritable, Writer};
 use crate::log::config::LogConfig;
 use crate::log::producer_state::ProducerBatch;
-use crate::segment::{BatchFacts, relative};
+use crate::segment::{BatchInfo, relative};
 
 /// The result of appending a fetch response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct FollowerAppended {
+pub struct FollowerAppendInfo {
     /// The offset for the next fetch.
     pub log_end_offset: i64,
     pub records: u64,
@@ -36,7 +36,7 @@ pub enum FollowerAppendError {
     #[error("the leader's response is corrupt: {0}")]
     Split(#[from] SplitError),
     #[error("the batch at offset {offset} is corrupt: {source}")]
-    Damaged { offset: i64, source: BatchError },
+    Corrupt { offset: i64, source: BatchError },
     #[error("cannot read the transaction marker at offset {offset}: {source}")]
     Marker { offset: i64, source: ControlError },
     /// The batch overlaps the end of this log or has invalid offsets.
@@ -54,7 +54,7 @@ pub enum FollowerAppendError {
 
 /// A validated batch from the leader.
 #[derive(Debug)]
-struct Incoming {
+struct FetchedBatch {
     header: BatchHeader,
     marker: Option<EndTransactionMarker>,
 }
@@ -70,19 +70,19 @@ impl Log {
         records: &Bytes,
         leader_epoch: i32,
         now_ms: i64,
-    ) -> Result<FollowerAppended, FollowerAppendError> {
+    ) -> Result<FollowerAppendInfo, FollowerAppendError> {
         let incoming = parse(records, leader_epoch)?;
         self.check_space()?;
-        self.begin_where_leader_does(&incoming, leader_epoch)?;
+        self.align_empty_log(&incoming, leader_epoch)?;
         let config = self.config.load();
         let mut writer = self.check_follows(self.lock_to_append()?, leader_epoch)?;
         let (next_offset, high_watermark) = (writer.next_offset, writer.high_watermark);
-        let is_known = |batch: &&Incoming| batch.header.last_offset() < next_offset;
-        let known = incoming.iter().take_while(is_known).count();
-        let (known, mut rest) = incoming.split_at_checked(known).unwrap_or_default();
+        let is_present = |batch: &&FetchedBatch| batch.header.last_offset() < next_offset;
+        let present = incoming.iter().take_while(is_present).count();
+        let (present, mut rest) = incoming.split_at_checked(present).unwrap_or_default();
         check_order(rest, next_offset)?;
-        let mut bytes = records.get(size_of(known)..).unwrap_or_default();
-        let mut appended = FollowerAppended::default();
+        let mut bytes = records.get(size_of(present)..).unwrap_or_default();
+        let mut appended = FollowerAppendInfo::default();
         while !rest.is_empty() {
             let run = self.begin_run(&mut writer, rest, &config, now_ms);
             let (run, after) = rest.split_at_checked(run).unwrap_or_default();
@@ -93,9 +93,9 @@ impl Log {
             (rest, bytes) = (after, bytes_after);
         }
         appended.log_end_offset = writer.next_offset;
-        let flush = self.note_written(&mut writer, appended.bytes as u64, &config, now_ms);
+        let flush = self.after_append(&mut writer, appended.bytes as u64, &config, now_ms);
         // The leader may already have reported these records as committed.
-        self.answer_waiters(writer, high_watermark).call(self);
+        self.complete_waiters(writer, high_watermark).call(self);
         if flush {
             self.flush().map_err(AppendError::from)?;
         }
@@ -104,9 +104,9 @@ impl Log {
 
     /// Restarts an empty log at the leader's first batch if that batch straddles the log end offset, or is too far
     /// ahead for one segment.
-    fn begin_where_leader_does(
+    fn align_empty_log(
         self: &Arc<Self>,
-        incoming: &[Incoming],
+        incoming: &[FetchedBatch],
         leader_epoch: i32,
     ) -> Result<(), TruncateError> {
         let end = self.log_end_offset();
@@ -125,35 +125,35 @@ impl Log {
     fn begin_run(
         self: &Arc<Self>,
         writer: &mut Writer,
-        batches: &[Incoming],
+        batches: &[FetchedBatch],
         config: &LogConfig,
         now_ms: i64,
     ) -> usize {
-        let mut facts = batches.iter().map(|batch| BatchFacts::from(&batch.header));
-        let Some(first) = facts.next() else { return 0 };
+        let mut infos = batches.iter().map(|batch| BatchInfo::from(&batch.header));
+        let Some(first) = infos.next() else { return 0 };
         if relative(writer.next_offset, first.last_offset).is_none() {
             // The gap is too large for the relative offsets of a segment.
             writer.next_offset = first.base_offset;
         }
         self.roll_if_due(writer, config, &first, now_ms);
-        1 + self.fitting_behind(&first, &writer.active, config, facts)
+        1 + self.count_fitting_after(&first, &writer.active, config, infos)
     }
 
     /// Appends batches to the active segment with one write.
     fn append_run(
         &self,
         writer: &mut Writer,
-        run: &[Incoming],
+        run: &[FetchedBatch],
         bytes: &[u8],
         config: &LogConfig,
     ) -> Result<(), AppendError> {
         if run.iter().any(|batch| batch.marker.is_some()) {
             self.prepare_for_marker(writer)?;
         }
-        let facts: Vec<_> = run.iter().map(|batch| BatchFacts::from(&batch.header)).collect();
-        self.write_parts(writer, &mut [IoSlice::new(bytes)], &facts, config)?;
-        run.iter().for_each(|batch| writer.take_over_from_leader(batch));
-        let last = facts.last().map(|last| (last.base_offset, writer.active.size() - last.size));
+        let infos: Vec<_> = run.iter().map(|batch| BatchInfo::from(&batch.header)).collect();
+        self.write_parts(writer, &mut [IoSlice::new(bytes)], &infos, config)?;
+        run.iter().for_each(|batch| writer.apply_fetched_batch(batch));
+        let last = infos.last().map(|last| (last.base_offset, writer.active.size() - last.size));
         self.publish_end(writer, last);
         Ok(())
     }
@@ -161,7 +161,7 @@ impl Log {
 
 impl Writer {
     /// Updates the in-memory state after the batch has been written.
-    fn take_over_from_leader(&mut self, Incoming { header, marker }: &Incoming) {
+    fn apply_fetched_batch(&mut self, FetchedBatch { header, marker }: &FetchedBatch) {
         let offset = header.base_offset;
         match marker {
             Some(marker) => self.end_transaction(header, *marker, offset),
@@ -169,14 +169,14 @@ impl Writer {
             None if header.attributes.is_control() => {}
             None => self.producers.update(&ProducerBatch::from(header), offset),
         }
-        self.note_epoch(header.partition_leader_epoch, offset);
+        self.assign_epoch(header.partition_leader_epoch, offset);
         self.next_offset = header.next_offset();
         // The follower does not know which batches were `acks=all`, so it assumes that all were.
         self.unsynced_commits.add(offset);
     }
 
     /// Counts the records as unflushed and returns their number.
-    fn note_unflushed(&mut self, run: &[Incoming], now_ms: i64) -> u64 {
+    fn note_unflushed(&mut self, run: &[FetchedBatch], now_ms: i64) -> u64 {
         let records = run.iter().map(|batch| batch.header.records_count);
         let records = records.map(|count| u64::try_from(count).unwrap_or(0)).sum();
         self.unflushed.add(records, now_ms);
@@ -184,12 +184,12 @@ impl Writer {
     }
 }
 
-fn size_of(batches: &[Incoming]) -> usize {
+fn size_of(batches: &[FetchedBatch]) -> usize {
     batches.iter().map(|batch| batch.header.size()).sum()
 }
 
 /// Validates the complete batches in `records`, stopping at the first one with an epoch above `leader_epoch`.
-fn parse(records: &Bytes, leader_epoch: i32) -> Result<Vec<Incoming>, FollowerAppendError> {
+fn parse(records: &Bytes, leader_epoch: i32) -> Result<Vec<FetchedBatch>, FollowerAppendError> {
     let mut incoming = Vec::new();
     for batch in split_batches(records.clone()) {
         let batch = match batch {
@@ -202,19 +202,19 @@ fn parse(records: &Bytes, leader_epoch: i32) -> Result<Vec<Incoming>, FollowerAp
             break;
         }
         let offset = header.base_offset;
-        let damaged = |source| FollowerAppendError::Damaged { offset, source };
-        view.verify_checksum().map_err(damaged)?;
+        let corrupt = |source| FollowerAppendError::Corrupt { offset, source };
+        view.verify_checksum().map_err(corrupt)?;
         let is_marker = header.attributes.is_control() && header.records_count > 0;
         let marker = is_marker.then(|| EndTransactionMarker::from_batch(&view)).transpose();
         let marker = marker.map_err(|source| FollowerAppendError::Marker { offset, source })?;
-        incoming.push(Incoming { header, marker });
+        incoming.push(FetchedBatch { header, marker });
     }
     Ok(incoming)
 }
 
-fn check_order(batches: &[Incoming], next_offset: i64) -> Result<(), FollowerAppendError> {
+fn check_order(batches: &[FetchedBatch], next_offset: i64) -> Result<(), FollowerAppendError> {
     let mut expected = next_offset;
-    for Incoming { header, .. } in batches {
+    for FetchedBatch { header, .. } in batches {
         let offset = header.base_offset;
         if offset < expected || header.last_offset_delta < 0 || header.last_offset() == i64::MAX {
             return Err(FollowerAppendError::OutOfOrder { offset, expected });

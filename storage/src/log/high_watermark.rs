@@ -14,29 +14,29 @@ use std::sync::atomic::Ordering;
 
 use thiserror::Error;
 
-use super::role::Role;
+use super::role::ReplicaRole;
 use super::writer::{Writer, WriterGuard};
 use super::{Log, Unwritable};
-use crate::isolate::attempt;
+use crate::isolate::catch_panic;
 use crate::topic_partition::TopicPartition;
 
 /// The limit for the high watermark, as reported by the replication layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Committed {
+pub enum CommitLimit {
     /// This is the only in-sync replica. Records are committed up to the first `acks=all` batch that is not durable.
-    Alone,
+    SoleReplica,
     /// Like `SoleReplica`, but capped at this offset, because a replica that is joining the ISR has no more, or one
     /// replica is not enough.
-    AloneUpTo(i64),
+    SoleReplicaUpTo(i64),
     /// At least two replicas are in sync, and all have the records below this offset. On a follower that has not
     /// diverged, this is the leader's high watermark.
     UpTo(i64),
 }
 
-impl Committed {
+impl CommitLimit {
     /// Returns whether durability depends only on the local disk.
-    fn is_alone(self) -> bool {
-        matches!(self, Committed::Alone | Committed::AloneUpTo(_))
+    fn is_sole_replica(self) -> bool {
+        matches!(self, CommitLimit::SoleReplica | CommitLimit::SoleReplicaUpTo(_))
     }
 }
 
@@ -77,11 +77,11 @@ pub type OnHighWatermark = Arc<dyn Fn(&TopicPartition) + Send + Sync>;
 
 /// The callbacks that wait for an offset. Their number is bounded by the broker's requests in flight.
 #[derive(Default)]
-pub(super) struct Waiters {
+pub(super) struct CommitWaiters {
     /// The first epoch of the current term, or `None` on a follower.
     led_since: Option<i32>,
     /// Waiters also need the local fsync, not only the high watermark.
-    is_alone: bool,
+    is_sole_replica: bool,
     waiting: Vec<(i64, DurableCallback)>,
     /// See [`Log::request_sync`].
     after_sync: Option<Box<dyn FnOnce() + Send>>,
@@ -89,14 +89,14 @@ pub(super) struct Waiters {
 
 /// Callbacks to run after all locks have been released.
 #[must_use]
-pub(super) struct Answers {
+pub(super) struct Notifications {
     due: Vec<DurableCallback>,
-    answer: Result<i64, NotDurable>,
+    result: Result<i64, NotDurable>,
     on_high_watermark: Option<OnHighWatermark>,
     after_sync: Option<Box<dyn FnOnce() + Send>>,
 }
 
-impl Answers {
+impl Notifications {
     /// Adds the callback of [`Log::request_sync`], if there is one.
     pub(super) fn after_sync(mut self, log: &Log) -> Self {
         self.after_sync = log.waiters.lock().after_sync.take();
@@ -104,45 +104,49 @@ impl Answers {
     }
 
     pub(super) fn call(self, log: &Log) {
-        for done in self.due {
-            let answer = self.answer.clone().map(|end| Durable { end });
+        for callback in self.due {
+            let result = self.result.clone().map(|end| Durable { end });
             // A panicking callback must not fail the log or the other waiters.
-            attempt("a commit callback", || done(answer));
+            catch_panic("a commit callback", || callback(result));
         }
         if let Some(hook) = self.on_high_watermark {
-            attempt("the high watermark callback", || hook(log.topic_partition()));
+            catch_panic("the high watermark callback", || hook(log.topic_partition()));
         }
         if let Some(after_sync) = self.after_sync {
-            attempt("the callback of a requested fsync", after_sync);
+            catch_panic("the callback of a requested fsync", after_sync);
         }
     }
 }
 
-impl std::fmt::Debug for Waiters {
+impl std::fmt::Debug for CommitWaiters {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Waiters({})", self.waiting.len())
     }
 }
 
-impl Waiters {
+impl CommitWaiters {
     /// Starts a term. Consecutive epochs of this broker continue the current one.
     pub(super) fn begin_term(&mut self, epoch: i32) {
         self.led_since.get_or_insert(epoch);
     }
 
-    pub(super) fn end_term(&mut self) -> Answers {
-        (self.led_since, self.is_alone) = (None, false);
-        self.refuse(|_| true, &NotDurable::NotLeader)
+    pub(super) fn end_term(&mut self) -> Notifications {
+        (self.led_since, self.is_sole_replica) = (None, false);
+        self.reject(|_| true, &NotDurable::NotLeader)
     }
 
-    pub(super) fn refuse(&mut self, is_lost: impl Fn(i64) -> bool, why: &NotDurable) -> Answers {
-        let answer = Err(why.clone());
-        Answers { due: self.take(is_lost), answer, on_high_watermark: None, after_sync: None }
+    pub(super) fn reject(
+        &mut self,
+        is_lost: impl Fn(i64) -> bool,
+        error: &NotDurable,
+    ) -> Notifications {
+        let result = Err(error.clone());
+        Notifications { due: self.take(is_lost), result, on_high_watermark: None, after_sync: None }
     }
 
     fn take(&mut self, is_due: impl Fn(i64) -> bool) -> Vec<DurableCallback> {
         let due = self.waiting.extract_if(.., |(offset, _)| is_due(*offset));
-        due.map(|(_, done)| done).collect()
+        due.map(|(_, callback)| callback).collect()
     }
 }
 
@@ -154,16 +158,17 @@ impl Log {
 
     /// Sets the committed offset, and runs the callbacks that wait for it before returning. If the log
     /// directory is hung, the change is deferred until the directory resumes.
-    pub fn set_committed(self: &Arc<Self>, committed: Committed) {
+    pub fn set_committed(self: &Arc<Self>, committed: CommitLimit) {
         self.change_or_defer(move |log, writer| log.apply_committed(writer, committed));
     }
 
-    fn apply_committed(self: &Arc<Self>, mut writer: WriterGuard<'_>, committed: Committed) {
+    fn apply_committed(self: &Arc<Self>, mut writer: WriterGuard<'_>, committed: CommitLimit) {
         let committed = match (writer.role, committed) {
             // A late update may refer to an earlier leader's log, so it must not cover future appends.
-            (Role::Leader { .. } | Role::Resigned { .. }, Committed::UpTo(offset)) => {
-                Committed::UpTo(offset.min(writer.next_offset))
-            }
+            (
+                ReplicaRole::Leader { .. } | ReplicaRole::Resigned { .. },
+                CommitLimit::UpTo(offset),
+            ) => CommitLimit::UpTo(offset.min(writer.next_offset)),
             (_, committed) => committed,
         };
         if writer.committed == committed {
@@ -173,13 +178,13 @@ impl Log {
         writer.committed = committed;
         self.publish_high_watermark(&mut writer);
         let has_unsynced = writer.unsynced_commits.first().is_some();
-        let answers = self.answer_waiters(writer, before);
+        let notifications = self.complete_waiters(writer, before);
         // A waiter may also be waiting for a batch that was not `acks=all` and relied on replication.
-        if committed.is_alone() && (has_unsynced || self.is_sync_awaited()) {
+        if committed.is_sole_replica() && (has_unsynced || self.is_sync_awaited()) {
             // No fsync was requested while other replicas were in sync.
             self.context.sync_queue.push(self);
         }
-        answers.call(self);
+        notifications.call(self);
     }
 
     /// Sets the callback for when an fsync or [`Log::set_committed`] advances the high watermark. It is not called when
@@ -190,46 +195,51 @@ impl Log {
 
     /// Runs `callback` once the records below `end`, appended in `leader_epoch`, are committed and survive a power
     /// failure of any one machine. Runs it immediately if they already are.
-    pub fn when_committed(self: &Arc<Self>, end: i64, leader_epoch: i32, done: DurableCallback) {
+    pub fn when_committed(
+        self: &Arc<Self>,
+        end: i64,
+        leader_epoch: i32,
+        callback: DurableCallback,
+    ) {
         let mut waiters = self.waiters.lock();
         // Read under the lock. An fsync or truncation publishes before it takes the lock, so either it finds this
         // waiter or its result is visible here.
-        let safe_end = self.safe_end(waiters.is_alone);
-        let answer = if waiters.led_since.is_none_or(|since| leader_epoch < since) {
+        let safe_end = self.safe_end(waiters.is_sole_replica);
+        let result = if waiters.led_since.is_none_or(|since| leader_epoch < since) {
             Err(NotDurable::NotLeader)
         } else if safe_end >= end {
             Ok(Durable { end: safe_end })
         } else if let Err(error) = self.check_writable() {
             Err(error.into())
         } else {
-            waiters.waiting.push((end, done));
-            let is_alone = waiters.is_alone;
+            waiters.waiting.push((end, callback));
+            let is_sole_replica = waiters.is_sole_replica;
             drop(waiters);
-            if is_alone {
+            if is_sole_replica {
                 self.context.sync_queue.push(self);
             }
             return;
         };
         drop(waiters);
-        done(answer);
+        callback(result);
     }
 
     /// Queues an fsync of everything appended so far. `callback` runs on a sync thread, without locks, when the next
     /// fsync of this log completes, and replaces an earlier one. It may never run if the log is durable already, so
     /// check [`Log::durable_end`] after this call.
-    pub fn request_sync(self: &Arc<Self>, done: impl FnOnce() + Send + 'static) {
-        self.waiters.lock().after_sync = Some(Box::new(done));
+    pub fn request_sync(self: &Arc<Self>, callback: impl FnOnce() + Send + 'static) {
+        self.waiters.lock().after_sync = Some(Box::new(callback));
         self.context.sync_queue.push(self);
     }
 
     /// Returns the value for `replication-offset-checkpoint`, given the current one. A log that has always been the
     /// sole replica needs none. The value never exceeds the durable end offset, because a power failure may lose later
     /// records and even the partition directory.
-    pub(crate) fn high_watermark_to_keep(&self, known: Option<i64>) -> Option<i64> {
+    pub(crate) fn high_watermark_to_checkpoint(&self, checkpointed: Option<i64>) -> Option<i64> {
         let writer = self.writer.lock();
         match (writer.role, writer.committed) {
-            (Role::Follower { epoch: -1 }, _) => known,
-            (_, committed) if committed.is_alone() && known.is_none() => None,
+            (ReplicaRole::Follower { epoch: -1 }, _) => checkpointed,
+            (_, committed) if committed.is_sole_replica() && checkpointed.is_none() => None,
             _ => Some(writer.high_watermark.min(self.durable_end())).filter(|offset| *offset > 0),
         }
     }
@@ -241,24 +251,24 @@ impl Log {
     }
 
     /// Returns the offset below which records are both committed and durable.
-    fn safe_end(&self, is_alone: bool) -> i64 {
+    fn safe_end(&self, is_sole_replica: bool) -> i64 {
         let committed = self.high_watermark();
-        if is_alone { committed.min(self.durable_end()) } else { committed }
+        if is_sole_replica { committed.min(self.durable_end()) } else { committed }
     }
 
     /// Collects the notifications after the high watermark or durable end offset has moved. `before` is the previous
     /// high watermark.
-    pub(super) fn answer_waiters(&self, writer: WriterGuard<'_>, before: i64) -> Answers {
+    pub(super) fn complete_waiters(&self, writer: WriterGuard<'_>, before: i64) -> Notifications {
         let has_moved = self.high_watermark() > before;
         let mut waiters = self.waiters.lock();
-        waiters.is_alone = writer.committed.is_alone();
+        waiters.is_sole_replica = writer.committed.is_sole_replica();
         drop(writer);
-        let end = self.safe_end(waiters.is_alone);
+        let end = self.safe_end(waiters.is_sole_replica);
         let due = waiters.take(|offset| offset <= end);
         drop(waiters);
         let on_high_watermark =
             if has_moved { self.on_high_watermark.read().clone() } else { None };
-        Answers { due, answer: Ok(end), on_high_watermark, after_sync: None }
+        Notifications { due, result: Ok(end), on_high_watermark, after_sync: None }
     }
 
     /// Fails all waiters because the log or its directory has failed.
@@ -267,8 +277,8 @@ impl Log {
             Err(error) => NotDurable::from(error),
             Ok(()) => Unwritable::Closed(self.topic_partition.clone()).into(),
         };
-        let answers = self.waiters.lock().refuse(|_| true, &error);
-        answers.call(self);
+        let notifications = self.waiters.lock().reject(|_| true, &error);
+        notifications.call(self);
         error
     }
 
@@ -282,7 +292,8 @@ impl Log {
             "the high watermark exceeds the log end offset"
         );
         debug_assert!(
-            high_watermark >= self.high_watermark() || matches!(writer.role, Role::Follower { .. }),
+            high_watermark >= self.high_watermark()
+                || matches!(writer.role, ReplicaRole::Follower { .. }),
             "a leader's high watermark must not decrease"
         );
         writer.producers.on_high_watermark(high_watermark);
@@ -294,23 +305,25 @@ impl Log {
 impl Writer {
     fn advance_high_watermark(&mut self) {
         let committed = match self.committed {
-            Committed::Alone => self.unsynced_commits.first().unwrap_or(self.next_offset),
-            Committed::AloneUpTo(offset) => {
+            CommitLimit::SoleReplica => self.unsynced_commits.first().unwrap_or(self.next_offset),
+            CommitLimit::SoleReplicaUpTo(offset) => {
                 offset.min(self.unsynced_commits.first().unwrap_or(self.next_offset))
             }
-            Committed::UpTo(offset) => offset.min(self.next_offset),
+            CommitLimit::UpTo(offset) => offset.min(self.next_offset),
         };
         self.high_watermark = self.high_watermark.max(committed);
     }
 
     /// Initializes the high watermark when the log is loaded.
-    pub(super) fn start_high_watermark(&mut self, offset: i64) {
-        (self.high_watermark, self.committed) = (offset, Committed::UpTo(offset));
+    pub(super) fn init_high_watermark(&mut self, offset: i64) {
+        (self.high_watermark, self.committed) = (offset, CommitLimit::UpTo(offset));
     }
 
     /// Caps the commit limit at the high watermark, so that it does not apply to different records appended later.
-    pub(super) fn stop_high_watermark(&mut self) {
-        if let Committed::UpTo(offset) | Committed::AloneUpTo(offset) = &mut self.committed {
+    pub(super) fn freeze_high_watermark(&mut self) {
+        if let CommitLimit::UpTo(offset) | CommitLimit::SoleReplicaUpTo(offset) =
+            &mut self.committed
+        {
             *offset = self.high_watermark;
         }
     }

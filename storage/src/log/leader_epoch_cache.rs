@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn contradicting_entries_give_way_to_the_new_one() {
+    fn drops_conflicting_entries() {
         let mut offsets_back = cache(&[(0, 0), (1, 10), (2, 20)]);
         assert!(offsets_back.assign(3, 10));
         assert_eq!(pairs(&offsets_back), [(0, 0), (3, 10)]);
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn file_has_kafkas_format() {
+    fn matches_kafka_format() {
         let cache = cache(&[(0, 0), (3, 42)]);
         assert_eq!(cache.encode(), b"0\n2\n0 0\n3 42\n");
         assert_eq!(LeaderEpochCache::decode(&cache.encode()), Ok(cache));
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_refused() {
+    fn rejects_corrupt_file() {
         for bad in ["1\n0\n", "0\n1\n", "0\n1\nx 1\n", "0\n1\n-1 1\n", "0\n1\n1\n", "0\n0\n1 1\n"] {
             assert!(LeaderEpochCache::decode(bad.as_bytes()).is_err(), "{bad:?}");
         }

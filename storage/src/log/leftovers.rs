@@ -26,45 +26,45 @@ use crate::fs::{Fs, OpenMode, read_at_most};
 use crate::segment::SegmentError;
 
 /// Cleans up `dir` and returns the sorted names of the remaining files.
-pub(super) fn settle(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogError> {
-    let settling = Settling { fs, dir };
-    let names = settling.names()?;
+pub(super) fn clean_up(fs: &dyn Fs, dir: &Path) -> Result<Vec<String>, OpenLogError> {
+    let cleanup = DirCleanup { fs, dir };
+    let names = cleanup.names()?;
     let is_unknown =
         |name: &&String| name.ends_with(SWAP_SUFFIX) && segment_of(name, SWAP_SUFFIX).is_none();
     if let Some(unknown) = names.iter().find(is_unknown) {
         return Err(OpenLogError::UnfinishedCompaction { path: dir.join(unknown) });
     }
-    let (gone, mut names): (Vec<String>, Vec<String>) =
+    let (temporary, mut names): (Vec<String>, Vec<String>) =
         names.into_iter().partition(|name| is_unfinished(name));
     // A swap file is incomplete while `.cleaned` files remain next to it.
-    let first_cleaned = gone.iter().filter_map(|name| segment_of(name, CLEANED_SUFFIX)).min();
+    let first_cleaned = temporary.iter().filter_map(|name| segment_of(name, CLEANED_SUFFIX)).min();
     let (invalid, kept): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| {
         let swap = segment_of(name, SWAP_SUFFIX);
         swap.zip(first_cleaned).is_some_and(|(swap, cleaned)| swap >= cleaned)
     });
     names = kept;
     // Delete the swap files first: without the `.cleaned` files they would look complete.
-    settling.remove(&invalid)?;
+    cleanup.remove(&invalid)?;
     if !invalid.is_empty() {
-        settling.sync()?;
+        cleanup.sync()?;
     }
-    settling.remove(&gone)?;
+    cleanup.remove(&temporary)?;
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
-        names = settling.finish_swap(&names)?;
+        names = cleanup.finish_swap(&names)?;
     }
     let (orphans, names): (Vec<String>, Vec<String>) =
         names.iter().cloned().partition(|name| is_orphan(name, &names));
-    settling.remove(&orphans)?;
+    cleanup.remove(&orphans)?;
     Ok(names)
 }
 
 /// A partition directory being cleaned up.
-struct Settling<'a> {
+struct DirCleanup<'a> {
     fs: &'a dyn Fs,
     dir: &'a Path,
 }
 
-impl Settling<'_> {
+impl DirCleanup<'_> {
     fn failed(&self, path: &Path, source: io::Error) -> OpenLogError {
         OpenLogError::Io { path: path.to_owned(), source }
     }

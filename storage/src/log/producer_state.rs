@@ -123,7 +123,7 @@ pub enum AppendOrigin {
 
 /// The decision for a batch that passed the producer checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AppendDecision {
     Append,
     /// The batch is already in the log. Respond with its original offsets and write nothing.
     Duplicate(BatchMetadata),
@@ -188,8 +188,8 @@ impl ProducerStateManager {
     ) -> Self {
         let mut producers: HashMap<i64, ProducerStateEntry> = HashMap::new();
         for entry in entries {
-            let known = producers.entry(entry.producer_id());
-            known.and_modify(|known| known.merge(&entry)).or_insert(entry);
+            let existing = producers.entry(entry.producer_id());
+            existing.and_modify(|existing| existing.merge(&entry)).or_insert(entry);
         }
         producers.retain(|_, entry| !entry.is_expired(now_ms, producer_id_expiration_ms));
         let open = |entry: &ProducerStateEntry| {
@@ -211,12 +211,12 @@ impl ProducerStateManager {
         &self,
         batch: &ProducerBatch,
         origin: AppendOrigin,
-    ) -> Result<Verdict, ProducerStateError> {
+    ) -> Result<AppendDecision, ProducerStateError> {
         if !batch.has_producer() || origin == AppendOrigin::Replication {
-            return Ok(Verdict::Append);
+            return Ok(AppendDecision::Append);
         }
         let entry = self.entry(batch.producer_id);
-        entry.map_or(Ok(Verdict::Append), |entry| Self::check_known(entry, batch, origin))
+        entry.map_or(Ok(AppendDecision::Append), |entry| Self::check_known(entry, batch, origin))
     }
 
     /// Does the work of [`Self::check`] for a producer that has an entry.
@@ -224,11 +224,11 @@ impl ProducerStateManager {
         entry: &ProducerStateEntry,
         batch: &ProducerBatch,
         origin: AppendOrigin,
-    ) -> Result<Verdict, ProducerStateError> {
+    ) -> Result<AppendDecision, ProducerStateError> {
         if origin == AppendOrigin::Client
             && let Some(original) = entry.find_duplicate(batch)
         {
-            return Ok(Verdict::Duplicate(original));
+            return Ok(AppendDecision::Duplicate(original));
         }
         if batch.producer_epoch < entry.producer_epoch() {
             return Err(ProducerStateError::InvalidProducerEpoch {
@@ -243,7 +243,7 @@ impl ProducerStateManager {
         if entry.current_txn_first_offset().is_some() && !batch.is_transactional {
             return Err(ProducerStateError::InvalidTxnState { producer_id: batch.producer_id });
         }
-        Ok(Verdict::Append)
+        Ok(AppendDecision::Append)
     }
 
     /// Returns whether the producer has an open transaction with exactly this epoch.
@@ -323,7 +323,7 @@ impl ProducerStateManager {
         if !batch.has_producer() {
             return;
         }
-        self.make_room_for(batch.producer_id);
+        self.evict_if_full(batch.producer_id);
         let entry = self
             .producers
             .entry(batch.producer_id)
@@ -337,7 +337,7 @@ impl ProducerStateManager {
 
     /// Applies a marker that was appended at `offset`. Returns the transaction that it ends, if one was open.
     pub fn end_transaction(&mut self, marker: &EndTxnMarker, offset: i64) -> Option<CompletedTxn> {
-        self.make_room_for(marker.producer_id);
+        self.evict_if_full(marker.producer_id);
         let first_offset = self
             .producers
             .entry(marker.producer_id)
@@ -354,7 +354,7 @@ impl ProducerStateManager {
     }
 
     /// Copies the unreplicated transactions with a marker below `end` from an earlier state.
-    pub fn take_over_unreplicated(&mut self, earlier: &Self, end: i64) {
+    pub fn inherit_unreplicated(&mut self, earlier: &Self, end: i64) {
         let kept = earlier.unreplicated.iter().filter(|(_, marker)| **marker < end);
         self.unreplicated.extend(kept.map(|(first, marker)| (*first, *marker)));
     }
@@ -422,7 +422,7 @@ impl ProducerStateManager {
     }
 
     /// Enforces [`PRODUCERS_MAX`] before a producer is added. Evicts a sixteenth at once to amortize the sort.
-    fn make_room_for(&mut self, producer_id: i64) {
+    fn evict_if_full(&mut self, producer_id: i64) {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&producer_id) {
             return;
         }

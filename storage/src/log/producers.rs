@@ -63,7 +63,12 @@ pub(super) fn missing_snapshot(
 }
 
 /// Makes the snapshot at `offset` durable, first writing `content` if given.
-pub(super) fn keep(fs: &dyn Fs, dir: &Path, offset: i64, content: Option<&[u8]>) -> io::Result<()> {
+pub(super) fn persist_snapshot(
+    fs: &dyn Fs,
+    dir: &Path,
+    offset: i64,
+    content: Option<&[u8]>,
+) -> io::Result<()> {
     let path = names::path(dir, offset, SNAPSHOT_SUFFIX);
     if let Some(content) = content {
         write(fs, &path, content)?;

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::Log;
-use super::end_mark::End;
+use super::end_mark::LogEnd;
 use crate::fs::{File, read_exact_at};
 use crate::segment::{Segment, SegmentError};
 
@@ -26,7 +26,7 @@ pub struct FileRegion {
 /// The result of a read: consecutive regions within the size limit, which only the first batch may exceed. As in Kafka,
 /// the last batch may be partial.
 #[derive(Clone, Debug, Default)]
-pub struct Slices {
+pub struct LogSlices {
     pub regions: SmallVec<[FileRegion; 1]>,
 }
 
@@ -43,7 +43,7 @@ pub enum ReadError {
     Segment(#[from] SegmentError),
 }
 
-impl Slices {
+impl LogSlices {
     /// Returns the total size in bytes.
     pub fn len(&self) -> usize {
         self.regions.iter().map(|region| region.len).sum()
@@ -71,7 +71,7 @@ impl Slices {
 }
 
 /// The readable byte range of one segment.
-struct Found {
+struct ReadableRange {
     position: u64,
     /// Size of the first batch.
     first_batch: u64,
@@ -101,8 +101,8 @@ impl Log {
         max_bytes: usize,
         upper_bound: i64,
         min_one_batch: bool,
-    ) -> Result<Slices, ReadError> {
-        let read = self.look_at_segments(|segments| {
+    ) -> Result<LogSlices, ReadError> {
+        let read = self.with_segments(|segments| {
             self.read_from(segments, offset, max_bytes, upper_bound, min_one_batch)
         });
         read.map(|(slices, _)| slices)
@@ -116,7 +116,7 @@ impl Log {
         max_bytes: usize,
         upper_bound: i64,
         min_one_batch: bool,
-    ) -> Result<(Slices, Option<ReadEnd>), ReadError> {
+    ) -> Result<(LogSlices, Option<ReadEnd>), ReadError> {
         let end = self.end.load();
         let log_start_offset = self.log_start_offset();
         let out_of_range =
@@ -125,7 +125,7 @@ impl Log {
             return Err(out_of_range);
         }
         let bound = upper_bound.min(end.offset);
-        let mut slices = Slices::default();
+        let mut slices = LogSlices::default();
         if offset >= bound || max_bytes == 0 && !min_one_batch {
             return Ok((slices, None));
         }
@@ -136,7 +136,7 @@ impl Log {
             // Retention has deleted the segment since the check above.
             return Err(out_of_range);
         };
-        let mut room = max_bytes as u64;
+        let mut remaining = max_bytes as u64;
         for (segment, next_base) in with_next_base(segments, start) {
             if segment.base_offset() >= bound {
                 break;
@@ -145,17 +145,17 @@ impl Log {
             let found = if slices.is_empty() {
                 self.find(segment, offset, limit, &end)?
             } else {
-                Some(Found { position: 0, first_batch: 0, available: limit })
+                Some(ReadableRange { position: 0, first_batch: 0, available: limit })
             };
             // Compaction may have emptied a segment.
             let Some(found) = found.filter(|found| found.available > 0) else { continue };
-            if slices.is_empty() && found.first_batch > room {
+            if slices.is_empty() && found.first_batch > remaining {
                 if !min_one_batch {
                     break;
                 }
-                room = found.first_batch;
+                remaining = found.first_batch;
             }
-            let len = found.available.min(room);
+            let len = found.available.min(remaining);
             if len == 0 {
                 break;
             }
@@ -167,8 +167,8 @@ impl Log {
                 position: found.position + len,
                 next_base,
             });
-            room -= len;
-            if room == 0 {
+            remaining -= len;
+            if remaining == 0 {
                 break;
             }
         }
@@ -181,7 +181,7 @@ impl Log {
         segment: &Segment,
         next_base: Option<i64>,
         bound: i64,
-        end: &End,
+        end: &LogEnd,
     ) -> Result<u64, SegmentError> {
         let is_active = end.segment_base == segment.base_offset();
         if is_active && bound >= end.offset {
@@ -192,7 +192,7 @@ impl Log {
         }
         let size = if is_active { end.position } else { segment.size() };
         let found = segment.find_offset(self.fs(), bound, size);
-        let found = found.map_err(|error| self.note_damage(error))?;
+        let found = found.map_err(|error| self.log_if_corrupt(error))?;
         Ok(found.map_or(size, |batch| batch.position))
     }
 
@@ -202,19 +202,23 @@ impl Log {
         segment: &Segment,
         offset: i64,
         limit: u64,
-        end: &End,
-    ) -> Result<Option<Found>, SegmentError> {
+        end: &LogEnd,
+    ) -> Result<Option<ReadableRange>, SegmentError> {
         let is_active = end.segment_base == segment.base_offset();
         if is_active && offset >= end.last_batch_offset {
             // A tailing reader needs no index lookup.
             let (position, first_batch) =
                 (end.last_batch_position, end.position - end.last_batch_position);
             let available = limit.saturating_sub(position);
-            return Ok((available > 0).then_some(Found { position, first_batch, available }));
+            return Ok((available > 0).then_some(ReadableRange {
+                position,
+                first_batch,
+                available,
+            }));
         }
         let found = segment.find_offset(self.fs(), offset, limit);
-        let found = found.map_err(|error| self.note_damage(error))?;
-        Ok(found.map(|batch| Found {
+        let found = found.map_err(|error| self.log_if_corrupt(error))?;
+        Ok(found.map(|batch| ReadableRange {
             position: batch.position,
             first_batch: batch.header.size() as u64,
             available: limit - batch.position,

@@ -32,7 +32,7 @@ use thiserror::Error;
 
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
 use crate::files::names::{LOG_SUFFIX, base_offset};
-use crate::files::sealed_sums::{self, SEALED_SUMS_FILE};
+use crate::files::sealed_sums::{self, SEALED_CHECKSUMS_FILE};
 use crate::fs::{Fs, read_file};
 use crate::log::config::LogConfig;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
@@ -45,7 +45,7 @@ const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
 /// The parameters for opening a log.
 #[derive(Clone, Debug)]
-pub struct OpenLog {
+pub struct OpenLogParams {
     pub topic_partition: TopicPartition,
     /// The partition's directory.
     pub path: PathBuf,
@@ -58,7 +58,7 @@ pub struct OpenLog {
     /// be truncated.
     pub durable_end: i64,
     /// From `cleaner-offset-checkpoint`. Compaction may have left gaps below it.
-    pub clean_point: Option<i64>,
+    pub first_dirty_offset: Option<i64>,
     /// From `replication-offset-checkpoint`; 0 if there is none.
     pub high_watermark: i64,
     /// The log directory was closed cleanly.
@@ -74,9 +74,9 @@ pub struct LogRecovery {
     /// Number of segments scanned.
     pub segments_scanned: usize,
     /// Number of bytes truncated.
-    pub bytes_cut: u64,
+    pub bytes_truncated: u64,
     /// Number of truncated bytes that were saved in files.
-    pub bytes_kept: u64,
+    pub bytes_saved: u64,
 }
 
 /// An error opening a log.
@@ -95,11 +95,11 @@ pub enum OpenLogError {
     StartBeyondEnd { path: PathBuf, log_start_offset: i64, end: i64 },
     /// Data that was acknowledged as durable is corrupt.
     #[error(
-        "{damage}; all records before offset {durable_end} were durable, so the log was not \
+        "{corruption}; all records before offset {durable_end} were durable, so the log was not \
          truncated: `barnabas storage repair {} --dry-run` lists the data that can be saved",
         log_dir.display()
     )]
-    DurableDataDamaged { damage: SegmentError, durable_end: i64, log_dir: PathBuf },
+    DurableDataCorrupt { corruption: SegmentError, durable_end: i64, log_dir: PathBuf },
     /// All segments are missing, although the log had durable data.
     #[error(
         "{} holds no segments, but all records before offset {durable_end} were durable: restore \
@@ -115,9 +115,9 @@ pub enum OpenLogError {
 
 /// The state of loading a log, like Kafka's `LogLoader`.
 #[derive(Debug)]
-struct Opening<'a> {
+struct LogLoader<'a> {
     fs: &'a dyn Fs,
-    open: &'a OpenLog,
+    open: &'a OpenLogParams,
     segment_dir: Arc<SegmentDir>,
     path: Arc<Path>,
     segments: Vec<Arc<Segment>>,
@@ -135,11 +135,11 @@ impl Log {
     /// Fails on an I/O error, or if durable data is corrupt or missing.
     pub fn open(
         context: LogContext,
-        open: &OpenLog,
+        open: &OpenLogParams,
     ) -> Result<(Arc<Self>, LogRecovery), OpenLogError> {
         let path: Arc<Path> = Arc::from(open.path.as_path());
         let fs = Arc::clone(&context.fs);
-        let mut opening = Opening {
+        let mut loader = LogLoader {
             fs: &*fs,
             open,
             segment_dir: context.segment_dir(&path),
@@ -150,17 +150,17 @@ impl Log {
             epochs_lost: false,
             recovery: LogRecovery::default(),
         };
-        let names = leftovers::settle(&*fs, &path)?;
-        opening.find_segments(&names)?;
-        if names.iter().any(|name| name == SEALED_SUMS_FILE) {
+        let names = leftovers::clean_up(&*fs, &path)?;
+        loader.find_segments(&names)?;
+        if names.iter().any(|name| name == SEALED_CHECKSUMS_FILE) {
             // The last segment becomes active, even if it was sealed.
-            opening.forget_sums_from(opening.segments.len().saturating_sub(1))?;
+            loader.invalidate_checksums_from(loader.segments.len().saturating_sub(1))?;
         }
-        opening.read_epochs()?;
-        let next_offset = opening.next_offset()?;
-        opening.epochs_changed |= opening.epochs.truncate_from_end(next_offset);
-        let epochs_written = opening.write_epochs()?;
-        let Opening { segment_dir, segments, epochs, recovery, .. } = opening;
+        loader.read_epochs()?;
+        let next_offset = loader.next_offset()?;
+        loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
+        let epochs_written = loader.write_epochs()?;
+        let LogLoader { segment_dir, segments, epochs, recovery, .. } = loader;
         let start_offset = segments.first().map_or(0, |segment| segment.base_offset());
 
         let snapshots = producers::snapshot_offsets(&names);
@@ -181,7 +181,7 @@ impl Log {
         let mut writer = Writer::new(active, next_offset);
         // Records above the high watermark may still be truncated to match the leader.
         let high_watermark = open.high_watermark.max(open.log_start_offset).max(start_offset);
-        writer.start_high_watermark(high_watermark.min(next_offset));
+        writer.init_high_watermark(high_watermark.min(next_offset));
         writer.producers = producers;
         writer.epochs = epochs;
         writer.epochs_unwritten = !epochs_written;
@@ -193,13 +193,13 @@ impl Log {
             log.recovery_point.fetch_min(open.recovery_point, Ordering::AcqRel);
         }
         log.start_at(open)?;
-        log.note_checkpointed();
+        log.mark_checkpointed();
         Ok((log, recovery))
     }
 
     /// Applies the checkpointed log start offset. After a power failure it may exceed the log end offset. After a clean
     /// shutdown that is an error, because applying it would delete the log.
-    fn start_at(self: &Arc<Self>, open: &OpenLog) -> Result<(), OpenLogError> {
+    fn start_at(self: &Arc<Self>, open: &OpenLogParams) -> Result<(), OpenLogError> {
         let log_start_offset = open.log_start_offset;
         if log_start_offset > self.log_end_offset() {
             if open.clean_shutdown {
@@ -226,7 +226,7 @@ impl Log {
     }
 }
 
-impl Opening<'_> {
+impl LogLoader<'_> {
     fn io_error(&self, path: &Path, source: io::Error) -> OpenLogError {
         OpenLogError::Io { path: path.to_owned(), source }
     }
@@ -256,14 +256,14 @@ impl Opening<'_> {
         };
         match decoded {
             Ok(epochs) if self.covers_start(&epochs) => self.epochs = epochs,
-            Ok(_) => self.lose_epochs(&path, "no epoch covers the log start offset"),
-            Err(error) => self.lose_epochs(&path, &error),
+            Ok(_) => self.discard_epochs(&path, "no epoch covers the log start offset"),
+            Err(error) => self.discard_epochs(&path, &error),
         }
         Ok(())
     }
 
-    fn lose_epochs(&mut self, path: &Path, why: &str) {
-        tracing::warn!(path = %path.display(), why, "Leader epoch checkpoint is corrupt");
+    fn discard_epochs(&mut self, path: &Path, reason: &str) {
+        tracing::warn!(path = %path.display(), reason, "Leader epoch checkpoint is corrupt");
         (self.epochs_lost, self.epochs_changed) = (true, true);
     }
 
@@ -277,12 +277,12 @@ impl Opening<'_> {
     }
 
     /// Invalidates the checksums of the segments from index `number` on, before they change.
-    fn forget_sums_from(&self, number: usize) -> Result<(), OpenLogError> {
+    fn invalidate_checksums_from(&self, number: usize) -> Result<(), OpenLogError> {
         let Some(from) = self.segments.get(number).map(|segment| segment.base_offset()) else {
             return Ok(());
         };
-        sealed_sums::forget(self.fs, &self.path, |base| base >= from)
-            .map_err(|error| self.io_error(&self.path.join(SEALED_SUMS_FILE), error))
+        sealed_sums::invalidate(self.fs, &self.path, |base| base >= from)
+            .map_err(|error| self.io_error(&self.path.join(SEALED_CHECKSUMS_FILE), error))
     }
 
     /// Determines the log end offset. After an unclean shutdown, this recovers and fsyncs the log.
@@ -293,17 +293,18 @@ impl Opening<'_> {
         if self.open.clean_shutdown && !self.epochs_lost {
             let Some(last) = self.segments.last() else { return Ok(0) };
             // After a clean shutdown, the whole log was durable.
-            let next_offset = last.activate(self.fs).map_err(|error| self.durable(error))?;
+            let next_offset =
+                last.activate(self.fs).map_err(|error| self.durable_data_error(error))?;
             return self.check_end(next_offset).map(|()| next_offset);
         }
-        let walk = self.walk()?;
-        if let Some(damage) = walk.damage {
-            self.cut(damage, walk.next_offset)?;
+        let scan = self.scan()?;
+        if let Some(corruption) = scan.corruption {
+            self.truncate(corruption, scan.next_offset)?;
         }
-        self.check_end(walk.next_offset)?;
+        self.check_end(scan.next_offset)?;
         transactions::rebuild_stale(self.fs, &self.path, &self.segments)?;
-        self.sync(walk.first)?;
-        Ok(walk.next_offset)
+        self.sync(scan.first)?;
+        Ok(scan.next_offset)
     }
 
     /// Fails if the log ends below its durable end offset.
@@ -317,23 +318,23 @@ impl Opening<'_> {
             let path = self.open.path.clone();
             return Err(OpenLogError::NoSegments { path, durable_end, log_dir });
         };
-        let damage = last.corrupt(last.size(), format!("the log ends at offset {next_offset}"));
-        Err(OpenLogError::DurableDataDamaged { damage, durable_end, log_dir })
+        let corruption = last.corrupt(last.size(), format!("the log ends at offset {next_offset}"));
+        Err(OpenLogError::DurableDataCorrupt { corruption, durable_end, log_dir })
     }
 
     /// Converts a corruption into `DurableDataCorrupt` and passes other errors through.
-    fn durable(&self, error: SegmentError) -> OpenLogError {
+    fn durable_data_error(&self, error: SegmentError) -> OpenLogError {
         match error {
-            damage @ SegmentError::Corrupt { .. } => {
+            corruption @ SegmentError::Corrupt { .. } => {
                 let (durable_end, log_dir) = (self.open.durable_end(), self.open.log_dir());
-                OpenLogError::DurableDataDamaged { damage, durable_end, log_dir }
+                OpenLogError::DurableDataCorrupt { corruption, durable_end, log_dir }
             }
             io @ SegmentError::Io { .. } => io.into(),
         }
     }
 }
 
-impl OpenLog {
+impl OpenLogParams {
     /// Returns the higher of the durable end offset and the recovery point.
     fn durable_end(&self) -> i64 {
         self.durable_end.max(self.recovery_point)

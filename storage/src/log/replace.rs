@@ -28,10 +28,10 @@ use crate::segment::{Segment, SegmentError};
 
 /// The outcome of replacing segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Replaced {
+pub(crate) enum ReplaceOutcome {
     Done,
     /// Retention or a truncation has removed one of the segments, so nothing was replaced.
-    RowHasChanged,
+    SegmentsChanged,
 }
 
 /// An error replacing segments.
@@ -53,18 +53,18 @@ impl Log {
         old: &[Arc<Segment>],
         cleaned: &CleanedSegment,
         now_ms: i64,
-    ) -> Result<Replaced, ReplaceError> {
+    ) -> Result<ReplaceOutcome, ReplaceError> {
         // Exclude other renames in the partition directory, and sealing.
         let _no_sync = self.sync_lock.lock();
         // The directory of a deleted partition may already belong to another topic.
         drop(self.lock_to_write()?);
         // Invalidate the old checksums first. The new segment is checksummed later.
         let is_old = |base| old.iter().any(|segment| segment.base_offset() == base);
-        let sums = self.context.dir.sealed().forget(self.fs(), &self.path, is_old);
-        let _sums =
-            sums.map_err(|source| self.replace_error(source, "invalidate the checksums of"))?;
+        let checksums_guard = self.context.dir.sealed().invalidate(self.fs(), &self.path, is_old);
+        let _checksums_guard = checksums_guard
+            .map_err(|source| self.replace_error(source, "invalidate the checksums of"))?;
         let ready = self.prepare_to_replace(old, cleaned);
-        if !matches!(ready, Ok(Replaced::Done)) {
+        if !matches!(ready, Ok(ReplaceOutcome::Done)) {
             let removed = cleaned.remove(self.fs(), &[CLEANED_SUFFIX, SWAP_SUFFIX]);
             if let Err(source) = removed {
                 return Err(self.replace_error(source, "remove"));
@@ -72,16 +72,16 @@ impl Log {
             return ready;
         }
         // From here on the swap cannot be undone: after a crash, startup completes it.
-        let new = self.exchange_files(old, cleaned, now_ms);
+        let new = self.swap_files(old, cleaned, now_ms);
         let new = new.map_err(|source| self.replace_error(source, "exchange"))?;
         let mut writer = self.lock_writer();
-        self.exchange_row(&mut writer, old, Arc::clone(&new));
+        self.swap_segments(&mut writer, old, Arc::clone(&new));
         drop(writer);
-        self.sums_are_due(&[new]);
+        self.queue_checksums(&[new]);
         for segment in old {
             segment.retire();
         }
-        Ok(Replaced::Done)
+        Ok(ReplaceOutcome::Done)
     }
 
     /// Steps 1 and 2.
@@ -89,23 +89,25 @@ impl Log {
         &self,
         old: &[Arc<Segment>],
         cleaned: &CleanedSegment,
-    ) -> Result<Replaced, ReplaceError> {
+    ) -> Result<ReplaceOutcome, ReplaceError> {
         let writer = self.lock_to_write()?;
         if writer.rolled.has_any_of(old) {
-            return Ok(Replaced::RowHasChanged);
+            return Ok(ReplaceOutcome::SegmentsChanged);
         }
         drop(writer);
-        let Some(place) = self.place_of(old) else { return Ok(Replaced::RowHasChanged) };
-        let row = self.segments.load_full();
+        let Some(index) = self.index_of_segments(old) else {
+            return Ok(ReplaceOutcome::SegmentsChanged);
+        };
+        let segments = self.segments.load_full();
         for (number, segment) in old.iter().enumerate() {
             // Keep the file open for readers of the old segment list.
             segment.pin(self.fs())?;
-            self.know_aborted(&row, place + number)?;
-            segment.hold_aborted().map_err(|error| segment.io_error(error))?;
+            self.ensure_txn_index(&segments, index + number)?;
+            segment.make_aborted_writable().map_err(|error| segment.io_error(error))?;
         }
         // Journal replay must not write bytes of the old segments into the new one.
         let below = old.last().map_or(0, |last| last.base_offset().saturating_add(1));
-        self.forget_replaced(below)?;
+        self.invalidate_replaced(below)?;
         let failed = |source| ReplaceError::Io { log: self.topic_partition.to_string(), source };
         // Make all `.cleaned` names durable, so that a power failure cannot leave only some `.swap` files.
         self.fs().sync_dir(&self.path).map_err(failed)?;
@@ -114,11 +116,11 @@ impl Log {
             self.fs().rename(&from, &cleaned.path(suffix, SWAP_SUFFIX)).map_err(failed)?;
         }
         self.fs().sync_dir(&self.path).map_err(failed)?;
-        Ok(Replaced::Done)
+        Ok(ReplaceOutcome::Done)
     }
 
     /// Steps 3 and 4.
-    fn exchange_files(
+    fn swap_files(
         &self,
         old: &[Arc<Segment>],
         cleaned: &CleanedSegment,
@@ -177,34 +179,34 @@ impl Log {
         Ok(())
     }
 
-    fn exchange_row(&self, writer: &mut WriterGuard<'_>, old: &[Arc<Segment>], new: Arc<Segment>) {
+    fn swap_segments(&self, writer: &mut WriterGuard<'_>, old: &[Arc<Segment>], new: Arc<Segment>) {
         let is_old = |segment: &Arc<Segment>| old.iter().any(|other| Arc::ptr_eq(other, segment));
         assert!(!is_old(&writer.active), "the active segment is not replaced");
         debug_assert!(!writer.rolled.has_any_of(old));
-        let mut row = Vec::clone(&self.segments.load());
+        let mut segments = Vec::clone(&self.segments.load());
         // A concurrent roll changes only the end of the list.
-        if let Some(place) = self.place_of(old) {
-            row.splice(place..place + old.len(), [new]);
+        if let Some(index) = self.index_of_segments(old) {
+            segments.splice(index..index + old.len(), [new]);
         }
-        self.segments.store(Arc::new(row));
+        self.segments.store(Arc::new(segments));
     }
 
     /// Returns the index of `old` in the segment list, if it is still there contiguously.
-    fn place_of(&self, old: &[Arc<Segment>]) -> Option<usize> {
-        let row = self.segments.load();
+    fn index_of_segments(&self, old: &[Arc<Segment>]) -> Option<usize> {
+        let segments = self.segments.load();
         let first = old.first()?;
-        let place = row.iter().position(|segment| Arc::ptr_eq(segment, first))?;
-        let there = row.get(place..place + old.len())?;
-        let same = there.iter().zip(old).all(|(a, b)| Arc::ptr_eq(a, b));
+        let index = segments.iter().position(|segment| Arc::ptr_eq(segment, first))?;
+        let current = segments.get(index..index + old.len())?;
+        let same = current.iter().zip(old).all(|(a, b)| Arc::ptr_eq(a, b));
         // The last segment is active and must not be replaced.
-        (same && place + old.len() < row.len()).then_some(place)
+        (same && index + old.len() < segments.len()).then_some(index)
     }
 
-    fn replace_error(&self, source: io::Error, what: &str) -> ReplaceError {
+    fn replace_error(&self, source: io::Error, action: &str) -> ReplaceError {
         let log = self.topic_partition.to_string();
-        if !is_out_of_space(&source) || what == "exchange" {
+        if !is_out_of_space(&source) || action == "exchange" {
             // The swap may be half done, so the state of the files is unknown.
-            let text = format!("cannot {what} the files of a cleaned segment of {log}: {source}");
+            let text = format!("cannot {action} the files of a cleaned segment of {log}: {source}");
             self.context.dir.take_offline(&text);
         }
         ReplaceError::Io { log, source }

@@ -31,7 +31,7 @@ pub(super) struct DeletedFiles {
 
 /// The segments that retention has selected, and the log end offset at that time.
 #[derive(Debug)]
-pub(super) struct Deletable {
+pub(super) struct DeletableSegments {
     /// A prefix of the segment list.
     segments: Vec<Arc<Segment>>,
     end_offset: i64,
@@ -107,17 +107,17 @@ impl Log {
     /// Deletes the selected segments. The caller has held `sync_lock` since selecting them.
     pub(super) fn delete(
         self: &Arc<Self>,
-        deletable: &Deletable,
+        deletable: &DeletableSegments,
         now_ms: i64,
         delay_ms: i64,
     ) -> Result<usize, RetentionError> {
         let count = deletable.segments.len();
-        if !self.make_way_for(deletable)? {
+        if !self.ensure_successor(deletable)? {
             return Ok(0);
         }
         let has_producers = !self.lock_writer().producers.is_empty();
         if let Some(first) = self.segments.load().get(count).filter(|_| has_producers) {
-            self.keep_producers(&deletable.segments, first)?;
+            self.persist_producers(&deletable.segments, first)?;
         }
         let mut writer = self.lock_to_write()?;
         let segments = Vec::clone(&self.segments.load());
@@ -125,8 +125,8 @@ impl Log {
         let Some(first) = kept.first() else { return Ok(0) };
         self.move_start(&mut writer, first.base_offset());
         self.segments.store(Arc::new(kept.to_vec()));
-        writer.rolled.forget(old);
-        writer.names.note_changed();
+        writer.rolled.remove(old);
+        writer.names.mark_changed();
         drop(writer);
         for segment in old {
             tracing::info!(log = %self.topic_partition, %segment, "Deleting segment");
@@ -139,11 +139,15 @@ impl Log {
     /// Ensures that a segment follows the deleted ones. Rolls if the active segment is deleted too, and makes an empty
     /// successor durable, because its name holds the next offset. Nothing is fsynced under the writer lock. Returns
     /// `false` if an append has invalidated the selection.
-    fn make_way_for(self: &Arc<Self>, deletable: &Deletable) -> Result<bool, RetentionError> {
+    fn ensure_successor(
+        self: &Arc<Self>,
+        deletable: &DeletableSegments,
+    ) -> Result<bool, RetentionError> {
         let mut writer = self.lock_to_write()?;
         let segments = Arc::clone(&self.segments.load());
-        let (count, there) = (deletable.segments.len(), segments.iter().zip(&deletable.segments));
-        let same = there.filter(|(a, b)| Arc::ptr_eq(a, b)).count();
+        let (count, existing) =
+            (deletable.segments.len(), segments.iter().zip(&deletable.segments));
+        let same = existing.filter(|(a, b)| Arc::ptr_eq(a, b)).count();
         let all = count == segments.len();
         if count == 0 || same < count || all && writer.next_offset != deletable.end_offset {
             return Ok(false);
@@ -153,9 +157,9 @@ impl Log {
         }
         let last_is_new = all || count + 1 == segments.len();
         if last_is_new && !writer.active.has_file() {
-            let made = self.make_active_file(&mut writer);
+            let created = self.create_active_file(&mut writer);
             drop(writer);
-            let synced = made.and_then(|()| self.sync_own_names());
+            let synced = created.and_then(|()| self.sync_metadata_and_dir());
             synced.map_err(|source| self.retention_error(source))?;
         }
         Ok(true)
@@ -163,20 +167,24 @@ impl Log {
 
     /// Persists the producer state of the segments `old`, which `first` follows. Corruption or a full disk does not
     /// prevent the deletion.
-    fn keep_producers(&self, old: &[Arc<Segment>], first: &Segment) -> Result<(), RetentionError> {
+    fn persist_producers(
+        &self,
+        old: &[Arc<Segment>],
+        first: &Segment,
+    ) -> Result<(), RetentionError> {
         let (fs, dir, offset) = (self.fs(), &self.path, first.base_offset());
-        let warn = |why: &dyn std::fmt::Display| {
+        let warn = |reason: &dyn std::fmt::Display| {
             let log = &self.topic_partition;
-            tracing::warn!(%log, %why, "Failed to persist the producer state of deleted segments");
+            tracing::warn!(%log, %reason, "Failed to persist the producer state of deleted segments");
         };
         let content = match producers::missing_snapshot(fs, dir, old, offset) {
-            Err(damage @ SegmentError::Corrupt { .. }) => {
-                warn(&damage);
+            Err(corruption @ SegmentError::Corrupt { .. }) => {
+                warn(&corruption);
                 return Ok(());
             }
             content => content?,
         };
-        match producers::keep(fs, dir, offset, content.as_deref()) {
+        match producers::persist_snapshot(fs, dir, offset, content.as_deref()) {
             Err(error) if is_out_of_space(&error) => {
                 warn(&error);
                 Ok(())
@@ -191,8 +199,8 @@ impl Log {
         &self,
         config: &LogConfig,
         now_ms: i64,
-    ) -> Result<Deletable, SegmentError> {
-        self.look_at_segments(|segments| self.deletable_of(segments, config, now_ms))
+    ) -> Result<DeletableSegments, SegmentError> {
+        self.with_segments(|segments| self.deletable_of(segments, config, now_ms))
     }
 
     fn deletable_of(
@@ -200,7 +208,7 @@ impl Log {
         segments: &[Arc<Segment>],
         config: &LogConfig,
         now_ms: i64,
-    ) -> Result<Deletable, SegmentError> {
+    ) -> Result<DeletableSegments, SegmentError> {
         let end = self.end.load();
         let (start_offset, high_watermark) = (self.log_start_offset(), self.high_watermark());
         let delete = config.cleanup_policy.delete;
@@ -208,7 +216,7 @@ impl Log {
             Ok(limit) if delete => self.size().checked_sub(limit),
             _ => None,
         };
-        let mut deletable = Deletable { segments: Vec::new(), end_offset: end.offset };
+        let mut deletable = DeletableSegments { segments: Vec::new(), end_offset: end.offset };
         for (segment, next_base) in with_next_base(segments, 0) {
             let end_offset = next_base.unwrap_or(end.offset);
             let is_empty_active = next_base.is_none() && segment.size() == 0;
@@ -217,8 +225,11 @@ impl Log {
             }
             let before_start = next_base.is_some_and(|next| next <= start_offset);
             let left = excess.and_then(|excess| excess.checked_sub(segment.size()));
-            let too_much = left.is_some();
-            if !(before_start || too_much || delete && self.is_too_old(segment, config, now_ms)?) {
+            let exceeds_size = left.is_some();
+            if !(before_start
+                || exceeds_size
+                || delete && self.is_too_old(segment, config, now_ms)?)
+            {
                 break;
             }
             excess = left;
@@ -259,13 +270,13 @@ impl Log {
         let mut paths: Vec<PathBuf> =
             SEGMENT_SUFFIXES.iter().map(|suffix| segment.path(suffix)).collect();
         paths.push(producers::path_of_segment(segment));
-        let mut there = Vec::new();
+        let mut existing = Vec::new();
         for path in paths {
             if self.fs().exists(&path)? {
-                there.push(path);
+                existing.push(path);
             }
         }
-        Ok(there)
+        Ok(existing)
     }
 
     fn delete_later(&self, segment: &Segment, delay: Delay) -> io::Result<()> {
@@ -281,7 +292,7 @@ impl Log {
     pub(super) fn remove_deleted_files(&self, now_ms: i64) {
         // On a full disk, free space matters more than slow readers.
         let is_full = self.dir().is_full();
-        let is_due = |files: &mut DeletedFiles| files.delay.is_over(now_ms) || is_full;
+        let is_due = |files: &mut DeletedFiles| files.delay.has_elapsed(now_ms) || is_full;
         let due: Vec<DeletedFiles> = self.deleted_files.lock().extract_if(.., is_due).collect();
         for path in due.into_iter().flat_map(|files| files.paths) {
             // Repeated compaction of a segment reuses these names, so the file may be gone already.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::high_watermark::Committed;
+use super::high_watermark::CommitLimit;
 use super::producer_state::AppendOrigin;
 use super::producer_state::verification::Verifications;
 use super::writer::WriterGuard;
@@ -13,7 +13,7 @@ use super::{Log, Unwritable};
 
 /// The role of this replica. A newly opened log is a follower in epoch -1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role {
+pub enum ReplicaRole {
     Leader {
         epoch: i32,
     },
@@ -26,20 +26,20 @@ pub enum Role {
     },
 }
 
-impl Role {
+impl ReplicaRole {
     /// Returns whether an append from this origin in leader epoch `epoch` is allowed.
-    pub(super) fn takes(self, appends: AppendOrigin, epoch: i32) -> bool {
+    pub(super) fn accepts(self, origin: AppendOrigin, epoch: i32) -> bool {
         match self {
-            Role::Leader { epoch: own } => own == epoch,
-            Role::Resigned { epoch: own } => own == epoch && appends != AppendOrigin::Client,
-            Role::Follower { .. } => false,
+            ReplicaRole::Leader { epoch: own } => own == epoch,
+            ReplicaRole::Resigned { epoch: own } => own == epoch && origin != AppendOrigin::Client,
+            ReplicaRole::Follower { .. } => false,
         }
     }
 }
 
 impl Log {
     /// Returns the current role.
-    pub fn role(&self) -> Role {
+    pub fn role(&self) -> ReplicaRole {
         self.writer.lock().role
     }
 
@@ -59,8 +59,8 @@ impl Log {
         if writer.epochs.latest().is_none_or(|latest| latest.epoch < epoch) {
             writer.epochs.assign(epoch, next_offset);
         }
-        writer.stop_high_watermark();
-        writer.role = Role::Leader { epoch };
+        writer.freeze_high_watermark();
+        writer.role = ReplicaRole::Leader { epoch };
         writer.verifications = Verifications::default();
         self.waiters.lock().begin_term(epoch);
     }
@@ -68,8 +68,8 @@ impl Log {
     /// Makes a leader reject further client appends, so that its successor can catch up completely.
     pub fn resign(self: &Arc<Self>) {
         self.change_or_defer(|_, mut writer| {
-            if let Role::Leader { epoch } = writer.role {
-                writer.role = Role::Resigned { epoch };
+            if let ReplicaRole::Leader { epoch } = writer.role {
+                writer.role = ReplicaRole::Resigned { epoch };
             }
         });
     }
@@ -78,17 +78,17 @@ impl Log {
     pub fn become_follower(self: &Arc<Self>, epoch: i32) {
         if !self.change_or_defer(move |log, writer| log.begin_following(writer, epoch)) {
             // Pending produce requests must not wait for the disk to learn of the new leader.
-            let answers = self.waiters.lock().end_term();
-            answers.call(self);
+            let notifications = self.waiters.lock().end_term();
+            notifications.call(self);
         }
     }
 
     fn begin_following(&self, mut writer: WriterGuard<'_>, epoch: i32) {
-        writer.role = Role::Follower { epoch };
-        writer.committed = Committed::UpTo(writer.high_watermark);
-        let answers = self.waiters.lock().end_term();
+        writer.role = ReplicaRole::Follower { epoch };
+        writer.committed = CommitLimit::UpTo(writer.high_watermark);
+        let notifications = self.waiters.lock().end_term();
         drop(writer);
-        answers.call(self);
+        notifications.call(self);
     }
 
     /// Takes the writer lock if this replica is a follower in `epoch`, which fences data from an earlier leader.
@@ -102,7 +102,7 @@ impl Log {
         writer: WriterGuard<'a>,
         epoch: i32,
     ) -> Result<WriterGuard<'a>, Unwritable> {
-        if writer.role != (Role::Follower { epoch }) {
+        if writer.role != (ReplicaRole::Follower { epoch }) {
             return Err(Unwritable::NotFollower { log: self.topic_partition.clone(), epoch });
         }
         Ok(writer)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{Log, Unwritable, Writer};
 use crate::log::config::LogConfig;
-use crate::segment::{BatchFacts, Segment, relative};
+use crate::segment::{BatchInfo, Segment, relative};
 
 impl Log {
     /// Rolls a new segment unless the active one is empty. Returns the active segment's base offset.
@@ -23,7 +23,7 @@ impl Log {
         self: &Arc<Self>,
         writer: &mut Writer,
         config: &LogConfig,
-        batch: &BatchFacts,
+        batch: &BatchInfo,
         now_ms: i64,
     ) {
         if self.is_roll_due(&writer.active, config, batch, now_ms) {
@@ -35,7 +35,7 @@ impl Log {
         &self,
         active: &Segment,
         config: &LogConfig,
-        batch: &BatchFacts,
+        batch: &BatchInfo,
         now_ms: i64,
     ) -> bool {
         let size = active.size();
@@ -51,28 +51,28 @@ impl Log {
             Some(first) if first >= 0 => batch.max_timestamp.saturating_sub(first),
             _ => now_ms.saturating_sub(created_ms),
         };
-        size > 0 && waited_ms > self.waits_for_ms(active, config)
+        size > 0 && waited_ms > self.max_span_ms(active, config)
             || active.is_index_full(config.segment_index_bytes)
     }
 
     /// Returns the maximum time between a segment's first and last batch, after jitter.
-    fn waits_for_ms(&self, active: &Segment, config: &LogConfig) -> i64 {
+    fn max_span_ms(&self, active: &Segment, config: &LogConfig) -> i64 {
         segment_ms(config).saturating_sub(self.jitter_ms(active.base_offset(), config))
     }
 
     /// Returns how many of the batches after `first` fit into the active segment without a roll.
-    pub(super) fn fitting_behind(
+    pub(super) fn count_fitting_after(
         &self,
-        first: &BatchFacts,
+        first: &BatchInfo,
         active: &Segment,
         config: &LogConfig,
-        batches: impl Iterator<Item = BatchFacts>,
+        batches: impl Iterator<Item = BatchInfo>,
     ) -> usize {
         let mut size = active.size() + first.size;
         let size_max = u64::try_from(config.segment_bytes).unwrap_or(0);
         let begin = active.first_timestamp().unwrap_or(first.max_timestamp);
-        let latest = begin.saturating_add(self.waits_for_ms(active, config));
-        let fits = |batch: &BatchFacts| {
+        let latest = begin.saturating_add(self.max_span_ms(active, config));
+        let fits = |batch: &BatchInfo| {
             size += batch.size;
             size <= size_max
                 && relative(active.base_offset(), batch.last_offset).is_some()

@@ -31,22 +31,25 @@ impl Log {
     }
 
     /// Queues newly sealed segments for the scrubber to checksum.
-    pub(super) fn sums_are_due(&self, segments: &[Arc<Segment>]) {
+    pub(super) fn queue_checksums(&self, segments: &[Arc<Segment>]) {
         if !segments.is_empty() {
             let bases = segments.iter().map(|segment| segment.base_offset());
-            self.context.dir.sealed().sealed(&self.topic_partition, bases);
+            self.context.dir.sealed().on_sealed(&self.topic_partition, bases);
         }
     }
 
     /// Invalidates the checksums of the segments that a truncation to `offset` changes. The caller holds `sync_lock`,
     /// and keeps the guard until the segment list is updated.
-    pub(super) fn forget_sums_from(&self, offset: i64) -> io::Result<Option<MutexGuard<'_, ()>>> {
+    pub(super) fn invalidate_checksums_from(
+        &self,
+        offset: i64,
+    ) -> io::Result<Option<MutexGuard<'_, ()>>> {
         let segments = self.segments.load();
         let behind = segments.partition_point(|segment| segment.base_offset() <= offset);
         let first = segments.get(behind.saturating_sub(1)..).unwrap_or_default();
         // The active segment has no checksums.
         let [first, _, ..] = first else { return Ok(None) };
         let from = first.base_offset();
-        self.context.dir.sealed().forget(self.fs(), &self.path, |base| base >= from).map(Some)
+        self.context.dir.sealed().invalidate(self.fs(), &self.path, |base| base >= from).map(Some)
     }
 }

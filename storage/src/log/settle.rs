@@ -11,18 +11,18 @@ use super::{Log, Unwritable};
 use crate::journal::{CommitError, Journal, PartitionKey};
 
 /// Maximum number of attempts to write an invalidation to a full journal.
-const ROOM_TRIES_MAX: usize = 3;
+const JOURNAL_WRITE_ATTEMPTS_MAX: usize = 3;
 
 impl Log {
     /// Fsyncs the active segment if the log is dirty in the journal, and advances the recovery point.
-    pub(super) fn settle(self: &Arc<Self>) -> Result<(), NotDurable> {
+    pub(super) fn flush_dirty(self: &Arc<Self>) -> Result<(), NotDurable> {
         let Some((journal, key)) = self.journal() else { return Ok(()) };
-        if !journal.is_in_debt(key) {
+        if !journal.is_dirty(key) {
             return Ok(());
         }
-        match self.settle_file(journal, key)? {
+        match self.sync_dirty_segment(journal, key)? {
             // The file may contain more, but that has not been published as durable.
-            Some((end, cuts)) => self.tidy(end.min(self.durable_end()), cuts),
+            Some((end, truncations)) => self.finish_flush(end.min(self.durable_end()), truncations),
             // A segment was rolled, which needs a full flush.
             None => {
                 self.flush()?;
@@ -33,53 +33,53 @@ impl Log {
 
     /// Fsyncs the active segment and returns the end offset covered and the truncation count. Returns `None` if rolled
     /// segments need a full flush.
-    fn settle_file(
+    fn sync_dirty_segment(
         &self,
         journal: &Journal,
         key: PartitionKey,
     ) -> Result<Option<(i64, u64)>, NotDurable> {
-        let _one_sync = self.file_lock.lock();
+        let _file_guard = self.file_lock.lock();
         self.check_writable()?;
         // Read this before the log's state: the fsync does not cover later frames.
         let sequence = journal.last_sequence();
-        let (active, end, cuts) = {
+        let (active, end, truncations) = {
             let writer = self.lock_writer();
             if !writer.rolled.unsynced.is_empty() {
                 return Ok(None);
             }
-            (Arc::clone(&writer.active), writer.next_offset, writer.cuts)
+            (Arc::clone(&writer.active), writer.next_offset, writer.truncations)
         };
-        if let Err((error, what)) = self.sync_segment(&active) {
-            self.context.dir.take_offline(&format!("{what}: {error}"));
+        if let Err((error, operation)) = self.sync_segment(&active) {
+            self.context.dir.take_offline(&format!("{operation}: {error}"));
             self.check_writable()?;
         }
-        journal.settled(key, sequence);
-        Ok(Some((end, cuts)))
+        journal.mark_flushed(key, sequence);
+        Ok(Some((end, truncations)))
     }
 
     /// Fsyncs the segments and invalidates the log's journal entries before a truncation, so that replay cannot restore
     /// truncated data. The caller holds `sync_lock`.
-    pub(super) fn leave_journal(&self) -> Result<(), NotDurable> {
+    pub(super) fn invalidate_journal(&self) -> Result<(), NotDurable> {
         let Some((journal, key)) = self.journal() else { return Ok(()) };
-        if journal.is_in_debt(key) {
+        if journal.is_dirty(key) {
             self.sync_all_segments(journal, key)?;
         }
         let topic = &self.topic_partition.topic;
-        Ok(self.with_room(journal, || journal.forget_all(key, topic, 0))?)
+        Ok(self.retry_when_full(journal, || journal.invalidate_all(key, topic, 0))?)
     }
 
     /// Invalidates the journal entries of the fsynced segments below `segment_base` before they are replaced. The
     /// caller may hold `sync_lock`.
-    pub(super) fn forget_replaced(&self, segment_base: i64) -> Result<(), Unwritable> {
+    pub(super) fn invalidate_replaced(&self, segment_base: i64) -> Result<(), Unwritable> {
         let Some((journal, key)) = self.journal() else { return Ok(()) };
         self.check_writable()?;
         let topic = &self.topic_partition.topic;
-        self.with_room(journal, || journal.forget_segments(key, topic, segment_base))
+        self.retry_when_full(journal, || journal.invalidate_segments(key, topic, segment_base))
     }
 
     /// Publishes nothing, because waiters must not see records as durable that are about to be truncated.
     fn sync_all_segments(&self, journal: &Journal, key: PartitionKey) -> Result<(), NotDurable> {
-        let _one_sync = self.file_lock.lock();
+        let _file_guard = self.file_lock.lock();
         self.check_writable()?;
         let sequence = journal.last_sequence();
         let (unsynced, active) = {
@@ -87,24 +87,24 @@ impl Log {
             (writer.rolled.unsynced.clone(), Arc::clone(&writer.active))
         };
         let synced = unsynced.iter().chain([&active]).try_for_each(|s| self.sync_segment(s));
-        if let Err((error, what)) = synced.and_then(|()| self.sync_names(&self.path)) {
-            self.judge_failed_sync(&error, &what);
+        if let Err((error, operation)) = synced.and_then(|()| self.sync_dir(&self.path)) {
+            self.handle_sync_error(&error, &operation);
             self.check_writable()?;
         }
-        journal.settled(key, sequence);
+        journal.mark_flushed(key, sequence);
         Ok(())
     }
 
     /// Runs `write`. If the journal is full, flushes the dirty logs and retries.
-    fn with_room(
+    fn retry_when_full(
         &self,
         journal: &Journal,
         write: impl Fn() -> Result<(), CommitError>,
     ) -> Result<(), Unwritable> {
-        for _ in 0..ROOM_TRIES_MAX {
+        for _ in 0..JOURNAL_WRITE_ATTEMPTS_MAX {
             match write() {
                 Ok(()) => return Ok(()),
-                Err(CommitError::Full) => self.context.sync_queue.make_room(journal),
+                Err(CommitError::Full) => self.context.sync_queue.reclaim_journal_space(journal),
                 Err(error) => {
                     self.context.dir.take_offline(&error.to_string());
                     break;
@@ -121,16 +121,16 @@ impl Log {
 impl SyncQueue {
     /// Flushes all dirty logs on the calling thread. It advances no recovery point, because the caller may hold a log's
     /// `sync_lock`.
-    fn make_room(&self, journal: &Journal) {
-        for log in self.debtors(journal) {
+    fn reclaim_journal_space(&self, journal: &Journal) {
+        for log in self.dirty_logs(journal) {
             if let Some((journal, key)) = log.journal()
-                && let Ok(None) = log.settle_file(journal, key)
+                && let Ok(None) = log.sync_dirty_segment(journal, key)
             {
                 // The log needs a full flush on a sync thread.
                 self.push(&log);
             }
         }
-        if let Err(error @ CommitError::Io { .. }) = journal.make_room() {
+        if let Err(error @ CommitError::Io { .. }) = journal.reclaim_space() {
             journal.dir().take_offline(&error.to_string());
         }
     }

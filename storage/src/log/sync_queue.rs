@@ -16,9 +16,9 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 use super::Log;
-use super::commit::{Fate, GroupCommit, commit};
+use super::commit::{CommitOutcome, GroupCommit, commit};
 use super::flush_timer::FlushTimer;
-use super::together::gather;
+use super::together::defer_sync;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal, PartitionKey};
 
@@ -27,29 +27,29 @@ const BUSY_RETRY: Duration = Duration::from_millis(1);
 
 /// A log's state in the queue. Accessed only under the queue's lock.
 #[derive(Debug, Default)]
-pub(super) struct QueueState(Mutex<State>);
+pub(super) struct QueueState(Mutex<SyncState>);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum State {
+enum SyncState {
     #[default]
     Idle,
     Queued,
     Syncing,
     /// Being fsynced, with another request pending.
-    SyncingAndWanted,
+    SyncingAndRequested,
 }
 
 /// A handle to the sync queue. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct SyncQueue {
-    shared: Arc<Shared>,
+    shared: Arc<QueueShared>,
 }
 
 #[derive(Debug, Default)]
-struct Shared {
+struct QueueShared {
     journal: Option<Arc<Journal>>,
     timer: FlushTimer,
-    queue: Mutex<Queue>,
+    queue: Mutex<PendingSyncs>,
     wake_commit: Condvar,
     wake_files: Condvar,
     /// The logs that can become dirty in the journal.
@@ -57,15 +57,15 @@ struct Shared {
 }
 
 #[derive(Debug, Default)]
-struct Queue {
+struct PendingSyncs {
     /// Logs for the next journal commit.
-    wanted: Vec<Arc<Log>>,
+    to_commit: Vec<Arc<Log>>,
     /// Logs whose own files must be fsynced.
     files: VecDeque<Arc<Log>>,
     /// Dirty logs to flush because the journal is filling up.
-    settling: VecDeque<Arc<Log>>,
+    dirty: VecDeque<Arc<Log>>,
     /// Number of logs in `dirty`, plus those being flushed.
-    unsettled: usize,
+    dirty_remaining: usize,
     stopped: bool,
     committer_stopped: bool,
 }
@@ -79,9 +79,9 @@ pub struct SyncThreads {
 }
 
 /// A task for a thread that fsyncs files.
-enum Work {
+enum SyncTask {
     Sync(Arc<Log>),
-    Settle(Arc<Log>),
+    FlushDirty(Arc<Log>),
 }
 
 impl SyncQueue {
@@ -92,7 +92,7 @@ impl SyncQueue {
 
     /// Creates a queue that commits through `journal`, if any, and schedules `flush.ms` on `timer`.
     pub fn with(journal: Option<Arc<Journal>>, timer: FlushTimer) -> Self {
-        let shared = Shared { journal, timer, ..Shared::default() };
+        let shared = QueueShared { journal, timer, ..QueueShared::default() };
         Self { shared: Arc::new(shared) }
     }
 
@@ -114,7 +114,10 @@ impl SyncQueue {
     /// Removes `log`, unless a newer log of the same partition has replaced it during a deferred deletion.
     pub(super) fn unregister(&self, key: PartitionKey, log: &Arc<Log>) {
         let mut logs = self.shared.logs.lock();
-        if logs.get(&key).is_some_and(|known| std::ptr::eq(known.as_ptr(), Arc::as_ptr(log))) {
+        if logs
+            .get(&key)
+            .is_some_and(|registered| std::ptr::eq(registered.as_ptr(), Arc::as_ptr(log)))
+        {
             logs.remove(&key);
         }
     }
@@ -125,7 +128,7 @@ impl SyncQueue {
 
     /// Requests that everything appended to `log` so far becomes durable.
     pub fn push(&self, log: &Arc<Log>) {
-        if !gather(log) {
+        if !defer_sync(log) {
             self.push_all([Arc::clone(log)]);
         }
     }
@@ -136,20 +139,20 @@ impl SyncQueue {
         for log in logs {
             let mut state = log.queue_state.0.lock();
             match *state {
-                State::Idle => {
-                    *state = State::Queued;
+                SyncState::Idle => {
+                    *state = SyncState::Queued;
                     drop(state);
                     self.enqueue(&mut queue, log);
                 }
-                State::Syncing => *state = State::SyncingAndWanted,
-                State::Queued | State::SyncingAndWanted => {}
+                SyncState::Syncing => *state = SyncState::SyncingAndRequested,
+                SyncState::Queued | SyncState::SyncingAndRequested => {}
             }
         }
     }
 
-    fn enqueue(&self, queue: &mut Queue, log: Arc<Log>) {
+    fn enqueue(&self, queue: &mut PendingSyncs, log: Arc<Log>) {
         if self.shared.journal.is_some() && !queue.committer_stopped {
-            queue.wanted.push(log);
+            queue.to_commit.push(log);
             self.shared.wake_commit.notify_one();
         } else {
             queue.files.push_back(log);
@@ -160,12 +163,12 @@ impl SyncQueue {
     /// Runs all queued work on the calling thread, for tests and for use without threads.
     pub fn run_pending(&self) {
         loop {
-            let group = self.shared.queue.lock().take_wanted();
+            let group = self.shared.queue.lock().take_commit_group();
             let had_group = !group.is_empty();
             self.commit(group, true);
-            let work = self.shared.queue.lock().take_work();
+            let work = self.shared.queue.lock().take_task();
             match work {
-                Some(work) => self.work_off(work),
+                Some(work) => self.run_task(work),
                 None if !had_group => return,
                 None => {}
             }
@@ -175,29 +178,30 @@ impl SyncQueue {
     /// Returns whether [`SyncQueue::run_pending`] has work to do.
     pub fn has_pending(&self) -> bool {
         let queue = self.shared.queue.lock();
-        !(queue.wanted.is_empty() && queue.files.is_empty() && queue.settling.is_empty())
+        !(queue.to_commit.is_empty() && queue.files.is_empty() && queue.dirty.is_empty())
     }
 
     /// Drops the queued work, as in a crash. This breaks the reference cycle between the queue and its logs.
     pub fn abandon(&self) {
-        let Queue { wanted, files, settling, .. } = std::mem::take(&mut *self.shared.queue.lock());
-        drop((wanted, files, settling));
+        let PendingSyncs { to_commit, files, dirty, .. } =
+            std::mem::take(&mut *self.shared.queue.lock());
+        drop((to_commit, files, dirty));
     }
 
     /// Flushes all dirty logs on the calling thread, which must hold no log's lock. An error takes the directory
     /// offline.
-    pub fn settle_all(&self) {
+    pub fn flush_all_dirty(&self) {
         let Some(journal) = self.journal() else { return };
-        for log in self.debtors(journal) {
+        for log in self.dirty_logs(journal) {
             // A deleted log needs no flush.
-            let _ = log.isolated("flushed", || log.settle());
+            let _ = log.isolated("flushed", || log.flush_dirty());
         }
-        self.write_to_journal(Journal::make_room);
+        self.write_to_journal(Journal::reclaim_space);
     }
 
     /// Writes the durable end offsets of the logs that fsynced their own files to the journal.
-    pub fn write_notes(&self) {
-        self.write_to_journal(Journal::write_notes);
+    pub fn write_durable_ends(&self) {
+        self.write_to_journal(Journal::write_durable_ends);
     }
 
     /// Ignores a full journal, which has been logged. Any other error takes the directory offline.
@@ -213,10 +217,10 @@ impl SyncQueue {
         }
     }
 
-    pub(super) fn debtors(&self, journal: &Journal) -> Vec<Arc<Log>> {
-        let debtors = journal.debtors();
+    pub(super) fn dirty_logs(&self, journal: &Journal) -> Vec<Arc<Log>> {
+        let dirty_logs = journal.dirty_partitions();
         let logs = self.shared.logs.lock();
-        debtors.iter().filter_map(|key| logs.get(key)?.upgrade()).collect()
+        dirty_logs.iter().filter_map(|key| logs.get(key)?.upgrade()).collect()
     }
 
     /// Commits a group taken from the queue. Without `wait`, busy logs are requeued. Returns whether any was.
@@ -235,22 +239,22 @@ impl SyncQueue {
             }
         };
         if committed.is_full || journal.is_half_full() {
-            self.begin_settling(journal);
+            self.queue_dirty_logs(journal);
         }
         let mut is_busy = false;
         let mut queue = self.shared.queue.lock();
-        let mut fates = committed.fates.into_iter();
+        let mut outcomes = committed.outcomes.into_iter();
         for log in logs {
-            match fates.next().unwrap_or_default() {
-                Fate::Done => self.finish(&mut queue, log),
-                Fate::ByFiles => {
-                    *log.queue_state.0.lock() = State::Queued;
+            match outcomes.next().unwrap_or_default() {
+                CommitOutcome::Done => self.finish(&mut queue, log),
+                CommitOutcome::ByFiles => {
+                    *log.queue_state.0.lock() = SyncState::Queued;
                     queue.files.push_back(log);
                     self.shared.wake_files.notify_one();
                 }
-                Fate::Busy => {
-                    *log.queue_state.0.lock() = State::Queued;
-                    queue.wanted.push(log);
+                CommitOutcome::Busy => {
+                    *log.queue_state.0.lock() = SyncState::Queued;
+                    queue.to_commit.push(log);
                     is_busy = true;
                 }
             }
@@ -259,45 +263,45 @@ impl SyncQueue {
     }
 
     /// Marks a log as done, or requeues it if another request has arrived.
-    fn finish(&self, queue: &mut Queue, log: Arc<Log>) {
+    fn finish(&self, queue: &mut PendingSyncs, log: Arc<Log>) {
         let mut state = log.queue_state.0.lock();
-        if *state == State::SyncingAndWanted {
-            *state = State::Queued;
+        if *state == SyncState::SyncingAndRequested {
+            *state = SyncState::Queued;
             drop(state);
             self.enqueue(queue, log);
         } else {
-            *state = State::Idle;
+            *state = SyncState::Idle;
         }
     }
 
-    fn begin_settling(&self, journal: &Journal) {
-        if self.shared.queue.lock().unsettled > 0 {
+    fn queue_dirty_logs(&self, journal: &Journal) {
+        if self.shared.queue.lock().dirty_remaining > 0 {
             return;
         }
-        let debtors = self.debtors(journal);
+        let dirty_logs = self.dirty_logs(journal);
         let mut queue = self.shared.queue.lock();
-        queue.unsettled += debtors.len();
-        queue.settling.extend(debtors);
+        queue.dirty_remaining += dirty_logs.len();
+        queue.dirty.extend(dirty_logs);
         self.shared.wake_files.notify_all();
     }
 
-    fn work_off(&self, work: Work) {
+    fn run_task(&self, work: SyncTask) {
         match work {
-            Work::Sync(log) => {
+            SyncTask::Sync(log) => {
                 if let Some(Err(_)) = log.isolated("synced", || log.flush()) {
                     log.fail_waiters();
                 }
                 self.finish(&mut self.shared.queue.lock(), log);
             }
-            Work::Settle(log) => {
+            SyncTask::FlushDirty(log) => {
                 // An error has been logged and has taken the directory offline.
-                let _ = log.isolated("flushed", || log.settle());
+                let _ = log.isolated("flushed", || log.flush_dirty());
                 let mut queue = self.shared.queue.lock();
-                queue.unsettled -= 1;
-                let is_last = queue.unsettled == 0;
+                queue.dirty_remaining -= 1;
+                let is_last = queue.dirty_remaining == 0;
                 drop(queue);
                 if is_last {
-                    self.write_to_journal(Journal::make_room);
+                    self.write_to_journal(Journal::reclaim_space);
                 }
             }
         }
@@ -310,13 +314,13 @@ impl SyncQueue {
             if is_busy && !queue.stopped {
                 self.shared.wake_commit.wait_for(&mut queue, BUSY_RETRY);
             }
-            while queue.wanted.is_empty() {
+            while queue.to_commit.is_empty() {
                 if queue.stopped {
                     return;
                 }
                 self.shared.wake_commit.wait(&mut queue);
             }
-            let group = queue.take_wanted();
+            let group = queue.take_commit_group();
             drop(queue);
             is_busy = self.commit(group, false);
         }
@@ -326,34 +330,34 @@ impl SyncQueue {
         loop {
             let mut queue = self.shared.queue.lock();
             let work = loop {
-                match queue.take_work() {
+                match queue.take_task() {
                     Some(work) => break work,
                     None if queue.committer_stopped => return,
                     None => self.shared.wake_files.wait(&mut queue),
                 }
             };
             drop(queue);
-            self.work_off(work);
+            self.run_task(work);
         }
     }
 }
 
-impl Queue {
-    fn take_wanted(&mut self) -> Vec<Arc<Log>> {
-        let logs = std::mem::take(&mut self.wanted);
+impl PendingSyncs {
+    fn take_commit_group(&mut self) -> Vec<Arc<Log>> {
+        let logs = std::mem::take(&mut self.to_commit);
         for log in &logs {
-            *log.queue_state.0.lock() = State::Syncing;
+            *log.queue_state.0.lock() = SyncState::Syncing;
         }
         logs
     }
 
     /// Prefers fsyncs, which have waiters, to background flushes.
-    fn take_work(&mut self) -> Option<Work> {
+    fn take_task(&mut self) -> Option<SyncTask> {
         if let Some(log) = self.files.pop_front() {
-            *log.queue_state.0.lock() = State::Syncing;
-            return Some(Work::Sync(log));
+            *log.queue_state.0.lock() = SyncState::Syncing;
+            return Some(SyncTask::Sync(log));
         }
-        self.settling.pop_front().map(Work::Settle)
+        self.dirty.pop_front().map(SyncTask::FlushDirty)
     }
 }
 

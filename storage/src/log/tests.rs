@@ -22,11 +22,11 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch, split_batches};
 
 use super::*;
 use crate::fs::{FaultyFs, Fs, MemFs, OpenMode};
-use crate::log::append::{AppendError, Appended, RequiredAcks};
-use crate::log::recover::{LogRecovery, OpenLog, OpenLogError};
+use crate::log::append::{AppendError, AppendInfo, RequiredAcks};
+use crate::log::recover::{LogRecovery, OpenLogError, OpenLogParams};
 
 /// A log directory with its disk and the checkpointed state that survives a restart.
-struct Disk {
+struct TestDisk {
     mem: MemFs,
     faulty: FaultyFs,
     open_files: OpenFiles,
@@ -37,7 +37,7 @@ struct Disk {
     clean: bool,
 }
 
-impl Disk {
+impl TestDisk {
     fn new() -> Self {
         let mem = MemFs::new();
         mem.create_dir_all(Path::new("/logs")).unwrap();
@@ -84,15 +84,15 @@ impl Disk {
             .lead_alone(0)
     }
 
-    fn open_log(&self) -> OpenLog {
-        OpenLog {
+    fn open_log(&self) -> OpenLogParams {
+        OpenLogParams {
             topic_partition: TopicPartition::new("topic", 0),
             path: Self::path().to_owned(),
             config: self.config.clone(),
             log_start_offset: self.log_start_offset,
             recovery_point: self.recovery_point,
             durable_end: self.durable_end,
-            clean_point: None,
+            first_dirty_offset: None,
             high_watermark: 0,
             clean_shutdown: self.clean,
             sync_later: false,
@@ -142,11 +142,11 @@ fn build(mut builder: BatchBuilder, records: usize, timestamp: i64) -> Validated
     ValidatedBatch::internal(&builder.build().unwrap()).unwrap()
 }
 
-fn append(log: &Arc<Log>, batch: &ValidatedBatch) -> Appended {
+fn append(log: &Arc<Log>, batch: &ValidatedBatch) -> AppendInfo {
     log.lead_alone(0).append_as_leader(batch, 0, RequiredAcks::Leader, 0).unwrap()
 }
 
-fn append_all(log: &Arc<Log>, batch: &ValidatedBatch) -> Appended {
+fn append_all(log: &Arc<Log>, batch: &ValidatedBatch) -> AppendInfo {
     log.lead_alone(0).append_as_leader(batch, 0, RequiredAcks::All, 0).unwrap()
 }
 

@@ -12,7 +12,7 @@ use crate::segment::{NO_TIMESTAMP, Segment, SegmentError};
 
 /// The result of a timestamp lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FoundOffset {
+pub struct TimestampLookup {
     /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
     pub offset: i64,
@@ -29,15 +29,15 @@ impl Log {
     pub fn offset_for_timestamp(
         &self,
         timestamp: i64,
-    ) -> Result<Option<FoundOffset>, SegmentError> {
-        self.look_at_segments(|segments| self.offset_in(segments, timestamp))
+    ) -> Result<Option<TimestampLookup>, SegmentError> {
+        self.with_segments(|segments| self.offset_in(segments, timestamp))
     }
 
     fn offset_in(
         &self,
         segments: &[Arc<Segment>],
         timestamp: i64,
-    ) -> Result<Option<FoundOffset>, SegmentError> {
+    ) -> Result<Option<TimestampLookup>, SegmentError> {
         let end = self.end.load();
         let start_offset = self.log_start_offset();
         for (segment, next_base) in with_next_base(segments, 0) {
@@ -60,14 +60,14 @@ impl Log {
     ///
     /// # Errors
     /// Fails on an I/O error or corruption.
-    pub fn max_timestamp_offset(&self) -> Result<Option<FoundOffset>, SegmentError> {
-        self.look_at_segments(|segments| self.max_timestamp_in(segments))
+    pub fn max_timestamp_offset(&self) -> Result<Option<TimestampLookup>, SegmentError> {
+        self.with_segments(|segments| self.max_timestamp_in(segments))
     }
 
     fn max_timestamp_in(
         &self,
         segments: &[Arc<Segment>],
-    ) -> Result<Option<FoundOffset>, SegmentError> {
+    ) -> Result<Option<TimestampLookup>, SegmentError> {
         let end = self.end.load();
         let mut best: Option<(&Segment, i64, u64)> = None;
         for (segment, next_base) in with_next_base(segments, 0) {
@@ -97,7 +97,7 @@ impl Log {
         timestamp: i64,
         start_offset: i64,
         limit: u64,
-    ) -> Result<Option<FoundOffset>, SegmentError> {
+    ) -> Result<Option<TimestampLookup>, SegmentError> {
         let position = segment.position_for_timestamp(self.fs(), timestamp, start_offset)?;
         let mut scan = segment.scan(self.fs(), position.min(limit), limit)?;
         while let Some(at) = scan.next()? {
@@ -119,14 +119,14 @@ fn first_since(
     at: &BatchAt,
     timestamp: i64,
     start_offset: i64,
-) -> Result<Option<FoundOffset>, SegmentError> {
+) -> Result<Option<TimestampLookup>, SegmentError> {
     let batch = segment.read_batch(fs, at)?;
     let found = batch.view().first_since(timestamp, start_offset);
     let found = found.map_err(|error| segment.corrupt(at.position, error))?;
     Ok(found.map(|found| with_epoch(found, &batch)))
 }
 
-fn with_epoch(found: TimestampAndOffset, batch: &Batch) -> FoundOffset {
+fn with_epoch(found: TimestampAndOffset, batch: &Batch) -> TimestampLookup {
     let TimestampAndOffset { timestamp, offset } = found;
-    FoundOffset { timestamp, offset, leader_epoch: batch.header().partition_leader_epoch }
+    TimestampLookup { timestamp, offset, leader_epoch: batch.header().partition_leader_epoch }
 }

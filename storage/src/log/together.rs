@@ -10,48 +10,48 @@ use super::Log;
 
 /// The logs that have requested an fsync during this thread's `with_group_commit` call.
 #[derive(Default)]
-struct Gathered {
-    is_gathering: bool,
+struct DeferredSyncs {
+    is_deferring: bool,
     logs: Vec<Arc<Log>>,
 }
 
 thread_local! {
-    static GATHERED: RefCell<Gathered> = RefCell::default();
+    static DEFERRED_SYNCS: RefCell<DeferredSyncs> = RefCell::default();
 }
 
 /// Queues the deferred logs when dropped, even during a panic.
-struct Gathering;
+struct GroupCommitGuard;
 
 /// Runs `appends` and then queues all fsyncs that it requested together. `appends` must not wait for any of them.
-pub fn together<T>(appends: impl FnOnce() -> T) -> T {
-    let is_outermost =
-        GATHERED.with_borrow_mut(|gathered| !std::mem::replace(&mut gathered.is_gathering, true));
-    let _gathering = is_outermost.then(|| Gathering);
+pub fn with_group_commit<T>(appends: impl FnOnce() -> T) -> T {
+    let is_outermost = DEFERRED_SYNCS
+        .with_borrow_mut(|deferred| !std::mem::replace(&mut deferred.is_deferring, true));
+    let _guard = is_outermost.then(|| GroupCommitGuard);
     appends()
 }
 
 /// Defers the fsync of `log` if this thread is inside `with_group_commit`. Returns whether it did.
-pub(super) fn gather(log: &Arc<Log>) -> bool {
-    GATHERED.with_borrow_mut(|gathered| {
-        if gathered.is_gathering {
-            gathered.logs.push(Arc::clone(log));
+pub(super) fn defer_sync(log: &Arc<Log>) -> bool {
+    DEFERRED_SYNCS.with_borrow_mut(|deferred| {
+        if deferred.is_deferring {
+            deferred.logs.push(Arc::clone(log));
         }
-        gathered.is_gathering
+        deferred.is_deferring
     })
 }
 
-impl Drop for Gathering {
+impl Drop for GroupCommitGuard {
     fn drop(&mut self) {
-        let mut logs = GATHERED.with_borrow_mut(|gathered| {
-            gathered.is_gathering = false;
-            std::mem::take(&mut gathered.logs)
+        let mut logs = DEFERRED_SYNCS.with_borrow_mut(|deferred| {
+            deferred.is_deferring = false;
+            std::mem::take(&mut deferred.logs)
         });
         // Logs of one directory share a queue.
         while let Some(queue) = logs.first().map(|log| log.context.sync_queue.clone()) {
-            let is_its = |log: &mut Arc<Log>| log.context.sync_queue.is(&queue);
-            queue.push_all(logs.extract_if(.., is_its));
+            let uses_queue = |log: &mut Arc<Log>| log.context.sync_queue.is(&queue);
+            queue.push_all(logs.extract_if(.., uses_queue));
         }
         // Keep the allocation for the next call.
-        GATHERED.with_borrow_mut(|gathered| gathered.logs = logs);
+        DEFERRED_SYNCS.with_borrow_mut(|deferred| deferred.logs = logs);
     }
 }

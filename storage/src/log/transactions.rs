@@ -14,8 +14,8 @@ use std::sync::atomic::Ordering;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchHeader, ValidatedBatch};
 
-use super::append::{AppendError, Appended, RequiredAcks};
-use super::read::{ReadEnd, ReadError, Slices};
+use super::append::{AppendError, AppendInfo, RequiredAcks};
+use super::read::{LogSlices, ReadEnd, ReadError};
 use super::{Log, Writer, producers};
 use crate::fs::Fs;
 use crate::log::producer_state::{
@@ -42,7 +42,7 @@ pub struct EndTransaction {
 /// them, sorted by first offset.
 #[derive(Clone, Debug, Default)]
 pub struct CommittedRead {
-    pub slices: Slices,
+    pub slices: LogSlices,
     pub aborted: Vec<AbortedTxn>,
     /// The upper bound of the read.
     pub last_stable_offset: i64,
@@ -60,7 +60,7 @@ impl Log {
 
     /// Returns the producer whose open transaction blocks `read_committed` consumers at `offset`. `None` means that no
     /// transaction is open there, although a marker may not be replicated yet.
-    pub fn holder_at(&self, offset: i64) -> Option<i64> {
+    pub fn blocking_producer(&self, offset: i64) -> Option<i64> {
         let (first, producer_id) = self.writer.lock().producers.first_undecided()?;
         (first <= offset).then_some(producer_id)
     }
@@ -77,7 +77,7 @@ impl Log {
     ) -> Result<CommittedRead, ReadError> {
         let bound = self.last_stable_offset();
         // Use one segment list for both, or the aborted transactions of a replaced segment would be missed.
-        self.look_at_segments(|segments| {
+        self.with_segments(|segments| {
             let read = self.read_from(segments, offset, max_bytes, bound, min_one_batch)?;
             self.with_aborted(segments, offset, bound, read)
         })
@@ -88,7 +88,7 @@ impl Log {
         segments: &[Arc<Segment>],
         offset: i64,
         bound: i64,
-        (slices, end): (Slices, Option<ReadEnd>),
+        (slices, end): (LogSlices, Option<ReadEnd>),
     ) -> Result<CommittedRead, ReadError> {
         let Some(end) = end else {
             return Ok(CommittedRead { last_stable_offset: bound, ..CommittedRead::default() });
@@ -112,7 +112,7 @@ impl Log {
         from: i64,
         to: i64,
     ) -> Result<Vec<AbortedTxn>, SegmentError> {
-        self.look_at_segments(|segments| self.aborted_in(segments, from, to))
+        self.with_segments(|segments| self.aborted_in(segments, from, to))
     }
 
     fn aborted_in(
@@ -124,7 +124,7 @@ impl Log {
         let after = segments.partition_point(|segment| segment.base_offset() <= from);
         let mut aborted = Vec::new();
         for (number, segment) in segments.iter().enumerate().skip(after.saturating_sub(1)) {
-            self.know_aborted(segments, number)?;
+            self.ensure_txn_index(segments, number)?;
             let collected = segment.collect_aborted(from, to);
             let collected = collected.map_err(|error| segment.io_error(error))?;
             aborted.extend(collected.aborted);
@@ -150,7 +150,7 @@ impl Log {
     /// `InvalidProducerEpoch` if the producer is fenced.
     pub fn check_producer(&self, id: i64, epoch: i16) -> Result<(), ProducerStateError> {
         let batch = ProducerBatch::of_coordinator(id, epoch);
-        self.writer.lock().producers.check(&batch, AppendOrigin::Coordinator).map(|_verdict| ())
+        self.writer.lock().producers.check(&batch, AppendOrigin::Coordinator).map(|_decision| ())
     }
 
     /// Appends the marker that ends a producer's transaction in this partition.
@@ -163,7 +163,7 @@ impl Log {
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         // The append compares `leader_epoch` with the current role, under the lock.
         let target_epoch = end.fence.map(|fence| fence.target.leader_epoch);
         if let Some(epoch) = target_epoch.filter(|epoch| *epoch != leader_epoch) {
@@ -179,17 +179,17 @@ impl Log {
     /// Loads the active segment's transaction index, so that an entry can be added.
     pub(super) fn prepare_for_marker(&self, writer: &Writer) -> Result<(), SegmentError> {
         let segments = self.segments.load();
-        self.know_aborted(&segments, segments.len().saturating_sub(1))?;
-        writer.active.hold_aborted().map_err(|error| writer.active.io_error(error))
+        self.ensure_txn_index(&segments, segments.len().saturating_sub(1))?;
+        writer.active.make_aborted_writable().map_err(|error| writer.active.io_error(error))
     }
 
     /// Loads or rebuilds the transaction index of the segment at index `number`.
-    pub(super) fn know_aborted(
+    pub(super) fn ensure_txn_index(
         &self,
         segments: &[Arc<Segment>],
         number: usize,
     ) -> Result<(), SegmentError> {
-        know_aborted(self.fs(), &self.path, segments, number)
+        ensure_txn_index(self.fs(), &self.path, segments, number)
     }
 }
 
@@ -241,20 +241,20 @@ pub(super) fn rebuild_stale(
 ) -> Result<(), SegmentError> {
     for (number, segment) in segments.iter().enumerate() {
         if segment.is_aborted_stale() {
-            know_aborted(fs, dir, segments, number)?;
+            ensure_txn_index(fs, dir, segments, number)?;
         }
     }
     Ok(())
 }
 
-fn know_aborted(
+fn ensure_txn_index(
     fs: &dyn Fs,
     dir: &Path,
     segments: &[Arc<Segment>],
     number: usize,
 ) -> Result<(), SegmentError> {
     let Some(segment) = segments.get(number) else { return Ok(()) };
-    segment.know_aborted(fs, || {
+    segment.load_aborted(fs, || {
         let (before, from) = segments.split_at_checked(number).unwrap_or_default();
         let mut producers = producers::state_before(fs, dir, before, segment.base_offset())?;
         aborted_in(fs, from.get(..1).unwrap_or_default(), &mut producers)

@@ -14,7 +14,7 @@ use thiserror::Error;
 use self::committed::CommittedLoss;
 use super::high_watermark::NotDurable;
 use super::read::with_next_base;
-use super::writer::{Phase, Writer, WriterGuard};
+use super::writer::{Writer, WriterGuard, WriterPhase};
 use super::{Log, Unwritable, producers};
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
@@ -58,45 +58,46 @@ impl Log {
             return Ok(false);
         }
         self.lower_recovery_point(self.recovery_limit(offset))?;
-        let sums = self.forget_sums_from(offset).map_err(|error| self.truncate_error(error))?;
-        self.leave_journal()?;
-        let no_settling = self.file_lock.lock();
+        let checksums_guard =
+            self.invalidate_checksums_from(offset).map_err(|error| self.truncate_error(error))?;
+        self.invalidate_journal()?;
+        let file_guard = self.file_lock.lock();
         let mut loss = self.prepare_partial_loss(offset)?;
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let segments = Vec::clone(&self.segments.load());
         if segments.first().is_none_or(|first| first.base_offset() > offset) {
             drop(writer);
-            drop(sums);
-            drop(no_settling);
+            drop(checksums_guard);
+            drop(file_guard);
             drop(sync_lock);
             self.truncate_fully_and_start_at(offset, leader_epoch)?;
             return Ok(true);
         }
         let kept = segments.partition_point(|segment| segment.base_offset() <= offset);
-        let (kept, cut) = segments.split_at_checked(kept).unwrap_or_default();
+        let (kept, removed) = segments.split_at_checked(kept).unwrap_or_default();
         let Some(last) = kept.last() else { return Ok(false) };
 
         let number = kept.len() - 1;
-        self.know_aborted(&segments, number)?;
+        self.ensure_txn_index(&segments, number)?;
         // Lower the end that readers see before the bytes are removed.
         let position = self.position_of(last, offset)?;
-        self.forget_checkpoint().map_err(|error| self.truncate_error(error))?;
+        self.invalidate_checkpoint().map_err(|error| self.truncate_error(error))?;
         let end = last.activate_up_to(self.fs(), offset, position)?;
-        last.cut_aborted(end).map_err(|error| last.io_error(error))?;
+        last.truncate_aborted(end).map_err(|error| last.io_error(error))?;
         assert!(end <= offset, "nothing at or after the offset is kept");
         last.set_size(position);
         self.log_start_offset.fetch_min(end, Ordering::AcqRel);
-        writer.rolled.forget(cut);
+        writer.rolled.remove(removed);
         // The segment is active again, so every flush fsyncs it and it must not be sealed.
-        writer.rolled.forget(std::slice::from_ref(last));
+        writer.rolled.remove(std::slice::from_ref(last));
         writer.active = Arc::clone(last);
         self.segments.store(Arc::new(kept.to_vec()));
-        writer.phase = Phase::Cutting;
+        writer.phase = WriterPhase::Truncating;
         self.set_end(&mut writer, end);
-        let done = self.remove_cut(&mut writer, last, cut, position, loss.as_mut());
+        let done = self.remove_truncated(&mut writer, last, removed, position, loss.as_mut());
         self.report_loss(loss, leader_epoch);
         done.map_err(|error| self.truncate_error(error))?;
-        writer.phase = Phase::Open;
+        writer.phase = WriterPhase::Open;
         self.publish_high_watermark(&mut writer);
         Ok(true)
     }
@@ -125,15 +126,16 @@ impl Log {
         let _no_sync = self.sync_lock.lock();
         drop(self.lock_to_follow(leader_epoch)?);
         self.lower_recovery_point(0)?;
-        let _sums = self.forget_sums_from(i64::MIN).map_err(|error| self.truncate_error(error))?;
-        self.leave_journal()?;
-        let _no_settling = self.file_lock.lock();
+        let _checksums_guard =
+            self.invalidate_checksums_from(i64::MIN).map_err(|error| self.truncate_error(error))?;
+        self.invalidate_journal()?;
+        let _file_guard = self.file_lock.lock();
         let mut loss = self.prepare_full_loss(offset)?;
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let old = Vec::clone(&self.segments.load());
         let new = Arc::new(Segment::new(Arc::clone(&self.segment_dir), offset));
-        self.forget_checkpoint().map_err(|error| self.truncate_error(error))?;
-        writer.rolled.forget(&old);
+        self.invalidate_checkpoint().map_err(|error| self.truncate_error(error))?;
+        writer.rolled.remove(&old);
         writer.active = Arc::clone(&new);
         writer.producers.clear();
         self.segments.store(Arc::new(vec![new]));
@@ -152,7 +154,7 @@ impl Log {
     }
 
     /// Lowers the recovery point for an upcoming truncation. Returns the maximum value for its checkpoint.
-    pub(crate) fn announce_cut(&self, offset: i64) -> (TopicPartition, i64) {
+    pub(crate) fn prepare_truncation(&self, offset: i64) -> (TopicPartition, i64) {
         let limit = self.recovery_limit(offset);
         self.recovery_point.fetch_min(limit, Ordering::AcqRel);
         (self.topic_partition.clone(), limit)
@@ -189,29 +191,29 @@ impl Log {
     fn set_end(&self, writer: &mut Writer, offset: i64) {
         writer.next_offset = offset;
         writer.high_watermark = writer.high_watermark.min(offset);
-        writer.stop_high_watermark();
+        writer.freeze_high_watermark();
         // No need to compute this: the next commit fsyncs the files.
         writer.durable_bytes = 0;
-        writer.cuts += 1;
-        writer.unsynced_commits.cut(offset);
+        writer.truncations += 1;
+        writer.unsynced_commits.truncate(offset);
         self.durable_end.fetch_min(offset, Ordering::AcqRel);
         self.recovery_point.fetch_min(offset, Ordering::AcqRel);
-        self.cut_clean_point(offset);
+        self.truncate_first_dirty_offset(offset);
         self.publish_end(writer, None);
     }
 
     /// Removes the truncated data from disk, and rolls back the producer state and leader epochs.
-    fn remove_cut(
+    fn remove_truncated(
         &self,
         writer: &mut WriterGuard<'_>,
         last: &Arc<Segment>,
-        cut: &[Arc<Segment>],
+        removed: &[Arc<Segment>],
         position: u64,
         mut loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
         let offset = writer.next_offset;
         // Delete the newest first, so that a crash cannot leave a gap between segments.
-        for segment in cut.iter().rev() {
+        for segment in removed.iter().rev() {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
         if last.has_file() {
@@ -230,12 +232,12 @@ impl Log {
         let loaded = producers::load(fs, dir, snapshots, &segments, offset, 0, i64::MAX);
         let mut producers = loaded.map_err(io::Error::other)?;
         // A snapshot does not record unreplicated markers.
-        producers.take_over_unreplicated(&writer.producers, offset);
+        producers.inherit_unreplicated(&writer.producers, offset);
         writer.producers = producers;
         if writer.epochs.truncate_from_end(offset) {
             self.write_epochs_now(writer)?;
         }
-        self.sync_own_names()
+        self.sync_metadata_and_dir()
     }
 
     fn remove_all(
@@ -254,19 +256,19 @@ impl Log {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
         // From now on, the new file's name records the log end offset.
-        self.make_active_file(writer)?;
-        self.sync_own_names()?;
+        self.create_active_file(writer)?;
+        self.sync_metadata_and_dir()?;
         for segment in earlier {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
         producers::remove_beyond(self.fs(), &self.path, -1)?;
         self.write_epochs_now(writer)?;
-        self.sync_own_names()
+        self.sync_metadata_and_dir()
     }
 
     /// Fsyncs `partition.metadata` and the directory. Without the topic ID, the files could be mistaken for those of a
     /// recreated topic.
-    pub(super) fn sync_own_names(&self) -> io::Result<()> {
+    pub(super) fn sync_metadata_and_dir(&self) -> io::Result<()> {
         partition_metadata::sync(self.fs(), &self.path)?;
         self.fs().sync_dir(&self.path)
     }
@@ -277,8 +279,8 @@ impl Log {
 
     fn truncate_error(&self, source: io::Error) -> TruncateError {
         // The truncation may be half done, so the contents of the log are unknown.
-        let what = format!("cannot truncate {}: {source}", self.topic_partition);
-        self.context.dir.take_offline(&what);
+        let message = format!("cannot truncate {}: {source}", self.topic_partition);
+        self.context.dir.take_offline(&message);
         TruncateError::Io { log: self.topic_partition.to_string(), source }
     }
 }

@@ -14,13 +14,13 @@ impl Log {
     /// markers.
     ///
     /// Clients never deliver markers, so many do not commit past them. Open transactions do not count as lag.
-    pub fn unread(&self, committed: i64) -> i64 {
+    pub fn consumer_lag(&self, committed: i64) -> i64 {
         let end = self.last_stable_offset();
-        let unread = end.saturating_sub(committed).max(0);
-        if (1..=MARKERS_MAX).contains(&unread) && self.has_only_markers(committed, end) {
+        let lag = end.saturating_sub(committed).max(0);
+        if (1..=MARKERS_MAX).contains(&lag) && self.has_only_markers(committed, end) {
             0
         } else {
-            unread
+            lag
         }
     }
 

@@ -8,25 +8,27 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::MutexGuard;
 
 use super::Log;
-use super::end_mark::End;
-use super::high_watermark::Committed;
-use super::role::Role;
+use super::end_mark::LogEnd;
+use super::high_watermark::CommitLimit;
+use super::role::ReplicaRole;
 use crate::log::leader_epoch_cache::LeaderEpochCache;
 use crate::log::producer_state::ProducerStateManager;
 use crate::log::producer_state::verification::Verifications;
 use crate::segment::Segment;
 use crate::topic_partition::TopicPartition;
 
-pub(super) use unsynced::{Names, NamesToSync, Rolled, Unflushed, UnsyncedCommits};
+pub(super) use unsynced::{
+    DirEntriesToSync, DirEntryState, RolledSegments, Unflushed, UnsyncedCommits,
+};
 
 /// The mutable state of a log, protected by the writer lock.
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) active: Arc<Segment>,
     pub(super) next_offset: i64,
-    pub(super) role: Role,
+    pub(super) role: ReplicaRole,
     /// The commit position that replication last reported to the log.
-    pub(super) committed: Committed,
+    pub(super) committed: CommitLimit,
     /// See [`Log::high_watermark`].
     pub(super) high_watermark: i64,
     pub(super) producers: ProducerStateManager,
@@ -37,14 +39,14 @@ pub(super) struct Writer {
     /// or listed in `rolled`.
     pub(super) durable_bytes: u64,
     /// Number of truncations so far.
-    pub(super) cuts: u64,
-    pub(super) rolled: Rolled,
-    pub(super) names: Names,
+    pub(super) truncations: u64,
+    pub(super) rolled: RolledSegments,
+    pub(super) names: DirEntryState,
     /// The epochs that have records differ from the leader epoch checkpoint file.
     pub(super) epochs_unwritten: bool,
     pub(super) unsynced_commits: UnsyncedCommits,
     pub(super) unflushed: Unflushed,
-    pub(super) phase: Phase,
+    pub(super) phase: WriterPhase,
 }
 
 /// One log's part of [`LogContext::producer_count`](super::LogContext::producer_count). It is updated whenever a
@@ -78,11 +80,11 @@ impl Drop for CountedProducers {
 
 /// Lifecycle state of a log's writer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
+pub(super) enum WriterPhase {
     Open,
     /// A truncation is in progress, and `producers` still describes the untruncated log. Another lock holder sees this
     /// state only after a failed truncation, which takes the log directory offline.
-    Cutting,
+    Truncating,
     /// Closed or deleted.
     Closed,
 }
@@ -179,7 +181,7 @@ impl Log {
     }
 
     fn check_open<'a>(&self, writer: WriterGuard<'a>) -> Result<WriterGuard<'a>, Unwritable> {
-        if writer.phase == Phase::Closed {
+        if writer.phase == WriterPhase::Closed {
             return Err(Unwritable::Closed(self.topic_partition.clone()));
         }
         Ok(writer)
@@ -201,7 +203,7 @@ impl Log {
     /// Publishes the log end after an append. `last_batch` is the offset and file position of the last batch.
     pub(super) fn publish_end(&self, writer: &mut Writer, last_batch: Option<(i64, u64)>) {
         let active = &writer.active;
-        let mut end = End::of_segment(writer.next_offset, active.base_offset(), active.size());
+        let mut end = LogEnd::of_segment(writer.next_offset, active.base_offset(), active.size());
         if let Some((offset, position)) = last_batch {
             end.last_batch_offset = offset;
             end.last_batch_position = position;
@@ -216,27 +218,27 @@ impl Writer {
     pub(super) fn new(active: Arc<Segment>, next_offset: i64) -> Self {
         Self {
             durable_bytes: active.size(),
-            cuts: 0,
+            truncations: 0,
             active,
             next_offset,
-            role: Role::Follower { epoch: -1 },
-            committed: Committed::UpTo(next_offset),
+            role: ReplicaRole::Follower { epoch: -1 },
+            committed: CommitLimit::UpTo(next_offset),
             high_watermark: next_offset,
             producers: ProducerStateManager::new(),
             counted_producers: CountedProducers::default(),
             verifications: Verifications::default(),
             epochs: LeaderEpochCache::new(),
-            rolled: Rolled::default(),
-            names: Names::FOUND,
+            rolled: RolledSegments::default(),
+            names: DirEntryState::EXISTING,
             epochs_unwritten: false,
             unsynced_commits: UnsyncedCommits::default(),
             unflushed: Unflushed::default(),
-            phase: Phase::Open,
+            phase: WriterPhase::Open,
         }
     }
 
     pub(super) fn first_unstable(&self) -> i64 {
-        if self.phase == Phase::Cutting {
+        if self.phase == WriterPhase::Truncating {
             return 0;
         }
         self.producers.first_unstable_offset().unwrap_or(i64::MAX)
@@ -245,16 +247,16 @@ impl Writer {
     /// Rejects all further writes. Returns `false` if the writer was already closed.
     pub(super) fn close(&mut self) -> bool {
         match self.phase {
-            Phase::Open => self.phase = Phase::Closed,
+            WriterPhase::Open => self.phase = WriterPhase::Closed,
             // Keep the phase, because the producer state is still stale.
-            Phase::Cutting => {}
-            Phase::Closed => return false,
+            WriterPhase::Truncating => {}
+            WriterPhase::Closed => return false,
         }
         true
     }
 
     /// Records that a batch of `epoch` is appended at `offset`, which is at or after the log end offset.
-    pub(super) fn note_epoch(&mut self, epoch: i32, offset: i64) {
+    pub(super) fn assign_epoch(&mut self, epoch: i32, offset: i64) {
         let is_first = self.has_epoch_without_records();
         self.epochs_unwritten |= self.epochs.assign(epoch, offset) || is_first;
     }
@@ -276,7 +278,7 @@ impl Writer {
         self.unflushed.begin_sync();
     }
 
-    pub(super) fn begin_to_sync_names(&mut self) -> NamesToSync {
+    pub(super) fn begin_names_sync(&mut self) -> DirEntriesToSync {
         self.names.begin_sync()
     }
 }

@@ -20,36 +20,36 @@ pub trait CleanerClock: Send + Sync + 'static {
 
 /// Signals the cleaner threads to stop, and interrupts their waits.
 #[derive(Default)]
-pub(crate) struct Stop {
-    wanted: AtomicBool,
+pub(crate) struct StopSignal {
+    stopped: AtomicBool,
     lock: Mutex<()>,
     wake: Condvar,
 }
 
-impl Stop {
-    pub(crate) fn is_wanted(&self) -> bool {
-        self.wanted.load(Ordering::Acquire)
+impl StopSignal {
+    pub(crate) fn is_set(&self) -> bool {
+        self.stopped.load(Ordering::Acquire)
     }
 
     /// Waits for `timeout` or until the signal is set. Returns `false` if the thread must stop.
-    pub(crate) fn wait(&self, time: Duration) -> bool {
+    pub(crate) fn wait(&self, timeout: Duration) -> bool {
         let mut lock = self.lock.lock();
-        if !self.is_wanted() && !time.is_zero() {
-            self.wake.wait_for(&mut lock, time);
+        if !self.is_set() && !timeout.is_zero() {
+            self.wake.wait_for(&mut lock, timeout);
         }
-        !self.is_wanted()
+        !self.is_set()
     }
 
     fn set(&self) {
         let _lock = self.lock.lock();
-        self.wanted.store(true, Ordering::Release);
+        self.stopped.store(true, Ordering::Release);
         self.wake.notify_all();
     }
 }
 
 /// The running cleaner threads. Dropping this value stops and joins them.
 pub(crate) struct CleanerThreads {
-    stop: Arc<Stop>,
+    stop: Arc<StopSignal>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -64,20 +64,25 @@ impl CleanerThreads {
             let (manager, stop) = (Arc::downgrade(manager), Arc::clone(&started.stop));
             let clock = Arc::clone(clock);
             let name = format!("kafka-log-cleaner-thread-{number}");
-            let run = move || work(&manager, number, &stop, &*clock);
+            let run = move || run_cleaner(&manager, number, &stop, &*clock);
             started.threads.push(thread::Builder::new().name(name).spawn(run)?);
         }
         Ok(started)
     }
 
     /// Returns the number of threads that have exited unexpectedly.
-    pub(crate) fn dead(&self) -> usize {
+    pub(crate) fn dead_count(&self) -> usize {
         self.threads.iter().filter(|thread| thread.is_finished()).count()
     }
 }
 
-fn work(manager: &Weak<LogManager>, number: usize, stop: &Stop, clock: &dyn CleanerClock) {
-    while !stop.is_wanted() {
+fn run_cleaner(
+    manager: &Weak<LogManager>,
+    number: usize,
+    stop: &StopSignal,
+    clock: &dyn CleanerClock,
+) {
+    while !stop.is_set() {
         let backoff = match manager.upgrade() {
             Some(manager) if manager.clean_dirtiest(number, stop, clock) => Duration::ZERO,
             Some(manager) => Duration::from_millis(manager.cleaner_config().backoff_ms),

@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 
 use super::{LogManager, ManagedDir};
 use crate::TopicPartition;
-use crate::cleaner::choose::{Cleanable, InvalidCheckpoint, cleanable, dirtiest};
-use crate::cleaner::clean::{CleanError, CleanedStats, Cleaning};
+use crate::cleaner::choose::{CleanableRange, InvalidCheckpoint, cleanable, dirtiest};
+use crate::cleaner::clean::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::offset_map::OffsetMap;
 use crate::cleaner::status::LastCleaning;
 use crate::cleaner::throttle::Throttle;
@@ -22,24 +22,24 @@ use crate::cleaner::{CleanerConfig, CleanerStatus};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::isolate::isolated;
 use crate::log::Log;
-use crate::log_manager::cleaner_threads::{CleanerClock, CleanerThreads, Stop};
+use crate::log_manager::cleaner_threads::{CleanerClock, CleanerThreads, StopSignal};
 
 /// Delay before compaction of a log is retried after the disk was full.
-const NO_SPACE_WAIT_MS: i64 = 300_000;
+const NO_SPACE_BACKOFF_MS: i64 = 300_000;
 
 /// State shared by the cleaner threads.
 #[derive(Debug)]
 pub(super) struct Cleaners {
     config: Mutex<CleanerConfig>,
     throttle: Mutex<Throttle>,
-    state: Mutex<State>,
+    state: Mutex<CleanerState>,
     last: Mutex<HashMap<usize, LastCleaning>>,
     threads: Mutex<Option<CleanerThreads>>,
     reconfiguring: Mutex<()>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct CleanerState {
     in_progress: HashSet<TopicPartition>,
     /// Uncleanable logs and their log directories. The weak reference distinguishes a later log with the same name.
     uncleanable: HashMap<TopicPartition, (Weak<Log>, PathBuf)>,
@@ -49,9 +49,9 @@ struct State {
 }
 
 /// A log selected for compaction.
-struct Chosen {
+struct LogToClean {
     log: Arc<Log>,
-    range: Cleanable,
+    range: CleanableRange,
     delay_ms: i64,
 }
 
@@ -100,7 +100,7 @@ impl LogManager {
         let config = config();
         let mut count = if config.enable { config.threads } else { 0 };
         let limits = config.limits();
-        if count > 0 && OffsetMap::is_useless(limits.map_bytes, limits.load_factor) {
+        if count > 0 && OffsetMap::is_too_small(limits.map_bytes, limits.load_factor) {
             tracing::error!(
                 "Compaction is disabled because the offset map holds fewer than two keys. Raise \
                  log.cleaner.io.buffer.load.factor={} or log.cleaner.dedupe.buffer.size={}",
@@ -130,13 +130,13 @@ impl LogManager {
     ///
     /// Segment deletions are made durable first. Otherwise uncompacted records before the log start offset could
     /// reappear after a crash and count as clean.
-    fn note_clean(&self, log: &Log, offset: i64) {
-        if !log.keep_names() {
+    fn update_first_dirty_offset(&self, log: &Log, offset: i64) {
+        if !log.sync_partition_dir() {
             return;
         }
-        log.set_clean_point(offset);
-        if let Some((place, dir)) = self.dir_of(log) {
-            self.write_clean_points(place, dir);
+        log.set_first_dirty_offset(offset);
+        if let Some((index, dir)) = self.dir_of(log) {
+            self.write_cleaner_offsets(index, dir);
         }
     }
 
@@ -150,20 +150,21 @@ impl LogManager {
     pub(crate) fn clean_dirtiest(
         &self,
         thread: usize,
-        stop: &Stop,
+        stop: &StopSignal,
         clock: &dyn CleanerClock,
     ) -> bool {
         let now_ms = clock.wall_ms();
-        let Some(chosen) = self.choose(now_ms) else { return false };
-        let log = &chosen.log;
-        let cleaned = self.unless_panicked(log, || {
-            let begun_ms = clock.monotonic_ms();
-            let stats = self.clean(&chosen, now_ms, stop, clock);
-            let stats = stats.inspect_err(|error| self.judge(log, error, now_ms)).ok()?;
-            let took_ms = clock.monotonic_ms().saturating_sub(begun_ms);
-            self.note_clean(log, stats.end_offset);
-            report(log, &stats, took_ms);
-            Some(LastCleaning { stats, took_ms, delay_ms: chosen.delay_ms })
+        let Some(selected) = self.select_log(now_ms) else { return false };
+        let log = &selected.log;
+        let cleaned = self.catch_panic(log, || {
+            let started_ms = clock.monotonic_ms();
+            let stats = self.clean(&selected, now_ms, stop, clock);
+            let stats =
+                stats.inspect_err(|error| self.handle_clean_error(log, error, now_ms)).ok()?;
+            let elapsed_ms = clock.monotonic_ms().saturating_sub(started_ms);
+            self.update_first_dirty_offset(log, stats.end_offset);
+            log_stats(log, &stats, elapsed_ms);
+            Some(LastCleaning { stats, took_ms: elapsed_ms, delay_ms: selected.delay_ms })
         });
         self.cleaners.state.lock().in_progress.remove(log.topic_partition());
         let Some(last) = cleaned.flatten() else { return false };
@@ -172,7 +173,7 @@ impl LogManager {
     }
 
     /// Runs one step of compacting `log`. A panic marks only this log as uncleanable.
-    fn unless_panicked<T>(&self, log: &Arc<Log>, work: impl FnOnce() -> T) -> Option<T> {
+    fn catch_panic<T>(&self, log: &Arc<Log>, work: impl FnOnce() -> T) -> Option<T> {
         let panicked = |reason: &String| self.mark_uncleanable(log, &format!("a panic: {reason}"));
         isolated(work).inspect_err(panicked).ok()
     }
@@ -187,45 +188,45 @@ impl LogManager {
     ) -> Option<CleanedStats> {
         let log = self.get(partition)?;
         let now_ms = clock.wall_ms();
-        let range = cleanable(&log.facts(now_ms).ok()?, now_ms);
-        let chosen = Chosen { log, range, delay_ms: 0 };
+        let range = cleanable(&log.cleaner_summary(now_ms).ok()?, now_ms);
+        let selected = LogToClean { log, range, delay_ms: 0 };
         if range.cleanable_bytes == 0 {
             return None;
         }
-        let done = self.clean(&chosen, now_ms, &Stop::default(), clock);
+        let done = self.clean(&selected, now_ms, &StopSignal::default(), clock);
         if let Err(error) = &done {
-            self.judge(&chosen.log, error, now_ms);
+            self.handle_clean_error(&selected.log, error, now_ms);
         }
         let stats = done.ok()?;
-        self.note_clean(&chosen.log, stats.end_offset);
+        self.update_first_dirty_offset(&selected.log, stats.end_offset);
         Some(stats)
     }
 
-    fn choose(&self, now_ms: i64) -> Option<Chosen> {
-        let (chosen, reset) = self.choose_among(now_ms);
+    fn select_log(&self, now_ms: i64) -> Option<LogToClean> {
+        let (selected, reset) = self.scan_logs(now_ms);
         for (log, first_dirty_offset) in reset {
-            self.unless_panicked(&log, || self.note_clean(&log, first_dirty_offset));
+            self.catch_panic(&log, || self.update_first_dirty_offset(&log, first_dirty_offset));
         }
-        chosen
+        selected
     }
 
     /// Returns the next log to compact, and the logs whose first dirty offset must be reset.
-    fn choose_among(&self, now_ms: i64) -> (Option<Chosen>, Vec<(Arc<Log>, i64)>) {
+    fn scan_logs(&self, now_ms: i64) -> (Option<LogToClean>, Vec<(Arc<Log>, i64)>) {
         let mut state = self.cleaners.state.lock();
         state.last_run_ms = Some(now_ms);
-        state.forget_old(now_ms);
+        state.remove_expired(now_ms);
         let (mut logs, mut ranges, mut reset) = (Vec::new(), Vec::new(), Vec::new());
-        for log in self.wanted_logs() {
+        for log in self.claimed_logs() {
             let config = log.config();
             // The active segment alone is never cleaned.
             if !config.cleanup_policy.compact || log.segment_count() < 2 || log.failure().is_some()
             {
                 continue;
             }
-            if state.is_let_alone(&log) {
+            if state.should_skip(&log) {
                 continue;
             }
-            match isolated(|| log.facts(now_ms).map_err(|error| error.to_string())) {
+            match isolated(|| log.cleaner_summary(now_ms).map_err(|error| error.to_string())) {
                 Ok(Ok(facts)) => {
                     let range = cleanable(&facts, now_ms);
                     if range.invalid_checkpoint.is_some() {
@@ -240,35 +241,35 @@ impl LogManager {
         }
         let ratios = ranges.iter().map(|(range, _)| range.ratio());
         state.dirtiest_ratio = ratios.fold(0.0, f64::max);
-        let chosen = dirtiest(&ranges).and_then(|at| {
+        let selected = dirtiest(&ranges).and_then(|at| {
             let (log, (range, _)) = (logs.get(at).map(Arc::clone)?, *ranges.get(at)?);
             state.in_progress.insert(log.topic_partition().clone());
             let delay_ms = ranges.iter().map(|(range, _)| range.delay_ms).max().unwrap_or(0);
-            Some(Chosen { log, range, delay_ms })
+            Some(LogToClean { log, range, delay_ms })
         });
-        (chosen, reset)
+        (selected, reset)
     }
 
     fn clean(
         &self,
-        chosen: &Chosen,
+        selected: &LogToClean,
         now_ms: i64,
-        stop: &Stop,
+        stop: &StopSignal,
         clock: &dyn CleanerClock,
     ) -> Result<CleanedStats, CleanError> {
-        let pace = |bytes: u64| {
-            let wait_ms = self.cleaners.throttle.lock().note(bytes, clock.monotonic_ms());
-            if wait_ms == 0 { !stop.is_wanted() } else { stop.wait(Duration::from_millis(wait_ms)) }
+        let throttle = |bytes: u64| {
+            let wait_ms = self.cleaners.throttle.lock().record(bytes, clock.monotonic_ms());
+            if wait_ms == 0 { !stop.is_set() } else { stop.wait(Duration::from_millis(wait_ms)) }
         };
         let before_replacing = |offset: i64| {
-            is_all_durable(&chosen.log) && self.checkpoint_recovery_point(&chosen.log, offset)
+            ensure_durable(&selected.log) && self.checkpoint_recovery_point(&selected.log, offset)
         };
-        let cleaning = Cleaning {
-            log: &chosen.log,
-            range: chosen.range,
+        let cleaning = CompactionRun {
+            log: &selected.log,
+            range: selected.range,
             limits: &self.cleaner_config().limits(),
             now_ms,
-            pace: &pace,
+            throttle: &throttle,
             before_replacing: &before_replacing,
         };
         cleaning.run()
@@ -277,11 +278,11 @@ impl LogManager {
     /// Ensures that recovery at the next startup does not begin before `offset`.
     fn checkpoint_recovery_point(&self, log: &Log, offset: i64) -> bool {
         let written =
-            self.dir_of(log).is_some_and(|(place, dir)| self.write_recovery_points(place, dir));
+            self.dir_of(log).is_some_and(|(index, dir)| self.write_recovery_points(index, dir));
         written && log.recovery_point() >= offset
     }
 
-    fn judge(&self, log: &Arc<Log>, error: &CleanError, now_ms: i64) {
+    fn handle_clean_error(&self, log: &Arc<Log>, error: &CleanError, now_ms: i64) {
         let partition = log.topic_partition();
         match error {
             CleanError::Aborted | CleanError::Offline => {
@@ -290,7 +291,7 @@ impl LogManager {
             CleanError::NoSpace { .. } => self.postpone(log, error, now_ms),
             CleanError::Io(source) if is_out_of_space(source) => self.postpone(log, error, now_ms),
             CleanError::Io(source) => {
-                log.dir().judge_write_error(source, &format!("cleaning of {partition}"));
+                log.dir().handle_write_error(source, &format!("cleaning of {partition}"));
                 self.postpone(log, error, now_ms);
             }
             CleanError::Segment(error) => self.mark_uncleanable(log, &error.to_string()),
@@ -300,7 +301,7 @@ impl LogManager {
     fn postpone(&self, log: &Log, error: &CleanError, now_ms: i64) {
         let partition = log.topic_partition();
         tracing::warn!(%partition, %error, "Postponed log cleaning");
-        let until_ms = now_ms.saturating_add(NO_SPACE_WAIT_MS);
+        let until_ms = now_ms.saturating_add(NO_SPACE_BACKOFF_MS);
         self.cleaners.state.lock().postponed_until_ms.insert(partition.clone(), until_ms);
     }
 
@@ -312,19 +313,20 @@ impl LogManager {
     pub fn cleaner_status(&self, now_ms: i64) -> CleanerStatus {
         let mut status = CleanerStatus::default();
         let last: Vec<LastCleaning> = self.cleaners.last.lock().values().copied().collect();
-        status.take_over(&last);
-        status.dead_threads = self.cleaners.threads.lock().as_ref().map_or(0, CleanerThreads::dead);
+        status.update(&last);
+        status.dead_threads =
+            self.cleaners.threads.lock().as_ref().map_or(0, CleanerThreads::dead_count);
         let mut state = self.cleaners.state.lock();
-        state.forget_old(now_ms);
+        state.remove_expired(now_ms);
         status.max_dirty_percent = (state.dirtiest_ratio * 100.0) as i64;
         let since = state.last_run_ms.map_or(0, |last| now_ms.saturating_sub(last));
         status.time_since_last_run_ms = since;
         for dir in &self.dirs {
             let path = dir.log_dir().path();
-            let here = state.uncleanable.values().filter(|(_, dir)| dir == path);
-            let logs: Vec<Arc<Log>> = here.filter_map(|(log, _)| log.upgrade()).collect();
+            let in_dir = state.uncleanable.values().filter(|(_, dir)| dir == path);
+            let logs: Vec<Arc<Log>> = in_dir.filter_map(|(log, _)| log.upgrade()).collect();
             let bytes = logs.iter().filter_map(|log| {
-                Some(cleanable(&log.facts(now_ms).ok()?, now_ms).cleanable_bytes)
+                Some(cleanable(&log.cleaner_summary(now_ms).ok()?, now_ms).cleanable_bytes)
             });
             status.uncleanable.push((path.to_owned(), logs.len(), bytes.sum()));
         }
@@ -332,8 +334,8 @@ impl LogManager {
     }
 }
 
-impl State {
-    fn is_let_alone(&self, log: &Log) -> bool {
+impl CleanerState {
+    fn should_skip(&self, log: &Log) -> bool {
         let partition = log.topic_partition();
         self.in_progress.contains(partition)
             || self.uncleanable.contains_key(partition)
@@ -351,7 +353,7 @@ impl State {
         self.uncleanable.insert(partition.clone(), (Arc::downgrade(log), dir));
     }
 
-    fn forget_old(&mut self, now_ms: i64) {
+    fn remove_expired(&mut self, now_ms: i64) {
         self.uncleanable.retain(|_, (log, _)| log.upgrade().is_some_and(|l| !l.is_closed()));
         self.postponed_until_ms.retain(|_, until_ms| now_ms < *until_ms);
     }
@@ -359,28 +361,28 @@ impl State {
 
 /// Makes the whole log durable, because compaction relies on later batches. A transaction marker or a producer's latest
 /// batch must not be lost to a power failure afterwards.
-fn is_all_durable(log: &Arc<Log>) -> bool {
+fn ensure_durable(log: &Arc<Log>) -> bool {
     log.durable_end() == log.log_end_offset() || log.flush().is_ok()
 }
 
-fn report_invalid_checkpoint(log: &Log, range: &Cleanable) {
+fn report_invalid_checkpoint(log: &Log, range: &CleanableRange) {
     let Some(invalid) = range.invalid_checkpoint else { return };
     let policy = log.config().cleanup_policy;
     // With `compact,delete`, retention routinely moves the log start offset past the checkpoint.
-    let is_usual =
-        invalid == InvalidCheckpoint::BeforeStart && (policy.delete || log.clean_point().is_none());
-    if !is_usual {
+    let is_expected = invalid == InvalidCheckpoint::BeforeStart
+        && (policy.delete || log.first_dirty_offset().is_none());
+    if !is_expected {
         tracing::warn!(
-            log = %log.topic_partition(), checkpoint = ?log.clean_point(),
+            log = %log.topic_partition(), checkpoint = ?log.first_dirty_offset(),
             log_start_offset = log.log_start_offset(), log_end_offset = log.log_end_offset(),
             "Resetting first dirty offset to log start offset since the checkpointed offset is invalid"
         );
     }
 }
 
-fn report(log: &Log, stats: &CleanedStats, took_ms: i64) {
+fn log_stats(log: &Log, stats: &CleanedStats, elapsed_ms: i64) {
     let mb = |bytes: u64| bytes as f64 / f64::from(1 << 20);
-    let seconds = took_ms.max(1) as f64 / 1000.0;
+    let seconds = elapsed_ms.max(1) as f64 / 1000.0;
     tracing::info!(
         "Log cleaner cleaned log {} (dirty section = [{}, {}]): {:.1} MB and {} records became \
          {:.1} MB and {} records in {seconds:.1} seconds, buffer utilization {:.1}%",

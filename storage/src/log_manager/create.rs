@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol_codec::Uuid;
 use thiserror::Error;
 
-use super::{Entry, FailedLog, LogManager, Logs};
+use super::{FailedLog, LogEntry, LogManager, LogTable};
 use crate::TopicPartition;
 use crate::files::partition_metadata;
 use crate::log::Log;
@@ -43,7 +43,7 @@ pub enum CreateLogError {
 
 impl FailedLog {
     /// Returns the error for a request for this log. A topic ID mismatch takes precedence over the load failure.
-    fn why_not(&self, partition: &TopicPartition, topic_id: Uuid) -> CreateLogError {
+    fn to_error(&self, partition: &TopicPartition, topic_id: Uuid) -> CreateLogError {
         let partition = partition.clone();
         match self.topic_id {
             Some(found) if found != topic_id => {
@@ -71,8 +71,9 @@ impl LogManager {
         config: LogConfig,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
-        if !self.is_known(partition) {
-            (0..self.dirs.len()).try_for_each(|index| self.forget_old_log(partition, index))?;
+        if !self.contains(partition) {
+            (0..self.dirs.len())
+                .try_for_each(|index| self.purge_stale_checkpoints(partition, index))?;
         }
         self.get_or_insert(partition, topic_id, config, placement)
     }
@@ -89,12 +90,12 @@ impl LogManager {
         config: LogConfig,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
-        let is_new = !self.is_known(partition);
+        let is_new = !self.contains(partition);
         for (index, dir) in self.dirs.iter().enumerate() {
-            if is_new && dir.checkpoints_may_mention(partition) {
+            if is_new && dir.checkpoints_may_contain(partition) {
                 let (manager, partition) = (Arc::clone(self), partition.clone());
-                let forget = move || manager.forget_old_log(&partition, index);
-                dir.log_dir().io().run_unless_hung(forget).transpose()?;
+                let purge = move || manager.purge_stale_checkpoints(&partition, index);
+                dir.log_dir().io().run_unless_hung(purge).transpose()?;
             }
         }
         self.get_or_insert(partition, topic_id, config, placement)
@@ -112,27 +113,31 @@ impl LogManager {
             return Err(CreateLogError::Closed);
         }
         if let Some(entry) = logs.by_partition.get_mut(partition) {
-            return self.existing(entry, partition, topic_id, config);
+            return self.claim_existing(entry, partition, topic_id, config);
         }
         if let Some(failed) = logs.failed.get(partition) {
-            return Err(failed.why_not(partition, topic_id));
+            return Err(failed.to_error(partition, topic_id));
         }
         let dir = self.choose_dir(&logs, partition, placement)?;
-        let (dir, place) = (self.dirs.get(dir).ok_or(CreateLogError::AllOffline)?, dir);
+        let (dir, index) = (self.dirs.get(dir).ok_or(CreateLogError::AllOffline)?, dir);
         let path = dir.log_dir().path().join(partition.dir_name());
         let context = dir.context.clone();
         let log = Log::create(context, partition.clone(), topic_id, &path, config);
         logs.lost.remove(partition);
-        let entry =
-            Entry { log: Arc::clone(&log), topic_id: Some(topic_id), dir: place, is_wanted: true };
+        let entry = LogEntry {
+            log: Arc::clone(&log),
+            topic_id: Some(topic_id),
+            dir: index,
+            is_claimed: true,
+        };
         logs.insert(partition.clone(), entry);
         Ok(log)
     }
 
     /// Returns the existing log if it belongs to `topic_id`, and marks it as claimed.
-    fn existing(
+    fn claim_existing(
         &self,
-        entry: &mut Entry,
+        entry: &mut LogEntry,
         partition: &TopicPartition,
         topic_id: Uuid,
         config: LogConfig,
@@ -158,26 +163,26 @@ impl LogManager {
             let (partition, expected) = (partition.clone(), topic_id);
             return Err(CreateLogError::InconsistentTopicId { partition, found, expected });
         }
-        entry.is_wanted = true;
+        entry.is_claimed = true;
         entry.log.update_config(config);
         Ok(Arc::clone(&entry.log))
     }
 
     /// Removes an earlier log with this name from the checkpoint files. Otherwise the next startup would apply its
     /// recovery point and log start offset to the new log.
-    fn forget_old_log(
+    fn purge_stale_checkpoints(
         &self,
         partition: &TopicPartition,
         index: usize,
     ) -> Result<(), CreateLogError> {
         let Some(dir) = self.dirs.get(index).filter(|dir| dir.is_online()) else { return Ok(()) };
-        if dir.checkpoints_mention(partition) && !self.write_checkpoints(index, dir) {
+        if dir.checkpoints_contain(partition) && !self.write_checkpoints(index, dir) {
             return Err(CreateLogError::NotCheckpointed { dir: dir.log_dir().path().to_owned() });
         }
         Ok(())
     }
 
-    fn is_known(&self, partition: &TopicPartition) -> bool {
+    fn contains(&self, partition: &TopicPartition) -> bool {
         let logs = self.logs.read();
         logs.by_partition.contains_key(partition) || logs.failed.contains_key(partition)
     }
@@ -185,7 +190,7 @@ impl LogManager {
     /// Returns the index of the log directory for a new log.
     fn choose_dir(
         &self,
-        logs: &Logs,
+        logs: &LogTable,
         partition: &TopicPartition,
         placement: Placement,
     ) -> Result<usize, CreateLogError> {
@@ -193,7 +198,7 @@ impl LogManager {
         match placement {
             Placement::In(directory_id) => online
                 .find(|(_, dir)| dir.directory_id == Some(directory_id))
-                .map(|(place, _)| place)
+                .map(|(index, _)| index)
                 .ok_or_else(|| CreateLogError::DirectoryOffline {
                     partition: partition.clone(),
                     directory_id,
@@ -203,13 +208,13 @@ impl LogManager {
                 logs.deleting.get(partition).copied().ok_or(CreateLogError::AllOffline)
             }
             Placement::Any => online
-                .map(|(place, dir)| {
-                    let count = logs.counts.get(place).copied().unwrap_or(usize::MAX);
+                .map(|(index, dir)| {
+                    let count = logs.counts.get(index).copied().unwrap_or(usize::MAX);
                     // A full or hung directory comes last.
-                    (dir.log_dir().refuses_appends(), count, place)
+                    (dir.log_dir().refuses_appends(), count, index)
                 })
                 .min()
-                .map(|(_, _, place)| place)
+                .map(|(_, _, index)| index)
                 .ok_or(CreateLogError::AllOffline),
         }
     }

@@ -12,7 +12,7 @@ use protocol_codec::Uuid;
 use thiserror::Error;
 
 use super::folders::{deleted_name, stray_name};
-use super::{LogManager, Logs, ManagedDir};
+use super::{LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::names::{LOG_SUFFIX, base_offset};
@@ -28,7 +28,7 @@ pub(super) struct PendingRemoval {
 
 /// A log on disk whose partition is not in the cluster metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stray {
+pub struct StrayLog {
     pub partition: TopicPartition,
     pub topic_id: Option<Uuid>,
     pub path: PathBuf,
@@ -49,17 +49,17 @@ impl LogManager {
     /// # Errors
     /// Fails if the partition directory cannot be renamed.
     pub fn delete(&self, partition: &TopicPartition, now_ms: i64) -> Result<bool, DeleteLogError> {
-        let Some(found) = self.find(&self.logs.read(), partition) else { return Ok(false) };
-        self.delete_found(partition, &found, now_ms).map(|()| true)
+        let Some(location) = self.locate(&self.logs.read(), partition) else { return Ok(false) };
+        self.delete_at(partition, &location, now_ms).map(|()| true)
     }
 
     /// Like [`LogManager::delete`], but does not wait for a hung log directory. The partition's name is free when this
     /// returns, and its directory is renamed before the log directory accepts appends again.
     pub fn delete_unless_hung(self: &Arc<Self>, partition: &TopicPartition, now_ms: i64) {
-        let Some(found) = self.find(&self.logs.read(), partition) else { return };
-        let (index, manager, name) = (found.dir, Arc::clone(self), partition.clone());
+        let Some(location) = self.locate(&self.logs.read(), partition) else { return };
+        let (index, manager, name) = (location.dir, Arc::clone(self), partition.clone());
         let delete = move || {
-            if let Err(error) = manager.delete_found(&name, &found, now_ms) {
+            if let Err(error) = manager.delete_at(&name, &location, now_ms) {
                 tracing::error!(partition = %name, %error, "Cannot delete a log that is no longer needed");
             }
         };
@@ -69,34 +69,34 @@ impl LogManager {
         };
         if dir.log_dir().io().run_unless_hung(delete).is_none() {
             let mut logs = self.logs.write();
-            if self.take(&mut logs, partition).is_some() {
+            if self.unregister(&mut logs, partition).is_some() {
                 logs.deleting.insert(partition.clone(), index);
             }
         }
     }
 
     /// Renames the partition directory without holding the map lock, which all log directories share.
-    fn delete_found(
+    fn delete_at(
         &self,
         partition: &TopicPartition,
-        found: &Found,
+        location: &LogLocation,
         now_ms: i64,
     ) -> Result<(), DeleteLogError> {
-        let mut is_unsynced = !found.has_topic_id;
+        let mut is_unsynced = !location.has_topic_id;
         let mut delay_ms = self.config.default_log_config.file_delete_delay_ms;
-        if let Some(log) = &found.log {
+        if let Some(log) = &location.log {
             log.mark_deleted();
-            is_unsynced |= log.is_name_unsynced();
+            is_unsynced |= log.is_dir_unsynced();
             delay_ms = log.config().file_delete_delay_ms;
         }
-        let dir = found.dir.and_then(|index| self.dirs.get(index));
-        let renamed = dir.map(|dir| dir.rename(&found.path, |id| deleted_name(partition, id)));
+        let dir = location.dir.and_then(|index| self.dirs.get(index));
+        let renamed = dir.map(|dir| dir.rename(&location.path, |id| deleted_name(partition, id)));
         let mut logs = self.logs.write();
         logs.deleting.remove(partition);
         // After a hang, the name may belong to a new log already.
         let current = logs.by_partition.get(partition).map(|entry| Arc::as_ptr(&entry.log));
-        if current == found.log.as_ref().map(Arc::as_ptr) {
-            self.take(&mut logs, partition);
+        if current == location.log.as_ref().map(Arc::as_ptr) {
+            self.unregister(&mut logs, partition);
         }
         drop(logs);
         if let Some((dir, path)) = dir.zip(renamed.transpose()?.flatten()) {
@@ -104,7 +104,7 @@ impl LogManager {
             let delay = Delay::new(now_ms, delay_ms);
             dir.removals.lock().push(PendingRemoval { path, delay });
             if is_unsynced {
-                dir.sync_names();
+                dir.sync_entries();
             }
         }
         Ok(())
@@ -112,14 +112,17 @@ impl LogManager {
 
     /// Returns the logs for which `is_known` is false, without changing them. Their topics may have been deleted while
     /// this node was down, or the metadata may be wrong.
-    pub fn strays(&self, is_known: impl Fn(&TopicPartition, Option<Uuid>) -> bool) -> Vec<Stray> {
+    pub fn strays(
+        &self,
+        is_known: impl Fn(&TopicPartition, Option<Uuid>) -> bool,
+    ) -> Vec<StrayLog> {
         let logs = self.logs.read();
         let opened = logs.by_partition.iter();
         let opened = opened.map(|(name, entry)| (name, entry.topic_id, entry.log.path()));
         let failed = logs.failed.iter();
         let failed = failed.map(|(name, failed)| (name, failed.topic_id, &*failed.path));
         let unknown = opened.chain(failed).filter(|(name, id, _)| !is_known(name, *id));
-        let strays = unknown.map(|(partition, topic_id, path)| Stray {
+        let strays = unknown.map(|(partition, topic_id, path)| StrayLog {
             partition: partition.clone(),
             topic_id,
             path: path.to_owned(),
@@ -132,16 +135,19 @@ impl LogManager {
     ///
     /// # Errors
     /// Fails if the partition directory cannot be renamed.
-    pub fn set_aside(&self, partition: &TopicPartition) -> Result<Option<PathBuf>, DeleteLogError> {
+    pub fn mark_stray(
+        &self,
+        partition: &TopicPartition,
+    ) -> Result<Option<PathBuf>, DeleteLogError> {
         self.stop_log(partition);
         let mut logs = self.logs.write();
-        let Some(taken) = self.take(&mut logs, partition) else {
+        let Some(removed) = self.unregister(&mut logs, partition) else {
             return Ok(None);
         };
-        let Some(dir) = taken.dir.and_then(|place| self.dirs.get(place)) else {
+        let Some(dir) = removed.dir.and_then(|index| self.dirs.get(index)) else {
             return Ok(None);
         };
-        let path = dir.rename(&taken.path, |id| stray_name(partition, id))?;
+        let path = dir.rename(&removed.path, |id| stray_name(partition, id))?;
         if let Some(path) = &path {
             tracing::warn!(%partition, path = %path.display(), "Renamed the log of an unknown topic as a stray");
         }
@@ -157,42 +163,43 @@ impl LogManager {
     }
 
     /// Removes a partition from the map.
-    fn take(&self, logs: &mut Logs, partition: &TopicPartition) -> Option<Found> {
-        let found = self.find(logs, partition)?;
+    fn unregister(&self, logs: &mut LogTable, partition: &TopicPartition) -> Option<LogLocation> {
+        let location = self.locate(logs, partition)?;
         logs.remove(partition);
         logs.failed.remove(partition);
-        Some(found)
+        Some(location)
     }
 
-    fn find(&self, logs: &Logs, partition: &TopicPartition) -> Option<Found> {
+    fn locate(&self, logs: &LogTable, partition: &TopicPartition) -> Option<LogLocation> {
         if let Some(entry) = logs.by_partition.get(partition) {
             let (path, log) = (entry.log.path().to_owned(), Some(Arc::clone(&entry.log)));
             let has_topic_id = entry.topic_id.is_some();
-            return Some(Found { path, dir: Some(entry.dir), log, has_topic_id });
+            return Some(LogLocation { path, dir: Some(entry.dir), log, has_topic_id });
         }
         let path = logs.failed.get(partition)?.path.clone();
         let dir = self.dirs.iter().position(|dir| path.starts_with(dir.log_dir().path()));
-        Some(Found { path, dir, log: None, has_topic_id: false })
+        Some(LogLocation { path, dir, log: None, has_topic_id: false })
     }
 
     /// Removes the deleted partition directories whose delay has expired.
     pub(super) fn remove_due(&self, now_ms: i64) {
-        for (place, dir) in self.dirs.iter().enumerate() {
+        for (index, dir) in self.dirs.iter().enumerate() {
             let is_full = dir.log_dir().is_full();
-            let is_due = |removal: &mut PendingRemoval| removal.delay.is_over(now_ms) || is_full;
+            let is_due =
+                |removal: &mut PendingRemoval| removal.delay.has_elapsed(now_ms) || is_full;
             let due: Vec<PendingRemoval> = dir.removals.lock().extract_if(.., is_due).collect();
             if due.is_empty() || !dir.is_online() {
                 dir.removals.lock().extend(due);
                 continue;
             }
             // Make the renames durable, so that a power failure cannot restore a partly removed partition.
-            dir.sync_names();
+            dir.sync_entries();
             if is_full && dir.is_online() {
                 // Free some space first, because writing the checkpoints needs it.
-                due.iter().for_each(|removal| dir.empty(&removal.path));
+                due.iter().for_each(|removal| dir.remove_files(&removal.path));
             }
             // Write the checkpoints first, or startup would report a checkpointed partition as missing.
-            if self.write_checkpoints(place, dir) {
+            if self.write_checkpoints(index, dir) {
                 due.iter().for_each(|removal| dir.remove(&removal.path));
             } else {
                 dir.removals.lock().extend(due);
@@ -202,7 +209,7 @@ impl LogManager {
 }
 
 /// The location of a partition's log.
-struct Found {
+struct LogLocation {
     path: PathBuf,
     dir: Option<usize>,
     /// `None` if the log could not be opened.
@@ -213,7 +220,7 @@ struct Found {
 impl ManagedDir {
     /// Fsyncs the log directory. This must precede reusing the name of a partition directory that may lack
     /// `partition.metadata`: if a power failure restored it, it would be mistaken for the new topic's.
-    fn sync_names(&self) {
+    fn sync_entries(&self) {
         let path = self.log_dir().path();
         let synced = self.context.open_files.with_descriptor(|| self.fs().sync_dir(path));
         if let Err(error) = synced {
@@ -225,7 +232,7 @@ impl ManagedDir {
     ///
     /// Its records were never acknowledged as durable and may belong to a deleted topic. As in Kafka, it becomes a
     /// stray, or is removed if it has no records. If the rename is lost, the next startup repeats it.
-    pub(super) fn set_aside_unowned(
+    pub(super) fn mark_stray_without_id(
         &self,
         partition: &TopicPartition,
         path: &Path,
@@ -235,14 +242,16 @@ impl ManagedDir {
         let has_records =
             has_records.map_err(|source| DeleteLogError { path: path.to_owned(), source })?;
         let name = if has_records { stray_name } else { deleted_name };
-        let Some(kept) = self.rename(path, |id| name(partition, id))? else { return Ok(()) };
+        let Some(renamed) = self.rename(path, |id| name(partition, id))? else { return Ok(()) };
         if has_records {
             tracing::warn!(
-                %partition, path = %kept.display(),
+                %partition, path = %renamed.display(),
                 "Renamed a log without a topic id as a stray: a power failure occurred before its first fsync"
             );
         } else {
-            self.removals.lock().push(PendingRemoval { path: kept, delay: Delay::new(now_ms, 0) });
+            self.removals
+                .lock()
+                .push(PendingRemoval { path: renamed, delay: Delay::new(now_ms, 0) });
         }
         Ok(())
     }
@@ -273,13 +282,13 @@ impl ManagedDir {
             Ok(Some(renamed))
         };
         rename().map_err(|source: io::Error| {
-            self.log_dir().judge_write_error(&source, &format!("rename of {}", path.display()));
+            self.log_dir().handle_write_error(&source, &format!("rename of {}", path.display()));
             DeleteLogError { path: path.to_owned(), source }
         })
     }
 
     /// Removes the files of a deleted partition directory. Any that remain are removed with the directory.
-    fn empty(&self, path: &Path) {
+    fn remove_files(&self, path: &Path) {
         for entry in self.fs().list(path).unwrap_or_default() {
             let file = path.join(&entry.name);
             if let Err(error) = self.fs().remove_file(&file) {

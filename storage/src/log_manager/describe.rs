@@ -71,14 +71,14 @@ impl LogManager {
     pub fn probe(&self, log_dir: &Arc<LogDir>) {
         let dir = self.dirs.iter().find(|dir| Arc::ptr_eq(dir.log_dir(), log_dir));
         if let Some(Err(error)) = dir.map(|dir| reserve::probe(dir.fs(), log_dir)) {
-            log_dir.judge_write_error(&error, "probe write");
+            log_dir.handle_write_error(&error, "probe write");
         }
     }
 
     /// Warns about low disk space, and resumes appends to full directories that have space again.
-    pub(super) fn watch_space(&self) {
+    pub(super) fn check_disk_space(&self) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            dir.watch_space();
+            dir.check_disk_space();
         }
     }
 }
@@ -104,8 +104,8 @@ impl ManagedDir {
         }
     }
 
-    fn watch_space(&self) {
-        if let Err(error) = reserve::care_for(self.fs(), self.log_dir()) {
+    fn check_disk_space(&self) {
+        if let Err(error) = reserve::maintain(self.fs(), self.log_dir()) {
             tracing::debug!(%error, "Failed to maintain the disk space reserve");
         }
         let Ok(space) = self.fs().space(self.log_dir().path()) else {
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn low_is_a_twentieth_but_not_more_than_a_few_gigabytes() {
+    fn low_space_threshold_is_five_percent_with_a_cap() {
         let low = |total, usable| is_low(DiskSpace { total, usable });
         assert!(low(1_000, 49) && !low(1_000, 50));
         assert!(low(1 << 42, LOW_SPACE_BYTES - 1) && !low(1 << 42, LOW_SPACE_BYTES));

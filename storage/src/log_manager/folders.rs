@@ -13,37 +13,37 @@ const NAME_BYTES_MAX: usize = 255;
 
 /// The kind of a subdirectory of a log directory, according to its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Folder {
+pub(crate) enum SubdirKind {
     Partition(TopicPartition),
     /// A deleted partition whose files have not been removed yet.
     Deleted,
     /// A stray partition, or a future replica that Kafka was moving between log directories. Neither is touched.
-    LeftAlone,
+    StrayOrFuture,
     /// Cluster metadata, a hidden directory or `lost+found`.
-    NotOurs,
+    Ignored,
     /// A name that does not belong in a log directory.
     Unknown,
 }
 
-pub(crate) fn classify(name: &str) -> Folder {
+pub(crate) fn classify(name: &str) -> SubdirKind {
     // Matches Kafka's metadata, ours, and the leftovers of an interrupted import.
     let is_metadata = |partition: TopicPartition| &*partition.topic == METADATA_TOPIC;
     if TopicPartition::from_dir_name(name).is_some_and(is_metadata)
         || name == "lost+found"
         || name.starts_with('.')
     {
-        return Folder::NotOurs;
+        return SubdirKind::Ignored;
     }
     // Check the suffixes first, because topic names may contain dots. A partition directory ends with a number.
     if let Some((_, suffix)) = name.rsplit_once('.') {
         if suffix.ends_with(DELETE_SUFFIX) {
-            return Folder::Deleted;
+            return SubdirKind::Deleted;
         }
         if suffix.ends_with(STRAY_SUFFIX) || suffix.ends_with(FUTURE_SUFFIX) {
-            return Folder::LeftAlone;
+            return SubdirKind::StrayOrFuture;
         }
     }
-    TopicPartition::from_dir_name(name).map_or(Folder::Unknown, Folder::Partition)
+    TopicPartition::from_dir_name(name).map_or(SubdirKind::Unknown, SubdirKind::Partition)
 }
 
 /// Returns the directory name of a deleted partition: `<topic>-<partition>.<id>-delete`.
@@ -72,12 +72,12 @@ mod tests {
     const ID: Uuid = Uuid::ONE;
 
     #[test]
-    fn names_are_told_apart() {
+    fn classifies_directory_names() {
         let partition = TopicPartition::new("a.b", 3);
-        assert_eq!(classify("a.b-3"), Folder::Partition(partition.clone()));
-        assert_eq!(classify(&deleted_name(&partition, ID)), Folder::Deleted);
-        assert_eq!(classify(&stray_name(&partition, ID)), Folder::LeftAlone);
-        assert_eq!(classify("a-0.0123-future"), Folder::LeftAlone);
+        assert_eq!(classify("a.b-3"), SubdirKind::Partition(partition.clone()));
+        assert_eq!(classify(&deleted_name(&partition, ID)), SubdirKind::Deleted);
+        assert_eq!(classify(&stray_name(&partition, ID)), SubdirKind::StrayOrFuture);
+        assert_eq!(classify("a-0.0123-future"), SubdirKind::StrayOrFuture);
         for name in [
             "__cluster_metadata-0",
             "__cluster_metadata-1",
@@ -85,18 +85,18 @@ mod tests {
             "lost+found",
             ".snapshot",
         ] {
-            assert_eq!(classify(name), Folder::NotOurs, "{name}");
+            assert_eq!(classify(name), SubdirKind::Ignored, "{name}");
         }
         for name in ["orders", "orders-x", "orders-0.delete"] {
-            assert_eq!(classify(name), Folder::Unknown, "{name}");
+            assert_eq!(classify(name), SubdirKind::Unknown, "{name}");
         }
         // This is a legal topic name, and its directory still ends with the partition number.
         let odd = TopicPartition::new("x.y-delete", 0);
-        assert_eq!(classify(&odd.dir_name()), Folder::Partition(odd));
+        assert_eq!(classify(&odd.dir_name()), SubdirKind::Partition(odd));
     }
 
     #[test]
-    fn names_have_kafkas_form_and_length() {
+    fn names_match_kafka_format_and_length() {
         assert_eq!(
             deleted_name(&TopicPartition::new("t", 12), ID),
             "t-12.00000000000000000000000000000001-delete"

@@ -11,14 +11,14 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
 
 use super::create::CreateLogError;
-use super::folders::{Folder, classify};
-use super::{FailedLog, LogManager, Logs, Placement};
+use super::folders::{SubdirKind, classify};
+use super::{FailedLog, LogManager, LogTable, Placement};
 use crate::TopicPartition;
 use crate::fs::DirEntry;
 
 /// The checkpoint entry of a missing partition directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Claim {
+pub(crate) struct CheckpointedOffset {
     /// The checkpoint's file name.
     pub(crate) checkpoint: &'static str,
     pub(crate) end: i64,
@@ -26,24 +26,26 @@ pub(crate) struct Claim {
 
 /// Returns the partitions that had records according to `checkpoints`, but have no directory among the `entries` of the
 /// log directory. Deleted and stray partitions are excluded.
-pub(crate) fn missing_folders(
+pub(crate) fn missing_partition_dirs(
     entries: &[DirEntry],
     checkpoints: &[(&'static str, &HashMap<TopicPartition, i64>)],
-) -> BTreeMap<TopicPartition, Claim> {
-    let mut explained = HashSet::new();
+) -> BTreeMap<TopicPartition, CheckpointedOffset> {
+    let mut present = HashSet::new();
     for entry in entries.iter().filter(|entry| entry.is_dir) {
         let renamed = || TopicPartition::from_dir_name(entry.name.rsplit_once('.')?.0);
-        explained.extend(match classify(&entry.name) {
-            Folder::Partition(partition) => Some(partition),
-            Folder::Deleted | Folder::LeftAlone => renamed(),
-            Folder::NotOurs | Folder::Unknown => None,
+        present.extend(match classify(&entry.name) {
+            SubdirKind::Partition(partition) => Some(partition),
+            SubdirKind::Deleted | SubdirKind::StrayOrFuture => renamed(),
+            SubdirKind::Ignored | SubdirKind::Unknown => None,
         });
     }
     let mut missing = BTreeMap::new();
     for (checkpoint, offsets) in checkpoints {
         for (partition, end) in offsets.iter().filter(|(_, end)| **end > 0) {
-            if !explained.contains(partition) {
-                missing.entry(partition.clone()).or_insert(Claim { checkpoint, end: *end });
+            if !present.contains(partition) {
+                missing
+                    .entry(partition.clone())
+                    .or_insert(CheckpointedOffset { checkpoint, end: *end });
             }
         }
     }
@@ -52,15 +54,15 @@ pub(crate) fn missing_folders(
 
 /// A missing partition directory, with the index of its log directory.
 #[derive(Clone, Debug)]
-pub(super) struct Lost {
+pub(super) struct LostLog {
     pub(super) dir: usize,
     pub(super) path: PathBuf,
-    pub(super) claim: Claim,
+    pub(super) checkpointed: CheckpointedOffset,
 }
 
-impl Logs {
+impl LogTable {
     /// Records a missing partition unless another log directory has it. Call this after all logs are loaded.
-    pub(super) fn note_lost(&mut self, partition: TopicPartition, lost: Lost) {
+    pub(super) fn add_lost(&mut self, partition: TopicPartition, lost: LostLog) {
         if !self.by_partition.contains_key(&partition) && !self.failed.contains_key(&partition) {
             self.lost.entry(partition).or_default().push(lost);
         }
@@ -79,15 +81,18 @@ impl LogManager {
         placement: Placement,
     ) -> Result<(), CreateLogError> {
         let mut logs = self.logs.write();
-        let is_here = |lost: &Lost| match placement {
+        let is_assigned_dir = |lost: &LostLog| match placement {
             Placement::Any => true,
             Placement::In(id) => {
                 self.dirs.get(lost.dir).is_some_and(|dir| dir.directory_id == Some(id))
             }
         };
-        let found = logs.lost.get(partition).and_then(|all| all.iter().find(|lost| is_here(lost)));
-        let Some(Lost { dir, path, claim }) = found.cloned() else { return Ok(()) };
-        let Claim { checkpoint, end } = claim;
+        let found =
+            logs.lost.get(partition).and_then(|all| all.iter().find(|lost| is_assigned_dir(lost)));
+        let Some(LostLog { dir, path, checkpointed: claim }) = found.cloned() else {
+            return Ok(());
+        };
+        let CheckpointedOffset { checkpoint, end } = claim;
         let log_dir = self.dirs.get(dir).map(|dir| dir.log_dir().path().display().to_string());
         let reason = format!(
             "the directory is missing, but {checkpoint} shows that the records before offset \

@@ -11,14 +11,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use parking_lot::{Mutex, RwLock};
 use thiserror::Error;
 
-use super::open_dir::{DirWork, Opened, open_logs};
+use super::open_dir::{DirLoader, OpenedLogs, open_logs};
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
-use super::{Entry, LogManager, LogManagerConfig, Logs, ManagedDir};
+use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir};
 use crate::TopicPartition;
 use crate::data_dirs::{DataDir, DataDirs};
 use crate::fs::{Fs, WatchedFs};
-use crate::journal::{Journal, Started};
+use crate::journal::{Journal, JournalStartup};
 use crate::log::LogContext;
 use crate::log::flush_timer::FlushTimer;
 use crate::log::sync_queue::{SyncQueue, SyncThreads};
@@ -61,20 +61,20 @@ impl LogManager {
                 ManagedDir::new(&config, data_dir, &fs, &open_files, &flush_timer, &producer_count);
             dirs.push(dir.map_err(OpenError::Thread)?);
         }
-        let mut work = Vec::new();
-        for (place, (dir, is_clean)) in dirs.iter().zip(markers).enumerate() {
+        let mut loaders = Vec::new();
+        for (index, (dir, is_clean)) in dirs.iter().zip(markers).enumerate() {
             if dir.is_online()
-                && let Some(found) = dir.find_work(place, is_clean, now_ms, &mut report)
+                && let Some(loader) = dir.prepare_load(index, is_clean, now_ms, &mut report)
             {
-                work.push(found);
+                loaders.push(loader);
             }
         }
-        let opened = Opened::default();
-        open_logs(&work, &config, now_ms, progress, &opened);
-        let lost: Vec<_> = work.into_iter().flat_map(DirWork::into_lost).collect();
+        let opened = OpenedLogs::default();
+        open_logs(&loaders, &config, now_ms, progress, &opened);
+        let lost: Vec<_> = loaders.into_iter().flat_map(DirLoader::into_lost).collect();
 
-        let mut logs = collect(opened.into_inner(), &dirs);
-        lost.into_iter().for_each(|(partition, lost)| logs.note_lost(partition, lost));
+        let mut logs = build_log_table(opened.into_inner(), &dirs);
+        lost.into_iter().for_each(|(partition, lost)| logs.add_lost(partition, lost));
         report.logs = logs.by_partition.len();
         report.failed = logs.failed.iter().map(|(p, f)| (p.clone(), f.clone())).collect();
         for dir in dirs.iter().filter(|dir| !dir.is_online()) {
@@ -85,7 +85,8 @@ impl LogManager {
         }
         // A node without log directories is only a controller.
         if !dirs.is_empty() && !dirs.iter().any(ManagedDir::is_online) {
-            let reasons: Vec<String> = report.offline.into_iter().map(|(_, why)| why).collect();
+            let reasons: Vec<String> =
+                report.offline.into_iter().map(|(_, reason)| reason).collect();
             return Err(OpenError::AllOffline { reasons: reasons.join("; ") });
         }
         let manager = Self {
@@ -103,7 +104,7 @@ impl LogManager {
             closed: AtomicBool::new(false),
             _locks: data_dirs.locks,
         };
-        manager.watch_space();
+        manager.check_disk_space();
         Ok((manager, report))
     }
 }
@@ -120,7 +121,7 @@ impl ManagedDir {
         producer_count: &Arc<AtomicUsize>,
     ) -> io::Result<Self> {
         let fs = &WatchedFs::wrap(fs, dir.log_dir.io());
-        let mut started = Started::default();
+        let mut started = JournalStartup::default();
         if !dir.log_dir.is_offline() {
             let capacity = config.journal_bytes_max;
             match Journal::start(fs, &dir.log_dir, is_clean(&dir), capacity) {
@@ -164,12 +165,16 @@ fn is_clean(dir: &DataDir) -> bool {
 
 /// Builds the table of logs. A partition that is in two log directories is marked as failed, because the correct copy
 /// cannot be determined here.
-fn collect(opened: Vec<(TopicPartition, Result<Entry, FailedLog>)>, dirs: &[ManagedDir]) -> Logs {
-    let mut logs = Logs { counts: vec![0; dirs.len()], ..Logs::default() };
+fn build_log_table(
+    opened: Vec<(TopicPartition, Result<LogEntry, FailedLog>)>,
+    dirs: &[ManagedDir],
+) -> LogTable {
+    let mut logs = LogTable { counts: vec![0; dirs.len()], ..LogTable::default() };
     for (partition, result) in opened {
-        let known = logs.by_partition.get(&partition).map(|entry| entry.log.path().to_owned());
-        let known = known.or_else(|| logs.failed.get(&partition).map(|failed| failed.path.clone()));
-        let result = match (known, result) {
+        let existing = logs.by_partition.get(&partition).map(|entry| entry.log.path().to_owned());
+        let existing =
+            existing.or_else(|| logs.failed.get(&partition).map(|failed| failed.path.clone()));
+        let result = match (existing, result) {
             (None, Ok(entry)) if dirs.get(entry.dir).is_some_and(ManagedDir::is_online) => {
                 logs.insert(partition, entry);
                 continue;

@@ -10,11 +10,11 @@ use parking_lot::Mutex;
 use protocol_codec::Uuid;
 
 use super::delete::PendingRemoval;
-use super::folders::{Folder, classify};
-use super::lost::{Claim, Lost, missing_folders};
+use super::folders::{SubdirKind, classify};
+use super::lost::{CheckpointedOffset, LostLog, missing_partition_dirs};
 use super::parallel::for_each;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
-use super::{Entry, LogManagerConfig, ManagedDir};
+use super::{LogEntry, LogManagerConfig, ManagedDir};
 use crate::TopicPartition;
 use crate::delay::Delay;
 use crate::files::checkpoint::offsets::{
@@ -27,58 +27,58 @@ use crate::isolate::isolated;
 use crate::journal::PartitionKey;
 use crate::log::Log;
 use crate::log::config::LogConfig;
-use crate::log::recover::{OpenLog, OpenLogError};
+use crate::log::recover::{OpenLogError, OpenLogParams};
 use crate::segment::SegmentError;
 
 /// The state of loading one log directory.
-pub(super) struct DirWork<'a> {
-    place: usize,
+pub(super) struct DirLoader<'a> {
+    dir_index: usize,
     dir: &'a ManagedDir,
-    pub(super) lost: BTreeMap<TopicPartition, Claim>,
+    pub(super) lost: BTreeMap<TopicPartition, CheckpointedOffset>,
     is_clean: bool,
     /// Recovered logs are synced together once all are open.
     sync_later: bool,
     recovery_points: HashMap<TopicPartition, i64>,
-    log_starts: HashMap<TopicPartition, i64>,
-    clean_points: HashMap<TopicPartition, i64>,
+    log_start_offsets: HashMap<TopicPartition, i64>,
+    cleaner_offsets: HashMap<TopicPartition, i64>,
     high_watermarks: HashMap<TopicPartition, i64>,
-    folders: Mutex<VecDeque<(TopicPartition, PathBuf)>>,
+    partition_dirs: Mutex<VecDeque<(TopicPartition, PathBuf)>>,
     pub(super) total: usize,
     done: AtomicUsize,
     /// Set on the first I/O error, so that the remaining logs are skipped.
     stopped: AtomicBool,
 }
 
-pub(super) type Opened = Mutex<Vec<(TopicPartition, Result<Entry, FailedLog>)>>;
+pub(super) type OpenedLogs = Mutex<Vec<(TopicPartition, Result<LogEntry, FailedLog>)>>;
 
 impl ManagedDir {
     /// Lists this log directory, reads its checkpoints and removes the clean shutdown marker. Returns `None` if the
     /// directory has failed.
-    pub(super) fn find_work(
+    pub(super) fn prepare_load(
         &self,
-        place: usize,
+        dir_index: usize,
         is_clean: bool,
         now_ms: i64,
         report: &mut RecoveryReport,
-    ) -> Option<DirWork<'_>> {
+    ) -> Option<DirLoader<'_>> {
         let path = self.log_dir().path();
-        let fail = |error: &io::Error, what: &str| {
-            self.log_dir().take_offline(&format!("{what} {}: {error}", path.display()));
+        let fail = |error: &io::Error, action: &str| {
+            self.log_dir().take_offline(&format!("{action} {}: {error}", path.display()));
         };
         let entries = self.fs().list(path).inspect_err(|e| fail(e, "cannot list")).ok()?;
-        let mut folders = VecDeque::new();
+        let mut partition_dirs = VecDeque::new();
         for entry in entries.iter().filter(|entry| entry.is_dir) {
-            let folder = path.join(&entry.name);
+            let subdir = path.join(&entry.name);
             match classify(&entry.name) {
-                Folder::Partition(partition) => folders.push_back((partition, folder)),
-                Folder::Deleted => {
-                    let removal = PendingRemoval { path: folder, delay: Delay::new(now_ms, 0) };
+                SubdirKind::Partition(partition) => partition_dirs.push_back((partition, subdir)),
+                SubdirKind::Deleted => {
+                    let removal = PendingRemoval { path: subdir, delay: Delay::new(now_ms, 0) };
                     self.removals.lock().push(removal);
                 }
-                Folder::LeftAlone | Folder::NotOurs => {}
-                Folder::Unknown => {
-                    tracing::warn!(path = %folder.display(), "Ignoring a directory that is not a partition directory");
-                    report.unknown_folders.push(folder);
+                SubdirKind::StrayOrFuture | SubdirKind::Ignored => {}
+                SubdirKind::Unknown => {
+                    tracing::warn!(path = %subdir.display(), "Ignoring a directory that is not a partition directory");
+                    report.unknown_dirs.push(subdir);
                 }
             }
         }
@@ -90,7 +90,7 @@ impl ManagedDir {
             (RECOVERY_POINT_CHECKPOINT, &recovery_points),
             (REPLICATION_CHECKPOINT, &high_watermarks),
         ];
-        let lost = missing_folders(&entries, &checkpoints);
+        let lost = missing_partition_dirs(&entries, &checkpoints);
         if is_clean {
             clean_shutdown::remove(self.fs(), path)
                 .inspect_err(|error| fail(error, "cannot remove the clean shutdown marker of"))
@@ -99,18 +99,18 @@ impl ManagedDir {
             tracing::info!(dir = %path.display(), "Recovering logs after an unclean shutdown");
             report.recovered_dirs.push(path.to_owned());
         }
-        Some(DirWork {
-            place,
+        Some(DirLoader {
+            dir_index,
             dir: self,
             lost,
             is_clean,
-            sync_later: !is_clean && self.syncs_together(folders.len()),
+            sync_later: !is_clean && self.should_sync_filesystem(partition_dirs.len()),
             recovery_points,
-            log_starts,
-            clean_points,
+            log_start_offsets: log_starts,
+            cleaner_offsets: clean_points,
             high_watermarks,
-            total: folders.len(),
-            folders: Mutex::new(folders),
+            total: partition_dirs.len(),
+            partition_dirs: Mutex::new(partition_dirs),
             done: AtomicUsize::new(0),
             stopped: AtomicBool::new(false),
         })
@@ -130,28 +130,28 @@ impl ManagedDir {
                 HashMap::new()
             }
         };
-        self.note_checkpoint(name, &offsets);
+        self.cache_checkpoint(name, &offsets);
         Some(offsets)
     }
 }
 
 /// Opens the logs of all log directories, each with its own threads.
 pub(super) fn open_logs(
-    work: &[DirWork<'_>],
+    loaders: &[DirLoader<'_>],
     config: &LogManagerConfig,
     now_ms: i64,
     progress: &(dyn Fn(RecoveryProgress<'_>) + Sync),
-    opened: &Opened,
+    opened: &OpenedLogs,
 ) {
     thread::scope(|scope| {
-        for dir in work {
+        for dir in loaders {
             let workers = config.recovery_threads_per_data_dir.clamp(1, dir.total.max(1));
             scope.spawn(move || {
                 let run = |()| dir.run(&config.default_log_config, now_ms, progress, opened);
                 if for_each(vec![(); workers], workers, run).len() < workers {
                     dir.fail("a thread panicked while opening its logs");
                 }
-                if dir.sync_later && dir.dir.is_online() && !dir.dir.sync_together() {
+                if dir.sync_later && dir.dir.is_online() && !dir.dir.sync_filesystem() {
                     dir.fail("the recovered logs could not be fsynced");
                 }
             });
@@ -159,13 +159,13 @@ pub(super) fn open_logs(
     });
 }
 
-impl DirWork<'_> {
-    pub(super) fn into_lost(self) -> impl Iterator<Item = (TopicPartition, Lost)> {
-        let dir = self.place;
+impl DirLoader<'_> {
+    pub(super) fn into_lost(self) -> impl Iterator<Item = (TopicPartition, LostLog)> {
+        let dir = self.dir_index;
         let log_dir = self.dir.log_dir().path().to_owned();
         self.lost.into_iter().map(move |(partition, claim)| {
             let path = log_dir.join(partition.dir_name());
-            (partition, Lost { dir, path, claim })
+            (partition, LostLog { dir, path, checkpointed: claim })
         })
     }
 
@@ -174,14 +174,14 @@ impl DirWork<'_> {
         config: &LogConfig,
         now_ms: i64,
         progress: &(dyn Fn(RecoveryProgress<'_>) + Sync),
-        opened: &Opened,
+        opened: &OpenedLogs,
     ) {
         while !self.stopped.load(Ordering::Relaxed) {
             // A separate statement, so that the lock is released before the log is opened.
-            let Some((partition, path)) = self.folders.lock().pop_front() else {
+            let Some((partition, path)) = self.partition_dirs.lock().pop_front() else {
                 return;
             };
-            let opening = isolated(|| self.open_one(&partition, &path, config, now_ms));
+            let opening = isolated(|| self.open_log(&partition, &path, config, now_ms));
             let result = opening.unwrap_or_else(|reason| {
                 let reason = format!("a thread panicked while opening it: {reason}");
                 Err(FailedLog { path: path.clone(), reason, topic_id: None })
@@ -201,36 +201,36 @@ impl DirWork<'_> {
         }
     }
 
-    fn open_one(
+    fn open_log(
         &self,
         partition: &TopicPartition,
         path: &Path,
         config: &LogConfig,
         now_ms: i64,
-    ) -> Result<Option<Entry>, FailedLog> {
+    ) -> Result<Option<LogEntry>, FailedLog> {
         let failed = |topic_id, reason| FailedLog { path: path.to_owned(), reason, topic_id };
-        let owner = self.read_owner(path).map_err(|error| {
+        let stored_id = self.read_topic_id(path).map_err(|error| {
             self.fail(&error);
             failed(None, error)
         })?;
         let recovery_point = self.recovery_points.get(partition).copied().unwrap_or(0);
-        let topic_id = match owner {
-            Owner::Topic(topic_id) => Some(topic_id),
+        let topic_id = match stored_id {
+            StoredTopicId::Present(topic_id) => Some(topic_id),
             // A recovery point proves that the file was once fsynced, so it is missing for another reason.
-            Owner::Nobody if !self.is_clean && recovery_point == 0 => {
-                let set_aside = self.dir.set_aside_unowned(partition, path, now_ms);
-                return set_aside.map(|()| None).map_err(|error| failed(None, error.to_string()));
+            StoredTopicId::Missing if !self.is_clean && recovery_point == 0 => {
+                let renamed = self.dir.mark_stray_without_id(partition, path, now_ms);
+                return renamed.map(|()| None).map_err(|error| failed(None, error.to_string()));
             }
-            Owner::Nobody | Owner::Illegible => None,
+            StoredTopicId::Missing | StoredTopicId::Corrupt => None,
         };
-        let open = OpenLog {
+        let open = OpenLogParams {
             topic_partition: partition.clone(),
             path: path.to_owned(),
             config: config.clone(),
-            log_start_offset: self.log_starts.get(partition).copied().unwrap_or(0),
+            log_start_offset: self.log_start_offsets.get(partition).copied().unwrap_or(0),
             recovery_point,
             durable_end: self.durable_end(partition, topic_id).max(recovery_point),
-            clean_point: self.clean_points.get(partition).copied(),
+            first_dirty_offset: self.cleaner_offsets.get(partition).copied(),
             high_watermark: self.high_watermarks.get(partition).copied().unwrap_or(0),
             clean_shutdown: self.is_clean,
             sync_later: self.sync_later,
@@ -241,9 +241,9 @@ impl DirWork<'_> {
                 if let Some(topic_id) = topic_id {
                     log.identify(topic_id);
                 }
-                match open.clean_point {
+                match open.first_dirty_offset {
                     Some(clean_point) if clean_point <= log.log_end_offset() => {
-                        log.set_clean_point(clean_point);
+                        log.set_first_dirty_offset(clean_point);
                     }
                     // Records appended below the checkpointed offset would be mistaken for compacted ones.
                     Some(clean_point) => tracing::warn!(
@@ -256,7 +256,7 @@ impl DirWork<'_> {
                 if recovery.segments_scanned > 0 {
                     tracing::debug!(%partition, ?recovery, "Recovered a log");
                 }
-                Ok(Some(Entry { log, topic_id, dir: self.place, is_wanted: false }))
+                Ok(Some(LogEntry { log, topic_id, dir: self.dir_index, is_claimed: false }))
             }
             Err(error) => {
                 if is_io(&error) {
@@ -281,10 +281,10 @@ impl DirWork<'_> {
     }
 
     /// Reads the topic ID from `partition.metadata`.
-    fn read_owner(&self, path: &Path) -> Result<Owner, String> {
+    fn read_topic_id(&self, path: &Path) -> Result<StoredTopicId, String> {
         match partition_metadata::read(self.dir.fs(), path) {
-            Ok(Some(topic_id)) => Ok(Owner::Topic(topic_id)),
-            Ok(None) | Err(PartitionMetadataError::Blank) => Ok(Owner::Nobody),
+            Ok(Some(topic_id)) => Ok(StoredTopicId::Present(topic_id)),
+            Ok(None) | Err(PartitionMetadataError::Blank) => Ok(StoredTopicId::Missing),
             Err(PartitionMetadataError::Io(error))
                 if error.kind() != io::ErrorKind::InvalidData =>
             {
@@ -292,7 +292,7 @@ impl DirWork<'_> {
             }
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "Ignoring a corrupt partition.metadata");
-                Ok(Owner::Illegible)
+                Ok(StoredTopicId::Corrupt)
             }
         }
     }
@@ -300,12 +300,12 @@ impl DirWork<'_> {
 
 /// The result of reading `partition.metadata`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Owner {
-    Topic(Uuid),
+enum StoredTopicId {
+    Present(Uuid),
     /// The file was never written, or was lost in a power failure.
-    Nobody,
+    Missing,
     /// The file is corrupt, so the topic ID comes from the cluster metadata.
-    Illegible,
+    Corrupt,
 }
 
 /// Returns whether the error is a disk failure, as opposed to corrupt data.

@@ -5,7 +5,7 @@ use std::thread;
 
 use parking_lot::Mutex;
 
-use crate::isolate::attempt;
+use crate::isolate::catch_panic;
 
 /// Runs `work` on each item with at most `threads` threads. The results are unordered. An item whose work panics has no
 /// result, which callers can detect by counting.
@@ -21,7 +21,7 @@ pub(super) fn for_each<T: Send, R: Send>(
         loop {
             // A separate statement, so that the lock is released during the work.
             let Some(item) = queue.lock().pop_front() else { return results };
-            results.extend(attempt("a parallel log operation", || work(item)));
+            results.extend(catch_panic("a parallel log operation", || work(item)));
         }
     };
     if threads == 1 {

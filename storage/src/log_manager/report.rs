@@ -43,7 +43,7 @@ pub struct RecoveryReport {
     /// Logs that could not be opened.
     pub failed: Vec<(TopicPartition, FailedLog)>,
     /// Subdirectories that are not partition directories. They are not touched.
-    pub unknown_folders: Vec<PathBuf>,
+    pub unknown_dirs: Vec<PathBuf>,
     /// The broker epoch of the clean shutdown, if all log directories agree on it (KIP-966).
     pub clean_broker_epoch: Option<i64>,
 }

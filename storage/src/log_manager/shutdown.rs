@@ -50,8 +50,8 @@ impl LogManager {
             drop(threads);
         }
         let mut all_clean = true;
-        for (place, (dir, closed)) in self.dirs.iter().zip(closed).enumerate() {
-            let clean = closed && self.mark_clean(place, dir, broker_epoch);
+        for (index, (dir, closed)) in self.dirs.iter().zip(closed).enumerate() {
+            let clean = closed && self.mark_clean(index, dir, broker_epoch);
             if !clean {
                 tracing::warn!(
                     dir = %dir.log_dir().path().display(),
@@ -65,19 +65,19 @@ impl LogManager {
 
     /// Writes the checkpoints and then the clean shutdown marker, and returns whether that succeeded. A directory with
     /// a failed log gets no marker, so that the log is recovered again.
-    fn mark_clean(&self, place: usize, dir: &ManagedDir, broker_epoch: i64) -> bool {
+    fn mark_clean(&self, index: usize, dir: &ManagedDir, broker_epoch: i64) -> bool {
         let path = dir.log_dir().path();
         let any_failed = {
             let logs = self.logs.read();
             logs.failed.values().any(|log| log.path.starts_with(path))
         };
-        if any_failed || !self.write_checkpoints(place, dir) || !dir.close_journal() {
+        if any_failed || !self.write_checkpoints(index, dir) || !dir.close_journal() {
             return false;
         }
         let marked = clean_shutdown::write(dir.fs(), path, broker_epoch);
         marked
             .inspect_err(|error| {
-                dir.log_dir().judge_write_error(error, "write of the clean shutdown marker");
+                dir.log_dir().handle_write_error(error, "write of the clean shutdown marker");
             })
             .is_ok()
     }
@@ -86,29 +86,29 @@ impl LogManager {
 /// Closes all logs of a log directory and returns whether that succeeded.
 fn close_logs(dir: &ManagedDir, logs: Vec<Arc<Log>>, threads: usize) -> bool {
     let count = logs.len();
-    if !dir.syncs_together(count) {
+    if !dir.should_sync_filesystem(count) {
         let threads = threads.max(SYNC_THREADS_MIN);
-        let closed = for_each(logs, threads, |log| said(&log, log.close()).is_some());
+        let closed = for_each(logs, threads, |log| ok_or_log(&log, log.close()).is_some());
         return closed.into_iter().filter(|is_closed| *is_closed).count() == count;
     }
     let threads = threads.max(WRITE_THREADS_MIN);
-    let begun =
-        for_each(logs, threads, |log| said(&log, log.begin_close()).map(|plan| (log, plan)));
-    let begun: Vec<_> = begun.into_iter().flatten().collect();
-    let all_begun = begun.len() == count;
-    let synced = dir.sync_together();
-    for (log, plan) in begun {
+    let closing =
+        for_each(logs, threads, |log| ok_or_log(&log, log.begin_close()).map(|plan| (log, plan)));
+    let closing: Vec<_> = closing.into_iter().flatten().collect();
+    let all_closing = closing.len() == count;
+    let synced = dir.sync_filesystem();
+    for (log, plan) in closing {
         match plan {
             Some(plan) if synced => log.end_close(plan),
             Some(_) => drop(log.fail_waiters()),
             None => {}
         }
     }
-    all_begun && synced
+    all_closing && synced
 }
 
 /// Logs the error if a step of closing a log failed.
-fn said<T>(log: &Log, closed: Result<T, CloseError>) -> Option<T> {
+fn ok_or_log<T>(log: &Log, closed: Result<T, CloseError>) -> Option<T> {
     closed
         .inspect_err(|error| {
             tracing::error!(log = %log.topic_partition(), %error, "Log was not closed cleanly");

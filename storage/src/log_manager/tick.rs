@@ -12,7 +12,7 @@ use parking_lot::{Condvar, Mutex};
 
 use super::{LogManager, LogManagerConfig, ManagedDir};
 use crate::data_dirs::log_dir::LogDir;
-use crate::isolate::attempt;
+use crate::isolate::catch_panic;
 use crate::log::Log;
 
 /// Interval between ticks of the background thread. This is also the precision of `flush.ms`.
@@ -34,31 +34,31 @@ pub struct TickReport {
 /// The schedule of each periodic task.
 #[derive(Debug)]
 pub(super) struct TickSchedule {
-    recovery_points: Every,
-    pub(super) checkpoints: Every,
-    log_starts: Every,
-    high_watermarks: Every,
-    retention: Every,
-    producers: Every,
-    space: Every,
+    recovery_points: IntervalTimer,
+    pub(super) checkpoints: IntervalTimer,
+    log_start_offsets: IntervalTimer,
+    high_watermarks: IntervalTimer,
+    retention: IntervalTimer,
+    producers: IntervalTimer,
+    space: IntervalTimer,
 }
 
 /// A timer that is due `first_after_ms` after startup, and then every `interval_ms`.
 #[derive(Debug)]
-pub(super) struct Every {
+pub(super) struct IntervalTimer {
     interval_ms: i64,
     first_after_ms: i64,
     last_ms: Option<i64>,
 }
 
-impl Every {
+impl IntervalTimer {
     fn new(interval_ms: i64) -> Self {
         Self { interval_ms, first_after_ms: interval_ms, last_ms: None }
     }
 
     /// Limits the initial delay to `max_ms`.
-    fn first_within(self, most_ms: i64) -> Self {
-        Self { first_after_ms: self.interval_ms.min(most_ms), ..self }
+    fn first_within(self, max_ms: i64) -> Self {
+        Self { first_after_ms: self.interval_ms.min(max_ms), ..self }
     }
 
     pub(super) fn is_due(&mut self, now_ms: i64) -> bool {
@@ -76,14 +76,14 @@ impl Every {
 impl TickSchedule {
     pub(super) fn new(config: &LogManagerConfig) -> Self {
         Self {
-            recovery_points: Every::new(config.recovery_point_checkpoint_interval_ms),
-            checkpoints: Every::new(config.recovery_point_checkpoint_interval_ms),
-            log_starts: Every::new(config.log_start_checkpoint_interval_ms),
-            high_watermarks: Every::new(config.high_watermark_checkpoint_interval_ms),
-            retention: Every::new(config.retention_check_interval_ms)
+            recovery_points: IntervalTimer::new(config.recovery_point_checkpoint_interval_ms),
+            checkpoints: IntervalTimer::new(config.recovery_point_checkpoint_interval_ms),
+            log_start_offsets: IntervalTimer::new(config.log_start_checkpoint_interval_ms),
+            high_watermarks: IntervalTimer::new(config.high_watermark_checkpoint_interval_ms),
+            retention: IntervalTimer::new(config.retention_check_interval_ms)
                 .first_within(FIRST_RETENTION_MS),
-            producers: Every::new(config.producer_id_expiration_check_interval_ms),
-            space: Every::new(SPACE_INTERVAL_MS),
+            producers: IntervalTimer::new(config.producer_id_expiration_check_interval_ms),
+            space: IntervalTimer::new(SPACE_INTERVAL_MS),
         }
     }
 }
@@ -99,38 +99,38 @@ impl LogManager {
             let mut schedule = self.schedule.lock();
             (
                 schedule.recovery_points.is_due(now_ms),
-                schedule.log_starts.is_due(now_ms),
+                schedule.log_start_offsets.is_due(now_ms),
                 schedule.high_watermarks.is_due(now_ms),
                 schedule.retention.is_due(now_ms),
                 schedule.producers.is_due(now_ms),
                 schedule.space.is_due(now_ms),
             )
         };
-        for log in self.wanted_logs() {
-            let what = format_args!("periodic maintenance of {}", log.topic_partition());
-            attempt(what, || self.care_for(&log, now_ms, producers, retention));
+        for log in self.claimed_logs() {
+            let task = format_args!("periodic maintenance of {}", log.topic_partition());
+            catch_panic(task, || self.maintain_log(&log, now_ms, producers, retention));
         }
-        attempt("eviction of open files", || {
-            self.open_files.make_room_ahead(&|dir, files| self.sync_together(dir, files));
+        catch_panic("eviction of open files", || {
+            self.open_files.evict_ahead(&|dir, files| self.try_sync_filesystem(dir, files));
         });
-        attempt("the removal of deleted logs", || self.remove_due(now_ms));
-        attempt("journal maintenance", || self.care_for_journals(recovery_points));
+        catch_panic("the removal of deleted logs", || self.remove_due(now_ms));
+        catch_panic("journal maintenance", || self.maintain_journals(recovery_points));
         if recovery_points {
-            attempt("the recovery point checkpoint", || self.checkpoint_recovery_points());
+            catch_panic("the recovery point checkpoint", || self.checkpoint_recovery_points());
         }
         if log_starts {
-            attempt("the log start offset checkpoint", || self.checkpoint_log_start_offsets());
+            catch_panic("the log start offset checkpoint", || self.checkpoint_log_start_offsets());
         }
         if high_watermarks {
-            attempt("the high watermark checkpoint", || self.checkpoint_high_watermarks());
+            catch_panic("the high watermark checkpoint", || self.checkpoint_high_watermarks());
         }
         if space || self.dirs.iter().any(|dir| dir.log_dir().is_full()) {
-            attempt("the disk space check", || self.watch_space());
+            catch_panic("the disk space check", || self.check_disk_space());
         }
         self.report()
     }
 
-    fn care_for(&self, log: &Arc<Log>, now_ms: i64, producers: bool, retention: bool) {
+    fn maintain_log(&self, log: &Arc<Log>, now_ms: i64, producers: bool, retention: bool) {
         log.tick(now_ms);
         if producers {
             let expiration_ms = self.producer_id_expiration_ms.load(Ordering::Relaxed);
@@ -144,27 +144,27 @@ impl LogManager {
         }
     }
 
-    fn sync_together(&self, log_dir: &LogDir, files: usize) -> bool {
-        let is_it = |dir: &&ManagedDir| std::ptr::eq(&**dir.log_dir(), log_dir);
-        let dir = self.dirs.iter().find(is_it);
-        dir.is_some_and(|dir| dir.syncs_together(files) && dir.sync_together())
+    fn try_sync_filesystem(&self, log_dir: &LogDir, files: usize) -> bool {
+        let is_same = |dir: &&ManagedDir| std::ptr::eq(&**dir.log_dir(), log_dir);
+        let dir = self.dirs.iter().find(is_same);
+        dir.is_some_and(|dir| dir.should_sync_filesystem(files) && dir.sync_filesystem())
     }
 
     /// Writes the journals' pending entries. With `flush`, first fsyncs the segment files of journaled data, so that
     /// the recovery points advance.
-    fn care_for_journals(&self, settle: bool) {
+    fn maintain_journals(&self, flush: bool) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            if settle {
-                dir.context.sync_queue.settle_all();
+            if flush {
+                dir.context.sync_queue.flush_all_dirty();
             }
-            dir.context.sync_queue.write_notes();
+            dir.context.sync_queue.write_durable_ends();
         }
     }
 
-    pub(super) fn wanted_logs(&self) -> Vec<Arc<Log>> {
+    pub(super) fn claimed_logs(&self) -> Vec<Arc<Log>> {
         let logs = self.logs.read();
-        let wanted = logs.by_partition.values().filter(|entry| entry.is_wanted);
-        wanted.map(|entry| Arc::clone(&entry.log)).collect()
+        let claimed = logs.by_partition.values().filter(|entry| entry.is_claimed);
+        claimed.map(|entry| Arc::clone(&entry.log)).collect()
     }
 
     fn report(&self) -> TickReport {
@@ -191,9 +191,9 @@ impl LogManager {
         on_report: impl Fn(TickReport) + Send + 'static,
     ) -> io::Result<()> {
         let flushing = self.flush_timer.start(clock.clone())?;
-        let earlier = self.flush_thread.lock().replace(flushing);
-        drop(earlier);
-        let stop = Arc::new(Stop::default());
+        let previous = self.flush_thread.lock().replace(flushing);
+        drop(previous);
+        let stop = Arc::new(StopSignal::default());
         let mut ticker = Ticker { stop: Arc::clone(&stop), threads: Vec::new() };
         let checkpoint_clock = clock.clone();
         ticker.start("log-manager", self, move |manager| {
@@ -205,9 +205,9 @@ impl LogManager {
         ticker.start("log-checkpoint", self, move |manager| {
             manager.checkpoint_logs_if_due(checkpoint_clock());
         })?;
-        let earlier = self.ticker.lock().replace(ticker);
+        let previous = self.ticker.lock().replace(ticker);
         // Stop the threads of a previous call, if any.
-        drop(earlier);
+        drop(previous);
         Ok(())
     }
 
@@ -218,14 +218,14 @@ impl LogManager {
 }
 
 #[derive(Default)]
-struct Stop {
-    wanted: Mutex<bool>,
+struct StopSignal {
+    stopped: Mutex<bool>,
     wake: Condvar,
 }
 
 /// The manager's background threads. Dropping this value stops and joins them.
 pub(super) struct Ticker {
-    stop: Arc<Stop>,
+    stop: Arc<StopSignal>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -252,7 +252,7 @@ impl fmt::Debug for Ticker {
 
 impl Drop for Ticker {
     fn drop(&mut self) {
-        *self.stop.wanted.lock() = true;
+        *self.stop.stopped.lock() = true;
         self.stop.wake.notify_all();
         for thread in self.threads.drain(..) {
             // The thread may drop the last reference to the manager, and must not join itself.
@@ -264,21 +264,21 @@ impl Drop for Ticker {
     }
 }
 
-fn work_until_stopped(manager: &Weak<LogManager>, stop: &Stop, work: &dyn Fn(&LogManager)) {
+fn work_until_stopped(manager: &Weak<LogManager>, stop: &StopSignal, work: &dyn Fn(&LogManager)) {
     loop {
         {
-            let mut wanted = stop.wanted.lock();
-            if !*wanted {
-                stop.wake.wait_for(&mut wanted, TICK_INTERVAL);
+            let mut stopped = stop.stopped.lock();
+            if !*stopped {
+                stop.wake.wait_for(&mut stopped, TICK_INTERVAL);
             }
-            if *wanted {
+            if *stopped {
                 return;
             }
         }
         let Some(manager) = manager.upgrade() else {
             return;
         };
-        attempt("the log manager's periodic work", || work(&manager));
+        catch_panic("the log manager's periodic work", || work(&manager));
     }
 }
 
@@ -287,20 +287,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_is_due_once_an_interval_even_if_the_clock_jumps_back() {
-        let mut every = Every::new(10);
-        assert!(!every.is_due(100) && !every.is_due(109));
-        assert!(every.is_due(110) && !every.is_due(119) && every.is_due(130));
-        assert!(every.is_due(50) && !every.is_due(59) && every.is_due(60));
-        assert!(every.is_due(i64::MAX) && !Every::new(i64::MAX).is_due(0));
+    fn timer_is_due_once_per_interval_even_if_clock_goes_back() {
+        let mut timer = IntervalTimer::new(10);
+        assert!(!timer.is_due(100) && !timer.is_due(109));
+        assert!(timer.is_due(110) && !timer.is_due(119) && timer.is_due(130));
+        assert!(timer.is_due(50) && !timer.is_due(59) && timer.is_due(60));
+        assert!(timer.is_due(i64::MAX) && !IntervalTimer::new(i64::MAX).is_due(0));
     }
 
     #[test]
-    fn a_long_interval_does_not_put_off_the_first_time() {
-        let mut daily = Every::new(86_400_000).first_within(30_000);
+    fn long_interval_does_not_delay_first_run() {
+        let mut daily = IntervalTimer::new(86_400_000).first_within(30_000);
         assert!(!daily.is_due(5) && !daily.is_due(30_004) && daily.is_due(30_005));
         assert!(!daily.is_due(86_430_004) && daily.is_due(86_430_005));
-        let mut often = Every::new(10).first_within(30_000);
+        let mut often = IntervalTimer::new(10).first_within(30_000);
         assert!(!often.is_due(5) && often.is_due(15) && often.is_due(25));
     }
 }

@@ -30,25 +30,33 @@ impl LogManager {
         truncations: Vec<Truncation>,
     ) -> Vec<(Arc<Log>, Result<bool, TruncateError>)> {
         for dir in &self.dirs {
-            let here = truncations.iter().filter(|cut| Arc::ptr_eq(cut.log.dir(), dir.log_dir()));
-            let here: Vec<_> = here.filter(|cut| cut.offset < cut.log.log_end_offset()).collect();
-            if here.len() < 2 {
+            let in_dir = truncations
+                .iter()
+                .filter(|truncation| Arc::ptr_eq(truncation.log.dir(), dir.log_dir()));
+            let in_dir: Vec<_> = in_dir
+                .filter(|truncation| truncation.offset < truncation.log.log_end_offset())
+                .collect();
+            if in_dir.len() < 2 {
                 continue;
             }
-            let ends = here.iter().map(|cut| cut.log.announce_cut(cut.offset)).collect::<Vec<_>>();
+            let ends = in_dir
+                .iter()
+                .map(|truncation| truncation.log.prepare_truncation(truncation.offset))
+                .collect::<Vec<_>>();
             // After a failure here, each log retries the write and reports the error itself.
             if !dir.log_dir().lower_recovery_points(dir.fs(), &ends) {
                 continue;
             }
             let Some(journal) = dir.context.sync_queue.journal() else { continue };
-            let keys: Vec<_> = here.iter().filter_map(|cut| cut.log.journal_key()).collect();
-            if let Err(error) = journal.forget_many(&keys) {
+            let keys: Vec<_> =
+                in_dir.iter().filter_map(|truncation| truncation.log.journal_key()).collect();
+            if let Err(error) = journal.invalidate_many(&keys) {
                 tracing::debug!(%error, "Failed to invalidate the journal entries of several logs at once");
             }
         }
         for_each(truncations, TRUNCATE_THREADS, |Truncation { log, offset, leader_epoch }| {
-            let cut = log.truncate_to(offset, leader_epoch);
-            (log, cut)
+            let result = log.truncate_to(offset, leader_epoch);
+            (log, result)
         })
     }
 }

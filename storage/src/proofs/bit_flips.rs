@@ -15,20 +15,20 @@ use super::compaction::compacted;
 use super::machine::Machine;
 use super::power::Power;
 use super::prover::{Cases, example, is_long, prove, report, seed};
-use super::steps::{Kind, Step, Weights, steps};
-use super::truth::Truth;
+use super::steps::{LogStep, ProducerKind, Weights, steps};
+use super::truth::LogModel;
 use super::world::{Partition, World};
 use crate::files::checkpoint::offsets::LOG_START_CHECKPOINT;
-use crate::files::sealed_sums::{SealedSums, sum_segment};
+use crate::files::sealed_sums::{SealedChecksums, checksum_segment};
 use crate::fs::{Fs, MemFs, OpenMode, read_file};
 use crate::inspect::verify::verify;
-use crate::{Committed, Log, TopicPartition};
+use crate::{CommitLimit, Log, TopicPartition};
 
 const DIR: &str = "/a";
 
 /// The effect of a flipped bit, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Outcome {
+enum FlipOutcome {
     /// Nothing changed.
     Harmless,
     /// Startup rejected the log or its directory.
@@ -39,74 +39,74 @@ enum Outcome {
     /// Records were hidden or exposed again, because Kafka's log start offset checkpoint has no checksum.
     StartMoved,
     /// A batch after the recovery point has a different leader epoch, which Kafka's CRC does not cover.
-    EpochOfTail,
+    TailEpochChanged,
     /// The last batch after the recovery point has a higher offset. The CRC does not cover it, and no later batch
     /// contradicts it.
-    OffsetOfLast,
+    LastOffsetChanged,
 }
 
 /// A snapshot of a log directory, with its expected contents.
-struct Image {
+struct DiskImage {
     mem: MemFs,
-    truths: Vec<(TopicPartition, Truth)>,
+    truths: Vec<(TopicPartition, LogModel)>,
     files: Vec<PathBuf>,
     /// Segments that the next startup scans.
     tails: Vec<PathBuf>,
 }
 
 /// Images after a clean and an unclean shutdown, with and without compaction.
-static IMAGES: LazyLock<[Image; 4]> = LazyLock::new(|| {
+static IMAGES: LazyLock<[DiskImage; 4]> = LazyLock::new(|| {
     let weights = Weights { restart: 0, ..Weights::EVEN };
     let world = |is_clean| image(World::new(), weights, is_clean);
     let compacted_world = |is_clean| {
         let world = compacted(&[DIR], &|fs| fs, Power::default());
-        image(world, Weights { cut_log: 0, compact: 4, ..weights }, is_clean)
+        image(world, Weights { delete_prefix: 0, compact: 4, ..weights }, is_clean)
     };
     [world(true), world(false), compacted_world(true), compacted_world(false)]
 });
 
-fn image(mut world: World, weights: Weights, is_clean: bool) -> Image {
+fn image(mut world: World, weights: Weights, is_clean: bool) -> DiskImage {
     let history =
         example(&prop::collection::vec(steps(weights, 60), 4), seed().wrapping_add(1)).concat();
-    let keeps_all = |step: &&Step| !matches!(step, Step::Delete(_));
+    let keeps_all = |step: &&LogStep| !matches!(step, LogStep::Delete(_));
     history.iter().filter(keeps_all).for_each(|step| world.run(step));
     abort_one(&mut world);
-    world.must_go_on();
+    world.assert_writable();
     if world.machine.is_compacted() {
-        world.must_compact();
+        world.assert_compactable();
         compact_an_aborted_transaction(&mut world);
     }
-    world.run(&Step::DeleteRecords(0, 60));
+    world.run(&LogStep::DeleteRecords(0, 60));
     // The high watermark is checkpointed only for a partition with other replicas.
     let replicated = &world.partitions[1].log;
-    replicated.set_committed(Committed::UpTo(replicated.log_end_offset()));
-    world.run(&Step::Checkpoint);
+    replicated.set_committed(CommitLimit::UpTo(replicated.log_end_offset()));
+    world.run(&LogStep::Checkpoint);
     if is_clean {
         world.stop();
     } else {
-        world.must_append(0);
+        world.append_one(0);
     }
     let mem = world.machine.mem.copy();
-    write_sums(&mem, &world);
-    let truths = world.partitions.iter().map(|p| (p.name.clone(), p.truth.clone())).collect();
+    write_checksums(&mem, &world);
+    let models = world.partitions.iter().map(|p| (p.name.clone(), p.model.clone())).collect();
     let files = files(&mem, Path::new(DIR));
     let last_segment = |partition: &Partition| {
         let base = partition.log.segment_offsets().last().copied().unwrap();
         partition.log.path().join(format!("{base:020}.log"))
     };
     let tails = world.partitions.iter().map(last_segment).filter(|_| !is_clean).collect();
-    Image { mem, truths, files, tails }
+    DiskImage { mem, truths: models, files, tails }
 }
 
 /// Ensures that a compacted segment has a transaction index.
 fn compact_an_aborted_transaction(world: &mut World) {
-    let (partition, kind, all) = (0, Kind::Transactional, true);
-    world.run(&Step::Append { partition, kind, records: 3, all, timestamp: 0 });
-    world.run(&Step::EndTransaction { partition, committed: false, all });
-    world.run(&Step::Roll(partition));
-    world.must_append(partition);
-    world.run(&Step::Sync);
-    world.run(&Step::Compact(10_000));
+    let (partition, kind, all) = (0, ProducerKind::Transactional, true);
+    world.run(&LogStep::Append { partition, kind, records: 3, all, timestamp: 0 });
+    world.run(&LogStep::EndTransaction { partition, committed: false, all });
+    world.run(&LogStep::Roll(partition));
+    world.append_one(partition);
+    world.run(&LogStep::Sync);
+    world.run(&LogStep::Compact(10_000));
     let names = world.machine.mem.list(world.partitions[0].log.path()).unwrap();
     assert!(names.iter().any(|entry| entry.name.ends_with(".txnindex")));
 }
@@ -114,20 +114,20 @@ fn compact_an_aborted_transaction(world: &mut World) {
 /// Ensures that a transaction index exists, regardless of the history.
 fn abort_one(world: &mut World) {
     let (partition, all) = (1, true);
-    let kind = Kind::Transactional;
-    world.run(&Step::Append { partition, kind, records: 2, all, timestamp: 500 });
-    world.run(&Step::EndTransaction { partition, committed: false, all });
-    world.run(&Step::Roll(partition));
-    world.run(&Step::Sync);
+    let kind = ProducerKind::Transactional;
+    world.run(&LogStep::Append { partition, kind, records: 2, all, timestamp: 500 });
+    world.run(&LogStep::EndTransaction { partition, committed: false, all });
+    world.run(&LogStep::Roll(partition));
+    world.run(&LogStep::Sync);
 }
 
 /// Writes the checksums of sealed segments, as the broker does.
-fn write_sums(mem: &MemFs, world: &World) {
+fn write_checksums(mem: &MemFs, world: &World) {
     for partition in &world.partitions {
         let (dir, bases) = (partition.log.path(), partition.log.segment_offsets());
-        let mut sums = SealedSums::default();
+        let mut sums = SealedChecksums::default();
         for base in &bases[..bases.len() - 1] {
-            for (name, sum) in sum_segment(mem, dir, *base).unwrap() {
+            for (name, sum) in checksum_segment(mem, dir, *base).unwrap() {
                 sums.set(name, sum);
             }
         }
@@ -155,9 +155,9 @@ fn kind(path: &Path) -> String {
     name.split_once('.').filter(|_| is_segments).map_or_else(|| name.to_string(), |n| n.1.into())
 }
 
-fn flip(mem: &MemFs, path: &Path, place: u64) {
+fn flip(mem: &MemFs, path: &Path, bit_index: u64) {
     let mut bytes = read_file(mem, path, u64::MAX).unwrap();
-    let bit = place % (bytes.len() as u64 * 8);
+    let bit = bit_index % (bytes.len() as u64 * 8);
     let at = bit / 8;
     bytes[at as usize] ^= 1 << (bit % 8);
     let file = mem.open(path, OpenMode::ReadWrite).unwrap();
@@ -165,8 +165,8 @@ fn flip(mem: &MemFs, path: &Path, place: u64) {
 }
 
 /// Returns whether the bit is in the base offset of the last batch.
-fn is_offset_of_last(bytes: &[u8], place: u64) -> bool {
-    let at = (place % (bytes.len() as u64 * 8) / 8) as usize;
+fn is_offset_of_last(bytes: &[u8], bit_index: u64) -> bool {
+    let at = (bit_index % (bytes.len() as u64 * 8) / 8) as usize;
     let mut last = 0;
     let size = |start: usize| {
         let length = bytes.get(start + 8..start + 12)?;
@@ -179,58 +179,59 @@ fn is_offset_of_last(bytes: &[u8], place: u64) -> bool {
 }
 
 /// Flips the bit, starts the log manager and reads all logs.
-fn outcome(image: &Image, path: &Path, place: u64) -> Outcome {
+fn outcome(image: &DiskImage, path: &Path, bit_index: u64) -> FlipOutcome {
     let mem = image.mem.copy();
-    flip(&mem, path, place);
+    flip(&mem, path, bit_index);
     let fs: Arc<dyn Fs> = Arc::new(mem.clone());
     let is_seen = verify(&fs, Path::new(DIR), Default::default(), &mut |_| {})
-        .is_ok_and(|report| !report.is_fine());
-    let machine = Machine::of(mem, &[DIR], &|fs| fs);
+        .is_ok_and(|report| !report.is_ok());
+    let machine = Machine::from_disk(mem, &[DIR], &|fs| fs);
     let Ok((process, report)) = machine.start(Power::default(), 0) else {
-        return Outcome::Refused;
+        return FlipOutcome::Refused;
     };
     if !report.failed.is_empty() || !report.offline.is_empty() {
-        return Outcome::Refused;
+        return FlipOutcome::Refused;
     }
-    let known = if path.ends_with(LOG_START_CHECKPOINT) {
-        Some(Outcome::StartMoved)
+    let tolerated = if path.ends_with(LOG_START_CHECKPOINT) {
+        Some(FlipOutcome::StartMoved)
     } else {
-        image.tails.contains(&path.to_owned()).then_some(Outcome::EpochOfTail)
+        image.tails.contains(&path.to_owned()).then_some(FlipOutcome::TailEpochChanged)
     };
-    let mut worst = Outcome::Harmless;
-    for (name, truth) in &image.truths {
-        let found = process.manager.get(name).map_or(Outcome::SeenByVerify, |log| {
+    let mut worst = FlipOutcome::Harmless;
+    for (name, model) in &image.truths {
+        let found = process.manager.get(name).map_or(FlipOutcome::SeenByVerify, |log| {
             // The broker would set this from the metadata. Until then the log end is not known to be committed.
-            log.set_committed(Committed::Alone);
-            look(&log, truth, known)
+            log.set_committed(CommitLimit::SoleReplica);
+            classify_log(&log, model, tolerated)
         });
         worst = worst.max(found);
     }
-    if worst == Outcome::SeenByVerify && !is_seen {
+    if worst == FlipOutcome::SeenByVerify && !is_seen {
         let bytes = read_file(&image.mem, path, u64::MAX).unwrap();
-        let is_known = image.tails.contains(&path.to_owned()) && is_offset_of_last(&bytes, place);
-        assert!(is_known, "the flipped bit was not detected");
-        return Outcome::OffsetOfLast;
+        let is_tolerated =
+            image.tails.contains(&path.to_owned()) && is_offset_of_last(&bytes, bit_index);
+        assert!(is_tolerated, "the flipped bit was not detected");
+        return FlipOutcome::LastOffsetChanged;
     }
     worst
 }
 
 /// Compares a log with its model. `tolerated` is the undetectable effect that a flip in this file may have.
-fn look(log: &Log, truth: &Truth, known: Option<Outcome>) -> Outcome {
+fn classify_log(log: &Log, model: &LogModel, tolerated: Option<FlipOutcome>) -> FlipOutcome {
     if !reads_with_good_checksums(log) {
-        return Outcome::SeenByReaders;
+        return FlipOutcome::SeenByReaders;
     }
-    let shows = |truth: &Truth| catch_unwind(AssertUnwindSafe(|| truth.check(log))).is_ok();
-    if shows(truth) {
-        return Outcome::Harmless;
+    let shows = |model: &LogModel| catch_unwind(AssertUnwindSafe(|| model.check(log))).is_ok();
+    if shows(model) {
+        return FlipOutcome::Harmless;
     }
-    let is_known = log.log_end_offset() == truth.end
-        && match known {
-            Some(Outcome::StartMoved) => truth.is_what_readers_get(log),
-            Some(Outcome::EpochOfTail) => truth.is_right_but_for_epochs(log),
+    let is_tolerated = log.log_end_offset() == model.end
+        && match tolerated {
+            Some(FlipOutcome::StartMoved) => model.matches_ignoring_start(log),
+            Some(FlipOutcome::TailEpochChanged) => model.matches_ignoring_epochs(log),
             _ => false,
         };
-    known.filter(|_| is_known).unwrap_or(Outcome::SeenByVerify)
+    tolerated.filter(|_| is_tolerated).unwrap_or(FlipOutcome::SeenByVerify)
 }
 
 fn reads_with_good_checksums(log: &Log) -> bool {
@@ -243,15 +244,15 @@ fn reads_with_good_checksums(log: &Log) -> bool {
 }
 
 #[test]
-fn a_flipped_bit_never_gives_a_reader_a_wrong_record() {
+fn flipped_bit_never_returns_wrong_record() {
     let cases = Cases { short: 10_000, long: 100_000 };
-    let counts: Mutex<BTreeMap<(String, Outcome), u32>> = Mutex::default();
+    let counts: Mutex<BTreeMap<(String, FlipOutcome), u32>> = Mutex::default();
     let strategy = || (0..IMAGES.len(), any::<prop::sample::Index>(), any::<u64>());
-    prove("bit flips", cases, strategy, |(image, file, place)| {
+    prove("bit flips", cases, strategy, |(image, file, bit_index)| {
         let image = &IMAGES[image];
         let path = file.get(&image.files);
-        let outcome = catch_unwind(AssertUnwindSafe(|| outcome(image, path, place)));
-        let outcome = outcome.unwrap_or_else(|_| panic!("bit {place} of {}", path.display()));
+        let outcome = catch_unwind(AssertUnwindSafe(|| outcome(image, path, bit_index)));
+        let outcome = outcome.unwrap_or_else(|_| panic!("bit {bit_index} of {}", path.display()));
         *counts.lock().entry((kind(path), outcome)).or_default() += 1;
     });
     let counts = counts.into_inner();

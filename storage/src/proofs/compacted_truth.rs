@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use bytes::Bytes;
 use protocol_codec::records::{BatchHeader, split_batches};
 
-use super::truth::{Batch, TRANSACTIONAL_PRODUCER};
+use super::truth::{ModelBatch, TRANSACTIONAL_PRODUCER};
 
 /// A batch as read from a log.
 #[derive(Clone, Debug)]
-pub(super) struct Shown {
+pub(super) struct ParsedBatch {
     pub(super) header: BatchHeader,
     pub(super) records: Vec<Record>,
     pub(super) bytes: Bytes,
@@ -39,7 +39,7 @@ impl Record {
 }
 
 /// Parses all batches and verifies their checksums.
-pub(super) fn parse(bytes: Bytes) -> Result<Vec<Shown>, String> {
+pub(super) fn parse(bytes: Bytes) -> Result<Vec<ParsedBatch>, String> {
     let parse_one = |batch: protocol_codec::records::Batch| {
         let (view, header) = (batch.view(), *batch.header());
         view.verify_checksum().map_err(|error| error.to_string())?;
@@ -54,40 +54,40 @@ pub(super) fn parse(bytes: Bytes) -> Result<Vec<Shown>, String> {
             })
         });
         let records = records.collect::<Result<_, String>>()?;
-        Ok(Shown { header, records, bytes: batch.bytes().clone() })
+        Ok(ParsedBatch { header, records, bytes: batch.bytes().clone() })
     };
     split_batches(bytes).map(|batch| parse_one(batch.map_err(|error| error.to_string())?)).collect()
 }
 
 /// The original contents of the part of a log that has ever been cleanable.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Past {
-    written: BTreeMap<i64, Given>,
+pub(super) struct CompactionModel {
+    written: BTreeMap<i64, CleanableBatch>,
     /// No offset from here on has ever been cleanable.
     bound: i64,
     /// The log end offset at the cleaner's last run.
-    known: i64,
+    seen_end: i64,
     /// A compaction may have been interrupted at any point.
     pub(super) is_unfinished: bool,
 }
 
 /// A batch in the cleanable range.
 #[derive(Clone, Debug)]
-struct Given {
-    batch: Batch,
-    shown: Shown,
+struct CleanableBatch {
+    batch: ModelBatch,
+    parsed: ParsedBatch,
     /// When the batch first became cleanable.
     at_ms: i64,
     /// The batch was cleanable again after its delete horizon.
-    again_late: bool,
+    horizon_passed: bool,
     /// The batch was cleanable after its producer had written a later one.
-    overtaken: bool,
-    fate: Fate,
+    superseded: bool,
+    txn_status: TxnStatus,
 }
 
 /// The status of a batch's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
+enum TxnStatus {
     /// Committed or non-transactional.
     Committed,
     Aborted,
@@ -97,146 +97,153 @@ enum Fate {
 /// The first and last offset of each aborted transaction, and the first offset of the open one.
 pub(super) type Transactions = (Vec<(i64, i64)>, Option<i64>);
 
-fn fate(batch: &Batch, (aborted, open): &Transactions) -> Fate {
+fn txn_status_of(batch: &ModelBatch, (aborted, open): &Transactions) -> TxnStatus {
     if batch.producer() != Some(TRANSACTIONAL_PRODUCER) {
-        Fate::Committed
+        TxnStatus::Committed
     } else if open.is_some_and(|first| batch.base >= first) {
-        Fate::Open
+        TxnStatus::Open
     } else if aborted.iter().any(|(first, last)| (*first..*last).contains(&batch.base)) {
-        Fate::Aborted
+        TxnStatus::Aborted
     } else {
-        Fate::Committed
+        TxnStatus::Committed
     }
 }
 
-impl Given {
+impl CleanableBatch {
     /// Returns whether `read_committed` consumers receive its records.
     fn is_live(&self) -> bool {
-        self.fate == Fate::Committed && !self.batch.is_marker()
+        self.txn_status == TxnStatus::Committed && !self.batch.is_marker()
     }
 }
 
-impl Past {
+impl CompactionModel {
     pub(super) fn bound(&self) -> i64 {
         self.bound
     }
 
     /// Returns the offset before which the cleaner has relied on the log's contents.
-    pub(super) fn known(&self) -> i64 {
-        self.known
+    pub(super) fn seen_end(&self) -> i64 {
+        self.seen_end
     }
 
     /// Returns the cleanable batches as originally written.
-    pub(super) fn batches(&self) -> impl Iterator<Item = &Batch> {
-        self.written.values().map(|given| &given.batch)
+    pub(super) fn batches(&self) -> impl Iterator<Item = &ModelBatch> {
+        self.written.values().map(|entry| &entry.batch)
     }
 
     /// Marks the `batches` before `bound` as cleanable.
-    pub(super) fn give(
+    pub(super) fn mark_cleanable(
         &mut self,
-        batches: &[Batch],
+        batches: &[ModelBatch],
         bound: i64,
         now_ms: i64,
         delete_retention_ms: i64,
     ) {
         for batch in batches.iter().filter(|batch| (self.bound..bound).contains(&batch.base)) {
-            let shown = parse(batch.bytes.clone()).unwrap().remove(0);
-            let (batch, at_ms, fate) = (batch.clone(), now_ms, Fate::Committed);
-            let given = Given { batch, shown, at_ms, again_late: false, overtaken: false, fate };
-            self.written.insert(given.batch.base, given);
+            let parsed = parse(batch.bytes.clone()).unwrap().remove(0);
+            let (batch, at_ms, txn_status) = (batch.clone(), now_ms, TxnStatus::Committed);
+            let entry = CleanableBatch {
+                batch,
+                parsed,
+                at_ms,
+                horizon_passed: false,
+                superseded: false,
+                txn_status,
+            };
+            self.written.insert(entry.batch.base, entry);
         }
         self.bound = self.bound.max(bound);
-        self.known = batches.last().map_or(0, Batch::end).max(self.bound);
+        self.seen_end = batches.last().map_or(0, ModelBatch::end).max(self.bound);
         let last: HashMap<i64, i64> = last_of_producers(batches.iter());
-        for given in self.written.values_mut().filter(|given| given.batch.base < bound) {
-            given.again_late |= given.at_ms + delete_retention_ms <= now_ms;
-            let last = given.batch.producer().and_then(|producer| last.get(&producer));
-            given.overtaken |= last.is_some_and(|last| *last > given.batch.base);
+        for entry in self.written.values_mut().filter(|entry| entry.batch.base < bound) {
+            entry.horizon_passed |= entry.at_ms + delete_retention_ms <= now_ms;
+            let last = entry.batch.producer().and_then(|producer| last.get(&producer));
+            entry.superseded |= last.is_some_and(|last| *last > entry.batch.base);
         }
         self.is_unfinished = true;
     }
 
     /// Asserts that a truncation to `end` removes no compacted data.
-    pub(super) fn cut(&mut self, end: i64) {
+    pub(super) fn check_truncation(&mut self, end: i64) {
         assert!(end >= self.bound, "compacted data was lost from offset {end}");
     }
 
     /// Clears the model, because the log restarts after all of its batches.
-    pub(super) fn forget(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.written.clear();
     }
 
     /// Updates each batch's transaction status from the log's current transactions.
-    pub(super) fn decide(&mut self, transactions: &Transactions) {
-        for given in self.written.values_mut() {
-            given.fate = fate(&given.batch, transactions);
+    pub(super) fn update_transactions(&mut self, transactions: &Transactions) {
+        for entry in self.written.values_mut() {
+            entry.txn_status = txn_status_of(&entry.batch, transactions);
         }
     }
 
     /// Validates the batches before [`CompactionModel::bound`] of a log that starts at `start`. Earlier records are
     /// optional.
-    pub(super) fn judge(
+    pub(super) fn validate(
         &self,
-        shown: &[Shown],
+        actual: &[ParsedBatch],
         start: i64,
         delete_retention_ms: i64,
     ) -> Result<(), String> {
-        if !shown.is_sorted_by(|a, b| a.header.last_offset() < b.header.base_offset) {
+        if !actual.is_sorted_by(|a, b| a.header.last_offset() < b.header.base_offset) {
             return Err("offsets do not ascend".to_owned());
         }
-        for batch in shown {
-            self.is_remnant(batch, delete_retention_ms)?;
+        for batch in actual {
+            self.check_batch(batch, delete_retention_ms)?;
         }
-        self.may_be_gone(shown, start)?;
-        self.shows_last_values(shown, start)?;
-        self.keeps_producers(shown, start)
+        self.check_removals(actual, start)?;
+        self.check_latest_values(actual, start)?;
+        self.check_producers(actual, start)
     }
 
-    fn is_remnant(&self, shown: &Shown, delete_retention_ms: i64) -> Result<(), String> {
-        let header = &shown.header;
+    fn check_batch(&self, actual: &ParsedBatch, delete_retention_ms: i64) -> Result<(), String> {
+        let header = &actual.header;
         let at = header.base_offset;
-        let given = self.written.get(&at).ok_or_else(|| format!("no batch was written at {at}"))?;
-        if !is_same_but_for_records(header, &given.shown.header) {
-            return Err(format!("{header:?} is not {:?}", given.shown.header));
+        let entry = self.written.get(&at).ok_or_else(|| format!("no batch was written at {at}"))?;
+        if !eq_ignoring_records(header, &entry.parsed.header) {
+            return Err(format!("{header:?} is not {:?}", entry.parsed.header));
         }
-        let mut rest = given.shown.records.iter();
+        let mut rest = entry.parsed.records.iter();
         // The records must be a subsequence of the originals.
-        if !shown.records.iter().all(|record| rest.any(|written| written == record)) {
+        if !actual.records.iter().all(|record| rest.any(|written| written == record)) {
             return Err(format!(
                 "{:?} is not a subsequence of {:?}",
-                shown.records, given.shown.records
+                actual.records, entry.parsed.records
             ));
         }
-        let latest = shown.records.iter().map(|record| record.timestamp).max();
+        let latest = actual.records.iter().map(|record| record.timestamp).max();
         // An empty batch keeps the max timestamp of the records that were removed last.
-        let mut times = given.shown.records.iter().map(|record| record.timestamp);
+        let mut times = entry.parsed.records.iter().map(|record| record.timestamp);
         if latest.is_some_and(|latest| latest != header.max_timestamp)
             || !times.any(|time| time == header.max_timestamp)
         {
             return Err(format!("the batch at {at} has the wrong max timestamp"));
         }
         let is_early = header.attributes.has_delete_horizon()
-            && header.base_timestamp < given.at_ms + delete_retention_ms;
+            && header.base_timestamp < entry.at_ms + delete_retention_ms;
         if is_early { Err(format!("the delete horizon at {at} is too early")) } else { Ok(()) }
     }
 
-    fn may_be_gone(&self, shown: &[Shown], start: i64) -> Result<(), String> {
-        let there: HashSet<i64> = records(shown).map(|record| record.offset).collect();
+    fn check_removals(&self, actual: &[ParsedBatch], start: i64) -> Result<(), String> {
+        let present: HashSet<i64> = records(actual).map(|record| record.offset).collect();
         let newest = self.newest();
-        for given in self.written.values() {
-            let gone = given.shown.records.iter();
-            let gone =
-                gone.filter(|record| record.offset >= start && !there.contains(&record.offset));
-            for record in gone {
-                let may_go = if given.batch.is_marker() {
-                    given.again_late && !self.shows_transaction(shown, given.batch.base)
+        for entry in self.written.values() {
+            let removed = entry.parsed.records.iter();
+            let removed = removed
+                .filter(|record| record.offset >= start && !present.contains(&record.offset));
+            for record in removed {
+                let is_removable = if entry.batch.is_marker() {
+                    entry.horizon_passed && !self.has_transaction_data(actual, entry.batch.base)
                 } else {
                     let is_old = newest.get(&record.key).is_some_and(|last| *last > record.offset);
-                    given.fate == Fate::Aborted
+                    entry.txn_status == TxnStatus::Aborted
                         || is_old
-                        || record.value.is_none() && given.again_late
+                        || record.value.is_none() && entry.horizon_passed
                 };
-                if !may_go {
+                if !is_removable {
                     return Err(format!("{record:?} is gone"));
                 }
             }
@@ -245,19 +252,19 @@ impl Past {
     }
 
     /// Returns whether any batch remains of the transaction that `marker` ends.
-    fn shows_transaction(&self, shown: &[Shown], marker: i64) -> bool {
+    fn has_transaction_data(&self, actual: &[ParsedBatch], marker: i64) -> bool {
         let before = self.written.range(..marker).rev();
-        let mut transaction = before.take_while(|(_, given)| !given.batch.is_marker());
-        transaction.any(|(base, given)| {
-            let is_data = given.batch.producer() == Some(TRANSACTIONAL_PRODUCER);
-            is_data && shown.iter().any(|batch| batch.header.base_offset == *base)
+        let mut transaction = before.take_while(|(_, entry)| !entry.batch.is_marker());
+        transaction.any(|(base, entry)| {
+            let is_data = entry.batch.producer() == Some(TRANSACTIONAL_PRODUCER);
+            is_data && actual.iter().any(|batch| batch.header.base_offset == *base)
         })
     }
 
-    fn shows_last_values(&self, shown: &[Shown], start: i64) -> Result<(), String> {
+    fn check_latest_values(&self, actual: &[ParsedBatch], start: i64) -> Result<(), String> {
         let newest = self.newest();
         let mut last = HashMap::new();
-        for record in self.live(shown).filter(|record| record.offset >= start) {
+        for record in self.live(actual).filter(|record| record.offset >= start) {
             last.insert(&record.key, record.offset);
         }
         for (key, offset) in last {
@@ -270,30 +277,35 @@ impl Past {
         Ok(())
     }
 
-    fn keeps_producers(&self, shown: &[Shown], start: i64) -> Result<(), String> {
-        let there: HashSet<i64> = shown.iter().map(|batch| batch.header.base_offset).collect();
-        let needed = self.written.iter().filter(|(base, given)| {
-            **base >= start && !given.overtaken && given.batch.producer().is_some()
+    fn check_producers(&self, actual: &[ParsedBatch], start: i64) -> Result<(), String> {
+        let present: HashSet<i64> = actual.iter().map(|batch| batch.header.base_offset).collect();
+        let needed = self.written.iter().filter(|(base, entry)| {
+            **base >= start && !entry.superseded && entry.batch.producer().is_some()
         });
-        match needed.map(|(base, _)| base).find(|base| !there.contains(base)) {
+        match needed.map(|(base, _)| base).find(|base| !present.contains(base)) {
             Some(base) => Err(format!("the batch at {base} is gone, the last of its producer")),
             None => Ok(()),
         }
     }
 
     /// Checks that the log is fully compacted before `end` as of `now_ms`.
-    pub(super) fn is_clean(&self, shown: &[Shown], end: i64, now_ms: i64) -> Result<(), String> {
+    pub(super) fn check_fully_compacted(
+        &self,
+        actual: &[ParsedBatch],
+        end: i64,
+        now_ms: i64,
+    ) -> Result<(), String> {
         let mut keys = HashSet::new();
-        for record in self.live(shown).filter(|record| record.offset < end) {
+        for record in self.live(actual).filter(|record| record.offset < end) {
             if !keys.insert(&record.key) {
                 return Err(format!("{:?} was written before", record.key));
             }
         }
-        for batch in shown {
+        for batch in actual {
             let is_aborted = self
                 .written
                 .get(&batch.header.base_offset)
-                .is_some_and(|given| given.fate == Fate::Aborted);
+                .is_some_and(|entry| entry.txn_status == TxnStatus::Aborted);
             let is_late = batch.header.attributes.has_delete_horizon()
                 && batch.header.base_timestamp <= now_ms
                 && !batch.header.attributes.is_control();
@@ -307,32 +319,32 @@ impl Past {
 
     /// Returns the offset of each key's latest committed record.
     fn newest(&self) -> HashMap<&Option<Vec<u8>>, i64> {
-        let given = self.written.values();
-        let batches = given.filter(|given| given.is_live());
-        let records = batches.flat_map(|given| &given.shown.records);
+        let entry = self.written.values();
+        let batches = entry.filter(|entry| entry.is_live());
+        let records = batches.flat_map(|entry| &entry.parsed.records);
         records.map(|record| (&record.key, record.offset)).collect()
     }
 
     /// Returns the records that `read_committed` consumers receive.
-    fn live<'a>(&self, shown: &'a [Shown]) -> impl Iterator<Item = &'a Record> {
-        let is_live = |batch: &&Shown| {
-            let given = self.written.get(&batch.header.base_offset);
-            given.is_some_and(Given::is_live)
+    fn live<'a>(&self, actual: &'a [ParsedBatch]) -> impl Iterator<Item = &'a Record> {
+        let is_live = |batch: &&ParsedBatch| {
+            let entry = self.written.get(&batch.header.base_offset);
+            entry.is_some_and(CleanableBatch::is_live)
         };
-        shown.iter().filter(is_live).flat_map(|batch| &batch.records)
+        actual.iter().filter(is_live).flat_map(|batch| &batch.records)
     }
 }
 
-fn records(shown: &[Shown]) -> impl Iterator<Item = &Record> {
-    shown.iter().flat_map(|batch| &batch.records)
+fn records(actual: &[ParsedBatch]) -> impl Iterator<Item = &Record> {
+    actual.iter().flat_map(|batch| &batch.records)
 }
 
 /// Returns the base offset of each producer's last batch.
-fn last_of_producers<'a>(batches: impl Iterator<Item = &'a Batch>) -> HashMap<i64, i64> {
+fn last_of_producers<'a>(batches: impl Iterator<Item = &'a ModelBatch>) -> HashMap<i64, i64> {
     batches.filter_map(|batch| Some((batch.producer()?, batch.base))).collect()
 }
 
-fn is_same_but_for_records(a: &BatchHeader, b: &BatchHeader) -> bool {
+fn eq_ignoring_records(a: &BatchHeader, b: &BatchHeader) -> bool {
     let without = |header: &BatchHeader| BatchHeader {
         attributes: header.attributes.with_delete_horizon(false),
         batch_length: 0,

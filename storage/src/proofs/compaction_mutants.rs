@@ -6,53 +6,57 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use protocol_codec::records::split_batches;
 
-use super::compacted_truth::{Past, Shown, parse};
+use super::compacted_truth::{CompactionModel, ParsedBatch, parse};
 use super::compaction::{COMPACTING, compacted, outage_of_cleaning, survive_cleaning};
 use super::machine::DELETE_RETENTION_MS;
-use super::mutants::{Lie, LyingFs};
+use super::mutants::{FsMutation, MutantFs};
 use super::power::Power;
 use super::power_cuts::{Outage, survive};
 use super::prover::{Cases, try_to_prove};
-use super::steps::{Kind, Step};
-use super::truth::{Batch, IDEMPOTENT_PRODUCER, TRANSACTIONAL_PRODUCER, Truth};
+use super::steps::{LogStep, ProducerKind};
+use super::truth::{IDEMPOTENT_PRODUCER, LogModel, ModelBatch, TRANSACTIONAL_PRODUCER};
 use crate::AbortedTxn;
-use crate::cleaner::filter::{Filter, Left, Rules};
+use crate::cleaner::filter::{BatchFilter, FilterRules, Retained};
 use crate::cleaner::offset_map::OffsetMap;
 use crate::cleaner::transactions::CleanedTransactions;
 use crate::log::cleaning::LastRecord;
 
 const CASES: Cases = Cases { short: 2_000, long: 2_000 };
 
-fn must_be_caught(lie: Lie) {
+fn assert_caught(mutation: FsMutation) {
     let property = move |outage: Outage| {
-        survive_cleaning(&|inner| std::sync::Arc::new(LyingFs { inner, lie }), &outage);
+        survive_cleaning(&|inner| std::sync::Arc::new(MutantFs { inner, mutation }), &outage);
     };
-    let proven =
-        try_to_prove(&format!("{lie:?} during compaction"), CASES, outage_of_cleaning, property);
-    assert!(proven.is_err(), "{lie:?} was not detected");
+    let proven = try_to_prove(
+        &format!("{mutation:?} during compaction"),
+        CASES,
+        outage_of_cleaning,
+        property,
+    );
+    assert!(proven.is_err(), "{mutation:?} was not detected");
 }
 
 #[test]
-fn a_swap_before_the_sync_of_the_cleaned_file_is_caught() {
-    must_be_caught(Lie::SyncsNothing(".cleaned"));
+fn catches_swap_before_fsync_of_cleaned_file() {
+    assert_caught(FsMutation::SkipFsync(".cleaned"));
 }
 
 #[test]
-fn segments_replaced_without_a_sync_of_their_names_are_caught() {
-    must_be_caught(Lie::SyncsNoNamesOfSwaps);
+fn catches_swap_without_directory_fsync() {
+    assert_caught(FsMutation::SkipDirFsyncDuringSwap);
 }
 
 #[test]
-fn replaced_segments_that_stay_are_caught() {
-    must_be_caught(Lie::RenamesNothing(".deleted"));
+fn catches_replaced_segments_that_remain() {
+    assert_caught(FsMutation::SkipRename(".deleted"));
 }
 
 #[test]
-fn a_forgotten_tombstone_horizon_is_caught() {
+fn catches_missing_delete_horizon() {
     let property = |outage: Outage| {
         let mut world = compacted(&["/a"], &|fs| fs, Power::default());
         world.machine.config.default_log_config.delete_retention_ms = 0;
-        world.run(&Step::Restart);
+        world.run(&LogStep::Restart);
         survive(&mut world, &outage);
     };
     let outages = || super::power_cuts::outage(COMPACTING, 200);
@@ -60,7 +64,7 @@ fn a_forgotten_tombstone_horizon_is_caught() {
 }
 
 /// The inputs of the cleaner's filter.
-struct Belief {
+struct FilterInputs {
     /// The offset to keep for each key.
     map: OffsetMap,
     last_records: HashMap<i64, LastRecord>,
@@ -69,50 +73,50 @@ struct Belief {
 }
 
 /// Builds a log with repeated keys, tombstones and aborted transactions.
-fn log() -> Truth {
+fn log() -> LogModel {
     let mut world = compacted(&["/a"], &|fs| fs, Power::default());
     let partition = 0;
     for number in 0..16 {
-        let kinds = [Kind::Plain, Kind::Idempotent, Kind::Transactional];
+        let kinds = [ProducerKind::Plain, ProducerKind::Idempotent, ProducerKind::Transactional];
         let (kind, timestamp) = (kinds[number % 3], 3 * number as i64);
-        world.run(&Step::Append { partition, kind, records: 3, all: false, timestamp });
+        world.run(&LogStep::Append { partition, kind, records: 3, all: false, timestamp });
         let committed = number % 2 == 0;
-        world.run(&Step::EndTransaction { partition, committed, all: false });
+        world.run(&LogStep::EndTransaction { partition, committed, all: false });
     }
     // These records supersede all of the above.
     for timestamp in [0, 3, 6] {
-        world.run(&Step::Append {
+        world.run(&LogStep::Append {
             partition,
-            kind: Kind::Plain,
+            kind: ProducerKind::Plain,
             records: 3,
             all: false,
             timestamp,
         });
     }
     for (committed, timestamp) in [(false, 0), (true, 4)] {
-        let kind = Kind::Transactional;
-        world.run(&Step::Append { partition, kind, records: 3, all: false, timestamp });
-        world.run(&Step::EndTransaction { partition, committed, all: false });
+        let kind = ProducerKind::Transactional;
+        world.run(&LogStep::Append { partition, kind, records: 3, all: false, timestamp });
+        world.run(&LogStep::EndTransaction { partition, committed, all: false });
     }
-    world.partitions[0].truth.clone()
+    world.partitions[0].model.clone()
 }
 
-fn truth_about(truth: &Truth) -> Belief {
-    let (aborted, _) = truth.transactions(i64::MAX);
+fn correct_inputs(model: &LogModel) -> FilterInputs {
+    let (aborted, _) = model.transactions(i64::MAX);
     let mut map = OffsetMap::new(1 << 20, 0.9, 1 << 10);
-    let is_aborted = |batch: &Batch| {
+    let is_aborted = |batch: &ModelBatch| {
         batch.producer() == Some(TRANSACTIONAL_PRODUCER)
             && aborted.iter().any(|(first, last)| (*first..*last).contains(&batch.base))
     };
-    for batch in truth.batches.iter().filter(|batch| !batch.is_marker() && !is_aborted(batch)) {
-        for shown in parse(batch.bytes.clone()).unwrap() {
-            shown.records.iter().for_each(|record| map.put(record.key(), record.offset));
+    for batch in model.batches.iter().filter(|batch| !batch.is_marker() && !is_aborted(batch)) {
+        for parsed in parse(batch.bytes.clone()).unwrap() {
+            parsed.records.iter().for_each(|record| map.put(record.key(), record.offset));
         }
     }
-    map.set_latest_offset(truth.end - 1);
-    map.settle();
+    map.set_latest_offset(model.end - 1);
+    map.flush();
     let last_of = |producer: i64| {
-        let last = truth.batches.iter().rev().find(|batch| batch.producer() == Some(producer));
+        let last = model.batches.iter().rev().find(|batch| batch.producer() == Some(producer));
         let last_data_offset = last.map(|batch| batch.end() - 1);
         (producer, LastRecord { last_data_offset, producer_epoch: 0 })
     };
@@ -122,7 +126,7 @@ fn truth_about(truth: &Truth) -> Belief {
         last_offset: *last_offset,
         last_stable_offset: 0,
     };
-    Belief {
+    FilterInputs {
         map,
         last_records: [IDEMPOTENT_PRODUCER, TRANSACTIONAL_PRODUCER].map(last_of).into(),
         aborted: aborted.iter().map(txn).collect(),
@@ -130,23 +134,24 @@ fn truth_about(truth: &Truth) -> Belief {
     }
 }
 
-fn clean(bytes: Bytes, belief: &Belief, now_ms: i64) -> Bytes {
-    let rules = Rules {
-        map: &belief.map,
-        last_records: &belief.last_records,
+fn clean(bytes: Bytes, inputs: &FilterInputs, now_ms: i64) -> Bytes {
+    let rules = FilterRules {
+        map: &inputs.map,
+        last_records: &inputs.last_records,
         high_watermark: i64::MAX,
         replicas_in_sync: true,
-        delete_retention_ms: belief.delete_retention_ms,
+        delete_retention_ms: inputs.delete_retention_ms,
         now_ms,
         decompressed_bytes_max: 1 << 20,
     };
     let (mut transactions, mut out) = (CleanedTransactions::default(), Vec::new());
-    transactions.add_aborted(belief.aborted.iter().copied());
+    transactions.add_aborted(inputs.aborted.iter().copied());
     for batch in split_batches(bytes) {
         let batch = batch.unwrap();
         let view = batch.view();
-        let done = Filter::default().filter(&view, &rules, &mut transactions, &mut out).unwrap();
-        if done.left == Left::Whole {
+        let done =
+            BatchFilter::default().filter(&view, &rules, &mut transactions, &mut out).unwrap();
+        if done.retained == Retained::Whole {
             out.extend_from_slice(view.bytes());
         }
     }
@@ -154,91 +159,91 @@ fn clean(bytes: Bytes, belief: &Belief, now_ms: i64) -> Bytes {
 }
 
 /// Compacts the log repeatedly with inputs changed by `mutation`, and validates each result.
-fn judge(lie: impl Fn(&mut Belief, &Truth)) -> Result<(), String> {
-    let truth = log();
-    let mut belief = truth_about(&truth);
-    lie(&mut belief, &truth);
-    let mut past = Past::default();
+fn validate_filter(mutation: impl Fn(&mut FilterInputs, &LogModel)) -> Result<(), String> {
+    let model = log();
+    let mut inputs = correct_inputs(&model);
+    mutation(&mut inputs, &model);
+    let mut expected = CompactionModel::default();
     let mut bytes: Vec<u8> = Vec::new();
-    truth.batches.iter().for_each(|batch| bytes.extend_from_slice(&batch.bytes));
+    model.batches.iter().for_each(|batch| bytes.extend_from_slice(&batch.bytes));
     let mut bytes = Bytes::from(bytes);
     for now_ms in [10_000, 10_000 + DELETE_RETENTION_MS - 1, 10_000 + DELETE_RETENTION_MS] {
-        past.give(&truth.batches, truth.end, now_ms, DELETE_RETENTION_MS);
-        past.decide(&truth.transactions(i64::MAX));
-        bytes = clean(bytes, &belief, now_ms);
-        let shown: Vec<Shown> = parse(bytes.clone())?;
-        past.judge(&shown, 0, DELETE_RETENTION_MS)?;
-        past.is_clean(&shown, truth.end, now_ms)?;
+        expected.mark_cleanable(&model.batches, model.end, now_ms, DELETE_RETENTION_MS);
+        expected.update_transactions(&model.transactions(i64::MAX));
+        bytes = clean(bytes, &inputs, now_ms);
+        let parsed: Vec<ParsedBatch> = parse(bytes.clone())?;
+        expected.validate(&parsed, 0, DELETE_RETENTION_MS)?;
+        expected.check_fully_compacted(&parsed, model.end, now_ms)?;
     }
     Ok(())
 }
 
-fn must_be_judged_wrong(lie: impl Fn(&mut Belief, &Truth), because: &str) {
-    let error = judge(lie).unwrap_err();
-    assert!(error.contains(because), "{error}");
+fn assert_rejected(mutation: impl Fn(&mut FilterInputs, &LogModel), expected_error: &str) {
+    let error = validate_filter(mutation).unwrap_err();
+    assert!(error.contains(expected_error), "{error}");
 }
 
 #[test]
-fn a_filter_that_believes_the_truth_is_right() {
-    judge(|_, _| {}).unwrap();
+fn filter_with_correct_inputs_passes() {
+    validate_filter(|_, _| {}).unwrap();
 }
 
 #[test]
-fn the_older_of_two_values_is_caught() {
-    let keep_the_first = |belief: &mut Belief, truth: &Truth| {
-        belief.map = OffsetMap::new(1 << 20, 0.9, 1 << 10);
-        for batch in truth.batches.iter().rev().filter(|batch| !batch.is_marker()) {
-            let shown = parse(batch.bytes.clone()).unwrap();
-            for record in shown.iter().flat_map(|batch| &batch.records).rev() {
-                belief.map.put(record.key(), record.offset);
+fn catches_wrong_value_kept() {
+    let keep_the_first = |inputs: &mut FilterInputs, model: &LogModel| {
+        inputs.map = OffsetMap::new(1 << 20, 0.9, 1 << 10);
+        for batch in model.batches.iter().rev().filter(|batch| !batch.is_marker()) {
+            let parsed = parse(batch.bytes.clone()).unwrap();
+            for record in parsed.iter().flat_map(|batch| &batch.records).rev() {
+                inputs.map.put(record.key(), record.offset);
             }
         }
-        belief.map.set_latest_offset(truth.end - 1);
-        belief.map.settle();
+        inputs.map.set_latest_offset(model.end - 1);
+        inputs.map.flush();
     };
-    must_be_judged_wrong(keep_the_first, "was written before");
-    let keep_none = |belief: &mut Belief, truth: &Truth| {
-        let last = truth.end - 1;
-        let data = truth.batches.iter().rev().find(|batch| !batch.is_marker()).unwrap();
+    assert_rejected(keep_the_first, "was written before");
+    let keep_none = |inputs: &mut FilterInputs, model: &LogModel| {
+        let last = model.end - 1;
+        let data = model.batches.iter().rev().find(|batch| !batch.is_marker()).unwrap();
         for record in &parse(data.bytes.clone()).unwrap()[0].records {
-            belief.map.put(record.key(), last);
+            inputs.map.put(record.key(), last);
         }
-        belief.map.set_latest_offset(last);
-        belief.map.settle();
+        inputs.map.set_latest_offset(last);
+        inputs.map.flush();
     };
-    must_be_judged_wrong(keep_none, "is gone");
+    assert_rejected(keep_none, "is gone");
 }
 
 #[test]
-fn tombstones_that_go_at_once_are_caught() {
-    must_be_judged_wrong(|belief, _| belief.delete_retention_ms = 0, "too early");
+fn catches_early_tombstone_removal() {
+    assert_rejected(|inputs, _| inputs.delete_retention_ms = 0, "too early");
 }
 
 #[test]
-fn producers_that_are_forgotten_are_caught() {
-    must_be_judged_wrong(|belief, _| belief.last_records.clear(), "the last of its producer");
+fn catches_removal_of_last_producer_batch() {
+    assert_rejected(|inputs, _| inputs.last_records.clear(), "the last of its producer");
 }
 
 #[test]
-fn aborted_records_that_stay_are_caught() {
-    must_be_judged_wrong(|belief, _| belief.aborted.clear(), "should be gone");
+fn catches_retained_aborted_records() {
+    assert_rejected(|inputs, _| inputs.aborted.clear(), "should be gone");
 }
 
 #[test]
-fn transactions_taken_for_aborted_are_caught() {
-    let abort_all = |belief: &mut Belief, truth: &Truth| {
-        belief.aborted.clear();
+fn catches_committed_transactions_treated_as_aborted() {
+    let abort_all = |inputs: &mut FilterInputs, model: &LogModel| {
+        inputs.aborted.clear();
         let mut first = None;
-        for batch in &truth.batches {
+        for batch in &model.batches {
             if batch.producer() == Some(TRANSACTIONAL_PRODUCER) {
                 first.get_or_insert(batch.base);
             } else if let Some(first_offset) = first.take_if(|_| batch.is_marker()) {
                 let (last_offset, last_stable_offset) = (batch.base, 0);
                 let producer_id = TRANSACTIONAL_PRODUCER;
                 let txn = AbortedTxn { first_offset, producer_id, last_offset, last_stable_offset };
-                belief.aborted.push(txn);
+                inputs.aborted.push(txn);
             }
         }
     };
-    must_be_judged_wrong(abort_all, "is gone");
+    assert_rejected(abort_all, "is gone");
 }

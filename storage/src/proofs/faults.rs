@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use super::histories::power_cut;
 use super::power::Power;
 use super::prover::{Cases, example, is_long, prove, report, seed};
-use super::steps::{Step, Weights, steps};
-use super::world::{Least, World};
-use crate::fs::{Fault, Op, PowerCut, Rule};
+use super::steps::{LogStep, Weights, steps};
+use super::world::{Survivors, World};
+use crate::fs::{Fault, FaultRule, Op, PowerFailure};
 
 const DIRS: &[&str] = &["/a", "/b"];
 /// The directory that does not hold the metadata.
@@ -19,37 +19,37 @@ fn world(op: Op, skip: usize, times: usize, fault: Fault) -> World {
     let mut world = World::with(DIRS, &|fs| fs, Power::default());
     world.failing = Some(FAILING);
     let path_contains = format!("{FAILING}/");
-    world.machine.faulty.add(Rule { op, path_contains, skip, times, fault });
+    world.machine.faulty.add(FaultRule { op, path_contains, skip, times, fault });
     world
 }
 
 const WITHOUT_STOPS: Weights = Weights { restart: 0, ..Weights::EVEN };
 
 /// Runs a history in which the disk is full from write number `at`, and then frees space.
-fn fill_the_disk(history: &[Step], at: usize, fault: Fault) {
+fn fill_the_disk(history: &[LogStep], at: usize, fault: Fault) {
     let mut world = world(Op::Write, at, usize::MAX - 1, fault);
     history.iter().for_each(|step| world.run(step));
     world.heal();
-    world.make_what_is_missing();
+    world.create_missing_logs();
     for partition in &world.partitions {
         assert_eq!(partition.log.failure(), None, "a full disk must not fail the log");
     }
     // Appends resume without a restart.
-    world.must_go_on();
+    world.assert_writable();
 }
 
 #[test]
-fn the_disk_is_full_at_every_write_of_a_history() {
+fn survives_full_disk_at_every_write() {
     let histories = if is_long() { 100 } else { 2 };
     let mut runs = 0;
     let first = seed();
     report(&format!("full disk: histories from BARNABAS_SEED={first} on"));
     for number in 0..histories {
         let history = example(&steps(WITHOUT_STOPS, 60), first.wrapping_add(number));
-        let mut calm = World::with(DIRS, &|fs| fs, Power::default());
-        let before = calm.machine.faulty.count(Op::Write);
-        history.iter().for_each(|step| calm.run(step));
-        let writes = calm.machine.faulty.count(Op::Write) - before;
+        let mut baseline = World::with(DIRS, &|fs| fs, Power::default());
+        let before = baseline.machine.faulty.count(Op::Write);
+        history.iter().for_each(|step| baseline.run(step));
+        let writes = baseline.machine.faulty.count(Op::Write) - before;
         for at in 0..writes {
             fill_the_disk(&history, at, Fault::NoSpace);
             fill_the_disk(&history, at, Fault::ShortWriteThenNoSpace(1 + at % 90));
@@ -60,7 +60,7 @@ fn the_disk_is_full_at_every_write_of_a_history() {
 }
 
 /// A history, the index of the failing operation, and the final power failure.
-type Failure = (Vec<Step>, usize, (PowerCut, u64));
+type Failure = (Vec<LogStep>, usize, (PowerFailure, u64));
 
 fn failure() -> impl Strategy<Value = Failure> {
     (steps(Weights::EVEN, 60), 0..150_usize, (power_cut(), any::<u64>()))
@@ -75,48 +75,48 @@ fn fail_at(op: Op) {
         world.heal();
         world.power().turn_off();
         world.machine.mem.cut_power(kind, seed);
-        world.start(Power::default(), Least::Promised);
+        world.start(Power::default(), Survivors::Guaranteed);
         world.check();
-        world.must_go_on();
+        world.assert_writable();
     });
 }
 
 #[test]
-fn a_write_fails() {
+fn survives_failed_write() {
     fail_at(Op::Write);
 }
 
 #[test]
-fn a_read_fails() {
+fn survives_failed_read() {
     fail_at(Op::Read);
 }
 
 #[test]
-fn a_sync_of_a_file_fails() {
+fn survives_failed_file_fsync() {
     fail_at(Op::SyncData);
 }
 
 #[test]
-fn a_sync_of_a_directory_fails() {
+fn survives_failed_directory_fsync() {
     fail_at(Op::SyncDir);
 }
 
 #[test]
-fn a_rename_fails() {
+fn survives_failed_rename() {
     fail_at(Op::Rename);
 }
 
 #[test]
-fn a_removal_fails() {
+fn survives_failed_removal() {
     fail_at(Op::Remove);
 }
 
 #[test]
-fn an_open_fails() {
+fn survives_failed_open() {
     fail_at(Op::Open);
 }
 
 #[test]
-fn a_new_length_fails() {
+fn survives_failed_set_len() {
     fail_at(Op::SetLen);
 }

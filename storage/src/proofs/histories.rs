@@ -4,38 +4,41 @@
 use proptest::prelude::*;
 
 use super::prover::{Cases, prove};
-use super::steps::{Step, Weights, steps};
+use super::steps::{LogStep, Weights, steps};
 use super::world::World;
-use crate::fs::PowerCut;
+use crate::fs::PowerFailure;
 
 /// A part of a history, with the optional power failure that ends it.
-pub(super) type Chapter = (Vec<Step>, Option<(PowerCut, u64)>);
+pub(super) type HistoryPhase = (Vec<LogStep>, Option<(PowerFailure, u64)>);
 
 /// Generates histories with up to `steps_max` steps per phase.
-pub(super) fn chapters(weights: Weights, steps_max: usize) -> impl Strategy<Value = Vec<Chapter>> {
+pub(super) fn history_phases(
+    weights: Weights,
+    steps_max: usize,
+) -> impl Strategy<Value = Vec<HistoryPhase>> {
     let cut = (power_cut(), any::<u64>());
     prop::collection::vec((steps(weights, steps_max), prop::option::of(cut)), 1..4)
 }
 
 /// Runs the phases, then asserts that the logs still accept appends.
-pub(super) fn live_through(world: &mut World, chapters: Vec<Chapter>) {
-    for (steps, cut) in chapters {
+pub(super) fn run_phases(world: &mut World, phases: Vec<HistoryPhase>) {
+    for (steps, cut) in phases {
         steps.iter().for_each(|step| world.run(step));
         if let Some((kind, seed)) = cut {
             world.cut_power(kind, seed);
             world.check();
         }
     }
-    world.must_go_on();
+    world.assert_writable();
 }
 
-pub(super) fn power_cut() -> impl Strategy<Value = PowerCut> {
-    prop::sample::select(&PowerCut::ALL)
+pub(super) fn power_cut() -> impl Strategy<Value = PowerFailure> {
+    prop::sample::select(&PowerFailure::ALL)
 }
 
 #[test]
-fn logs_are_lists_of_batches_whatever_happens() {
+fn logs_match_model() {
     let cases = Cases { short: 10_000, long: 100_000 };
-    let chapters = || chapters(Weights { truncate: 1, ..Weights::EVEN }, 30);
-    prove("histories", cases, chapters, |chapters| live_through(&mut World::new(), chapters));
+    let phases = || history_phases(Weights { truncate: 1, ..Weights::EVEN }, 30);
+    prove("histories", cases, phases, |phases| run_phases(&mut World::new(), phases));
 }

@@ -41,7 +41,7 @@ impl Drop for Process {
 impl Machine {
     /// Creates a machine with formatted log directories.
     pub(super) fn new(dirs: &'static [&'static str], layer: Layer<'_>) -> Self {
-        let machine = Self::of(MemFs::new(), dirs, layer);
+        let machine = Self::from_disk(MemFs::new(), dirs, layer);
         machine.data_dirs(&machine.mem).unwrap();
         machine.mem.create_dir_all(&Path::new(dirs[0]).join("__cluster_metadata-1")).unwrap();
         for dir in ["/"].iter().chain(dirs) {
@@ -51,7 +51,7 @@ impl Machine {
     }
 
     /// Creates a machine from an existing disk.
-    pub(super) fn of(mem: MemFs, dirs: &'static [&'static str], layer: Layer<'_>) -> Self {
+    pub(super) fn from_disk(mem: MemFs, dirs: &'static [&'static str], layer: Layer<'_>) -> Self {
         let faulty = FaultyFs::new(layer(Arc::new(mem.clone())));
         Self { mem, faulty, dirs, config: config() }
     }
@@ -85,7 +85,7 @@ impl Machine {
     }
 
     /// Enables compaction, in addition to retention, for all logs from the next startup.
-    pub(super) fn compact(&mut self) {
+    pub(super) fn enable_compaction(&mut self) {
         self.config.default_log_config.cleanup_policy.compact = true;
     }
 

@@ -6,7 +6,7 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::power::{Cut, Power};
+use super::power::{Power, PowerTrigger};
 use super::power_cuts::{Outage, outage, survive};
 use super::prover::{Cases, try_to_prove};
 use super::steps::Weights;
@@ -15,43 +15,43 @@ use crate::fs::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
 
 /// The way in which a mutant file system misbehaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Lie {
+pub(super) enum FsMutation {
     /// Skips the fsync of files whose path contains this string.
-    SyncsNothing(&'static str),
-    SyncsNoNames,
+    SkipFsync(&'static str),
+    SkipDirFsync,
     /// Skips directory fsyncs from the start of a segment swap until the old segments are removed.
-    SyncsNoNamesOfSwaps,
-    DropsTheEndOfWrites(&'static str),
-    WritesAtWrongPlaces,
-    CutsNothingOff,
-    RemovesNothing(&'static str),
-    RenamesNothing(&'static str),
-    RenamesBeforeItWrites,
-    ForgetsOnOpen,
-    FlipsABitOfReads,
-    HidesTheLastFile,
+    SkipDirFsyncDuringSwap,
+    DropLastByte(&'static str),
+    WrongWritePosition,
+    SkipTruncate,
+    SkipRemove(&'static str),
+    SkipRename(&'static str),
+    RenameBeforeFsync,
+    TruncateOnOpen,
+    FlipReadBit,
+    HideLastSegment,
     /// Reads the file that has the name now, instead of the file that was opened.
-    ReadsByName,
+    ReadByName,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct LyingFs {
+pub(super) struct MutantFs {
     pub(super) inner: Arc<dyn Fs>,
-    pub(super) lie: Lie,
+    pub(super) mutation: FsMutation,
 }
 
-fn concerns(path: &Path, part: &str) -> bool {
+fn path_contains(path: &Path, part: &str) -> bool {
     path.to_string_lossy().contains(part)
 }
 
-impl Fs for LyingFs {
+impl Fs for MutantFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let inner = self.inner.open(path, mode)?;
-        if self.lie == Lie::ForgetsOnOpen && mode == OpenMode::ReadWrite {
+        if self.mutation == FsMutation::TruncateOnOpen && mode == OpenMode::ReadWrite {
             inner.set_len(0)?;
         }
         let fs = Arc::clone(&self.inner);
-        Ok(Arc::new(LyingFile { inner, fs, path: path.to_owned(), lie: self.lie }))
+        Ok(Arc::new(MutantFile { inner, fs, path: path.to_owned(), mutation: self.mutation }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -59,15 +59,15 @@ impl Fs for LyingFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        match self.lie {
-            Lie::RenamesNothing(part) if concerns(to, part) => Ok(()),
+        match self.mutation {
+            FsMutation::SkipRename(part) if path_contains(to, part) => Ok(()),
             _ => self.inner.rename(from, to),
         }
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        match self.lie {
-            Lie::RemovesNothing(part) if concerns(path, part) => Ok(()),
+        match self.mutation {
+            FsMutation::SkipRemove(part) if path_contains(path, part) => Ok(()),
             _ => self.inner.remove_file(path),
         }
     }
@@ -78,7 +78,7 @@ impl Fs for LyingFs {
 
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         let mut entries = self.inner.list(path)?;
-        if self.lie == Lie::HidesTheLastFile
+        if self.mutation == FsMutation::HideLastSegment
             && let Some(at) = entries.iter().rposition(|entry| entry.name.ends_with(".log"))
         {
             entries.remove(at);
@@ -98,9 +98,11 @@ impl Fs for LyingFs {
         let is_swap = |entry: &DirEntry| {
             [".swap", ".deleted"].iter().any(|suffix| entry.name.ends_with(suffix))
         };
-        match self.lie {
-            Lie::SyncsNoNames => Ok(()),
-            Lie::SyncsNoNamesOfSwaps if self.inner.list(path)?.iter().any(is_swap) => Ok(()),
+        match self.mutation {
+            FsMutation::SkipDirFsync => Ok(()),
+            FsMutation::SkipDirFsyncDuringSwap if self.inner.list(path)?.iter().any(is_swap) => {
+                Ok(())
+            }
             _ => self.inner.sync_dir(path),
         }
     }
@@ -111,51 +113,54 @@ impl Fs for LyingFs {
 }
 
 #[derive(Debug)]
-struct LyingFile {
+struct MutantFile {
     inner: Arc<dyn File>,
     fs: Arc<dyn Fs>,
     path: PathBuf,
-    lie: Lie,
+    mutation: FsMutation,
 }
 
-impl File for LyingFile {
+impl File for MutantFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let mut bytes: Vec<u8> = parts.iter().flat_map(|part| part.iter().copied()).collect();
-        let (said, mut position) = (bytes.len(), position);
-        match self.lie {
-            Lie::DropsTheEndOfWrites(part) if concerns(&self.path, part) => {
+        let (reported, mut position) = (bytes.len(), position);
+        match self.mutation {
+            FsMutation::DropLastByte(part) if path_contains(&self.path, part) => {
                 bytes.pop();
             }
-            Lie::WritesAtWrongPlaces if concerns(&self.path, ".log") => position ^= 1,
+            FsMutation::WrongWritePosition if path_contains(&self.path, ".log") => position ^= 1,
             _ => {}
         }
         self.inner.write_at(&[IoSlice::new(&bytes)], position)?;
-        Ok(said)
+        Ok(reported)
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        if self.lie == Lie::ReadsByName {
+        if self.mutation == FsMutation::ReadByName {
             return self.fs.open(&self.path, OpenMode::Read)?.read_at(buf, position);
         }
         let read = self.inner.read_at(buf, position)?;
-        if self.lie == Lie::FlipsABitOfReads && read > 70 && concerns(&self.path, ".log") {
+        if self.mutation == FsMutation::FlipReadBit
+            && read > 70
+            && path_contains(&self.path, ".log")
+        {
             buf[70] ^= 1;
         }
         Ok(read)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        match self.lie {
-            Lie::SyncsNothing(part) if concerns(&self.path, part) => Ok(()),
+        match self.mutation {
+            FsMutation::SkipFsync(part) if path_contains(&self.path, part) => Ok(()),
             // A `.tmp` file is renamed next.
-            Lie::RenamesBeforeItWrites if concerns(&self.path, ".tmp") => Ok(()),
+            FsMutation::RenameBeforeFsync if path_contains(&self.path, ".tmp") => Ok(()),
             _ => self.inner.sync_data(),
         }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        match self.lie {
-            Lie::CutsNothingOff if concerns(&self.path, ".log") => Ok(()),
+        match self.mutation {
+            FsMutation::SkipTruncate if path_contains(&self.path, ".log") => Ok(()),
             _ => self.inner.set_len(len),
         }
     }
@@ -170,78 +175,80 @@ impl File for LyingFile {
 }
 
 /// Asserts that the power failure tests fail on a file system with this mutation.
-fn must_be_caught(lie: Lie) {
+fn assert_caught(mutation: FsMutation) {
     let property = move |outage: Outage| {
-        let layer = move |inner: Arc<dyn Fs>| Arc::new(LyingFs { inner, lie }) as Arc<dyn Fs>;
-        let power = Power::until(Cut { at: outage.at, paths: &[], is_done: outage.is_done });
+        let layer = move |inner: Arc<dyn Fs>| Arc::new(MutantFs { inner, mutation }) as Arc<dyn Fs>;
+        let power =
+            Power::until(PowerTrigger { at: outage.at, paths: &[], is_done: outage.is_done });
         survive(&mut World::with(&["/a"], &layer, power), &outage);
     };
     let cases = Cases { short: 20_000, long: 20_000 };
-    let proven = try_to_prove(&format!("{lie:?}"), cases, || outage(Weights::EVEN, 300), property);
-    assert!(proven.is_err(), "{lie:?} was not detected");
+    let proven =
+        try_to_prove(&format!("{mutation:?}"), cases, || outage(Weights::EVEN, 300), property);
+    assert!(proven.is_err(), "{mutation:?} was not detected");
 }
 
 #[test]
-fn an_ack_before_the_sync_is_caught() {
-    must_be_caught(Lie::SyncsNothing(""));
+fn catches_ack_before_fsync() {
+    assert_caught(FsMutation::SkipFsync(""));
 }
 
 #[test]
-fn a_segment_that_is_not_synced_is_caught() {
-    must_be_caught(Lie::SyncsNothing(".log"));
+fn catches_missing_segment_fsync() {
+    assert_caught(FsMutation::SkipFsync(".log"));
 }
 
 #[test]
-fn names_that_are_not_synced_are_caught() {
-    must_be_caught(Lie::SyncsNoNames);
+fn catches_missing_directory_fsync() {
+    assert_caught(FsMutation::SkipDirFsync);
 }
 
 #[test]
-fn a_rename_before_the_sync_of_what_is_renamed_is_caught() {
-    must_be_caught(Lie::RenamesBeforeItWrites);
+fn catches_rename_before_fsync() {
+    assert_caught(FsMutation::RenameBeforeFsync);
 }
 
 #[test]
-fn writes_without_their_ends_are_caught() {
-    must_be_caught(Lie::DropsTheEndOfWrites(".log"));
+fn catches_short_writes() {
+    assert_caught(FsMutation::DropLastByte(".log"));
 }
 
 #[test]
-fn writes_at_wrong_places_are_caught() {
-    must_be_caught(Lie::WritesAtWrongPlaces);
+fn catches_writes_at_wrong_position() {
+    assert_caught(FsMutation::WrongWritePosition);
 }
 
 #[test]
-fn a_torn_end_that_is_not_cut_off_is_caught() {
-    must_be_caught(Lie::CutsNothingOff);
+fn catches_untruncated_torn_tail() {
+    assert_caught(FsMutation::SkipTruncate);
 }
 
 #[test]
-fn segments_that_are_not_removed_are_caught() {
-    must_be_caught(Lie::RemovesNothing(".log"));
+fn catches_unremoved_segments() {
+    assert_caught(FsMutation::SkipRemove(".log"));
 }
 
 #[test]
-fn a_clean_shutdown_marker_that_stays_is_caught() {
-    must_be_caught(Lie::RemovesNothing("cleanshutdown"));
+fn catches_stale_clean_shutdown_marker() {
+    assert_caught(FsMutation::SkipRemove("cleanshutdown"));
 }
 
 #[test]
-fn deleted_partitions_that_keep_their_names_are_caught() {
-    must_be_caught(Lie::RenamesNothing("-delete"));
+fn catches_unrenamed_deleted_partitions() {
+    assert_caught(FsMutation::SkipRename("-delete"));
 }
 
 #[test]
-fn files_that_are_emptied_when_opened_are_caught() {
-    must_be_caught(Lie::ForgetsOnOpen);
+fn catches_truncation_on_open() {
+    assert_caught(FsMutation::TruncateOnOpen);
 }
 
 #[test]
-fn flipped_bits_of_reads_are_caught() {
-    must_be_caught(Lie::FlipsABitOfReads);
+fn catches_flipped_bits_in_reads() {
+    assert_caught(FsMutation::FlipReadBit);
 }
 
 #[test]
-fn a_segment_that_is_overlooked_is_caught() {
-    must_be_caught(Lie::HidesTheLastFile);
+fn catches_overlooked_segment() {
+    assert_caught(FsMutation::HideLastSegment);
 }

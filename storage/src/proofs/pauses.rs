@@ -13,7 +13,7 @@ thread_local! {
 /// The pause state of the worker thread.
 struct Turns {
     stopped: Sender<()>,
-    go_on: Receiver<usize>,
+    resume: Receiver<usize>,
     /// Number of operations until the next pause.
     left: usize,
 }
@@ -21,12 +21,12 @@ struct Turns {
 /// A pause point. Call it before each operation, so that the other thread can run.
 pub(super) fn point() {
     TURNS.with_borrow_mut(|turns| {
-        let Some(Turns { stopped, go_on, left }) = turns else { return };
+        let Some(Turns { stopped, resume, left }) = turns else { return };
         if *left > 0 {
             *left -= 1;
             return;
         }
-        match stopped.send(()).ok().and_then(|()| go_on.recv().ok()) {
+        match stopped.send(()).ok().and_then(|()| resume.recv().ok()) {
             Some(next) => *left = next,
             // No further pause was requested.
             None => *turns = None,
@@ -42,10 +42,10 @@ pub(super) fn take_turns<T: Send>(
     mut meanwhile: impl FnMut() -> Option<usize>,
 ) -> T {
     let (stopped, stops) = channel();
-    let (next, go_on) = channel();
+    let (next, resume) = channel();
     thread::scope(|scope| {
         let worker = scope.spawn(move || {
-            TURNS.set(Some(Turns { stopped, go_on, left: first }));
+            TURNS.set(Some(Turns { stopped, resume, left: first }));
             let done = work();
             TURNS.set(None);
             done
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn turns_are_taken_at_the_points_that_were_asked_for() {
+    fn pauses_at_requested_points() {
         let points = parking_lot::Mutex::new(0);
         let work = || {
             for _ in 0..10 {
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_of_either_ends_both() {
+    fn panic_in_either_thread_stops_both() {
         let other = || std::panic::catch_unwind(|| take_turns(0, point, || panic!("here")));
         assert!(other().is_err());
         let worker = std::panic::catch_unwind(|| take_turns(0, || panic!("there"), || Some(0)));

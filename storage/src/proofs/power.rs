@@ -16,21 +16,21 @@ use crate::fs::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
 /// The power switch of a simulated process. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Power {
-    machine: Arc<Mutex<State>>,
+    machine: Arc<Mutex<PowerState>>,
     is_killed: Arc<AtomicBool>,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct PowerState {
     is_off: bool,
-    cut: Option<Cut>,
+    trigger: Option<PowerTrigger>,
     /// Replaces `trigger` while a log is being compacted.
-    cut_of_cleaning: Option<Cut>,
+    compaction_trigger: Option<PowerTrigger>,
 }
 
 /// Triggers a power failure at change number `at`, counted from 0, among files whose path contains one of `paths`.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Cut {
+pub(super) struct PowerTrigger {
     pub(super) at: u64,
     /// An empty list matches all paths.
     pub(super) paths: &'static [&'static str],
@@ -39,27 +39,27 @@ pub(super) struct Cut {
 }
 
 impl Power {
-    pub(super) fn until(cut: Cut) -> Self {
-        Self::of(State { cut: Some(cut), ..State::default() })
+    pub(super) fn until(trigger: PowerTrigger) -> Self {
+        Self::of(PowerState { trigger: Some(trigger), ..PowerState::default() })
     }
 
     /// Like `until`, but counts only changes during compaction.
-    pub(super) fn until_cleaning(cut: Cut) -> Self {
-        Self::of(State { cut_of_cleaning: Some(cut), ..State::default() })
+    pub(super) fn until_cleaning(trigger: PowerTrigger) -> Self {
+        Self::of(PowerState { compaction_trigger: Some(trigger), ..PowerState::default() })
     }
 
-    fn of(state: State) -> Self {
+    fn of(state: PowerState) -> Self {
         Self { machine: Arc::new(Mutex::new(state)), is_killed: Arc::default() }
     }
 
     /// Switches triggers when compaction starts or ends.
-    pub(super) fn change_work(&self) {
-        let State { cut, cut_of_cleaning, .. } = &mut *self.machine.lock();
-        mem::swap(cut, cut_of_cleaning);
+    pub(super) fn toggle_compaction(&self) {
+        let PowerState { trigger, compaction_trigger, .. } = &mut *self.machine.lock();
+        mem::swap(trigger, compaction_trigger);
     }
 
     /// Returns the switch for the next process on the same machine.
-    pub(super) fn of_next_process(&self) -> Self {
+    pub(super) fn for_next_process(&self) -> Self {
         Self { machine: Arc::clone(&self.machine), is_killed: Arc::default() }
     }
 
@@ -88,16 +88,16 @@ impl Power {
         self.check()?;
         let mut state = self.machine.lock();
         let path = path.to_string_lossy();
-        let Some(cut) = state.cut.as_mut().filter(|cut| cut.concerns(&path)) else {
+        let Some(trigger) = state.trigger.as_mut().filter(|trigger| trigger.matches(&path)) else {
             drop(state);
             return change();
         };
-        if cut.at > 0 {
-            cut.at -= 1;
+        if trigger.at > 0 {
+            trigger.at -= 1;
             drop(state);
             return change();
         }
-        let is_done = cut.is_done;
+        let is_done = trigger.is_done;
         state.is_off = true;
         drop(state);
         if is_done {
@@ -107,8 +107,8 @@ impl Power {
     }
 }
 
-impl Cut {
-    fn concerns(&self, path: &str) -> bool {
+impl PowerTrigger {
+    fn matches(&self, path: &str) -> bool {
         self.paths.is_empty() || self.paths.iter().any(|part| path.contains(part))
     }
 }
@@ -129,8 +129,8 @@ impl PoweredFs {
 impl Fs for PoweredFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         self.power.check()?;
-        let makes = matches!(mode, OpenMode::Create | OpenMode::CreateNew);
-        let inner = if makes && !self.inner.exists(path)? {
+        let creates = matches!(mode, OpenMode::Create | OpenMode::CreateNew);
+        let inner = if creates && !self.inner.exists(path)? {
             self.power.change(path, || self.inner.open(path, mode))?
         } else {
             self.inner.open(path, mode)?

@@ -5,19 +5,19 @@
 use proptest::prelude::*;
 
 use super::histories::power_cut;
-use super::power::{Cut, Power};
+use super::power::{Power, PowerTrigger};
 use super::prover::{Cases, prove};
-use super::steps::{Step, Weights, steps};
+use super::steps::{LogStep, Weights, steps};
 use super::world::World;
-use crate::fs::PowerCut;
+use crate::fs::PowerFailure;
 
 /// A history, the point at which the power fails, and the effect on unsynced data.
 #[derive(Clone, Debug)]
 pub(super) struct Outage {
-    pub(super) steps: Vec<Step>,
+    pub(super) steps: Vec<LogStep>,
     pub(super) at: u64,
     pub(super) is_done: bool,
-    pub(super) kind: PowerCut,
+    pub(super) kind: PowerFailure,
     pub(super) seed: u64,
     /// The point of a second power failure, during the following startup.
     pub(super) again_at: Option<u64>,
@@ -43,16 +43,16 @@ pub(super) fn survive(world: &mut World, outage: &Outage) {
     if let Some(at) = outage.again_at {
         world.power().turn_off();
         world.machine.mem.cut_power(outage.kind, outage.seed);
-        let cut = Cut { at, paths: &[], is_done: outage.is_done };
-        world.start(Power::until(cut), super::world::Least::Promised);
+        let cut = PowerTrigger { at, paths: &[], is_done: outage.is_done };
+        world.start(Power::until(cut), super::world::Survivors::Guaranteed);
     }
     world.cut_power(outage.kind, outage.seed.wrapping_add(1));
     world.check();
-    world.must_go_on();
+    world.assert_writable();
 }
 
 pub(super) fn world(outage: &Outage, paths: &'static [&'static str]) -> World {
-    let power = Power::until(Cut { at: outage.at, paths, is_done: outage.is_done });
+    let power = Power::until(PowerTrigger { at: outage.at, paths, is_done: outage.is_done });
     World::with(&["/a"], &|fs| fs, power)
 }
 
@@ -69,23 +69,23 @@ fn prove_for(name: &str, weights: Weights, changes: u64, paths: &'static [&'stat
 }
 
 #[test]
-fn the_power_goes_at_a_change_of_anything() {
+fn survives_power_failure_at_any_change() {
     prove_for("power cuts anywhere", Weights::EVEN, 300, &[]);
 }
 
 #[test]
-fn the_power_goes_at_a_change_of_a_partition() {
+fn survives_power_failure_at_partition_change() {
     prove_for("power cuts of partitions", Weights::EVEN, 200, &["/topic"]);
 }
 
 #[test]
-fn the_power_goes_at_a_change_of_a_checkpoint_or_marker() {
-    let weights = Weights { checkpoint: 12, restart: 4, cut_log: 2, ..Weights::EVEN };
+fn survives_power_failure_at_checkpoint_or_marker_change() {
+    let weights = Weights { checkpoint: 12, restart: 4, delete_prefix: 2, ..Weights::EVEN };
     prove_for("power cuts of checkpoints", weights, 60, &["checkpoint", "cleanshutdown"]);
 }
 
 #[test]
-fn the_power_goes_at_a_change_of_the_journal() {
-    let weights = Weights { checkpoint: 1, restart: 2, cut_log: 2, ..Weights::EVEN };
+fn survives_power_failure_at_journal_change() {
+    let weights = Weights { checkpoint: 1, restart: 2, delete_prefix: 2, ..Weights::EVEN };
     prove_for("power cuts of the journal", weights, 40, &["journal"]);
 }

@@ -29,11 +29,11 @@ impl Cases {
 /// Returns `BARNABAS_SEED` if set. Otherwise a normal run uses a fixed seed and a long run uses the time.
 pub(super) fn seed() -> u64 {
     let chosen = env::var("BARNABAS_SEED").ok().and_then(|seed| seed.parse().ok());
-    let of_the_day = || {
+    let from_clock = || {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         since.map_or(0, |since| since.as_nanos() as u64)
     };
-    chosen.unwrap_or_else(|| if is_long() { of_the_day() } else { 0 })
+    chosen.unwrap_or_else(|| if is_long() { from_clock() } else { 0 })
 }
 
 /// Panics with the smallest case found for which `property` panics.
@@ -55,7 +55,7 @@ pub(super) fn try_to_prove<S: Strategy>(
     strategy: impl Fn() -> S + Sync,
     property: impl Fn(S::Value) + Sync,
 ) -> Result<(), String> {
-    let (count, seed, began) = (cases.count(), seed(), Instant::now());
+    let (count, seed, started) = (cases.count(), seed(), Instant::now());
     let workers = thread::available_parallelism().map_or(1, |cores| cores.get() as u32).min(count);
     let work = |worker: u32| {
         let share = count / workers + u32::from(worker < count % workers);
@@ -69,7 +69,7 @@ pub(super) fn try_to_prove<S: Strategy>(
     if !failures.is_empty() {
         return Err(format!("{name} (BARNABAS_SEED={seed}): {}", failures.join("\n")));
     }
-    report(&format!("{name}: {count} cases of seed {seed} in {:.0?}", began.elapsed()));
+    report(&format!("{name}: {count} cases of seed {seed} in {:.0?}", started.elapsed()));
     Ok(())
 }
 

@@ -10,17 +10,17 @@ pub(super) const PARTITIONS: usize = 3;
 
 /// The kind of producer that appends a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ProducerKind {
     Plain,
     Idempotent,
     Transactional,
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Step {
+pub(super) enum LogStep {
     Append {
         partition: usize,
-        kind: Kind,
+        kind: ProducerKind,
         records: usize,
         all: bool,
         timestamp: i64,
@@ -51,9 +51,9 @@ pub(super) enum Step {
     /// Advances the clock and compacts all due logs. Does nothing unless compaction is enabled.
     Compact(i64),
     /// Like `Compact`, with steps that run during the compaction.
-    CompactBeside(i64, Vec<Beside>),
+    CompactDuring(i64, Vec<ConcurrentStep>),
     /// Runs only the check that follows every step.
-    Look,
+    Check,
     Checkpoint,
     /// Shuts down cleanly and restarts.
     Restart,
@@ -63,11 +63,11 @@ pub(super) enum Step {
 
 /// A step that runs during a compaction.
 #[derive(Clone, Debug)]
-pub(super) struct Beside {
+pub(super) struct ConcurrentStep {
     /// Number of cleaner operations since the start or the previous step. The step is delayed further if it needs a
     /// lock that the cleaner holds.
     pub(super) after: usize,
-    pub(super) step: Step,
+    pub(super) step: LogStep,
 }
 
 /// The relative frequency of some steps.
@@ -75,7 +75,7 @@ pub(super) struct Beside {
 pub(super) struct Weights {
     pub(super) checkpoint: u32,
     pub(super) restart: u32,
-    pub(super) cut_log: u32,
+    pub(super) delete_prefix: u32,
     /// Must be 0 with a failing disk, because a failed truncation can leave the log end anywhere in between.
     pub(super) truncate: u32,
     pub(super) compact: u32,
@@ -83,17 +83,17 @@ pub(super) struct Weights {
 
 impl Weights {
     pub(super) const EVEN: Self =
-        Self { checkpoint: 2, restart: 1, cut_log: 1, truncate: 0, compact: 0 };
+        Self { checkpoint: 2, restart: 1, delete_prefix: 1, truncate: 0, compact: 0 };
 }
 
-fn append() -> impl Strategy<Value = Step> {
+fn append() -> impl Strategy<Value = LogStep> {
     let kind = prop_oneof![
-        3 => Just(Kind::Plain),
-        2 => Just(Kind::Idempotent),
-        2 => Just(Kind::Transactional),
+        3 => Just(ProducerKind::Plain),
+        2 => Just(ProducerKind::Idempotent),
+        2 => Just(ProducerKind::Transactional),
     ];
     (0..PARTITIONS, kind, 1..4_usize, any::<bool>(), 0..1000_i64).prop_map(
-        |(partition, kind, records, all, timestamp)| Step::Append {
+        |(partition, kind, records, all, timestamp)| LogStep::Append {
             partition,
             kind,
             records,
@@ -103,66 +103,67 @@ fn append() -> impl Strategy<Value = Step> {
     )
 }
 
-fn end_transaction() -> impl Strategy<Value = Step> {
-    (0..PARTITIONS, any::<bool>(), any::<bool>())
-        .prop_map(|(partition, committed, all)| Step::EndTransaction { partition, committed, all })
+fn end_transaction() -> impl Strategy<Value = LogStep> {
+    (0..PARTITIONS, any::<bool>(), any::<bool>()).prop_map(|(partition, committed, all)| {
+        LogStep::EndTransaction { partition, committed, all }
+    })
 }
 
 fn partition() -> Range<usize> {
     0..PARTITIONS
 }
 
-fn cut_log() -> impl Strategy<Value = Step> {
+fn delete_prefix() -> impl Strategy<Value = LogStep> {
     prop_oneof![
-        (partition(), 0..=110_i64).prop_map(|(p, share)| Step::DeleteRecords(p, share)),
-        (partition(), 200..1500_i64).prop_map(|(p, bytes)| Step::Retention(p, bytes)),
+        (partition(), 0..=110_i64).prop_map(|(p, share)| LogStep::DeleteRecords(p, share)),
+        (partition(), 200..1500_i64).prop_map(|(p, bytes)| LogStep::Retention(p, bytes)),
     ]
 }
 
 /// Generates steps to run during a compaction. Clean restarts are excluded, because they stop the cleaner first.
-pub(super) fn beside() -> impl Strategy<Value = Vec<Beside>> {
+pub(super) fn concurrent_steps() -> impl Strategy<Value = Vec<ConcurrentStep>> {
     let step = prop_oneof![
         6 => append(),
         3 => end_transaction(),
-        1 => partition().prop_map(Step::Repeat),
-        1 => partition().prop_map(Step::Lead),
-        3 => Just(Step::Sync),
-        3 => partition().prop_map(Step::Roll),
-        4 => cut_log(),
-        2 => partition().prop_map(Step::Delete),
-        1 => (1..8_000_i64).prop_map(Step::Tick),
-        1 => Just(Step::Checkpoint),
-        1 => Just(Step::Kill),
-        4 => Just(Step::Look),
+        1 => partition().prop_map(LogStep::Repeat),
+        1 => partition().prop_map(LogStep::Lead),
+        3 => Just(LogStep::Sync),
+        3 => partition().prop_map(LogStep::Roll),
+        4 => delete_prefix(),
+        2 => partition().prop_map(LogStep::Delete),
+        1 => (1..8_000_i64).prop_map(LogStep::Tick),
+        1 => Just(LogStep::Checkpoint),
+        1 => Just(LogStep::Kill),
+        4 => Just(LogStep::Check),
     ];
-    let beside = (0..40_usize, step).prop_map(|(after, step)| Beside { after, step });
-    prop::collection::vec(beside, 1..20)
+    let concurrent = (0..40_usize, step).prop_map(|(after, step)| ConcurrentStep { after, step });
+    prop::collection::vec(concurrent, 1..20)
 }
 
-fn step(weights: Weights) -> impl Strategy<Value = Step> {
-    let truncate = (partition(), 0..=110_i64).prop_map(|(p, share)| Step::Truncate(p, share));
-    let weighed = [
+fn step(weights: Weights) -> impl Strategy<Value = LogStep> {
+    let truncate = (partition(), 0..=110_i64).prop_map(|(p, share)| LogStep::Truncate(p, share));
+    let weighted = [
         (16, append().boxed()),
         (3, end_transaction().boxed()),
-        (2, partition().prop_map(Step::Repeat).boxed()),
-        (1, partition().prop_map(Step::Lead).boxed()),
-        (5, Just(Step::Sync).boxed()),
-        (2, partition().prop_map(Step::Roll).boxed()),
-        (2 * weights.cut_log, cut_log().boxed()),
+        (2, partition().prop_map(LogStep::Repeat).boxed()),
+        (1, partition().prop_map(LogStep::Lead).boxed()),
+        (5, Just(LogStep::Sync).boxed()),
+        (2, partition().prop_map(LogStep::Roll).boxed()),
+        (2 * weights.delete_prefix, delete_prefix().boxed()),
         (weights.truncate, truncate.boxed()),
-        (weights.truncate, (0..=110_i64).prop_map(Step::TruncateAll).boxed()),
-        (1, partition().prop_map(Step::Delete).boxed()),
-        (1, (1..8_000_i64).prop_map(Step::Tick).boxed()),
-        (weights.compact, (0..2_000_i64).prop_map(Step::Compact).boxed()),
-        (weights.checkpoint, Just(Step::Checkpoint).boxed()),
-        (weights.restart, Just(Step::Restart).boxed()),
-        (weights.restart, Just(Step::Kill).boxed()),
+        (weights.truncate, (0..=110_i64).prop_map(LogStep::TruncateAll).boxed()),
+        (1, partition().prop_map(LogStep::Delete).boxed()),
+        (1, (1..8_000_i64).prop_map(LogStep::Tick).boxed()),
+        (weights.compact, (0..2_000_i64).prop_map(LogStep::Compact).boxed()),
+        (weights.checkpoint, Just(LogStep::Checkpoint).boxed()),
+        (weights.restart, Just(LogStep::Restart).boxed()),
+        (weights.restart, Just(LogStep::Kill).boxed()),
     ];
-    let wanted = weighed.into_iter().filter(|(weight, _)| *weight > 0).collect();
-    Union::new_weighted(wanted)
+    let enabled = weighted.into_iter().filter(|(weight, _)| *weight > 0).collect();
+    Union::new_weighted(enabled)
 }
 
 /// Generates histories of up to `max` steps.
-pub(super) fn steps(weights: Weights, max: usize) -> impl Strategy<Value = Vec<Step>> {
+pub(super) fn steps(weights: Weights, max: usize) -> impl Strategy<Value = Vec<LogStep>> {
     prop::collection::vec(step(weights), 1..max)
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use bytes::{Bytes, BytesMut};
 use protocol_codec::records::split_batches;
 
-use super::compacted_truth::Past;
+use super::compacted_truth::CompactionModel;
 use crate::Log;
 use crate::log::retention::DeleteRecordsError;
 
@@ -15,97 +15,97 @@ pub(super) const IDEMPOTENT_PRODUCER: i64 = 5;
 pub(super) const TRANSACTIONAL_PRODUCER: i64 = 6;
 
 #[derive(Clone, Debug)]
-pub(super) struct Batch {
+pub(super) struct ModelBatch {
     pub(super) base: i64,
     pub(super) records: i64,
     /// Timestamp of the first record. Each further record is 1 ms later.
     pub(super) timestamp: i64,
     pub(super) epoch: i32,
     pub(super) all: bool,
-    pub(super) what: What,
+    pub(super) content: BatchContent,
     /// The batch's bytes on disk.
     pub(super) bytes: Bytes,
     /// Bit mask of the records that compaction has removed.
-    pub(super) gone: u64,
+    pub(super) removed: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum What {
+pub(super) enum BatchContent {
     Plain,
     Data { producer: i64, sequence: i32 },
     End { committed: bool },
 }
 
-impl Batch {
+impl ModelBatch {
     pub(super) fn end(&self) -> i64 {
         self.base + self.records
     }
 
     pub(super) fn is_marker(&self) -> bool {
-        matches!(self.what, What::End { .. })
+        matches!(self.content, BatchContent::End { .. })
     }
 
     /// Returns the producer ID of an idempotent or transactional data batch.
     pub(super) fn producer(&self) -> Option<i64> {
-        match self.what {
-            What::Data { producer, .. } => Some(producer),
+        match self.content {
+            BatchContent::Data { producer, .. } => Some(producer),
             _ => None,
         }
     }
 
     /// Returns the offset deltas of the remaining records.
-    fn left(&self) -> impl Iterator<Item = i64> {
-        (0..self.records).filter(|at| self.gone >> at & 1 == 0)
+    fn remaining(&self) -> impl Iterator<Item = i64> {
+        (0..self.records).filter(|at| self.removed >> at & 1 == 0)
     }
 }
 
 /// The expected state of one log.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Truth {
+pub(super) struct LogModel {
     pub(super) start: i64,
     pub(super) end: i64,
     /// Batches before `start` may have been deleted.
-    pub(super) batches: Vec<Batch>,
+    pub(super) batches: Vec<ModelBatch>,
     /// The original contents of the compacted range.
-    pub(super) past: Past,
+    pub(super) compaction: CompactionModel,
     /// All offsets before this one were acknowledged as durable.
     acked: Arc<AtomicI64>,
     /// End offset of the last `acks=all` batch that a reader has seen.
     seen: i64,
     /// The log was truncated and not reopened since. Completed transactions then count as stable before they are
     /// durable.
-    was_cut: bool,
+    was_truncated: bool,
     /// A batch whose append failed, but which may appear after a restart.
-    pub(super) maybe: Option<Batch>,
+    pub(super) uncertain: Option<ModelBatch>,
 }
 
-impl Truth {
+impl LogModel {
     /// Returns the offset before which all records must survive a power failure.
-    pub(super) fn promised(&self) -> i64 {
+    pub(super) fn guaranteed_end(&self) -> i64 {
         self.acked.load(Ordering::Relaxed).max(self.seen)
     }
 
     /// Registers a callback that advances `acked` once all offsets before `end` are durable.
-    pub(super) fn wait(&self, log: &Arc<Log>, end: i64, epoch: i32) {
+    pub(super) fn track_ack(&self, log: &Arc<Log>, end: i64, epoch: i32) {
         let acked = Arc::clone(&self.acked);
-        let told = move |answer: Result<crate::Durable, _>| {
-            if let Ok(durable) = answer {
+        let on_durable = move |result: Result<crate::Durable, _>| {
+            if let Ok(durable) = result {
                 assert!(durable.end() >= end);
                 acked.fetch_max(end, Ordering::Relaxed);
             }
         };
-        log.when_committed(end, epoch, Box::new(told));
+        log.when_committed(end, epoch, Box::new(on_durable));
     }
 
-    pub(super) fn push(&mut self, batch: Batch) {
+    pub(super) fn push(&mut self, batch: ModelBatch) {
         assert_eq!(batch.base, self.end);
         self.end = batch.end();
         self.batches.push(batch);
     }
 
-    pub(super) fn next_sequence(&self, of: i64) -> i32 {
-        let of_batch = |batch: &Batch| match batch.what {
-            What::Data { producer, sequence } if producer == of => {
+    pub(super) fn next_sequence(&self, producer_id: i64) -> i32 {
+        let of_batch = |batch: &ModelBatch| match batch.content {
+            BatchContent::Data { producer, sequence } if producer == producer_id => {
                 Some(sequence + batch.records as i32)
             }
             _ => None,
@@ -114,9 +114,11 @@ impl Truth {
     }
 
     /// Returns all batches as originally written.
-    pub(super) fn written(&self) -> impl Iterator<Item = &Batch> {
-        let bound = self.past.bound();
-        self.past.batches().chain(self.batches.iter().filter(move |batch| batch.base >= bound))
+    pub(super) fn written(&self) -> impl Iterator<Item = &ModelBatch> {
+        let bound = self.compaction.bound();
+        self.compaction
+            .batches()
+            .chain(self.batches.iter().filter(move |batch| batch.base >= bound))
     }
 
     /// Returns the first offset of the open transaction, considering only markers before `bound`.
@@ -128,11 +130,11 @@ impl Truth {
     pub(super) fn transactions(&self, bound: i64) -> (Vec<(i64, i64)>, Option<i64>) {
         let (mut aborted, mut open) = (Vec::new(), None);
         for batch in self.written() {
-            match batch.what {
-                What::Data { producer: TRANSACTIONAL_PRODUCER, .. } => {
+            match batch.content {
+                BatchContent::Data { producer: TRANSACTIONAL_PRODUCER, .. } => {
                     open.get_or_insert(batch.base);
                 }
-                What::End { committed } if batch.end() <= bound => {
+                BatchContent::End { committed } if batch.end() <= bound => {
                     let first = open.take();
                     aborted.extend(first.filter(|_| !committed).map(|first| (first, batch.base)));
                 }
@@ -143,54 +145,54 @@ impl Truth {
     }
 
     /// Returns the offset at `percent` of the log. Above 100 it lies beyond the end.
-    pub(super) fn share(&self, percent: i64) -> i64 {
+    pub(super) fn offset_at_percent(&self, percent: i64) -> i64 {
         self.start + (self.end - self.start) * percent / 100
     }
 
     /// Applies a truncation to `offset`, which is inside the log.
-    pub(super) fn cut(&mut self, offset: i64, first_base: i64) {
-        self.past.cut(offset);
+    pub(super) fn truncate(&mut self, offset: i64, first_base: i64) {
+        self.compaction.check_truncation(offset);
         self.batches.retain(|batch| batch.end() <= offset);
         self.end = self
             .batches
             .last()
-            .map_or(first_base, Batch::end)
+            .map_or(first_base, ModelBatch::end)
             .max(first_base)
-            .max(self.past.bound());
+            .max(self.compaction.bound());
         self.start = self.start.min(self.end);
-        self.was_cut = true;
-        self.promise_less(self.end);
+        self.was_truncated = true;
+        self.lower_guarantee(self.end);
     }
 
     /// Drops the durability guarantee from `end` on, because a truncation was requested.
-    pub(super) fn promise_less(&mut self, end: i64) {
+    pub(super) fn lower_guarantee(&mut self, end: i64) {
         self.acked.fetch_min(end, Ordering::Relaxed);
         self.seen = self.seen.min(end);
     }
 
     /// Records that a reader may have read up to `visible`.
-    pub(super) fn note_seen(&mut self, visible: i64) {
+    pub(super) fn mark_seen(&mut self, visible: i64) {
         let seen = self.batches.iter().rev().find(|batch| batch.all && batch.end() <= visible);
-        self.seen = self.seen.max(seen.map_or(0, Batch::end));
+        self.seen = self.seen.max(seen.map_or(0, ModelBatch::end));
     }
 
     /// Checks a reopened log and updates the model. The log must be a prefix of the written batches that reaches at
     /// least `min_end`. Returns the result of deleting any records that reappeared before the log start offset.
-    pub(super) fn reopened(
+    pub(super) fn check_reopened(
         &mut self,
         log: &Arc<Log>,
-        least: i64,
+        min_end: i64,
         may_fail: bool,
     ) -> Result<(), DeleteRecordsError> {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
-        if let Some(maybe) = self.maybe.take()
+        if let Some(uncertain) = self.uncertain.take()
             && end > self.end
         {
-            self.push(maybe);
+            self.push(uncertain);
         }
-        assert!(end >= least, "the log ends at {end}, but {least} was guaranteed");
+        assert!(end >= min_end, "the log ends at {end}, but {min_end} was guaranteed");
         assert!(end <= self.end, "the log ends at {end}, but only {} was written", self.end);
-        self.past.cut(end);
+        self.compaction.check_truncation(end);
         self.batches.retain(|batch| batch.end() <= end);
         let is_whole = self.batches.last().is_none_or(|batch| batch.end() == end);
         assert!(is_whole || start == end, "the log ends at {end}, inside a batch");
@@ -200,14 +202,14 @@ impl Truth {
             self.start
         );
         let old_start = self.start.min(end);
-        if self.past.is_unfinished && may_fail {
-            self.take_over_what_can_be_read(log);
-        } else if self.past.is_unfinished {
-            self.take_over_opened(log, start);
-        } else if !may_fail && self.past.bound() > 0 && start < old_start {
+        if self.compaction.is_unfinished && may_fail {
+            self.adopt_if_readable(log);
+        } else if self.compaction.is_unfinished {
+            self.adopt_reopened(log, start);
+        } else if !may_fail && self.compaction.bound() > 0 && start < old_start {
             let is_same = read(log, old_start, end) == self.bytes(old_start, end);
             assert!(is_same, "the compacted bytes have changed");
-            self.take_over_opened(log, start);
+            self.adopt_reopened(log, start);
         }
         let mut deleted = Ok(());
         if start < old_start {
@@ -217,14 +219,14 @@ impl Truth {
             deleted = log.delete_records_before(old_start).map(|_| ());
         }
         // If the log was reset to its start offset, the producer state was lost with the earlier records.
-        let is_begun_anew = start == end && log.segment_offsets() == [end] && end > least;
-        if is_begun_anew && log.active_producers().is_empty() {
+        let was_reset = start == end && log.segment_offsets() == [end] && end > min_end;
+        if was_reset && log.active_producers().is_empty() {
             self.batches.clear();
-            self.past.forget();
+            self.compaction.clear();
         }
         (self.start, self.end, self.seen) = (old_start, end, self.seen.min(end));
-        self.acked = Arc::new(AtomicI64::new(least.min(end)));
-        self.was_cut = false;
+        self.acked = Arc::new(AtomicI64::new(min_end.min(end)));
+        self.was_truncated = false;
         deleted
     }
 
@@ -263,11 +265,11 @@ impl Truth {
     }
 
     /// Asserts that reads that succeed on a failing disk return the right bytes.
-    pub(super) fn check_what_can_be_read(&mut self, log: &Log) {
-        if self.past.is_unfinished {
-            self.take_over_what_can_be_read(log);
+    pub(super) fn check_if_readable(&mut self, log: &Log) {
+        if self.compaction.is_unfinished {
+            self.adopt_if_readable(log);
         }
-        if self.past.is_unfinished {
+        if self.compaction.is_unfinished {
             return;
         }
         let visible = log.high_watermark();
@@ -280,13 +282,13 @@ impl Truth {
     }
 
     /// Returns whether reading the whole log returns the written bytes, regardless of its start offset.
-    pub(super) fn is_what_readers_get(&self, log: &Log) -> bool {
+    pub(super) fn matches_ignoring_start(&self, log: &Log) -> bool {
         let (start, visible) = (log.log_start_offset(), log.high_watermark());
         read(log, start, visible) == self.bytes(start, visible)
     }
 
     /// Returns whether every record is at its offset, ignoring leader epochs.
-    pub(super) fn is_right_but_for_epochs(&self, log: &Log) -> bool {
+    pub(super) fn matches_ignoring_epochs(&self, log: &Log) -> bool {
         let without_epochs = |bytes: Bytes| -> Vec<Bytes> {
             let batches = split_batches(bytes).map(|batch| batch.unwrap());
             let without = |batch: protocol_codec::records::Batch| {
@@ -302,8 +304,8 @@ impl Truth {
     }
 
     fn bytes(&self, from: i64, to: i64) -> Bytes {
-        let asked = self.batches.iter().filter(|batch| batch.end() > from && batch.base < to);
-        let bytes: BytesMut = asked.flat_map(|batch| batch.bytes.iter().copied()).collect();
+        let in_range = self.batches.iter().filter(|batch| batch.end() > from && batch.base < to);
+        let bytes: BytesMut = in_range.flat_map(|batch| batch.bytes.iter().copied()).collect();
         bytes.freeze()
     }
 
@@ -318,40 +320,40 @@ impl Truth {
         let records = self
             .batches
             .iter()
-            .flat_map(|batch| batch.left().map(|at| (batch.base + at, batch.timestamp + at)));
+            .flat_map(|batch| batch.remaining().map(|at| (batch.base + at, batch.timestamp + at)));
         let records: Vec<_> = records.filter(|(offset, _)| *offset >= self.start).collect();
         for timestamp in [0, 300] {
-            let wanted = records.iter().find(|(_, found)| *found >= timestamp);
+            let expected = records.iter().find(|(_, found)| *found >= timestamp);
             let found = log.offset_for_timestamp(timestamp).unwrap();
-            assert_eq!(found.map(|found| (found.offset, found.timestamp)), wanted.copied());
+            assert_eq!(found.map(|found| (found.offset, found.timestamp)), expected.copied());
         }
     }
 
     /// Transactions that began before the log start offset are optional.
     fn check_transactions(&self, log: &Log, visible: i64) {
         let (aborted, open) = self.transactions(visible);
-        if !self.was_cut && open.is_none_or(|first| first >= self.start) {
+        if !self.was_truncated && open.is_none_or(|first| first >= self.start) {
             let stable = open.map_or(visible, |first| first.min(visible));
             assert_eq!(log.last_stable_offset(), stable);
         }
         let found = log.aborted_transactions(self.start, log.last_stable_offset()).unwrap();
         let found: Vec<_> = found.iter().map(|txn| (txn.first_offset, txn.last_offset)).collect();
         // A transaction whose records were all compacted away is optional too.
-        let is_there = |offsets: Range<i64>| {
+        let has_records = |offsets: Range<i64>| {
             let mut batches = self.batches.iter().filter(|batch| offsets.contains(&batch.base));
             batches.any(|batch| {
-                batch.producer() == Some(TRANSACTIONAL_PRODUCER) && batch.left().count() > 0
+                batch.producer() == Some(TRANSACTIONAL_PRODUCER) && batch.remaining().count() > 0
             })
         };
-        let is_due = |txn: &&(i64, i64)| txn.0 >= self.start && is_there(txn.0..txn.1);
+        let is_due = |txn: &&(i64, i64)| txn.0 >= self.start && has_records(txn.0..txn.1);
         let all = self.transactions(i64::MAX).0;
-        let is_right = |(first, last): &(i64, i64)| {
+        let is_valid = |(first, last): &(i64, i64)| {
             let began = |txn: &(i64, i64)| txn.0.max(self.start)..*first;
-            all.iter().any(|txn| txn.1 == *last && (txn.0 == *first || !is_there(began(txn))))
+            all.iter().any(|txn| txn.1 == *last && (txn.0 == *first || !has_records(began(txn))))
         };
         let is_found = |txn: &(i64, i64)| found.iter().any(|(_, last)| *last == txn.1);
         assert!(
-            found.iter().all(is_right) && aborted.iter().filter(is_due).all(is_found),
+            found.iter().all(is_valid) && aborted.iter().filter(is_due).all(is_found),
             "aborted transactions: found {found:?}, expected {aborted:?}"
         );
     }

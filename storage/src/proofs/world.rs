@@ -11,14 +11,16 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 
 use super::machine::{KEYS, Layer, Machine, Process};
 use super::power::Power;
-use super::steps::{Kind, PARTITIONS, Step};
-use super::truth::{Batch, IDEMPOTENT_PRODUCER, TRANSACTIONAL_PRODUCER, Truth, What};
+use super::steps::{LogStep, PARTITIONS, ProducerKind};
+use super::truth::{
+    BatchContent, IDEMPOTENT_PRODUCER, LogModel, ModelBatch, TRANSACTIONAL_PRODUCER,
+};
 use crate::TransactionVersion;
-use crate::fs::PowerCut;
+use crate::fs::PowerFailure;
 use crate::log::retention::DeleteRecordsError;
 use crate::log::transactions::EndTransaction;
 use crate::{
-    Appended, CreateLogError, Log, LogConfig, Placement, RequiredAcks, TopicPartition, Truncation,
+    AppendInfo, CreateLogError, Log, LogConfig, Placement, RequiredAcks, TopicPartition, Truncation,
 };
 
 const BROKER_EPOCH: i64 = 17;
@@ -46,7 +48,7 @@ pub(super) struct Partition {
     directory_id: Uuid,
     epoch: i32,
     pub(super) log: Arc<Log>,
-    pub(super) truth: Truth,
+    pub(super) model: LogModel,
 }
 
 impl World {
@@ -56,10 +58,10 @@ impl World {
 
     /// Creates a world with these log directories, a file system layer, and the first process's power switch.
     pub(super) fn with(dirs: &'static [&'static str], layer: Layer<'_>, power: Power) -> Self {
-        Self::of(Machine::new(dirs, layer), power)
+        Self::from_machine(Machine::new(dirs, layer), power)
     }
 
-    pub(super) fn of(machine: Machine, power: Power) -> Self {
+    pub(super) fn from_machine(machine: Machine, power: Power) -> Self {
         let (process, _) = machine.start(Power::default(), 0).unwrap();
         let mut world = Self {
             machine,
@@ -76,13 +78,13 @@ impl World {
             let topic_id = world.new_topic_id();
             let log = world.log_of(&name, topic_id, Placement::Any).unwrap().lead_alone(0);
             let directory_id = world.process.manager.directory_id(&name).unwrap();
-            let truth = Truth::default();
-            let partition = Partition { name, topic_id, directory_id, epoch: 0, log, truth };
+            let model = LogModel::default();
+            let partition = Partition { name, topic_id, directory_id, epoch: 0, log, model };
             world.partitions.push(partition);
         }
         // The initial startup is not part of the history.
         assert!(world.process.manager.close(BROKER_EPOCH));
-        world.start(power, Least::All);
+        world.start(power, Survivors::All);
         world
     }
 
@@ -96,42 +98,44 @@ impl World {
     }
 
     /// Applies a step and compares all logs with their models.
-    pub(super) fn run(&mut self, step: &Step) {
+    pub(super) fn run(&mut self, step: &LogStep) {
         if self.is_down || self.power().is_off() {
             return;
         }
         match *step {
-            Step::Append { partition, kind, records, all, timestamp } => {
+            LogStep::Append { partition, kind, records, all, timestamp } => {
                 self.append(partition, kind, records, all, timestamp);
             }
-            Step::EndTransaction { partition, committed, all } => {
+            LogStep::EndTransaction { partition, committed, all } => {
                 self.end_transaction(partition, committed, all);
             }
-            Step::Repeat(partition) => self.repeat(partition),
-            Step::Lead(partition) => self.lead(partition),
-            Step::Sync => self.sync(),
+            LogStep::Repeat(partition) => self.repeat(partition),
+            LogStep::Lead(partition) => self.lead(partition),
+            LogStep::Sync => self.sync(),
             // Skip logs that belong to an earlier process.
-            Step::Roll(at) | Step::DeleteRecords(at, _) | Step::Retention(at, _)
+            LogStep::Roll(at) | LogStep::DeleteRecords(at, _) | LogStep::Retention(at, _)
                 if !self.is_served(at) => {}
-            Step::Roll(partition) => {
+            LogStep::Roll(partition) => {
                 let rolled = self.partitions[partition].log.roll();
                 self.tolerate(partition, rolled);
             }
-            Step::Truncate(partition, percent) => self.truncate(partition..partition + 1, percent),
-            Step::TruncateAll(percent) => self.truncate(0..PARTITIONS, percent),
-            Step::DeleteRecords(partition, percent) => self.delete_records(partition, percent),
-            Step::Retention(partition, bytes) => self.retain(partition, bytes),
-            Step::Delete(partition) => self.delete(partition),
-            Step::Tick(ms) => {
+            LogStep::Truncate(partition, percent) => {
+                self.truncate(partition..partition + 1, percent)
+            }
+            LogStep::TruncateAll(percent) => self.truncate(0..PARTITIONS, percent),
+            LogStep::DeleteRecords(partition, percent) => self.delete_records(partition, percent),
+            LogStep::Retention(partition, bytes) => self.apply_retention(partition, bytes),
+            LogStep::Delete(partition) => self.delete(partition),
+            LogStep::Tick(ms) => {
                 self.now_ms += ms;
                 self.process.manager.tick(self.now_ms);
             }
-            Step::Compact(ms) => self.compact(ms, &[]),
-            Step::CompactBeside(ms, ref beside) => self.compact(ms, beside),
-            Step::Look => {}
-            Step::Checkpoint => self.checkpoint(),
-            Step::Restart => self.restart(),
-            Step::Kill => self.kill(),
+            LogStep::Compact(ms) => self.compact(ms, &[]),
+            LogStep::CompactDuring(ms, ref concurrent) => self.compact(ms, concurrent),
+            LogStep::Check => {}
+            LogStep::Checkpoint => self.checkpoint(),
+            LogStep::Restart => self.restart(),
+            LogStep::Kill => self.kill(),
         }
         self.check();
     }
@@ -141,20 +145,20 @@ impl World {
         let is_off = self.is_down || self.power().is_off();
         let power = self.power().clone();
         let failing = self.failing;
-        for Partition { log, truth, .. } in &mut self.partitions {
-            truth.note_seen(log.high_watermark());
+        for Partition { log, model, .. } in &mut self.partitions {
+            model.mark_seen(log.high_watermark());
             if is_off || log.failure().is_some() {
                 continue;
             }
             if failing.is_some_and(|dir| log.dir().path() == Path::new(dir)) {
-                truth.check_what_can_be_read(log);
+                model.check_if_readable(log);
             } else if let Some(cleaning_ms) = self.cleaning_ms {
                 // A read may fsync a file in order to close it. That must not trigger the power failure.
-                power.change_work();
-                truth.check_beside_cleaner(log, cleaning_ms);
-                power.change_work();
+                power.toggle_compaction();
+                model.check_during_compaction(log, cleaning_ms);
+                power.toggle_compaction();
             } else {
-                truth.check(log);
+                model.check(log);
             }
         }
     }
@@ -184,25 +188,25 @@ impl World {
         }
     }
 
-    fn append(&mut self, at: usize, kind: Kind, records: usize, all: bool, timestamp: i64) {
+    fn append(&mut self, at: usize, kind: ProducerKind, records: usize, all: bool, timestamp: i64) {
         let producer = match kind {
-            Kind::Plain => None,
-            Kind::Idempotent => Some(IDEMPOTENT_PRODUCER),
-            Kind::Transactional => Some(TRANSACTIONAL_PRODUCER),
+            ProducerKind::Plain => None,
+            ProducerKind::Idempotent => Some(IDEMPOTENT_PRODUCER),
+            ProducerKind::Transactional => Some(TRANSACTIONAL_PRODUCER),
         };
-        let truth = &self.partitions[at].truth;
-        let what = producer.map_or(What::Plain, |producer| {
-            let sequence = truth.next_sequence(producer);
-            What::Data { producer, sequence }
+        let model = &self.partitions[at].model;
+        let content = producer.map_or(BatchContent::Plain, |producer| {
+            let sequence = model.next_sequence(producer);
+            BatchContent::Data { producer, sequence }
         });
-        let batch = self.batch(what, records, timestamp);
-        self.append_batch(at, &batch, what, timestamp, all, |log, epoch, acks, now_ms| {
+        let batch = self.batch(content, records, timestamp);
+        self.append_batch(at, &batch, content, timestamp, all, |log, epoch, acks, now_ms| {
             log.append_as_leader(&batch, epoch, acks, now_ms)
         });
     }
 
     fn end_transaction(&mut self, at: usize, committed: bool, all: bool) {
-        if self.partitions[at].truth.open_transaction(i64::MAX).is_none() {
+        if self.partitions[at].model.open_transaction(i64::MAX).is_none() {
             return;
         }
         let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
@@ -212,8 +216,8 @@ impl World {
         let timestamp = self.now_ms;
         let batch = marker.to_batch(timestamp, producer_id, producer_epoch).unwrap();
         let batch = ValidatedBatch::internal(&batch).unwrap();
-        let what = What::End { committed };
-        self.append_batch(at, &batch, what, timestamp, all, |log, epoch, acks, now_ms| {
+        let content = BatchContent::End { committed };
+        self.append_batch(at, &batch, content, timestamp, all, |log, epoch, acks, now_ms| {
             log.append_end_transaction(&end, epoch, acks, now_ms)
         });
     }
@@ -222,48 +226,50 @@ impl World {
         &mut self,
         at: usize,
         batch: &ValidatedBatch,
-        what: What,
+        content: BatchContent,
         timestamp: i64,
         all: bool,
-        append: impl FnOnce(&Arc<Log>, i32, RequiredAcks, i64) -> Result<Appended, E>,
+        append: impl FnOnce(&Arc<Log>, i32, RequiredAcks, i64) -> Result<AppendInfo, E>,
     ) {
         if !self.is_served(at) {
             return;
         }
-        let Partition { log, truth, epoch, .. } = &self.partitions[at];
-        let (epoch, base) = (*epoch, truth.end);
+        let Partition { log, model, epoch, .. } = &self.partitions[at];
+        let (epoch, base) = (*epoch, model.end);
         let records = i64::from(batch.header().records_count);
         let bytes = batch.to_bytes(base, epoch);
-        let written = Batch { base, records, timestamp, epoch, all, what, bytes, gone: 0 };
+        let written =
+            ModelBatch { base, records, timestamp, epoch, all, content, bytes, removed: 0 };
         let acks = if all { RequiredAcks::All } else { RequiredAcks::Leader };
         let appended = append(log, epoch, acks, self.now_ms);
         let appended = self.tolerate(at, appended);
-        let Partition { log, truth, .. } = &mut self.partitions[at];
+        let Partition { log, model, .. } = &mut self.partitions[at];
         let Some(appended) = appended else {
-            truth.maybe.get_or_insert(written);
+            model.uncertain.get_or_insert(written);
             return;
         };
         assert_eq!((appended.base_offset, appended.duplicate), (base, false));
-        truth.maybe = None;
-        truth.push(written);
+        model.uncertain = None;
+        model.push(written);
         if all {
-            truth.wait(log, truth.end, epoch);
+            model.track_ack(log, model.end, epoch);
         }
     }
 
     fn repeat(&mut self, at: usize) {
-        let Partition { log, truth, epoch, .. } = &self.partitions[at];
-        let of_producer =
-            |batch: &&Batch| matches!(batch.what, What::Data { producer: IDEMPOTENT_PRODUCER, .. });
-        let last = truth.written().filter(of_producer).last();
-        let Some(last) = last.filter(|last| last.base >= truth.start).cloned() else { return };
-        let again = self.batch(last.what, last.records as usize, last.timestamp);
+        let Partition { log, model, epoch, .. } = &self.partitions[at];
+        let of_producer = |batch: &&ModelBatch| {
+            matches!(batch.content, BatchContent::Data { producer: IDEMPOTENT_PRODUCER, .. })
+        };
+        let last = model.written().filter(of_producer).last();
+        let Some(last) = last.filter(|last| last.base >= model.start).cloned() else { return };
+        let again = self.batch(last.content, last.records as usize, last.timestamp);
         let appended = log.append_as_leader(&again, *epoch, RequiredAcks::All, self.now_ms);
         let Some(appended) = self.tolerate(at, appended) else { return };
         assert!(appended.duplicate);
         assert_eq!((appended.base_offset, appended.last_offset), (last.base, last.end() - 1));
-        let Partition { log, truth, epoch, .. } = &self.partitions[at];
-        truth.wait(log, last.end(), *epoch);
+        let Partition { log, model, epoch, .. } = &self.partitions[at];
+        model.track_ack(log, last.end(), *epoch);
     }
 
     fn lead(&mut self, at: usize) {
@@ -281,69 +287,78 @@ impl World {
 
     /// Truncates the logs while they briefly act as followers.
     fn truncate(&mut self, partitions: Range<usize>, percent: i64) {
-        let mut cuts = Vec::new();
+        let mut truncations = Vec::new();
         for at in partitions.filter(|at| self.is_served(*at)) {
-            let Partition { log, truth, epoch, .. } = &self.partitions[at];
+            let Partition { log, model, epoch, .. } = &self.partitions[at];
             // The log start offset is committed, so never truncate below it.
-            let mut bases = truth.batches.iter().map(|batch| batch.base);
-            let first = bases.find(|base| *base >= truth.start).unwrap_or(truth.end);
-            let offset = truth.share(percent).max(first);
+            let mut bases = model.batches.iter().map(|batch| batch.base);
+            let first = bases.find(|base| *base >= model.start).unwrap_or(model.end);
+            let offset = model.offset_at_percent(percent).max(first);
             // Data that the cleaner has relied on is on all replicas and is never truncated.
-            if offset >= truth.past.known() {
+            if offset >= model.compaction.seen_end() {
                 log.become_follower(*epoch);
                 let log = Arc::clone(log);
-                cuts.push((at, Truncation { log, offset, leader_epoch: *epoch }));
+                truncations.push((at, Truncation { log, offset, leader_epoch: *epoch }));
             }
         }
         let first_bases = self.partitions.iter().map(|p| p.log.segment_offsets()[0]);
         let first_bases: Vec<_> = first_bases.collect();
-        let done =
-            self.process.manager.truncate_many(cuts.iter().map(|(_, cut)| cut.clone()).collect());
-        assert_eq!(done.len(), cuts.len());
-        for (log, did) in done {
-            let is_it = |(_, cut): &&(usize, Truncation)| Arc::ptr_eq(&cut.log, &log);
-            let &(at, Truncation { offset, leader_epoch, .. }) = cuts.iter().find(is_it).unwrap();
-            let did = self.tolerate(at, did);
+        let done = self
+            .process
+            .manager
+            .truncate_many(truncations.iter().map(|(_, truncation)| truncation.clone()).collect());
+        assert_eq!(done.len(), truncations.len());
+        for (log, truncated) in done {
+            let is_same =
+                |(_, truncation): &&(usize, Truncation)| Arc::ptr_eq(&truncation.log, &log);
+            let &(at, Truncation { offset, leader_epoch, .. }) =
+                truncations.iter().find(is_same).unwrap();
+            let truncated = self.tolerate(at, truncated);
             log.lead_alone(leader_epoch);
-            let truth = &mut self.partitions[at].truth;
-            match did {
-                Some(did) => {
-                    assert_eq!(did, offset < truth.end);
-                    if did {
-                        truth.cut(offset, first_bases[at]);
+            let model = &mut self.partitions[at].model;
+            match truncated {
+                Some(truncated) => {
+                    assert_eq!(truncated, offset < model.end);
+                    if truncated {
+                        model.truncate(offset, first_bases[at]);
                     }
                 }
-                None => truth.promise_less(
-                    truth.batches.iter().rev().find(|b| b.end() <= offset).map_or(0, Batch::end),
+                None => model.lower_guarantee(
+                    model
+                        .batches
+                        .iter()
+                        .rev()
+                        .find(|b| b.end() <= offset)
+                        .map_or(0, ModelBatch::end),
                 ),
             }
         }
     }
 
     fn delete_records(&mut self, at: usize, percent: i64) {
-        let Partition { log, truth, .. } = &self.partitions[at];
-        let offset = truth.share(percent);
+        let Partition { log, model, .. } = &self.partitions[at];
+        let offset = model.offset_at_percent(percent);
         let deleted = log.delete_records_before(offset);
         if let Err(DeleteRecordsError::OffsetOutOfRange { limit, .. }) = deleted {
             assert!(offset > limit && limit == log.high_watermark());
             return;
         }
         let Some(start) = self.tolerate(at, deleted) else { return };
-        let truth = &mut self.partitions[at].truth;
-        assert_eq!(start, truth.start.max(offset));
-        truth.start = start;
+        let model = &mut self.partitions[at].model;
+        assert_eq!(start, model.start.max(offset));
+        model.start = start;
     }
 
-    fn retain(&mut self, at: usize, retention_bytes: i64) {
-        let Partition { log, truth, .. } = &self.partitions[at];
+    fn apply_retention(&mut self, at: usize, retention_bytes: i64) {
+        let Partition { log, model, .. } = &self.partitions[at];
         let config = self.machine.log_config();
         log.update_config(LogConfig { retention_bytes, ..config.clone() });
         let deleted = log.delete_old_segments(self.now_ms);
         self.tolerate(at, deleted);
         log.update_config(config);
         let start = log.log_start_offset();
-        assert!(truth.start <= start && start <= log.high_watermark());
-        self.partitions[at].truth.start = start;
+        assert!(model.start <= start && start <= log.high_watermark());
+        self.partitions[at].model.start = start;
     }
 
     fn delete(&mut self, at: usize) {
@@ -352,9 +367,9 @@ impl World {
         let deleted = self.tolerate(at, deleted);
         let topic_id = self.new_topic_id();
         let partition = &mut self.partitions[at];
-        (partition.topic_id, partition.epoch, partition.truth) = (topic_id, 0, Truth::default());
+        (partition.topic_id, partition.epoch, partition.model) = (topic_id, 0, LogModel::default());
         if deleted.is_some()
-            && let Some(log) = self.tolerate(at, self.log_in_place(at))
+            && let Some(log) = self.tolerate(at, self.assigned_log(at))
         {
             self.partitions[at].log = log;
         }
@@ -374,7 +389,7 @@ impl World {
         }
         assert!(is_clean || self.failing.is_some(), "the shutdown was not clean");
         self.power().kill();
-        self.start(self.power().of_next_process(), Least::All);
+        self.start(self.power().for_next_process(), Survivors::All);
     }
 
     /// Removes all injected faults.
@@ -384,9 +399,9 @@ impl World {
     }
 
     /// Creates the logs that could not be recreated while the disk was full.
-    pub(super) fn make_what_is_missing(&mut self) {
+    pub(super) fn create_missing_logs(&mut self) {
         for at in 0..PARTITIONS {
-            self.partitions[at].log = self.log_in_place(at).unwrap();
+            self.partitions[at].log = self.assigned_log(at).unwrap();
         }
     }
 
@@ -397,18 +412,18 @@ impl World {
 
     fn kill(&mut self) {
         self.power().kill();
-        self.start(self.power().of_next_process(), Least::All);
+        self.start(self.power().for_next_process(), Survivors::All);
     }
 
     /// Simulates a power failure and restarts.
-    pub(super) fn cut_power(&mut self, kind: PowerCut, seed: u64) {
+    pub(super) fn cut_power(&mut self, kind: PowerFailure, seed: u64) {
         self.power().turn_off();
         self.machine.mem.cut_power(kind, seed);
-        self.start(Power::default(), Least::Promised);
+        self.start(Power::default(), Survivors::Guaranteed);
     }
 
     /// Starts a new process on the same disks. Every log must open.
-    pub(super) fn start(&mut self, power: Power, least: Least) {
+    pub(super) fn start(&mut self, power: Power, min_end: Survivors) {
         let (process, report) = match self.machine.start(power.clone(), self.now_ms) {
             Ok(started) => started,
             Err(_) if power.is_off() => {
@@ -430,30 +445,30 @@ impl World {
             let Partition { name, directory_id, .. } = &self.partitions[at];
             let placement = Placement::In(*directory_id);
             let lost = self.process.manager.check_not_lost(name, placement);
-            let log = match lost.and_then(|()| self.log_in_place(at)) {
+            let log = match lost.and_then(|()| self.assigned_log(at)) {
                 Err(CreateLogError::InconsistentTopicId { .. }) => {
                     // The topic was deleted, but the deletion had not reached the disk.
-                    let set_aside = self.process.manager.set_aside(name);
-                    self.tolerate(at, set_aside);
-                    self.log_in_place(at)
+                    let renamed = self.process.manager.mark_stray(name);
+                    self.tolerate(at, renamed);
+                    self.assigned_log(at)
                 }
                 found => found,
             };
             let Some(log) = self.tolerate(at, log) else { continue };
             let may_fail = self.may_fail(at);
-            let truth = &mut self.partitions[at].truth;
-            let least = match least {
-                Least::All => truth.end,
-                Least::Promised => truth.promised(),
+            let model = &mut self.partitions[at].model;
+            let min_end = match min_end {
+                Survivors::All => model.end,
+                Survivors::Guaranteed => model.guaranteed_end(),
             };
-            let deleted = truth.reopened(&log, least, may_fail);
+            let deleted = model.check_reopened(&log, min_end, may_fail);
             self.partitions[at].log = log;
             self.tolerate(at, deleted);
         }
     }
 
     /// Returns the partition's log in its assigned directory.
-    fn log_in_place(&self, at: usize) -> Result<Arc<Log>, CreateLogError> {
+    fn assigned_log(&self, at: usize) -> Result<Arc<Log>, CreateLogError> {
         let Partition { name, topic_id, directory_id, epoch, .. } = &self.partitions[at];
         let log = self.log_of(name, *topic_id, Placement::In(*directory_id))?;
         Ok(log.lead_alone(*epoch))
@@ -469,9 +484,9 @@ impl World {
     }
 
     /// Builds a batch. With compaction enabled, some records are tombstones.
-    fn batch(&self, what: What, records: usize, timestamp: i64) -> ValidatedBatch {
+    fn batch(&self, content: BatchContent, records: usize, timestamp: i64) -> ValidatedBatch {
         let mut builder = BatchBuilder::new();
-        if let What::Data { producer, sequence } = what {
+        if let BatchContent::Data { producer, sequence } = content {
             builder = builder.producer(producer, 0, sequence);
             builder = builder.transactional(producer == TRANSACTIONAL_PRODUCER);
         }
@@ -486,27 +501,27 @@ impl World {
         ValidatedBatch::internal(&builder.build().unwrap()).unwrap()
     }
 
-    pub(super) fn must_append(&mut self, partition: usize) {
-        let (kind, timestamp) = (Kind::Plain, 0);
-        self.run(&Step::Append { partition, kind, records: 1, all: true, timestamp });
+    pub(super) fn append_one(&mut self, partition: usize) {
+        let (kind, timestamp) = (ProducerKind::Plain, 0);
+        self.run(&LogStep::Append { partition, kind, records: 1, all: true, timestamp });
     }
 
     /// Asserts that every partition accepts a batch and keeps it across a clean restart.
-    pub(super) fn must_go_on(&mut self) {
-        (0..PARTITIONS).for_each(|partition| self.must_append(partition));
-        self.run(&Step::Sync);
+    pub(super) fn assert_writable(&mut self) {
+        (0..PARTITIONS).for_each(|partition| self.append_one(partition));
+        self.run(&LogStep::Sync);
         for partition in &self.partitions {
-            assert_eq!(partition.truth.promised(), partition.truth.end, "{}", partition.name);
+            assert_eq!(partition.model.guaranteed_end(), partition.model.end, "{}", partition.name);
         }
-        self.run(&Step::Restart);
+        self.run(&LogStep::Restart);
     }
 }
 
 /// The records that must survive a restart.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Least {
+pub(super) enum Survivors {
     /// Everything that was written.
     All,
     /// Acknowledged records, and `acks=all` records that a reader has seen.
-    Promised,
+    Guaranteed,
 }

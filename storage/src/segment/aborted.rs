@@ -16,21 +16,21 @@ use crate::segment::index::txn::AbortedTxn;
 
 /// The state of a segment's transaction index.
 #[derive(Debug)]
-pub(crate) enum Aborted {
+pub(crate) enum TxnIndexState {
     /// Not loaded yet. The file is trusted if it passes validation.
     OnDisk,
     /// The file, if any, cannot be trusted.
     Stale,
-    Known(Index<AbortedTxn>),
+    Loaded(Index<AbortedTxn>),
 }
 
-impl Aborted {
-    pub(crate) const NONE: Self = Self::Known(Index::EMPTY);
+impl TxnIndexState {
+    pub(crate) const NONE: Self = Self::Loaded(Index::EMPTY);
 }
 
 /// The aborted transactions that a segment has for an offset range.
 #[derive(Debug, Default)]
-pub(crate) struct Collected {
+pub(crate) struct AbortedTxnSearch {
     pub(crate) aborted: Vec<AbortedTxn>,
     /// No later marker belongs to a transaction of the range.
     pub(crate) complete: bool,
@@ -39,28 +39,28 @@ pub(crate) struct Collected {
 impl Segment {
     /// Returns whether the log must rebuild the transaction index before using it.
     pub(crate) fn is_aborted_stale(&self) -> bool {
-        matches!(*self.aborted.read(), Aborted::Stale)
+        matches!(*self.aborted.read(), TxnIndexState::Stale)
     }
 
     /// Loads the transaction index, or calls `rebuild` if the file is unusable.
     ///
     /// A missing file means that no transaction was aborted, unless the other indexes are missing too or the time
     /// index, which is written last, is empty.
-    pub(crate) fn know_aborted(
+    pub(crate) fn load_aborted(
         &self,
         fs: &dyn Fs,
         rebuild: impl FnOnce() -> Result<Vec<AbortedTxn>, SegmentError>,
     ) -> Result<(), SegmentError> {
-        if matches!(*self.aborted.read(), Aborted::Known(_)) {
+        if matches!(*self.aborted.read(), TxnIndexState::Loaded(_)) {
             return Ok(());
         }
         let mut aborted = self.aborted.write();
         let found = match *aborted {
-            Aborted::Known(_) => return Ok(()),
-            Aborted::Stale => None,
-            Aborted::OnDisk => self.read_aborted(fs)?,
+            TxnIndexState::Loaded(_) => return Ok(()),
+            TxnIndexState::Stale => None,
+            TxnIndexState::OnDisk => self.read_aborted(fs)?,
         };
-        *aborted = Aborted::Known(match found {
+        *aborted = TxnIndexState::Loaded(match found {
             Some(found) => found,
             None => Index::Memory(rebuild()?),
         });
@@ -74,7 +74,7 @@ impl Segment {
         }
         let path = self.path(TXN_INDEX_SUFFIX);
         let failed = |error| self.io_error(error);
-        let index = match Index::<AbortedTxn>::open(self.kept(TXN_INDEX_SUFFIX), &path) {
+        let index = match Index::<AbortedTxn>::open(self.lazy_file(TXN_INDEX_SUFFIX), &path) {
             Ok(index) => index,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 let sealed = fs.exists(&self.path(OFFSET_INDEX_SUFFIX)).map_err(failed)?
@@ -107,10 +107,10 @@ impl Segment {
     /// Loads the entries into memory before the file is renamed. A stale index is rebuilt from the `.log` file later.
     pub(super) fn pin_aborted(&self, fs: &dyn Fs) -> Result<(), SegmentError> {
         let mut aborted = self.aborted.write();
-        if let Aborted::OnDisk = *aborted {
-            *aborted = self.read_aborted(fs)?.map_or(Aborted::Stale, Aborted::Known);
+        if let TxnIndexState::OnDisk = *aborted {
+            *aborted = self.read_aborted(fs)?.map_or(TxnIndexState::Stale, TxnIndexState::Loaded);
         }
-        if let Aborted::Known(index) = &mut *aborted {
+        if let TxnIndexState::Loaded(index) = &mut *aborted {
             *index = index.to_memory().map_err(|error| self.io_error(error))?;
         }
         Ok(())
@@ -118,26 +118,26 @@ impl Segment {
 
     /// Resets the index after a scan of the batches. It is stale if there were control batches, and otherwise empty.
     pub(crate) fn reset_aborted(&self, has_control_batches: bool) {
-        let state = if has_control_batches { Aborted::Stale } else { Aborted::NONE };
+        let state = if has_control_batches { TxnIndexState::Stale } else { TxnIndexState::NONE };
         *self.aborted.write() = state;
     }
 
     /// Moves the entries into memory, so that one can be added. The index must be loaded.
-    pub(crate) fn hold_aborted(&self) -> io::Result<()> {
-        self.cut_aborted(i64::MAX)
+    pub(crate) fn make_aborted_writable(&self) -> io::Result<()> {
+        self.truncate_aborted(i64::MAX)
     }
 
     /// Adds a transaction whose marker was just written. Call [`Segment::make_aborted_writable`] first.
     pub(crate) fn push_aborted(&self, txn: AbortedTxn) {
-        if let Aborted::Known(index) = &mut *self.aborted.write() {
+        if let TxnIndexState::Loaded(index) = &mut *self.aborted.write() {
             index.push(txn);
         }
     }
 
     /// Removes the transactions whose markers are at or after `end_offset`. The index must be loaded. It moves into
     /// memory, because the segment becomes active again.
-    pub(crate) fn cut_aborted(&self, end_offset: i64) -> io::Result<()> {
-        if let Aborted::Known(index) = &mut *self.aborted.write() {
+    pub(crate) fn truncate_aborted(&self, end_offset: i64) -> io::Result<()> {
+        if let TxnIndexState::Loaded(index) = &mut *self.aborted.write() {
             if let Index::Disk { .. } = index {
                 *index = index.to_memory()?;
             }
@@ -147,10 +147,12 @@ impl Segment {
     }
 
     /// Returns this segment's aborted transactions that overlap `from..to`. The index must be loaded.
-    pub(crate) fn collect_aborted(&self, from: i64, to: i64) -> io::Result<Collected> {
+    pub(crate) fn collect_aborted(&self, from: i64, to: i64) -> io::Result<AbortedTxnSearch> {
         let aborted = self.aborted.read();
-        let Aborted::Known(index) = &*aborted else { return Ok(Collected::default()) };
-        let mut collected = Collected::default();
+        let TxnIndexState::Loaded(index) = &*aborted else {
+            return Ok(AbortedTxnSearch::default());
+        };
+        let mut collected = AbortedTxnSearch::default();
         for at in index.partition_point(|txn| txn.last_offset < from)?..index.len() {
             let Some(txn) = index.get(at)? else { break };
             if txn.first_offset < to {
@@ -166,21 +168,21 @@ impl Segment {
 
     /// Returns `false` only if the index is loaded and empty.
     pub(super) fn may_have_aborted(&self) -> bool {
-        !matches!(&*self.aborted.read(), Aborted::Known(index) if index.len() == 0)
+        !matches!(&*self.aborted.read(), TxnIndexState::Loaded(index) if index.len() == 0)
     }
 
     /// Returns the number of entries of a loaded index, for the roll decision.
     pub(super) fn aborted_len(&self) -> usize {
         match &*self.aborted.read() {
-            Aborted::Known(index) => index.len(),
-            Aborted::OnDisk | Aborted::Stale => 0,
+            TxnIndexState::Loaded(index) => index.len(),
+            TxnIndexState::OnDisk | TxnIndexState::Stale => 0,
         }
     }
 
     /// Writes the in-memory entries, if any, without an fsync.
     pub(super) fn write_aborted(&self, fs: &dyn Fs) -> io::Result<Option<Arc<dyn File>>> {
         match &*self.aborted.read() {
-            Aborted::Known(index) if index.len() > 0 => {
+            TxnIndexState::Loaded(index) if index.len() > 0 => {
                 index.write_out(fs, &self.path(TXN_INDEX_SUFFIX))
             }
             _ => Ok(None),
@@ -189,7 +191,7 @@ impl Segment {
 
     /// Drops the in-memory entries and reads them from `file` from now on.
     pub(super) fn seal_aborted(&self, file: Arc<dyn File>) {
-        if let Aborted::Known(index) = &mut *self.aborted.write() {
+        if let TxnIndexState::Loaded(index) = &mut *self.aborted.write() {
             index.seal(file);
         }
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use protocol_codec::records::BatchHeader;
 
-use super::{BatchFacts, Indexes, Segment, relative};
+use super::{BatchInfo, Indexes, Segment, relative};
 use crate::files::names::{
     self, CLEANED_SUFFIX, LOG_SUFFIX, OFFSET_INDEX_SUFFIX, SEGMENT_SUFFIXES,
 };
@@ -36,7 +36,7 @@ pub(crate) struct CleanedSegment {
     written: u64,
     /// Position up to which write-back was started.
     written_out: u64,
-    noted: u64,
+    indexed: u64,
     indexes: Indexes,
     index_interval_bytes: u64,
     /// The encoded transaction index.
@@ -61,7 +61,7 @@ impl CleanedSegment {
             original_bytes: original.map(Segment::size),
             written: 0,
             written_out: 0,
-            noted: 0,
+            indexed: 0,
             indexes: Indexes::empty(base_offset, true),
             index_interval_bytes,
             transactions: Vec::new(),
@@ -70,8 +70,8 @@ impl CleanedSegment {
     }
 
     /// Returns whether the output is identical to the original.
-    pub(crate) fn is_the_original(&self) -> bool {
-        self.file.is_none() && self.original_bytes == Some(self.noted)
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.file.is_none() && self.original_bytes == Some(self.indexed)
     }
 
     /// Adds a batch of the original unchanged.
@@ -82,12 +82,12 @@ impl CleanedSegment {
     }
 
     /// Returns whether the output file exists. It must exist before any changed batch is added.
-    pub(crate) fn is_begun(&self) -> bool {
+    pub(crate) fn has_file(&self) -> bool {
         self.file.is_some()
     }
 
     /// Creates an empty `.log.cleaned` file.
-    pub(crate) fn begin(&mut self, fs: &dyn Fs) -> io::Result<()> {
+    pub(crate) fn create_file(&mut self, fs: &dyn Fs) -> io::Result<()> {
         let path = self.path(LOG_SUFFIX, CLEANED_SUFFIX);
         let file = fs.open(&path, OpenMode::Create)?;
         file.set_len(0)?;
@@ -97,8 +97,8 @@ impl CleanedSegment {
 
     /// Returns the number of bytes that are indexed but not written. Right after `create_file`, they must be copied
     /// from the original, starting at [`CleanedSegment::written`].
-    pub(crate) fn behind(&self) -> u64 {
-        self.noted - self.written
+    pub(crate) fn unwritten(&self) -> u64 {
+        self.indexed - self.written
     }
 
     pub(crate) fn written(&self) -> u64 {
@@ -112,7 +112,7 @@ impl CleanedSegment {
         self.written += bytes.len() as u64;
         let waiting = self.written - self.written_out;
         if waiting >= WRITE_OUT_BYTES {
-            file.write_out_soon(self.written_out, waiting);
+            file.start_writeback(self.written_out, waiting);
             self.written_out = self.written;
         }
         Ok(())
@@ -134,24 +134,24 @@ impl CleanedSegment {
     }
 
     pub(crate) fn size(&self) -> u64 {
-        self.noted
+        self.indexed
     }
 
     /// Indexes the batch that was last added. Returns `false` if its offsets are too far from the base offset.
-    pub(crate) fn note(&mut self, header: &BatchHeader) -> bool {
-        let facts = BatchFacts::from(header);
-        if relative(self.base_offset, facts.last_offset).is_none() {
+    pub(crate) fn index_batch(&mut self, header: &BatchHeader) -> bool {
+        let info = BatchInfo::from(header);
+        if relative(self.base_offset, info.last_offset).is_none() {
             return false;
         }
-        debug_assert!(facts.base_offset >= self.next_offset, "batches come in order");
-        self.indexes.note(self.base_offset, &facts, self.noted, self.index_interval_bytes);
-        self.noted += facts.size;
-        self.next_offset = facts.last_offset + 1;
+        debug_assert!(info.base_offset >= self.next_offset, "batches come in order");
+        self.indexes.add_batch(self.base_offset, &info, self.indexed, self.index_interval_bytes);
+        self.indexed += info.size;
+        self.next_offset = info.last_offset + 1;
         true
     }
 
     /// Adds an entry to the transaction index.
-    pub(crate) fn note_aborted(&mut self, entry: &AbortedTxn) {
+    pub(crate) fn add_aborted(&mut self, entry: &AbortedTxn) {
         entry.encode(&mut self.transactions);
     }
 
@@ -167,8 +167,8 @@ impl CleanedSegment {
     /// Writes the remaining batches and the indexes, and fsyncs all files but not the directory.
     pub(crate) fn finish(&mut self, fs: &dyn Fs) -> io::Result<()> {
         self.write()?;
-        assert_eq!(self.written, self.noted, "every written batch must be indexed");
-        self.indexes.note_time(self.base_offset);
+        assert_eq!(self.written, self.indexed, "every written batch must be indexed");
+        self.indexes.add_time_entry(self.base_offset);
         self.file()?.sync_data()?;
         let path =
             |suffix| suffixed(&names::path(&self.dir, self.base_offset, suffix), CLEANED_SUFFIX);
@@ -195,15 +195,15 @@ impl CleanedSegment {
     }
 
     /// Returns the final path of the file with `suffix`, followed by `extra_suffix`.
-    pub(crate) fn path(&self, suffix: &str, added: &str) -> PathBuf {
-        suffixed(&names::path(&self.dir, self.base_offset, suffix), added)
+    pub(crate) fn path(&self, suffix: &str, extra_suffix: &str) -> PathBuf {
+        suffixed(&names::path(&self.dir, self.base_offset, suffix), extra_suffix)
     }
 
     /// Removes the segment's files with any of these extra suffixes.
-    pub(crate) fn remove(&self, fs: &dyn Fs, added: &[&str]) -> io::Result<()> {
+    pub(crate) fn remove(&self, fs: &dyn Fs, extra_suffix: &[&str]) -> io::Result<()> {
         for suffix in SEGMENT_SUFFIXES {
-            for added in added {
-                match fs.remove_file(&self.path(suffix, added)) {
+            for extra_suffix in extra_suffix {
+                match fs.remove_file(&self.path(suffix, extra_suffix)) {
                     Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                     _ => {}
                 }
@@ -214,8 +214,8 @@ impl CleanedSegment {
 }
 
 /// Appends a suffix to a path's file name.
-pub(crate) fn suffixed(path: &Path, added: &str) -> PathBuf {
+pub(crate) fn suffixed(path: &Path, extra_suffix: &str) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
-    path.push(added);
+    path.push(extra_suffix);
     PathBuf::from(path)
 }

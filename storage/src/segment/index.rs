@@ -125,15 +125,15 @@ impl<E: IndexEntry> Index<E> {
 
     /// Returns the number of leading entries that satisfy `predicate`. As with `slice::partition_point`, no later entry
     /// may satisfy it.
-    pub(crate) fn partition_point(&self, holds: impl Fn(&E) -> bool) -> io::Result<usize> {
+    pub(crate) fn partition_point(&self, predicate: impl Fn(&E) -> bool) -> io::Result<usize> {
         if let Self::Memory(entries) = self {
-            return Ok(entries.partition_point(holds));
+            return Ok(entries.partition_point(predicate));
         }
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low + (high - low) / 2;
             match self.get(middle)? {
-                Some(entry) if holds(&entry) => low = middle + 1,
+                Some(entry) if predicate(&entry) => low = middle + 1,
                 _ => high = middle,
             }
         }
@@ -141,18 +141,18 @@ impl<E: IndexEntry> Index<E> {
     }
 
     /// Returns the last entry that satisfies `predicate`, with the precondition of [`Index::partition_point`].
-    pub(crate) fn last_where(&self, holds: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
-        match self.partition_point(holds)?.checked_sub(1) {
+    pub(crate) fn last_where(&self, predicate: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
+        match self.partition_point(predicate)?.checked_sub(1) {
             Some(at) => self.get(at),
             None => Ok(None),
         }
     }
 
     /// Keeps the leading entries that satisfy `predicate`. The index must be in memory.
-    pub(crate) fn retain_front(&mut self, holds: impl Fn(&E) -> bool) {
+    pub(crate) fn retain_front(&mut self, predicate: impl Fn(&E) -> bool) {
         debug_assert!(matches!(self, Self::Memory(_)), "a sealed index is not truncated");
         if let Self::Memory(entries) = self {
-            let kept = entries.partition_point(holds);
+            let kept = entries.partition_point(predicate);
             entries.truncate(kept);
         }
     }

@@ -9,10 +9,10 @@ use super::index::offset::OffsetEntry;
 use super::index::time::TimeEntry;
 use super::index::txn::AbortedTxn;
 use super::index::{Index, IndexEntry};
-use super::kept::KeptFile;
-use super::{BatchFacts, NO_TIMESTAMP, Segment, SegmentError, TimestampOffset, relative};
+use super::kept::LazyFile;
+use super::{BatchInfo, NO_TIMESTAMP, Segment, SegmentError, TimestampOffset, relative};
 use crate::files::names::{LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
-use crate::fs::{File, Fs, OpenMode, remove_if_there};
+use crate::fs::{File, Fs, OpenMode, remove_if_exists};
 
 /// If more trailing bytes of a segment are unindexed, its index is considered incomplete.
 const UNINDEXED_BYTES_MAX: u64 = 4 << 20;
@@ -43,10 +43,10 @@ impl Indexes {
     }
 
     /// Updates the indexes for a batch at `position`, as Kafka does.
-    pub(super) fn note(
+    pub(super) fn add_batch(
         &mut self,
         base_offset: i64,
-        batch: &BatchFacts,
+        batch: &BatchInfo,
         position: u64,
         interval: u64,
     ) {
@@ -62,14 +62,14 @@ impl Indexes {
             && let Ok(position) = u32::try_from(position)
         {
             self.offsets.push(OffsetEntry { relative_offset, position });
-            self.note_time(base_offset);
+            self.add_time_entry(base_offset);
             self.bytes_since_entry = 0;
         }
         self.bytes_since_entry += batch.size;
     }
 
     /// Adds the largest timestamp so far to the time index, if it is larger than the last entry.
-    pub(super) fn note_time(&mut self, base_offset: i64) {
+    pub(super) fn add_time_entry(&mut self, base_offset: i64) {
         let last = match &self.times {
             Index::Memory(entries) => entries.last().copied(),
             Index::Disk { .. } => return,
@@ -101,8 +101,8 @@ impl Segment {
 
     /// Returns the largest timestamp of the first batch, reading it if necessary. `None` if the segment is empty.
     pub(crate) fn first_batch_timestamp(&self, fs: &dyn Fs) -> Result<Option<i64>, SegmentError> {
-        if let Some(known) = self.first_timestamp() {
-            return Ok(Some(known));
+        if let Some(cached) = self.first_timestamp() {
+            return Ok(Some(cached));
         }
         let first = self.scan(fs, 0, self.size())?.next()?;
         Ok(first.map(|batch| batch.header.max_timestamp))
@@ -165,12 +165,12 @@ impl Segment {
     }
 
     fn read_index<E: IndexEntry>(&self, suffix: &'static str) -> io::Result<Index<E>> {
-        Index::open(self.kept(suffix), &self.path(suffix))
+        Index::open(self.lazy_file(suffix), &self.path(suffix))
     }
 
     /// Returns a file that is opened on demand.
-    pub(super) fn kept(&self, suffix: &'static str) -> Arc<dyn File> {
-        Arc::new(KeptFile::new(&self.files, suffix))
+    pub(super) fn lazy_file(&self, suffix: &'static str) -> Arc<dyn File> {
+        Arc::new(LazyFile::new(&self.files, suffix))
     }
 
     /// Checks the last entries against the batches after them. They mismatch if the index files are older than the
@@ -220,10 +220,10 @@ impl Segment {
         let files = self.write_indexes(fs)?;
         if let Some([_, _, aborted @ ..]) = files.as_deref() {
             let mut indexes = self.indexes.write();
-            indexes.offsets.seal(self.kept(OFFSET_INDEX_SUFFIX));
-            indexes.times.seal(self.kept(TIME_INDEX_SUFFIX));
+            indexes.offsets.seal(self.lazy_file(OFFSET_INDEX_SUFFIX));
+            indexes.times.seal(self.lazy_file(TIME_INDEX_SUFFIX));
             if !aborted.is_empty() {
-                self.seal_aborted(self.kept(TXN_INDEX_SUFFIX));
+                self.seal_aborted(self.lazy_file(TXN_INDEX_SUFFIX));
             }
         }
         Ok(files)
@@ -239,7 +239,7 @@ impl Segment {
         if !indexes.loaded {
             return Ok(None);
         }
-        indexes.note_time(self.base_offset);
+        indexes.add_time_entry(self.base_offset);
         // Write the time index last, because the others are not trusted while it is empty.
         let aborted = self.write_aborted(fs)?;
         let offsets = indexes.offsets.write_out(fs, &self.path(OFFSET_INDEX_SUFFIX))?;
@@ -251,7 +251,7 @@ impl Segment {
     /// Removes the index files of a segment that becomes active again. They are rewritten later.
     pub(crate) fn remove_index_files(&self, fs: &dyn Fs) -> io::Result<()> {
         for suffix in [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX] {
-            remove_if_there(fs, &self.path(suffix))?;
+            remove_if_exists(fs, &self.path(suffix))?;
         }
         Ok(())
     }
@@ -268,6 +268,6 @@ impl Segment {
                 Err(error) => return Err(error),
             }
         }
-        remove_if_there(fs, &self.path(TXN_INDEX_SUFFIX))
+        remove_if_exists(fs, &self.path(TXN_INDEX_SUFFIX))
     }
 }

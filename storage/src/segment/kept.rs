@@ -34,7 +34,7 @@ pub(crate) struct SegmentFiles {
 
 /// A read-only file of a sealed segment that is opened on demand.
 #[derive(Debug)]
-pub(crate) struct KeptFile {
+pub(crate) struct LazyFile {
     files: Arc<SegmentFiles>,
     suffix: &'static str,
     handle: Handle,
@@ -94,7 +94,7 @@ impl SegmentFiles {
     }
 }
 
-impl KeptFile {
+impl LazyFile {
     pub(super) fn new(files: &Arc<SegmentFiles>, suffix: &'static str) -> Self {
         Self { files: Arc::clone(files), suffix, handle: Handle::default() }
     }
@@ -106,7 +106,7 @@ impl KeptFile {
     }
 }
 
-impl File for KeptFile {
+impl File for LazyFile {
     fn write_at(&self, _parts: &[IoSlice<'_>], _position: u64) -> io::Result<usize> {
         Err(io::ErrorKind::ReadOnlyFilesystem.into())
     }

@@ -34,30 +34,30 @@ use parking_lot::Mutex;
 use crate::data_dirs::log_dir::{LogDir, is_out_of_descriptors};
 use crate::fs::File;
 use crate::fs::watch::IoWatch;
-use clock::Clock;
+use clock::ClockRing;
 
 /// Maximum number of files that the CLOCK hand examines in a first attempt to evict one.
-const LOOKS_MAX: usize = 128;
+const SCAN_MAX: usize = 128;
 
 /// Number of retries when descriptors are exhausted, and their interval. Closing connections may free some.
 const DESCRIPTOR_TRIES: u32 = 20;
 const DESCRIPTOR_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Number of files to close before a retry when descriptors are exhausted.
-const CLOSED_IN_NEED: usize = 32;
+const EMERGENCY_EVICTIONS: usize = 32;
 
 /// The cache of open segment files. Clones share it.
 #[derive(Clone, Debug)]
 pub struct OpenFiles {
-    shared: Arc<Shared>,
+    shared: Arc<FileCache>,
 }
 
 #[derive(Debug)]
-struct Shared {
+struct FileCache {
     budget: usize,
     /// Number of open descriptors, including those that only a reader still holds.
     open: AtomicUsize,
-    clock: Mutex<Clock>,
+    clock: Mutex<ClockRing>,
 }
 
 /// A segment's reference to one of its files.
@@ -70,11 +70,11 @@ pub(crate) struct Handle {
 /// The state of a file, which persists while it is closed.
 #[derive(Debug)]
 struct Slot {
-    files: Arc<Shared>,
+    files: Arc<FileCache>,
     log_dir: Arc<LogDir>,
     open: ArcSwapOption<OpenFile>,
     /// Index in the CLOCK ring. Changed only under the ring's lock.
-    place: AtomicUsize,
+    ring_index: AtomicUsize,
     is_used: AtomicBool,
     /// Number of writes so far, and how many of them an fsync has covered.
     written: AtomicU64,
@@ -99,7 +99,7 @@ impl OpenFiles {
     /// Creates a cache that keeps at most `budget` files open, and at least one.
     pub fn new(budget: usize) -> Self {
         let (budget, open) = (budget.max(1), AtomicUsize::new(0));
-        Self { shared: Arc::new(Shared { budget, open, clock: Mutex::default() }) }
+        Self { shared: Arc::new(FileCache { budget, open, clock: Mutex::default() }) }
     }
 
     /// Returns the number of open files.
@@ -118,7 +118,7 @@ impl OpenFiles {
         for number in 0..DESCRIPTOR_TRIES {
             match open() {
                 Err(error) if is_out_of_descriptors(&error) => {
-                    self.shared.close_some(CLOSED_IN_NEED, usize::MAX);
+                    self.shared.close_some(EMERGENCY_EVICTIONS, usize::MAX);
                     if number > 0 {
                         thread::sleep(DESCRIPTOR_INTERVAL);
                     }
@@ -134,31 +134,31 @@ impl OpenFiles {
     ///
     /// `sync_together` gets each log directory and its number of dirty files. It returns `true` if it has synced the
     /// whole directory. Otherwise the files are fsynced individually.
-    pub fn make_room_ahead(&self, sync_together: &dyn Fn(&LogDir, usize) -> bool) {
+    pub fn evict_ahead(&self, sync_together: &dyn Fn(&LogDir, usize) -> bool) {
         let budget = self.shared.budget;
         if self.count() < budget - budget / 8 {
             return;
         }
-        let wanted = self.count().saturating_sub(budget - budget / 4);
-        let (closed, mut unsynced) = self.shared.clock.lock().close_unused(wanted, usize::MAX);
-        unsynced.truncate(wanted.saturating_sub(closed.len()));
+        let count = self.count().saturating_sub(budget - budget / 4);
+        let (closed, mut unsynced) = self.shared.clock.lock().close_unused(count, usize::MAX);
+        unsynced.truncate(count.saturating_sub(closed.len()));
         drop(closed);
         while let Some(first) = unsynced.first() {
             let dir = Arc::clone(&first.log_dir);
-            let is_here = |slot: &Arc<Slot>| Arc::ptr_eq(&slot.log_dir, &dir);
-            let (here, elsewhere) = unsynced.into_iter().partition(is_here);
-            self.shared.sync_and_close_all(&dir, here, sync_together);
+            let is_in_dir = |slot: &Arc<Slot>| Arc::ptr_eq(&slot.log_dir, &dir);
+            let (in_dir, elsewhere) = unsynced.into_iter().partition(is_in_dir);
+            self.shared.sync_and_close_all(&dir, in_dir, sync_together);
             unsynced = elsewhere;
         }
     }
 }
 
-impl Shared {
+impl FileCache {
     /// Evicts unused files until one more fits in the budget.
-    fn make_room(&self) {
+    fn evict_for_one(&self) {
         loop {
             let open = self.open.load(Ordering::Relaxed);
-            if open < self.budget || !self.close_some(open - self.budget + 1, LOOKS_MAX) {
+            if open < self.budget || !self.close_some(open - self.budget + 1, SCAN_MAX) {
                 return;
             }
         }
@@ -166,9 +166,9 @@ impl Shared {
 
     /// Closes up to `count` files and returns whether it closed any. If all candidates are dirty, it fsyncs and closes
     /// one.
-    fn close_some(&self, wanted: usize, looks: usize) -> bool {
-        for looks in [looks, usize::MAX] {
-            let (closed, unsynced) = self.clock.lock().close_unused(wanted, looks);
+    fn close_some(&self, count: usize, scan_max: usize) -> bool {
+        for scan_max in [scan_max, usize::MAX] {
+            let (closed, unsynced) = self.clock.lock().close_unused(count, scan_max);
             if !closed.is_empty() || unsynced.iter().any(|slot| self.sync_and_close(slot)) {
                 return true;
             }
@@ -206,14 +206,14 @@ impl Shared {
         closed.is_some()
     }
 
-    fn open_with_room(
+    fn evict_and_open(
         &self,
         open: &dyn Fn() -> io::Result<Arc<dyn File>>,
     ) -> io::Result<Arc<dyn File>> {
-        self.make_room();
+        self.evict_for_one();
         match open() {
             Err(error) if is_out_of_descriptors(&error) => {
-                self.close_some(CLOSED_IN_NEED, usize::MAX);
+                self.close_some(EMERGENCY_EVICTIONS, usize::MAX);
                 open()
             }
             other => other,
@@ -242,12 +242,12 @@ impl Handle {
         if let Some(file) = self.get() {
             return Ok(file);
         }
-        let file = files.shared.open_with_room(open)?;
+        let file = files.shared.evict_and_open(open)?;
         let slot = self.slot.get_or_init(|| Arc::new(Slot::new(files, log_dir)));
         let opened = OpenFile::new(file, slot);
         let mut clock = files.shared.clock.lock();
-        if let Some(earlier) = slot.open.load_full() {
-            return Ok(earlier);
+        if let Some(existing) = slot.open.load_full() {
+            return Ok(existing);
         }
         slot.open.store(Some(Arc::clone(&opened)));
         slot.is_used.store(true, Ordering::Relaxed);
@@ -291,7 +291,7 @@ impl Slot {
             files: Arc::clone(&files.shared),
             log_dir: Arc::clone(log_dir),
             open: ArcSwapOption::empty(),
-            place: AtomicUsize::new(clock::NOWHERE),
+            ring_index: AtomicUsize::new(clock::NOT_IN_RING),
             is_used: AtomicBool::new(false),
             written: AtomicU64::new(0),
             synced: AtomicU64::new(0),
@@ -325,7 +325,7 @@ impl OpenFile {
     }
 
     /// Records a completed write, which an fsync that started earlier does not cover.
-    fn note_written(&self) {
+    fn mark_dirty(&self) {
         self.slot.written.fetch_add(1, Ordering::AcqRel);
     }
 }
@@ -340,7 +340,7 @@ impl File for OpenFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
         let written = self.file.write_at(parts, position);
         // A failed write may still have written some bytes.
-        self.note_written();
+        self.mark_dirty();
         written
     }
 
@@ -357,7 +357,7 @@ impl File for OpenFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let set = self.file.set_len(len);
-        self.note_written();
+        self.mark_dirty();
         set
     }
 

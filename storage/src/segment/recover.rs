@@ -6,9 +6,9 @@
 
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, BatchView};
 
-use super::saved::Saved;
+use super::saved::IndexCheckpoint;
 use super::scan::BatchAt;
-use super::{BatchFacts, Indexes, Segment, SegmentError, TimestampOffset};
+use super::{BatchInfo, Indexes, Segment, SegmentError, TimestampOffset};
 use crate::fs::{Fs, read_at_most, read_exact_at};
 
 /// Kafka's default of `index.interval.bytes`, for indexes that are rebuilt outside a recovery.
@@ -18,13 +18,13 @@ const SEARCH_WINDOW_BYTES: usize = 1 << 20;
 
 /// The result of recovering a segment.
 #[derive(Debug)]
-pub(crate) struct Recovered {
+pub(crate) struct SegmentRecovery {
     /// Length of the prefix of complete, valid batches.
     pub(crate) valid_bytes: u64,
     /// Offset after the last valid batch, or the base offset if there is none.
     pub(crate) next_offset: i64,
     /// The corruption after the valid batches, if the file does not end there.
-    pub(crate) damage: Option<SegmentError>,
+    pub(crate) corruption: Option<SegmentError>,
 }
 
 impl Segment {
@@ -44,7 +44,7 @@ impl Segment {
         let mut indexes = Indexes::empty(self.base_offset, true);
         let mut start = 0;
         if position > 0 {
-            self.take_front(fs, offset, position, &mut indexes)?;
+            self.copy_index_prefix(fs, offset, position, &mut indexes)?;
             let last = indexes.offsets.last().map_err(|error| self.io_error(error))?;
             start = last.map_or(0, |entry| u64::from(entry.position));
             let first = self.scan(fs, 0, position)?.next()?;
@@ -55,8 +55,8 @@ impl Segment {
             let mut scan = self.scan(fs, start, position)?;
             while let Some(batch) = scan.next()? {
                 // The interval of `u64::MAX` adds no entries, and only updates sizes and timestamps.
-                let facts = BatchFacts::from(&batch.header);
-                indexes.note(self.base_offset, &facts, batch.position, u64::MAX);
+                let info = BatchInfo::from(&batch.header);
+                indexes.add_batch(self.base_offset, &info, batch.position, u64::MAX);
                 next_offset = batch.header.next_offset();
             }
         }
@@ -65,7 +65,7 @@ impl Segment {
     }
 
     /// Copies the index entries before `offset` and `position` into memory.
-    fn take_front(
+    fn copy_index_prefix(
         &self,
         fs: &dyn Fs,
         offset: i64,
@@ -96,19 +96,19 @@ impl Segment {
         fs: &dyn Fs,
         recovery_point: i64,
         index_interval_bytes: u64,
-        saved: Option<Saved>,
+        saved: Option<IndexCheckpoint>,
         visit: &mut dyn FnMut(&BatchHeader),
-    ) -> Result<Recovered, SegmentError> {
+    ) -> Result<SegmentRecovery, SegmentError> {
         let was_saved = saved.is_some();
-        let Saved { next_offset: start, position, has_aborted, mut indexes, .. } =
-            saved.unwrap_or_else(|| Saved::nothing(self.base_offset));
+        let IndexCheckpoint { next_offset: start, position, has_aborted, mut indexes, .. } =
+            saved.unwrap_or_else(|| IndexCheckpoint::empty(self.base_offset));
         let mut next_offset = start;
         let mut buffer = Vec::new();
         let mut has_control_batches = has_aborted;
         let mut scan = self.scan_in_bulk(fs, position)?;
-        scan.expect(start);
+        scan.set_offset_min(start);
         let mut valid_bytes = position;
-        let damage = loop {
+        let corruption = loop {
             let next = scan.next().and_then(|next| match next {
                 Some(batch) if batch.header.next_offset() > recovery_point => {
                     scan.verify(&batch, &mut buffer).map(|()| next)
@@ -118,9 +118,9 @@ impl Segment {
             match next {
                 Ok(None) => break None,
                 Ok(Some(batch)) => {
-                    let facts = BatchFacts::from(&batch.header);
+                    let info = BatchInfo::from(&batch.header);
                     let position = batch.position;
-                    indexes.note(self.base_offset, &facts, position, index_interval_bytes);
+                    indexes.add_batch(self.base_offset, &info, position, index_interval_bytes);
                     visit(&batch.header);
                     has_control_batches |= batch.header.attributes.is_control();
                     next_offset = batch.header.next_offset();
@@ -130,14 +130,14 @@ impl Segment {
                 Err(error @ SegmentError::Corrupt { .. }) => break Some(error),
             }
         };
-        if was_saved && damage.is_some() && valid_bytes == position {
+        if was_saved && corruption.is_some() && valid_bytes == position {
             // The checkpoint may not match the file, so scan the whole segment.
             return self.recover(fs, recovery_point, index_interval_bytes, None, visit);
         }
         assert!(valid_bytes <= self.size(), "the valid bytes cannot exceed the segment size");
         self.set_indexes(indexes);
         self.reset_aborted(has_control_batches);
-        Ok(Recovered { valid_bytes, next_offset, damage })
+        Ok(SegmentRecovery { valid_bytes, next_offset, corruption })
     }
 
     /// Rebuilds the indexes from the batch headers.
@@ -145,16 +145,16 @@ impl Segment {
         let mut indexes = Indexes::empty(self.base_offset, true);
         let mut scan = self.scan_in_bulk(fs, 0)?;
         while let Some(batch) = scan.next()? {
-            let facts = BatchFacts::from(&batch.header);
-            indexes.note(self.base_offset, &facts, batch.position, REBUILD_INTERVAL_BYTES);
+            let info = BatchInfo::from(&batch.header);
+            indexes.add_batch(self.base_offset, &info, batch.position, REBUILD_INTERVAL_BYTES);
         }
-        indexes.note_time(self.base_offset);
+        indexes.add_time_entry(self.base_offset);
         Ok(indexes)
     }
 
     /// Returns the position of the first valid batch at or after `position` whose base offset is at least `offset_min`.
     /// If there is one, the corruption before it is a hole and not a torn write.
-    pub(crate) fn find_good_batch(
+    pub(crate) fn find_valid_batch(
         &self,
         fs: &dyn Fs,
         position: u64,
@@ -172,7 +172,7 @@ impl Segment {
             window.truncate(read);
             for (at, bytes) in window.windows(BATCH_OVERHEAD).enumerate() {
                 let position = start + at as u64;
-                let Some(header) = self.plausible(bytes, offset_min, end - position) else {
+                let Some(header) = self.plausible_header(bytes, offset_min, end - position) else {
                     continue;
                 };
                 if self.verify(fs, &BatchAt { position, header }, &mut buffer).is_ok() {
@@ -188,13 +188,18 @@ impl Segment {
     }
 
     /// Returns the header at the start of `bytes` if it could belong to a batch of this segment.
-    fn plausible(&self, bytes: &[u8], offset_min: i64, room: u64) -> Option<BatchHeader> {
+    fn plausible_header(
+        &self,
+        bytes: &[u8],
+        offset_min: i64,
+        remaining: u64,
+    ) -> Option<BatchHeader> {
         // The magic byte alone rules out almost all positions.
         if bytes.get(16) != Some(&2) {
             return None;
         }
         let header = BatchHeader::read(bytes).ok()?;
-        let fits = header.size() as u64 <= room;
+        let fits = header.size() as u64 <= remaining;
         let in_order = header.base_offset >= offset_min
             && header.last_offset_delta >= 0
             && super::relative(self.base_offset, header.last_offset()).is_some();

@@ -14,21 +14,21 @@
 use protocol_codec::records::crc32c;
 
 use super::{Indexes, Segment, TimestampOffset};
-use crate::files::fields::Fields;
+use crate::files::fields::FieldReader;
 use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
 use crate::segment::index::{Index, IndexEntry};
 
 /// The file's name in the partition directory.
-pub(crate) const SAVED_FILE: &str = "barnabas-active";
+pub(crate) const INDEX_CHECKPOINT_FILE: &str = "barnabas-active";
 /// Upper bound on the file size.
-pub(crate) const SAVED_BYTES_MAX: u64 = 128 << 20;
-const HEAD: &[u8] = b"barnabas-active 1\n";
+pub(crate) const INDEX_CHECKPOINT_BYTES_MAX: u64 = 128 << 20;
+const MAGIC: &[u8] = b"barnabas-active 1\n";
 const CRC_BYTES: usize = 4;
 
 /// The decoded index checkpoint of a segment.
 #[derive(Debug)]
-pub(crate) struct Saved {
+pub(crate) struct IndexCheckpoint {
     pub(crate) base_offset: i64,
     /// All earlier offsets were durable when the checkpoint was written.
     pub(crate) next_offset: i64,
@@ -40,7 +40,7 @@ pub(crate) struct Saved {
 
 impl Segment {
     /// Encodes the index checkpoint of this segment. The caller must prevent concurrent appends.
-    pub(crate) fn encode_saved(&self, next_offset: i64) -> Option<Vec<u8>> {
+    pub(crate) fn encode_index_checkpoint(&self, next_offset: i64) -> Option<Vec<u8>> {
         let indexes = self.indexes.read();
         let (Index::Memory(offsets), Index::Memory(times)) = (&indexes.offsets, &indexes.times)
         else {
@@ -60,29 +60,29 @@ impl Segment {
         body.extend_from_slice(&u32::try_from(times.len()).ok()?.to_be_bytes());
         offsets.iter().for_each(|entry| entry.encode(&mut body));
         times.iter().for_each(|entry| entry.encode(&mut body));
-        let mut file = Vec::with_capacity(HEAD.len() + CRC_BYTES + body.len());
-        file.extend_from_slice(HEAD);
+        let mut file = Vec::with_capacity(MAGIC.len() + CRC_BYTES + body.len());
+        file.extend_from_slice(MAGIC);
         file.extend_from_slice(&crc32c(&body).to_be_bytes());
         file.extend_from_slice(&body);
         Some(file)
     }
 }
 
-impl Saved {
+impl IndexCheckpoint {
     /// Returns the state at the start of a segment, for use when there is no checkpoint.
-    pub(super) fn nothing(base_offset: i64) -> Self {
+    pub(super) fn empty(base_offset: i64) -> Self {
         let indexes = Indexes::empty(base_offset, true);
         Self { base_offset, next_offset: base_offset, position: 0, has_aborted: false, indexes }
     }
 
     /// Decodes the file. Returns `None` if it is incomplete or corrupt.
     pub(crate) fn decode(file: &[u8]) -> Option<Self> {
-        let rest = file.strip_prefix(HEAD)?;
+        let rest = file.strip_prefix(MAGIC)?;
         let (crc, body) = rest.split_first_chunk::<CRC_BYTES>()?;
         if u32::from_be_bytes(*crc) != crc32c(body) {
             return None;
         }
-        let mut fields = Fields(body);
+        let mut fields = FieldReader(body);
         let (base_offset, next_offset) = (fields.i64()?, fields.i64()?);
         let position = u64::from_be_bytes(fields.take()?);
         let max_timestamp = TimestampOffset { timestamp: fields.i64()?, offset: fields.i64()? };

@@ -97,7 +97,7 @@ impl Segment {
 
 impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
     /// Sets the smallest base offset that the next batch may have.
-    pub(crate) fn expect(&mut self, offset_min: i64) {
+    pub(crate) fn set_offset_min(&mut self, offset_min: i64) {
         self.offset_min = offset_min;
     }
 
@@ -112,8 +112,9 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
             BatchHeader::read(bytes).map_err(|error| self.segment.corrupt(position, error))?;
         let batch = BatchAt { position, header };
         if batch.end() > self.end {
-            let there = self.end - position;
-            let text = format!("the batch has {} bytes, but only {there} remain", header.size());
+            let available = self.end - position;
+            let text =
+                format!("the batch has {} bytes, but only {available} remain", header.size());
             return Err(self.segment.corrupt(position, text));
         }
         let in_order = header.base_offset >= self.offset_min && header.last_offset_delta >= 0;
@@ -158,13 +159,13 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
 
     /// Returns `len` bytes at `position`, or fewer at the end. `len` must not exceed the window size.
     fn bytes_at(&mut self, position: u64, len: usize) -> Result<&[u8], SegmentError> {
-        let room = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
-        let wanted = len.min(room) as u64;
+        let remaining = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
+        let wanted = len.min(remaining) as u64;
         let start = position.checked_sub(self.window_start);
         let inside = start.is_some_and(|start| start + wanted <= self.window_len as u64);
         if !inside {
             let window = self.window.as_mut();
-            let len = window.len().min(room);
+            let len = window.len().min(remaining);
             self.window_len = window
                 .get_mut(..len)
                 .map_or(Ok(0), |window| read_at_most(&*self.file, window, position))

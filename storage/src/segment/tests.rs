@@ -29,7 +29,7 @@ fn dir(fs: &MemFs) -> Arc<SegmentDir> {
 fn append(fs: &MemFs, segment: &Segment, bytes: &[u8]) {
     let header = BatchHeader::read(bytes).unwrap();
     let mut parts = [IoSlice::new(&bytes[..16]), IoSlice::new(&bytes[16..])];
-    segment.append(fs, &mut parts, &[BatchFacts::from(&header)], INTERVAL).unwrap();
+    segment.append(fs, &mut parts, &[BatchInfo::from(&header)], INTERVAL).unwrap();
 }
 
 /// Returns a segment with 20 batches of 3 records from offset 100, with timestamps 10 ms apart.
@@ -58,7 +58,7 @@ fn check_offsets(fs: &MemFs, segment: &Segment) {
 }
 
 #[test]
-fn every_offset_is_found_while_written_when_sealed_and_when_reopened() {
+fn finds_every_offset_when_active_sealed_and_reopened() {
     let (fs, segment) = filled();
     check_offsets(&fs, &segment);
     assert!(segment.seal(&fs).unwrap().is_some());
@@ -74,7 +74,7 @@ fn every_offset_is_found_while_written_when_sealed_and_when_reopened() {
 }
 
 #[test]
-fn a_limit_hides_what_lies_behind_it() {
+fn limit_hides_later_batches() {
     let (fs, segment) = filled();
     let second = segment.find_offset(&fs, 103, segment.size()).unwrap().unwrap();
     assert!(segment.find_offset(&fs, 103, second.position).unwrap().is_none());
@@ -101,7 +101,7 @@ fn indexes_point_to_batches_by_their_last_offset() {
 }
 
 #[test]
-fn lost_or_damaged_indexes_are_rebuilt() {
+fn rebuilds_missing_or_corrupt_indexes() {
     let (fs, segment) = filled();
     segment.seal(&fs).unwrap();
     fs.remove_file(&segment.path(OFFSET_INDEX_SUFFIX)).unwrap();
@@ -115,7 +115,7 @@ fn lost_or_damaged_indexes_are_rebuilt() {
 }
 
 #[test]
-fn a_torn_end_is_told_from_a_hole() {
+fn distinguishes_torn_tail_from_hole() {
     let (fs, segment) = filled();
     let torn_at = segment.find_offset(&fs, 157, segment.size()).unwrap().unwrap().position;
     let file = segment.file(&fs).unwrap();
@@ -123,8 +123,8 @@ fn a_torn_end_is_told_from_a_hole() {
     let torn = reopened(&fs);
     let recovered = torn.recover(&fs, 0, INTERVAL, None, &mut |_| {}).unwrap();
     assert_eq!((recovered.valid_bytes, recovered.next_offset), (torn_at, 157));
-    assert!(recovered.damage.is_some());
-    assert_eq!(torn.find_good_batch(&fs, torn_at, 157).unwrap(), None);
+    assert!(recovered.corruption.is_some());
+    assert_eq!(torn.find_valid_batch(&fs, torn_at, 157).unwrap(), None);
 
     // Corrupt a record in the middle.
     let hole = torn.find_offset(&fs, 130, torn_at).unwrap().unwrap();
@@ -133,9 +133,9 @@ fn a_torn_end_is_told_from_a_hole() {
     let mut seen = 0;
     let recovered = torn.recover(&fs, 0, INTERVAL, None, &mut |_| seen += 1).unwrap();
     assert_eq!((recovered.valid_bytes, seen), (hole.position, 10));
-    let text = recovered.damage.unwrap().to_string();
+    let text = recovered.corruption.unwrap().to_string();
     assert!(text.contains("00000000000000000100.log is corrupt at position"), "{text}");
-    let after = torn.find_good_batch(&fs, hole.position, recovered.next_offset).unwrap();
+    let after = torn.find_valid_batch(&fs, hole.position, recovered.next_offset).unwrap();
     assert_eq!(after, Some(hole.end()));
     // Below the recovery point only the headers are checked.
     let recovered = torn.recover(&fs, 157, INTERVAL, None, &mut |_| {}).unwrap();
@@ -143,14 +143,14 @@ fn a_torn_end_is_told_from_a_hole() {
 }
 
 #[test]
-fn a_wrong_length_is_damage_wherever_it_points() {
+fn wrong_batch_length_is_corruption() {
     let (fs, segment) = filled();
     let at = segment.find_offset(&fs, 130, segment.size()).unwrap().unwrap();
     let file = segment.file(&fs).unwrap();
     file.write_at(&[IoSlice::new(&i32::MAX.to_be_bytes())], at.position + 8).unwrap();
     let recovered = segment.recover(&fs, 0, INTERVAL, None, &mut |_| {}).unwrap();
     assert_eq!(recovered.valid_bytes, at.position);
-    assert_eq!(segment.find_good_batch(&fs, at.position, 130).unwrap(), Some(at.end()));
+    assert_eq!(segment.find_valid_batch(&fs, at.position, 130).unwrap(), Some(at.end()));
 }
 
 #[test]

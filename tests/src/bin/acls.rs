@@ -40,15 +40,15 @@ fn main() {
     for broker in &brokers {
         topic::create(&broker.bootstrap(), TOPIC, 8);
     }
-    let begun = Instant::now();
+    let started = Instant::now();
     create(&mut Client::connect(&brokers[1].bootstrap()), count);
-    println!("created {count} ACLs in {:.2} s", begun.elapsed().as_secs_f64());
+    println!("created {count} ACLs in {:.2} s", started.elapsed().as_secs_f64());
 
     let mut costs = [Vec::new(), Vec::new()];
     // The first round warms up.
     for round in 0..=ROUNDS {
         for (broker, costs) in brokers.iter_mut().zip(&mut costs) {
-            let cost = microseconds_a_request(broker);
+            let cost = microseconds_per_request(broker);
             if round > 0 {
                 costs.push(cost);
             }
@@ -64,7 +64,7 @@ fn main() {
     brokers.into_iter().for_each(Barnabas::stop);
 }
 
-fn microseconds_a_request(broker: &mut Barnabas) -> f64 {
+fn microseconds_per_request(broker: &mut Barnabas) -> f64 {
     let pid = broker.process().pid();
     let before = cpu_seconds(pid);
     let done = produce::run(&broker.bootstrap(), TOPIC, LOAD);
@@ -87,8 +87,8 @@ fn create(client: &mut Client, count: usize) {
     own.resource_name = TOPIC.into();
     own.principal = "User:ANONYMOUS".into();
     creations.push(own);
-    for some in creations.chunks(ENTRIES_PER_REQUEST) {
-        let answer = client.call(3, &Request { creations: some.to_vec() });
-        assert!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
+    for chunk in creations.chunks(ENTRIES_PER_REQUEST) {
+        let response = client.call(3, &Request { creations: chunk.to_vec() });
+        assert!(response.results.iter().all(|result| result.error_code == 0), "{response:?}");
     }
 }

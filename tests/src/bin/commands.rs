@@ -17,7 +17,7 @@ use protocol_codec::messages::offset_commit::{
 };
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, wait_for_coordinator};
 use tests::environment::barnabas_binary;
 use tests::load::measure::{median, resident_mb};
 use tests::ports::free_port;
@@ -33,7 +33,7 @@ const LINES: [(usize, usize); 2] = [(2_000_000, 100), (300_000, 1_000)];
 
 fn main() {
     let rounds = std::env::args().nth(1).map_or(5, |word| word.parse().expect("a number"));
-    beside_kcat(rounds);
+    compare_with_kcat(rounds);
     let plain = Node::new();
     let mut without = plain.start();
     let address = format!("127.0.0.1:{}", free_port());
@@ -46,18 +46,18 @@ fn main() {
         memory(&mut broker)
     );
     without.stop();
-    page(&address, "fresh", rounds);
+    measure_console(&address, "fresh", rounds);
     println!("after browsing {:.1} MB", memory(&mut broker));
     fill(&broker.bootstrap());
     println!("{TOPICS} topics and {GROUPS} groups {:.1} MB", memory(&mut broker));
-    page(&address, "full", rounds);
+    measure_console(&address, "full", rounds);
     println!("after browsing {:.1} MB", memory(&mut broker));
     list(&broker.bootstrap(), rounds, "with all topics");
     broker.stop();
 }
 
 /// Runs both tools alternately on the same lines, so that machine load affects them equally.
-fn beside_kcat(rounds: usize) {
+fn compare_with_kcat(rounds: usize) {
     let node = Node::new();
     let broker = node.start();
     let bootstrap = broker.bootstrap();
@@ -97,38 +97,38 @@ fn beside_kcat(rounds: usize) {
     broker.stop();
 }
 
-fn list(bootstrap: &str, rounds: usize, what: &str) {
+fn list(bootstrap: &str, rounds: usize, label: &str) {
     let words = ["topic", "list", "-b", bootstrap];
     let took: Vec<f64> = (0..rounds).map(|_| seconds(&barnabas_binary(), &words)).collect();
-    println!("topic list {what}: {:.1} ms", median(&took) * 1e3);
+    println!("topic list {label}: {:.1} ms", median(&took) * 1e3);
 }
 
 /// Returns a program's run time in seconds, discarding its output.
 fn seconds(program: &Path, words: &[&str]) -> f64 {
     let started = Instant::now();
     let mut command = Command::new(program);
-    let ended =
+    let status =
         command.args(words).stdout(Stdio::null()).status().expect("the program is installed");
-    assert!(ended.success(), "{program:?} {words:?}");
+    assert!(status.success(), "{program:?} {words:?}");
     started.elapsed().as_secs_f64()
 }
 
 /// Times the requests of the console's first view and of its topic and group lists.
-fn page(address: &str, what: &str, rounds: usize) {
+fn measure_console(address: &str, label: &str, rounds: usize) {
     const FIRST_VIEW: [&str; 5] = ["/", "/main.js", "/style.css", "/api/session", "/api/overview"];
     for (name, paths) in [
         ("first view", &FIRST_VIEW[..]),
         ("topics", &["/api/topics"]),
         ("groups", &["/api/groups"]),
     ] {
-        let look = |_| {
+        let load = |_| {
             let started = Instant::now();
             paths.iter().for_each(|path| get(address, path));
             started.elapsed().as_secs_f64()
         };
-        let took: Vec<f64> = (0..rounds).map(look).collect();
+        let took: Vec<f64> = (0..rounds).map(load).collect();
         println!(
-            "{what}, {name}: first {:.0} ms, then {:.0} ms",
+            "{label}, {name}: first {:.0} ms, then {:.0} ms",
             took[0] * 1e3,
             median(&took) * 1e3
         );
@@ -139,9 +139,13 @@ fn get(address: &str, path: &str) {
     let mut stream = TcpStream::connect(address).expect("the web console is listening");
     let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).expect("the request is sent");
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).expect("the response arrives");
-    assert!(answer.starts_with(b"HTTP/1.1 200"), "{path}: {}", String::from_utf8_lossy(&answer));
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).expect("the response arrives");
+    assert!(
+        response.starts_with(b"HTTP/1.1 200"),
+        "{path}: {}",
+        String::from_utf8_lossy(&response)
+    );
 }
 
 fn fill(bootstrap: &str) {
@@ -156,13 +160,13 @@ fn fill(bootstrap: &str) {
         };
         let topics = names.iter().map(topic).collect();
         let request = create_topics::Request { topics, timeout_ms: 60_000, ..Default::default() };
-        let answer = client.call(7, &request);
-        assert!(answer.topics.iter().all(|topic| topic.error_code == 0));
+        let response = client.call(7, &request);
+        assert!(response.topics.iter().all(|topic| topic.error_code == 0));
     }
     for (number, name) in names.iter().enumerate().take(GROUPS) {
         let group = format!("group-{number:04}");
         if number == 0 {
-            wait_for_coordinator(&mut client, OF_GROUP, &group);
+            wait_for_coordinator(&mut client, GROUP_KEY_TYPE, &group);
         }
         let topic = OffsetCommitRequestTopic {
             name: name.as_str().into(),
@@ -176,6 +180,6 @@ fn fill(bootstrap: &str) {
             ..Default::default()
         };
         let commit = || client.call(7, &request).topics[0].partitions[0].error_code;
-        assert_eq!(tests::coordinator::settled(commit), 0);
+        assert_eq!(tests::coordinator::retry_transient(commit), 0);
     }
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use protocol_codec::Uuid;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use storage::{CleanupPolicy, LogConfig, Placement, RequiredAcks, TopicPartition};
-use tests::cleaning::{At, kafkas_cleaner, lead_alone, open_logs};
+use tests::cleaning::{FixedClock, kafka_cleaner, lead_alone, open_logs};
 use tests::load::measure::{median, peak_resident_mb};
 use tests::process::Process;
 
@@ -29,17 +29,17 @@ const BATCH_RECORDS: usize = 15;
 const MAP_BYTES: u64 = 128 << 20;
 const SETTINGS: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("segment.bytes", "268435456")];
 /// The timeout for one cleaning.
-const PATIENCE: Duration = Duration::from_secs(600);
+const CLEAN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns a sequence that contains each key below the argument twice.
-type Order = fn(u32) -> Vec<u32>;
+type KeyOrder = fn(u32) -> Vec<u32>;
 
 /// The key orders. Each key occurs twice, so compaction removes half of the bytes.
-const ORDERS: [(&str, Order); 2] = [
+const ORDERS: [(&str, KeyOrder); 2] = [
     ("all keys, then all again", |keys| (0..keys).chain(0..keys).collect()),
     ("each key twice, shuffled", |keys| {
         let mut order: Vec<u32> = (0..keys).chain(0..keys).collect();
-        let mut numbers = Numbers(1);
+        let mut numbers = Xorshift(1);
         for left in (1..order.len()).rev() {
             order.swap(left, (numbers.next() % (left as u64 + 1)) as usize);
         }
@@ -48,9 +48,9 @@ const ORDERS: [(&str, Order); 2] = [
 ];
 
 /// A deterministic pseudo-random number generator.
-struct Numbers(u64);
+struct Xorshift(u64);
 
-impl Numbers {
+impl Xorshift {
     fn next(&mut self) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
@@ -78,7 +78,7 @@ fn write_log(dir: &Path, keys: &[u32]) {
     let log = logs.get_or_create(&partition(), Uuid::ONE, config(), Placement::Any);
     let log = log.expect("a log");
     lead_alone(&log, 0);
-    let mut numbers = Numbers(2);
+    let mut numbers = Xorshift(2);
     let mut value: Vec<u8> = (0..VALUE_BYTES).map(|_| numbers.next() as u8).collect();
     let append = |records: &mut dyn Iterator<Item = (u32, Vec<u8>)>| {
         let mut builder = BatchBuilder::new();
@@ -123,15 +123,15 @@ impl Cleaner {
     /// Starts Kafka's cleaner with the heap size of `kafka-server-start.sh`.
     fn kafka() -> Self {
         let jvm = ["-Xms1g", "-Xmx1g", "-XX:+UseG1GC"];
-        let mut command = kafkas_cleaner(&jvm, &[], &SETTINGS);
+        let mut command = kafka_cleaner(&jvm, &[], &SETTINGS);
         Self { process: Process::start("Kafka's cleaner", &mut command), cleaned: 0 }
     }
 
     /// Cleans a log and returns the cost.
     fn clean(&mut self, dir: &Path) -> Cost {
         rustix::fs::sync();
-        self.process.tell(&format!("{} {BEGIN_MS} {MAP_BYTES} 0", dir.display()));
-        let line = self.process.wait_for_nth_line("RANGE ", self.cleaned, PATIENCE);
+        self.process.write_line(&format!("{} {BEGIN_MS} {MAP_BYTES} 0", dir.display()));
+        let line = self.process.wait_for_nth_line("RANGE ", self.cleaned, CLEAN_TIMEOUT);
         self.cleaned += 1;
         let micros: Vec<f64> = line.split(' ').filter_map(|word| word.parse().ok()).collect();
         let [.., wall, cpu] = micros[..] else { panic!("{line}") };
@@ -143,7 +143,7 @@ impl Cleaner {
 const CLEAN: &str = "clean";
 
 /// Cleans the logs named on stdin, with the same output as `Clean.java`.
-fn clean_what_is_asked_for() {
+fn run_cleaner() {
     for line in std::io::stdin().lock().lines() {
         let line = line.expect("words");
         let partition_dir = Path::new(line.split(' ').next().expect("a directory"));
@@ -151,10 +151,10 @@ fn clean_what_is_asked_for() {
         let log = logs.get_or_create(&partition(), Uuid::ONE, config(), Placement::Any);
         let log = log.expect("a log");
         lead_alone(&log, 0);
-        log.set_clean_point(0);
-        let (cpu, begun) = (own_cpu(), Instant::now());
-        let done = logs.clean_now(&partition(), &At(BEGIN_MS)).expect("a log to clean");
-        let (took, cpu) = (begun.elapsed(), own_cpu() - cpu);
+        log.set_first_dirty_offset(0);
+        let (cpu, started) = (own_cpu(), Instant::now());
+        let done = logs.clean_now(&partition(), &FixedClock(BEGIN_MS)).expect("a log to clean");
+        let (took, cpu) = (started.elapsed(), own_cpu() - cpu);
         let end = done.end_offset;
         println!("RANGE 0 {end} {end} {} {}", took.as_micros(), cpu.as_micros());
         assert!(logs.close(1), "the log is closed cleanly");
@@ -204,7 +204,7 @@ fn main() {
     let mut words = std::env::args().skip(1);
     let first = words.next();
     if first.as_deref() == Some(CLEAN) {
-        clean_what_is_asked_for();
+        run_cleaner();
         return;
     }
     let rounds = first.map_or(3, |word| word.parse::<usize>().expect("a number of rounds"));
@@ -224,11 +224,12 @@ fn measure(name: &str, source: &Path, rounds: usize) {
     let (mut ours, mut theirs) = (Cleaner::barnabas(), Cleaner::kafka());
     let (mut our_costs, mut their_costs) = (Vec::new(), Vec::new());
     for round in 0..=rounds {
-        let place = |who: &str| source.with_file_name(who);
-        for who in ["barnabas", "kafka"] {
-            copy(source, &place(who));
+        let dir_of = |cleaner: &str| source.with_file_name(cleaner);
+        for cleaner in ["barnabas", "kafka"] {
+            copy(source, &dir_of(cleaner));
         }
-        let dirs = ["barnabas", "kafka"].map(|who| place(who).join(partition().dir_name()));
+        let dirs =
+            ["barnabas", "kafka"].map(|cleaner| dir_of(cleaner).join(partition().dir_name()));
         let costs = (ours.clean(&dirs[0]), theirs.clean(&dirs[1]));
         if round == 0 {
             assert_same(&dirs[0], &dirs[1]);
@@ -236,8 +237,8 @@ fn measure(name: &str, source: &Path, rounds: usize) {
             our_costs.push(costs.0);
             their_costs.push(costs.1);
         }
-        for who in ["barnabas", "kafka"] {
-            fs::remove_dir_all(place(who)).expect("no longer needed");
+        for cleaner in ["barnabas", "kafka"] {
+            fs::remove_dir_all(dir_of(cleaner)).expect("no longer needed");
         }
     }
     let seconds = |costs: &[Cost], of: fn(&Cost) -> f64| costs.iter().map(of).collect::<Vec<_>>();

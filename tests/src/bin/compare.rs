@@ -165,9 +165,9 @@ fn gigabytes(bytes: usize) -> f64 {
 }
 
 fn start_barnabas(node: &Node, figures: &mut Figures) -> (Barnabas, u32) {
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut broker = node.start();
-    figures.add("start to ready, fresh directory", "s", begun.elapsed().as_secs_f64());
+    figures.add("start to ready, fresh directory", "s", started.elapsed().as_secs_f64());
     let pid = broker.process().pid();
     figures.add("memory idle", "MB", resident_mb(pid));
     (broker, pid)
@@ -195,7 +195,7 @@ fn touch_free_memory(directory: &std::path::Path) {
 }
 
 /// The command line options.
-struct Asked {
+struct BenchOptions {
     rounds: usize,
     barnabas: bool,
     kafka: bool,
@@ -204,35 +204,40 @@ struct Asked {
     scenario: String,
 }
 
-fn asked() -> Asked {
-    let mut asked =
-        Asked { rounds: 3, barnabas: true, kafka: true, ssl: false, scenario: String::new() };
+fn parse_options() -> BenchOptions {
+    let mut options = BenchOptions {
+        rounds: 3,
+        barnabas: true,
+        kafka: true,
+        ssl: false,
+        scenario: String::new(),
+    };
     for argument in std::env::args().skip(1) {
         match argument.as_str() {
-            "barnabas" => asked.kafka = false,
-            "kafka" => asked.barnabas = false,
-            "ssl" => asked.ssl = true,
+            "barnabas" => options.kafka = false,
+            "kafka" => options.barnabas = false,
+            "ssl" => options.ssl = true,
             text => match text.parse() {
-                Ok(rounds) => asked.rounds = rounds,
-                Err(_) => asked.scenario = argument,
+                Ok(rounds) => options.rounds = rounds,
+                Err(_) => options.scenario = argument,
             },
         }
     }
-    asked
+    options
 }
 
 fn main() {
-    let asked = asked();
+    let options = parse_options();
     let (mut ours, mut theirs) = (Figures::default(), Figures::default());
-    let secured = asked.ssl.then(|| Secured::new("SSL").with("ssl.client.auth", "none"));
+    let secured = options.ssl.then(|| Secured::new("SSL").with("ssl.client.auth", "none"));
     let node = secured.as_ref().map_or_else(Node::new, Secured::node);
     let properties = secured.as_ref().map(Secured::properties).unwrap_or_default();
-    let scheme = if asked.ssl { SSL } else { "" };
-    let barnabas = asked.barnabas.then(|| start_barnabas(&node, &mut ours));
-    let kafka = asked.kafka.then(|| start_kafka(&properties, &mut theirs));
+    let scheme = if options.ssl { SSL } else { "" };
+    let barnabas = options.barnabas.then(|| start_barnabas(&node, &mut ours));
+    let kafka = options.kafka.then(|| start_kafka(&properties, &mut theirs));
     // Round 0 warms up the JIT compiler and the page cache, and is not counted.
-    for round in 0..=asked.rounds {
-        for (name, run) in SCENARIOS.iter().filter(|(name, _)| name.contains(&asked.scenario)) {
+    for round in 0..=options.rounds {
+        for (name, run) in SCENARIOS.iter().filter(|(name, _)| name.contains(&options.scenario)) {
             let measure = |address: &str, pid: u32, is_kafka: bool, figures: &mut Figures| {
                 let bootstrap = &format!("{scheme}{address}");
                 let broker = Broker { bootstrap, pid, round, is_kafka };

@@ -29,19 +29,19 @@ const UNBATCHED: Load =
     Load { connections: 48, partitions: 12, records: 1, requests: 1_000, ..BATCHES_16K };
 
 /// The partition count for the idle measurement.
-const MANY: usize = 1_000;
+const IDLE_PARTITIONS: usize = 1_000;
 
 /// How long the idle cluster is measured.
 const IDLE: Duration = Duration::from_secs(20);
 
 /// A cluster under measurement.
-struct Contestant {
+struct BenchCluster {
     nodes: Vec<(i32, String)>,
     pids: Vec<u32>,
     figures: Figures,
 }
 
-impl Contestant {
+impl BenchCluster {
     fn cpu_seconds(&self) -> f64 {
         self.pids.iter().copied().map(cpu_seconds).sum()
     }
@@ -86,7 +86,7 @@ impl Contestant {
         self.figures.add(name, "cpu-us/request", cpu * 1e6 / done.requests as f64);
     }
 
-    fn produce(&self, topic: &str, load: Load) -> (produce::Done, f64, f64) {
+    fn produce(&self, topic: &str, load: Load) -> (produce::LoadTotals, f64, f64) {
         topic::create_replicated(&self.nodes, topic, load.partitions);
         let leaders: Vec<String> = self.nodes.iter().map(|(_, address)| address.clone()).collect();
         let measured = self.timed(|| produce::run_on(&leaders, topic, load));
@@ -96,7 +96,8 @@ impl Contestant {
 
     /// Measures the cost of creating 1,000 partitions and of keeping them idle.
     fn many_partitions(&mut self) {
-        let ((), wall, cpu) = self.timed(|| topic::create_replicated(&self.nodes, "many", MANY));
+        let ((), wall, cpu) =
+            self.timed(|| topic::create_replicated(&self.nodes, "many", IDLE_PARTITIONS));
         let name = "create 1,000 partitions with 3 replicas";
         self.figures.add(name, "s", wall);
         self.figures.add(name, "cpu-s", cpu);
@@ -106,22 +107,22 @@ impl Contestant {
     }
 }
 
-fn barnabas(cluster: &mut Cluster) -> Contestant {
+fn barnabas(cluster: &mut Cluster) -> BenchCluster {
     let started = Instant::now();
     cluster.start_all();
     let seconds = started.elapsed().as_secs_f64();
     let nodes = NODES.iter().map(|id| (*id, cluster.bootstrap_of(*id))).collect();
     let pids = NODES.iter().map(|id| cluster.broker(*id).process().pid()).collect();
-    let mut contestant = Contestant { nodes, pids, figures: Figures::default() };
+    let mut contestant = BenchCluster { nodes, pids, figures: Figures::default() };
     contestant.figures.add("start to ready, fresh directories", "s", seconds);
     contestant.add_memory("memory idle");
     contestant
 }
 
-fn kafka(cluster: &ThreeKafkas) -> Contestant {
+fn kafka(cluster: &ThreeKafkas) -> BenchCluster {
     let nodes = (1..).zip(cluster.nodes().iter().map(|node| node.bootstrap())).collect();
     let pids = cluster.nodes().iter().map(|node| child_of(node.pid())).collect();
-    let mut contestant = Contestant { nodes, pids, figures: Figures::default() };
+    let mut contestant = BenchCluster { nodes, pids, figures: Figures::default() };
     contestant.add_memory("memory idle");
     contestant
 }
@@ -129,26 +130,26 @@ fn kafka(cluster: &ThreeKafkas) -> Contestant {
 fn main() {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let rounds = words.iter().find_map(|word| word.parse().ok()).unwrap_or(3);
-    let is_asked = |name: &str| {
+    let is_selected = |name: &str| {
         let only = words.iter().find(|word| ["barnabas", "kafka"].contains(&word.as_str()));
         only.is_none_or(|only| only == name)
     };
     let mut ours = Cluster::new(&[]);
-    let theirs = is_asked("kafka").then(|| ThreeKafkas::start_like_production(&[]));
-    let mut contestants: [Option<Contestant>; 2] =
-        [is_asked("barnabas").then(|| barnabas(&mut ours)), theirs.as_ref().map(kafka)];
+    let theirs = is_selected("kafka").then(|| ThreeKafkas::start_like_production(&[]));
+    let mut contestants: [Option<BenchCluster>; 2] =
+        [is_selected("barnabas").then(|| barnabas(&mut ours)), theirs.as_ref().map(kafka)];
     for round in 0..=rounds {
-        contestants.iter_mut().flatten().for_each(|one| one.run(round));
+        contestants.iter_mut().flatten().for_each(|entry| entry.run(round));
     }
-    for one in contestants.iter_mut().flatten() {
-        one.add_memory("memory after the load");
-        one.many_partitions();
+    for entry in contestants.iter_mut().flatten() {
+        entry.add_memory("memory after the load");
+        entry.many_partitions();
     }
     let [ours_measured, theirs_measured] =
-        contestants.map(|one| one.map(|one| one.figures).unwrap_or_default());
+        contestants.map(|entry| entry.map(|entry| entry.figures).unwrap_or_default());
     print_table(&ours_measured, &theirs_measured);
     drop(theirs);
-    if is_asked("barnabas") {
+    if is_selected("barnabas") {
         restart(&mut ours);
         ours.stop_together(&NODES);
     }
@@ -160,7 +161,7 @@ fn restart(cluster: &mut Cluster) {
     let started = Instant::now();
     cluster.start_all();
     let serving = started.elapsed().as_secs_f64();
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     let whole = started.elapsed().as_secs_f64();
     println!("full restart: serving after {serving:.2} s, all in sync after {whole:.2} s");
 }

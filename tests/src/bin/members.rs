@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use protocol_codec::messages::consumer_group_heartbeat::Request;
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, wait_for_coordinator};
 use tests::load::measure::{cpu_seconds, peak_resident_mb, resident_mb};
 use tests::load::topic;
 use tests::member::Member;
@@ -23,19 +23,24 @@ const GROUP: &str = "many";
 const TOPIC: &str = "many";
 
 /// A member's epoch and assigned partitions.
-type Part = Mutex<(i32, Vec<i32>)>;
+type MemberAssignment = Mutex<(i32, Vec<i32>)>;
 
 /// Runs a member while its number is below `staying`, then leaves the group.
-fn live(bootstrap: &str, number: usize, part: &Part, staying: &AtomicUsize) {
+fn run_member(
+    bootstrap: &str,
+    number: usize,
+    assignment: &MemberAssignment,
+    staying: &AtomicUsize,
+) {
     let mut client = Client::connect(bootstrap);
     let mut member = Member::new(GROUP, &format!("member-{number}"), TOPIC);
     while number < staying.load(Ordering::Acquire) {
-        let answer = member.beat(&mut client);
-        *part.lock().expect("the lock is not poisoned") =
+        let response = member.heartbeat(&mut client);
+        *assignment.lock().expect("the lock is not poisoned") =
             (member.epoch, member.partitions().collect());
         // A new assignment is acknowledged immediately.
-        if answer.assignment.is_none() {
-            let interval_ms = u64::try_from(answer.heartbeat_interval_ms).expect("a time");
+        if response.assignment.is_none() {
+            let interval_ms = u64::try_from(response.heartbeat_interval_ms).expect("a time");
             park_timeout(Duration::from_millis(interval_ms));
         }
     }
@@ -43,26 +48,26 @@ fn live(bootstrap: &str, number: usize, part: &Part, staying: &AtomicUsize) {
 }
 
 /// Returns whether all members have the same epoch and an equal, disjoint share of all partitions.
-fn is_settled(parts: &[Part], partitions: usize) -> bool {
+fn is_stable(assignments: &[MemberAssignment], partitions: usize) -> bool {
     let (mut epochs, mut read) = (BTreeSet::new(), BTreeSet::new());
-    let is_full = parts.iter().all(|part| {
-        let part = part.lock().expect("the lock is not poisoned");
-        epochs.insert(part.0);
-        read.extend(part.1.iter().copied());
-        part.1.len() == partitions / parts.len()
+    let is_full = assignments.iter().all(|assignment| {
+        let assignment = assignment.lock().expect("the lock is not poisoned");
+        epochs.insert(assignment.0);
+        read.extend(assignment.1.iter().copied());
+        assignment.1.len() == partitions / assignments.len()
     });
     is_full && epochs.len() == 1 && read.len() == partitions
 }
 
-fn report(what: &str, parts: &[Part], partitions: usize, broker: &mut Barnabas) {
+fn report(label: &str, assignments: &[MemberAssignment], partitions: usize, broker: &mut Barnabas) {
     let pid = broker.process().pid();
-    let (begun, cpu) = (Instant::now(), cpu_seconds(pid));
-    while !is_settled(parts, partitions) {
+    let (started, cpu) = (Instant::now(), cpu_seconds(pid));
+    while !is_stable(assignments, partitions) {
         sleep(Duration::from_millis(5));
     }
-    let (seconds, cpu) = (begun.elapsed().as_secs_f64(), cpu_seconds(pid) - cpu);
+    let (seconds, cpu) = (started.elapsed().as_secs_f64(), cpu_seconds(pid) - cpu);
     let (memory, peak) = (resident_mb(pid), peak_resident_mb(pid));
-    println!("{what}: {seconds:.2} s, {cpu:.2} s of broker CPU, {memory:.0} MB (peak {peak:.0})");
+    println!("{label}: {seconds:.2} s, {cpu:.2} s of broker CPU, {memory:.0} MB (peak {peak:.0})");
 }
 
 fn main() {
@@ -71,20 +76,21 @@ fn main() {
     let mut broker = node.start();
     let bootstrap = node.bootstrap();
     topic::create(&bootstrap, TOPIC, i32::try_from(count).expect("not that many"));
-    wait_for_coordinator(&mut Client::connect(&bootstrap), OF_GROUP, GROUP);
+    wait_for_coordinator(&mut Client::connect(&bootstrap), GROUP_KEY_TYPE, GROUP);
     println!("before: {:.0} MB", resident_mb(broker.process().pid()));
-    let parts: Vec<Part> = (0..count).map(|_| Part::default()).collect();
+    let assignments: Vec<MemberAssignment> =
+        (0..count).map(|_| MemberAssignment::default()).collect();
     let staying = AtomicUsize::new(count);
     scope(|scope| {
-        for (number, part) in parts.iter().enumerate() {
+        for (number, assignment) in assignments.iter().enumerate() {
             let (bootstrap, staying) = (&bootstrap, &staying);
-            let lives = move || live(bootstrap, number, part, staying);
+            let run = move || run_member(bootstrap, number, assignment, staying);
             let small = Builder::new().stack_size(256 << 10);
-            small.spawn_scoped(scope, lives).expect("a thread");
+            small.spawn_scoped(scope, run).expect("a thread");
         }
-        report("all have joined", &parts, count, &mut broker);
+        report("all have joined", &assignments, count, &mut broker);
         staying.store(count / 2, Ordering::Release);
-        report("half of them have left", &parts[..count / 2], count, &mut broker);
+        report("half of them have left", &assignments[..count / 2], count, &mut broker);
         staying.store(0, Ordering::Release);
     });
 }

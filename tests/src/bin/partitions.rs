@@ -9,7 +9,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use tests::barnabas::{Barnabas, Node};
-use tests::load::measure::{cpu_seconds, cpu_seconds_of_ended, resident_mb};
+use tests::load::measure::{cpu_seconds, cpu_seconds_of_children, resident_mb};
 use tests::load::produce::{self, Load};
 use tests::load::topic;
 
@@ -19,7 +19,7 @@ const IDLE_SECONDS: usize = 20;
 const TOPIC: &str = "many";
 
 fn main() {
-    let mut numbers = std::env::args().skip(1).map(|word| word.parse().expect("a number"));
+    let mut numbers = std::env::args().skip(1).map(|arg| arg.parse().expect("a number"));
     let count: usize = numbers.next().unwrap_or(10_000);
     let idle = Duration::from_secs(numbers.next().unwrap_or(IDLE_SECONDS) as u64);
     let node = Node::new();
@@ -60,18 +60,18 @@ fn write_all(name: &str, acks: i16, count: usize, node: &Node) {
 }
 
 fn stop(mut broker: Barnabas) {
-    let before = cpu_seconds(broker.process().pid()) + cpu_seconds_of_ended();
+    let before = cpu_seconds(broker.process().pid()) + cpu_seconds_of_children();
     let started = Instant::now();
     broker.stop();
-    let (elapsed, cpu) = (started.elapsed(), cpu_seconds_of_ended() - before);
+    let (elapsed, cpu) = (started.elapsed(), cpu_seconds_of_children() - before);
     println!("clean shutdown: {:.2} s, {cpu:.2} s of CPU", elapsed.as_secs_f64());
 }
 
-fn start(what: &str, node: &Node) -> Barnabas {
+fn start(label: &str, node: &Node) -> Barnabas {
     let started = Instant::now();
     let mut broker = node.start();
     let (elapsed, cpu) = (started.elapsed(), cpu_seconds(broker.process().pid()));
-    println!("{what}: {:.2} s, {cpu:.2} s of CPU", elapsed.as_secs_f64());
+    println!("{label}: {:.2} s, {cpu:.2} s of CPU", elapsed.as_secs_f64());
     broker
 }
 

@@ -16,7 +16,7 @@ use tests::load::figures::{Figures, print_table};
 use tests::tool::output_of;
 
 /// Number of members that join and leave in each round.
-const GUESTS: &str = "3";
+const TRANSIENT_MEMBERS: &str = "3";
 
 /// The protocol, the event and its label in the table.
 const EVENTS: [(&str, &str, &str); 4] = [
@@ -28,32 +28,32 @@ const EVENTS: [(&str, &str, &str); 4] = [
 
 fn measure(bootstrap: &str, protocol: &str, round: usize, classes: &Path, figures: &mut Figures) {
     let mut java = compiled(&kafka_tools(), "Rebalance", classes);
-    java.args([bootstrap, &format!("{protocol}-{round}"), protocol, GUESTS]);
+    java.args([bootstrap, &format!("{protocol}-{round}"), protocol, TRANSIENT_MEMBERS]);
     let printed = output_of(&mut java, "").ok();
     for line in printed.lines() {
         let (event, seconds) = line.split_once(": ").expect("an event with its figures");
-        let (whole, pause) = seconds.split_once(' ').expect("two figures");
-        let is_this = |one: &&(&str, &str, &str)| one.0 == protocol && one.1 == event;
+        let (total, pause) = seconds.split_once(' ').expect("two figures");
+        let is_this = |entry: &&(&str, &str, &str)| entry.0 == protocol && entry.1 == event;
         let (_, _, name) = EVENTS.iter().find(is_this).expect("an event of the table");
-        figures.add(name, "s until all consume", whole.parse().expect("seconds"));
+        figures.add(name, "s until all consume", total.parse().expect("seconds"));
         figures.add(name, "s without a reader", pause.parse().expect("seconds"));
     }
 }
 
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let rounds: usize = words.iter().find_map(|word| word.parse().ok()).unwrap_or(3);
-    let asked = |name: &str, other: &str| {
-        words.iter().any(|word| word == name) || !words.iter().any(|word| word == other)
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let rounds: usize = args.iter().find_map(|arg| arg.parse().ok()).unwrap_or(3);
+    let is_selected = |name: &str, other: &str| {
+        args.iter().any(|arg| arg == name) || !args.iter().any(|arg| arg == other)
     };
     let classes = tempfile::tempdir().expect("the temporary directory is writable");
     let node = Node::new();
-    let barnabas = asked("barnabas", "kafka").then(|| node.start());
-    let kafka = asked("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
+    let barnabas = is_selected("barnabas", "kafka").then(|| node.start());
+    let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
     let (mut ours, mut theirs) = (Figures::default(), Figures::default());
     for round in 0..rounds {
         for (protocol, other) in [("consumer", "classic"), ("classic", "consumer")] {
-            if !asked(protocol, other) {
+            if !is_selected(protocol, other) {
                 continue;
             }
             if let Some(broker) = &barnabas {

@@ -22,7 +22,7 @@ use tests::kafka::Kafka;
 use tests::load::figures::{Figures, print_table};
 use tests::load::measure::{child_of, cpu_seconds};
 use tests::load::{produce, topic};
-use tests::share_member::{Acknowledge, ShareMember, acquired, begin_at_start};
+use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::tool::output_of;
 
 const MEMBERS: u8 = 4;
@@ -43,37 +43,38 @@ const LOAD: produce::Load = produce::Load {
 const JAVA_RECORDS: usize = 5_000_000;
 
 /// Returns the seconds until the members have consumed this many records.
-fn take_all(members: &mut [ShareMember], records: u64) -> f64 {
-    let (taken, ended) = (AtomicU64::new(0), OnceLock::new());
-    let begun = Instant::now();
+fn consume_all(members: &mut [ShareMember], records: u64) -> f64 {
+    let (consumed, ended) = (AtomicU64::new(0), OnceLock::new());
+    let started = Instant::now();
     std::thread::scope(|scope| {
         for member in members {
             scope.spawn(|| {
-                while taken.load(Relaxed) < records {
-                    taken.fetch_add(acquired(&member.fetch(Acknowledge::Accept)), Relaxed);
+                while consumed.load(Relaxed) < records {
+                    consumed.fetch_add(acquired(&member.fetch(Acknowledge::Accept)), Relaxed);
                 }
                 // Only the first member to finish counts, because the others block in an empty fetch.
-                ended.get_or_init(|| begun.elapsed());
+                ended.get_or_init(|| started.elapsed());
             });
         }
     });
     ended.wait().as_secs_f64()
 }
 
-fn measure_pauses(bootstrap: &str, figures: &mut Figures) {
+fn measure_redelivery(bootstrap: &str, figures: &mut Figures) {
     let topic = "pausing";
     topic::create(bootstrap, topic, 1);
     let mut client = Client::connect(bootstrap);
-    begin_at_start(&mut client, topic);
+    start_from_earliest(&mut client, topic);
     configs::set(&mut client, (GROUP, topic), &[("barnabas.share.retry.backoff.ms", "300")]);
-    let one = produce::Load { connections: 1, partitions: 1, records: 1, requests: 1, ..LOAD };
-    let _ = produce::run(bootstrap, topic, one);
+    let single_record =
+        produce::Load { connections: 1, partitions: 1, records: 1, requests: 1, ..LOAD };
+    let _ = produce::run(bootstrap, topic, single_record);
     let mut member = ShareMember::join(&mut client, Client::connect(bootstrap), topic, 0);
     let _ = member.get(Acknowledge::Release);
-    for pause_ms in [300.0, 600.0, 1_200.0, 2_400.0] {
+    for backoff_ms in [300.0, 600.0, 1_200.0, 2_400.0] {
         let released = Instant::now();
         let _ = member.get(Acknowledge::Release);
-        let late_ms = released.elapsed().as_secs_f64() * 1e3 - pause_ms;
+        let late_ms = released.elapsed().as_secs_f64() * 1e3 - backoff_ms;
         figures.add("a released record comes again", "ms after its pause", late_ms);
     }
 }
@@ -82,13 +83,13 @@ fn measure_raw(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
     let topic = format!("raw-{round}");
     topic::create(bootstrap, &topic, PARTITIONS as i32);
     let mut client = Client::connect(bootstrap);
-    begin_at_start(&mut client, &topic);
+    start_from_earliest(&mut client, &topic);
     let done = produce::run(bootstrap, &topic, LOAD);
     let records = (done.requests * LOAD.records) as u64;
     let join = |number| ShareMember::join(&mut client, Client::connect(bootstrap), &topic, number);
     let mut members: Vec<ShareMember> = (0..MEMBERS).map(join).collect();
     let before = cpu_seconds(pid);
-    let seconds = take_all(&mut members, records);
+    let seconds = consume_all(&mut members, records);
     let cpu = cpu_seconds(pid) - before;
     topic::delete(bootstrap, &topic);
     let name = "4 members that cost little";
@@ -102,32 +103,32 @@ fn measure_java(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) 
     let (records, members, name) =
         (JAVA_RECORDS.to_string(), MEMBERS.to_string(), format!("java-{round}"));
     let before = cpu_seconds(pid);
-    let said = output_of(java.args(["rate", bootstrap, &records, &members, &name]), "").ok();
+    let output = output_of(java.args(["rate", bootstrap, &records, &members, &name]), "").ok();
     let cpu = cpu_seconds(pid) - before;
-    let rate = said.lines().find_map(|line| line.strip_suffix(" records/s")?.parse::<f64>().ok());
+    let rate = output.lines().find_map(|line| line.strip_suffix(" records/s")?.parse::<f64>().ok());
     let name = "4 of Java's share consumers";
     figures.add(name, "thousand records/s", rate.expect("a rate") / 1e3);
     figures.add(name, "cpu-us/record, produced and accepted", cpu * 1e6 / JAVA_RECORDS as f64);
 }
 
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let rounds = words.iter().find_map(|word| word.parse().ok()).unwrap_or(3);
-    let asked = |name: &str, other: &str| {
-        words.iter().any(|word| word == name) || !words.iter().any(|word| word == other)
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let rounds = args.iter().find_map(|arg| arg.parse().ok()).unwrap_or(3);
+    let is_selected = |name: &str, other: &str| {
+        args.iter().any(|arg| arg == name) || !args.iter().any(|arg| arg == other)
     };
     let measure = |bootstrap: &str, pid: u32, round: usize, figures: &mut Figures| {
-        if asked("raw", "java") {
+        if is_selected("raw", "java") {
             measure_raw(bootstrap, pid, round, figures);
         }
-        if asked("java", "raw") {
+        if is_selected("java", "raw") {
             measure_java(bootstrap, pid, round, figures);
         }
     };
     let (mut ours, mut theirs) = (Figures::default(), Figures::default());
     let node = Node::new();
-    let mut barnabas = asked("barnabas", "kafka").then(|| node.start());
-    let kafka = asked("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
+    let mut barnabas = is_selected("barnabas", "kafka").then(|| node.start());
+    let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
     // Round 0 warms up the JIT compiler and is discarded.
     for round in 0..=rounds {
         let mut warm_up = Figures::default();
@@ -141,7 +142,7 @@ fn main() {
         }
     }
     if let Some(broker) = &barnabas {
-        measure_pauses(&broker.bootstrap(), &mut ours);
+        measure_redelivery(&broker.bootstrap(), &mut ours);
     }
     print_table(&ours, &theirs);
 }

@@ -19,22 +19,22 @@ use protocol_codec::records::BatchBuilder;
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::load::measure::{cpu_seconds, peak_resident_mb, resident_mb};
-use tests::load::transactions::{Producer, Way};
-use tests::load::wire::{Connection, Out};
+use tests::load::transactions::{Producer, TxnProtocol};
+use tests::load::wire::{Connection, FrameWriter};
 
 /// The default partition count of `__transaction_state`.
 const PARTITIONS: usize = 50;
 const BATCH_RECORDS: i32 = 5_000;
 
 /// Number of IDs to query, which is enough to cover all partitions.
-const ASKED: usize = 1000;
+const SAMPLE_IDS: usize = 1000;
 
 fn main() {
-    let count = std::env::args().nth(1).map_or(5_000_000, |word| word.parse().expect("a number"));
+    let count = std::env::args().nth(1).map_or(5_000_000, |arg| arg.parse().expect("a number"));
     let node = Node::new();
     let mut broker = node.start();
     // The first FindCoordinator request creates the internal topic.
-    let _first = Producer::new(&node.bootstrap(), "first", Way::Told);
+    let _first = Producer::new(&node.bootstrap(), "first", TxnProtocol::Explicit);
     report("no ids", &mut broker);
     write(&node.bootstrap(), count);
     broker.kill();
@@ -42,7 +42,7 @@ fn main() {
     let started = Instant::now();
     let mut broker = node.start();
     println!("ready after kill -9: {:.2} s", started.elapsed().as_secs_f64());
-    wait_until_known(&node.bootstrap(), count.min(ASKED));
+    wait_until_loaded(&node.bootstrap(), count.min(SAMPLE_IDS));
     println!("loaded all {count} ids: {:.2} s", started.elapsed().as_secs_f64());
     report("loaded", &mut broker);
     broker.stop();
@@ -89,7 +89,7 @@ fn write(bootstrap: &str, count: usize) {
 }
 
 fn produce(connection: &mut Connection, partition: usize, batch: BatchBuilder) {
-    let mut out = Out::request_by("__admin_client", 0, 3);
+    let mut out = FrameWriter::request_by("__admin_client", 0, 3);
     out.i16(-1);
     out.i16(1);
     out.i32(30_000);
@@ -98,20 +98,20 @@ fn produce(connection: &mut Connection, partition: usize, batch: BatchBuilder) {
     out.i32(1);
     out.count(partition);
     out.bytes(&batch.build().expect("a batch"));
-    let mut answer = connection.call(&out.frame());
-    let _ = (answer.i32(), answer.string(), answer.i32(), answer.i32());
-    assert_eq!(answer.i16(), 0, "Produce to partition {partition}");
+    let mut response = connection.call(&out.frame());
+    let _ = (response.i32(), response.string(), response.i32(), response.i32());
+    assert_eq!(response.i16(), 0, "Produce to partition {partition}");
 }
 
-fn wait_until_known(bootstrap: &str, asked: usize) {
+fn wait_until_loaded(bootstrap: &str, count: usize) {
     let mut client = Client::connect(bootstrap);
-    let transactional_ids = (0..asked).map(|number| id(number).as_str().into()).collect();
+    let transactional_ids = (0..count).map(|number| id(number).as_str().into()).collect();
     let request = describe_transactions::Request { transactional_ids };
-    let is_known = |one: &describe_transactions::TransactionState| {
-        assert_ne!(one.error_code, ErrorCode::TransactionalIdNotFound.code(), "an id is lost");
-        one.error_code == ErrorCode::None.code()
+    let is_loaded = |state: &describe_transactions::TransactionState| {
+        assert_ne!(state.error_code, ErrorCode::TransactionalIdNotFound.code(), "an id is lost");
+        state.error_code == ErrorCode::None.code()
     };
-    while !client.call(0, &request).transaction_states.iter().all(is_known) {
+    while !client.call(0, &request).transaction_states.iter().all(is_loaded) {
         // Clients cannot be notified when loading ends, so poll with a pause to keep the load low.
         std::thread::sleep(Duration::from_millis(20));
     }

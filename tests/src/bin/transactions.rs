@@ -17,21 +17,21 @@ use tests::kafka::Kafka;
 use tests::load::figures::{Figures, print_table};
 use tests::load::measure::{child_of, cpu_seconds, median};
 use tests::load::topic;
-use tests::load::transactions::{Producer, Size, Way};
+use tests::load::transactions::{Producer, TxnProtocol, TxnSize};
 
 /// The scenarios: a label, the number of concurrent producers and the transaction protocol.
-const LOADS: [(&str, usize, Way); 4] = [
-    ("1 producer", 1, Way::Implied),
-    ("100 producers", 100, Way::Implied),
-    ("1 producer that adds partitions", 1, Way::Told),
-    ("100 producers that add partitions", 100, Way::Told),
+const LOADS: [(&str, usize, TxnProtocol); 4] = [
+    ("1 producer", 1, TxnProtocol::Implicit),
+    ("100 producers", 100, TxnProtocol::Implicit),
+    ("1 producer that adds partitions", 1, TxnProtocol::Explicit),
+    ("100 producers that add partitions", 100, TxnProtocol::Explicit),
 ];
 
 /// Duration of each scenario.
-const LASTS: Duration = Duration::from_secs(5);
+const DURATION: Duration = Duration::from_secs(5);
 
 const PARTITIONS: usize = 12;
-const SIZE: Size = Size { records: 5, record_bytes: 100 };
+const SIZE: TxnSize = TxnSize { records: 5, record_bytes: 100 };
 
 /// Returns the duration in seconds of each of a producer's transactions, from its start to the commit response.
 fn produce(mut producer: Producer, topic: &str, number: usize, start: &Barrier) -> Vec<f64> {
@@ -39,41 +39,42 @@ fn produce(mut producer: Producer, topic: &str, number: usize, start: &Barrier) 
     // The first transaction is a warm-up.
     producer.transaction(topic, &partitions, SIZE);
     start.wait();
-    let (begun, mut took) = (Instant::now(), Vec::new());
-    while begun.elapsed() < LASTS {
+    let (started, mut latencies) = (Instant::now(), Vec::new());
+    while started.elapsed() < DURATION {
         let transaction = Instant::now();
         producer.transaction(topic, &partitions, SIZE);
-        took.push(transaction.elapsed().as_secs_f64());
+        latencies.push(transaction.elapsed().as_secs_f64());
     }
-    took
+    latencies
 }
 
 fn measure(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
-    for (name, producers, way) in LOADS {
+    for (name, producers, protocol) in LOADS {
         let legal = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
         let topic = format!("{}-{round}", name.chars().map(legal).collect::<String>());
         topic::create(bootstrap, &topic, PARTITIONS as i32);
         let start = Barrier::new(producers + 1);
-        let (took, wall, cpu) = std::thread::scope(|scope| {
+        let (latencies, wall, cpu) = std::thread::scope(|scope| {
             let (topic, start) = (&topic, &start);
             let run = |number| {
-                let producer = Producer::new(bootstrap, &format!("{topic}-{number}"), way);
+                let producer = Producer::new(bootstrap, &format!("{topic}-{number}"), protocol);
                 scope.spawn(move || produce(producer, topic, number, start))
             };
             let running: Vec<_> = (0..producers).map(run).collect();
             start.wait();
             let cpu = || [pid, std::process::id()].map(cpu_seconds);
-            let (begun, before) = (Instant::now(), cpu());
-            let done = running.into_iter().map(|one| one.join().expect("a producer panicked"));
-            let took: Vec<f64> = done.flatten().collect();
+            let (started, before) = (Instant::now(), cpu());
+            let done =
+                running.into_iter().map(|thread| thread.join().expect("a producer panicked"));
+            let latencies: Vec<f64> = done.flatten().collect();
             let [broker, clients] = cpu();
             let cpu = [broker - before[0], clients - before[1]];
-            (took, begun.elapsed().as_secs_f64(), cpu)
+            (latencies, started.elapsed().as_secs_f64(), cpu)
         });
         topic::delete(bootstrap, &topic);
-        let count = took.len() as f64;
+        let count = latencies.len() as f64;
         figures.add(name, "transactions/s", count / wall);
-        figures.add(name, "ms", median(&took) * 1e3);
+        figures.add(name, "ms", median(&latencies) * 1e3);
         figures.add(name, "cpu-us/transaction", cpu[0] * 1e6 / count);
         // The clients share the machine with the broker.
         figures.add(name, "clients' cpu-us/transaction", cpu[1] * 1e6 / count);
@@ -81,15 +82,15 @@ fn measure(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
 }
 
 fn main() {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let rounds = words.iter().find_map(|word| word.parse().ok()).unwrap_or(3);
-    let asked = |name: &str, other: &str| {
-        words.iter().any(|word| word == name) || !words.iter().any(|word| word == other)
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let rounds = args.iter().find_map(|arg| arg.parse().ok()).unwrap_or(3);
+    let is_selected = |name: &str, other: &str| {
+        args.iter().any(|arg| arg == name) || !args.iter().any(|arg| arg == other)
     };
     let (mut ours, mut theirs) = (Figures::default(), Figures::default());
     let node = Node::new();
-    let mut barnabas = asked("barnabas", "kafka").then(|| node.start());
-    let kafka = asked("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
+    let mut barnabas = is_selected("barnabas", "kafka").then(|| node.start());
+    let kafka = is_selected("kafka", "barnabas").then(|| Kafka::start_like_production(&[], |_| ()));
     // Round 0 warms up the JIT compiler and is discarded.
     for round in 0..=rounds {
         let mut warm_up = Figures::default();

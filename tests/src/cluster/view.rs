@@ -8,9 +8,9 @@ use protocol_codec::messages::metadata::{MetadataRequestTopic, MetadataResponseP
 use protocol_codec::messages::{describe_quorum, find_coordinator, metadata};
 
 use super::{Cluster, NODES, wait_until};
-use crate::client::ask_as;
+use crate::client::call_once_as;
 use crate::environment::barnabas_binary;
-use crate::tool::{Answer, output_of};
+use crate::tool::{ToolOutput, output_of};
 
 /// Timeout of a health check, in milliseconds.
 const HEALTH_TIMEOUT: &str = "500";
@@ -30,10 +30,10 @@ impl Cluster {
 
     /// Runs `barnabas cluster status` with these extra arguments.
     #[must_use]
-    pub fn status(&self, words: &str) -> Answer {
+    pub fn status(&self, args: &str) -> ToolOutput {
         let mut command = Command::new(barnabas_binary());
         command.args(["cluster", "status", "--bootstrap", &self.bootstrap()]);
-        output_of(command.args(words.split_whitespace()), "")
+        output_of(command.args(args.split_whitespace()), "")
     }
 
     /// Returns a node's Metadata response for all topics or one topic, or `None` if it does not respond.
@@ -44,43 +44,44 @@ impl Cluster {
         });
         let request =
             metadata::Request { topics, allow_auto_topic_creation: false, ..Default::default() };
-        self.ask(id, 12, &request)
+        self.call_node(id, 12, &request)
     }
 
     /// Waits until all nodes are registered voters and all replicas are in sync. The cluster can then tolerate the loss
     /// of any one node.
-    pub fn wait_until_whole(&self) {
+    pub fn wait_until_healthy(&self) {
         for id in NODES {
             // A node that lost its disk becomes a voter shortly after it is ready.
             wait_until(&format!("all nodes vote, as node {id} sees it"), || {
-                let said = self.quorum(id)?;
-                let all_vote = said.current_voters.len() == NODES.len();
-                (all_vote && said.observers.is_empty()).then_some(())
+                let response = self.quorum(id)?;
+                let all_vote = response.current_voters.len() == NODES.len();
+                (all_vote && response.observers.is_empty()).then_some(())
             });
             wait_until(&format!("all nodes and replicas in sync, as node {id} sees it"), || {
-                let said = self.metadata(id, None)?;
-                let mut partitions = said.topics.iter().flat_map(|topic| &topic.partitions);
-                (said.brokers.len() == NODES.len() && partitions.all(is_whole)).then_some(())
+                let response = self.metadata(id, None)?;
+                let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+                (response.brokers.len() == NODES.len() && partitions.all(is_fully_replicated))
+                    .then_some(())
             });
         }
     }
 
     /// Waits until no other running node lists this one as a broker.
-    pub fn wait_until_missed(&self, id: i32) {
+    pub fn wait_until_fenced(&self, id: i32) {
         for other in self.running().filter(|other| *other != id) {
             wait_until(&format!("node {other} sees node {id} as fenced"), || {
-                let said = self.metadata(other, None)?;
-                said.brokers.iter().all(|broker| broker.node_id != id).then_some(())
+                let response = self.metadata(other, None)?;
+                response.brokers.iter().all(|broker| broker.node_id != id).then_some(())
             });
         }
     }
 
     /// Waits until a node reports an under-replicated or leaderless partition.
-    pub fn wait_until_harmed(&self, id: i32) {
+    pub fn wait_until_under_replicated(&self, id: i32) {
         wait_until(&format!("node {id} sees an under-replicated partition"), || {
-            let said = self.metadata(id, None)?;
-            let mut partitions = said.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.any(|partition| !is_whole(partition)).then_some(())
+            let response = self.metadata(id, None)?;
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            partitions.any(|partition| !is_fully_replicated(partition)).then_some(())
         });
     }
 
@@ -88,26 +89,29 @@ impl Cluster {
     /// node, or -1.
     #[must_use]
     pub fn leader(&self, topic: &str, partition: usize, other: i32) -> i32 {
-        self.agreed(&format!("a leader of {topic}-{partition} other than {other}"), |id| {
-            let said = self.metadata(id, Some(topic))?;
-            let mut partitions = said.topics.first()?.partitions.iter();
-            let found =
-                partitions.find(|one| usize::try_from(one.partition_index) == Ok(partition))?;
-            (found.leader_id >= 0 && found.leader_id != other).then_some(found.leader_id)
-        })
+        self.wait_for_agreement(
+            &format!("a leader of {topic}-{partition} other than {other}"),
+            |id| {
+                let response = self.metadata(id, Some(topic))?;
+                let mut partitions = response.topics.first()?.partitions.iter();
+                let found = partitions
+                    .find(|entry| usize::try_from(entry.partition_index) == Ok(partition))?;
+                (found.leader_id >= 0 && found.leader_id != other).then_some(found.leader_id)
+            },
+        )
     }
 
     /// Like [`Cluster::leader`], for the active controller.
     #[must_use]
     pub fn active_controller(&self, other: i32) -> i32 {
-        self.agreed(&format!("an active controller other than {other}"), |id| {
+        self.wait_for_agreement(&format!("an active controller other than {other}"), |id| {
             let leader = self.quorum(id)?.leader_id;
             (leader >= 0 && leader != other).then_some(leader)
         })
     }
 
-    fn ask<R: Request>(&self, id: i32, version: i16, request: &R) -> Option<R::Response> {
-        ask_as(self.access.as_ref(), &self.bootstrap_of(id), version, request)
+    fn call_node<R: Request>(&self, id: i32, version: i16, request: &R) -> Option<R::Response> {
+        call_once_as(self.access.as_ref(), &self.bootstrap_of(id), version, request)
     }
 
     /// Returns a node's description of the metadata quorum, or `None` if it does not respond.
@@ -116,8 +120,8 @@ impl Cluster {
         let partitions = vec![describe_quorum::RequestPartitionData { partition_index: 0 }];
         let topic_name = "__cluster_metadata".into();
         let topics = vec![describe_quorum::RequestTopicData { topic_name, partitions }];
-        let said = self.ask(id, 2, &describe_quorum::Request { topics })?;
-        said.topics.into_iter().next()?.partitions.into_iter().next()
+        let response = self.call_node(id, 2, &describe_quorum::Request { topics })?;
+        response.topics.into_iter().next()?.partitions.into_iter().next()
     }
 
     /// Like [`Cluster::leader`], for the coordinator of a group.
@@ -125,29 +129,29 @@ impl Cluster {
     pub fn coordinator(&self, group: &str, other: i32) -> i32 {
         let coordinator_keys = vec![group.into()];
         let request = find_coordinator::Request { coordinator_keys, ..Default::default() };
-        self.agreed(&format!("a coordinator of {group} other than {other}"), |id| {
-            let said = self.ask(id, 4, &request)?;
-            let found = said.coordinators.first()?;
+        self.wait_for_agreement(&format!("a coordinator of {group} other than {other}"), |id| {
+            let response = self.call_node(id, 4, &request)?;
+            let found = response.coordinators.first()?;
             let is_found = found.error_code == ErrorCode::None.code() && found.node_id != other;
             is_found.then_some(found.node_id)
         })
     }
 
     /// Waits until `query` returns the same value for all running nodes, and returns it.
-    fn agreed(&self, what: &str, answer: impl Fn(i32) -> Option<i32>) -> i32 {
-        wait_until(what, || {
-            let mut answers = self.running().map(&answer);
-            let first = answers.next()??;
-            answers.all(|other| other == Some(first)).then_some(first)
+    fn wait_for_agreement(&self, condition: &str, query: impl Fn(i32) -> Option<i32>) -> i32 {
+        wait_until(condition, || {
+            let mut results = self.running().map(&query);
+            let first = results.next()??;
+            results.all(|other| other == Some(first)).then_some(first)
         })
     }
 }
 
-fn health(words: &[&str]) -> bool {
+fn health(args: &[&str]) -> bool {
     let mut command = Command::new(barnabas_binary());
-    output_of(command.args(["health", "--timeout", HEALTH_TIMEOUT]).args(words), "").success
+    output_of(command.args(["health", "--timeout", HEALTH_TIMEOUT]).args(args), "").success
 }
 
-fn is_whole(partition: &MetadataResponsePartition) -> bool {
+fn is_fully_replicated(partition: &MetadataResponsePartition) -> bool {
     partition.leader_id >= 0 && partition.isr_nodes.len() == partition.replica_nodes.len()
 }

@@ -14,65 +14,65 @@ use rdkafka::message::{Message, OwnedMessage};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-use super::clients::{Acks, Shared, TURN};
-use super::{Sent, Told, Value};
-use crate::process::PATIENCE;
+use super::clients::{Acks, POLL_TIMEOUT, Workload};
+use super::{Observation, RecordId, SentRecord};
+use crate::process::TEST_TIMEOUT;
 
 /// Number of records per transaction.
 const PRODUCED: u64 = 6;
 const COPIED_MAX: usize = 1_000;
 
 /// Timeout of one call before it is retried.
-const CALL: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Timeout across all retries. It is shorter than the harness's timeout, so that the client's more specific error is
 /// reported.
-const HANGS: Duration = Duration::from_secs(45);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Time after which a stuck producer is replaced.
-const GIVEN_UP: Duration = Duration::from_secs(10);
+const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout of one abort call, after which deliveries are served and the abort is retried.
-const SERVED: Duration = Duration::from_millis(100);
+const ABORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Number of commits between an abort and a crash, which alternate.
-const COMMITTED: usize = 8;
+const COMMITS_BETWEEN_FAULTS: usize = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum TxnEnd {
     Commit,
     Abort,
     /// The producer crashes without ending the transaction.
-    Die,
+    Crash,
 }
 
 /// Returns the repeating sequence of transaction endings.
-fn ends() -> impl Iterator<Item = End> {
-    let committed = [End::Commit; COMMITTED];
-    let turn = committed.into_iter().chain([End::Abort]).chain(committed).chain([End::Die]);
+fn ends() -> impl Iterator<Item = TxnEnd> {
+    let committed = [TxnEnd::Commit; COMMITS_BETWEEN_FAULTS];
+    let turn = committed.into_iter().chain([TxnEnd::Abort]).chain(committed).chain([TxnEnd::Crash]);
     turn.cycle()
 }
 
 /// The outcome of a transaction, as far as its producer knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+enum TxnOutcome {
     Committed,
     Aborted,
     Undecided,
 }
 
 /// One producer instance, until it crashes or gets a fatal error.
-struct Session {
+struct ProducerSession {
     producer: Arc<BaseProducer<Acks>>,
-    told: Receiver<Told>,
+    acks: Receiver<Observation>,
 }
 
-impl Session {
+impl ProducerSession {
     /// Starts a new instance, which fences the previous one and aborts its open transaction.
-    fn begin(shared: &Shared, id: &str) -> Self {
-        let deadline = Instant::now() + PATIENCE;
+    fn start(shared: &Workload, id: &str) -> Self {
+        let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
-            let (sender, told) = channel();
+            let (sender, acks) = channel();
             let producer: BaseProducer<Acks> = ClientConfig::new()
                 .set("bootstrap.servers", &shared.bootstrap)
                 .set("transactional.id", id)
@@ -81,8 +81,8 @@ impl Session {
                 .set("reconnect.backoff.max.ms", "200")
                 .create_with_context(Acks(sender))
                 .expect("the producer's configuration is valid");
-            match persist("init_transactions", || producer.init_transactions(CALL)) {
-                Ok(()) => return Self { producer: Arc::new(producer), told },
+            match retry("init_transactions", || producer.init_transactions(CALL_TIMEOUT)) {
+                Ok(()) => return Self { producer: Arc::new(producer), acks },
                 Err(error) => {
                     assert!(Instant::now() < deadline, "{id} failed to initialize: {error}")
                 }
@@ -96,40 +96,40 @@ impl Session {
     }
 
     /// Commits, or aborts if the error requires it.
-    fn commit(&self) -> Outcome {
-        match persist("commit_transaction", || self.producer.commit_transaction(CALL)) {
-            Ok(()) => Outcome::Committed,
+    fn commit(&self) -> TxnOutcome {
+        match retry("commit_transaction", || self.producer.commit_transaction(CALL_TIMEOUT)) {
+            Ok(()) => TxnOutcome::Committed,
             Err(KafkaError::Transaction(error)) if error.txn_requires_abort() => {
-                self.abort().unwrap_or(Outcome::Undecided)
+                self.abort().unwrap_or(TxnOutcome::Undecided)
             }
-            Err(_) => Outcome::Undecided,
+            Err(_) => TxnOutcome::Undecided,
         }
     }
 
-    fn abort(&self) -> KafkaResult<Outcome> {
+    fn abort(&self) -> KafkaResult<TxnOutcome> {
         let abort = || {
             // An abort waits until the delivery reports are served, which only this thread does.
-            let _ = self.producer.flush(TURN);
-            self.producer.abort_transaction(SERVED)
+            let _ = self.producer.flush(POLL_TIMEOUT);
+            self.producer.abort_transaction(ABORT_TIMEOUT)
         };
-        persist("abort_transaction", abort).map(|()| Outcome::Aborted)
+        retry("abort_transaction", abort).map(|()| TxnOutcome::Aborted)
     }
 }
 
 /// Retries `act` while it returns a retriable error.
-fn persist(what: &str, mut act: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
-    let deadline = Instant::now() + HANGS;
+fn retry(operation: &str, mut act: impl FnMut() -> KafkaResult<()>) -> KafkaResult<()> {
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     loop {
         match act() {
-            Err(error) if may_be_done_again(&error) => {
-                assert!(Instant::now() < deadline, "{what} timed out: {error}");
+            Err(error) if is_retriable(&error) => {
+                assert!(Instant::now() < deadline, "{operation} timed out: {error}");
             }
             done => return done,
         }
     }
 }
 
-fn may_be_done_again(error: &KafkaError) -> bool {
+fn is_retriable(error: &KafkaError) -> bool {
     match error {
         KafkaError::Transaction(error) => error.is_retriable(),
         // Some records are not acknowledged yet.
@@ -139,52 +139,52 @@ fn may_be_done_again(error: &KafkaError) -> bool {
 }
 
 /// Produces to all partitions in transactions that commit, abort or crash.
-pub(super) fn produce_in_transactions(shared: &Shared, producer: u32) -> Vec<Told> {
-    let (mut number, mut notes) = (0, Vec::new());
+pub(super) fn produce_in_transactions(shared: &Workload, producer: u32) -> Vec<Observation> {
+    let (mut number, mut history) = (0, Vec::new());
     let mut ends = ends();
-    let begin = || Session::begin(shared, "history-producer");
-    let mut session = begin();
-    while !shared.over.load(Ordering::Relaxed) {
-        let end = ends.next().unwrap_or(End::Commit);
+    let start_session = || ProducerSession::start(shared, "history-producer");
+    let mut session = start_session();
+    while !shared.is_stopped.load(Ordering::Relaxed) {
+        let end = ends.next().unwrap_or(TxnEnd::Commit);
         let (sent, outcome) = transact(shared, &session, producer, &mut number, end);
         // The acknowledgements of a crashed producer are discarded.
-        let acknowledged = session.told.try_iter();
+        let acknowledged = session.acks.try_iter();
         match outcome {
-            Outcome::Committed => {
-                notes.extend(acknowledged);
+            TxnOutcome::Committed => {
+                history.extend(acknowledged);
                 let _ = shared.committed[0].fetch_add(1, Ordering::Relaxed);
             }
-            Outcome::Aborted => {
+            TxnOutcome::Aborted => {
                 acknowledged.for_each(drop);
-                notes.push(Told::Aborted(sent));
+                history.push(Observation::Aborted(sent));
             }
-            Outcome::Undecided => notes.push(Told::Undecided(sent)),
+            TxnOutcome::Undecided => history.push(Observation::Undecided(sent)),
         }
-        if end == End::Die || outcome == Outcome::Undecided {
-            session = begin();
+        if end == TxnEnd::Crash || outcome == TxnOutcome::Undecided {
+            session = start_session();
         }
     }
     // Initializing again aborts any open transaction.
     drop(session);
-    let _ = begin();
-    notes
+    let _ = start_session();
+    history
 }
 
 /// Runs one transaction, and returns its records and outcome.
 fn transact(
-    shared: &Shared,
-    session: &Session,
+    shared: &Workload,
+    session: &ProducerSession,
     producer: u32,
     number: &mut u64,
-    end: End,
-) -> (Vec<Sent>, Outcome) {
+    end: TxnEnd,
+) -> (Vec<SentRecord>, TxnOutcome) {
     let mut sent = Vec::new();
     if session.producer.begin_transaction().is_err() {
-        return (sent, Outcome::Undecided);
+        return (sent, TxnOutcome::Undecided);
     }
     for partition in shared.partitions().cycle().take(PRODUCED as usize) {
         *number += 1;
-        sent.push((partition, Value { producer, number: *number }));
+        sent.push((partition, RecordId { producer, number: *number }));
         let payload = format!("{producer}-{number}");
         if session.send(&shared.topic, partition, payload.as_bytes()).is_err() {
             // The commit or abort reports the error.
@@ -192,35 +192,36 @@ fn transact(
         }
     }
     let outcome = match end {
-        End::Commit => session.commit(),
-        End::Abort => session.abort().unwrap_or(Outcome::Undecided),
-        End::Die => {
+        TxnEnd::Commit => session.commit(),
+        TxnEnd::Abort => session.abort().unwrap_or(TxnOutcome::Undecided),
+        TxnEnd::Crash => {
             // Let some of its records reach the broker.
-            let _ = session.producer.flush(TURN);
-            Outcome::Aborted
+            let _ = session.producer.flush(POLL_TIMEOUT);
+            TxnOutcome::Aborted
         }
     };
     (sent, outcome)
 }
 
 /// Copies all partitions until it has copied everything.
-pub(super) fn copy(shared: &Shared, _id: u32) -> Vec<Told> {
-    let mut notes = Vec::new();
+pub(super) fn copy(shared: &Workload, _id: u32) -> Vec<Observation> {
+    let mut history = Vec::new();
     let mut ends = ends();
     let deadline = std::cell::OnceCell::new();
     // All sessions share one consumer, because closing it can block on an unreachable coordinator.
     let consumer = consumer(shared);
     loop {
-        let session = Session::begin(shared, "history-copier");
+        let session = ProducerSession::start(shared, "history-copier");
         let mut next = resume(shared, &consumer);
-        let stands = next.iter().map(|(&partition, &offset)| Told::Committed { partition, offset });
-        notes.extend(stands);
+        let positions =
+            next.iter().map(|(&partition, &offset)| Observation::Committed { partition, offset });
+        history.extend(positions);
         loop {
             if let Some(ends) = shared.ends.get() {
                 if ends.iter().all(|(partition, end)| next.get(partition) > Some(end)) {
-                    return notes;
+                    return history;
                 }
-                let deadline = deadline.get_or_init(|| Instant::now() + PATIENCE);
+                let deadline = deadline.get_or_init(|| Instant::now() + TEST_TIMEOUT);
                 assert!(
                     Instant::now() < *deadline,
                     "the copier is stuck at {next:?} before {ends:?}"
@@ -230,20 +231,20 @@ pub(super) fn copy(shared: &Shared, _id: u32) -> Vec<Told> {
             if messages.is_empty() {
                 continue;
             }
-            let end = ends.next().unwrap_or(End::Commit);
-            let Some(stands) = copy_some(shared, &session, &consumer, &messages, end) else {
+            let end = ends.next().unwrap_or(TxnEnd::Commit);
+            let Some(positions) = copy_some(shared, &session, &consumer, &messages, end) else {
                 break;
             };
             let _ = shared.committed[1].fetch_add(1, Ordering::Relaxed);
-            for (partition, offset) in stands {
-                notes.push(Told::Committed { partition, offset });
+            for (partition, offset) in positions {
+                history.push(Observation::Committed { partition, offset });
                 let _ = next.insert(partition, offset);
             }
         }
     }
 }
 
-fn consumer(shared: &Shared) -> BaseConsumer {
+fn consumer(shared: &Workload) -> BaseConsumer {
     ClientConfig::new()
         .set("bootstrap.servers", &shared.bootstrap)
         .set("group.id", "history-copier")
@@ -255,28 +256,28 @@ fn consumer(shared: &Shared) -> BaseConsumer {
 }
 
 /// Assigns the consumer at the group's committed offsets, and returns them.
-fn resume(shared: &Shared, consumer: &BaseConsumer) -> BTreeMap<i32, i64> {
-    let mut asked = TopicPartitionList::new();
+fn resume(shared: &Workload, consumer: &BaseConsumer) -> BTreeMap<i32, i64> {
+    let mut partitions = TopicPartitionList::new();
     for partition in shared.partitions() {
-        let _ = asked.add_partition(&shared.topic, partition);
+        let _ = partitions.add_partition(&shared.topic, partition);
     }
-    let deadline = Instant::now() + HANGS;
+    let deadline = Instant::now() + RETRY_TIMEOUT;
     let committed = loop {
-        match consumer.committed_offsets(asked.clone(), CALL) {
+        match consumer.committed_offsets(partitions.clone(), CALL_TIMEOUT) {
             Ok(committed) => break committed,
             Err(error) => assert!(Instant::now() < deadline, "no committed offsets: {error}"),
         }
         // librdkafka does not rebootstrap while it holds prefetched records from a broker that has left the metadata
         // (docs/OPERATIONS.md, "A node is down"). The assignment below makes it fetch the discarded records again.
-        while consumer.poll(TURN).is_some() && Instant::now() < deadline {}
+        while consumer.poll(POLL_TIMEOUT).is_some() && Instant::now() < deadline {}
     };
     let (mut assignment, mut next) = (TopicPartitionList::new(), BTreeMap::new());
     for element in committed.elements() {
         // A missing offset means that the group has never committed.
         let offset = element.offset().to_raw().filter(|offset| *offset >= 0).unwrap_or(0);
         let _ = next.insert(element.partition(), offset);
-        let place = Offset::Offset(offset);
-        let added = assignment.add_partition_offset(&shared.topic, element.partition(), place);
+        let position = Offset::Offset(offset);
+        let added = assignment.add_partition_offset(&shared.topic, element.partition(), position);
         added.expect("a valid offset");
     }
     consumer.assign(&assignment).expect("an assignment");
@@ -285,7 +286,7 @@ fn resume(shared: &Shared, consumer: &BaseConsumer) -> BTreeMap<i32, i64> {
 
 fn read_some(consumer: &BaseConsumer) -> Vec<OwnedMessage> {
     // Errors are expected while brokers restart, and count as no records.
-    let read = || consumer.poll(TURN)?.ok().map(|message| message.detach());
+    let read = || consumer.poll(POLL_TIMEOUT)?.ok().map(|message| message.detach());
     std::iter::from_fn(read).take(COPIED_MAX).collect()
 }
 
@@ -294,42 +295,42 @@ fn read_some(consumer: &BaseConsumer) -> Vec<OwnedMessage> {
 /// librdkafka can wait for a dead coordinator regardless of the timeout, until another broker disconnects
 /// (confluentinc/librdkafka#5511, #5456). A stuck instance is abandoned, as an operator would restart it.
 fn send_offsets(
-    session: &Session,
+    session: &ProducerSession,
     offsets: TopicPartitionList,
     group: ConsumerGroupMetadata,
 ) -> Option<()> {
     let (producer, (sender, sent)) = (Arc::clone(&session.producer), channel());
     drop(std::thread::spawn(move || {
-        let send = || producer.send_offsets_to_transaction(&offsets, &group, CALL);
-        let _ = sender.send(persist("send_offsets_to_transaction", send));
+        let send = || producer.send_offsets_to_transaction(&offsets, &group, CALL_TIMEOUT);
+        let _ = sender.send(retry("send_offsets_to_transaction", send));
     }));
-    sent.recv_timeout(GIVEN_UP).ok()?.ok()
+    sent.recv_timeout(STUCK_TIMEOUT).ok()?.ok()
 }
 
 /// Copies `messages` in one transaction. Returns the group's new offsets if it commits.
 fn copy_some(
-    shared: &Shared,
-    session: &Session,
+    shared: &Workload,
+    session: &ProducerSession,
     consumer: &BaseConsumer,
     messages: &[OwnedMessage],
-    end: End,
+    end: TxnEnd,
 ) -> Option<BTreeMap<i32, i64>> {
     session.producer.begin_transaction().ok()?;
-    let mut stands = BTreeMap::new();
+    let mut positions = BTreeMap::new();
     for message in messages {
         session.send(&shared.copy, message.partition(), message.payload()?).ok()?;
-        let _ = stands.insert(message.partition(), message.offset() + 1);
+        let _ = positions.insert(message.partition(), message.offset() + 1);
     }
     let mut offsets = TopicPartitionList::new();
-    for (partition, offset) in &stands {
-        let place = Offset::Offset(*offset);
-        offsets.add_partition_offset(&shared.topic, *partition, place).ok()?;
+    for (partition, offset) in &positions {
+        let position = Offset::Offset(*offset);
+        offsets.add_partition_offset(&shared.topic, *partition, position).ok()?;
     }
     send_offsets(session, offsets, consumer.group_metadata()?)?;
     match end {
-        End::Commit => (session.commit() == Outcome::Committed).then_some(stands),
+        TxnEnd::Commit => (session.commit() == TxnOutcome::Committed).then_some(positions),
         // The next session resumes from the committed offsets.
-        End::Abort => session.abort().ok().and(None),
-        End::Die => None,
+        TxnEnd::Abort => session.abort().ok().and(None),
+        TxnEnd::Crash => None,
     }
 }

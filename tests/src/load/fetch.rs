@@ -1,6 +1,6 @@
 //! Catch-up fetch: each connection reads one partition from its start to its end.
 
-use crate::load::wire::{Connection, Out};
+use crate::load::wire::{Connection, FrameWriter};
 use protocol_codec::records::BatchHeader;
 
 /// Reads partitions `0..partitions` with one connection each, and returns the total size of the batches.
@@ -17,7 +17,7 @@ pub fn run(bootstrap: &str, topic: &str, partitions: usize, partition_max_bytes:
 }
 
 fn frame(topic: &str, partition: usize, offset: i64, max_bytes: i32) -> Vec<u8> {
-    let mut out = Out::request(1, 4);
+    let mut out = FrameWriter::request(1, 4);
     out.i32(-1);
     out.i32(0);
     out.i32(1);
@@ -36,14 +36,14 @@ fn read(bootstrap: &str, topic: &str, partition: usize, max_bytes: i32) -> usize
     let mut connection = Connection::open(bootstrap);
     let (mut offset, mut total) = (0, 0);
     loop {
-        let mut answer = connection.call(&frame(topic, partition, offset, max_bytes));
-        let _ = (answer.i32(), answer.i32(), answer.string(), answer.i32(), answer.i32());
-        assert_eq!(answer.i16(), 0, "Fetch of partition {partition} at {offset}");
-        let high_watermark = answer.i64();
-        let _last_stable = answer.i64();
-        assert!(answer.i32() <= 0, "no transactions were aborted");
-        let length = usize::try_from(answer.i32()).unwrap_or(0);
-        let mut records = answer.take(length);
+        let mut response = connection.call(&frame(topic, partition, offset, max_bytes));
+        let _ = (response.i32(), response.i32(), response.string(), response.i32(), response.i32());
+        assert_eq!(response.i16(), 0, "Fetch of partition {partition} at {offset}");
+        let high_watermark = response.i64();
+        let _last_stable = response.i64();
+        assert!(response.i32() <= 0, "no transactions were aborted");
+        let length = usize::try_from(response.i32()).unwrap_or(0);
+        let mut records = response.take(length);
         total += length;
         while let Ok(header) = BatchHeader::read(records) {
             if header.size() > records.len() {

@@ -10,7 +10,7 @@ pub fn cpu_seconds(pid: u32) -> f64 {
 
 /// Returns the CPU seconds of all child processes that have exited and been waited for.
 #[must_use]
-pub fn cpu_seconds_of_ended() -> f64 {
+pub fn cpu_seconds_of_children() -> f64 {
     seconds("/proc/self/stat", 13)
 }
 

@@ -1,6 +1,6 @@
 //! Produce load: each connection keeps a number of requests in flight, to all partitions in turn.
 
-use crate::load::wire::{Connection, Out};
+use crate::load::wire::{Connection, FrameWriter};
 use protocol_codec::records::BatchBuilder;
 
 /// The parameters of a produce load.
@@ -20,7 +20,7 @@ pub struct Load {
 
 /// The totals of a load run.
 #[derive(Clone, Copy, Debug)]
-pub struct Done {
+pub struct LoadTotals {
     pub requests: usize,
     /// Total size of the batches in bytes, as stored in the log.
     pub bytes: usize,
@@ -28,14 +28,14 @@ pub struct Done {
 
 /// Runs the load. Every response must succeed and have an increasing offset.
 #[must_use]
-pub fn run(bootstrap: &str, topic: &str, load: Load) -> Done {
+pub fn run(bootstrap: &str, topic: &str, load: Load) -> LoadTotals {
     run_on(&[bootstrap.to_owned()], topic, load)
 }
 
 /// Like [`run`], for partitions that are led round-robin by `leaders`, starting with partition 0. Each connection goes
 /// to one leader.
 #[must_use]
-pub fn run_on(leaders: &[String], topic: &str, load: Load) -> Done {
+pub fn run_on(leaders: &[String], topic: &str, load: Load) -> LoadTotals {
     let batch = batch(load);
     let frames: Vec<_> =
         (0..load.partitions).map(|partition| frame(topic, partition, load.acks, &batch)).collect();
@@ -48,7 +48,7 @@ pub fn run_on(leaders: &[String], topic: &str, load: Load) -> Done {
         }
     });
     let requests = load.requests * load.connections;
-    Done { requests, bytes: requests * batch.len() }
+    LoadTotals { requests, bytes: requests * batch.len() }
 }
 
 fn batch(load: Load) -> Vec<u8> {
@@ -66,7 +66,7 @@ fn batch(load: Load) -> Vec<u8> {
 }
 
 fn frame(topic: &str, partition: usize, acks: i16, batch: &[u8]) -> Vec<u8> {
-    let mut out = Out::request(0, 3);
+    let mut out = FrameWriter::request(0, 3);
     out.i16(-1);
     out.i16(acks);
     out.i32(30_000);
@@ -86,17 +86,17 @@ fn drive(bootstrap: &str, frames: &[&[u8]], first_frame: usize, load: Load) {
         connection.send(frame(number));
     }
     let mut newest = vec![-1; frames.len()];
-    for answered in 0..load.requests {
-        let mut answer = connection.receive();
-        let _ = (answer.i32(), answer.string(), answer.i32(), answer.i32());
-        let error = answer.i16();
-        let offset = answer.i64();
+    for completed in 0..load.requests {
+        let mut response = connection.receive();
+        let _ = (response.i32(), response.string(), response.i32(), response.i32());
+        let error = response.i16();
+        let offset = response.i64();
         assert_eq!(error, 0, "Produce");
-        let newest = &mut newest[(first_frame + answered) % frames.len()];
+        let newest = &mut newest[(first_frame + completed) % frames.len()];
         assert!(offset > *newest, "offset {offset} after {newest}");
         *newest = offset;
-        if answered + ahead < load.requests {
-            connection.send(frame(answered + ahead));
+        if completed + ahead < load.requests {
+            connection.send(frame(completed + ahead));
         }
     }
 }

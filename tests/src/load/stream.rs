@@ -11,7 +11,7 @@ use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme, StreamOwned,
 };
 
-use crate::process::PATIENCE;
+use crate::process::TEST_TIMEOUT;
 
 /// The address prefix that selects TLS.
 pub const SSL: &str = "ssl://";
@@ -34,11 +34,11 @@ impl Stream {
         };
         let stream = TcpStream::connect(address).expect("the broker listens");
         stream.set_nodelay(true).expect("a TCP option");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a positive time");
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a positive time");
         if !is_tls {
             return Self::Plain(stream);
         }
-        static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(trusting);
+        static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(insecure_config);
         let name = ServerName::try_from("localhost").expect("a name");
         let session = ClientConnection::new(CONFIG.clone(), name).expect("a usable configuration");
         let socket = Socket(BufReader::with_capacity(256 * 1024, stream));
@@ -89,21 +89,21 @@ impl Write for Socket {
 }
 
 /// Returns a config that accepts any server, with the cipher that Java and librdkafka negotiate with either broker.
-fn trusting() -> Arc<ClientConfig> {
+fn insecure_config() -> Arc<ClientConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider supports the default versions")
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate))
         .with_no_client_auth();
     Arc::new(config)
 }
 
 #[derive(Debug)]
-struct Anybody;
+struct AcceptAnyCertificate;
 
-impl ServerCertVerifier for Anybody {
+impl ServerCertVerifier for AcceptAnyCertificate {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

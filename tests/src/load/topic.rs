@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::load::wire::{Connection, Out};
-use crate::process::PATIENCE;
+use crate::load::wire::{Connection, FrameWriter};
+use crate::process::TEST_TIMEOUT;
 
 /// Creates a topic and waits until all partitions are online. Kafka responds before they are.
 pub fn create(bootstrap: &str, topic: &str, partitions: i32) {
@@ -12,7 +12,7 @@ pub fn create(bootstrap: &str, topic: &str, partitions: i32) {
 
 /// Like [`create`], with topic configs.
 pub fn create_with(bootstrap: &str, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
-    ask(bootstrap, topic, (partitions, 1), &[], configs);
+    send_create_topics(bootstrap, topic, (partitions, 1), &[], configs);
     wait_until_served(bootstrap, topic, &(0..partitions).collect::<Vec<_>>());
 }
 
@@ -25,30 +25,31 @@ pub fn create_replicated(nodes: &[(i32, String)], topic: &str, partitions: usize
         replicas.rotate_left(partition % ids.len());
         replicas
     };
-    let placed: Vec<Vec<i32>> = (0..partitions).map(replicas).collect();
-    ask(&nodes[0].1, topic, (-1, -1), &placed, &[]);
+    let assignments: Vec<Vec<i32>> = (0..partitions).map(replicas).collect();
+    send_create_topics(&nodes[0].1, topic, (-1, -1), &assignments, &[]);
     for (at, (_, address)) in nodes.iter().enumerate() {
         let led = (at..partitions).step_by(nodes.len());
-        let led: Vec<i32> = led.map(|one| i32::try_from(one).expect("not that many")).collect();
+        let led: Vec<i32> =
+            led.map(|partition| i32::try_from(partition).expect("not that many")).collect();
         wait_until_served(address, topic, &led);
     }
 }
 
 /// Sends CreateTopics, with either partition and replica counts or an explicit assignment.
-fn ask(
+fn send_create_topics(
     bootstrap: &str,
     topic: &str,
     (partitions, replicas): (i32, i16),
-    placed: &[Vec<i32>],
+    assignments: &[Vec<i32>],
     configs: &[(&str, &str)],
 ) {
-    let mut out = Out::request(19, 2);
+    let mut out = FrameWriter::request(19, 2);
     out.i32(1);
     out.string(topic);
     out.i32(partitions);
     out.i16(replicas);
-    out.count(placed.len());
-    for (partition, replicas) in placed.iter().enumerate() {
+    out.count(assignments.len());
+    for (partition, replicas) in assignments.iter().enumerate() {
         out.count(partition);
         out.count(replicas.len());
         replicas.iter().for_each(|id| out.i32(*id));
@@ -61,19 +62,19 @@ fn ask(
     out.i32(30_000);
     out.i8(0);
     let mut connection = Connection::open(bootstrap);
-    let mut answer = connection.call(&out.frame());
-    let (_throttle, count) = (answer.i32(), answer.i32());
+    let mut response = connection.call(&out.frame());
+    let (_throttle, count) = (response.i32(), response.i32());
     assert_eq!(count, 1, "expected one topic in the response");
-    let _ = answer.string();
-    assert_eq!(answer.i16(), 0, "CreateTopics {topic}");
+    let _ = response.string();
+    assert_eq!(response.i16(), 0, "CreateTopics {topic}");
 }
 
 /// Waits until the node leads these partitions.
 fn wait_until_served(address: &str, topic: &str, partitions: &[i32]) {
     let mut connection = Connection::open(address);
-    let begun = Instant::now();
+    let started = Instant::now();
     while !all_serve(&mut connection, topic, partitions) {
-        assert!(begun.elapsed() < PATIENCE, "{topic} did not come online");
+        assert!(started.elapsed() < TEST_TIMEOUT, "{topic} did not come online");
         // Clients are not notified when a partition is online, so poll with a pause to keep the load low.
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -82,7 +83,7 @@ fn wait_until_served(address: &str, topic: &str, partitions: &[i32]) {
 /// Returns whether the node leads all of these partitions, according to ListOffsets.
 #[must_use]
 pub fn all_serve(connection: &mut Connection, topic: &str, partitions: &[i32]) -> bool {
-    let mut out = Out::request(2, 1);
+    let mut out = FrameWriter::request(2, 1);
     out.i32(-1);
     out.i32(1);
     out.string(topic);
@@ -91,19 +92,19 @@ pub fn all_serve(connection: &mut Connection, topic: &str, partitions: &[i32]) -
         out.i32(*partition);
         out.i64(-1);
     }
-    let mut answer = connection.call(&out.frame());
-    let (_count, _name, answered) = (answer.i32(), answer.string(), answer.i32());
-    assert_eq!(usize::try_from(answered), Ok(partitions.len()), "ListOffsets {topic}");
+    let mut response = connection.call(&out.frame());
+    let (_count, _name, count) = (response.i32(), response.string(), response.i32());
+    assert_eq!(usize::try_from(count), Ok(partitions.len()), "ListOffsets {topic}");
     partitions.iter().all(|_| {
-        let (_partition, error) = (answer.i32(), answer.i16());
-        let (_timestamp, _offset) = (answer.i64(), answer.i64());
+        let (_partition, error) = (response.i32(), response.i16());
+        let (_timestamp, _offset) = (response.i64(), response.i64());
         error == 0
     })
 }
 
 /// Deletes a topic, so that one round's data does not affect the next.
 pub fn delete(bootstrap: &str, topic: &str) {
-    let mut out = Out::request(20, 1);
+    let mut out = FrameWriter::request(20, 1);
     out.i32(1);
     out.string(topic);
     out.i32(30_000);

@@ -5,26 +5,26 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::client::Client;
-use crate::coordinator::is_passing;
-use crate::process::PATIENCE;
+use crate::coordinator::is_transient;
+use crate::process::TEST_TIMEOUT;
 use crate::transactions;
 
 /// The retry backoff of both clients.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// How partitions are added to a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum TxnProtocol {
     /// The client sends AddPartitionsToTxn first, as librdkafka and Java clients before 4.0 do.
-    Told,
+    Explicit,
     /// The leader adds the partition on the first produce, and each transaction has its own epoch, as with Java clients
     /// since 4.0 (KIP-890).
-    Implied,
+    Implicit,
 }
 
 /// The records that one transaction writes to each partition.
 #[derive(Debug, Clone, Copy)]
-pub struct Size {
+pub struct TxnSize {
     pub records: usize,
     pub record_bytes: usize,
 }
@@ -32,42 +32,42 @@ pub struct Size {
 #[derive(Debug)]
 pub struct Producer {
     client: Client,
-    way: Way,
-    known: transactions::Producer,
+    protocol: TxnProtocol,
+    state: transactions::Producer,
 }
 
 impl Producer {
     /// Connects and initializes the transactional ID.
     #[must_use]
-    pub fn new(bootstrap: &str, transactional_id: &str, way: Way) -> Self {
+    pub fn new(bootstrap: &str, transactional_id: &str, protocol: TxnProtocol) -> Self {
         let mut client = Client::connect(bootstrap);
-        let known = transactions::Producer::begin(&mut client, transactional_id);
-        Self { client, way, known }
+        let state = transactions::Producer::start(&mut client, transactional_id);
+        Self { client, protocol, state }
     }
 
     /// Writes to these partitions and commits. The partitions must be the same in every call.
-    pub fn transaction(&mut self, topic: &str, partitions: &[i32], size: Size) {
-        let Self { client, way, known } = self;
-        let (produce, end) = if *way == Way::Told { (11, 4) } else { (12, 5) };
-        if *way == Way::Told {
-            until_done(|| known.add_partitions(client, 3, topic, partitions));
+    pub fn transaction(&mut self, topic: &str, partitions: &[i32], size: TxnSize) {
+        let Self { client, protocol, state } = self;
+        let (produce, end) = if *protocol == TxnProtocol::Explicit { (11, 4) } else { (12, 5) };
+        if *protocol == TxnProtocol::Explicit {
+            until_done(|| state.add_partitions(client, 3, topic, partitions));
         }
         let records = vec![(0, vec![b'v'; size.record_bytes]); size.records];
-        until_done(|| known.append_to(client, produce, (topic, partitions), &records));
-        until_done(|| known.end(client, end, true));
+        until_done(|| state.append_to(client, produce, (topic, partitions), &records));
+        until_done(|| state.end(client, end, true));
     }
 }
 
 /// Retries `attempt` while its error code is transient.
 fn until_done(mut attempt: impl FnMut() -> i16) {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
         let code = attempt();
         if code == 0 {
             return;
         }
-        assert!(is_passing(code), "the transaction failed with error {code}");
-        assert!(begun.elapsed() < PATIENCE, "still error {code}");
-        sleep(PAUSE);
+        assert!(is_transient(code), "the transaction failed with error {code}");
+        assert!(started.elapsed() < TEST_TIMEOUT, "still error {code}");
+        sleep(RETRY_BACKOFF);
     }
 }

@@ -5,13 +5,13 @@ use std::io::{BufReader, Read, Write};
 use crate::load::stream::Stream;
 
 /// Size of the send buffer. Larger frames are written directly.
-const SENT_TOGETHER_BYTES: usize = 16 * 1024;
+const SEND_BUFFER_BYTES: usize = 16 * 1024;
 
 /// Writes the protocol's primitive types.
 #[derive(Debug, Default)]
-pub struct Out(pub Vec<u8>);
+pub struct FrameWriter(pub Vec<u8>);
 
-impl Out {
+impl FrameWriter {
     /// Starts a frame with a length placeholder and a version 1 request header with correlation ID 0.
     #[must_use]
     pub fn request(api_key: i16, version: i16) -> Self {
@@ -86,15 +86,15 @@ impl Connection {
     #[must_use]
     pub fn open(bootstrap: &str) -> Self {
         let reader = BufReader::with_capacity(256 * 1024, Stream::open(bootstrap));
-        Self { reader, to_send: Vec::with_capacity(SENT_TOGETHER_BYTES), payload: Vec::new() }
+        Self { reader, to_send: Vec::with_capacity(SEND_BUFFER_BYTES), payload: Vec::new() }
     }
 
     /// Queues a frame. It is sent no later than the next wait for a response.
     pub fn send(&mut self, frame: &[u8]) {
-        if self.to_send.len() + frame.len() > SENT_TOGETHER_BYTES {
+        if self.to_send.len() + frame.len() > SEND_BUFFER_BYTES {
             self.flush();
         }
-        if frame.len() >= SENT_TOGETHER_BYTES {
+        if frame.len() >= SEND_BUFFER_BYTES {
             self.reader.get_mut().write_all(frame).expect("the broker reads");
         } else {
             self.to_send.extend(frame);
@@ -109,7 +109,7 @@ impl Connection {
     }
 
     /// Reads one response and returns the bytes after the correlation ID.
-    pub fn receive(&mut self) -> In<'_> {
+    pub fn receive(&mut self) -> FrameReader<'_> {
         if self.reader.buffer().is_empty() {
             self.flush();
         }
@@ -118,11 +118,11 @@ impl Connection {
         let length = usize::try_from(i32::from_be_bytes(length)).expect("a length");
         self.payload.resize(length, 0);
         self.reader.read_exact(&mut self.payload).expect("the response is truncated");
-        In(&self.payload[4..])
+        FrameReader(&self.payload[4..])
     }
 
     /// Sends a frame and reads its response.
-    pub fn call(&mut self, frame: &[u8]) -> In<'_> {
+    pub fn call(&mut self, frame: &[u8]) -> FrameReader<'_> {
         self.send(frame);
         self.receive()
     }
@@ -130,9 +130,9 @@ impl Connection {
 
 /// Reads the protocol's primitive types.
 #[derive(Debug)]
-pub struct In<'a>(pub &'a [u8]);
+pub struct FrameReader<'a>(pub &'a [u8]);
 
-impl<'a> In<'a> {
+impl<'a> FrameReader<'a> {
     pub fn take(&mut self, count: usize) -> &'a [u8] {
         let (taken, rest) = self.0.split_at(count);
         self.0 = rest;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::tool::{self, Answer};
+use crate::tool::{self, ToolOutput};
 
 /// The settings that a client needs to connect to a secured listener.
 #[derive(Clone, Debug, Default)]
@@ -35,7 +35,7 @@ impl Access {
     /// # Panics
     /// If SASL is not used.
     #[must_use]
-    pub fn by(mut self, mechanism: &str) -> Self {
+    pub fn with_mechanism(mut self, mechanism: &str) -> Self {
         mechanism.clone_into(&mut self.login.as_mut().expect("a SASL listener").mechanism);
         self
     }
@@ -45,7 +45,7 @@ impl Access {
     /// # Panics
     /// If SASL is not used.
     #[must_use]
-    pub fn saying(mut self, password: &str) -> Self {
+    pub fn with_password(mut self, password: &str) -> Self {
         password.clone_into(&mut self.login.as_mut().expect("a SASL listener").password);
         self
     }
@@ -100,17 +100,23 @@ impl Access {
 
     /// Runs one of Kafka's tools as this client.
     #[must_use]
-    pub fn run(&self, tool: &str, bootstrap: &str, words: &str) -> Answer {
-        self.run_with_input(tool, bootstrap, words, "")
+    pub fn run(&self, tool: &str, bootstrap: &str, args: &str) -> ToolOutput {
+        self.run_with_input(tool, bootstrap, args, "")
     }
 
     /// Runs one of Kafka's tools as this client, with text on its standard input.
     #[must_use]
-    pub fn run_with_input(&self, tool: &str, bootstrap: &str, words: &str, input: &str) -> Answer {
+    pub fn run_with_input(
+        &self,
+        tool: &str,
+        bootstrap: &str,
+        args: &str,
+        input: &str,
+    ) -> ToolOutput {
         let file = self.file();
-        let words =
-            format!("--bootstrap-server {bootstrap} --command-config {} {words}", file.display());
-        tool::run_with_input(tool, &words, input)
+        let args =
+            format!("--bootstrap-server {bootstrap} --command-config {} {args}", file.display());
+        tool::run_with_input(tool, &args, input)
     }
 
     /// Returns the configs for librdkafka.
@@ -135,8 +141,8 @@ impl Access {
     /// Returns the librdkafka configs as arguments for [`kcat`](crate::tool::kcat).
     #[must_use]
     pub fn kcat(&self) -> String {
-        let words = self.librdkafka().into_iter().map(|(key, value)| format!("-X {key}={value} "));
-        words.collect()
+        let args = self.librdkafka().into_iter().map(|(key, value)| format!("-X {key}={value} "));
+        args.collect()
     }
 }
 

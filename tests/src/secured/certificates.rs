@@ -15,7 +15,7 @@ const HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// The CA that signs the certificates of a test's nodes and clients.
 #[derive(Debug)]
-pub struct Authority {
+pub struct TestCa {
     directory: PathBuf,
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -27,7 +27,7 @@ pub struct Certificate {
     stem: PathBuf,
 }
 
-impl Authority {
+impl TestCa {
     /// Creates a CA that stores its files in `directory`.
     ///
     /// # Panics
@@ -77,7 +77,7 @@ impl Authority {
     pub fn issue(&self, name: &str) -> Certificate {
         let mut params = CertificateParams::new(HOSTS.map(str::to_owned)).expect("host names");
         params.distinguished_name.push(DnType::CommonName, name);
-        self.issue_by(name, &params)
+        self.issue_with(name, &params)
     }
 
     /// Issues a certificate with these parameters, in files named `name`.
@@ -85,7 +85,7 @@ impl Authority {
     /// # Panics
     /// If the parameters are invalid.
     #[must_use]
-    pub fn issue_by(&self, name: &str, params: &CertificateParams) -> Certificate {
+    pub fn issue_with(&self, name: &str, params: &CertificateParams) -> Certificate {
         let key = KeyPair::generate().expect("the system has randomness");
         let issued = params.signed_by(&key, &self.issuer).expect("valid certificate parameters");
         let certificate = Certificate { stem: self.directory.join(name) };

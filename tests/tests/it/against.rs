@@ -20,7 +20,7 @@ fn kafka() -> &'static Kafka {
 }
 
 /// Runs `scenario` with the bootstrap address of a fresh Barnabas and of Kafka, and asserts equal transcripts.
-pub(crate) fn both(scenario: impl Fn(&str) -> String) {
+pub(crate) fn compare_with_kafka(scenario: impl Fn(&str) -> String) {
     let node = Node::new();
     let broker = node.start();
     let ours = scenario(&broker.bootstrap());
@@ -34,8 +34,8 @@ pub(crate) fn assert_same(ours: &str, theirs: &str) {
 }
 
 /// Like [`compare_with_kafka`], with a protocol-level [`Session`] that records the transcript.
-pub(crate) fn wire(scenario: impl Fn(&mut Session)) {
-    both(|bootstrap| {
+pub(crate) fn compare_responses(scenario: impl Fn(&mut Session)) {
+    compare_with_kafka(|bootstrap| {
         let mut session = Session::new(bootstrap);
         scenario(&mut session);
         session.transcript
@@ -43,24 +43,24 @@ pub(crate) fn wire(scenario: impl Fn(&mut Session)) {
 }
 
 /// Configs that enable the authorizer and allow access to resources without ACLs.
-pub(crate) const BY_ACLS: &[(&str, &str)] =
+pub(crate) const ACL_CONFIGS: &[(&str, &str)] =
     &[("authorizer.class.name", AUTHORIZER), ("allow.everyone.if.no.acl.found", "true")];
 
 /// Like [`compare_with_kafka`], with the authorizer enabled. This Kafka is shared too, so scenarios must create ACLs
 /// only for their own topics and groups, never for the cluster.
-pub(crate) fn both_by_acls(scenario: impl Fn(&str) -> String) {
+pub(crate) fn compare_with_acls(scenario: impl Fn(&str) -> String) {
     static KAFKA: OnceLock<Kafka> = OnceLock::new();
-    let node = BY_ACLS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+    let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let broker = node.start();
     let ours = scenario(&broker.bootstrap());
     broker.stop();
-    let theirs = scenario(&KAFKA.get_or_init(|| Kafka::start(BY_ACLS)).bootstrap());
+    let theirs = scenario(&KAFKA.get_or_init(|| Kafka::start(ACL_CONFIGS)).bootstrap());
     assert!(ours == theirs, "{}", differences(&ours, &theirs));
 }
 
 /// Like [`compare_responses`], with the authorizer enabled.
-pub(crate) fn wire_by_acls(scenario: impl Fn(&mut Session)) {
-    both_by_acls(|bootstrap| {
+pub(crate) fn compare_acl_responses(scenario: impl Fn(&mut Session)) {
+    compare_with_acls(|bootstrap| {
         let mut session = Session::new(bootstrap);
         scenario(&mut session);
         session.transcript
@@ -72,7 +72,7 @@ pub(crate) struct Session {
     pub(crate) bootstrap: String,
     /// The test name, used in topic names.
     name: String,
-    settled: usize,
+    barriers: usize,
     pub(crate) client: Client,
     transcript: String,
     masks: Vec<(String, String)>,
@@ -85,7 +85,7 @@ impl Session {
         Self {
             bootstrap: bootstrap.to_owned(),
             name: name.replace(':', "-"),
-            settled: 0,
+            barriers: 0,
             client: Client::connect(bootstrap),
             transcript: String::new(),
             masks: vec![(format!("port: {port}"), "port: PORT".to_owned())],
@@ -100,18 +100,18 @@ impl Session {
     }
 
     /// Sends a request and records the response.
-    pub(crate) fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response
+    pub(crate) fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response
     where
         R::Response: Debug,
     {
-        let answer = self.client.call(version, request);
-        self.note(&format!("{} version {version}", R::NAME), &answer);
-        answer
+        let response = self.client.call(version, request);
+        self.note(&format!("{} version {version}", R::NAME), &response);
+        response
     }
 
     /// Records a labeled value.
-    pub(crate) fn note(&mut self, what: &str, value: &impl Debug) {
-        let mut text = format!("{what}: {value:#?}\n");
+    pub(crate) fn note(&mut self, label: &str, value: &impl Debug) {
+        let mut text = format!("{label}: {value:#?}\n");
         for (from, to) in &self.masks {
             text = text.replace(from, to);
         }
@@ -128,17 +128,17 @@ impl Session {
 fn differences(ours: &str, theirs: &str) -> String {
     let diff = similar::TextDiff::from_lines(ours, theirs);
     let mut shown = "Barnabas (-) and Kafka (+) differ:\n".to_owned();
-    let (mut question, mut count) = (String::new(), 0);
+    let (mut heading, mut count) = (String::new(), 0);
     for change in diff.iter_all_changes() {
         let line = change.value();
         if !line.starts_with([' ', '}', ']', ')']) && line.contains(": ") {
-            question = line.to_owned();
+            heading = line.to_owned();
         }
         if change.tag() == similar::ChangeTag::Equal || count > DIFFERENCES_SHOWN {
             continue;
         }
         count += 1;
-        shown += &std::mem::take(&mut question);
+        shown += &std::mem::take(&mut heading);
         shown += &format!("  {}{line}", change.tag());
     }
     shown

@@ -92,10 +92,10 @@ use tests::barnabas::Node;
 use tests::client::Client;
 
 /// Asserts that a client listener closes the connection on an internal quorum request.
-fn gets_a_client_nothing(request: &impl Request) {
+fn assert_rejected_for_clients(request: &impl Request) {
     let node = Node::new();
     let broker = node.start();
-    let mut stranger = Client::connect(&broker.bootstrap());
-    assert!(stranger.try_call(0, request).is_none());
+    let mut client = Client::connect(&broker.bootstrap());
+    assert!(client.try_call(0, request).is_none());
     broker.stop();
 }

@@ -5,14 +5,14 @@ mod kcat;
 #[path = "../../clients/rdkafka/conversation.rs"]
 mod rdkafka;
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 use std::process::Command;
 use tests::environment::workspace;
 use tests::tool::output_of;
 
 /// Runs a client's scenario against both brokers, on a topic named after the client.
-pub(crate) fn converse(client: &str) {
-    both(|bootstrap| {
+pub(crate) fn run_client_scenario(client: &str) {
+    compare_with_kafka(|bootstrap| {
         let mut command = Command::new(workspace().join("tests/clients/run"));
         output_of(command.args([client, bootstrap, client]), "").ok()
     });
@@ -42,5 +42,5 @@ clients! {
 #[test]
 fn rdkafka_crate() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    both(|bootstrap| runtime.block_on(rdkafka::converse(bootstrap, "rdkafka")));
+    compare_with_kafka(|bootstrap| runtime.block_on(rdkafka::converse(bootstrap, "rdkafka")));
 }

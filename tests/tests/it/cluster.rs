@@ -39,23 +39,23 @@ fn create_topic(cluster: &Cluster, through: i32, name: &str) {
     let done = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(|error| error.code());
     let mut client = Client::connect(&cluster.bootstrap_of(through));
     wait_until(&format!("{name} is created through node {through}"), || {
-        let answer = try_create_topic(&mut client, name, 3, &[]);
-        done.contains(&answer.error_code).then_some(())
+        let response = try_create_topic(&mut client, name, 3, &[]);
+        done.contains(&response.error_code).then_some(())
     });
 }
 
 fn wait_for_topic(cluster: &Cluster, id: i32, name: &str) {
     wait_until(&format!("node {id} knows {name}"), || {
-        let said = cluster.metadata(id, Some(name))?;
-        (said.topics.first()?.partitions.len() == 3).then_some(())
+        let metadata = cluster.metadata(id, Some(name))?;
+        (metadata.topics.first()?.partitions.len() == 3).then_some(())
     });
 }
 
 /// Waits until node `id` lists exactly these brokers.
 fn wait_for_brokers(cluster: &Cluster, id: i32, expected: &[i32]) {
     wait_until(&format!("node {id} sees the brokers {expected:?}"), || {
-        let said = cluster.metadata(id, None)?;
-        let mut ids: Vec<i32> = said.brokers.iter().map(|broker| broker.node_id).collect();
+        let metadata = cluster.metadata(id, None)?;
+        let mut ids: Vec<i32> = metadata.brokers.iter().map(|broker| broker.node_id).collect();
         ids.sort_unstable();
         (ids == expected).then_some(())
     });
@@ -77,7 +77,7 @@ fn a_topic_created_through_any_node_is_known_to_the_others() {
 }
 
 #[test]
-fn the_cluster_goes_on_without_its_active_controller() {
+fn cluster_survives_loss_of_the_active_controller() {
     let mut cluster = Cluster::start(&[]);
     let killed = cluster.active_controller(-1);
     let others = others(killed);
@@ -92,15 +92,15 @@ fn the_cluster_goes_on_without_its_active_controller() {
 }
 
 #[test]
-fn a_broker_that_falls_silent_is_hidden_until_it_is_back() {
+fn frozen_broker_is_fenced_until_it_resumes() {
     let properties =
         [("broker.heartbeat.interval.ms", "100"), ("broker.session.timeout.ms", "1000")];
     let mut cluster = Cluster::start(&properties);
-    let silent = others(cluster.active_controller(-1))[0];
-    let others = others(silent);
-    cluster.freeze(silent);
+    let frozen = others(cluster.active_controller(-1))[0];
+    let others = others(frozen);
+    cluster.freeze(frozen);
     wait_for_brokers(&cluster, others[0], &others);
-    cluster.thaw(silent);
+    cluster.thaw(frozen);
     wait_for_brokers(&cluster, others[1], &NODES);
 }
 
@@ -121,7 +121,7 @@ fn each_node_can_be_restarted_and_all_of_them_at_once() {
 }
 
 #[test]
-fn a_node_that_comes_back_empty_is_taken_in_again() {
+fn wiped_node_rejoins() {
     let mut cluster = Cluster::start(&[]);
     create_topic(&cluster, 1, "kept");
     cluster.kill(3);
@@ -133,7 +133,7 @@ fn a_node_that_comes_back_empty_is_taken_in_again() {
 
 /// Models a Compose file in which each node waits for the previous one to be healthy.
 #[test]
-fn nodes_that_start_one_after_the_other_are_alive_before_they_are_ready() {
+fn sequentially_started_nodes_are_live_before_ready() {
     let mut cluster = Cluster::new(&[]);
     for id in NODES {
         assert!(!cluster.is_ready(NODES[0]), "node 1 is ready before node {id} has started");

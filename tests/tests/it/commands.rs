@@ -15,24 +15,24 @@ use std::process::Command;
 
 use tests::cluster::wait_until;
 use tests::environment::barnabas_binary;
-use tests::tool::{Answer, output_of};
+use tests::tool::{ToolOutput, output_of};
 
 /// Runs `barnabas` with `args` against a cluster, without a terminal for confirmations.
-pub(crate) fn ask(bootstrap: &str, words: &str) -> Answer {
+pub(crate) fn run_cli(bootstrap: &str, args: &str) -> ToolOutput {
     let mut command = Command::new(barnabas_binary());
-    output_of(command.args(words.split_whitespace()).args(["-b", bootstrap]), "")
+    output_of(command.args(args.split_whitespace()).args(["-b", bootstrap]), "")
 }
 
 /// Repeats a command until its output contains `text`, because brokers apply changes asynchronously.
-pub(crate) fn ask_until(bootstrap: &str, words: &str, text: &str) -> String {
-    wait_until(&format!("{text} in the output of {words}"), || {
-        Some(ask(bootstrap, words).stdout).filter(|said| said.contains(text))
+pub(crate) fn run_cli_until(bootstrap: &str, args: &str, text: &str) -> String {
+    wait_until(&format!("{text} in the output of {args}"), || {
+        Some(run_cli(bootstrap, args).stdout).filter(|output| output.contains(text))
     })
 }
 
 /// Runs a command and appends it, its output and its status to `transcript`.
-pub(crate) fn note(transcript: &mut String, bootstrap: &str, words: &str) {
-    let Answer { stdout, stderr, success } = ask(bootstrap, words);
-    let ended = if success { "" } else { "failed\n" };
-    *transcript += &format!("$ {words}\n{stdout}{stderr}{ended}");
+pub(crate) fn record_cli(transcript: &mut String, bootstrap: &str, args: &str) {
+    let ToolOutput { stdout, stderr, success } = run_cli(bootstrap, args);
+    let status = if success { "" } else { "failed\n" };
+    *transcript += &format!("$ {args}\n{stdout}{stderr}{status}");
 }

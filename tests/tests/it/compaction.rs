@@ -15,18 +15,18 @@ use storage::{
     CleanupPolicy, Log, LogConfig, LogManager, Placement, RequiredAcks, TopicPartition,
     TransactionVersion,
 };
-use tests::cleaning::{At, kafkas_cleaner, lead_alone, open_logs};
+use tests::cleaning::{FixedClock, kafka_cleaner, lead_alone, open_logs};
 use tests::environment::rounds;
-use tests::numbers::Numbers;
+use tests::numbers::SeededRng;
 
 const DAY_MS: i64 = 86_400_000;
 /// The timestamp of the first record.
-pub(crate) const BEGIN_MS: i64 = 1_700_000_000_000;
+pub(crate) const START_MS: i64 = 1_700_000_000_000;
 const RETENTION_MS: i64 = 60_000;
 const KEYS: u64 = 40;
 
 /// The topic configs for Kafka's cleaner. They match [`config`].
-const SETTINGS: [(&str, &str); 5] = [
+const TOPIC_CONFIGS: [(&str, &str); 5] = [
     ("cleanup.policy", "compact"),
     ("delete.retention.ms", "60000"),
     ("internal.segment.bytes", "6000"),
@@ -46,7 +46,7 @@ pub(crate) fn config() -> LogConfig {
 }
 
 fn open(dir: &Path) -> Arc<LogManager> {
-    open_logs(dir, config(), BEGIN_MS)
+    open_logs(dir, config(), START_MS)
 }
 
 pub(crate) fn partition() -> TopicPartition {
@@ -56,7 +56,7 @@ pub(crate) fn partition() -> TopicPartition {
 /// Appends a random workload: repeated keys, tombstones, idempotent producers that stop at different times, and
 /// interleaved committed and aborted transactions.
 pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
-    let mut numbers = Numbers::new(seed);
+    let mut numbers = SeededRng::new(seed);
     let mut sequences: BTreeMap<i64, i32> = BTreeMap::new();
     let mut open: Vec<i64> = Vec::new();
     for round in 0..600_i64 {
@@ -76,14 +76,14 @@ pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
             let key = format!("key-{:03}", numbers.below(KEYS));
             let value = format!("{round} {record} {}", "x".repeat(numbers.index(40)));
             let value = Some(value.as_bytes()).filter(|_| numbers.below(10) > 0);
-            let timestamp = BEGIN_MS + round * 100 + numbers.below(50) as i64;
+            let timestamp = START_MS + round * 100 + numbers.below(50) as i64;
             builder.append(timestamp, Some(key.as_bytes()), value, &[]).unwrap();
         }
         if let Some(sequence) = sequences.get_mut(&producer) {
             *sequence += records as i32;
         }
         let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
-        log.append_as_leader(&batch, 3, RequiredAcks::Leader, BEGIN_MS + round * 100).unwrap();
+        log.append_as_leader(&batch, 3, RequiredAcks::Leader, START_MS + round * 100).unwrap();
         if numbers.below(4) == 0 && !open.is_empty() {
             let producer_id = open.remove(numbers.index(open.len()));
             let committed = numbers.below(3) > 0;
@@ -94,7 +94,7 @@ pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
                 version: TransactionVersion(1),
                 fence: None,
             };
-            let now_ms = BEGIN_MS + round * 100 + 60;
+            let now_ms = START_MS + round * 100 + 60;
             log.append_end_transaction(&end, 3, RequiredAcks::Leader, now_ms).unwrap();
         }
     }
@@ -103,13 +103,13 @@ pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
 
 /// Runs Kafka's cleaner and returns each cleaned range: first dirty, first uncleanable and end offset.
 fn clean_with_kafka(dir: &Path, now_ms: i64, map_bytes: u64, dirty: &[i64]) -> Vec<Vec<i64>> {
-    let mut words = vec![dir.display().to_string(), now_ms.to_string(), map_bytes.to_string()];
-    words.extend(dirty.iter().map(ToString::to_string));
-    let mut command = kafkas_cleaner(&[], &words, &SETTINGS);
+    let mut args = vec![dir.display().to_string(), now_ms.to_string(), map_bytes.to_string()];
+    args.extend(dirty.iter().map(ToString::to_string));
+    let mut command = kafka_cleaner(&[], &args, &TOPIC_CONFIGS);
     let output = command.output().expect("java is installed");
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{said}\n{}", String::from_utf8_lossy(&output.stderr));
-    let ranges = said.lines().filter_map(|line| line.strip_prefix("RANGE "));
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{stdout}\n{}", String::from_utf8_lossy(&output.stderr));
+    let ranges = stdout.lines().filter_map(|line| line.strip_prefix("RANGE "));
     ranges
         .map(|range| range.split(' ').take(3).map(|number| number.parse().unwrap()).collect())
         .collect()
@@ -159,10 +159,10 @@ fn decoded(files: &BTreeMap<String, Vec<u8>>) -> Vec<String> {
     lines
 }
 
-fn assert_same(ours: &[String], kafkas: &[String], what: &str) {
+fn assert_same(ours: &[String], kafkas: &[String], context: &str) {
     let differing = ours.iter().zip(kafkas).find(|(ours, kafkas)| ours != kafkas);
-    assert_eq!(differing, None, "{what}");
-    assert_eq!(ours.len(), kafkas.len(), "{what}");
+    assert_eq!(differing, None, "{context}");
+    assert_eq!(ours.len(), kafkas.len(), "{context}");
 }
 
 /// Cleans three times with both cleaners: with `clean` as the first dirty offset, after the delete horizon has passed,
@@ -187,19 +187,19 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
     let mut dropped = Vec::new();
     let (early, late) = (DAY_MS / 4, DAY_MS / 4 + RETENTION_MS);
     for (dirty, after_ms) in [(clean, early), (0, late), (0, late + 1)] {
-        let now_ms = BEGIN_MS + after_ms;
-        let what = format!("seed {seed}, from {dirty}, {after_ms} ms after the start");
-        log.set_clean_point(dirty);
-        let done = manager.clean_now(&partition(), &At(now_ms)).unwrap();
+        let now_ms = START_MS + after_ms;
+        let context = format!("seed {seed}, from {dirty}, {after_ms} ms after the start");
+        log.set_first_dirty_offset(dirty);
+        let done = manager.clean_now(&partition(), &FixedClock(now_ms)).unwrap();
         log.tick(now_ms);
         dropped.push(done.records_read - done.records_kept);
         let theirs = clean_with_kafka(&kafkas_log, now_ms, 1 << 20, &[dirty]);
-        assert_eq!(theirs[0][2], done.end_offset, "{what}");
-        assert_eq!(theirs[0][1], done.end_offset, "{what}");
+        assert_eq!(theirs[0][2], done.end_offset, "{context}");
+        assert_eq!(theirs[0][1], done.end_offset, "{context}");
         let files = |dir| segment_files(dir, &["log"]);
-        assert_same(&decoded(&files(&ours_log)), &decoded(&files(&kafkas_log)), &what);
+        assert_same(&decoded(&files(&ours_log)), &decoded(&files(&kafkas_log)), &context);
         if is_plain {
-            assert!(files(&ours_log) == files(&kafkas_log), "bytes differ: {what}");
+            assert!(files(&ours_log) == files(&kafkas_log), "bytes differ: {context}");
             let active = log.segment_offsets().last().copied().unwrap();
             let indexes = |dir| {
                 let mut files = segment_files(dir, &["index", "timeindex", "txnindex"]);
@@ -210,9 +210,9 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
             let (a, b) = (indexes(&ours_log), indexes(&kafkas_log));
             let names =
                 |files: &BTreeMap<String, Vec<u8>>| files.keys().cloned().collect::<Vec<_>>();
-            assert_eq!(names(&a), names(&b), "{what}");
+            assert_eq!(names(&a), names(&b), "{context}");
             for (name, bytes) in &a {
-                assert_eq!(Some(bytes), b.get(name), "{name}, {what}");
+                assert_eq!(Some(bytes), b.get(name), "{name}, {context}");
             }
         }
     }
@@ -223,7 +223,7 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
 }
 
 #[test]
-fn the_same_bytes_stay_as_with_kafkas_cleaner() {
+fn output_matches_kafkas_cleaner() {
     for seed in 1..=rounds(1, 10) {
         compare(seed as u64, 0, &[Compression::None]);
     }
@@ -231,13 +231,13 @@ fn the_same_bytes_stay_as_with_kafkas_cleaner() {
 
 /// Keys in the clean part are only looked up, while keys in the dirty part populate the offset map.
 #[test]
-fn the_same_bytes_stay_where_a_part_was_clean() {
+fn output_matches_kafka_for_a_partly_clean_log() {
     for seed in 1..=rounds(1, 10) {
         compare(100 + seed as u64, 1000, &[Compression::None]);
     }
 }
 
 #[test]
-fn the_same_records_stay_in_compressed_batches() {
+fn records_match_kafka_for_compressed_batches() {
     compare(3, 0, &Compression::ALL);
 }

@@ -20,7 +20,7 @@ use tests::process::Process;
 use tests::tool::output_of;
 use tests::topics::create_topic;
 
-use crate::page::answer;
+use crate::page::http_request;
 
 /// Starts a schema registry. `respond` maps a path without its query string to a response.
 fn start_registry(respond: impl Fn(&str) -> Value + Send + 'static) -> String {
@@ -153,7 +153,7 @@ impl Console {
 
 fn page(address: &str, query: &str) -> Value {
     let response =
-        answer(address, &format!("GET /api/topics/t/records?{query}"), "Host: localhost");
+        http_request(address, &format!("GET /api/topics/t/records?{query}"), "Host: localhost");
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
 }

@@ -40,8 +40,8 @@ fn append_to_all(client: &mut Client, acks: i16, offset: i64) {
             topic_data: vec![topic],
             ..Default::default()
         };
-        let answer = &client.call(9, &request).responses[0].partition_responses[0];
-        assert_eq!((answer.error_code, answer.base_offset), (NONE, offset), "{index}");
+        let response = &client.call(9, &request).responses[0].partition_responses[0];
+        assert_eq!((response.error_code, response.base_offset), (NONE, offset), "{index}");
     }
 }
 
@@ -61,9 +61,9 @@ fn read_all(client: &mut Client, records: usize) {
         };
         let request =
             fetch::Request { max_bytes: 50 << 20, topics: vec![topic], ..Default::default() };
-        let answer = client.call(4, &request);
+        let response = client.call(4, &request);
         let before = missing.len();
-        for found in &answer.responses[0].partitions {
+        for found in &response.responses[0].partitions {
             assert_eq!(found.error_code, NONE, "{}", found.partition_index);
             let Some(Records::Memory(bytes)) = &found.records else { continue };
             let batches: Vec<_> =
@@ -72,9 +72,9 @@ fn read_all(client: &mut Client, records: usize) {
                 continue;
             }
             assert_eq!(batches.len(), records, "{}", found.partition_index);
-            for (at, batch) in batches.iter().enumerate() {
+            for (index, batch) in batches.iter().enumerate() {
                 batch.view().verify_checksum().expect("a valid checksum");
-                assert_eq!(batch.header().base_offset, at as i64);
+                assert_eq!(batch.header().base_offset, index as i64);
             }
             missing.retain(|partition| *partition != found.partition_index);
         }
@@ -82,7 +82,7 @@ fn read_all(client: &mut Client, records: usize) {
     }
 }
 
-fn ends(client: &mut Client) -> Vec<(i16, i64)> {
+fn end_offsets(client: &mut Client) -> Vec<(i16, i64)> {
     let partition = |partition_index| list_offsets::ListOffsetsPartition {
         partition_index,
         timestamp: -1,
@@ -94,12 +94,12 @@ fn ends(client: &mut Client) -> Vec<(i16, i64)> {
     };
     let request =
         list_offsets::Request { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer = client.call(2, &request);
-    answer.topics[0].partitions.iter().map(|found| (found.error_code, found.offset)).collect()
+    let response = client.call(2, &request);
+    response.topics[0].partitions.iter().map(|found| (found.error_code, found.offset)).collect()
 }
 
 #[test]
-fn more_partitions_are_written_and_read_than_there_are_descriptors() {
+fn serves_more_partitions_than_file_descriptors() {
     let limit = format!("--nofile={LIMIT}:{LIMIT}");
     let node = Node::new().run_by(&["prlimit", &limit]);
     let mut broker = node.start();
@@ -113,7 +113,7 @@ fn more_partitions_are_written_and_read_than_there_are_descriptors() {
     read_all(&mut client, 3);
     // Short-lived descriptors are closed once the disk is idle.
     let quiet = (0..10_000).find(|_| {
-        let _ = ends(&mut client);
+        let _ = end_offsets(&mut client);
         descriptors(&mut broker) <= before + SEGMENT_FILES
     });
     assert!(quiet.is_some(), "{} after {before}", descriptors(&mut broker));
@@ -121,7 +121,7 @@ fn more_partitions_are_written_and_read_than_there_are_descriptors() {
 
     let broker = node.start();
     let mut client = Client::connect(&node.bootstrap());
-    assert_eq!(ends(&mut client), vec![(NONE, 3); PARTITIONS as usize]);
+    assert_eq!(end_offsets(&mut client), vec![(NONE, 3); PARTITIONS as usize]);
     read_all(&mut client, 3);
     broker.stop();
 }

@@ -41,8 +41,8 @@ fn append(client: &mut Client, topic: &str, partition: i32) -> (i16, i64) {
         topic_data: vec![topic],
         ..Default::default()
     };
-    let answer = client.call(9, &request);
-    let partition = &answer.responses[0].partition_responses[0];
+    let response = client.call(9, &request);
+    let partition = &response.responses[0].partition_responses[0];
     (partition.error_code, partition.base_offset)
 }
 
@@ -55,8 +55,8 @@ fn read(client: &mut Client, partition: i32) -> (i16, bool) {
         partitions: vec![partition],
         ..Default::default()
     };
-    let answer = client.call(4, &fetch::Request { topics: vec![topic], ..Default::default() });
-    let partition = &answer.responses[0].partitions[0];
+    let response = client.call(4, &fetch::Request { topics: vec![topic], ..Default::default() });
+    let partition = &response.responses[0].partitions[0];
     let has_records = partition.records.as_ref().is_some_and(|records| !records.is_empty());
     (partition.error_code, has_records)
 }
@@ -71,8 +71,8 @@ fn end(client: &mut Client, partition: i32) -> (i16, i64) {
     let topic = list_offsets::ListOffsetsTopic { name: TOPIC.into(), partitions: vec![partition] };
     let request =
         list_offsets::Request { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer = client.call(5, &request);
-    let partition = &answer.topics[0].partitions[0];
+    let response = client.call(5, &request);
+    let partition = &response.topics[0].partitions[0];
     (partition.error_code, partition.offset)
 }
 
@@ -101,15 +101,15 @@ fn filled() -> (Node, BTreeSet<i32>) {
 }
 
 /// Asserts that the `lost` partitions return errors, and that the others have `records` records and accept one more.
-fn serves_all_but(node: &Node, lost: &BTreeSet<i32>, records: i64) {
+fn assert_serves_all_except(node: &Node, lost: &BTreeSet<i32>, records: i64) {
     let mut client = Client::connect(&node.bootstrap());
     for partition in 0..PARTITIONS {
         if lost.contains(&partition) {
             assert_eq!(append(&mut client, TOPIC, partition).0, STORAGE_ERROR, "{partition}");
             assert_eq!(read(&mut client, partition), (STORAGE_ERROR, false), "{partition}");
             assert_eq!(end(&mut client, partition).0, STORAGE_ERROR, "{partition}");
-            let nobody = (ErrorCode::LeaderNotAvailable.code(), -1, vec![1]);
-            assert_eq!(leader(&mut client, partition), nobody, "{partition}");
+            let offline = (ErrorCode::LeaderNotAvailable.code(), -1, vec![1]);
+            assert_eq!(leader(&mut client, partition), offline, "{partition}");
         } else {
             assert_eq!(leader(&mut client, partition), (NONE, 1, vec![]), "{partition}");
             assert_eq!(end(&mut client, partition), (NONE, records), "{partition}");
@@ -123,23 +123,23 @@ fn serves_all_but(node: &Node, lost: &BTreeSet<i32>, records: i64) {
 fn leader(client: &mut Client, partition: i32) -> (i16, i32, Vec<i32>) {
     let topic = metadata::MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() };
     let request = metadata::Request { topics: Some(vec![topic]), ..Default::default() };
-    let mut answer = client.call(9, &request);
-    let partitions = &mut answer.topics[0].partitions;
+    let mut response = client.call(9, &request);
+    let partitions = &mut response.topics[0].partitions;
     let found = partitions.iter_mut().find(|found| found.partition_index == partition);
     let found = found.expect("the partition exists");
     (found.error_code, found.leader_id, std::mem::take(&mut found.offline_replicas))
 }
 
 /// Starts the node twice with directory `b` replaced by `spoil`, then once with the original.
-fn survives(spoil: impl Fn(&Path)) {
+fn check_failed_directory(spoil: impl Fn(&Path)) {
     let (node, in_b) = filled();
-    let (b, away) = (node.scratch().join("b"), node.scratch().join("away"));
-    fs::rename(&b, &away).expect("the node has stopped");
+    let (b, saved) = (node.scratch().join("b"), node.scratch().join("away"));
+    fs::rename(&b, &saved).expect("the node has stopped");
     spoil(&b);
     for start in 1..=2 {
         let mut broker = node.start();
         let _ = broker.process().wait_for_line("Partitions are offline");
-        serves_all_but(&node, &in_b, start);
+        assert_serves_all_except(&node, &in_b, start);
         let mut client = Client::connect(&node.bootstrap());
         let topic = format!("new-{start}");
         create_topic(&mut client, &topic, 3, &[]);
@@ -154,7 +154,7 @@ fn survives(spoil: impl Fn(&Path)) {
         assert!(!b.is_dir() || folders(&b).is_empty(), "no log of the topic may be recreated");
     }
     fs::rename(&b, node.scratch().join("spoiled")).expect("the node has stopped");
-    fs::rename(&away, &b).expect("the node has stopped");
+    fs::rename(&saved, &b).expect("the node has stopped");
 
     let broker = node.start();
     let mut client = Client::connect(&node.bootstrap());
@@ -168,27 +168,27 @@ fn survives(spoil: impl Fn(&Path)) {
 }
 
 #[test]
-fn a_directory_replaced_by_an_empty_one_is_not_begun_anew() {
-    survives(|dir| fs::create_dir(dir).expect("the path is free"));
+fn emptied_directory_is_not_repopulated() {
+    check_failed_directory(|dir| fs::create_dir(dir).expect("the path is free"));
 }
 
 #[test]
 fn a_directory_that_became_a_file_is_offline() {
-    survives(|dir| fs::write(dir, "").expect("the path is free"));
+    check_failed_directory(|dir| fs::write(dir, "").expect("the path is free"));
 }
 
 /// Even root cannot read a link to itself.
 #[test]
 fn a_directory_that_cannot_be_read_is_offline() {
-    survives(|dir| symlink(dir, dir).expect("the path is free"));
+    check_failed_directory(|dir| symlink(dir, dir).expect("the path is free"));
 }
 
 #[test]
-fn a_directory_taken_out_of_the_configuration_is_offline() {
+fn directory_removed_from_the_config_is_offline() {
     let (node, in_b) = filled();
     let node = node.with("log.dirs", "a");
     let broker = node.start();
-    serves_all_but(&node, &in_b, 1);
+    assert_serves_all_except(&node, &in_b, 1);
     broker.stop();
     assert_eq!(folders(&node.scratch().join("b")), in_b);
     let node = node.with("log.dirs", "a,b");
@@ -206,8 +206,8 @@ type Described = Vec<(PathBuf, i16, BTreeSet<i32>)>;
 /// Returns each directory with its error code and partitions, from DescribeLogDirs.
 fn described(node: &Node) -> Described {
     let mut client = Client::connect(&node.bootstrap());
-    let answer = client.call(4, &describe_log_dirs::Request { topics: None });
-    assert_eq!(answer.error_code, NONE);
+    let response = client.call(4, &describe_log_dirs::Request { topics: None });
+    assert_eq!(response.error_code, NONE);
     let result = |result: &describe_log_dirs::DescribeLogDirsResult| {
         let partitions = result.topics.iter().flat_map(|topic| &topic.partitions);
         assert!(partitions.clone().all(|partition| partition.partition_size > 0));
@@ -216,7 +216,7 @@ fn described(node: &Node) -> Described {
         let numbers = partitions.map(|partition| partition.partition_index).collect();
         (PathBuf::from(&*result.log_dir), result.error_code, numbers)
     };
-    answer.results.iter().map(result).collect()
+    response.results.iter().map(result).collect()
 }
 
 #[test]
@@ -224,10 +224,10 @@ fn directories_are_described() {
     let (node, in_b) = filled();
     let in_a: BTreeSet<i32> = (0..PARTITIONS).filter(|number| !in_b.contains(number)).collect();
     let broker = node.start();
-    let said = described(&node);
-    let names: Vec<_> = said.iter().map(|(dir, ..)| dir.file_name().expect("a name")).collect();
+    let dirs = described(&node);
+    let names: Vec<_> = dirs.iter().map(|(dir, ..)| dir.file_name().expect("a name")).collect();
     assert_eq!(names, ["a", "b"]);
-    let rest: Vec<_> = said.into_iter().map(|(_, error, partitions)| (error, partitions)).collect();
+    let rest: Vec<_> = dirs.into_iter().map(|(_, error, partitions)| (error, partitions)).collect();
     assert_eq!(rest, [(NONE, in_a.clone()), (NONE, in_b)]);
     broker.stop();
 
@@ -264,7 +264,7 @@ fn add_names(dir: &Path, names: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn every_file_is_on_the_page_of_files() {
+fn every_file_is_documented() {
     let (node, _) = filled();
     let mut names = BTreeSet::new();
     add_names(node.scratch(), &mut names);
@@ -277,11 +277,11 @@ fn every_file_is_on_the_page_of_files() {
     add_names(node.scratch(), &mut names);
     broker.stop();
     assert!(names.remove("server.properties"), "the test writes this file");
-    for some in ["barnabas-journal", "N.log", "durable", ".kafka_cleanshutdown"] {
-        assert!(names.contains(some), "{some} is not among {names:?}");
+    for expected in ["barnabas-journal", "N.log", "durable", ".kafka_cleanshutdown"] {
+        assert!(names.contains(expected), "{expected} is not among {names:?}");
     }
-    let page = fs::read_to_string(workspace().join("docs/FILES.md")).expect("docs/FILES.md exists");
-    names.retain(|name| !page.contains(&format!("`{name}`")));
+    let doc = fs::read_to_string(workspace().join("docs/FILES.md")).expect("docs/FILES.md exists");
+    names.retain(|name| !doc.contains(&format!("`{name}`")));
     assert_eq!(names, BTreeSet::new(), "docs/FILES.md does not mention these files");
 }
 

@@ -82,28 +82,28 @@ fn described(client: &mut Client, topic: &str) -> metadata::Response {
 
 fn known_producers(client: &mut Client) -> usize {
     let topic = describe_producers::TopicRequest { name: TOPIC.into(), partition_indexes: vec![0] };
-    let answer = client.call(0, &describe_producers::Request { topics: vec![topic] });
-    answer.topics[0].partitions[0].active_producers.len()
+    let response = client.call(0, &describe_producers::Request { topics: vec![topic] });
+    response.topics[0].partitions[0].active_producers.len()
 }
 
 /// Sets the check interval too, because it defaults to ten minutes.
 #[test]
-fn idle_producers_are_forgotten_as_configured() {
+fn idle_producers_expire_as_configured() {
     let node = Node::new().with("producer.id.expiration.check.interval.ms", "1");
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
     let _ = create_topic(&mut client, TOPIC, 1, &[]);
-    let answer = produce(&mut client, TOPIC, BatchBuilder::new().producer(5_000_000, 0, 0), b"v");
-    assert_eq!(answer.error_code, 0);
+    let response = produce(&mut client, TOPIC, BatchBuilder::new().producer(5_000_000, 0, 0), b"v");
+    assert_eq!(response.error_code, 0);
     assert_eq!(known_producers(&mut client), 1, "the default expiration is one day");
     set_for_all_brokers(&mut client, "producer.id.expiration.ms", "1");
-    let forgotten = eventually(|| (known_producers(&mut client) == 0).then_some(()));
-    assert!(forgotten.is_some(), "the producer is still known");
+    let expired = eventually(|| (known_producers(&mut client) == 0).then_some(()));
+    assert!(expired.is_some(), "the producer is still known");
     broker.stop();
 }
 
 #[test]
-fn topics_are_made_shown_and_kept_as_configured() {
+fn topic_related_configs_take_effect() {
     let node = Node::new()
         .with("num.partitions", "3")
         .with("auto.create.topics.enable", "false")
@@ -115,9 +115,9 @@ fn topics_are_made_shown_and_kept_as_configured() {
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
     let _ = create_topic(&mut client, "made", -1, &[]);
-    let answer = described(&mut client, "made");
-    assert_eq!(answer.topics[0].partitions.len(), 3);
-    let shown = &answer.brokers[0];
+    let response = described(&mut client, "made");
+    assert_eq!(response.topics[0].partitions.len(), 3);
+    let shown = &response.brokers[0];
     assert_eq!((shown.host.to_string(), shown.port), ("broker.example".to_owned(), 1234));
     assert_eq!(shown.rack.as_ref().map(ToString::to_string), Some("upstairs".to_owned()));
 
@@ -163,9 +163,9 @@ fn join(session_timeout_ms: i32) -> join_group::Request {
     }
 }
 
-fn commit(client: &mut Client, note: &str) -> i16 {
+fn commit(client: &mut Client, metadata: &str) -> i16 {
     let partition = offset_commit::OffsetCommitRequestPartition {
-        committed_metadata: Some(note.into()),
+        committed_metadata: Some(metadata.into()),
         ..Default::default()
     };
     let topic = offset_commit::OffsetCommitRequestTopic {
@@ -183,7 +183,7 @@ fn commit(client: &mut Client, note: &str) -> i16 {
 }
 
 #[test]
-fn groups_keep_to_their_limits() {
+fn group_limits_take_effect() {
     const OFFSETS: &str = "__consumer_offsets";
     let node = Node::new()
         .with("group.max.size", "1")
@@ -208,8 +208,8 @@ fn groups_keep_to_their_limits() {
     let shown = client.call(1, &request).results.remove(0).configs.remove(0).value;
     assert_eq!(shown.map(|value| value.to_string()), Some("2000000".to_owned()));
 
-    let taken = eventually(|| (commit(&mut client, "1234") == 0).then_some(()));
-    taken.expect("a commit with short metadata");
+    let accepted = eventually(|| (commit(&mut client, "1234") == 0).then_some(()));
+    accepted.expect("a commit with short metadata");
     assert_eq!(commit(&mut client, "12345"), ErrorCode::OffsetMetadataTooLarge.code());
 
     for session_timeout_ms in [6_999, 20_001] {
@@ -225,7 +225,7 @@ fn groups_keep_to_their_limits() {
 }
 
 /// Whether the broker closes a new connection at once.
-fn is_sent_away(bootstrap: &str) -> bool {
+fn is_rejected(bootstrap: &str) -> bool {
     let mut stream = TcpStream::connect(bootstrap).expect("the broker listens");
     stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a positive time");
     match stream.read(&mut [0]) {
@@ -235,18 +235,18 @@ fn is_sent_away(bootstrap: &str) -> bool {
 }
 
 #[test]
-fn limits_of_connections_change_while_the_broker_runs() {
+fn connection_limits_apply_dynamically() {
     let broker = Node::new().start();
     let bootstrap = broker.bootstrap();
     let mut client = Client::connect(&bootstrap);
-    let most = i32::MAX.to_string();
+    let unlimited = i32::MAX.to_string();
     for (key, limit, none) in [
-        ("max.connections", "1", most.as_str()),
-        ("max.connections.per.ip", "1", &most),
+        ("max.connections", "1", unlimited.as_str()),
+        ("max.connections.per.ip", "1", &unlimited),
         ("max.connections.per.ip.overrides", "127.0.0.1:1", ""),
     ] {
         set_for_all_brokers(&mut client, key, limit);
-        assert!(is_sent_away(&bootstrap), "{key}");
+        assert!(is_rejected(&bootstrap), "{key}");
         set_for_all_brokers(&mut client, key, none);
     }
     let _ = described(&mut Client::connect(&bootstrap), "welcome");
@@ -255,24 +255,24 @@ fn limits_of_connections_change_while_the_broker_runs() {
 
 /// The limits are needed before the metadata has been loaded.
 #[test]
-fn limits_of_connections_that_were_changed_hold_after_a_restart() {
+fn dynamic_connection_limits_survive_a_restart() {
     let node = Node::new();
     let broker = node.start();
     set_for_all_brokers(&mut Client::connect(&broker.bootstrap()), "max.connections", "1");
     broker.stop();
     let broker = node.start();
     let bootstrap = broker.bootstrap();
-    let sent_away = eventually(|| {
+    let rejected = eventually(|| {
         let _first = Client::connect(&bootstrap);
-        is_sent_away(&bootstrap).then_some(())
+        is_rejected(&bootstrap).then_some(())
     });
-    assert!(sent_away.is_some(), "the connection limit is not enforced");
+    assert!(rejected.is_some(), "the connection limit is not enforced");
     broker.stop();
 }
 
 /// A topic without an override uses the broker's current default.
 #[test]
-fn defaults_of_topics_change_while_the_broker_runs() {
+fn topic_defaults_apply_dynamically() {
     let broker = Node::new().start();
     let mut client = Client::connect(&broker.bootstrap());
     let _ = create_topic(&mut client, TOPIC, 1, &[]);
@@ -286,7 +286,7 @@ fn defaults_of_topics_change_while_the_broker_runs() {
 }
 
 #[test]
-fn records_are_packed_and_limited_as_their_topic_says() {
+fn topic_compression_and_size_configs_take_effect() {
     let broker = Node::new().start();
     let mut client = Client::connect(&broker.bootstrap());
     let text: String = (0..9_000).map(|number| format!("{} ", number * 7919 % 10_007)).collect();
@@ -295,18 +295,18 @@ fn records_are_packed_and_limited_as_their_topic_says() {
         let key = format!("compression.{codec}.level");
         let configs = [("compression.type", codec), (key.as_str(), level)];
         let _ = create_topic(&mut client, &topic, 1, &configs);
-        let answer = produce(&mut client, &topic, BatchBuilder::new(), text.as_bytes());
-        assert_eq!(answer.error_code, 0);
+        let response = produce(&mut client, &topic, BatchBuilder::new(), text.as_bytes());
+        assert_eq!(response.error_code, 0);
         fetched_bytes(&mut client, &topic)
     };
     assert!(size("gzip", "9") < size("gzip", "1"));
     assert!(size("zstd", "19") < size("zstd", "1"));
 
     let _ = create_topic(&mut client, "small", 1, &[("max.decompressed.message.bytes", "1000")]);
-    for (length, is_taken) in [(900, true), (1_100, false)] {
+    for (length, is_accepted) in [(900, true), (1_100, false)] {
         let batch = BatchBuilder::new().compression(Compression::Lz4, None);
-        let answer = produce(&mut client, "small", batch, &vec![b'x'; length]);
-        assert_eq!(answer.error_code == 0, is_taken, "{answer:?}");
+        let response = produce(&mut client, "small", batch, &vec![b'x'; length]);
+        assert_eq!(response.error_code == 0, is_accepted, "{response:?}");
     }
     broker.stop();
 }

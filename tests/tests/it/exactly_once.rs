@@ -6,13 +6,13 @@ use std::ops::Range;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::copier::{copied, copy};
-use tests::process::{PATIENCE, Process};
+use tests::process::{Process, TEST_TIMEOUT};
 use tests::tool::kcat;
 use tests::topics::create_topic;
 use tests::transactions::ABORT_GRACE_KEY;
 
 /// The number of records per step, which makes about a dozen transactions.
-const FED: usize = 500;
+const STEP_RECORDS: usize = 500;
 
 fn create_topics(bootstrap: &str) {
     let mut client = Client::connect(bootstrap);
@@ -32,9 +32,9 @@ fn feed_and_wait(bootstrap: &str, copier: &Process, fed: &mut usize) {
     // Wait for its assignment, or other members would copy everything first.
     let _ = copier.wait_for_line("reads");
     let before = copier.output().matches("committed").count();
-    feed(bootstrap, *fed..*fed + FED);
-    *fed += FED;
-    let _ = copier.wait_for_nth_line("committed", before, PATIENCE);
+    feed(bootstrap, *fed..*fed + STEP_RECORDS);
+    *fed += STEP_RECORDS;
+    let _ = copier.wait_for_nth_line("committed", before, TEST_TIMEOUT);
 }
 
 fn assert_copied_once(bootstrap: &str, count: usize) {
@@ -46,7 +46,7 @@ fn assert_copied_once(bootstrap: &str, count: usize) {
 
 /// The group also migrates from the classic protocol to the consumer protocol and back.
 #[test]
-fn killed_clients_a_killed_broker_and_other_protocols_repeat_and_lose_nothing() {
+fn copies_exactly_once_despite_kills_and_protocol_changes() {
     let node = Node::new()
         .with(ABORT_GRACE_KEY, "100")
         .with("group.consumer.min.heartbeat.interval.ms", "500")
@@ -54,10 +54,10 @@ fn killed_clients_a_killed_broker_and_other_protocols_repeat_and_lose_nothing() 
     let bootstrap = node.bootstrap();
     let broker = node.start();
     create_topics(&bootstrap);
-    let (mut fed, count) = (0, 5 * FED);
+    let (mut fed, count) = (0, 5 * STEP_RECORDS);
     let mut classic = copy(&bootstrap, count, "classic");
     feed_and_wait(&bootstrap, &classic, &mut fed);
-    let mut newer = copy(&bootstrap, count - FED, "consumer");
+    let mut newer = copy(&bootstrap, count - STEP_RECORDS, "consumer");
     // Both have partitions now.
     feed_and_wait(&bootstrap, &newer, &mut fed);
     classic.kill();
@@ -65,10 +65,10 @@ fn killed_clients_a_killed_broker_and_other_protocols_repeat_and_lose_nothing() 
     broker.kill();
     let broker = node.start();
     let mut classic = copy(&bootstrap, count, "classic");
-    feed(&bootstrap, fed..count - FED);
+    feed(&bootstrap, fed..count - STEP_RECORDS);
     // When this member exits, the group returns to the classic protocol.
     assert!(newer.wait_for_end().success(), "{}", newer.output());
-    feed(&bootstrap, count - FED..count);
+    feed(&bootstrap, count - STEP_RECORDS..count);
     assert!(classic.wait_for_end().success(), "{}", classic.output());
     assert_copied_once(&bootstrap, count);
     broker.stop();

@@ -9,9 +9,9 @@ use rustix::process::Signal;
 use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
 use tests::kafka::Kafka;
-use tests::tool::{Answer, output_of, run, run_with_input};
+use tests::tool::{ToolOutput, output_of, run, run_with_input};
 
-fn barnabas(arguments: &[&str]) -> Answer {
+fn barnabas(arguments: &[&str]) -> ToolOutput {
     output_of(Command::new(barnabas_binary()).args(arguments), "")
 }
 
@@ -19,7 +19,7 @@ fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 
-fn verify(dir: &Path) -> Answer {
+fn verify(dir: &Path) -> ToolOutput {
     barnabas(&["log", "verify", text(dir)])
 }
 
@@ -38,7 +38,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-fn ending<'a>(files: &'a [PathBuf], ending: &str) -> Vec<&'a PathBuf> {
+fn with_suffix<'a>(files: &'a [PathBuf], ending: &str) -> Vec<&'a PathBuf> {
     files.iter().filter(|path| text(path).ends_with(ending)).collect()
 }
 
@@ -119,12 +119,12 @@ const RECORD: [&str; 5] = ["offset", "CreateTime", "keySize", "valueSize", "sequ
 pub(crate) fn compare_with_kafkas_tool(folder: &Path) -> [usize; 5] {
     let files = files(folder);
     let ours = |suffix: &str, first: &str| -> (String, Vec<&PathBuf>) {
-        let said = |file: &&PathBuf| barnabas(&["log", "dump", "--records", text(file)]).ok();
+        let output = |file: &&PathBuf| barnabas(&["log", "dump", "--records", text(file)]).ok();
         // Kafka's tool prints one bogus entry for an empty index.
-        let shown = ending(&files, suffix).into_iter().map(|file| (said(&file), file));
-        let shown = shown.filter(|(said, _)| !fields(said, first).is_empty());
-        let (said, files): (Vec<String>, Vec<&PathBuf>) = shown.unzip();
-        (said.concat(), files)
+        let shown = with_suffix(&files, suffix).into_iter().map(|file| (output(&file), file));
+        let shown = shown.filter(|(output, _)| !fields(output, first).is_empty());
+        let (output, files): (Vec<String>, Vec<&PathBuf>) = shown.unzip();
+        (output.concat(), files)
     };
     let theirs = |files: &[&PathBuf]| {
         let names: Vec<&str> = files.iter().map(|file| text(file)).collect();
@@ -161,20 +161,20 @@ fn node() -> Node {
 }
 
 #[test]
-fn our_own_files_are_shown_verified_and_described() {
+fn dumps_verifies_and_describes_our_files() {
     let node = node();
     let broker = node.start();
     use_broker(&broker.bootstrap(), "looked");
-    let beside = verify(&node.data()).ok();
-    assert!(beside.contains("is using the directory"), "{beside}");
-    assert!(beside.ends_with("No corruption found.\n"), "{beside}");
+    let while_running = verify(&node.data()).ok();
+    assert!(while_running.contains("is using the directory"), "{while_running}");
+    assert!(while_running.ends_with("No corruption found.\n"), "{while_running}");
     let info = barnabas(&["storage", "info", text(&node.data())]).ok();
     assert!(info.contains("in use by process"), "{info}");
     broker.stop();
 
-    let said = verify(&node.data()).ok();
-    assert!(said.ends_with("No corruption found.\n"), "{said}");
-    assert!(!said.contains(" 0 sealed files"), "{said}");
+    let output = verify(&node.data()).ok();
+    assert!(output.ends_with("No corruption found.\n"), "{output}");
+    assert!(!output.contains(" 0 sealed files"), "{output}");
     let folder = node.data().join("looked-0");
     assert!(verify(&folder).ok().contains("1 partitions"));
     let [batches, offsets, times, _, producers] = compare_with_kafkas_tool(&folder);
@@ -189,7 +189,7 @@ fn our_own_files_are_shown_verified_and_described() {
     assert!(json.contains(r#""logEndOffset":1200"#), "{json}");
 
     let files = files(&node.data());
-    let offsets: String = ending(&files, ".log")
+    let offsets: String = with_suffix(&files, ".log")
         .into_iter()
         .filter(|log| text(log).contains("__consumer_offsets-"))
         .map(|log| barnabas(&["log", "dump", "--records", text(log)]).ok())
@@ -215,8 +215,8 @@ fn a_path_without_logs_is_an_error() {
             ["storage", "repair"],
             ["storage", "import"],
         ] {
-            let said = barnabas(&[command[0], command[1], text(path)]).failed();
-            assert!(said.contains(text(path)), "{command:?}: {said}");
+            let output = barnabas(&[command[0], command[1], text(path)]).failed();
+            assert!(output.contains(text(path)), "{command:?}: {output}");
         }
     }
 }
@@ -240,7 +240,7 @@ fn state_of(directory: &Path) -> Vec<(PathBuf, SystemTime, Vec<u8>)> {
 }
 
 /// Runs `storage info` in text and JSON format, and checks that it leaves no temporary files.
-fn info(node: &Node) -> (Answer, Answer) {
+fn info(node: &Node) -> (ToolOutput, ToolOutput) {
     let scratch = node.scratch().join("tmp");
     let _ = std::fs::create_dir(&scratch);
     let run = |arguments: &[&str]| {
@@ -248,13 +248,13 @@ fn info(node: &Node) -> (Answer, Answer) {
         command.args(["storage", "info"]).args(arguments).arg(node.data());
         output_of(command.env("TMPDIR", &scratch), "")
     };
-    let said = (run(&[]), run(&["--json"]));
+    let output = (run(&[]), run(&["--json"]));
     assert_eq!(std::fs::read_dir(&scratch).unwrap().count(), 0, "the copy is removed");
-    said
+    output
 }
 
 #[test]
-fn the_metadata_version_is_shown_and_not_a_byte_changes() {
+fn storage_info_shows_features_without_modifying_files() {
     let node = node();
     let metadata = node.data().join("__cluster_metadata-1");
     let mut broker = node.start();
@@ -267,7 +267,7 @@ fn the_metadata_version_is_shown_and_not_a_byte_changes() {
     assert!(state_of(&metadata) == before, "files changed while the broker was running");
     broker.kill();
 
-    let looked = || {
+    let check_info = || {
         let before = state_of(&node.data());
         let (text, json) = info(&node);
         assert!(state_of(&node.data()) == before, "files changed");
@@ -282,9 +282,9 @@ fn the_metadata_version_is_shown_and_not_a_byte_changes() {
         let wanted = r#""metadataVersion":33,"features":{"group.version":1,"metadata.version":33,"#;
         assert!(json.contains(wanted), "{json}");
     };
-    looked();
+    check_info();
     node.start().stop();
-    looked();
+    check_info();
 
     // An unreadable file is reported under its original path.
     let checkpoint = metadata.join("00000000000000099999-0000000001.checkpoint");
@@ -300,49 +300,49 @@ fn the_metadata_version_is_shown_and_not_a_byte_changes() {
 
 /// After `kill -9` the journal holds valid data, so every inspection command must take it into account.
 #[test]
-fn the_journal_of_a_killed_broker_is_shown_and_taken_into_account() {
+fn inspection_includes_the_journal_after_a_kill() {
     // The cleaner is disabled because the records are compared one by one.
     let node = node().with("log.cleaner.enable", "false");
     let broker = node.start();
     use_broker(&broker.bootstrap(), "looked");
     broker.kill();
     let journal = node.data().join("barnabas-journal");
-    let said = barnabas(&["log", "dump", text(&journal)]).ok();
-    let frames = fields(&said, "sequence: ");
-    assert!(frames.iter().any(|frame| frame["counts"] == "true"), "{said}");
-    let entries = fields(&said, "| entry: ");
+    let output = barnabas(&["log", "dump", text(&journal)]).ok();
+    let frames = fields(&output, "sequence: ");
+    assert!(frames.iter().any(|frame| frame["counts"] == "true"), "{output}");
+    let entries = fields(&output, "| entry: ");
     let of_topic = entries.iter().filter(|entry| entry["topic"] == "looked");
     let end = of_topic.map(|entry| entry["endOffset"].parse::<i64>().unwrap()).max();
-    assert!(end.is_some_and(|end| end <= 1200), "{said}");
+    assert!(end.is_some_and(|end| end <= 1200), "{output}");
     let json = barnabas(&["log", "dump", "--json", text(&journal)]).ok();
     assert_eq!(json.lines().count(), 1 + frames.len() + entries.len(), "{json}");
 
     // Simulate a power failure: the segment loses the last commit, which survives only in the journal.
-    let (segment, position) = last_in_the_journal(&node.data());
+    let (segment, position) = last_journal_write(&node.data());
     let whole = dump_records(&segment);
     assert!(!whole.contains("fromJournal"), "the segment must still be complete: {whole}");
     let end = position + 7;
-    cut(&segment, end);
-    let said = verify(&node.data()).ok();
-    assert!(said.contains("lack data that is in the journal"), "{said}");
-    assert!(said.ends_with("No corruption found.\n"), "{said}");
-    let said = barnabas(&["storage", "repair", "--dry-run", text(&node.data())]).ok();
-    assert_eq!(said, "nothing to repair\n");
-    shown_with_the_journal(&segment, &whole, position);
+    truncate(&segment, end);
+    let output = verify(&node.data()).ok();
+    assert!(output.contains("lack data that is in the journal"), "{output}");
+    assert!(output.ends_with("No corruption found.\n"), "{output}");
+    let output = barnabas(&["storage", "repair", "--dry-run", text(&node.data())]).ok();
+    assert_eq!(output, "nothing to repair\n");
+    assert_dump_uses_journal(&segment, &whole, position);
     assert_eq!(std::fs::metadata(&segment).unwrap().len(), end, "nothing was written");
 
     node.start().stop();
-    let said = dump_records(&segment);
-    assert!(said.starts_with(&whole) && !said.contains("fromJournal"), "{said}");
+    let output = dump_records(&segment);
+    assert!(output.starts_with(&whole) && !output.contains("fromJournal"), "{output}");
     assert!(verify(&node.data()).ok().ends_with("No corruption found.\n"));
-    let said = barnabas(&["log", "dump", text(&journal)]).ok();
-    assert!(said.contains("its contents are obsolete"), "{said}");
+    let output = barnabas(&["log", "dump", text(&journal)]).ok();
+    assert!(output.contains("its contents are obsolete"), "{output}");
 }
 
 /// Returns the segment and the position that the journal's last commit wrote to.
-pub(crate) fn last_in_the_journal(log_dir: &Path) -> (PathBuf, u64) {
-    let said = barnabas(&["log", "dump", text(&log_dir.join("barnabas-journal"))]).ok();
-    let entries = fields(&said, "| entry: ");
+pub(crate) fn last_journal_write(log_dir: &Path) -> (PathBuf, u64) {
+    let output = barnabas(&["log", "dump", text(&log_dir.join("barnabas-journal"))]).ok();
+    let entries = fields(&output, "| entry: ");
     let last = entries.iter().rfind(|entry| entry["entry"] == "bytes").unwrap();
     let folder = log_dir.join(format!("{}-{}", last["topic"], last["partition"]));
     let segment = folder.join(format!("{:0>20}.log", last["segment"]));
@@ -350,7 +350,7 @@ pub(crate) fn last_in_the_journal(log_dir: &Path) -> (PathBuf, u64) {
 }
 
 /// Truncates a file to `end` bytes.
-pub(crate) fn cut(file: &Path, end: u64) {
+pub(crate) fn truncate(file: &Path, end: u64) {
     std::fs::OpenOptions::new().write(true).open(file).unwrap().set_len(end).unwrap();
 }
 
@@ -359,25 +359,25 @@ fn dump_records(segment: &Path) -> String {
 }
 
 /// Asserts that the dump equals `whole`, and that both formats mark the batches from `position` on as journal data.
-fn shown_with_the_journal(segment: &Path, whole: &str, position: u64) {
-    let said = dump_records(segment);
-    let is_remark = |line: &&str| {
+fn assert_dump_uses_journal(segment: &Path, whole: &str, position: u64) {
+    let output = dump_records(segment);
+    let is_notice = |line: &&str| {
         line.starts_with("The next startup restores the following from barnabas-journal")
     };
-    assert_eq!(said.lines().filter(is_remark).count(), 1, "{said}");
-    let shown = said.lines().filter(|line| !is_remark(line));
+    assert_eq!(output.lines().filter(is_notice).count(), 1, "{output}");
+    let shown = output.lines().filter(|line| !is_notice(line));
     let unmarked = shown.map(|line| line.replace(" fromJournal: true", "") + "\n");
     assert_eq!(unmarked.collect::<String>(), whole);
     let mut marked = 0;
-    for batch in fields(&said, "baseOffset: ") {
-        let is_behind = batch["position"].parse::<u64>().unwrap() >= position;
-        assert_eq!(batch.contains_key("fromJournal"), is_behind, "{said}");
-        marked += usize::from(is_behind);
+    for batch in fields(&output, "baseOffset: ") {
+        let is_after = batch["position"].parse::<u64>().unwrap() >= position;
+        assert_eq!(batch.contains_key("fromJournal"), is_after, "{output}");
+        marked += usize::from(is_after);
     }
-    assert!(marked > 0, "{said}");
+    assert!(marked > 0, "{output}");
     // Records are marked too, because each is a separate JSON line.
     let json = barnabas(&["log", "dump", "--records", "--json", text(segment)]).ok();
-    let in_text = said.lines().filter(|line| line.ends_with(" fromJournal: true")).count();
+    let in_text = output.lines().filter(|line| line.ends_with(" fromJournal: true")).count();
     let in_json = json.lines().filter(|line| line.ends_with(r#","fromJournal":true}"#)).count();
     assert!(in_text > marked && in_text == in_json, "{json}");
 }
@@ -399,9 +399,9 @@ fn a_flipped_bit_in_each_kind_of_file_is_found() {
     ]) {
         flip_and_verify(&node.data(), &folder.join(name), 5);
     }
-    let snapshot = *ending(&all, ".snapshot").last().unwrap();
+    let snapshot = *with_suffix(&all, ".snapshot").last().unwrap();
     flip_and_verify(&node.data(), snapshot, 20);
-    let active = *ending(&all, ".log").last().unwrap();
+    let active = *with_suffix(&all, ".log").last().unwrap();
     flip_and_verify(&node.data(), active, 70);
     for name in ["recovery-point-offset-checkpoint", "meta.properties"] {
         flip_and_verify(&node.data(), &node.data().join(name), 1);
@@ -427,29 +427,29 @@ fn flip_and_verify(data: &Path, file: &Path, at: usize) {
 }
 
 #[test]
-fn kafkas_files_are_shown_and_verified() {
+fn dumps_and_verifies_kafkas_files() {
     let kafka = Kafka::start(&[
         ("log.index.interval.bytes", "100"),
         ("log.roll.ms", "200"),
         ("offsets.topic.num.partitions", "2"),
     ]);
     use_broker(&kafka.bootstrap(), "looked");
-    let beside = verify(&kafka.directory().join("data")).ok();
-    assert!(beside.contains("is using the directory"), "{beside}");
+    let while_running = verify(&kafka.directory().join("data")).ok();
+    assert!(while_running.contains("is using the directory"), "{while_running}");
     let stopped = kafka.stop();
     let data = stopped.directory().join("data");
-    let said = verify(&data).ok();
-    assert!(said.ends_with("No corruption found.\n"), "{said}");
-    assert!(!said.contains("Note: there is no .kafka_cleanshutdown"), "{said}");
+    let output = verify(&data).ok();
+    assert!(output.ends_with("No corruption found.\n"), "{output}");
+    assert!(!output.contains("Note: there is no .kafka_cleanshutdown"), "{output}");
     compare_with_kafkas_tool(&data.join("looked-0"));
 
     let metadata = data.join("__cluster_metadata-0/00000000000000000000.log");
     let ours = barnabas(&["log", "dump", "--records", text(&metadata)]).ok();
     let arguments = format!("--files {} --cluster-metadata-decoder", metadata.display());
     let kafkas = run("kafka-dump-log", &arguments).ok();
-    let payloads = |said: &str| -> Vec<String> {
+    let payloads = |output: &str| -> Vec<String> {
         let payload = |line: &str| line.split_once(" payload: ").map(|(_, json)| json.to_owned());
-        said.lines().filter_map(payload).collect()
+        output.lines().filter_map(payload).collect()
     };
     assert!(ours.contains(r#""type":"TOPIC_RECORD""#), "{ours}");
     assert_eq!(payloads(&ours), payloads(&kafkas));
@@ -462,10 +462,10 @@ fn kafkas_files_are_shown_and_verified() {
         let ours = barnabas(&["log", "dump", "--records", text(log)]).ok();
         let arguments = format!("--files {} --offsets-decoder", log.display());
         let kafkas = run("kafka-dump-log", &arguments).ok();
-        let commits = |said: &str| -> Vec<String> {
+        let commits = |output: &str| -> Vec<String> {
             let is_commit = |line: &&str| line.contains(r#"key: {"type":"1""#);
             let key = |line: &str| line.split_once(" key: ").map(|(_, rest)| rest.to_owned());
-            said.lines().filter(is_commit).filter_map(key).collect()
+            output.lines().filter(is_commit).filter_map(key).collect()
         };
         decoded += commits(&ours).len();
         assert_eq!(commits(&ours), commits(&kafkas));

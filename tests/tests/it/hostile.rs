@@ -8,7 +8,7 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 use tests::topics::create_topic;
 
 mod budget;
@@ -21,8 +21,8 @@ const GROWTH_MAX_KIB: u64 = 64 * 1024;
 
 fn connect(broker: &Barnabas) -> TcpStream {
     let stream = TcpStream::connect(broker.bootstrap()).expect("the broker listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a positive time");
-    stream.set_write_timeout(Some(PATIENCE)).expect("a positive time");
+    stream.set_read_timeout(Some(TEST_TIMEOUT)).expect("a positive time");
+    stream.set_write_timeout(Some(TEST_TIMEOUT)).expect("a positive time");
     stream
 }
 
@@ -40,7 +40,7 @@ fn frame(api_key: i16, version: i16, body: &[u8]) -> Vec<u8> {
 }
 
 /// Reads one response, or returns `None` if the broker closed the connection.
-fn answer(stream: &mut TcpStream) -> Option<Vec<u8>> {
+fn read_response(stream: &mut TcpStream) -> Option<Vec<u8>> {
     let mut length = [0; 4];
     match stream.read_exact(&mut length) {
         Ok(()) => {}
@@ -57,15 +57,15 @@ fn answer(stream: &mut TcpStream) -> Option<Vec<u8>> {
 }
 
 /// Asserts that a well-behaved client gets an ApiVersions response.
-fn serves(broker: &Barnabas) {
+fn assert_serves(broker: &Barnabas) {
     let mut stream = connect(broker);
     stream.write_all(&frame(18, 0, &[])).expect("the broker reads");
-    let payload = answer(&mut stream).expect("a response");
+    let payload = read_response(&mut stream).expect("a response");
     assert_eq!(payload[..6], [0, 0, 0, 7, 0, 0], "correlation id 7, no error");
 }
 
 /// Returns the broker's resident memory in KiB.
-fn resident(broker: &mut Barnabas) -> u64 {
+fn resident_kib(broker: &mut Barnabas) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", broker.process().pid()))
         .expect("the broker is running");
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("a VmRSS line");
@@ -73,29 +73,29 @@ fn resident(broker: &mut Barnabas) -> u64 {
 }
 
 /// Sends `bytes`, shuts down the write side, and asserts that the broker closes without a response.
-fn closes_on(broker: &Barnabas, bytes: &[u8]) {
+fn assert_closes_on(broker: &Barnabas, bytes: &[u8]) {
     let mut stream = connect(broker);
     drop(stream.write_all(bytes));
     drop(stream.shutdown(Shutdown::Write));
-    assert_eq!(answer(&mut stream), None, "{:?}...", &bytes[..bytes.len().min(40)]);
+    assert_eq!(read_response(&mut stream), None, "{:?}...", &bytes[..bytes.len().min(40)]);
 }
 
 #[test]
 fn broken_frames_close_the_connection() {
     let node = Node::new();
     let mut broker = node.start();
-    let before = resident(&mut broker);
+    let before = resident_kib(&mut broker);
     for length in [0, 1, 7, -1, i32::MIN, i32::MAX, 100 * 1024 * 1024 + 1] {
-        closes_on(&broker, &length.to_be_bytes());
+        assert_closes_on(&broker, &length.to_be_bytes());
         let mut with_garbage = length.to_be_bytes().to_vec();
         with_garbage.extend([0xee; 64]);
-        closes_on(&broker, &with_garbage);
+        assert_closes_on(&broker, &with_garbage);
     }
-    for cut in 0..frame(18, 0, &[]).len() {
-        closes_on(&broker, &frame(18, 0, &[])[..cut]);
+    for length in 0..frame(18, 0, &[]).len() {
+        assert_closes_on(&broker, &frame(18, 0, &[])[..length]);
     }
-    serves(&broker);
-    let grown = resident(&mut broker).saturating_sub(before);
+    assert_serves(&broker);
+    let grown = resident_kib(&mut broker).saturating_sub(before);
     assert!(grown < GROWTH_MAX_KIB, "grew by {grown} KiB");
     broker.stop();
 }
@@ -105,28 +105,28 @@ fn unknown_apis_and_versions_close_the_connection() {
     let node = Node::new();
     let broker = node.start();
     for api_key in [-1, 4, 7, 95, 999, i16::MAX, i16::MIN] {
-        closes_on(&broker, &frame(api_key, 0, &[0; 16]));
+        assert_closes_on(&broker, &frame(api_key, 0, &[0; 16]));
     }
     for api_key in (0..95).filter(|key| *key != 18) {
         for version in [-1, 99, i16::MAX] {
-            closes_on(&broker, &frame(api_key, version, &[0; 16]));
+            assert_closes_on(&broker, &frame(api_key, version, &[0; 16]));
         }
     }
     let mut stream = connect(&broker);
     // From version 3 on, the header ends with tagged fields. This one has none.
     stream.write_all(&frame(18, 99, &[0])).expect("the broker reads");
-    let payload = answer(&mut stream).expect("ApiVersions gets a response in every version");
+    let payload = read_response(&mut stream).expect("ApiVersions gets a response in every version");
     assert_eq!(payload[4..6], [0, 35], "UNSUPPORTED_VERSION in the encoding of version 0");
-    serves(&broker);
+    assert_serves(&broker);
     broker.stop();
 }
 
 /// Sends every API an empty body, a body of one bits, and arrays that declare 2^31-1 elements.
 #[test]
-fn garbage_bodies_of_every_api_are_survived() {
+fn survives_garbage_bodies_for_every_api() {
     let node = Node::new();
     let mut broker = node.start();
-    let before = resident(&mut broker);
+    let before = resident_kib(&mut broker);
     let compact_huge = [0x00, 0xff, 0xff, 0xff, 0xff, 0x07, 0xff, 0xff, 0xff, 0xff, 0x0f];
     let huge = [0x7f, 0xff, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff];
     for api_key in 0..95 {
@@ -135,12 +135,12 @@ fn garbage_bodies_of_every_api_are_survived() {
                 let mut stream = connect(&broker);
                 drop(stream.write_all(&frame(api_key, version, body)));
                 drop(stream.shutdown(Shutdown::Write));
-                while answer(&mut stream).is_some() {}
+                while read_response(&mut stream).is_some() {}
             }
         }
     }
-    serves(&broker);
-    let grown = resident(&mut broker).saturating_sub(before);
+    assert_serves(&broker);
+    let grown = resident_kib(&mut broker).saturating_sub(before);
     assert!(grown < GROWTH_MAX_KIB, "grew by {grown} KiB");
     broker.stop();
 }
@@ -150,23 +150,23 @@ fn garbage_bodies_of_every_api_are_survived() {
 fn foreign_protocols_are_named_in_the_log() {
     let node = Node::new();
     let mut broker = node.start();
-    closes_on(&broker, &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03]);
+    assert_closes_on(&broker, &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03]);
     let _ = broker.process().wait_for_line("TLS");
     let mut stream = connect(&broker);
     stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").expect("the broker reads");
-    let mut said = String::new();
-    drop(stream.read_to_string(&mut said));
-    assert!(said.starts_with("HTTP/1.1 400"), "{said:?}");
+    let mut response = String::new();
+    drop(stream.read_to_string(&mut response));
+    assert!(response.starts_with("HTTP/1.1 400"), "{response:?}");
     let _ = broker.process().wait_for_line("HTTP");
-    serves(&broker);
+    assert_serves(&broker);
     broker.stop();
 }
 
 #[test]
-fn ten_thousand_half_open_connections_leave_room_for_one_more() {
+fn serves_clients_despite_ten_thousand_idle_connections() {
     let node = Node::new();
     let mut broker = node.start();
-    let before = resident(&mut broker);
+    let before = resident_kib(&mut broker);
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let raised = rustix::process::Rlimit { current: limit.maximum, maximum: limit.maximum };
     rustix::process::setrlimit(rustix::process::Resource::Nofile, raised)
@@ -180,11 +180,11 @@ fn ten_thousand_half_open_connections_leave_room_for_one_more() {
         }
         held.push(stream);
     }
-    serves(&broker);
-    let grown = resident(&mut broker).saturating_sub(before);
+    assert_serves(&broker);
+    let grown = resident_kib(&mut broker).saturating_sub(before);
     assert!(grown < GROWTH_MAX_KIB, "grew by {grown} KiB");
     drop(held);
-    serves(&broker);
+    assert_serves(&broker);
     broker.stop();
 }
 
@@ -193,7 +193,7 @@ fn ten_thousand_half_open_connections_leave_room_for_one_more() {
 fn a_client_that_never_reads_costs_bounded_memory() {
     let node = Node::new();
     let mut broker = node.start();
-    let before = resident(&mut broker);
+    let before = resident_kib(&mut broker);
     let mut stream = connect(&broker);
     stream.set_write_timeout(Some(Duration::from_secs(2))).expect("a positive time");
     let requests = frame(18, 0, &[]).repeat(4_000);
@@ -205,9 +205,9 @@ fn a_client_that_never_reads_costs_bounded_memory() {
         }
     }
     assert!(sent < 256 * 1024 * 1024, "the broker read all requests although no response was read");
-    let grown = resident(&mut broker).saturating_sub(before);
+    let grown = resident_kib(&mut broker).saturating_sub(before);
     assert!(grown < GROWTH_MAX_KIB, "grew by {grown} KiB");
-    serves(&broker);
+    assert_serves(&broker);
     drop(stream);
     broker.stop();
 }
@@ -231,7 +231,7 @@ fn decompression_bombs_are_checked_in_bounded_memory() {
     let strict =
         [("max.message.bytes", "100000000"), ("max.decompressed.message.bytes", "100000000")];
     create_topic(&mut client, "strict", 1, &strict);
-    let before = resident(&mut broker);
+    let before = resident_kib(&mut broker);
     let both = bombs.into_iter().flat_map(|(codec, records)| {
         [(codec, "bombs", records.clone()), (codec, "strict", records)]
     });
@@ -245,13 +245,13 @@ fn decompression_bombs_are_checked_in_bounded_memory() {
         }];
         let request =
             produce::Request { transactional_id: None, acks: 1, timeout_ms: 30_000, topic_data };
-        let answer = client.call(9, &request);
-        let partition = &answer.responses[0].partition_responses[0];
+        let response = client.call(9, &request);
+        let partition = &response.responses[0].partition_responses[0];
         // As in Kafka, only the topic's limit causes a rejection.
         assert_eq!(partition.error_code != 0, topic == "strict", "{codec:?} in {topic}");
-        let grown = resident(&mut broker).saturating_sub(before);
+        let grown = resident_kib(&mut broker).saturating_sub(before);
         assert!(grown < GROWTH_MAX_KIB + 2 * size, "{codec:?}: grew by {grown} KiB");
     }
-    serves(&broker);
+    assert_serves(&broker);
     broker.stop();
 }

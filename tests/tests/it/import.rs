@@ -21,20 +21,20 @@ use tests::environment::barnabas_binary;
 use tests::kafka::{Kafka, StoppedKafka};
 use tests::moving::moving;
 use tests::secured::AUTHORIZER;
-use tests::tool::{Answer, output_of, run, run_with_input};
+use tests::tool::{ToolOutput, output_of, run, run_with_input};
 
 /// A populated and stopped Kafka.
-struct Filled {
+struct PopulatedKafka {
     kafka: StoppedKafka,
     /// The state that clients saw before the shutdown.
-    told: String,
+    snapshot: String,
     /// The output of an import that was attempted while Kafka was running.
     while_running: String,
 }
 
-fn filled() -> &'static Filled {
-    static FILLED: OnceLock<Filled> = OnceLock::new();
-    FILLED.get_or_init(|| {
+fn populated() -> &'static PopulatedKafka {
+    static POPULATED: OnceLock<PopulatedKafka> = OnceLock::new();
+    POPULATED.get_or_init(|| {
         let kafka = Kafka::start_with_all_features(&[
             ("log.dirs", "{directory}/data,{directory}/data2"),
             ("authorizer.class.name", AUTHORIZER),
@@ -42,17 +42,17 @@ fn filled() -> &'static Filled {
             ("log.cleaner.backoff.ms", "200"),
         ]);
         let _ = moving("fill", &kafka.bootstrap());
-        let told = moving("tell", &kafka.bootstrap());
+        let snapshot = moving("tell", &kafka.bootstrap());
         let directory = kafka.directory().to_owned();
         let while_running = import(&server_properties(&directory), &["--dry-run"]).failed();
-        Filled { kafka: kafka.stop(), told, while_running }
+        PopulatedKafka { kafka: kafka.stop(), snapshot, while_running }
     })
 }
 
 /// Runs `barnabas storage import`.
-pub(crate) fn import(path: &Path, more: &[&str]) -> Answer {
+pub(crate) fn import(path: &Path, args: &[&str]) -> ToolOutput {
     let mut command = Command::new(barnabas_binary());
-    output_of(command.args(["storage", "import"]).arg(path).args(more), "")
+    output_of(command.args(["storage", "import"]).arg(path).args(args), "")
 }
 
 /// Returns the path of Kafka's config file.
@@ -90,7 +90,7 @@ fn contents(kafka: &StoppedKafka) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// Compares line by line, so that a failure shows the differing line.
-fn same_lines(ours: &str, kafkas: &str) {
+fn assert_same_lines(ours: &str, kafkas: &str) {
     for (ours, kafkas) in ours.lines().zip(kafkas.lines()) {
         assert_eq!(ours, kafkas);
     }
@@ -98,13 +98,13 @@ fn same_lines(ours: &str, kafkas: &str) {
 }
 
 #[test]
-fn everything_moves_and_is_served() {
-    let filled = filled();
-    let kafka = filled.kafka.copy();
+fn imports_and_serves_everything() {
+    let populated = populated();
+    let kafka = populated.kafka.copy();
     let properties = server_properties(kafka.directory());
     let before = contents(&kafka);
 
-    let looked = import(&properties, &["--dry-run"]).ok();
+    let dry_run = import(&properties, &["--dry-run"]).ok();
     for fact in [
         "cluster 5L6g3nShT-eMCtK--X86sw, node 1, metadata.version 33",
         "8 topics with 163 partitions",
@@ -115,15 +115,15 @@ fn everything_moves_and_is_served() {
         "eligible.leader.replicas.version 1",
         "Dry run: nothing was changed.",
     ] {
-        assert!(looked.contains(fact), "{fact:?} is not in: {looked}");
+        assert!(dry_run.contains(fact), "{fact:?} is not in: {dry_run}");
     }
     assert!(contents(&kafka) == before, "a dry run changes nothing");
 
     let node = node_on(&kafka);
-    let mut offered = node.launch();
-    assert_eq!(offered.process().wait_for_end().code(), Some(1));
-    let offered = offered.process().output();
-    assert!(offered.contains("barnabas storage import --dry-run"), "{offered}");
+    let mut rejected = node.launch();
+    assert_eq!(rejected.process().wait_for_end().code(), Some(1));
+    let rejected = rejected.process().output();
+    assert!(rejected.contains("barnabas storage import --dry-run"), "{rejected}");
     let mut after = contents(&kafka);
     after.retain(|path, _| !path.ends_with(".lock"));
     assert!(after == before, "the server may create only the lock file");
@@ -137,8 +137,8 @@ fn everything_moves_and_is_served() {
     assert!(ours.is_dir());
 
     let broker = node.start();
-    same_lines(&moving("tell", &broker.bootstrap()), &filled.told);
-    serves_on(&broker.bootstrap());
+    assert_same_lines(&moving("tell", &broker.bootstrap()), &populated.snapshot);
+    assert_topic_and_group_work(&broker.bootstrap());
     // Kafka prunes this topic itself, whereas Barnabas relies on compaction.
     wait_until("the share group state topic is compacted", || {
         let resource = DescribeConfigsResource {
@@ -147,20 +147,20 @@ fn everything_moves_and_is_served() {
             configuration_keys: Some(vec!["cleanup.policy".into()]),
         };
         let request = describe_configs::Request { resources: vec![resource], ..Default::default() };
-        let answer = Client::connect(&broker.bootstrap()).call(4, &request);
-        (answer.results[0].configs[0].value.as_deref() == Some("compact")).then_some(())
+        let response = Client::connect(&broker.bootstrap()).call(4, &request);
+        (response.results[0].configs[0].value.as_deref() == Some("compact")).then_some(())
     });
     broker.stop();
 
     let broker = node.start();
-    let told = moving("tell", &broker.bootstrap());
-    let appended = told.lines().filter(|line| line.contains("written by Barnabas")).count();
+    let snapshot = moving("tell", &broker.bootstrap());
+    let appended = snapshot.lines().filter(|line| line.contains("written by Barnabas")).count();
     assert_eq!(appended, 2, "once per isolation level");
     broker.stop();
 }
 
 /// Checks that an imported topic accepts records and that an imported group resumes from its offset.
-fn serves_on(bootstrap: &str) {
+fn assert_topic_and_group_work(bootstrap: &str) {
     let _ = run_with_input(
         "kafka-console-producer",
         &format!("--bootstrap-server {bootstrap} --topic plain"),
@@ -174,7 +174,10 @@ fn serves_on(bootstrap: &str) {
 }
 
 #[test]
-fn a_running_kafka_keeps_its_directory() {
-    let said = &filled().while_running;
-    assert!(said.contains("Failed to acquire lock") && said.contains("Stop Kafka first"), "{said}");
+fn import_fails_while_kafka_is_running() {
+    let output = &populated().while_running;
+    assert!(
+        output.contains("Failed to acquire lock") && output.contains("Stop Kafka first"),
+        "{output}"
+    );
 }

@@ -15,7 +15,7 @@ use protocol_codec::wire::Records;
 use tests::barnabas::Node;
 use tests::browser::Browser;
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, eventually, settled, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, eventually, retry_transient, wait_for_coordinator};
 use tests::ports::free_port;
 use tests::secured::{Secured, password};
 use tests::topics::create_topic;
@@ -27,7 +27,7 @@ use crate::commands::records::registry;
 const LONG_NUMBER: &str = "1234567890123450014";
 
 /// Checks that the dialog shows the broker's error.
-fn make_a_mistake(browser: &mut Browser) {
+fn check_error_dialog(browser: &mut Browser) {
     browser.run(
         "location.hash = '#/topics'; (await having('button', 'New topic')).click();
          type(await until(() => document.querySelector('dialog [name=name]')), 'no/name');
@@ -42,7 +42,7 @@ fn make_a_mistake(browser: &mut Browser) {
 }
 
 /// Checks that a copied record is identical, although a form field cannot hold a carriage return.
-fn a_record_is_written_again(browser: &mut Browser, client: &mut Client) {
+fn check_record_copy(browser: &mut Browser, client: &mut Client) {
     let _ = create_topic(client, "lines", 1, &[]);
     produce(client, "lines", &["one\r\ntwo"]);
     let values = browser.run(
@@ -56,15 +56,15 @@ fn a_record_is_written_again(browser: &mut Browser, client: &mut Client) {
 }
 
 /// Checks that a reader positioned during an open transaction sees its records after the commit.
-fn a_transaction_is_seen_when_it_ends(address: &str, client: &mut Client) {
+fn check_committed_transaction(address: &str, client: &mut Client) {
     let _ = create_topic(client, "paid", 1, &[]);
-    let mut payer = Producer::begin(client, "payer");
+    let mut payer = Producer::start(client, "payer");
     assert_eq!(payer.add_partition(client, 3, "paid"), 0);
     assert_eq!(payer.append(client, 9, "paid", &[(1_700_000_000_000, b"1 crown".to_vec())]), 0);
-    let records = |question: &str| -> serde_json::Value {
-        let line = format!("GET /api/topics/paid/records?{question}");
-        let answer = answer(address, &line, "Host: localhost");
-        serde_json::from_str(answer.split_once("\r\n\r\n").unwrap().1).unwrap()
+    let records = |query: &str| -> serde_json::Value {
+        let line = format!("GET /api/topics/paid/records?{query}");
+        let response = http_request(address, &line, "Host: localhost");
+        serde_json::from_str(response.split_once("\r\n\r\n").unwrap().1).unwrap()
     };
     let before = records("from=end");
     assert_eq!(before["records"].as_array().unwrap().len(), 0, "{before}");
@@ -76,7 +76,7 @@ fn a_transaction_is_seen_when_it_ends(address: &str, client: &mut Client) {
 }
 
 #[test]
-fn people_look_at_records_groups_and_mistakes() {
+fn browses_records_groups_and_errors() {
     let address = format!("127.0.0.1:{}", free_port());
     let node = Node::new()
         .with("barnabas.http.listeners", &format!("http://{address}"))
@@ -107,7 +107,8 @@ fn people_look_at_records_groups_and_mistakes() {
     produce(&mut client, "orders", &["while you look"]);
     browser.run("await having('.records tr', 'while you look');");
     // A cursor that omits partitions, for example newly added ones, still covers all of them.
-    let newest = answer(&address, "GET /api/topics/orders/records?newest=1:0", "Host: localhost");
+    let newest =
+        http_request(&address, "GET /api/topics/orders/records?newest=1:0", "Host: localhost");
     assert!(newest.contains("while you look"), "{newest}");
     browser.run(
         "type(document.querySelector('[aria-label=\"Search records\"]'), 'you loo');
@@ -115,9 +116,9 @@ fn people_look_at_records_groups_and_mistakes() {
          await having('.command', 'barnabas consume orders --from start --grep \\'you loo\\' --follow');",
     );
 
-    make_a_mistake(&mut browser);
-    a_record_is_written_again(&mut browser, &mut client);
-    a_transaction_is_seen_when_it_ends(&address, &mut client);
+    check_error_dialog(&mut browser);
+    check_record_copy(&mut browser, &mut client);
+    check_committed_transaction(&address, &mut client);
 
     browser.run(
         "location.hash = '#/groups/billing'; (await having('button', 'Go on elsewhere')).click();
@@ -141,7 +142,7 @@ fn people_look_at_records_groups_and_mistakes() {
          (await having('.records tr', '42')).click(); await having('.whole', 'by its schema');",
     );
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        pictures(&mut browser, &mut client);
+        take_screenshots(&mut browser, &mut client);
     }
 
     // A live view survives a restart and picks up the changed write permission.
@@ -160,25 +161,25 @@ fn people_look_at_records_groups_and_mistakes() {
 }
 
 #[test]
-fn only_own_pages_and_people_with_a_right_are_answered() {
+fn rejects_foreign_hosts_cross_site_requests_and_writes() {
     let address = format!("127.0.0.1:{}", free_port());
     let node = Node::new().with("barnabas.http.listeners", &format!("http://{address}"));
     let broker = node.start();
-    let status = |request: &str, more: &str| status(&address, request, more);
+    let status = |request: &str, headers: &str| status(&address, request, headers);
     assert_eq!(status("GET /api/topics", "Host: localhost"), 200);
     assert_eq!(status("GET /api/topics", "Host: evil.example"), 403);
     assert_eq!(status("GET /metrics", "Host: evil.example"), 200);
     assert_eq!(status("GET /readyz", "Host: evil.example"), 200);
     assert_eq!(status("GET /api/topics", "Host: localhost\r\nSec-Fetch-Site: cross-site"), 403);
     // All errors have the same JSON format.
-    for (wrong, why) in [
+    for (path, expected) in [
         ("/api/topics?from=-1", "invalid digit"),
         ("/api/group?group=none", "group none does not exist"),
         ("/api/brokers/99/configs", "broker 99"),
         ("/api/nothing", "unknown API path"),
     ] {
-        let said = answer(&address, &format!("GET {wrong}"), "Host: localhost");
-        assert!(said.contains(r#"{"error":""#) && said.contains(why), "{wrong}: {said}");
+        let body = http_request(&address, &format!("GET {path}"), "Host: localhost");
+        assert!(body.contains(r#"{"error":""#) && body.contains(expected), "{path}: {body}");
     }
     let create = "Host: localhost\r\nContent-Type: application/json\r\nContent-Length: 12\r\n\r\n{\"name\":\"t\"}";
     assert_eq!(status("POST /api/topics", create), 403, "writes are disabled by default");
@@ -187,7 +188,7 @@ fn only_own_pages_and_people_with_a_right_are_answered() {
 
 /// The console requires the same credentials as the Kafka API.
 #[test]
-fn a_secured_node_asks_who_is_there() {
+fn secured_node_requires_authentication() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let [address, encrypted] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
     let listeners = format!("http://{address},https://{encrypted}");
@@ -223,19 +224,19 @@ fn a_secured_node_asks_who_is_there() {
 }
 
 /// Sends a request and returns the response status.
-fn status(address: &str, line: &str, more: &str) -> u16 {
-    let answer = answer(address, line, more);
-    answer.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a response")
+fn status(address: &str, line: &str, headers: &str) -> u16 {
+    let response = http_request(address, line, headers);
+    response.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a response")
 }
 
 /// Sends a request with this request line and headers, and returns the whole response.
-pub(crate) fn answer(address: &str, line: &str, more: &str) -> String {
+pub(crate) fn http_request(address: &str, line: &str, headers: &str) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
-    let end = if more.contains("\r\n\r\n") { "" } else { "\r\n\r\n" };
-    write!(stream, "{line} HTTP/1.1\r\nConnection: close\r\n{more}{end}").unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    answer
+    let end = if headers.contains("\r\n\r\n") { "" } else { "\r\n\r\n" };
+    write!(stream, "{line} HTTP/1.1\r\nConnection: close\r\n{headers}{end}").unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    response
 }
 
 /// Writes these values to partition 0.
@@ -254,8 +255,8 @@ fn produce(client: &mut Client, topic: &str, values: &[&str]) {
     }];
     let request =
         produce::Request { acks: 1, timeout_ms: 30_000, topic_data, ..Default::default() };
-    let answer = client.call(9, &request);
-    let code = answer.responses[0].partition_responses[0].error_code;
+    let response = client.call(9, &request);
+    let code = response.responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::None.code());
 }
 
@@ -272,8 +273,8 @@ fn commit(client: &mut Client, group: &str, committed_offset: i64) {
         topics: vec![topic],
         ..Default::default()
     };
-    wait_for_coordinator(client, OF_GROUP, group);
-    let code = settled(|| client.call(7, &request).topics[0].partitions[0].error_code);
+    wait_for_coordinator(client, GROUP_KEY_TYPE, group);
+    let code = retry_transient(|| client.call(7, &request).topics[0].partitions[0].error_code);
     assert_eq!(code, ErrorCode::None.code());
 }
 
@@ -288,7 +289,7 @@ fn committed(client: &mut Client, group: &str) -> i64 {
 }
 
 /// Takes the screenshots in `docs/` while producing some traffic.
-fn pictures(browser: &mut Browser, client: &mut Client) {
+fn take_screenshots(browser: &mut Browser, client: &mut Client) {
     let _ = create_topic(client, "letters", 3, &[]);
     let order = |number: u64| {
         let total = number * 7919 % 100_000;
@@ -305,14 +306,15 @@ fn pictures(browser: &mut Browser, client: &mut Client) {
     let points = "return document.querySelector('.chart polyline')?.points.length ?? 0;";
     let mut number = 0;
     while browser.run(points).as_u64() < Some(25) {
-        let records: Vec<String> = (0..20 + number % 300).map(|one| order(number + one)).collect();
+        let records: Vec<String> =
+            (0..20 + number % 300).map(|index| order(number + index)).collect();
         produce(client, "letters", &records.iter().map(String::as_str).collect::<Vec<_>>());
         number += 37;
     }
-    browser.picture("overview", 520);
+    browser.screenshot("overview", 520);
     browser.run(
         "location.hash = '#/topics/letters/records'; (await having('.records tr', 'customer')).click();
          await until(() => document.querySelector('.whole pre'));",
     );
-    browser.picture("records", 560);
+    browser.screenshot("records", 560);
 }

@@ -1,7 +1,7 @@
 //! Share groups with the Java share consumer: a comparison with Apache Kafka, and a stress test with failing consumers
 //! and brokers.
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 use protocol_codec::Uuid;
 use protocol_codec::messages::share_fetch::{self, FetchPartition, FetchTopic};
 use tests::client::Client;
@@ -10,15 +10,15 @@ use tests::configs::{self, GROUP, TOPIC};
 use tests::environment::{kafka_tools, rounds};
 use tests::java::java;
 use tests::process::Process;
-use tests::share_member::{Acknowledge, ShareMember, begin_at_start};
+use tests::share_member::{Acknowledge, ShareMember, start_from_earliest};
 use tests::tool::{kcat, output_of, run_each};
 use tests::topics::create_topic_on;
 
 #[test]
-fn records_go_through_hands_as_in_kafka() {
-    both(|bootstrap| {
+fn delivery_and_admin_tools_match_kafka() {
+    compare_with_kafka(|bootstrap| {
         let mut queue = java(&kafka_tools(), "Queue.java");
-        let hands = output_of(queue.args(["hands", bootstrap]), "").ok();
+        let transcript = output_of(queue.args(["hands", bootstrap]), "").ok();
         // Once the group is empty, an operator resets its offsets and deletes it.
         let steps = [
             "--reset-offsets --topic queue-letters --to-earliest --execute",
@@ -32,80 +32,80 @@ fn records_go_through_hands_as_in_kafka() {
         let call =
             |step: &&'static str| start.into_iter().chain(step.split(' ')).chain([""]).collect();
         let calls: Vec<Vec<&str>> = steps.iter().map(call).collect();
-        let answers = run_each(&calls);
-        answers.into_iter().fold(hands, |text, answer| text + &answer.stdout)
+        let outputs = run_each(&calls);
+        outputs.into_iter().fold(transcript, |text, output| text + &output.stdout)
     });
 }
 
 /// Kills each node in turn, which takes down a partition leader and a share coordinator, usually of different
 /// partitions. Meanwhile, some members hang or disconnect while they hold records.
 #[test]
-fn every_record_is_accepted_once_or_a_dead_letter_whoever_dies() {
+fn every_record_is_accepted_once_or_sent_to_the_dlq() {
     let mut cluster = Cluster::start(&[("group.share.min.record.lock.duration.ms", "1000")]);
     let mut queue = java(&kafka_tools(), "Queue.java");
     queue.args(["race", &cluster.bootstrap(), "10"]);
     // The program tracks every record, and the long form has millions.
     queue.env("_JAVA_OPTIONS", "-Xmx3g");
-    let mut racing = Process::start("queue", &mut queue);
-    wait_for_more(&racing);
-    let hanging = take_some(&cluster, 0);
+    let mut workload = Process::start("queue", &mut queue);
+    wait_for_more(&workload);
+    let hanging = acquire_without_ack(&cluster, 0);
     for id in (0..rounds(1, 20)).flat_map(|_| NODES) {
-        drop(take_some(&cluster, 1));
+        drop(acquire_without_ack(&cluster, 1));
         cluster.kill(id);
-        wait_for_more(&racing);
+        wait_for_more(&workload);
         cluster.start_all();
-        cluster.wait_until_whole();
+        cluster.wait_until_healthy();
     }
-    racing.tell("enough");
-    let outcome = racing.wait_for_line("lost ");
-    assert_eq!(outcome, "lost 0, twice 0", "{}", racing.output());
-    println!("{}", racing.wait_for_line(", dead letters "));
+    workload.write_line("enough");
+    let outcome = workload.wait_for_line("lost ");
+    assert_eq!(outcome, "lost 0, twice 0", "{}", workload.output());
+    println!("{}", workload.wait_for_line(", dead letters "));
     drop(hanging);
 }
 
 #[test]
-fn a_dead_letter_waits_for_its_topic_however_long_that_is_away() {
+fn dlq_write_waits_for_an_offline_topic() {
     let mut cluster = Cluster::start(&[]);
     let first = cluster.bootstrap_of(1);
     let mut client = Client::connect(&first);
     create_topic_on(&mut client, "jobs", &[1]);
     create_topic_on(&mut client, "dlq.jobs", &[3]);
-    let alone = ("min.insync.replicas", "1");
-    configs::set(&mut client, (TOPIC, "jobs"), &[alone]);
+    let min_isr = ("min.insync.replicas", "1");
+    configs::set(&mut client, (TOPIC, "jobs"), &[min_isr]);
     configs::set(
         &mut client,
         (TOPIC, "dlq.jobs"),
-        &[alone, ("errors.deadletterqueue.group.enable", "true")],
+        &[min_isr, ("errors.deadletterqueue.group.enable", "true")],
     );
-    let letters = [
+    let dlq_configs = [
         ("errors.deadletterqueue.topic.name", "dlq.jobs"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ];
-    configs::set(&mut client, (GROUP, "jobs"), &letters);
-    begin_at_start(&mut client, "jobs");
+    configs::set(&mut client, (GROUP, "jobs"), &dlq_configs);
+    start_from_earliest(&mut client, "jobs");
     let _ = kcat(&first, "-P -t jobs", "poison\n");
     let mut coordinator = Client::connect(&cluster.bootstrap_of(cluster.coordinator("jobs", -1)));
     let mut member = ShareMember::join(&mut coordinator, client, "jobs", 0);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
 
     cluster.stop(3);
     let _ = member.get(Acknowledge::Reject);
     let _ = member.fetch(Acknowledge::Accept);
     let _ = cluster.broker(1).process().wait_for_line("Cannot write to the dead-letter topic");
     cluster.start_all();
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     assert_eq!(kcat(&first, "-C -t dlq.jobs -o beginning -c 1 -q", ""), "poison\n");
 }
 
 /// Waits for the workload's next progress report, which it prints every 500 records.
-fn wait_for_more(racing: &Process) {
+fn wait_for_more(workload: &Process) {
     let count = |line: &str| line.strip_prefix("settled so far: ")?.parse::<u64>().ok();
-    let so_far = racing.output().lines().filter_map(count).max().unwrap_or(0);
-    let _ = racing.wait_for_line(&format!("settled so far: {}", so_far + 500));
+    let so_far = workload.output().lines().filter_map(count).max().unwrap_or(0);
+    let _ = workload.wait_for_line(&format!("settled so far: {}", so_far + 500));
 }
 
 /// Acquires records of a partition as a group member that never acknowledges them.
-fn take_some(cluster: &Cluster, partition: i32) -> Client {
+fn acquire_without_ack(cluster: &Cluster, partition: i32) -> Client {
     wait_until("a member gets records", || {
         let leader = cluster.leader("race", usize::try_from(partition).ok()?, -1);
         let topic_id = cluster.metadata(leader, Some("race"))?.topics.first()?.topic_id;
@@ -121,8 +121,8 @@ fn take_some(cluster: &Cluster, partition: i32) -> Client {
             topics: vec![FetchTopic { topic_id, partitions: vec![wanted] }],
             ..Default::default()
         };
-        let got = client.call(2, &request);
-        let mut partitions = got.responses.iter().flat_map(|topic| &topic.partitions);
-        partitions.any(|one| !one.acquired_records.is_empty()).then_some(client)
+        let response = client.call(2, &request);
+        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        partitions.any(|entry| !entry.acquired_records.is_empty()).then_some(client)
     })
 }

@@ -50,12 +50,13 @@ fn rich(builder: BatchBuilder) -> Bytes {
 }
 
 #[test]
-fn golden_batches_are_those_of_the_live_jars() {
-    let kept = read(&workspace().join("protocol-codec/tests/golden/records.txt"));
-    let made = java("golden", None);
-    let differing = made.lines().zip(kept.lines()).find(|(made, kept)| made != kept);
+fn golden_batches_match_kafka() {
+    let golden = read(&workspace().join("protocol-codec/tests/golden/records.txt"));
+    let generated = java("golden", None);
+    let differing =
+        generated.lines().zip(golden.lines()).find(|(generated, golden)| generated != golden);
     assert_eq!(differing, None, "see tests/java/RecordBatches.java for how to regenerate the file");
-    assert_eq!(made.len(), kept.len());
+    assert_eq!(generated.len(), golden.len());
 }
 
 #[test]

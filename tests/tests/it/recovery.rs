@@ -10,7 +10,7 @@ use std::process::{Command, Output};
 use std::time::Instant;
 use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 
 const TOPIC: &str = "damaged";
 
@@ -26,7 +26,7 @@ fn produce(node: &Node, first: usize, count: usize) {
         let value = format!("record-{number:02}");
         let record = BaseRecord::<(), _>::to(TOPIC).partition(0).payload(&value);
         producer.send(record).expect("space in the queue");
-        producer.flush(PATIENCE).expect("an acknowledgement");
+        producer.flush(TEST_TIMEOUT).expect("an acknowledgement");
     }
 }
 
@@ -39,15 +39,15 @@ fn consume(node: &Node) -> Vec<String> {
         .create()
         .expect("the consumer's configuration is valid");
     let (_, end) =
-        consumer.fetch_watermarks(TOPIC, 0, PATIENCE).expect("the partition's watermarks");
+        consumer.fetch_watermarks(TOPIC, 0, TEST_TIMEOUT).expect("the partition's watermarks");
     let mut assignment = TopicPartitionList::new();
     assignment.add_partition_offset(TOPIC, 0, Offset::Beginning).expect("a valid offset");
     consumer.assign(&assignment).expect("an assignment");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let (mut values, mut position) = (Vec::new(), 0);
     while position < end {
         assert!(Instant::now() < deadline, "read only to {position} of {end}");
-        if let Some(message) = consumer.poll(PATIENCE) {
+        if let Some(message) = consumer.poll(TEST_TIMEOUT) {
             let message = message.expect("no error");
             position = message.offset() + 1;
             values
@@ -76,14 +76,14 @@ fn text(output: &[u8]) -> String {
 }
 
 #[test]
-fn damage_in_durable_records_is_repaired_by_hand() {
+fn corruption_of_durable_records_needs_manual_repair() {
     let node = Node::new();
     let broker = node.start();
     produce(&node, 0, 20);
     broker.stop();
-    let sound = repair(&node, &[]);
-    assert!(sound.status.success(), "{}", text(&sound.stdout));
-    assert_eq!(text(&sound.stdout), "nothing to repair\n");
+    let intact = repair(&node, &[]);
+    assert!(intact.status.success(), "{}", text(&intact.stdout));
+    assert_eq!(text(&intact.stdout), "nothing to repair\n");
 
     // Truncate the file in the middle of the acknowledged records.
     let whole = std::fs::read(log(&node)).expect("the log exists");
@@ -100,10 +100,10 @@ fn damage_in_durable_records_is_repaired_by_hand() {
     assert_eq!(std::fs::read(log(&node)).expect("the log exists"), damaged);
 
     let dry = repair(&node, &["--dry-run"]);
-    let said = text(&dry.stdout);
-    assert_eq!(dry.status.code(), Some(1), "{said}");
-    assert!(said.starts_with(&format!("{TOPIC}-0: would truncate at offset 12: ")), "{said}");
-    assert!(said.contains("offsets 12 to 19 are lost"), "{said}");
+    let output = text(&dry.stdout);
+    assert_eq!(dry.status.code(), Some(1), "{output}");
+    assert!(output.starts_with(&format!("{TOPIC}-0: would truncate at offset 12: ")), "{output}");
+    assert!(output.contains("offsets 12 to 19 are lost"), "{output}");
     assert_eq!(std::fs::read(log(&node)).expect("the log exists"), damaged);
 
     let done = repair(&node, &[]);
@@ -120,7 +120,7 @@ fn damage_in_durable_records_is_repaired_by_hand() {
 }
 
 #[test]
-fn a_torn_write_is_cut_by_the_start_and_kept() {
+fn startup_truncates_and_saves_a_torn_write() {
     let node = Node::new();
     let broker = node.start();
     produce(&node, 0, 5);

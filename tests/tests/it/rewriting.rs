@@ -6,7 +6,7 @@ use protocol_codec::records::{BatchBuilder, Compression, split_batches};
 use protocol_codec::wire::Records;
 use tests::topics::create_topic;
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 
 /// A fixed past timestamp.
 const TIME: i64 = 1_700_000_000_000;
@@ -14,7 +14,7 @@ const TIME: i64 = 1_700_000_000_000;
 /// Creates a topic with one partition and waits until it is served.
 fn topic(session: &mut Session, name: &str, configs: &[(&str, &str)]) {
     create_topic(&mut session.client, name, 1, configs);
-    session.settle();
+    session.wait_for_metadata();
 }
 
 fn batch(builder: BatchBuilder, times: &[i64]) -> Bytes {
@@ -43,12 +43,12 @@ fn produced(
         topic_data: vec![topic],
         ..Default::default()
     };
-    let mut answer = session.client.call(9, &request);
-    answer.responses.remove(0).partition_responses.remove(0)
+    let mut response = session.client.call(9, &request);
+    response.responses.remove(0).partition_responses.remove(0)
 }
 
 /// Returns the error code, offset and timestamp of the first record at or after `timestamp`.
-fn found(session: &mut Session, topic: &str, timestamp: i64) -> (i16, i64, i64) {
+fn offset_for_time(session: &mut Session, topic: &str, timestamp: i64) -> (i16, i64, i64) {
     let partition = list_offsets::ListOffsetsPartition {
         timestamp,
         current_leader_epoch: -1,
@@ -57,8 +57,8 @@ fn found(session: &mut Session, topic: &str, timestamp: i64) -> (i16, i64, i64) 
     let topic = list_offsets::ListOffsetsTopic { name: topic.into(), partitions: vec![partition] };
     let request =
         list_offsets::Request { replica_id: -1, topics: vec![topic], ..Default::default() };
-    let answer = session.client.call(9, &request);
-    let partition = &answer.topics[0].partitions[0];
+    let response = session.client.call(9, &request);
+    let partition = &response.topics[0].partitions[0];
     (partition.error_code, partition.offset, partition.timestamp)
 }
 
@@ -71,8 +71,8 @@ fn written(session: &mut Session, topic: &str) -> Vec<String> {
         ..Default::default()
     };
     let request = fetch::Request { topics: vec![topic], ..Default::default() };
-    let mut answer = session.client.call(12, &request);
-    let partition = answer.responses.remove(0).partitions.remove(0);
+    let mut response = session.client.call(12, &request);
+    let partition = response.responses.remove(0).partitions.remove(0);
     let Some(Records::Memory(bytes)) = partition.records else { panic!("no records") };
     let describe = |batch: protocol_codec::records::Batch| {
         batch.view().verify_checksum().expect("a good checksum");
@@ -95,8 +95,8 @@ fn written(session: &mut Session, topic: &str) -> Vec<String> {
 }
 
 #[test]
-fn times_out_of_range_are_refused_record_by_record() {
-    wire(|session| {
+fn rejects_out_of_range_timestamps_per_record() {
+    compare_responses(|session| {
         let far = [
             ("message.timestamp.before.max.ms", "3600000"),
             ("message.timestamp.after.max.ms", "3600000"),
@@ -108,52 +108,52 @@ fn times_out_of_range_are_refused_record_by_record() {
             for times in [&[TIME][..], &[-1], &[later], &[-1, later, TIME, later + 1], &[-1, -1]] {
                 for kind in [Compression::None, Compression::Lz4] {
                     let records = batch(BatchBuilder::new().compression(kind, None), times);
-                    let mut answer = produced(session, topic, records);
-                    for error in &mut answer.record_errors {
+                    let mut response = produced(session, topic, records);
+                    for error in &mut response.record_errors {
                         // Remove the valid range, which depends on the broker's clock.
                         let text = error.batch_index_error_message.take().unwrap_or_default();
-                        let said = text.split("within").next().unwrap_or_default();
-                        error.batch_index_error_message = Some(said.into());
+                        let prefix = text.split("within").next().unwrap_or_default();
+                        error.batch_index_error_message = Some(prefix.into());
                     }
-                    session.note(&format!("Produce {times:?} {kind:?} to {topic}"), &answer);
+                    session.note(&format!("Produce {times:?} {kind:?} to {topic}"), &response);
                 }
             }
             let seen = written(session, topic);
             session.note(topic, &seen);
         }
         let append = batch(BatchBuilder::new().log_append_time(TIME), &[TIME]);
-        let answer = produced(session, "times-default", append);
-        session.note("Produce with append time", &answer);
+        let response = produced(session, "times-default", append);
+        session.note("Produce with append time", &response);
     });
 }
 
 #[test]
-fn append_time_is_the_brokers() {
-    wire(|session| {
+fn log_append_time_uses_the_broker_clock() {
+    compare_responses(|session| {
         topic(session, "times-append", &[("message.timestamp.type", "LogAppendTime")]);
         for kind in [Compression::None, Compression::Zstd] {
             let times = [5, 9_000_000_000_000, -1];
             let records = batch(BatchBuilder::new().compression(kind, None), &times);
-            let mut answer = produced(session, "times-append", records);
-            assert!(answer.log_append_time_ms > TIME, "{answer:?}");
-            answer.log_append_time_ms = 0;
-            session.note(&format!("Produce {kind:?}"), &answer);
+            let mut response = produced(session, "times-append", records);
+            assert!(response.log_append_time_ms > TIME, "{response:?}");
+            response.log_append_time_ms = 0;
+            session.note(&format!("Produce {kind:?}"), &response);
         }
         let seen = written(session, "times-append");
         session.note("written", &seen);
-        let (_, offset, time) = found(session, "times-append", TIME);
+        let (_, offset, time) = offset_for_time(session, "times-append", TIME);
         assert!(time > TIME);
         session.note("first", &offset);
-        let after = found(session, "times-append", i64::MAX);
+        let after = offset_for_time(session, "times-append", i64::MAX);
         session.note("none", &after);
-        let (code, _, _) = found(session, "times-append", -3);
+        let (code, _, _) = offset_for_time(session, "times-append", -3);
         session.note("max", &code);
     });
 }
 
 #[test]
-fn times_are_found_to_the_record_in_every_compression() {
-    wire(|session| {
+fn timestamp_lookup_is_exact_for_every_codec() {
+    compare_responses(|session| {
         for kind in Compression::ALL {
             let name = format!("times-{kind:?}").to_lowercase();
             topic(session, &name, &[]);
@@ -173,8 +173,8 @@ fn times_are_found_to_the_record_in_every_compression() {
                 };
                 let _ = session.client.call(2, &delete);
                 for time in [0, 60, 100, 101, 200, 201, 260, 300, 301, 400, 401, -2, -3, -4, -5] {
-                    let answer = found(session, &name, time);
-                    session.note(&format!("{name} from {start} at {time}"), &answer);
+                    let response = offset_for_time(session, &name, time);
+                    session.note(&format!("{name} from {start} at {time}"), &response);
                 }
             }
         }
@@ -182,8 +182,8 @@ fn times_are_found_to_the_record_in_every_compression() {
 }
 
 #[test]
-fn a_topics_compression_is_the_logs() {
-    wire(|session| {
+fn topic_compression_type_applies_to_the_log() {
+    compare_responses(|session| {
         let settings: [(&str, &[(&str, &str)]); 8] = [
             ("producer", &[]),
             ("uncompressed", &[]),
@@ -202,8 +202,8 @@ fn a_topics_compression_is_the_logs() {
             for kind in Compression::ALL {
                 let records =
                     batch(BatchBuilder::new().compression(kind, None), &[TIME, TIME + 5, -1]);
-                let answer = produced(session, &name, records);
-                session.note(&format!("Produce {kind:?} to {compression}"), &answer);
+                let response = produced(session, &name, records);
+                session.note(&format!("Produce {kind:?} to {compression}"), &response);
             }
             let seen = written(session, &name);
             session.note(&format!("{compression} {levels:?}"), &seen);

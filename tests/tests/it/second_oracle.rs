@@ -48,9 +48,10 @@ fn both_codecs_read_and_write_the_same_bytes() {
             for (direction, message) in ["request", "response"].into_iter().zip(&schema.messages) {
                 for seed in 0..ROUNDS {
                     let bytes = generate::message(&schema, message, version, seed);
-                    let ours = ours(direction, *key, version, bytes.clone());
+                    let ours = round_trip_ours(direction, *key, version, bytes.clone());
                     assert_eq!(ours, bytes, "{key} {direction} version {version}, seed {seed}");
-                    if theirs_again(direction, their_key, version, bytes.clone()) != Ok(bytes) {
+                    if round_trip_theirs(direction, their_key, version, bytes.clone()) != Ok(bytes)
+                    {
                         differences.insert((*key, direction, version));
                     }
                     compared += 1;
@@ -74,7 +75,7 @@ fn schema(key: ApiKey) -> model::Schema {
     panic!("no schema of {key}")
 }
 
-fn ours(direction: &str, key: ApiKey, version: i16, bytes: Bytes) -> Bytes {
+fn round_trip_ours(direction: &str, key: ApiKey, version: i16, bytes: Bytes) -> Bytes {
     let mut r = Reader::new(bytes);
     let mut w = Writer::new(BytesMut::new());
     if direction == "request" {
@@ -88,7 +89,7 @@ fn ours(direction: &str, key: ApiKey, version: i16, bytes: Bytes) -> Bytes {
     w.finish().buf.freeze()
 }
 
-fn theirs_again(
+fn round_trip_theirs(
     direction: &str,
     key: TheirKey,
     version: i16,

@@ -13,19 +13,19 @@ use tests::tool::output_of;
 use tests::topics::create_topic;
 
 /// Asserts that startup fails with exit code 1 and a short message that contains all `expected` texts.
-fn refused(node: &Node, words: &[&str]) {
+fn assert_startup_fails(node: &Node, expected: &[&str]) {
     let mut broker = node.launch();
     let status = broker.process().wait_for_end();
-    let said = broker.process().output();
-    assert_eq!(status.code(), Some(1), "{said}");
-    for word in words {
-        assert!(said.contains(word), "{word:?} is not in: {said}");
+    let output = broker.process().output();
+    assert_eq!(status.code(), Some(1), "{output}");
+    for part in expected {
+        assert!(output.contains(part), "{part:?} is not in: {output}");
     }
-    assert!(said.trim().lines().count() <= 3, "expected a short message, found: {said}");
+    assert!(output.trim().lines().count() <= 3, "expected a short message, found: {output}");
 }
 
 #[test]
-fn the_log_says_what_scripts_look_for() {
+fn logs_the_lines_that_scripts_wait_for() {
     let node = Node::new();
     let mut broker = node.start();
     for phrase in ["Kafka Server started", "Transitioning from RECOVERY to RUNNING"] {
@@ -42,21 +42,21 @@ fn the_log_says_what_scripts_look_for() {
 #[test]
 fn a_bad_value_names_file_line_key_and_value() {
     let node = Node::new().with("log.retention.ms", "soon");
-    refused(&node, &["server.properties:", "log.retention.ms", "soon"]);
+    assert_startup_fails(&node, &["server.properties:", "log.retention.ms", "soon"]);
 }
 
 #[test]
-fn a_value_out_of_range_says_what_is_allowed() {
-    refused(
+fn out_of_range_value_names_the_valid_range() {
+    assert_startup_fails(
         &Node::new().with("num.partitions", "0"),
         &["server.properties:", "num.partitions=0", "from 1 to"],
     );
 }
 
 #[test]
-fn protection_that_is_not_there_refuses_the_start() {
+fn unsupported_policy_config_prevents_startup() {
     let policy = "create.topic.policy.class.name";
-    refused(&Node::new().with(policy, "com.example.Policy"), &[policy]);
+    assert_startup_fails(&Node::new().with(policy, "com.example.Policy"), &[policy]);
 }
 
 #[test]
@@ -73,23 +73,23 @@ fn a_port_in_use_is_named() {
     let node = Node::new();
     let _occupant = TcpListener::bind(node.bootstrap()).expect("the port is free");
     let port = node.bootstrap();
-    refused(&node, &[port.trim_start_matches("127.0.0.1:"), "in use"]);
+    assert_startup_fails(&node, &[port.trim_start_matches("127.0.0.1:"), "in use"]);
 }
 
 /// With the JSON log format, startup errors are JSON too, so that stderr stays parsable.
 #[test]
-fn refusals_are_json_where_the_log_is() {
+fn startup_errors_use_the_json_log_format() {
     let json = || Node::new().with("barnabas.log.format", "json");
     let occupied = json();
     let _occupant = TcpListener::bind(occupied.bootstrap()).expect("the port is free");
     let silent = json().with("barnabas.log.level", "off").with("num.partitions", "0");
-    for (node, word) in [(silent, "num.partitions=0"), (occupied, "in use")] {
+    for (node, part) in [(silent, "num.partitions=0"), (occupied, "in use")] {
         let mut broker = node.launch();
         assert_eq!(broker.process().wait_for_end().code(), Some(1));
-        let said = broker.process().output();
-        assert!(said.trim().lines().all(|line| line.starts_with("{\"timestamp\":")), "{said}");
-        let last = said.trim().lines().last().expect("an error line");
-        assert!(last.contains("\"level\":\"ERROR\"") && last.contains(word), "{last}");
+        let output = broker.process().output();
+        assert!(output.trim().lines().all(|line| line.starts_with("{\"timestamp\":")), "{output}");
+        let last = output.trim().lines().last().expect("an error line");
+        assert!(last.contains("\"level\":\"ERROR\"") && last.contains(part), "{last}");
     }
 }
 
@@ -99,16 +99,19 @@ fn a_data_directory_has_one_owner() {
     let broker = node.start();
     let data = node.data();
     let second = Node::new().with("log.dirs", &data.display().to_string());
-    refused(&second, &[&data.display().to_string()]);
+    assert_startup_fails(&second, &[&data.display().to_string()]);
     broker.stop();
 }
 
 #[test]
-fn another_nodes_directory_is_refused() {
+fn rejects_another_nodes_directory() {
     let node = Node::new();
     node.start().stop();
     let data = node.data().display().to_string();
-    refused(&Node::new().with("log.dirs", &data).with("node.id", "7"), &["node.id", "7", "1"]);
+    assert_startup_fails(
+        &Node::new().with("log.dirs", &data).with("node.id", "7"),
+        &["node.id", "7", "1"],
+    );
 }
 
 #[test]
@@ -117,7 +120,7 @@ fn a_foreign_directory_is_not_formatted() {
     std::fs::create_dir_all(node.data()).expect("the temporary directory is writable");
     std::fs::write(node.data().join("precious.txt"), "mine")
         .expect("the temporary directory is writable");
-    refused(&node, &[&node.data().display().to_string()]);
+    assert_startup_fails(&node, &[&node.data().display().to_string()]);
     assert_eq!(
         std::fs::read_to_string(node.data().join("precious.txt")).expect("the file still exists"),
         "mine"
@@ -125,7 +128,7 @@ fn a_foreign_directory_is_not_formatted() {
 }
 
 #[test]
-fn a_controlled_stop_leaves_the_marker_and_frees_the_port() {
+fn clean_shutdown_writes_the_marker_and_frees_the_port() {
     let node = Node::new();
     node.start().stop();
     assert!(node.data().join(".kafka_cleanshutdown").is_file());
@@ -140,7 +143,7 @@ fn a_controlled_stop_leaves_the_marker_and_frees_the_port() {
 
 /// Signals have the same effect as on Kafka 4.4. A signal that was ignored at startup, as with `nohup`, stays ignored.
 #[test]
-fn signals_do_what_they_do_to_kafka() {
+fn handles_signals_like_kafka() {
     for signal in [Signal::INT, Signal::HUP] {
         // A test that runs in the background may have inherited ignored signals.
         let node = Node::new().run_by(&["env", "--default-signal"]);
@@ -159,7 +162,7 @@ fn signals_do_what_they_do_to_kafka() {
 }
 
 #[test]
-fn health_answers_for_scripts() {
+fn health_command_reports_by_exit_code() {
     let node = Node::new();
     let health = || {
         let mut command = Command::new(barnabas_binary());
@@ -181,7 +184,7 @@ fn version_and_help_are_printed() {
 
 /// The Prometheus endpoint uses the metric names that Kafka dashboards expect.
 #[test]
-fn metrics_are_served_when_asked_for() {
+fn serves_metrics_when_configured() {
     let address = format!("127.0.0.1:{}", free_port());
     let node = Node::new().with("barnabas.http.listeners", &format!("http://{address}"));
     let broker = node.start();
@@ -189,15 +192,15 @@ fn metrics_are_served_when_asked_for() {
         let mut stream = TcpStream::connect(&address).expect("the listener is open");
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
             .expect("the broker reads");
-        let mut said = String::new();
-        stream.read_to_string(&mut said).expect("a response");
-        said
+        let mut output = String::new();
+        stream.read_to_string(&mut output).expect("a response");
+        output
     };
     assert!(get("/elsewhere").starts_with("HTTP/1.1 404"));
     // An API's request metrics appear on its first use.
     let _ = Client::connect(&broker.bootstrap()).call(9, &metadata::Request::default());
-    let said = get("/metrics");
-    assert!(said.starts_with("HTTP/1.1 200"), "{said}");
+    let output = get("/metrics");
+    assert!(output.starts_with("HTTP/1.1 200"), "{output}");
     for name in [
         "kafka_server_brokertopicmetrics_bytesin_total",
         "kafka_server_replicamanager_partitioncount",
@@ -205,7 +208,7 @@ fn metrics_are_served_when_asked_for() {
         "kafka_network_requestmetrics_requests_total",
         "process_resident_memory_bytes",
     ] {
-        assert!(said.contains(name), "{name} is not in: {said}");
+        assert!(output.contains(name), "{name} is not in: {output}");
     }
     // A topic's metrics are removed with the topic.
     let mut client = Client::connect(&broker.bootstrap());

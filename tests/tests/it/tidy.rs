@@ -61,56 +61,57 @@ fn sources() -> Vec<(String, String)> {
     found.iter().map(|path| (relative(path), std::fs::read_to_string(path).unwrap())).collect()
 }
 
-fn complain(rule: &str, offenders: &[String]) {
+fn assert_no_offenders(rule: &str, offenders: &[String]) {
     assert!(offenders.is_empty(), "{rule}:\n  {}", offenders.join("\n  "));
 }
 
 #[test]
-fn every_file_says_what_it_is_for() {
-    let silent = |(path, text): &(String, String)| (!text.starts_with("//!")).then(|| path.clone());
-    complain(
+fn every_file_has_a_module_comment() {
+    let undocumented =
+        |(path, text): &(String, String)| (!text.starts_with("//!")).then(|| path.clone());
+    assert_no_offenders(
         "these files do not begin with //!",
-        &sources().iter().filter_map(silent).collect::<Vec<_>>(),
+        &sources().iter().filter_map(undocumented).collect::<Vec<_>>(),
     );
 }
 
 #[test]
-fn no_file_is_a_hall() {
+fn no_file_is_too_long() {
     let long = |(path, text): &(String, String)| {
         let lines = text.lines().count();
         (lines > FILE_LINES_MAX).then(|| format!("{path}: {lines} lines"))
     };
-    let halls: Vec<_> = sources().iter().filter_map(long).collect();
-    complain(&format!("these files have more than {FILE_LINES_MAX} lines"), &halls);
+    let too_long: Vec<_> = sources().iter().filter_map(long).collect();
+    assert_no_offenders(&format!("these files have more than {FILE_LINES_MAX} lines"), &too_long);
 }
 
 #[test]
-fn nothing_is_left_open() {
+fn no_unfinished_work_markers() {
     let open = |(path, text): &(String, String)| {
         UNFINISHED.iter().find(|mark| text.contains(**mark)).map(|mark| format!("{path}: {mark}"))
     };
-    complain("unfinished work", &sources().iter().filter_map(open).collect::<Vec<_>>());
+    assert_no_offenders("unfinished work", &sources().iter().filter_map(open).collect::<Vec<_>>());
 }
 
 #[test]
-fn code_that_decides_does_nothing_else() {
+fn pure_code_has_no_side_effects() {
     let impure = |(path, text): &(String, String)| {
-        let pure = PURE.iter().any(|place| path.starts_with(place)) && !path.contains("tests");
+        let pure = PURE.iter().any(|prefix| path.starts_with(prefix)) && !path.contains("tests");
         let word = IMPURE_WORDS.iter().find(|word| text.contains(**word));
         word.filter(|_| pure).map(|word| format!("{path}: {word}"))
     };
-    complain(
+    assert_no_offenders(
         "pure code uses I/O, a clock or randomness",
         &sources().iter().filter_map(impure).collect::<Vec<_>>(),
     );
 }
 
 #[test]
-fn crate_arrows_point_one_way() {
-    for (place, name) in CRATES.iter().enumerate() {
+fn crate_dependencies_follow_the_layering() {
+    for (index, name) in CRATES.iter().enumerate() {
         let manifest = std::fs::read_to_string(workspace().join(name).join("Cargo.toml")).unwrap();
         let dependencies = manifest.split("[dependencies]").nth(1).unwrap_or_default();
-        for later in &CRATES[place..] {
+        for later in &CRATES[index..] {
             let used = dependencies.lines().any(|line| {
                 line.split(['.', ' ', '=']).next().is_some_and(|dependency| dependency == *later)
             });
@@ -124,16 +125,16 @@ fn crate_arrows_point_one_way() {
 }
 
 /// The modules of `storage`, lowest first. Each may use only earlier ones.
-const ROOMS: [&str; 9] =
+const STORAGE_LAYERS: [&str; 9] =
     ["fs", "files", "data_dirs", "segment", "journal", "log", "cleaner", "log_manager", "inspect"];
 
 #[test]
-fn arrows_between_rooms_point_one_way() {
+fn storage_modules_follow_the_layering() {
     let mut offenders = Vec::new();
     for (path, text) in sources() {
         let Some(inside) = path.strip_prefix("storage/src/") else { continue };
-        let room = inside.split(['/', '.']).next().unwrap_or_default();
-        let Some(place) = ROOMS.iter().position(|name| *name == room) else { continue };
+        let module = inside.split(['/', '.']).next().unwrap_or_default();
+        let Some(index) = STORAGE_LAYERS.iter().position(|name| *name == module) else { continue };
         if inside.contains("tests") {
             continue;
         }
@@ -142,16 +143,17 @@ fn arrows_between_rooms_point_one_way() {
         for line in lines {
             let used = line.split("crate::").nth(1).unwrap_or_default();
             // The crate root re-exports items from all layers.
-            let is_front = used.starts_with(|c: char| c.is_uppercase() || c == '{')
+            let is_reexport = used.starts_with(|c: char| c.is_uppercase() || c == '{')
                 && !used.starts_with("TopicPartition;");
-            let later =
-                ROOMS[place + 1..].iter().any(|name| used.starts_with(&format!("{name}::")));
-            if is_front || later {
+            let later = STORAGE_LAYERS[index + 1..]
+                .iter()
+                .any(|name| used.starts_with(&format!("{name}::")));
+            if is_reexport || later {
                 offenders.push(format!("{path}: {line}"));
             }
         }
     }
-    complain(&format!("the layer order is {}", ROOMS.join(" <- ")), &offenders);
+    assert_no_offenders(&format!("the layer order is {}", STORAGE_LAYERS.join(" <- ")), &offenders);
 }
 
 /// Code that parses untrusted bytes must not panic. Clippy enforces that, and this test checks that the lints stay
@@ -176,10 +178,10 @@ fn codec_and_storage_deny_panics() {
 
 /// Checks relative links and source paths in the Markdown files.
 #[test]
-fn what_the_pages_point_at_is_there() {
-    let pages = ["", "docs"].iter().flat_map(|place| std::fs::read_dir(workspace().join(place)));
+fn documentation_links_resolve() {
+    let pages = ["", "docs"].iter().flat_map(|dir| std::fs::read_dir(workspace().join(dir)));
     let pages = pages.flatten().flatten().map(|entry| entry.path());
-    let (mut seen, mut lost) = (0, Vec::new());
+    let (mut seen, mut broken) = (0, Vec::new());
     for page in pages.filter(|path| path.extension().is_some_and(|extension| extension == "md")) {
         let text = std::fs::read_to_string(&page).unwrap();
         let links = text.split("](").skip(1).filter_map(|rest| rest.split([')', '#']).next());
@@ -193,12 +195,12 @@ fn what_the_pages_point_at_is_there() {
         for (target, named) in links.chain(paths) {
             seen += 1;
             if !target.exists() {
-                lost.push(format!("{}: {named}", page.display()));
+                broken.push(format!("{}: {named}", page.display()));
             }
         }
     }
     assert!(seen > 50, "only {seen} were found");
-    complain("broken links in the documentation", &lost);
+    assert_no_offenders("broken links in the documentation", &broken);
 }
 
 /// Each API has a schema, a handler and a test file that are named after it.
@@ -212,19 +214,19 @@ fn every_served_api_has_its_three_files() {
         .filter_map(|row| row.split_whitespace().nth(2))
         .collect();
     assert!(modules.len() >= 32, "only {} rows were read", modules.len());
-    let places = [
+    let locations = [
         ("protocol-codec/schema/api", "txt"),
         ("broker/src/handlers", "rs"),
         ("tests/tests/it/api", "rs"),
     ];
     let mut missing = Vec::new();
     for module in modules {
-        for (place, extension) in places {
-            let path = format!("{place}/{module}.{extension}");
+        for (dir, extension) in locations {
+            let path = format!("{dir}/{module}.{extension}");
             if !workspace().join(&path).is_file() {
                 missing.push(path);
             }
         }
     }
-    complain("served APIs without a file", &missing);
+    assert_no_offenders("served APIs without a file", &missing);
 }

@@ -32,15 +32,15 @@ const TOPIC: &str = "transactions";
 
 /// Records all responses about the partition. Leader epochs are omitted, because Barnabas increments them after an
 /// unclean shutdown.
-fn answers(bootstrap: &str, topic_id: Uuid) -> String {
+fn transcript(bootstrap: &str, topic_id: Uuid) -> String {
     let mut client = Client::connect(bootstrap);
     let mut text = String::new();
     let end = latest(&mut client, 0);
     for isolation_level in [0, 1] {
         for time in [-1, -2, -3, -4, -5].into_iter().chain(kafkas::TIMES) {
-            let mut answer = client.call(9, &list_offsets(time, isolation_level));
-            answer.topics[0].partitions[0].leader_epoch = -1;
-            text += &format!("ListOffsets {time} isolation {isolation_level}: {answer:?}\n");
+            let mut response = client.call(9, &list_offsets(time, isolation_level));
+            response.topics[0].partitions[0].leader_epoch = -1;
+            text += &format!("ListOffsets {time} isolation {isolation_level}: {response:?}\n");
         }
         for version in [4, 5, 7, 11, 12, 13, 18] {
             text += &fetched(&mut client, topic_id, version, 0, isolation_level, 100_000);
@@ -52,11 +52,11 @@ fn answers(bootstrap: &str, topic_id: Uuid) -> String {
         text += &format!("Consumed with isolation {isolation_level}: {seen:?}\n");
     }
     let topic = describe_producers::TopicRequest { name: TOPIC.into(), partition_indexes: vec![0] };
-    let mut answer = client.call(0, &describe_producers::Request { topics: vec![topic] });
-    let producers = &mut answer.topics[0].partitions[0].active_producers;
+    let mut response = client.call(0, &describe_producers::Request { topics: vec![topic] });
+    let producers = &mut response.topics[0].partitions[0].active_producers;
     producers.sort_by_key(|producer| producer.producer_id);
     assert!(producers.iter().any(|producer| producer.current_txn_start_offset >= 0));
-    text + &format!("DescribeProducers: {answer:#?}\n")
+    text + &format!("DescribeProducers: {response:#?}\n")
 }
 
 fn list_offsets(timestamp: i64, isolation_level: i8) -> list_offsets::Request {
@@ -69,8 +69,8 @@ fn list_offsets(timestamp: i64, isolation_level: i8) -> list_offsets::Request {
 
 /// Returns the end offset for this isolation level.
 fn latest(client: &mut Client, isolation_level: i8) -> i64 {
-    let answer = client.call(5, &list_offsets(-1, isolation_level));
-    let partition = &answer.topics[0].partitions[0];
+    let response = client.call(5, &list_offsets(-1, isolation_level));
+    let partition = &response.topics[0].partitions[0];
     assert_eq!(partition.error_code, ErrorCode::None.code(), "{partition:?}");
     partition.offset
 }
@@ -80,8 +80,8 @@ fn consumed(client: &mut Client, isolation_level: i8) -> Vec<i64> {
     let (mut offset, mut seen) = (0, Vec::new());
     loop {
         let request = request(TOPIC, Uuid::ZERO, offset, isolation_level, 1_000_000);
-        let mut answer = client.call(12, &request);
-        let partition = answer.responses.remove(0).partitions.remove(0);
+        let mut response = client.call(12, &request);
+        let partition = response.responses.remove(0).partitions.remove(0);
         let mut aborted = partition.aborted_transactions.unwrap_or_default();
         let Some(Records::Memory(bytes)) = partition.records else { panic!("no records") };
         if bytes.is_empty() {
@@ -137,8 +137,8 @@ fn fetched(
 ) -> String {
     let (topic, topic_id) = if version >= 13 { ("", topic_id) } else { (TOPIC, Uuid::ZERO) };
     let request = request(topic, topic_id, offset, isolation_level, max_bytes);
-    let answer = client.call(version, &request);
-    let partition = &answer.responses[0].partitions[0];
+    let response = client.call(version, &request);
+    let partition = &response.responses[0].partitions[0];
     let mut aborted = partition.aborted_transactions.clone();
     if let Some(aborted) = &mut aborted {
         aborted.sort_by_key(|txn| txn.first_offset);
@@ -157,7 +157,7 @@ fn fetched(
 }
 
 /// Replaces a partition's files with those that Kafka wrote, except for `partition.metadata`.
-fn lay_in(from: &Path, to: &Path, with_indexes: bool) {
+fn copy_partition(from: &Path, to: &Path, with_indexes: bool) {
     for entry in fs::read_dir(to).expect("a partition") {
         let path = entry.expect("an entry").path();
         if !path.ends_with("partition.metadata") {
@@ -194,7 +194,7 @@ fn lines_that_differ(ours: &str, theirs: &str) -> String {
 }
 
 #[test]
-fn what_kafka_wrote_is_served_as_kafka_serves_it() {
+fn serves_a_log_written_by_kafka_identically() {
     // Small segments make the transactions span several of them.
     let kafka = Kafka::start(&[
         ("log.segment.bytes", "1048576"),
@@ -202,10 +202,10 @@ fn what_kafka_wrote_is_served_as_kafka_serves_it() {
     ]);
     let mut transactions = Transactions::new(&kafka.bootstrap(), TOPIC);
     kafkas::write(&mut transactions);
-    let theirs = answers(&kafka.bootstrap(), transactions.topic_id());
-    let kafkas_partition = kafka.directory().join("data").join(format!("{TOPIC}-0"));
-    let kafkas_indexes = txn_indexes(&kafkas_partition);
-    assert!(kafkas_indexes.len() > 1, "aborted transactions in more than one segment");
+    let theirs = transcript(&kafka.bootstrap(), transactions.topic_id());
+    let kafka_partition = kafka.directory().join("data").join(format!("{TOPIC}-0"));
+    let kafka_indexes = txn_indexes(&kafka_partition);
+    assert!(kafka_indexes.len() > 1, "aborted transactions in more than one segment");
 
     for with_indexes in [true, false] {
         let node = Node::new();
@@ -217,17 +217,17 @@ fn what_kafka_wrote_is_served_as_kafka_serves_it() {
         kafkas::plain(&mut Client::connect(&broker.bootstrap()), TOPIC);
         broker.kill();
         let partition = node.data().join(format!("{TOPIC}-0"));
-        lay_in(&kafkas_partition, &partition, with_indexes);
+        copy_partition(&kafka_partition, &partition, with_indexes);
 
         let broker = node.start();
-        let ours = answers(&broker.bootstrap(), topic_id);
+        let ours = transcript(&broker.bootstrap(), topic_id);
         assert!(ours == theirs, "{}", lines_that_differ(&ours, &theirs));
         broker.stop();
-        assert_eq!(txn_indexes(&partition), kafkas_indexes);
+        assert_eq!(txn_indexes(&partition), kafka_indexes);
 
         // Check again with the files that Barnabas wrote at shutdown.
         let broker = node.start();
-        let ours = answers(&broker.bootstrap(), topic_id);
+        let ours = transcript(&broker.bootstrap(), topic_id);
         assert!(ours == theirs, "{}", lines_that_differ(&ours, &theirs));
         broker.stop();
     }

@@ -9,13 +9,13 @@ use tests::environment::{barnabas_binary, workspace};
 use tests::tool::output_of;
 
 /// Returns the fenced code blocks of a Markdown page that have this language tag.
-pub(crate) fn blocks(page: &str, word: &str) -> Vec<String> {
-    let fence = format!("```{word}\n");
-    let begun = page.split(&fence).skip(1);
-    begun.filter_map(|text| text.split_once("```")).map(|(block, _)| block.to_owned()).collect()
+pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
+    let fence = format!("```{language}\n");
+    let rest = page.split(&fence).skip(1);
+    rest.filter_map(|text| text.split_once("```")).map(|(block, _)| block.to_owned()).collect()
 }
 
-fn goes_as_told(page: &str) {
+fn run_walkthrough(page: &str) {
     let page = fs::read_to_string(workspace().join(page)).unwrap();
     let directory = tempfile::tempdir().unwrap();
     symlink(barnabas_binary(), directory.path().join("barnabas")).expect("the directory is new");
@@ -27,21 +27,21 @@ fn goes_as_told(page: &str) {
     let mut bash = Command::new("timeout");
     bash.args(["120", "bash", "-c", &script]).current_dir(directory.path()).env("PATH", path);
     // Other tests run nodes on this machine too.
-    let said = output_of(bash.env("BARNABAS_BOOTSTRAP", node.bootstrap()), "").ok();
+    let output = output_of(bash.env("BARNABAS_BOOTSTRAP", node.bootstrap()), "").ok();
     let shown = blocks(&page, "text");
     assert!(!shown.is_empty());
     for text in shown {
-        assert!(said.contains(&text), "expected output:\n{text}actual output:\n{said}");
+        assert!(output.contains(&text), "expected output:\n{text}actual output:\n{output}");
     }
     broker.stop();
 }
 
 #[test]
-fn the_first_minute_goes_as_told() {
-    goes_as_told("README.md");
+fn readme_walkthrough_works() {
+    run_walkthrough("README.md");
 }
 
 #[test]
-fn the_first_five_minutes_go_as_told() {
-    goes_as_told("docs/START.md");
+fn getting_started_walkthrough_works() {
+    run_walkthrough("docs/START.md");
 }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use broker_common::address::Address;
 use parking_lot::Mutex;
-use protocol_codec::codes::coordinated;
+use protocol_codec::codes::coordinator_type;
 use protocol_codec::messages::{Request, api_versions, find_coordinator, metadata};
 use protocol_codec::{ApiKey, StrBytes};
 use tokio::sync::OnceCell;
@@ -24,16 +24,16 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 pub use self::error::{ClusterError, check};
-use self::known::Known;
+use self::known::ClusterCache;
 use super::{Client, ClientConfig, ClientError, Security};
 
 /// The initial retry backoff. It doubles after each attempt.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(20);
 
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The last FindCoordinator version that takes a single key.
-const VERSION_OF_ONE_KEY: i16 = 3;
+const SINGLE_KEY_VERSION: i16 = 3;
 
 /// A bootstrap server and its security settings, which also apply to all brokers discovered through it.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ pub enum Route {
 
 /// The broker that a request is sent to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum To<'a> {
+pub enum SendTo<'a> {
     /// Any reachable broker.
     Any,
     /// The controller named in Metadata. Kafka 4 and Barnabas brokers forward metadata changes, but older ones do not.
@@ -64,12 +64,12 @@ pub enum To<'a> {
     /// The broker with this ID.
     Broker(i32),
     /// The coordinator of this key.
-    Coordinator(Coordinated, &'a str),
+    Coordinator(CoordinatorKeyType, &'a str),
 }
 
 /// The key type of a FindCoordinator request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Coordinated {
+pub enum CoordinatorKeyType {
     Group,
     TransactionalId,
 }
@@ -85,7 +85,7 @@ struct Shared {
     /// The bootstrap address that responded first.
     seed: Address,
     brokers: Mutex<HashMap<Address, Broker>>,
-    known: Mutex<Known>,
+    cache: Mutex<ClusterCache>,
 }
 
 /// A connection to a broker, with the API versions that the broker supports.
@@ -110,8 +110,8 @@ impl Cluster {
             let config = ClientConfig { security, ..config.clone() };
             attempts.spawn(async move {
                 let broker = Broker::new(Client::connect(address.clone(), config.clone()));
-                let answered = broker.versions().await.map(|_| ());
-                answered.map(|()| (address.clone(), broker, config)).map_err(|e| (address, e))
+                let result = broker.versions().await.map(|_| ());
+                result.map(|()| (address.clone(), broker, config)).map_err(|e| (address, e))
             });
         }
         let mut failures = Vec::new();
@@ -119,8 +119,8 @@ impl Cluster {
             match attempt {
                 Ok(Ok((seed, broker, config))) => {
                     let brokers = Mutex::new(HashMap::from([(seed.clone(), broker)]));
-                    let known = Mutex::default();
-                    let cluster = Self(Arc::new(Shared { config, route, seed, brokers, known }));
+                    let cache = Mutex::default();
+                    let cluster = Self(Arc::new(Shared { config, route, seed, brokers, cache }));
                     cluster.metadata(Some(&[])).await?;
                     return Ok(cluster);
                 }
@@ -130,7 +130,7 @@ impl Cluster {
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
             }
         }
-        Err(ClusterError::NobodyAnswers(failures))
+        Err(ClusterError::NoBrokerReachable(failures))
     }
 
     /// Returns the bootstrap address that responded first.
@@ -142,55 +142,55 @@ impl Cluster {
     ///
     /// # Errors
     /// The broker is unknown or unreachable, or does not support the API.
-    pub async fn ask<R: Request>(
+    pub async fn send<R: Request>(
         &self,
-        to: To<'_>,
+        to: SendTo<'_>,
         request: &R,
     ) -> Result<R::Response, ClusterError> {
-        self.ask_up_to(i16::MAX, to, request).await
+        self.send_up_to(i16::MAX, to, request).await
     }
 
     /// Like [`Self::send`], but uses at most `version`.
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn ask_up_to<R: Request>(
+    pub async fn send_up_to<R: Request>(
         &self,
         version: i16,
-        to: To<'_>,
+        to: SendTo<'_>,
         request: &R,
     ) -> Result<R::Response, ClusterError> {
         let id = match to {
-            To::Any => None,
-            To::Controller => self.0.known.lock().controller,
-            To::Broker(id) => Some(id),
-            To::Coordinator(kind, key) => Some(self.coordinator(kind, key).await?),
+            SendTo::Any => None,
+            SendTo::Controller => self.0.cache.lock().controller,
+            SendTo::Broker(id) => Some(id),
+            SendTo::Coordinator(kind, key) => Some(self.coordinator(kind, key).await?),
         };
         match id {
             Some(id) => self.broker(id).await?.call_up_to(version, request).await,
-            None => self.ask_any(version, request).await,
+            None => self.send_to_any(version, request).await,
         }
     }
 
-    async fn ask_any<R: Request>(
+    async fn send_to_any<R: Request>(
         &self,
         version: i16,
         request: &R,
     ) -> Result<R::Response, ClusterError> {
         let seed = self.0.seed.clone();
-        let others = self.0.known.lock().addresses();
+        let others = self.0.cache.lock().addresses();
         let others = others.into_iter().map(|address| self.route(address));
         let others: Vec<Address> = others.filter(|address| *address != seed).collect();
         let mut failures = Vec::new();
         for address in [seed].into_iter().chain(others) {
-            match self.at(address.clone()).call_up_to(version, request).await {
+            match self.broker_at(address.clone()).call_up_to(version, request).await {
                 Err(ClusterError::Call(error @ ClientError::Unreachable { .. })) => {
                     failures.push((address, error));
                 }
-                answered => return answered,
+                result => return result,
             }
         }
-        Err(ClusterError::NobodyAnswers(failures))
+        Err(ClusterError::NoBrokerReachable(failures))
     }
 
     /// Fetches the metadata of `topics` (all topics if `None`) and refreshes the cached broker list.
@@ -210,9 +210,9 @@ impl Cluster {
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let answer = self.ask_any(i16::MAX, &request).await?;
-        self.0.known.lock().learn(&answer);
-        Ok(answer)
+        let response = self.send_to_any(i16::MAX, &request).await?;
+        self.0.cache.lock().update(&response);
+        Ok(response)
     }
 
     /// Returns the broker with this ID, refreshing the metadata if it is unknown.
@@ -220,20 +220,20 @@ impl Cluster {
     /// # Errors
     /// `NoSuchBroker` if the refreshed metadata does not list it, or the error of the refresh.
     pub async fn broker(&self, id: i32) -> Result<Broker, ClusterError> {
-        let known = self.0.known.lock().address(id);
-        let address = match known {
+        let cached = self.0.cache.lock().address(id);
+        let address = match cached {
             Some(address) => address,
             None => {
                 self.metadata(Some(&[])).await?;
-                self.0.known.lock().address(id).ok_or(ClusterError::NoSuchBroker(id))?
+                self.0.cache.lock().address(id).ok_or(ClusterError::NoSuchBroker(id))?
             }
         };
-        Ok(self.at(self.route(address)))
+        Ok(self.broker_at(self.route(address)))
     }
 
     /// Returns the IDs of the brokers in the latest Metadata response.
     pub fn brokers(&self) -> Vec<i32> {
-        self.0.known.lock().ids()
+        self.0.cache.lock().ids()
     }
 
     /// Returns the metadata refresh interval, which bounds how long new partitions go unnoticed.
@@ -243,24 +243,26 @@ impl Cluster {
 
     /// Returns the cluster ID, or `None` for old brokers that do not report it.
     pub fn id(&self) -> Option<String> {
-        self.0.known.lock().cluster_id.clone()
+        self.0.cache.lock().cluster_id.clone()
     }
 
-    async fn coordinator(&self, kind: Coordinated, key: &str) -> Result<i32, ClusterError> {
-        if let Some(id) = self.0.known.lock().coordinator(kind, key) {
+    async fn coordinator(&self, kind: CoordinatorKeyType, key: &str) -> Result<i32, ClusterError> {
+        if let Some(id) = self.0.cache.lock().coordinator(kind, key) {
             return Ok(id);
         }
         let (key_type, noun) = match kind {
-            Coordinated::Group => (coordinated::GROUP, "group"),
-            Coordinated::TransactionalId => (coordinated::TRANSACTION, "transactional id"),
+            CoordinatorKeyType::Group => (coordinator_type::GROUP, "group"),
+            CoordinatorKeyType::TransactionalId => {
+                (coordinator_type::TRANSACTION, "transactional id")
+            }
         };
         // Later versions take a batch of keys.
         let request = find_coordinator::Request { key: key.into(), key_type, ..Default::default() };
-        let answer = self.ask_any(VERSION_OF_ONE_KEY, &request).await?;
-        check(answer.error_code, answer.error_message.as_deref())
-            .map_err(|error| error.about(&format!("{noun} {key}")))?;
-        let id = answer.node_id;
-        self.0.known.lock().learn_coordinator(kind, key, id);
+        let response = self.send_to_any(SINGLE_KEY_VERSION, &request).await?;
+        check(response.error_code, response.error_message.as_deref())
+            .map_err(|error| error.with_context(&format!("{noun} {key}")))?;
+        let id = response.node_id;
+        self.0.cache.lock().insert_coordinator(kind, key, id);
         Ok(id)
     }
 
@@ -269,22 +271,22 @@ impl Cluster {
     ///
     /// # Errors
     /// The first non-retriable error, or the last error at the deadline.
-    pub async fn persist<T, A>(&self, attempt: impl Fn() -> A) -> Result<T, ClusterError>
+    pub async fn retry<T, A>(&self, attempt: impl Fn() -> A) -> Result<T, ClusterError>
     where
         A: Future<Output = Result<T, ClusterError>>,
     {
         let deadline = Instant::now() + self.0.config.request_timeout;
-        let mut pause = PAUSE_MIN;
+        let mut backoff = RETRY_BACKOFF_MIN;
         loop {
             match attempt().await {
-                Err(error) if error.is_passing() && Instant::now() + pause < deadline => {
-                    self.0.known.lock().forget_coordinators();
-                    sleep(pause).await;
-                    pause = (2 * pause).min(PAUSE_MAX);
+                Err(error) if error.is_retriable() && Instant::now() + backoff < deadline => {
+                    self.0.cache.lock().clear_coordinators();
+                    sleep(backoff).await;
+                    backoff = (2 * backoff).min(RETRY_BACKOFF_MAX);
                     // A failed refresh is repeated after the next attempt.
-                    let _later = self.metadata(Some(&[])).await;
+                    let _ignored = self.metadata(Some(&[])).await;
                 }
-                ended => return ended,
+                result => return result,
             }
         }
     }
@@ -297,7 +299,7 @@ impl Cluster {
         }
     }
 
-    fn at(&self, address: Address) -> Broker {
+    fn broker_at(&self, address: Address) -> Broker {
         let connect = || Client::connect(address.clone(), self.0.config.clone());
         let mut brokers = self.0.brokers.lock();
         brokers.entry(address.clone()).or_insert_with(|| Broker::new(connect())).clone()
@@ -351,12 +353,12 @@ impl Broker {
     }
 
     async fn versions(&self) -> Result<&HashMap<i16, RangeInclusive<i16>>, ClusterError> {
-        let ask = || async {
-            let answer = self.client.call(0, &api_versions::Request::default()).await?;
-            check(answer.error_code, None)?;
-            let versions = answer.api_keys.iter();
-            Ok(versions.map(|one| (one.api_key, one.min_version..=one.max_version)).collect())
+        let fetch_versions = || async {
+            let response = self.client.call(0, &api_versions::Request::default()).await?;
+            check(response.error_code, None)?;
+            let versions = response.api_keys.iter();
+            Ok(versions.map(|api| (api.api_key, api.min_version..=api.max_version)).collect())
         };
-        self.versions.get_or_try_init(ask).await
+        self.versions.get_or_try_init(fetch_versions).await
     }
 }

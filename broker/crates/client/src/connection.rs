@@ -15,7 +15,7 @@ use broker_common::address::Address;
 use broker_config::SaslIdentity;
 use broker_transport::foreign;
 use broker_transport::input::{FrameError, Input};
-use broker_transport::output::{Output, Written};
+use broker_transport::output::{Output, WriteStatus};
 use broker_transport::stream::Transport;
 use bytes::Bytes;
 use socket2::SockRef;
@@ -28,29 +28,29 @@ use super::{Call, ClientConfig, ClientError};
 const IN_FLIGHT_MAX: usize = 64;
 
 /// The SASL authentication timeout. It allows for a peer that authenticates many clients at once.
-const LOGIN_TIME: Duration = Duration::from_secs(10);
+const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The fraction of the session lifetime after which to re-authenticate. The rest lets in-flight requests finish.
-const RENEWED_AFTER: f64 = 0.8;
+const REAUTH_FRACTION: f64 = 0.8;
 
 /// No further request is accepted while this many bytes are waiting to be written.
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// The reason why a connection was closed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum End {
+pub(super) enum CloseReason {
     #[error("the client was dropped")]
     Unused,
     #[error("closed by the peer")]
     Closed,
     #[error("no response within {} ms", .0.as_millis())]
-    Silent(Duration),
+    TimedOut(Duration),
     #[error("received a response with an unexpected correlation ID")]
     OutOfOrder,
     #[error("re-authentication failed: {0}")]
-    NotLetIn(String),
+    AuthFailed(String),
     #[error("the peer uses {0}, not the Kafka protocol")]
-    Foreign(&'static str),
+    WrongProtocol(&'static str),
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -64,12 +64,12 @@ pub(super) struct Connection {
     output: Output,
     in_flight: VecDeque<InFlight>,
     request_timeout: Duration,
-    has_answered: bool,
+    has_responded: bool,
     /// The SASL credentials, if the listener requires them.
     identity: Arc<ArcSwapOption<SaslIdentity>>,
     client_id: Arc<str>,
     /// The time of the next re-authentication.
-    renew_at: Option<Instant>,
+    reauth_at: Option<Instant>,
 }
 
 /// A request that is waiting for its response.
@@ -77,7 +77,7 @@ pub(super) struct Connection {
 struct InFlight {
     correlation_id: i32,
     deadline: Instant,
-    answer: oneshot::Sender<Result<Bytes, ClientError>>,
+    reply: oneshot::Sender<Result<Bytes, ClientError>>,
 }
 
 impl Connection {
@@ -85,31 +85,32 @@ impl Connection {
         let (pool, budget) = (config.pool.clone(), config.budget.clone());
         Self {
             transport,
-            input: Input::new(pool, budget, config.answer_bytes_max),
+            input: Input::new(pool, budget, config.response_bytes_max),
             output: Output::default(),
             in_flight: VecDeque::new(),
             request_timeout: config.request_timeout,
-            has_answered: false,
+            has_responded: false,
             identity: config.security.sasl.clone(),
             client_id: config.client_id.clone(),
-            renew_at: None,
+            reauth_at: None,
         }
     }
 
     /// Authenticates if SASL is configured. No request may be in flight.
-    pub(super) async fn log_in(&mut self) -> Result<(), String> {
+    pub(super) async fn authenticate(&mut self) -> Result<(), String> {
         let Some(identity) = self.identity.load_full() else { return Ok(()) };
         let client_id = self.client_id.clone();
-        let login = timeout(LOGIN_TIME, login::log_in(self, &identity, &client_id)).await;
-        let late = |_| format!("authentication timed out after {} s", LOGIN_TIME.as_secs());
-        let lifetime = login.map_err(late)?.map_err(|error| error.to_string())?;
-        self.renew_at = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(RENEWED_AFTER));
+        let login = timeout(AUTH_TIMEOUT, login::authenticate(self, &identity, &client_id)).await;
+        let timed_out = |_| format!("authentication timed out after {} s", AUTH_TIMEOUT.as_secs());
+        let lifetime = login.map_err(timed_out)?.map_err(|error| error.to_string())?;
+        self.reauth_at =
+            lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(REAUTH_FRACTION));
         Ok(())
     }
 
     /// Returns whether the peer has sent at least one response.
-    pub(super) fn was_of_use(&self) -> bool {
-        self.has_answered
+    pub(super) fn has_responded(&self) -> bool {
+        self.has_responded
     }
 
     /// Makes the kernel discard unsent data instead of retransmitting it for minutes. The callers have already seen
@@ -124,12 +125,12 @@ impl Connection {
     }
 
     /// Sends one request on an idle connection and waits for the response.
-    pub(super) async fn exchange(&mut self, request: Bytes) -> Result<Bytes, End> {
+    pub(super) async fn exchange(&mut self, request: Bytes) -> Result<Bytes, CloseReason> {
         self.output.push(request);
         self.output.write_all(&mut self.transport).await?;
         loop {
-            if let Some(answer) = self.input.next_frame()? {
-                return Ok(answer);
+            if let Some(response) = self.input.next_frame()? {
+                return Ok(response);
             }
             self.transport.readable().await?;
             self.read().await?;
@@ -137,50 +138,57 @@ impl Connection {
     }
 
     /// Processes calls until the connection closes, then fails all in-flight requests.
-    pub(super) async fn serve(&mut self, peer: &Address, calls: &mut mpsc::Receiver<Call>) -> End {
+    pub(super) async fn serve(
+        &mut self,
+        peer: &Address,
+        calls: &mut mpsc::Receiver<Call>,
+    ) -> CloseReason {
         let end = loop {
-            if let Err(end) = self.turn(calls).await {
+            if let Err(end) = self.handle_next_event(calls).await {
                 break end;
             }
         };
-        let why: Arc<str> = end.to_string().into();
+        let reason: Arc<str> = end.to_string().into();
         for request in self.in_flight.drain(..) {
-            let error = ClientError::Disconnected { peer: peer.clone(), why: why.clone() };
-            let _gone = request.answer.send(Err(error));
+            let error = ClientError::Disconnected { peer: peer.clone(), reason: reason.clone() };
+            let _gone = request.reply.send(Err(error));
         }
         end
     }
 
     /// Waits for one event and handles it.
-    async fn turn(&mut self, calls: &mut mpsc::Receiver<Call>) -> Result<(), End> {
-        let is_due = self.renew_at.is_some_and(|at| at <= Instant::now());
+    async fn handle_next_event(
+        &mut self,
+        calls: &mut mpsc::Receiver<Call>,
+    ) -> Result<(), CloseReason> {
+        let is_due = self.reauth_at.is_some_and(|at| at <= Instant::now());
         if is_due && self.in_flight.is_empty() {
-            return self.log_in().await.map_err(End::NotLetIn);
+            return self.authenticate().await.map_err(CloseReason::AuthFailed);
         }
-        let renew_at = self.renew_at.filter(|_| !is_due);
-        let has_room = !is_due
+        let reauth_at = self.reauth_at.filter(|_| !is_due);
+        let has_capacity = !is_due
             && self.in_flight.len() < IN_FLIGHT_MAX
             && self.output.bytes() < OUTPUT_BYTES_MAX;
         let oldest = self.in_flight.front().map(|request| request.deadline);
         tokio::select! {
-            call = calls.recv(), if has_room => {
-                self.take(call.ok_or(End::Unused)?);
+            call = calls.recv(), if has_capacity => {
+                self.enqueue(call.ok_or(CloseReason::Unused)?);
                 while self.in_flight.len() < IN_FLIGHT_MAX
                     && self.output.bytes() < OUTPUT_BYTES_MAX
                     && let Ok(call) = calls.try_recv()
                 {
-                    self.take(call);
+                    self.enqueue(call);
                 }
                 self.write()?;
             }
             ready = self.transport.readable() => {
                 ready?;
                 self.read().await?;
-                if let Some(protocol) = self.input.first_bytes().and_then(foreign::server) {
-                    return Err(End::Foreign(protocol));
+                if let Some(protocol) = self.input.first_bytes().and_then(foreign::detect_server) {
+                    return Err(CloseReason::WrongProtocol(protocol));
                 }
-                while let Some(answer) = self.input.next_frame()? {
-                    self.answer(answer)?;
+                while let Some(response) = self.input.next_frame()? {
+                    self.handle_response(response)?;
                 }
                 self.input.release();
             }
@@ -188,49 +196,49 @@ impl Connection {
                 ready?;
                 self.write()?;
             }
-            () = sleep_until(renew_at.unwrap_or_else(Instant::now)), if renew_at.is_some() => {}
+            () = sleep_until(reauth_at.unwrap_or_else(Instant::now)), if reauth_at.is_some() => {}
             () = sleep_until(oldest.unwrap_or_else(Instant::now)), if oldest.is_some() => {
-                return Err(End::Silent(self.request_timeout));
+                return Err(CloseReason::TimedOut(self.request_timeout));
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, call: Call) {
+    fn enqueue(&mut self, call: Call) {
         self.output.push(call.frame);
-        if !call.is_answered {
-            let _gone = call.answer.send(Ok(Bytes::new()));
+        if !call.expects_response {
+            let _gone = call.response.send(Ok(Bytes::new()));
             return;
         }
         self.in_flight.push_back(InFlight {
             correlation_id: call.correlation_id,
             deadline: Instant::now() + self.request_timeout,
-            answer: call.answer,
+            reply: call.response,
         });
     }
 
     /// Writes as much as the socket accepts. Returns `true` if the output is drained.
-    fn write(&mut self) -> Result<bool, End> {
-        Ok(self.output.try_write(&mut self.transport)? == Written::All)
+    fn write(&mut self) -> Result<bool, CloseReason> {
+        Ok(self.output.try_write(&mut self.transport)? == WriteStatus::All)
     }
 
     /// Reads the available bytes without waiting.
-    async fn read(&mut self) -> Result<(), End> {
+    async fn read(&mut self) -> Result<(), CloseReason> {
         self.input.prepare().await?;
         let read = poll_fn(|cx| Poll::Ready(pin!(self.input.read(&mut self.transport)).poll(cx)));
         match read.await {
-            Poll::Ready(Ok(0)) => Err(End::Closed),
+            Poll::Ready(Ok(0)) => Err(CloseReason::Closed),
             Poll::Ready(Ok(_)) | Poll::Pending => Ok(()),
             Poll::Ready(Err(error)) => Err(error.into()),
         }
     }
 
-    fn answer(&mut self, answer: Bytes) -> Result<(), End> {
-        let correlation_id = answer.first_chunk().copied().map(i32::from_be_bytes);
+    fn handle_response(&mut self, response: Bytes) -> Result<(), CloseReason> {
+        let correlation_id = response.first_chunk().copied().map(i32::from_be_bytes);
         let oldest = self.in_flight.pop_front_if(|r| Some(r.correlation_id) == correlation_id);
-        let request = oldest.ok_or(End::OutOfOrder)?;
-        self.has_answered = true;
-        let _gone = request.answer.send(Ok(answer));
+        let request = oldest.ok_or(CloseReason::OutOfOrder)?;
+        self.has_responded = true;
+        let _gone = request.reply.send(Ok(response));
         Ok(())
     }
 }

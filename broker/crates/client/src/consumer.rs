@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 pub use self::fetched::{ConsumerRecord, Fetched, RecordReader, UnreadableRecords};
-use self::offsets::{Place, find};
+use self::offsets::{SeekPosition, find};
 use super::cluster::{Cluster, ClusterError, check};
 use super::topic::Topic;
 use crate::list_offsets::Isolation;
@@ -31,19 +31,19 @@ const PARTITION_BYTES_MAX: i32 = 4 << 20;
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 /// The last Fetch version that identifies topics by name.
-const VERSION_OF_NAMES: i16 = 12;
+const LAST_VERSION_WITH_NAMES: i16 = 12;
 
 /// The initial backoff before a metadata refresh. It doubles after each failure.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(10);
 
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// A topic that stays unknown for this long counts as deleted. A restarted broker may briefly have stale metadata.
-const GONE_AFTER: Duration = Duration::from_secs(3);
+const UNKNOWN_TOPIC_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The half-open range of offsets to read from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Section {
+pub struct FetchRange {
     pub from: i64,
     /// The exclusive end, or `None` to read indefinitely.
     pub until: Option<i64>,
@@ -67,40 +67,40 @@ pub struct Consumer {
     topic: Topic,
     isolation: Isolation,
     /// The remaining range of each partition.
-    sections: BTreeMap<i32, Section>,
+    ranges: BTreeMap<i32, FetchRange>,
     /// The leaders with a Fetch in flight.
-    asked: HashSet<i32>,
+    in_flight: HashSet<i32>,
     /// Rotates the partition order between fetches, because the first partition gets the most data.
-    turn: usize,
+    rotation: usize,
     fetches: JoinSet<(i32, Result<fetch::Response, ClusterError>)>,
-    pause: Duration,
+    backoff: Duration,
     /// The error that currently blocks all progress.
-    trouble: Option<Trouble>,
+    stall: Option<ConsumerStall>,
     /// The error that blocks some partitions while others are being read.
-    missing: Option<Trouble>,
+    partial_stall: Option<ConsumerStall>,
     /// The time of the last metadata refresh.
-    looked_at: Instant,
+    refreshed_at: Instant,
     /// The time since which brokers have reported the topic as unknown.
     unknown_since: Option<Instant>,
     /// How long to retry without progress. `None` retries indefinitely.
-    patience: Option<Duration>,
+    retry_timeout: Option<Duration>,
     /// Whether partitions that are added later are read too.
-    is_of_all_partitions: bool,
+    reads_new_partitions: bool,
 }
 
 /// A period of retriable errors during which a consumer makes no progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Trouble {
+pub struct ConsumerStall {
     /// The last error.
     pub error: ClusterError,
     /// The time of the first error.
     pub since: Instant,
 }
 
-impl Trouble {
+impl ConsumerStall {
     /// Records another error and keeps the start time of `previous`.
-    fn go_on(before: Option<Self>, error: ClusterError) -> Self {
-        Self { error, since: before.map_or_else(Instant::now, |before| before.since) }
+    fn extend(previous: Option<Self>, error: ClusterError) -> Self {
+        Self { error, since: previous.map_or_else(Instant::now, |previous| previous.since) }
     }
 }
 
@@ -109,25 +109,25 @@ impl Consumer {
     pub fn new(
         cluster: &Cluster,
         topic: Topic,
-        sections: impl IntoIterator<Item = (i32, Section)>,
+        ranges: impl IntoIterator<Item = (i32, FetchRange)>,
         isolation: Isolation,
-        patience: Duration,
+        retry_timeout: Duration,
     ) -> Self {
         Self {
             cluster: cluster.clone(),
             topic,
             isolation,
-            sections: sections.into_iter().filter(|(_, section)| !section.is_read()).collect(),
-            asked: HashSet::new(),
-            turn: 0,
+            ranges: ranges.into_iter().filter(|(_, range)| !range.is_exhausted()).collect(),
+            in_flight: HashSet::new(),
+            rotation: 0,
             fetches: JoinSet::new(),
-            pause: PAUSE_MIN,
-            trouble: None,
-            missing: None,
-            looked_at: Instant::now(),
+            backoff: RETRY_BACKOFF_MIN,
+            stall: None,
+            partial_stall: None,
+            refreshed_at: Instant::now(),
             unknown_since: None,
-            patience: Some(patience),
-            is_of_all_partitions: false,
+            retry_timeout: Some(retry_timeout),
+            reads_new_partitions: false,
         }
     }
 
@@ -135,13 +135,13 @@ impl Consumer {
     /// deleted.
     #[must_use]
     pub fn following(self) -> Self {
-        Self { patience: None, ..self }
+        Self { retry_timeout: None, ..self }
     }
 
     /// Also reads partitions that are added later, from their start. All ranges must be unbounded.
     #[must_use]
-    pub fn of_all_partitions(self) -> Self {
-        Self { is_of_all_partitions: true, ..self }
+    pub fn with_new_partitions(self) -> Self {
+        Self { reads_new_partitions: true, ..self }
     }
 
     /// Returns the next records, or `None` once all ranges have been read. The list may be empty after `FETCH_WAIT`.
@@ -151,87 +151,88 @@ impl Consumer {
     /// # Errors
     /// A non-retriable error occurred, or the retry timeout expired.
     pub async fn next(&mut self) -> Result<Option<Vec<Fetched>>, ConsumeError> {
-        if self.sections.is_empty() {
+        if self.ranges.is_empty() {
             return Ok(None);
         }
-        let seen = self.looked_at.elapsed();
-        if self.missing.is_some() && seen > PAUSE_MAX
-            || self.is_of_all_partitions && seen > self.cluster.metadata_age_max()
+        let metadata_age = self.refreshed_at.elapsed();
+        if self.partial_stall.is_some() && metadata_age > RETRY_BACKOFF_MAX
+            || self.reads_new_partitions && metadata_age > self.cluster.metadata_age_max()
         {
-            self.look().await?;
+            self.refresh_metadata().await?;
         }
-        if let Err(error) = self.ask().await {
-            self.take_trouble(error).await?;
+        if let Err(error) = self.send_fetches().await {
+            self.handle_error(error).await?;
         }
-        let Some(answered) = self.fetches.join_next().await else { return Ok(Some(Vec::new())) };
-        let (leader, answer) = match answered {
-            Ok(answered) => answered,
+        let Some(joined) = self.fetches.join_next().await else { return Ok(Some(Vec::new())) };
+        let (leader, response) = match joined {
+            Ok(joined) => joined,
             // Fetch tasks are never aborted.
             Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
         };
-        self.asked.remove(&leader);
-        let answer = answer.and_then(|answer| {
-            check(answer.error_code, None)?;
-            Ok(answer)
+        self.in_flight.remove(&leader);
+        let response = response.and_then(|response| {
+            check(response.error_code, None)?;
+            Ok(response)
         });
-        let answer = match answer {
-            Ok(answer) => answer,
+        let response = match response {
+            Ok(response) => response,
             Err(error) => {
-                self.take_trouble(error).await?;
+                self.handle_error(error).await?;
                 return Ok(Some(Vec::new()));
             }
         };
         let mut fetched = Vec::new();
-        let mut trouble = None;
-        for partition in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
-            match self.take(partition).await? {
-                Taken::Records(records) => fetched.push(records),
-                Taken::Nothing => {}
-                Taken::Trouble(error) => trouble = Some(error),
+        let mut retriable_error = None;
+        for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
+            match self.handle_partition(partition).await? {
+                PartitionOutcome::Records(records) => fetched.push(records),
+                PartitionOutcome::Nothing => {}
+                PartitionOutcome::Retry(error) => retriable_error = Some(error),
             }
         }
-        match trouble {
-            Some(error) => self.take_trouble(error).await?,
-            None => (self.trouble, self.pause) = (None, PAUSE_MIN),
+        match retriable_error {
+            Some(error) => self.handle_error(error).await?,
+            None => (self.stall, self.backoff) = (None, RETRY_BACKOFF_MIN),
         }
-        if !self.sections.is_empty() {
+        if !self.ranges.is_empty() {
             // Any error recurs in the next call.
-            let _ = self.ask().await;
+            let _ = self.send_fetches().await;
         }
         Ok(Some(fetched))
     }
 
     /// Returns the error that currently blocks some or all partitions.
-    pub fn trouble(&self) -> Option<&Trouble> {
-        self.trouble.as_ref().or(self.missing.as_ref())
+    pub fn stall(&self) -> Option<&ConsumerStall> {
+        self.stall.as_ref().or(self.partial_stall.as_ref())
     }
 
     /// Ends all remaining ranges at `position`.
     ///
     /// # Errors
     /// The offset lookup failed.
-    pub async fn end_at(&mut self, place: Place) -> Result<(), ClusterError> {
-        self.is_of_all_partitions = false;
-        let places: Vec<_> = self.sections.keys().map(|partition| (*partition, place)).collect();
-        let find = || find(&self.cluster, &self.topic, &places, self.isolation);
-        let ends = self.cluster.persist(find).await?;
-        for (partition, section) in &mut self.sections {
-            section.until = ends.get(partition).copied();
+    pub async fn end_at(&mut self, position: SeekPosition) -> Result<(), ClusterError> {
+        self.reads_new_partitions = false;
+        let positions: Vec<_> =
+            self.ranges.keys().map(|partition| (*partition, position)).collect();
+        let find = || find(&self.cluster, &self.topic, &positions, self.isolation);
+        let ends = self.cluster.retry(find).await?;
+        for (partition, range) in &mut self.ranges {
+            range.until = ends.get(partition).copied();
         }
-        self.sections.retain(|_, section| !section.is_read());
+        self.ranges.retain(|_, range| !range.is_exhausted());
         Ok(())
     }
 
     /// Sends a Fetch to every leader that has none in flight.
-    async fn ask(&mut self) -> Result<(), ClusterError> {
+    async fn send_fetches(&mut self) -> Result<(), ClusterError> {
         let mut wanted: HashMap<i32, Vec<FetchPartition>> = HashMap::new();
         let mut missing = None;
-        for (partition, section) in &self.sections {
+        for (partition, range) in &self.ranges {
             match self.topic.leader(*partition) {
-                Ok(leader) if self.asked.contains(&leader) => {}
+                Ok(leader) if self.in_flight.contains(&leader) => {}
                 Ok(leader) => wanted.entry(leader).or_default().push(FetchPartition {
                     partition: *partition,
-                    fetch_offset: section.from,
+                    fetch_offset: range.from,
                     partition_max_bytes: PARTITION_BYTES_MAX,
                     ..Default::default()
                 }),
@@ -240,24 +241,25 @@ impl Consumer {
             }
         }
         for (leader, mut partitions) in wanted {
-            let first = self.turn % partitions.len();
+            let first = self.rotation % partitions.len();
             partitions.rotate_left(first);
             let broker = self.cluster.broker(leader).await?;
-            let newest = if self.topic.id == Uuid::ZERO { VERSION_OF_NAMES } else { i16::MAX };
+            let newest =
+                if self.topic.id == Uuid::ZERO { LAST_VERSION_WITH_NAMES } else { i16::MAX };
             let version = broker.version(ApiKey::Fetch, newest).await?;
             let request = self.request(partitions);
-            self.asked.insert(leader);
-            self.turn = self.turn.wrapping_add(1);
+            self.in_flight.insert(leader);
+            self.rotation = self.rotation.wrapping_add(1);
             self.fetches.spawn(async move {
-                let answer = broker.client().call(version, &request).await;
-                (leader, answer.map_err(ClusterError::from))
+                let response = broker.client().call(version, &request).await;
+                (leader, response.map_err(ClusterError::from))
             });
         }
         match missing {
-            Some(error) if self.asked.is_empty() => Err(error),
+            Some(error) if self.in_flight.is_empty() => Err(error),
             missing => {
-                let before = self.missing.take();
-                self.missing = missing.map(|error| Trouble::go_on(before, error));
+                let previous = self.partial_stall.take();
+                self.partial_stall = missing.map(|error| ConsumerStall::extend(previous, error));
                 Ok(())
             }
         }
@@ -276,69 +278,78 @@ impl Consumer {
         }
     }
 
-    async fn take(&mut self, said: PartitionData) -> Result<Taken, ConsumeError> {
-        let partition = said.partition_index;
-        let Some(Section { from, until }) = self.sections.get(&partition).copied() else {
-            return Ok(Taken::Nothing);
+    async fn handle_partition(
+        &mut self,
+        data: PartitionData,
+    ) -> Result<PartitionOutcome, ConsumeError> {
+        let partition = data.partition_index;
+        let Some(FetchRange { from, until }) = self.ranges.get(&partition).copied() else {
+            return Ok(PartitionOutcome::Nothing);
         };
-        match check(said.error_code, None) {
+        match check(data.error_code, None) {
             Ok(()) => {}
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
-                return self.go_on_at_start(partition, from, error).await;
+                return self.skip_deleted(partition, from, error).await;
             }
-            Err(error) if error.may_pass_later() => return Ok(Taken::Trouble(error)),
+            Err(error) if error.is_transient_or_unknown_topic() => {
+                return Ok(PartitionOutcome::Retry(error));
+            }
             Err(error) => return Err(ConsumeError::Partition { partition, offset: from, error }),
         }
         let unreadable = |error| ConsumeError::Unreadable { partition, offset: from, error };
-        let fetched = Fetched::read(said, (from, until), self.isolation);
+        let fetched = Fetched::read(data, (from, until), self.isolation);
         let fetched = fetched.map_err(unreadable)?;
-        self.go_on(partition, fetched.next_offset);
-        Ok(if fetched.is_empty() { Taken::Nothing } else { Taken::Records(fetched) })
+        self.advance(partition, fetched.next_offset);
+        Ok(if fetched.is_empty() {
+            PartitionOutcome::Nothing
+        } else {
+            PartitionOutcome::Records(fetched)
+        })
     }
 
     /// Handles `OffsetOutOfRange` by skipping to the log start offset if the next records were deleted.
-    async fn go_on_at_start(
+    async fn skip_deleted(
         &mut self,
         partition: i32,
         from: i64,
         error: ClusterError,
-    ) -> Result<Taken, ConsumeError> {
-        let places = [(partition, Place::Start)];
-        let find = || find(&self.cluster, &self.topic, &places, self.isolation);
-        match self.cluster.persist(find).await?.get(&partition) {
+    ) -> Result<PartitionOutcome, ConsumeError> {
+        let positions = [(partition, SeekPosition::Start)];
+        let find = || find(&self.cluster, &self.topic, &positions, self.isolation);
+        match self.cluster.retry(find).await?.get(&partition) {
             Some(start) if *start > from => {
-                self.go_on(partition, *start);
-                Ok(Taken::Records(Fetched::deleted(partition, from, *start)))
+                self.advance(partition, *start);
+                Ok(PartitionOutcome::Records(Fetched::deleted(partition, from, *start)))
             }
             _ => Err(ConsumeError::Partition { partition, offset: from, error }),
         }
     }
 
-    fn go_on(&mut self, partition: i32, at: i64) {
-        if let Some(section) = self.sections.get_mut(&partition) {
-            section.from = at;
-            if section.is_read() {
-                self.sections.remove(&partition);
+    fn advance(&mut self, partition: i32, offset: i64) {
+        if let Some(range) = self.ranges.get_mut(&partition) {
+            range.from = offset;
+            if range.is_exhausted() {
+                self.ranges.remove(&partition);
             }
         }
     }
 
     /// Backs off and refreshes the metadata. Fails if the error is fatal or the retry timeout has expired.
-    async fn take_trouble(&mut self, error: ClusterError) -> Result<(), ConsumeError> {
-        let trouble = Trouble::go_on(self.trouble.take(), error);
-        let is_too_long = self.patience.is_some_and(|limit| trouble.since.elapsed() > limit);
-        if is_too_long || !trouble.error.may_pass_later() {
-            return Err(trouble.error.into());
+    async fn handle_error(&mut self, error: ClusterError) -> Result<(), ConsumeError> {
+        let stall = ConsumerStall::extend(self.stall.take(), error);
+        let is_too_long = self.retry_timeout.is_some_and(|limit| stall.since.elapsed() > limit);
+        if is_too_long || !stall.error.is_transient_or_unknown_topic() {
+            return Err(stall.error.into());
         }
-        self.trouble = Some(trouble);
-        sleep(self.pause).await;
-        self.pause = (2 * self.pause).min(PAUSE_MAX);
-        Ok(self.look().await?)
+        self.stall = Some(stall);
+        sleep(self.backoff).await;
+        self.backoff = (2 * self.backoff).min(RETRY_BACKOFF_MAX);
+        Ok(self.refresh_metadata().await?)
     }
 
     /// Refreshes the topic's partition leaders.
-    async fn look(&mut self) -> Result<(), ClusterError> {
-        self.looked_at = Instant::now();
+    async fn refresh_metadata(&mut self) -> Result<(), ClusterError> {
+        self.refreshed_at = Instant::now();
         let found = Topic::find(&self.cluster, &self.topic.name).await;
         match found {
             // Offsets in the old topic are meaningless in the new one.
@@ -352,17 +363,17 @@ impl Consumer {
             }
             Ok(topic) => {
                 (self.topic, self.unknown_since) = (topic, None);
-                if self.is_of_all_partitions {
+                if self.reads_new_partitions {
                     // Ranges are unbounded in this mode, so a partition without one is new.
                     for partition in self.topic.leaders.keys() {
-                        let whole = Section { from: 0, until: None };
-                        self.sections.entry(*partition).or_insert(whole);
+                        let whole = FetchRange { from: 0, until: None };
+                        self.ranges.entry(*partition).or_insert(whole);
                     }
                 }
             }
-            Err(error) if error.is_of_unknown_topic() => {
+            Err(error) if error.is_unknown_topic() => {
                 let since = *self.unknown_since.get_or_insert_with(Instant::now);
-                if since.elapsed() > GONE_AFTER {
+                if since.elapsed() > UNKNOWN_TOPIC_TIMEOUT {
                     return Err(error);
                 }
             }
@@ -374,15 +385,15 @@ impl Consumer {
 }
 
 /// The outcome of a Fetch for one partition.
-enum Taken {
+enum PartitionOutcome {
     Records(Fetched),
     Nothing,
     /// The partition must be fetched again, possibly from another leader.
-    Trouble(ClusterError),
+    Retry(ClusterError),
 }
 
-impl Section {
-    fn is_read(&self) -> bool {
+impl FetchRange {
+    fn is_exhausted(&self) -> bool {
         self.until.is_some_and(|until| self.from >= until)
     }
 }

@@ -57,11 +57,11 @@ pub struct ClientConfig {
     /// A peer counts as lost if no connection succeeds for this long.
     pub lost_after: Duration,
     /// How long a peer may refuse the first connection because it is still starting.
-    pub start_time: Duration,
+    pub startup_grace: Duration,
     /// How often a consumer of a whole topic checks for new partitions.
     pub metadata_age_max: Duration,
     /// The maximum response size.
-    pub answer_bytes_max: usize,
+    pub response_bytes_max: usize,
     /// The memory budget for responses that are being read.
     pub budget: MemoryBudget,
     pub pool: Arc<BufferPool>,
@@ -82,13 +82,13 @@ pub struct Security {
 
 /// The security settings for connections to other nodes.
 #[derive(Clone, Debug)]
-pub struct ToPeers {
+pub struct PeerSecurity {
     /// For the inter-broker listener.
     pub brokers: Security,
     pub controllers: Security,
 }
 
-impl ToPeers {
+impl PeerSecurity {
     /// Creates the settings for the inter-broker and controller listeners.
     pub fn new(listeners: &Listeners, tls: &NodeTls, sasl: &SaslConfig) -> Self {
         let security = |listener: &str, sasl: &Option<SaslIdentity>| Security {
@@ -103,7 +103,7 @@ impl ToPeers {
     }
 
     /// Applies changed SASL credentials. They take effect at the next authentication.
-    pub fn follow(&self, sasl: &SaslConfig) {
+    pub fn update_credentials(&self, sasl: &SaslConfig) {
         self.brokers.sasl.store(sasl.to_brokers.clone().map(Arc::new));
         self.controllers.sasl.store(sasl.to_controllers.clone().map(Arc::new));
     }
@@ -121,12 +121,12 @@ pub trait Handshake: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// A short reason why this is not the expected peer.
-    fn judge(&self, answer: Bytes) -> Result<(), String>;
+    fn validate(&self, response: Bytes) -> Result<(), String>;
 }
 
 /// The state of the connection to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Link {
+pub enum ConnectionState {
     /// Not connected, but the peer does not count as lost yet.
     Connecting,
     Connected,
@@ -138,14 +138,14 @@ pub enum Link {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
     /// The request was not sent.
-    #[error("cannot reach {peer}: {why}")]
-    Unreachable { peer: Address, why: Arc<str> },
+    #[error("cannot reach {peer}: {reason}")]
+    Unreachable { peer: Address, reason: Arc<str> },
     /// The request was not sent, because the queue is full.
     #[error("too many requests are queued for {0}")]
     Busy(Address),
     /// The request was sent and may have been processed.
-    #[error("the connection to {peer} closed before the response: {why}")]
-    Disconnected { peer: Address, why: Arc<str> },
+    #[error("the connection to {peer} closed before the response: {reason}")]
+    Disconnected { peer: Address, reason: Arc<str> },
     #[error("the request cannot be encoded: {0}")]
     Encode(#[from] EncodeError),
     #[error("the response cannot be decoded: {0}")]
@@ -163,7 +163,7 @@ struct Shared {
     address: Address,
     client_id: Arc<str>,
     calls: mpsc::Sender<Call>,
-    link: watch::Receiver<Link>,
+    link: watch::Receiver<ConnectionState>,
     correlation_id: AtomicI32,
 }
 
@@ -173,15 +173,15 @@ struct Call {
     frame: Bytes,
     correlation_id: i32,
     /// Receives the response or, if none is expected, a notification that the request was sent.
-    answer: oneshot::Sender<Result<Bytes, ClientError>>,
-    is_answered: bool,
+    response: oneshot::Sender<Result<Bytes, ClientError>>,
+    expects_response: bool,
 }
 
 /// A response that has not arrived yet. Drop it to ignore the response.
 #[derive(Debug)]
 #[must_use]
-pub struct Pending<R> {
-    answer: oneshot::Receiver<Result<Bytes, ClientError>>,
+pub struct PendingResponse<R> {
+    response: oneshot::Receiver<Result<Bytes, ClientError>>,
     address: Address,
     version: i16,
     request: std::marker::PhantomData<fn() -> R>,
@@ -191,9 +191,9 @@ impl Client {
     /// Starts a task that connects and reconnects. Must be called within the Tokio runtime.
     pub fn connect(address: Address, config: ClientConfig) -> Self {
         let (calls, waiting) = mpsc::channel(CALLS_WAITING_MAX);
-        let (state, link) = watch::channel(Link::Connecting);
+        let (state, link) = watch::channel(ConnectionState::Connecting);
         let client_id = config.client_id.clone();
-        tokio::spawn(link::keep(address.clone(), config, waiting, state));
+        tokio::spawn(link::maintain(address.clone(), config, waiting, state));
         // The handshake uses correlation id 0.
         let correlation_id = AtomicI32::new(1);
         Self { shared: Arc::new(Shared { address, client_id, calls, link, correlation_id }) }
@@ -205,7 +205,7 @@ impl Client {
     }
 
     /// Returns a receiver for the current and future connection state.
-    pub fn link(&self) -> watch::Receiver<Link> {
+    pub fn link(&self) -> watch::Receiver<ConnectionState> {
         self.shared.link.clone()
     }
 
@@ -218,7 +218,7 @@ impl Client {
         version: i16,
         request: &R,
     ) -> Result<R::Response, ClientError> {
-        self.send(version, request).await?.answer().await
+        self.send(version, request).await?.response().await
     }
 
     /// Queues a request, waiting for capacity but not for the response. Requests are sent in the order in which these
@@ -230,11 +230,11 @@ impl Client {
         &self,
         version: i16,
         request: &R,
-    ) -> Result<Pending<R>, ClientError> {
+    ) -> Result<PendingResponse<R>, ClientError> {
         let (call, pending) = self.prepare(version, request)?;
         match self.shared.calls.send(call).await {
             Ok(()) => Ok(pending),
-            Err(_) => Err(self.gone()),
+            Err(_) => Err(self.shutdown_error()),
         }
     }
 
@@ -243,10 +243,14 @@ impl Client {
     ///
     /// # Errors
     /// The request cannot be encoded, or the peer is unreachable.
-    pub async fn tell<R: Request>(&self, version: i16, request: &R) -> Result<(), ClientError> {
+    pub async fn send_one_way<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<(), ClientError> {
         let (mut call, pending) = self.prepare(version, request)?;
-        call.is_answered = false;
-        self.shared.calls.send(call).await.map_err(|_| self.gone())?;
+        call.expects_response = false;
+        self.shared.calls.send(call).await.map_err(|_| self.shutdown_error())?;
         pending.bytes().await.map(|_| ())
     }
 
@@ -254,14 +258,18 @@ impl Client {
     ///
     /// # Errors
     /// The queue is full, the request cannot be encoded, or the runtime is shutting down.
-    pub fn start<R: Request>(&self, version: i16, request: &R) -> Result<Pending<R>, ClientError> {
+    pub fn try_send<R: Request>(
+        &self,
+        version: i16,
+        request: &R,
+    ) -> Result<PendingResponse<R>, ClientError> {
         let (call, pending) = self.prepare(version, request)?;
         match self.shared.calls.try_send(call) {
             Ok(()) => Ok(pending),
             Err(mpsc::error::TrySendError::Full(_)) => {
                 Err(ClientError::Busy(self.shared.address.clone()))
             }
-            Err(mpsc::error::TrySendError::Closed(_)) => Err(self.gone()),
+            Err(mpsc::error::TrySendError::Closed(_)) => Err(self.shutdown_error()),
         }
     }
 
@@ -269,43 +277,46 @@ impl Client {
         &self,
         version: i16,
         request: &R,
-    ) -> Result<(Call, Pending<R>), ClientError> {
+    ) -> Result<(Call, PendingResponse<R>), ClientError> {
         let correlation_id = self.shared.correlation_id.fetch_add(1, Ordering::Relaxed);
         let frame = encode(version, correlation_id, &self.shared.client_id, request)?;
-        let (sender, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         let address = self.shared.address.clone();
-        let call = Call { frame, correlation_id, answer: sender, is_answered: true };
-        Ok((call, Pending { answer, address, version, request: std::marker::PhantomData }))
+        let call = Call { frame, correlation_id, response: sender, expects_response: true };
+        Ok((
+            call,
+            PendingResponse { response, address, version, request: std::marker::PhantomData },
+        ))
     }
 
     /// Returns the error for a connection task that has ended, which only happens at runtime shutdown.
-    fn gone(&self) -> ClientError {
+    fn shutdown_error(&self) -> ClientError {
         let peer = self.shared.address.clone();
-        ClientError::Unreachable { peer, why: "this node is shutting down".into() }
+        ClientError::Unreachable { peer, reason: "this node is shutting down".into() }
     }
 }
 
-impl<R: Request> Pending<R> {
+impl<R: Request> PendingResponse<R> {
     /// Waits for the response.
     ///
     /// # Errors
     /// The peer is unreachable, the connection closed, or the response cannot be decoded.
-    pub async fn answer(self) -> Result<R::Response, ClientError> {
+    pub async fn response(self) -> Result<R::Response, ClientError> {
         let version = self.version;
         Ok(decode::<R>(version, self.bytes().await?)?)
     }
 
     async fn bytes(self) -> Result<Bytes, ClientError> {
-        let why = || "this node is shutting down".into();
-        let ended = |_| Err(ClientError::Disconnected { peer: self.address, why: why() });
-        self.answer.await.unwrap_or_else(ended)
+        let reason = || "this node is shutting down".into();
+        let ended = |_| Err(ClientError::Disconnected { peer: self.address, reason: reason() });
+        self.response.await.unwrap_or_else(ended)
     }
 }
 
 impl Call {
     fn fail(self, error: ClientError) {
         // The caller may have dropped the receiver.
-        let _gone = self.answer.send(Err(error));
+        let _gone = self.response.send(Err(error));
     }
 }
 
@@ -350,9 +361,9 @@ impl Default for ClientConfig {
             connect_timeout: ConnectTimeout::default(),
             receive_buffer_bytes: None,
             lost_after: LOST_AFTER,
-            start_time: LOST_AFTER,
+            startup_grace: LOST_AFTER,
             metadata_age_max: Duration::from_secs(60),
-            answer_bytes_max: 100 << 20,
+            response_bytes_max: 100 << 20,
             budget: MemoryBudget::new(256 << 20),
             pool: Arc::default(),
             security: Security::default(),

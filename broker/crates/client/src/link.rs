@@ -13,61 +13,65 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::connection::{Connection, End};
-use super::{Call, ClientConfig, ClientError, Link};
+use super::connection::{CloseReason, Connection};
+use super::{Call, ClientConfig, ClientError, ConnectionState};
 
 /// The initial reconnect backoff. It doubles after each failed attempt.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
 
-const PAUSE_MAX: Duration = Duration::from_millis(300);
+const BACKOFF_MAX: Duration = Duration::from_millis(300);
 
 /// The maximum backoff after an authentication failure. The peer counts such failures, and they rarely fix themselves.
-const NOT_LET_IN_PAUSE_MAX: Duration = Duration::from_secs(10);
+const AUTH_BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// That backoff is also limited to the time without a connection divided by this number, because nodes that start
 /// together fail to authenticate only until they have loaded each other's credentials.
-const NOT_LET_IN_PAUSE_PART: u32 = 10;
+const AUTH_BACKOFF_DIVISOR: u32 = 10;
 
 /// The delay before the next resolved address is tried in parallel (Happy Eyeballs, RFC 8305).
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
 /// Maintains a connection until the last client is dropped.
-pub(super) async fn keep(
+pub(super) async fn maintain(
     address: Address,
     config: ClientConfig,
     mut calls: mpsc::Receiver<Call>,
-    link: watch::Sender<Link>,
+    link: watch::Sender<ConnectionState>,
 ) {
-    let mut pause = Duration::ZERO;
-    let mut before = Before::Nothing;
+    let mut backoff = Duration::ZERO;
+    let mut phase = ConnectPhase::Initial;
     loop {
-        let connected = connect(&address, &config, (before, pause), &mut calls, &link).await;
+        let connected = connect(&address, &config, (phase, backoff), &mut calls, &link).await;
         let Some(mut connection) = connected else { return };
-        link.send_replace(Link::Connected);
+        link.send_replace(ConnectionState::Connected);
         let end = connection.serve(&address, &mut calls).await;
-        if let End::Unused = end {
+        if let CloseReason::Unused = end {
             return;
         }
         tracing::debug!(peer = %address, "Connection ended: {end}");
         connection.abandon();
-        link.send_replace(Link::Connecting);
-        before = Before::Connection;
+        link.send_replace(ConnectionState::Connecting);
+        phase = ConnectPhase::Reconnect;
         // Backing off avoids a busy loop with a peer that accepts connections and closes them immediately.
-        pause = if connection.was_of_use() { Duration::ZERO } else { next_pause(pause, PAUSE_MAX) };
+        backoff = if connection.has_responded() {
+            Duration::ZERO
+        } else {
+            next_backoff(backoff, BACKOFF_MAX)
+        };
     }
 }
 
 /// Whether the peer has been connected before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Before {
+enum ConnectPhase {
     /// The first connection. The peer may still be starting.
-    Nothing,
-    Connection,
+    Initial,
+    Reconnect,
 }
 
 /// The reason why a connection attempt failed.
 #[derive(Debug, thiserror::Error)]
-enum Failure {
+enum ConnectError {
     /// The host is up but the port is closed. On a reconnect, this means that the peer's process has exited.
     #[error("{0}")]
     Refused(io::Error),
@@ -76,7 +80,7 @@ enum Failure {
     Unresolved(io::Error),
     /// The TLS handshake or SASL authentication failed.
     #[error("{0}")]
-    NotLetIn(String),
+    AuthFailed(String),
     #[error("{0}")]
     Other(String),
 }
@@ -85,24 +89,24 @@ enum Failure {
 async fn connect(
     address: &Address,
     config: &ClientConfig,
-    (before, mut pause): (Before, Duration),
+    (phase, mut backoff): (ConnectPhase, Duration),
     calls: &mut mpsc::Receiver<Call>,
-    link: &watch::Sender<Link>,
+    link: &watch::Sender<ConnectionState>,
 ) -> Option<Connection> {
-    let began = Instant::now();
-    let mut lost_at = began + config.lost_after;
-    let refusal_counts_at = match before {
-        Before::Nothing => began + config.start_time,
-        Before::Connection => began,
+    let started_at = Instant::now();
+    let mut lost_at = started_at + config.lost_after;
+    let refusal_counts_at = match phase {
+        ConnectPhase::Initial => started_at + config.startup_grace,
+        ConnectPhase::Reconnect => started_at,
     };
     let mut is_lost = false;
-    let mut why: Arc<str> = "no response yet".into();
+    let mut reason: Arc<str> = "no response yet".into();
     let mut limit = config.connect_timeout.initial;
-    let attempt = attempt_after(pause, limit, address, config);
+    let attempt = attempt_after(backoff, limit, address, config);
     tokio::pin!(attempt);
     loop {
         tokio::select! {
-            attempted = &mut attempt => match attempted {
+            result = &mut attempt => match result {
                 Ok(connection) => {
                     if is_lost {
                         tracing::info!("{address} is reachable again");
@@ -111,86 +115,86 @@ async fn connect(
                 }
                 Err(failure) => {
                     let is_final = match &failure {
-                        Failure::Refused(_) | Failure::NotLetIn(_) => true,
-                        Failure::Unresolved(_) => before == Before::Nothing,
-                        Failure::Other(_) => false,
+                        ConnectError::Refused(_) | ConnectError::AuthFailed(_) => true,
+                        ConnectError::Unresolved(_) => phase == ConnectPhase::Initial,
+                        ConnectError::Other(_) => false,
                     };
                     if is_final {
                         lost_at = lost_at.min(refusal_counts_at);
                     }
-                    why = failure.to_string().into();
+                    reason = failure.to_string().into();
                     if is_lost {
-                        link.send_replace(Link::Lost(why.clone()));
+                        link.send_replace(ConnectionState::Lost(reason.clone()));
                     }
-                    pause = next_pause(pause, failure.pause_max(began.elapsed()));
+                    backoff = next_backoff(backoff, failure.backoff_max(started_at.elapsed()));
                     limit = limit.saturating_mul(2).min(config.connect_timeout.max);
-                    attempt.set(attempt_after(pause, limit, address, config));
+                    attempt.set(attempt_after(backoff, limit, address, config));
                 }
             },
             () = sleep_until(lost_at), if !is_lost => {
                 is_lost = true;
-                tracing::warn!("{address} cannot be reached: {why}");
-                link.send_replace(Link::Lost(why.clone()));
+                tracing::warn!("{address} cannot be reached: {reason}");
+                link.send_replace(ConnectionState::Lost(reason.clone()));
             }
             // Calls stay queued until the peer is considered lost.
             call = calls.recv(), if is_lost => {
                 let peer = address.clone();
-                call?.fail(ClientError::Unreachable { peer, why: why.clone() });
+                call?.fail(ClientError::Unreachable { peer, reason: reason.clone() });
             }
         }
     }
 }
 
-fn next_pause(pause: Duration, pause_max: Duration) -> Duration {
-    (2 * pause).clamp(PAUSE_MIN, pause_max)
+fn next_backoff(backoff: Duration, backoff_max: Duration) -> Duration {
+    (2 * backoff).clamp(BACKOFF_MIN, backoff_max)
 }
 
-impl Failure {
+impl ConnectError {
     /// Returns the maximum backoff after this error, given the `time` without a connection.
-    fn pause_max(&self, time: Duration) -> Duration {
+    fn backoff_max(&self, time: Duration) -> Duration {
         match self {
-            Self::NotLetIn(_) => {
-                (time / NOT_LET_IN_PAUSE_PART).clamp(PAUSE_MAX, NOT_LET_IN_PAUSE_MAX)
+            Self::AuthFailed(_) => {
+                (time / AUTH_BACKOFF_DIVISOR).clamp(BACKOFF_MAX, AUTH_BACKOFF_MAX)
             }
-            Self::Refused(_) | Self::Unresolved(_) | Self::Other(_) => PAUSE_MAX,
+            Self::Refused(_) | Self::Unresolved(_) | Self::Other(_) => BACKOFF_MAX,
         }
     }
 }
 
 async fn attempt_after(
-    pause: Duration,
+    backoff: Duration,
     limit: Duration,
     address: &Address,
     config: &ClientConfig,
-) -> Result<Connection, Failure> {
-    sleep(pause).await;
-    let socket = in_time(limit, reach(address, config)).await?;
+) -> Result<Connection, ConnectError> {
+    sleep(backoff).await;
+    let socket = with_timeout(limit, connect_tcp(address, config)).await?;
     let prepare = |socket: &TcpStream| -> io::Result<()> {
         socket.set_nodelay(true)?;
         socket2::SockRef::from(socket).set_keepalive(true)
     };
-    prepare(&socket).map_err(|error| Failure::Other(error.to_string()))?;
-    let transport = secure(socket, address, config).await.map_err(Failure::NotLetIn)?;
+    prepare(&socket).map_err(|error| ConnectError::Other(error.to_string()))?;
+    let transport = start_tls(socket, address, config).await.map_err(ConnectError::AuthFailed)?;
     let mut connection = Connection::new(transport, config);
-    connection.log_in().await.map_err(Failure::NotLetIn)?;
-    in_time(limit, shake_hands(&mut connection, config)).await?;
+    connection.authenticate().await.map_err(ConnectError::AuthFailed)?;
+    with_timeout(limit, run_handshake(&mut connection, config)).await?;
     Ok(connection)
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     limit: Duration,
-    attempt: impl Future<Output = Result<T, Failure>>,
-) -> Result<T, Failure> {
+    attempt: impl Future<Output = Result<T, ConnectError>>,
+) -> Result<T, ConnectError> {
     match timeout(limit, attempt).await {
-        Ok(attempted) => attempted,
-        Err(_) => Err(Failure::Other(format!("no response within {} ms", limit.as_millis()))),
+        Ok(result) => result,
+        Err(_) => Err(ConnectError::Other(format!("no response within {} ms", limit.as_millis()))),
     }
 }
 
-async fn reach(address: &Address, config: &ClientConfig) -> Result<TcpStream, Failure> {
+async fn connect_tcp(address: &Address, config: &ClientConfig) -> Result<TcpStream, ConnectError> {
     let resolved =
-        lookup_host((&*address.host, address.port)).await.map_err(Failure::Unresolved)?;
-    reach_one_of(resolved, config.receive_buffer_bytes).await
+        lookup_host((&*address.host, address.port)).await.map_err(ConnectError::Unresolved)?;
+    connect_any(resolved, config.receive_buffer_bytes).await
 }
 
 /// Sets the receive buffer before connecting, because TCP negotiates the window scale in its handshake.
@@ -206,36 +210,36 @@ async fn open_socket(
 }
 
 /// Connects to the first address that accepts. The next address is tried when the previous one fails or is slow.
-async fn reach_one_of(
+async fn connect_any(
     addresses: impl Iterator<Item = SocketAddr>,
     receive_buffer_bytes: Option<u32>,
-) -> Result<TcpStream, Failure> {
+) -> Result<TcpStream, ConnectError> {
     let mut addresses = addresses.peekable();
     let mut attempts = JoinSet::new();
-    let mut failure = Failure::Other("the host name resolves to no address".to_owned());
+    let mut failure = ConnectError::Other("the host name resolves to no address".to_owned());
     loop {
         if let Some(address) = addresses.next() {
             attempts.spawn(open_socket(address, receive_buffer_bytes));
         }
-        let attempted = tokio::select! {
-            attempted = attempts.join_next() => attempted,
+        let result = tokio::select! {
+            result = attempts.join_next() => result,
             () = sleep(NEXT_ADDRESS_AFTER), if addresses.peek().is_some() => continue,
         };
-        match attempted {
+        match result {
             Some(Ok(Ok(socket))) => return Ok(socket),
             Some(Ok(Err(error))) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                failure = Failure::Refused(error);
+                failure = ConnectError::Refused(error);
             }
-            Some(Ok(Err(error))) => failure = Failure::Other(error.to_string()),
+            Some(Ok(Err(error))) => failure = ConnectError::Other(error.to_string()),
             // The runtime is shutting down.
-            Some(Err(ended)) => failure = Failure::Other(ended.to_string()),
+            Some(Err(cancelled)) => failure = ConnectError::Other(cancelled.to_string()),
             None => return Err(failure),
         }
     }
 }
 
 /// Performs the TLS handshake if TLS is configured.
-async fn secure(
+async fn start_tls(
     socket: TcpStream,
     address: &Address,
     config: &ClientConfig,
@@ -247,14 +251,17 @@ async fn secure(
 }
 
 /// Verifies the peer's identity with the configured handshake, if any.
-async fn shake_hands(connection: &mut Connection, config: &ClientConfig) -> Result<(), Failure> {
+async fn run_handshake(
+    connection: &mut Connection,
+    config: &ClientConfig,
+) -> Result<(), ConnectError> {
     let Some(handshake) = &config.handshake else { return Ok(()) };
-    let judged = async {
+    let verified = async {
         let request = handshake.request(&config.client_id).map_err(|error| error.to_string())?;
-        let answer = connection.exchange(request).await.map_err(|end| end.to_string())?;
-        handshake.judge(answer)
+        let response = connection.exchange(request).await.map_err(|end| end.to_string())?;
+        handshake.validate(response)
     };
-    judged.await.map_err(Failure::Other)
+    verified.await.map_err(ConnectError::Other)
 }
 
 #[cfg(test)]
@@ -285,7 +292,8 @@ mod tests {
         let (silent, _sockets) = silent_address().await;
         let config = ClientConfig::for_peer(&peers, Security::default());
         let client = Client::connect(Address::new("127.0.0.1", silent.port()), config);
-        let (mut link, expected) = (client.link(), Link::Lost("no response within 70 ms".into()));
+        let (mut link, expected) =
+            (client.link(), ConnectionState::Lost("no response within 70 ms".into()));
         let lost = timeout(Duration::from_secs(60), link.wait_for(|link| *link == expected)).await;
         assert!(lost.is_ok_and(|lost| lost.is_ok()));
     }
@@ -295,35 +303,35 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
         let config = ClientConfig { receive_buffer_bytes: Some(30_000), ..ClientConfig::default() };
-        let socket = reach(&address, &config).await.unwrap();
+        let socket = connect_tcp(&address, &config).await.unwrap();
         // Linux doubles the value.
         assert_eq!(socket2::SockRef::from(&socket).recv_buffer_size().unwrap(), 60_000);
     }
 
     #[tokio::test]
-    async fn a_silent_address_does_not_hide_the_next_one() {
+    async fn unresponsive_address_falls_back_to_the_next() {
         let (first, _sockets) = silent_address().await;
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let second = listener.local_addr().unwrap();
-        let reached = reach_one_of([first, second].into_iter(), None).await.unwrap();
+        let reached = connect_any([first, second].into_iter(), None).await.unwrap();
         assert_eq!(reached.peer_addr().unwrap(), second);
     }
 
     #[test]
-    fn who_is_not_let_in_tries_more_and_more_seldom() {
-        let attempts = |failure: Failure, seconds| {
-            let (mut time, mut pause, mut attempts) = (Duration::ZERO, Duration::ZERO, 0);
+    fn auth_failures_increase_the_backoff() {
+        let attempts = |failure: ConnectError, seconds| {
+            let (mut time, mut backoff, mut attempts) = (Duration::ZERO, Duration::ZERO, 0);
             while time < Duration::from_secs(seconds) {
-                pause = next_pause(pause, failure.pause_max(time));
-                time += pause;
+                backoff = next_backoff(backoff, failure.backoff_max(time));
+                time += backoff;
                 attempts += 1;
             }
             attempts
         };
-        let not_let_in = || Failure::NotLetIn("wrong password".to_owned());
-        let refused = || Failure::Refused(io::ErrorKind::ConnectionRefused.into());
-        assert_eq!(attempts(not_let_in(), 3), attempts(refused(), 3));
-        assert!(attempts(not_let_in(), 3_600) < 500);
+        let auth_failed = || ConnectError::AuthFailed("wrong password".to_owned());
+        let refused = || ConnectError::Refused(io::ErrorKind::ConnectionRefused.into());
+        assert_eq!(attempts(auth_failed(), 3), attempts(refused(), 3));
+        assert!(attempts(auth_failed(), 3_600) < 500);
         assert!(attempts(refused(), 3_600) > 10_000);
     }
 }

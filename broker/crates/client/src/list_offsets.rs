@@ -9,7 +9,7 @@ use storage::TopicPartition;
 use super::cluster::{Cluster, ClusterError, check};
 
 /// The partitions and timestamps to look up, grouped by leader ID.
-pub type Asked = BTreeMap<i32, Vec<(TopicPartition, i64)>>;
+pub type OffsetQueries = BTreeMap<i32, Vec<(TopicPartition, i64)>>;
 
 /// Returns the offset for each timestamp, or -1 if all records are older.
 ///
@@ -17,21 +17,21 @@ pub type Asked = BTreeMap<i32, Vec<(TopicPartition, i64)>>;
 /// The first broker or partition error.
 pub async fn list(
     cluster: &Cluster,
-    asked: &Asked,
+    queries: &OffsetQueries,
     isolation: Isolation,
 ) -> Result<BTreeMap<TopicPartition, i64>, ClusterError> {
-    let requests = asked.iter().map(|(leader, led)| (*leader, request(led, isolation))).collect();
-    let mut found = BTreeMap::new();
-    for answer in cluster.ask_each(requests).await.into_values() {
-        for topic in answer?.topics {
-            for one in topic.partitions {
-                let partition = TopicPartition::new(&*topic.name, one.partition_index);
-                check(one.error_code, None).map_err(|error| error.about(&partition))?;
-                found.insert(partition, one.offset);
+    let requests = queries.iter().map(|(leader, led)| (*leader, request(led, isolation))).collect();
+    let mut offsets = BTreeMap::new();
+    for response in cluster.send_to_each(requests).await.into_values() {
+        for topic in response?.topics {
+            for entry in topic.partitions {
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                check(entry.error_code, None).map_err(|error| error.with_context(&partition))?;
+                offsets.insert(partition, entry.offset);
             }
         }
     }
-    Ok(found)
+    Ok(offsets)
 }
 
 /// Builds the request for one leader.
@@ -39,8 +39,8 @@ pub fn request(led: &[(TopicPartition, i64)], isolation: Isolation) -> list_offs
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for (partition, timestamp) in led {
         let (partition_index, timestamp) = (partition.partition, *timestamp);
-        let one = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
-        topics.entry(&partition.topic).or_default().push(one);
+        let entry = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+        topics.entry(&partition.topic).or_default().push(entry);
     }
     let topic = |(name, partitions): (&str, _)| ListOffsetsTopic { name: name.into(), partitions };
     list_offsets::Request {

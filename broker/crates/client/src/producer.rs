@@ -26,8 +26,8 @@ use tokio::time::Instant;
 pub use self::latencies::Latencies;
 use self::partitioner::Partitioner;
 use self::queue::Queue;
-use self::sender::{Identity, Sender};
-use super::cluster::{Cluster, ClusterError, To, check};
+use self::sender::{ProducerIdAndEpoch, Sender};
+use super::cluster::{Cluster, ClusterError, SendTo, check};
 use super::topic::Topic;
 
 /// The limit for unacknowledged bytes, like `buffer.memory`. `send` waits when it is reached.
@@ -44,7 +44,7 @@ pub struct ProducerConfig {
     /// `None` uses the codec's default level.
     pub compression_level: Option<i32>,
     /// How long to retry a partition that makes no progress.
-    pub patience: Duration,
+    pub delivery_timeout: Duration,
 }
 
 /// The producer's `acks` setting.
@@ -54,7 +54,7 @@ pub enum Acks {
     All,
     Leader,
     /// `acks=0`. If the connection closes, the producer cannot know which records were lost.
-    Nobody,
+    Zero,
 }
 
 /// A record to be written.
@@ -70,7 +70,7 @@ pub struct ProducerRecord<'a> {
 
 /// A summary of the records written to one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Written {
+pub struct PartitionSummary {
     pub partition: i32,
     pub records: u64,
     /// The base offset of the last batch. `None` with `acks=0` or if the batch was reported as a duplicate.
@@ -95,13 +95,13 @@ pub struct Producer {
     topic: Topic,
     config: ProducerConfig,
     /// `None` disables idempotence.
-    identity: Option<Identity>,
+    identity: Option<ProducerIdAndEpoch>,
     partitioner: Partitioner,
     /// The queues of the partitions that have been written to.
     queues: HashMap<i32, Arc<Queue>>,
-    senders: JoinSet<Result<Written, ProduceError>>,
+    senders: JoinSet<Result<PartitionSummary, ProduceError>>,
     /// One permit per byte that may still be buffered.
-    room: Arc<Semaphore>,
+    buffer_memory: Arc<Semaphore>,
     acknowledged: Arc<AtomicU64>,
     /// The acknowledgement latencies, if they are measured.
     latencies: Option<Arc<Latencies>>,
@@ -119,40 +119,40 @@ impl Producer {
         topic: &str,
         config: ProducerConfig,
     ) -> Result<Self, ClusterError> {
-        Self::to(cluster, Topic::find_or_create(cluster, topic).await?, config).await
+        Self::for_topic(cluster, Topic::find_or_create(cluster, topic).await?, config).await
     }
 
     /// Creates a producer for a topic whose metadata is known.
     ///
     /// # Errors
     /// InitProducerId failed, for example because the user is not authorized to write.
-    pub async fn to(
+    pub async fn for_topic(
         cluster: &Cluster,
         topic: Topic,
         config: ProducerConfig,
     ) -> Result<Self, ClusterError> {
         let identity = match config.acks {
-            Acks::All | Acks::Leader => Some(Self::identify(cluster).await?),
+            Acks::All | Acks::Leader => Some(Self::init_producer_id(cluster).await?),
             // With idempotence, one lost batch would make the leader reject all later sequence numbers.
-            Acks::Nobody => None,
+            Acks::Zero => None,
         };
         Ok(Self {
             cluster: cluster.clone(),
-            partitioner: Partitioner::new(&topic, partitioner::anywhere()),
+            partitioner: Partitioner::new(&topic, partitioner::random_seed()),
             topic,
             config,
             identity,
             queues: HashMap::new(),
             senders: JoinSet::new(),
-            room: Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES_MAX)),
+            buffer_memory: Arc::new(Semaphore::new(UNACKNOWLEDGED_BYTES_MAX)),
             acknowledged: Arc::default(),
             latencies: None,
             failure: None,
         })
     }
 
-    async fn identify(cluster: &Cluster) -> Result<Identity, ClusterError> {
-        let identify = || async {
+    async fn init_producer_id(cluster: &Cluster) -> Result<ProducerIdAndEpoch, ClusterError> {
+        let attempt = || async {
             // The timeout is ignored without a transactional ID. Kafka's clients send this value.
             let transaction_timeout_ms = i32::MAX;
             let request = init_producer_id::Request {
@@ -160,14 +160,14 @@ impl Producer {
                 transaction_timeout_ms,
                 ..Default::default()
             };
-            let answer = cluster.ask(To::Any, &request).await?;
+            let response = cluster.send(SendTo::Any, &request).await?;
             // Write permission on any one topic is enough for InitProducerId.
-            let is_reader = answer.error_code == ErrorCode::ClusterAuthorizationFailed.code();
-            let why = is_reader.then_some("not authorized to write to any topic");
-            check(answer.error_code, why)?;
-            Ok(Identity { id: answer.producer_id, epoch: answer.producer_epoch })
+            let is_read_only = response.error_code == ErrorCode::ClusterAuthorizationFailed.code();
+            let message = is_read_only.then_some("not authorized to write to any topic");
+            check(response.error_code, message)?;
+            Ok(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch })
         };
-        cluster.persist(identify).await
+        cluster.retry(attempt).await
     }
 
     /// Enables measuring acknowledgement latencies. Call it before the first record is sent.
@@ -188,10 +188,11 @@ impl Producer {
         let queue = self.queue(partition)?;
         // A record larger than the whole buffer waits until the buffer is empty.
         let charged = u32::try_from(size.min(UNACKNOWLEDGED_BYTES_MAX)).unwrap_or(u32::MAX);
-        let is_there = self.room.try_acquire_many(charged).map(SemaphorePermit::forget).is_ok();
-        if !is_there {
-            match self.room.clone().acquire_many_owned(charged).await {
-                Ok(room) => room.forget(),
+        let is_acquired =
+            self.buffer_memory.try_acquire_many(charged).map(SemaphorePermit::forget).is_ok();
+        if !is_acquired {
+            match self.buffer_memory.clone().acquire_many_owned(charged).await {
+                Ok(permits) => permits.forget(),
                 // A failed sender has closed the semaphore.
                 Err(_) => return Err(self.failure().await),
             }
@@ -207,7 +208,7 @@ impl Producer {
                 return failure.clone();
             }
             match self.senders.join_next().await {
-                Some(ended) => self.failure = joined(ended).err(),
+                Some(result) => self.failure = joined(result).err(),
                 // Nothing was sent yet.
                 None => std::future::pending().await,
             }
@@ -218,21 +219,21 @@ impl Producer {
     ///
     /// # Errors
     /// A partition failed. [`Self::acknowledged`] returns how many records were written.
-    pub async fn finish(&mut self) -> Result<Vec<Written>, ProduceError> {
+    pub async fn finish(&mut self) -> Result<Vec<PartitionSummary>, ProduceError> {
         for (_, queue) in self.queues.drain() {
             queue.close();
         }
         let mut written = Vec::new();
-        while let Some(ended) = self.senders.join_next().await {
-            match joined(ended) {
-                Ok(one) => written.push(one),
+        while let Some(result) = self.senders.join_next().await {
+            match joined(result) {
+                Ok(summary) => written.push(summary),
                 // The other partitions still finish.
                 Err(error) => {
                     self.failure.get_or_insert(error);
                 }
             }
         }
-        written.sort_by_key(|one: &Written| one.partition);
+        written.sort_by_key(|summary: &PartitionSummary| summary.partition);
         self.failure.clone().map_or(Ok(written), Err)
     }
 
@@ -257,10 +258,10 @@ impl Producer {
 }
 
 fn joined(
-    ended: Result<Result<Written, ProduceError>, tokio::task::JoinError>,
-) -> Result<Written, ProduceError> {
-    match ended {
-        Ok(ended) => ended,
+    result: Result<Result<PartitionSummary, ProduceError>, tokio::task::JoinError>,
+) -> Result<PartitionSummary, ProduceError> {
+    match result {
+        Ok(result) => result,
         // Sender tasks are never aborted.
         Err(panicked) => std::panic::resume_unwind(panicked.into_panic()),
     }

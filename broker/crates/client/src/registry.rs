@@ -28,7 +28,7 @@ use self::protobuf::ProtobufSchema;
 pub const MAGIC: u8 = 0;
 
 /// The timeout of one registry request.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The limit for one response, and for the text of a schema with all its references. Confluent's registry stores each
 /// schema in a Kafka record of at most 1 MB by default.
@@ -123,7 +123,7 @@ pub enum Decoded {
 
 /// The registry's response for a schema.
 #[derive(Deserialize)]
-struct Answer {
+struct SchemaResponse {
     schema: String,
     /// Absent for Avro.
     #[serde(rename = "schemaType")]
@@ -146,13 +146,13 @@ impl Registry {
     /// `value_bytes_max` limits the decoded form of one key or value, and separately its JSON.
     pub fn new(url: &str, value_bytes_max: usize) -> Self {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
-        let (user, place) = match rest.rsplit_once('@') {
-            Some((user, place)) => (Some(user), place),
+        let (user, host) = match rest.rsplit_once('@') {
+            Some((user, host)) => (Some(user), host),
             None => (None, rest),
         };
-        let url = format!("{scheme}://{}", place.trim_end_matches('/'));
+        let url = format!("{scheme}://{}", host.trim_end_matches('/'));
         let server = Server {
-            agent: agent(&url, None, ANSWER_MAX),
+            agent: agent(&url, None, REQUEST_TIMEOUT),
             url,
             authorization: user.map(|user| format!("Basic {}", BASE64_STANDARD.encode(user))),
         };
@@ -180,7 +180,7 @@ impl Registry {
     }
 
     /// Removes cached errors, so that their schemas are requested again.
-    pub fn forget_failures(&mut self) {
+    pub fn clear_errors(&mut self) {
         self.cache.retain(|_, entry| entry.schema.is_ok());
         self.cache_bytes = self.cache.values().map(|entry| entry.bytes).sum();
     }
@@ -189,8 +189,8 @@ impl Registry {
     ///
     /// # Errors
     /// The JSON does not match the schema, or the schema cannot be fetched.
-    pub fn encode(&mut self, by: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
-        let SchemaRef { id, message } = by;
+    pub fn encode(&mut self, schema_ref: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
+        let SchemaRef { id, message } = schema_ref;
         let parse = || serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"));
         let budget = Budget::new(self.value_bytes_max);
         let body = match self.entry(*id).schema.as_ref().map_err(Clone::clone)? {
@@ -209,14 +209,14 @@ impl Registry {
     ///
     /// # Errors
     /// The registry request failed.
-    pub fn newest(&self, subject: &str) -> Result<Option<SchemaRef>, String> {
+    pub fn latest(&self, subject: &str) -> Result<Option<SchemaRef>, String> {
         #[derive(Deserialize)]
-        struct Newest {
+        struct LatestVersion {
             id: u32,
         }
-        let found: Option<Newest> =
-            self.server.find(&format!("subjects/{subject}/versions/latest"))?;
-        Ok(found.map(|Newest { id }| SchemaRef { id, message: None }))
+        let found: Option<LatestVersion> =
+            self.server.get(&format!("subjects/{subject}/versions/latest"))?;
+        Ok(found.map(|LatestVersion { id }| SchemaRef { id, message: None }))
     }
 
     /// Returns the cache entry of a schema, and fetches the schema if necessary. A full cache is emptied.
@@ -262,11 +262,10 @@ struct Download<'a> {
 }
 
 impl Download<'_> {
-    fn add(&mut self, response: Answer) -> Result<(), String> {
-        let names = response
-            .references
-            .iter()
-            .map(|one| one.name.len() + one.subject.len() + size_of::<Reference>());
+    fn add(&mut self, response: SchemaResponse) -> Result<(), String> {
+        let names = response.references.iter().map(|reference| {
+            reference.name.len() + reference.subject.len() + size_of::<Reference>()
+        });
         self.text_bytes += response.schema.len() + names.sum::<usize>();
         if self.text_bytes > SCHEMA_TEXT_BYTES_MAX {
             return Err(format!(
@@ -286,7 +285,7 @@ impl Download<'_> {
             // Protobuf subjects are named after file paths.
             let subject = subject.replace('%', "%25").replace('/', "%2F");
             let path = format!("subjects/{subject}/versions/{version}{}", self.query);
-            self.add(self.server.ask(&path)?)?;
+            self.add(self.server.get_schema(&path)?)?;
         }
         self.texts.push(response.schema);
         Ok(())
@@ -296,9 +295,9 @@ impl Download<'_> {
 impl Server {
     fn schema(&self, id: u32, budget: &mut Budget) -> Result<Schema, String> {
         let path = format!("schemas/ids/{id}");
-        let response = self.ask(&path)?;
-        let texts = |response: Answer, query: &'static str| {
-            let deadline = Instant::now() + 3 * ANSWER_MAX;
+        let response = self.get_schema(&path)?;
+        let texts = |response: SchemaResponse, query: &'static str| {
+            let deadline = Instant::now() + 3 * REQUEST_TIMEOUT;
             let (names, texts) = Default::default();
             let mut download =
                 Download { server: self, query, deadline, names, text_bytes: 0, texts };
@@ -307,7 +306,7 @@ impl Server {
         match response.schema_type.as_deref().unwrap_or("AVRO") {
             "AVRO" => AvroSchema::parse(&texts(response, "")?, budget).map(Schema::Avro),
             "PROTOBUF" => {
-                let texts = texts(self.ask(&(path + SERIALIZED))?, SERIALIZED)?;
+                let texts = texts(self.get_schema(&(path + SERIALIZED))?, SERIALIZED)?;
                 ProtobufSchema::parse(&texts, budget).map(Schema::Protobuf)
             }
             "JSON" => Ok(Schema::Json),
@@ -315,29 +314,32 @@ impl Server {
         }
     }
 
-    fn ask(&self, path: &str) -> Result<Answer, String> {
-        self.find(path)?.ok_or_else(|| format!("{} returned 404 for {path}", self.url))
+    fn get_schema(&self, path: &str) -> Result<SchemaResponse, String> {
+        self.get(path)?.ok_or_else(|| format!("{} returned 404 for {path}", self.url))
     }
 
     /// Sends a GET request. Returns `None` for status 404.
-    fn find<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, String> {
+    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, String> {
         let url = format!("{}/{path}", self.url);
-        let why = |error: &dyn fmt::Display| format!("the request to {url} failed: {error}");
+        let request_error =
+            |error: &dyn fmt::Display| format!("the request to {url} failed: {error}");
         let mut request = self.agent.as_ref().map_err(Clone::clone)?.get(&url);
         if let Some(authorization) = &self.authorization {
             request = request.header("Authorization", authorization);
         }
-        let answer = match request.call() {
-            Ok(answer) => answer,
+        let response = match request.call() {
+            Ok(response) => response,
             Err(ureq::Error::StatusCode(404)) => return Ok(None),
-            Err(error) => return Err(why(&error)),
+            Err(error) => return Err(request_error(&error)),
         };
         let mut body = Vec::new();
-        let mut reader = answer.into_body().into_reader().take(SCHEMA_TEXT_BYTES_MAX as u64 + 1);
-        if reader.read_to_end(&mut body).map_err(|error| why(&error))? > SCHEMA_TEXT_BYTES_MAX {
+        let mut reader = response.into_body().into_reader().take(SCHEMA_TEXT_BYTES_MAX as u64 + 1);
+        if reader.read_to_end(&mut body).map_err(|error| request_error(&error))?
+            > SCHEMA_TEXT_BYTES_MAX
+        {
             return Err(format!("the response from {url} exceeds {SCHEMA_TEXT_BYTES_MAX} bytes"));
         }
-        serde_json::from_slice(&body).map(Some).map_err(|error| why(&error))
+        serde_json::from_slice(&body).map(Some).map_err(|error| request_error(&error))
     }
 }
 
@@ -352,15 +354,15 @@ fn split(bytes: &[u8]) -> Option<(u32, &[u8])> {
 impl TryFrom<Value> for SchemaRef {
     type Error = String;
 
-    fn try_from(said: Value) -> Result<Self, String> {
-        let (id, message) = match &said {
+    fn try_from(value: Value) -> Result<Self, String> {
+        let (id, message) = match &value {
             Value::String(text) => {
                 let (id, message) = text.split_once(':').unwrap_or((text, ""));
                 (id.parse().ok(), Some(message).filter(|message| !message.is_empty()))
             }
             other => (other.as_u64().and_then(|id| u32::try_from(id).ok()), None),
         };
-        let id = id.ok_or_else(|| format!("{said} is not a valid schema ID"))?;
+        let id = id.ok_or_else(|| format!("{value} is not a valid schema ID"))?;
         Ok(Self { id, message: message.map(str::to_owned) })
     }
 }

@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 
-fn address(of: SocketAddr) -> Address {
-    Address::new(of.ip().to_string(), of.port())
+fn address(socket: SocketAddr) -> Address {
+    Address::new(socket.ip().to_string(), socket.port())
 }
 
 /// Accepts a connection and reads its first request, without the length prefix.
@@ -28,18 +28,18 @@ async fn next_request(stream: &mut TcpStream) -> Vec<u8> {
 }
 
 /// Sends an empty ApiVersions v0 response.
-async fn answer_to(stream: &mut TcpStream, request: &[u8]) {
+async fn respond_to(stream: &mut TcpStream, request: &[u8]) {
     let correlation_id = i32::from_be_bytes(*request[4..].first_chunk().unwrap());
     let response = api_versions::Response::default();
     let buffer = BytesMut::new();
-    let answer =
+    let response =
         frame::encode_response::<api_versions::Request>(buffer, 0, correlation_id, &response);
-    stream.write_all(&answer.unwrap().buf).await.unwrap();
+    stream.write_all(&response.unwrap().buf).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_requests_share_a_connection() {
-    let node = TestNode::start(&[]).await;
+    let node = TestNode::try_send(&[]).await;
     let client = Client::connect(address(node.address()), ClientConfig::default());
     let mut calls = tokio::task::JoinSet::new();
     for version in (0..=2).cycle().take(500) {
@@ -48,36 +48,36 @@ async fn many_requests_share_a_connection() {
             client.call(version, &api_versions::Request::default()).await.unwrap().api_keys.len()
         });
     }
-    let answers = calls.join_all().await;
-    assert!(answers.iter().all(|apis| *apis == answers[0]), "{answers:?}");
-    assert_eq!(*client.link().borrow(), Link::Connected);
+    let api_counts = calls.join_all().await;
+    assert!(api_counts.iter().all(|apis| *apis == api_counts[0]), "{api_counts:?}");
+    assert_eq!(*client.link().borrow(), ConnectionState::Connected);
     let cluster = client.call(0, &describe_cluster::Request::default()).await.unwrap();
     assert_eq!(cluster.brokers.len(), 1);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_is_gone_is_lost_and_found_again() {
+async fn reconnects_after_peer_restart() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let at = listener.local_addr().unwrap();
-    let client = Client::connect(address(at), ClientConfig::default());
+    let peer = listener.local_addr().unwrap();
+    let client = Client::connect(address(peer), ClientConfig::default());
     let mut link = client.link();
-    link.wait_for(|link| *link == Link::Connected).await.unwrap();
-    let pending = client.start(0, &api_versions::Request::default()).unwrap();
+    link.wait_for(|link| *link == ConnectionState::Connected).await.unwrap();
+    let pending = client.try_send(0, &api_versions::Request::default()).unwrap();
     let (stream, _) = accept(&listener).await;
     drop((stream, listener));
-    assert!(matches!(pending.answer().await, Err(ClientError::Disconnected { .. })));
+    assert!(matches!(pending.response().await, Err(ClientError::Disconnected { .. })));
 
-    link.wait_for(|link| matches!(link, Link::Lost(_))).await.unwrap();
+    link.wait_for(|link| matches!(link, ConnectionState::Lost(_))).await.unwrap();
     let failed = client.call(1, &metadata::Request::default()).await;
     assert!(matches!(failed, Err(ClientError::Unreachable { .. })), "{failed:?}");
 
-    let listener = TcpListener::bind(at).await.unwrap();
-    link.wait_for(|link| *link == Link::Connected).await.unwrap();
-    let pending = client.start(0, &api_versions::Request::default()).unwrap();
+    let listener = TcpListener::bind(peer).await.unwrap();
+    link.wait_for(|link| *link == ConnectionState::Connected).await.unwrap();
+    let pending = client.try_send(0, &api_versions::Request::default()).unwrap();
     let (mut stream, request) = accept(&listener).await;
-    answer_to(&mut stream, &request).await;
-    pending.answer().await.unwrap();
+    respond_to(&mut stream, &request).await;
+    pending.response().await.unwrap();
     drop(client);
     assert_eq!(
         stream.read(&mut [0]).await.unwrap(),
@@ -87,30 +87,30 @@ async fn a_peer_that_is_gone_is_lost_and_found_again() {
 }
 
 #[tokio::test]
-async fn a_name_without_an_address_is_tried_for_ever() {
+async fn keeps_retrying_an_unresolvable_host() {
     let nowhere = Address::new("no-such-host.invalid", 9092);
     let client = Client::connect(nowhere, ClientConfig::default());
     let mut link = client.link();
-    let says = |link: &Link| matches!(link, Link::Lost(why) if why.contains("does not resolve"));
-    link.wait_for(says).await.unwrap();
+    let is_unresolved = |link: &ConnectionState| matches!(link, ConnectionState::Lost(reason) if reason.contains("does not resolve"));
+    link.wait_for(is_unresolved).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_peer_that_does_not_answer_loses_its_connection() {
+async fn request_timeout_closes_the_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let peers = PeerConfig::with(&["request.timeout.ms=20"]);
     let config = ClientConfig::for_peer(&peers, Security::default());
     let client = Client::connect(address(listener.local_addr().unwrap()), config);
     let failed = client.call(0, &api_versions::Request::default()).await;
     assert!(
-        matches!(&failed, Err(ClientError::Disconnected { why, .. }) if why.ends_with(" 20 ms")),
+        matches!(&failed, Err(ClientError::Disconnected { reason, .. }) if reason.ends_with(" 20 ms")),
         "{failed:?}"
     );
 }
 
 /// Without a reset, buffered requests could arrive after the network recovers, later than those on the next connection.
 #[tokio::test]
-async fn nothing_more_arrives_over_a_connection_that_was_given_up() {
+async fn abandoned_connection_is_reset() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let request_timeout = Duration::from_millis(20);
     let config = ClientConfig { request_timeout, ..ClientConfig::default() };
@@ -124,43 +124,43 @@ async fn nothing_more_arrives_over_a_connection_that_was_given_up() {
 }
 
 #[derive(Debug)]
-struct Expects(usize);
+struct ExpectApiCount(usize);
 
-impl Handshake for Expects {
+impl Handshake for ExpectApiCount {
     fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
         encode(0, 0, client_id, &api_versions::Request::default())
     }
 
-    fn judge(&self, answer: Bytes) -> Result<(), String> {
-        let answer = decode::<api_versions::Request>(0, answer).map_err(|e| e.to_string())?;
-        let apis = answer.api_keys.len();
+    fn validate(&self, response: Bytes) -> Result<(), String> {
+        let response = decode::<api_versions::Request>(0, response).map_err(|e| e.to_string())?;
+        let apis = response.api_keys.len();
         if apis == self.0 { Ok(()) } else { Err(format!("it has {apis} APIs")) }
     }
 }
 
 #[tokio::test]
-async fn whoever_answers_the_handshake_wrongly_is_not_spoken_to() {
+async fn failed_handshake_rejects_the_peer() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let at = address(listener.local_addr().unwrap());
-    let greet = |expected| {
-        let greeting: Arc<dyn Handshake> = Arc::new(Expects(expected));
-        let config = ClientConfig { handshake: Some(greeting), ..ClientConfig::default() };
-        Client::connect(at.clone(), config)
+    let peer = address(listener.local_addr().unwrap());
+    let connect_expecting = |expected| {
+        let handshake: Arc<dyn Handshake> = Arc::new(ExpectApiCount(expected));
+        let config = ClientConfig { handshake: Some(handshake), ..ClientConfig::default() };
+        Client::connect(peer.clone(), config)
     };
     tokio::spawn(async move {
         loop {
-            let (mut stream, greeting) = accept(&listener).await;
-            answer_to(&mut stream, &greeting).await;
+            let (mut stream, handshake) = accept(&listener).await;
+            respond_to(&mut stream, &handshake).await;
             tokio::spawn(async move {
                 let request = next_request(&mut stream).await;
-                answer_to(&mut stream, &request).await;
+                respond_to(&mut stream, &request).await;
                 std::future::pending::<()>().await;
             });
         }
     });
-    let meant = greet(0);
-    meant.call(0, &api_versions::Request::default()).await.unwrap();
-    let other = greet(7);
+    let accepted = connect_expecting(0);
+    accepted.call(0, &api_versions::Request::default()).await.unwrap();
+    let other = connect_expecting(7);
     let refused = other.call(0, &api_versions::Request::default()).await;
     let error = refused.unwrap_err().to_string();
     assert!(error.ends_with("it has 0 APIs"), "{error}");

@@ -7,13 +7,13 @@ use protocol_codec::messages::metadata::{self, MetadataRequestTopic, MetadataRes
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{Cluster, ClusterError, To, check};
+use super::cluster::{Cluster, ClusterError, SendTo, check};
 
 /// How long to wait for auto-creation. Kafka returns the same error meanwhile as with
 /// `auto.create.topics.enable=false`.
-const CREATION_TIME: Duration = Duration::from_secs(5);
+const CREATION_TIMEOUT: Duration = Duration::from_secs(5);
 
-const CREATION_PAUSE: Duration = Duration::from_millis(20);
+const CREATION_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A topic's name, ID and partition leaders.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,8 +31,8 @@ impl Topic {
     /// # Errors
     /// The topic does not exist, the user is not authorized, or the request failed.
     pub async fn find(cluster: &Cluster, name: &str) -> Result<Self, ClusterError> {
-        let answer = cluster.metadata(Some(&[name])).await?;
-        Self::read(name, answer.topics.first())
+        let response = cluster.metadata(Some(&[name])).await?;
+        Self::read(name, response.topics.first())
     }
 
     /// Like [`Self::find`], but auto-creates a missing topic if the cluster allows it.
@@ -41,7 +41,7 @@ impl Topic {
     /// See [`Self::find`].
     pub async fn find_or_create(cluster: &Cluster, name: &str) -> Result<Self, ClusterError> {
         let missing = |found: &Result<Self, ClusterError>| matches!(found, Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition));
-        let found = cluster.persist(|| Self::find(cluster, name)).await;
+        let found = cluster.retry(|| Self::find(cluster, name)).await;
         if !missing(&found) {
             return found;
         }
@@ -51,20 +51,20 @@ impl Topic {
             allow_auto_topic_creation: true,
             ..Default::default()
         };
-        cluster.ask(To::Any, &request).await?;
-        let deadline = Instant::now() + CREATION_TIME;
+        cluster.send(SendTo::Any, &request).await?;
+        let deadline = Instant::now() + CREATION_TIMEOUT;
         loop {
-            let found = cluster.persist(|| Self::find(cluster, name)).await;
+            let found = cluster.retry(|| Self::find(cluster, name)).await;
             if !missing(&found) || Instant::now() > deadline {
                 return found;
             }
-            sleep(CREATION_PAUSE).await;
+            sleep(CREATION_POLL_INTERVAL).await;
         }
     }
 
-    fn read(name: &str, said: Option<&MetadataResponseTopic>) -> Result<Self, ClusterError> {
+    fn read(name: &str, entry: Option<&MetadataResponseTopic>) -> Result<Self, ClusterError> {
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
-        let code = said.map_or(unknown, |topic| topic.error_code);
+        let code = entry.map_or(unknown, |topic| topic.error_code);
         let message = match ErrorCode::from_code(code) {
             Some(ErrorCode::UnknownTopicOrPartition) => Some(format!("there is no topic {name}")),
             Some(ErrorCode::TopicAuthorizationFailed) => {
@@ -76,10 +76,12 @@ impl Topic {
             _ => None,
         };
         check(code, message.as_deref())?;
-        let id = said.map_or(Uuid::ZERO, |topic| topic.topic_id);
-        let partitions = said.into_iter().flat_map(|topic| &topic.partitions);
+        let id = entry.map_or(Uuid::ZERO, |topic| topic.topic_id);
+        let partitions = entry.into_iter().flat_map(|topic| &topic.partitions);
         let leader = |id: i32| (id >= 0).then_some(id);
-        let leaders = partitions.map(|one| (one.partition_index, leader(one.leader_id))).collect();
+        let leaders = partitions
+            .map(|partition| (partition.partition_index, leader(partition.leader_id)))
+            .collect();
         Ok(Self { name: name.into(), id, leaders })
     }
 
@@ -103,11 +105,12 @@ impl Topic {
                 refused(ErrorCode::LeaderNotAvailable, message)
             }
             None => {
-                let there = match self.leaders.last_key_value() {
+                let existing = match self.leaders.last_key_value() {
                     Some((last, _)) if *last > 0 => format!("partitions 0 to {last}"),
                     _ => "partition 0 only".to_owned(),
                 };
-                let message = format!("{} has no partition {partition}; it has {there}", self.name);
+                let message =
+                    format!("{} has no partition {partition}; it has {existing}", self.name);
                 // Not `UnknownTopicOrPartition`, because callers may retry that.
                 refused(ErrorCode::InvalidPartitions, message)
             }

@@ -117,43 +117,43 @@ pub fn allow_if<T>(is_long: bool, work: impl FnOnce() -> T) -> T {
 /// Like [`allow`], for memory-intensive work. At most one such job runs per core, because more would not be faster.
 pub fn allow_heavy<T>(work: impl FnOnce() -> T) -> T {
     allow(|| {
-        let _turn = Turn::take();
+        let _permit = HeavyPermit::acquire();
         work()
     })
 }
 
 /// Acquires a permit for CPU-heavy work that clients can request without limit. At most half of the cores run such
 /// work.
-pub async fn turn() -> Option<SemaphorePermit<'static>> {
-    static PIECES: LazyLock<Semaphore> = LazyLock::new(|| {
+pub async fn cpu_permit() -> Option<SemaphorePermit<'static>> {
+    static PERMITS: LazyLock<Semaphore> = LazyLock::new(|| {
         let processors = available_parallelism().map_or(1, usize::from);
         Semaphore::new((processors / 2).max(1))
     });
     // The semaphore is never closed.
-    PIECES.acquire().await.ok()
+    PERMITS.acquire().await.ok()
 }
 
 /// The number of [`HeavyPermit`]s in use, and the condition variable to wait for one.
-static TURNS: (Mutex<usize>, Condvar) = (Mutex::new(0), Condvar::new());
+static HEAVY_PERMITS: (Mutex<usize>, Condvar) = (Mutex::new(0), Condvar::new());
 
 /// A permit for [`allow_heavy`], released on drop.
-struct Turn;
+struct HeavyPermit;
 
-impl Turn {
-    fn take() -> Self {
-        let turns_max = available_parallelism().map_or(1, usize::from);
-        let mut taken = TURNS.0.lock();
-        while *taken >= turns_max {
-            TURNS.1.wait(&mut taken);
+impl HeavyPermit {
+    fn acquire() -> Self {
+        let permits_max = available_parallelism().map_or(1, usize::from);
+        let mut taken = HEAVY_PERMITS.0.lock();
+        while *taken >= permits_max {
+            HEAVY_PERMITS.1.wait(&mut taken);
         }
         *taken += 1;
         Self
     }
 }
 
-impl Drop for Turn {
+impl Drop for HeavyPermit {
     fn drop(&mut self) {
-        *TURNS.0.lock() -= 1;
-        TURNS.1.notify_one();
+        *HEAVY_PERMITS.0.lock() -= 1;
+        HEAVY_PERMITS.1.notify_one();
     }
 }

@@ -4,25 +4,25 @@ use std::marker::PhantomData;
 
 /// Returns a callback that always calls `done`: with `None` if it is dropped without being called, for example in a
 /// panic. The waiting task would otherwise hang forever.
-pub fn surely_called<T>(done: impl FnOnce(Option<T>) + Send) -> impl FnOnce(T) + Send {
-    let uncalled = Uncalled { done: Some(done), _told: PhantomData };
-    move |told| uncalled.call(told)
+pub fn always_called<T>(done: impl FnOnce(Option<T>) + Send) -> impl FnOnce(T) + Send {
+    let guard = CallbackGuard { done: Some(done), _value: PhantomData };
+    move |value| guard.call(value)
 }
 
-struct Uncalled<T, F: FnOnce(Option<T>)> {
+struct CallbackGuard<T, F: FnOnce(Option<T>)> {
     done: Option<F>,
-    _told: PhantomData<fn(T)>,
+    _value: PhantomData<fn(T)>,
 }
 
-impl<T, F: FnOnce(Option<T>)> Uncalled<T, F> {
-    fn call(mut self, told: T) {
+impl<T, F: FnOnce(Option<T>)> CallbackGuard<T, F> {
+    fn call(mut self, value: T) {
         if let Some(done) = self.done.take() {
-            done(Some(told));
+            done(Some(value));
         }
     }
 }
 
-impl<T, F: FnOnce(Option<T>)> Drop for Uncalled<T, F> {
+impl<T, F: FnOnce(Option<T>)> Drop for CallbackGuard<T, F> {
     fn drop(&mut self) {
         if let Some(done) = self.done.take() {
             done(None);
@@ -36,15 +36,15 @@ mod tests {
     use std::sync::mpsc;
 
     #[test]
-    fn the_answer_comes_once_whatever_happens() {
-        let (sender, answers) = mpsc::channel();
+    fn callback_runs_exactly_once() {
+        let (sender, results) = mpsc::channel();
         let callback = || {
             let sender = sender.clone();
-            surely_called(move |told| sender.send(told).unwrap())
+            always_called(move |value| sender.send(value).unwrap())
         };
         callback()(7);
-        assert_eq!(answers.try_iter().collect::<Vec<_>>(), [Some(7)]);
+        assert_eq!(results.try_iter().collect::<Vec<_>>(), [Some(7)]);
         drop(callback());
-        assert_eq!(answers.try_iter().collect::<Vec<_>>(), [None]);
+        assert_eq!(results.try_iter().collect::<Vec<_>>(), [None]);
     }
 }

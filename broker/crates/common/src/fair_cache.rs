@@ -26,7 +26,7 @@ const WARNING_INTERVAL_MS: i64 = 60_000;
 
 /// The limits and the eviction policy of a [`FairCache`].
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct CacheLimits {
     /// The value of the `cache` label in metrics and log lines.
     pub name: &'static str,
     pub entries: usize,
@@ -51,7 +51,7 @@ pub struct Admission<K> {
 /// A map from `K` to `V` in which each entry belongs to a principal. See the [module documentation](self).
 #[derive(Debug)]
 pub struct FairCache<K, V> {
-    limits: Limits,
+    limits: CacheLimits,
     entries: HashMap<K, Entry<V>>,
     /// The time of last use and the key of each principal's entries. No set is empty.
     lru: BTreeMap<Principal, BTreeSet<(i64, K)>>,
@@ -75,7 +75,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
     const ENTRY_BYTES: usize = 2 * (size_of::<(K, Entry<V>)>() + size_of::<(i64, K)>());
 
     /// Creates an empty cache.
-    pub fn new(limits: Limits) -> Self {
+    pub fn new(limits: CacheLimits) -> Self {
         Self {
             limits,
             entries: HashMap::new(),
@@ -134,7 +134,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
             return Admission { is_granted: false, evicted: Vec::new() };
         }
         let bytes = Self::ENTRY_BYTES + heap_bytes;
-        let admission = self.make_room(owner, 1, bytes, now_ms);
+        let admission = self.evict_to_fit(owner, 1, bytes, now_ms);
         if admission.is_granted {
             self.counts.charge(owner, 1);
             self.bytes.charge(owner, bytes);
@@ -159,7 +159,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
             return Admission { is_granted: false, evicted: Vec::new() };
         };
         let new = Self::ENTRY_BYTES + heap_bytes;
-        let admission = self.make_room(owner, 0, new.saturating_sub(old), now_ms);
+        let admission = self.evict_to_fit(owner, 0, new.saturating_sub(old), now_ms);
         if admission.is_granted
             && let Some(entry) = self.entries.get_mut(key)
         {
@@ -185,7 +185,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
         keys
     }
 
-    /// Removes the entries that have been idle for longer than [`Limits::idle_ms`] and returns their keys.
+    /// Removes the entries that have been idle for longer than [`CacheLimits::idle_ms`] and returns their keys.
     pub fn remove_idle(&mut self, now_ms: i64) -> Vec<K> {
         let is_idle = |(used_ms, _): &&(i64, K)| now_ms - used_ms > self.limits.idle_ms;
         let idle = self.lru.values().flat_map(|lru| lru.iter().take_while(is_idle));
@@ -223,7 +223,7 @@ impl<K: Clone + Hash + Ord, V> FairCache<K, V> {
     }
 
     /// Evicts entries until `count` more entries and `bytes` more bytes fit, or until no entry may be evicted.
-    fn make_room(
+    fn evict_to_fit(
         &mut self,
         owner: &Principal,
         count: usize,

@@ -61,7 +61,7 @@ pub enum LoggingError {
     #[error("cannot start the logging thread: {0}")]
     Thread(io::Error),
     #[error("logging is already initialized")]
-    Again,
+    AlreadyInitialized,
 }
 
 /// The reason for rejecting a change of log levels. Each variant holds Kafka's message.
@@ -78,10 +78,10 @@ pub enum AlterLevelError {
 /// Log levels that can be changed at run time. Clones change the same levels.
 #[derive(Clone)]
 pub struct LogLevels {
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<LevelState>>,
 }
 
-struct State {
+struct LevelState {
     /// The value of `barnabas.log.level`.
     configured: String,
     /// Levels set at run time, by logger.
@@ -111,18 +111,19 @@ pub fn init(level: &str, format: LogFormat) -> Result<LogLevels, LoggingError> {
         LogFormat::Text => lines.with_ansi(colours).boxed(),
         LogFormat::Json => lines.with_ansi(false).event_format(json::Json).boxed(),
     };
-    let repeats = repeats::Repeats::start().map_err(LoggingError::Thread)?;
+    let repeats = repeats::RepeatFilter::start().map_err(LoggingError::Thread)?;
     let registry = tracing_subscriber::registry().with(filter).with(lines).with(repeats);
-    registry.try_init().map_err(|_| LoggingError::Again)?;
-    let state = State { configured: level.to_owned(), set: BTreeMap::new(), reload: Some(handle) };
+    registry.try_init().map_err(|_| LoggingError::AlreadyInitialized)?;
+    let state =
+        LevelState { configured: level.to_owned(), set: BTreeMap::new(), reload: Some(handle) };
     Ok(LogLevels { state: Arc::new(Mutex::new(state)) })
 }
 
 /// Logs a fatal error to stderr as JSON, regardless of the log level and even before [`init`].
-pub fn complain_in_json(sentence: &str) {
+pub fn log_fatal_json(message: &str) {
     let lines = fmt::layer().with_writer(io::stderr).with_ansi(false).event_format(json::Json);
     let registry = tracing_subscriber::registry().with(lines);
-    tracing::subscriber::with_default(registry, || tracing::error!("{sentence}"));
+    tracing::subscriber::with_default(registry, || tracing::error!("{message}"));
 }
 
 /// Prints a line to stdout, where containers and test harnesses wait for it.
@@ -154,7 +155,7 @@ pub fn announce_ready(node_id: i32) {
 impl LogLevels {
     /// Creates levels that are not connected to a subscriber, for tests.
     pub fn detached(level: &str) -> Self {
-        let state = State { configured: level.to_owned(), set: BTreeMap::new(), reload: None };
+        let state = LevelState { configured: level.to_owned(), set: BTreeMap::new(), reload: None };
         Self { state: Arc::new(Mutex::new(state)) }
     }
 
@@ -203,8 +204,8 @@ fn known_logger(name: &str) -> Result<&'static str, AlterLevelError> {
 fn known_level(logger: &str, level: Option<&str>) -> Result<Option<&'static str>, AlterLevelError> {
     let Some(level) = level else {
         if logger == ROOT {
-            let sentence = format!("Removing the log level of the {ROOT} logger is not allowed");
-            return Err(AlterLevelError::InvalidRequest(sentence));
+            let message = format!("Removing the log level of the {ROOT} logger is not allowed");
+            return Err(AlterLevelError::InvalidRequest(message));
         }
         return Ok(None);
     };
@@ -218,7 +219,7 @@ fn known_level(logger: &str, level: Option<&str>) -> Result<Option<&'static str>
     })
 }
 
-impl State {
+impl LevelState {
     /// Returns the effective filter directives.
     fn filter(&self) -> String {
         let mut directives = vec![self.configured.clone()];
@@ -238,11 +239,11 @@ impl State {
         for directive in filter.split(',') {
             let (target, level) = directive.split_once('=').unwrap_or(("", directive));
             let (target, level) = (target.trim(), level.trim());
-            let around = target.is_empty()
+            let applies = target.is_empty()
                 || logger.strip_prefix(target).is_some_and(|r| r.is_empty() || r.starts_with("::"));
             let shown = LEVELS.iter().find(|(_, ours)| ours.eq_ignore_ascii_case(level));
             let shown = shown.map(|(kafka, _)| *kafka);
-            if let (true, Some(shown)) = (around && target.len() >= nearest.0.len(), shown) {
+            if let (true, Some(shown)) = (applies && target.len() >= nearest.0.len(), shown) {
                 nearest = (target, shown);
             }
         }
@@ -265,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn levels_are_inherited_set_and_taken_back() {
+    fn levels_are_inherited_set_and_reset() {
         let levels = LogLevels::detached("warn,broker::group=debug");
         assert_eq!(level(&levels, "root"), "WARN");
         assert_eq!(level(&levels, "broker"), "WARN");
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_kafkas() {
+    fn errors_match_kafka() {
         let levels = LogLevels::detached("info");
         let refusal =
             |logger, level| levels.alter(&[(logger, level)], false).unwrap_err().to_string();

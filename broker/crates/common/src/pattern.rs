@@ -216,9 +216,12 @@ fn class(out: &mut String, rest: &mut Peekable<Chars<'_>>) {
         if c == ']' {
             return out.push(']');
         }
-        let is_one = class_item(out, rest, c);
+        let is_single_char = class_item(out, rest, c);
         let mut ahead = rest.clone();
-        if is_one && ahead.next() == Some('-') && ahead.peek().is_some_and(|last| *last != ']') {
+        if is_single_char
+            && ahead.next() == Some('-')
+            && ahead.peek().is_some_and(|last| *last != ']')
+        {
             out.push('-');
             *rest = ahead;
             if let Some(last) = rest.next() {
@@ -259,9 +262,9 @@ fn begins_named_class(rest: Peekable<Chars<'_>>) -> bool {
 /// Returns whether `{` starts `{2}`, `{2,}` or `{2,3}`.
 fn begins_repetition(rest: Peekable<Chars<'_>>) -> bool {
     let inner: String = rest.take_while(|c| *c != '}').take(12).collect();
-    let (least, most) = inner.split_once(',').unwrap_or((&inner, ""));
+    let (min, max) = inner.split_once(',').unwrap_or((&inner, ""));
     let is_number = |text: &str| text.bytes().all(|b| b.is_ascii_digit());
-    !least.is_empty() && is_number(least) && is_number(most)
+    !min.is_empty() && is_number(min) && is_number(max)
 }
 
 #[cfg(test)]
@@ -270,7 +273,7 @@ mod tests {
 
     /// The expected results are those of `com.google.re2j` 1.8, which Kafka uses.
     #[test]
-    fn expressions_mean_what_they_mean_to_kafka() {
+    fn matches_like_kafka() {
         for (expression, matching, others) in [
             ("flink-.*", &["flink-", "flink-a-1"][..], &["a flink-1", "flink"][..]),
             ("a|ab", &["a", "ab"], &["b"]),
@@ -312,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn rejects_invalid_expressions() {
         let nonsense =
             ["{2}", r"\1", "(", "a)(b", "[z-a]", "(?=a)", r"a\", r"\Z", r"\h", "[a", "*", "(?ix)a"];
         for expression in nonsense {
@@ -337,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_take_minutes_to_compile_is_refused() {
+    fn rejects_expressions_that_are_slow_to_compile() {
         for class in [r"\p{Any}", r"[\Wa]", r"[a-\x{10FFFF}]", "[a-\u{10FFFF}]"] {
             let many = class.repeat(100);
             assert!(matches!(Pattern::new(&format!("(?si){many}")), Err(PatternError::TooWide)));

@@ -14,7 +14,7 @@ pub fn random() -> String {
 }
 
 /// Derives a string in the same format from a digest, deterministically.
-pub fn text_of(digest: &[u8]) -> String {
+pub fn from_digest(digest: &[u8]) -> String {
     text(digest.first_chunk().copied().unwrap_or_default())
 }
 
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_in_base_36() {
+    fn encodes_base_36() {
         let mut number = [0; 17];
         number[16] = 35;
         number[15] = 1;

@@ -37,8 +37,8 @@ impl ScramMechanism {
     pub const ITERATIONS_MAX: u32 = SCRAM_ITERATIONS_MAX.cast_unsigned();
 
     /// Converts a SASL mechanism, or returns `None` if it is not SCRAM.
-    pub fn of(mechanism: SaslMechanism) -> Option<Self> {
-        Self::ALL.into_iter().find(|one| one.sasl() == mechanism)
+    pub fn from_sasl(mechanism: SaslMechanism) -> Option<Self> {
+        Self::ALL.into_iter().find(|scram| scram.sasl() == mechanism)
     }
 
     fn sasl(self) -> SaslMechanism {

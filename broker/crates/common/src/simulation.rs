@@ -23,11 +23,11 @@ impl Random {
 }
 
 /// Runs `seeds` seeds and returns the first failure. `BARNABAS_SEED` sets the first seed.
-pub fn first_failure(seeds: u64, live: impl Fn(u64) -> Result<(), String>) -> Option<String> {
+pub fn first_failure(seeds: u64, run: impl Fn(u64) -> Result<(), String>) -> Option<String> {
     let chosen = std::env::var("BARNABAS_SEED").ok().and_then(|seed| seed.parse().ok());
     let first: u64 = chosen.unwrap_or(0);
     (first..first + seeds).find_map(|seed| {
-        let failure = live(seed).err()?;
+        let failure = run(seed).err()?;
         Some(format!("BARNABAS_SEED={seed}: {failure}"))
     })
 }

@@ -41,10 +41,10 @@ struct Entry {
 
 /// A handle to a watched task.
 #[derive(Clone, Debug, Default)]
-pub struct Task(Arc<State>);
+pub struct Task(Arc<TaskState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct TaskState {
     /// Set after each poll, and cleared by each sweep.
     has_polled: AtomicBool,
     is_abandoned: AtomicBool,

@@ -15,9 +15,12 @@ pub(super) fn advice(config: &BrokerConfig) -> Vec<String> {
     let factor = |topic: &str| config.internal_replication_factor(topic);
     let mut advice = replication_warnings(quorum.len().max(2), factor);
     let listeners = &config.listeners;
-    let inter_broker = listeners.advertised.iter().find(|one| one.name == listeners.inter_broker);
-    let is_elsewhere = quorum.iter().any(|node| !is_loopback(&node.address.host));
-    if let Some(endpoint) = inter_broker.filter(|one| is_elsewhere && is_loopback(&one.host)) {
+    let inter_broker =
+        listeners.advertised.iter().find(|endpoint| endpoint.name == listeners.inter_broker);
+    let has_remote_node = quorum.iter().any(|node| !is_loopback(&node.address.host));
+    if let Some(endpoint) =
+        inter_broker.filter(|endpoint| has_remote_node && is_loopback(&endpoint.host))
+    {
         advice.push(format!(
             "advertised.listeners: {endpoint} is a loopback address, so brokers on other machines \
              cannot reach this one. Advertise a host name that they can reach, or set \
@@ -48,12 +51,12 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_will_not_go_on_without_a_node_is_told() {
+    fn warns_about_low_replication_and_loopback_listeners() {
         const VOTERS: &str =
             "controller.quorum.voters=1@kafka-1:9093,2@kafka-2:9093,3@kafka-3:9093";
         const HERE: &str = "controller.quorum.voters=1@localhost:1,2@localhost:2,3@localhost:3";
         const LOCAL: &str = "advertised.listeners=PLAINTEXT://localhost:9092";
-        for (more, said) in [
+        for (more, expected) in [
             (&[VOTERS][..], ""),
             (&[VOTERS, "offsets.topic.replication.factor=1"], "consumer groups"),
             (&[VOTERS, "transaction.state.log.replication.factor=2"], "transactions"),
@@ -62,8 +65,8 @@ mod tests {
             (&[HERE, LOCAL], ""),
         ] {
             let warnings = warnings(more);
-            assert!(warnings.contains(said), "{more:?}: {warnings}");
-            assert_eq!(warnings.is_empty(), said.is_empty(), "{more:?}: {warnings}");
+            assert!(warnings.contains(expected), "{more:?}: {warnings}");
+            assert_eq!(warnings.is_empty(), expected.is_empty(), "{more:?}: {warnings}");
         }
     }
 }

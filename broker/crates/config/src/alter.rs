@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::group_protocols::STREAMS_ASSIGNOR;
 use super::settings::broker_key;
-use super::table::{self, Kind, Scope};
+use super::table::{self, ConfigType, Scope};
 use super::value::{self, Value};
 use super::{BrokerConfig, log_config};
 
@@ -15,7 +15,7 @@ pub type Configs<'a> = BTreeMap<&'a str, &'a str>;
 
 /// A rejected config change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum AlterError {
+pub enum AlterConfigError {
     /// Error code INVALID_CONFIG.
     #[error("{0}")]
     InvalidConfig(String),
@@ -24,7 +24,7 @@ pub enum AlterError {
     InvalidRequest(String),
 }
 
-use AlterError::{InvalidConfig, InvalidRequest};
+use AlterConfigError::{InvalidConfig, InvalidRequest};
 use broker_common::logging::AlterLevelError;
 use broker_common::pattern::Pattern;
 
@@ -33,13 +33,13 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// A key is unknown, a value is invalid, or values contradict each other or the broker's.
-    pub fn validate_topic_configs(&self, configs: &Configs<'_>) -> Result<(), AlterError> {
+    pub fn validate_topic_configs(&self, configs: &Configs<'_>) -> Result<(), AlterConfigError> {
         let mut values = BTreeMap::new();
         for (name, text) in configs {
             let key = table::find(Scope::Topic, name)
                 .ok_or_else(|| InvalidConfig(format!("Unknown topic config name: {name}")))?;
             let value = value::parse(key, name, text);
-            values.insert(*name, value.map_err(|invalid| InvalidConfig(invalid.sentence))?);
+            values.insert(*name, value.map_err(|invalid| InvalidConfig(invalid.message))?);
         }
         if values.get("remote.storage.enable") == Some(&Value::Boolean(true)) {
             return Err(InvalidConfig(
@@ -67,7 +67,7 @@ impl BrokerConfig {
         &self,
         group: &str,
         configs: &Configs<'_>,
-    ) -> Result<(), AlterError> {
+    ) -> Result<(), AlterConfigError> {
         if group.is_empty() {
             return Err(InvalidRequest("Default group resources are not allowed.".to_owned()));
         }
@@ -79,7 +79,7 @@ impl BrokerConfig {
         for (name, text) in configs {
             let Some(key) = table::find(Scope::Group, name) else { continue };
             let value = value::parse(key, name, text);
-            let value = value.map_err(|invalid| InvalidConfig(invalid.sentence))?;
+            let value = value.map_err(|invalid| InvalidConfig(invalid.message))?;
             match &value {
                 Value::Number(number) => self.within_group_range(name, *number)?,
                 Value::Text(assignor)
@@ -97,7 +97,7 @@ impl BrokerConfig {
                         "{name}: DLQ topic name must not start with '__'"
                     )));
                 }
-                Value::List(_) if value::names_one_twice(text) => {
+                Value::List(_) if value::has_duplicates(text) => {
                     return Err(InvalidConfig(format!(
                         "{name} must not contain duplicate tag keys."
                     )));
@@ -106,7 +106,7 @@ impl BrokerConfig {
             }
         }
         for protocol in ["consumer", "share", "streams"] {
-            self.session_outlasts_heartbeat(protocol, configs)?;
+            self.check_session_exceeds_heartbeat(protocol, configs)?;
         }
         Ok(())
     }
@@ -117,7 +117,7 @@ impl BrokerConfig {
         (min, max)
     }
 
-    fn within_group_range(&self, name: &str, number: i64) -> Result<(), AlterError> {
+    fn within_group_range(&self, name: &str, number: i64) -> Result<(), AlterConfigError> {
         match self.group_range(name) {
             (Some(min), Some(max)) if !(min..=max).contains(&number) => {
                 Err(InvalidConfig(format!("{name} must be in the range {min} to {max} inclusive.")))
@@ -132,11 +132,11 @@ impl BrokerConfig {
         }
     }
 
-    fn session_outlasts_heartbeat(
+    fn check_session_exceeds_heartbeat(
         &self,
         protocol: &str,
         configs: &Configs<'_>,
-    ) -> Result<(), AlterError> {
+    ) -> Result<(), AlterConfigError> {
         let effective = |name: &str| {
             let key = table::find(Scope::Group, name)?;
             let value = match configs.get(name) {
@@ -170,7 +170,7 @@ impl BrokerConfig {
 pub fn validate_client_metrics_configs(
     subscription: &str,
     configs: &Configs<'_>,
-) -> Result<(), AlterError> {
+) -> Result<(), AlterConfigError> {
     if subscription.is_empty() {
         return Err(InvalidRequest("Subscription name can't be empty".to_owned()));
     }
@@ -179,7 +179,7 @@ pub fn validate_client_metrics_configs(
             InvalidRequest(format!("Unknown client metrics configuration: {name}"))
         })?;
         let value = value::parse(key, name, text);
-        match value.map_err(|invalid| InvalidConfig(invalid.sentence))? {
+        match value.map_err(|invalid| InvalidConfig(invalid.message))? {
             Value::Number(ms) if !(100..=3_600_000).contains(&ms) => {
                 return Err(InvalidRequest(format!(
                     "Invalid value {ms} for interval.ms, interval must be between 100 and 3600000 \
@@ -197,7 +197,7 @@ pub fn validate_client_metrics_configs(
     Ok(())
 }
 
-fn client_match(pattern: &str) -> Result<(), AlterError> {
+fn client_match(pattern: &str) -> Result<(), AlterConfigError> {
     const SELECTORS: [&str; 6] = [
         "client_instance_id",
         "client_id",
@@ -218,7 +218,7 @@ fn client_match(pattern: &str) -> Result<(), AlterError> {
 /// Returns whether the config is a list, which supports APPEND and SUBTRACT.
 pub fn is_list(scope: Scope, name: &str) -> bool {
     let key = if scope == Scope::Broker { broker_key(name) } else { table::find(scope, name) };
-    key.is_some_and(|key| key.kind == Kind::List)
+    key.is_some_and(|key| key.kind == ConfigType::List)
 }
 
 /// Returns the default of a list config, which is the starting point for APPEND on an unset list.
@@ -228,25 +228,25 @@ pub fn list_default(scope: Scope, name: &str) -> Option<&'static str> {
 }
 
 /// The prefix of Kafka's error for a config change that is addressed to another broker.
-pub const CONFIGS_OF_ANOTHER: &str = "Unexpected broker id, expected";
+pub const WRONG_BROKER_FOR_CONFIGS: &str = "Unexpected broker id, expected";
 /// The prefix of Kafka's error for a logger change that is addressed to another broker.
-pub const LOGGERS_OF_ANOTHER: &str = "Unexpected node id. Expected";
+pub const WRONG_BROKER_FOR_LOGGERS: &str = "Unexpected node id. Expected";
 
 /// Checks that a resource name is this broker's ID. Requests about another broker must be sent to that broker.
 ///
 /// # Errors
 /// The name is not an integer, or it is another broker's ID, in which case the message starts with `error_prefix`.
-pub fn must_be_this_broker(
+pub fn check_is_local_broker(
     resource_name: &str,
     node_id: i32,
-    of_another: &str,
-) -> Result<(), AlterError> {
+    error_prefix: &str,
+) -> Result<(), AlterConfigError> {
     match resource_name.parse::<i32>() {
         Err(_) => {
             Err(InvalidRequest(format!("Node id must be an integer, but it is: {resource_name}")))
         }
         Ok(id) if id != node_id => {
-            Err(InvalidRequest(format!("{of_another} {node_id}, but received {resource_name}")))
+            Err(InvalidRequest(format!("{error_prefix} {node_id}, but received {resource_name}")))
         }
         Ok(_) => Ok(()),
     }
@@ -255,7 +255,7 @@ pub fn must_be_this_broker(
 #[cfg(test)]
 mod tests;
 
-impl From<AlterLevelError> for AlterError {
+impl From<AlterLevelError> for AlterConfigError {
     fn from(error: AlterLevelError) -> Self {
         match error {
             AlterLevelError::InvalidConfig(message) => Self::InvalidConfig(message),

@@ -24,7 +24,7 @@ const FORMER_CLASS_NAMES: [&str; 2] =
 
 /// The cases in which the authorizer allows an operation without a matching ACL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Exceptions {
+pub struct AuthorizerConfig {
     /// `super.users`
     pub super_users: HashSet<Principal>,
     /// `allow.everyone.if.no.acl.found`
@@ -36,13 +36,13 @@ pub(super) fn build(
     layers: &Layers,
     listeners: &Listeners,
     warnings: &mut Vec<String>,
-) -> Result<Option<Exceptions>, ConfigError> {
+) -> Result<Option<AuthorizerConfig>, ConfigError> {
     check_early_listeners(layers, listeners)?;
-    let given = layers.given(AUTHORIZER);
+    let given = layers.get(AUTHORIZER);
     let class = given.map_or("", |setting| java_text::trim(&setting.value));
     if class.is_empty() {
         for key in [SUPER_USERS, EVERYONE] {
-            if let Some(setting) = layers.given(key) {
+            if let Some(setting) = layers.get(key) {
                 let origin = &setting.origin;
                 warnings.push(format!(
                     "{origin}: {key} has no effect without {AUTHORIZER}: all clients are allowed all operations"
@@ -52,19 +52,19 @@ pub(super) fn build(
         return Ok(None);
     }
     if FORMER_CLASS_NAMES.contains(&class) {
-        let why = format!(
+        let reason = format!(
             "Kafka 4 removed this authorizer along with ZooKeeper; use {CLASS_NAME}, which reads the same ACLs"
         );
-        return Err(ConfigError::refused(AUTHORIZER, given, why));
+        return Err(ConfigError::refused(AUTHORIZER, given, reason));
     }
     if class != CLASS_NAME {
-        let why =
+        let reason =
             format!("Java classes cannot be loaded; the only supported authorizer is {CLASS_NAME}");
-        return Err(ConfigError::refused(AUTHORIZER, given, why));
+        return Err(ConfigError::refused(AUTHORIZER, given, reason));
     }
     let is_true = |value: &str| java_text::trim(value).eq_ignore_ascii_case("true");
-    let everyone = layers.given(EVERYONE);
-    Ok(Some(Exceptions {
+    let everyone = layers.get(EVERYONE);
+    Ok(Some(AuthorizerConfig {
         super_users: super_users(layers, warnings)?,
         everyone_if_no_acl_found: everyone.is_some_and(|setting| is_true(&setting.value)),
     }))
@@ -74,20 +74,20 @@ fn super_users(
     layers: &Layers,
     warnings: &mut Vec<String>,
 ) -> Result<HashSet<Principal>, ConfigError> {
-    let setting = layers.given(SUPER_USERS);
-    let refused = |text| {
-        let why = format!(
+    let setting = layers.get(SUPER_USERS);
+    let invalid = |text| {
+        let reason = format!(
             "{text:?} is not a valid principal; use the form User:alice and separate principals with semicolons"
         );
-        ConfigError::refused(SUPER_USERS, setting, why)
+        ConfigError::refused(SUPER_USERS, setting, reason)
     };
     let listed = setting.map_or("", |setting| &setting.value);
-    let users = listed_principals(listed).map(|one| one.map_err(refused));
+    let users = listed_principals(listed).map(|principal| principal.map_err(invalid));
     let users = users.collect::<Result<HashSet<_>, _>>()?;
     // Certificate names contain commas, so this parses as one name, as in Kafka. It is almost certainly a mistake.
-    let are_two =
+    let looks_like_list =
         |user: &&Principal| user.name.split(',').any(|part| part.trim().starts_with("User:"));
-    if let Some(two) = users.iter().find(are_two) {
+    if let Some(two) = users.iter().find(looks_like_list) {
         warnings.push(format!(
             "{SUPER_USERS}: {two} is treated as one user; separate multiple users with semicolons"
         ));
@@ -104,17 +104,18 @@ pub fn listed_principals(text: &str) -> impl Iterator<Item = Result<Principal, &
 /// Checks that every early start listener exists. Controller listeners always start early, because the metadata arrives
 /// through them. Other listeners may be listed, but do not start early.
 fn check_early_listeners(layers: &Layers, listeners: &Listeners) -> Result<(), ConfigError> {
-    let Some(setting) = layers.given(EARLY) else { return Ok(()) };
-    let there = |name: &str| {
+    let Some(setting) = layers.get(EARLY) else { return Ok(()) };
+    let exists = |name: &str| {
         let mut all = listeners.bound.iter().chain(&listeners.controller);
         all.any(|endpoint| endpoint.name.eq_ignore_ascii_case(name))
             || listeners.to_controllers.as_deref().is_some_and(|to| to.eq_ignore_ascii_case(name))
     };
-    match split_list(&setting.value).into_iter().find(|name| !name.is_empty() && !there(name)) {
+    match split_list(&setting.value).into_iter().find(|name| !name.is_empty() && !exists(name)) {
         None => Ok(()),
         Some(name) => {
-            let why = format!("listener {name} is not in listeners or controller.listener.names");
-            Err(ConfigError::refused(EARLY, Some(setting), why))
+            let reason =
+                format!("listener {name} is not in listeners or controller.listener.names");
+            Err(ConfigError::refused(EARLY, Some(setting), reason))
         }
     }
 }
@@ -138,7 +139,7 @@ mod tests {
             })
         };
         let super_users = ["bob\u{2003}", "admin\u{a0}"].map(Principal::user).into();
-        let expected = Exceptions { super_users, everyone_if_no_acl_found: false };
+        let expected = AuthorizerConfig { super_users, everyone_if_no_acl_found: false };
         assert_eq!(load(CLASS_NAME).unwrap().config.authorizer, Some(expected));
         let error = load("\u{a0}").unwrap_err().to_string();
         assert!(error.contains(AUTHORIZER), "{error}");

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::error::{ConfigError, Place};
+use super::error::{ConfigError, OriginPrefix};
 use super::hint;
 use super::reader::per_ip_overrides;
 use super::settings::{Layers, Setting, Settings, broker_key};
@@ -13,17 +13,20 @@ use super::value::{self, Value, split_list};
 ///
 /// # Errors
 /// A value is invalid, or it enables a security feature that is not implemented.
-pub(super) fn settings(settings: &Settings, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
+pub(super) fn validate_values(
+    settings: &Settings,
+    warnings: &mut Vec<String>,
+) -> Result<(), ConfigError> {
     let mut ignored: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (name, setting) in settings {
         let Some(key) = broker_key(name) else {
-            warnings.push(unknown(name, setting));
+            warnings.push(unknown_key_warning(name, setting));
             continue;
         };
         let value = value::parse(key, name, &setting.value)
             .map_err(|invalid| ConfigError::value(name, Some(setting), invalid))?;
-        protects(name, key, setting, &value)?;
-        if let Some(label) = key.treatment.ignored_label() {
+        reject_unsupported_protection(name, key, setting, &value)?;
+        if let Some(label) = key.support.ignored_label() {
             ignored.entry((label, key.reason)).or_default().push(name);
         }
     }
@@ -34,7 +37,7 @@ pub(super) fn settings(settings: &Settings, warnings: &mut Vec<String>) -> Resul
 }
 
 /// Rejects a config that enables an unimplemented security feature, because ignoring it would be unsafe.
-fn protects(
+fn reject_unsupported_protection(
     name: &str,
     key: &ConfigKey,
     setting: &Setting,
@@ -43,19 +46,19 @@ fn protects(
     if !key.is_unsupported_protection(&value.to_string()) {
         return Ok(());
     }
-    let why = "this security feature is not implemented yet; remove the config to start the broker without it";
-    Err(ConfigError::refused(name, Some(setting), why))
+    let reason = "this security feature is not implemented yet; remove the config to start the broker without it";
+    Err(ConfigError::refused(name, Some(setting), reason))
 }
 
 /// Returns the warning for a key that is not in the config table.
-fn unknown(name: &str, setting: &Setting) -> String {
+fn unknown_key_warning(name: &str, setting: &Setting) -> String {
     let origin = &setting.origin;
-    if let Some(reason) = no_key_of_ours(name) {
+    if let Some(reason) = ignore_reason(name) {
         return format!("{origin}: {name} is ignored: {reason}");
     }
     let candidates = table::keys(Scope::Broker).map(|key| key.name);
     match hint::nearest(name, candidates) {
-        Some(meant) => format!("{origin}: {name} is unknown; did you mean {meant}?"),
+        Some(suggestion) => format!("{origin}: {name} is unknown; did you mean {suggestion}?"),
         None if name.starts_with(OWN_PREFIX) => {
             format!("{origin}: {name} is unknown in this version")
         }
@@ -64,7 +67,7 @@ fn unknown(name: &str, setting: &Setting) -> String {
 }
 
 /// Returns the reason why a well-known name is ignored, for example because Kafka 4 removed it.
-fn no_key_of_ours(name: &str) -> Option<&'static str> {
+fn ignore_reason(name: &str) -> Option<&'static str> {
     const ZOOKEEPER: &str = "Kafka 4 removed it along with ZooKeeper";
     const DROPPED: &str = "Kafka 4 removed it";
     const FILE_NAMES: &str =
@@ -101,21 +104,21 @@ fn no_key_of_ours(name: &str) -> Option<&'static str> {
 ///
 /// # Errors
 /// The first violated constraint.
-pub(super) fn cross(layers: &Layers) -> Result<(), ConfigError> {
+pub(super) fn validate_constraints(layers: &Layers) -> Result<(), ConfigError> {
     at_most(layers, "group.min.session.timeout.ms", "group.max.session.timeout.ms")?;
     at_most(layers, "log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms")?;
     at_most(layers, "replica.fetch.wait.max.ms", "replica.lag.time.max.ms")?;
     at_most(layers, "broker.heartbeat.interval.ms", "broker.session.timeout.ms")?;
     for key in ["log.retention.ms", "log.retention.minutes", "log.retention.hours"] {
         if number(layers, key)? == Some(0) {
-            let why = "must be unlimited (-1) or, greater than or equal to 1";
-            return Err(ConfigError::refused(key, layers.given(key), why));
+            let reason = "must be unlimited (-1) or, greater than or equal to 1";
+            return Err(ConfigError::refused(key, layers.get(key), reason));
         }
     }
-    for (key, least) in [("log.roll.ms", 1), ("log.roll.jitter.ms", 0)] {
-        if number(layers, key)?.is_some_and(|ms| ms < least) {
-            let why = format!("must be greater than or equal to {least}");
-            return Err(ConfigError::refused(key, layers.given(key), why));
+    for (key, min) in [("log.roll.ms", 1), ("log.roll.jitter.ms", 0)] {
+        if number(layers, key)?.is_some_and(|ms| ms < min) {
+            let reason = format!("must be greater than or equal to {min}");
+            return Err(ConfigError::refused(key, layers.get(key), reason));
         }
     }
     cordoned(layers)?;
@@ -127,15 +130,15 @@ pub(super) fn cross(layers: &Layers) -> Result<(), ConfigError> {
 /// Checks that every cordoned directory is a configured log directory.
 fn cordoned(layers: &Layers) -> Result<(), ConfigError> {
     const KEY: &str = "cordoned.log.dirs";
-    let list = |key: &str| layers.given(key).map(|setting| split_list(&setting.value));
+    let list = |key: &str| layers.get(key).map(|setting| split_list(&setting.value));
     let dirs = list("log.dirs").or_else(|| list("log.dir")).unwrap_or_default();
     let mut missing = list(KEY).unwrap_or_default();
     missing.retain(|dir| !dirs.contains(dir));
     if missing.is_empty() || missing == ["*"] {
         return Ok(());
     }
-    let why = format!("not in log.dirs: {}", missing.join(", "));
-    Err(ConfigError::refused(KEY, layers.given(KEY), why))
+    let reason = format!("not in log.dirs: {}", missing.join(", "));
+    Err(ConfigError::refused(KEY, layers.get(KEY), reason))
 }
 
 /// Checks that each cleaner thread gets more than 1 MiB of the dedupe buffer.
@@ -145,9 +148,8 @@ fn dedupe_buffer(layers: &Layers) -> Result<(), ConfigError> {
     let per_thread = number(layers, key)?.and_then(|bytes| bytes.checked_div(threads));
     if per_thread.is_some_and(|bytes| bytes <= 1 << 20) {
         // Kafka's message, including the prefix that Scala's `require` adds.
-        let sentence =
-            format!("requirement failed: {key} must be at least 1MB per cleaner thread.");
-        return Err(ConfigError::Refused { at: Place::from(layers.given(key)), sentence });
+        let message = format!("requirement failed: {key} must be at least 1MB per cleaner thread.");
+        return Err(ConfigError::Refused { at: OriginPrefix::from(layers.get(key)), message });
     }
     Ok(())
 }
@@ -156,18 +158,18 @@ fn number(layers: &Layers, key: &str) -> Result<Option<i64>, ConfigError> {
     match layers.value(key) {
         Ok(Some(Value::Number(number))) => Ok(Some(number)),
         Ok(_) => Ok(None),
-        Err(invalid) => Err(ConfigError::value(key, layers.given(key), invalid)),
+        Err(invalid) => Err(ConfigError::value(key, layers.get(key), invalid)),
     }
 }
 
 /// Checks that the value of the first key does not exceed the value of the second.
-fn at_most(layers: &Layers, least: &str, most: &str) -> Result<(), ConfigError> {
-    if let (Some(low), Some(high)) = (number(layers, least)?, number(layers, most)?)
+fn at_most(layers: &Layers, min: &str, max: &str) -> Result<(), ConfigError> {
+    if let (Some(low), Some(high)) = (number(layers, min)?, number(layers, max)?)
         && low > high
     {
-        let given = layers.given(least).or(layers.given(most));
-        let sentence = format!("{least}={low} must not be greater than {most}={high}");
-        return Err(ConfigError::Refused { at: Place::from(given), sentence });
+        let given = layers.get(min).or(layers.get(max));
+        let message = format!("{min}={low} must not be greater than {max}={high}");
+        return Err(ConfigError::Refused { at: OriginPrefix::from(given), message });
     }
     Ok(())
 }
@@ -177,15 +179,15 @@ fn queued_bytes(layers: &Layers) -> Result<(), ConfigError> {
     let queued = number(layers, KEY)?.unwrap_or(-1);
     let largest = number(layers, "socket.request.max.bytes")?.unwrap_or(0);
     if queued > 0 && queued < largest {
-        let why = format!("must be larger or equal to socket.request.max.bytes={largest}");
-        return Err(ConfigError::refused(KEY, layers.given(KEY), why));
+        let reason = format!("must be larger or equal to socket.request.max.bytes={largest}");
+        return Err(ConfigError::refused(KEY, layers.get(KEY), reason));
     }
     Ok(())
 }
 
 fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
     const KEY: &str = "max.connections.per.ip.overrides";
-    let setting = layers.given(KEY);
+    let setting = layers.get(KEY);
     let overrides = per_ip_overrides(setting.map_or("", |setting| &setting.value));
     let Some(overrides) = overrides else {
         return Err(ConfigError::refused(
@@ -195,9 +197,9 @@ fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
         ));
     };
     if number(layers, "max.connections.per.ip")? == Some(0) && overrides.is_empty() {
-        let why = format!("can be set to zero only if {KEY} is set");
+        let reason = format!("can be set to zero only if {KEY} is set");
         let key = "max.connections.per.ip";
-        return Err(ConfigError::refused(key, layers.given(key), why));
+        return Err(ConfigError::refused(key, layers.get(key), reason));
     }
     Ok(())
 }
@@ -205,12 +207,12 @@ fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
 /// Returns the node ID from `node.id` or its legacy name `broker.id`. The default is 1.
 pub(super) fn node_id(layers: &Layers) -> Result<i32, ConfigError> {
     let (new, old) = (number(layers, "node.id")?, number(layers, "broker.id")?);
-    let old_given = layers.given("broker.id");
-    let new_given = layers.given("node.id");
+    let old_given = layers.get("broker.id");
+    let new_given = layers.get("node.id");
     let id = match (new_given.and(new), old_given.and(old)) {
         (Some(new), Some(old)) if new != old => {
-            let why = format!("You must set node.id to the same value as broker.id ({old})");
-            return Err(ConfigError::refused("node.id", new_given, why));
+            let reason = format!("You must set node.id to the same value as broker.id ({old})");
+            return Err(ConfigError::refused("node.id", new_given, reason));
         }
         (Some(id), _) | (None, Some(id)) => id,
         (None, None) => 1,

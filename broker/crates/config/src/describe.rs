@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::settings::{Layers, Settings, broker_key};
-use super::table::{self, ConfigKey, Kind, Scope, UpdateMode, broker_synonyms};
+use super::table::{self, ConfigKey, ConfigType, Scope, UpdateMode, broker_synonyms};
 use super::value;
 use super::{BrokerConfig, log_config};
 
@@ -20,7 +20,7 @@ pub struct ConfigEntry {
     pub is_read_only: bool,
     pub is_sensitive: bool,
     /// `None` if the key is unknown.
-    pub kind: Option<Kind>,
+    pub kind: Option<ConfigType>,
     pub synonyms: Vec<Synonym>,
     pub documentation: Option<&'static str>,
 }
@@ -57,7 +57,7 @@ impl ConfigSource {
 impl ConfigEntry {
     /// Returns the `config_type` value for a DescribeConfigs response. 0 means unknown.
     pub fn wire_type(&self) -> i8 {
-        self.kind.map_or(0, Kind::wire_id)
+        self.kind.map_or(0, ConfigType::wire_id)
     }
 }
 
@@ -71,7 +71,7 @@ pub fn broker(config: &BrokerConfig) -> Vec<ConfigEntry> {
         .filter(|key| !key.internal)
         .map(|key| key.name)
         .chain([INTER_BROKER_PROTOCOL]);
-    let given = [&layers.dynamic_broker, &layers.dynamic_default, &layers.fixed];
+    let given = [&layers.dynamic_broker, &layers.dynamic_default, &layers.static_configs];
     let given = given.into_iter().flat_map(|layer| layer.keys().map(String::as_str));
     let mut names: Vec<&str> = shown.chain(given).collect();
     names.sort_unstable();
@@ -96,7 +96,7 @@ pub fn default_broker(config: &BrokerConfig) -> Vec<ConfigEntry> {
 /// Describes the configs of a topic with the given `overrides`.
 pub fn topic(config: &BrokerConfig, overrides: &Overrides<'_>) -> Vec<ConfigEntry> {
     let entry = |key| resource_entry(config.layers(), key, overrides, ConfigSource::Topic);
-    shown(config.layers(), Scope::Topic, overrides).map(entry).collect()
+    visible_keys(config.layers(), Scope::Topic, overrides).map(entry).collect()
 }
 
 /// Describes the configs of a group with the given `overrides`.
@@ -108,14 +108,14 @@ pub fn group(config: &BrokerConfig, overrides: &Overrides<'_>) -> Vec<ConfigEntr
         }
         entry
     };
-    shown(config.layers(), Scope::Group, overrides).map(entry).collect()
+    visible_keys(config.layers(), Scope::Group, overrides).map(entry).collect()
 }
 
 /// Describes the configs of a client metrics subscription with the given `overrides`.
 pub fn client_metrics(overrides: &Overrides<'_>) -> Vec<ConfigEntry> {
     let none = Layers::default();
     let entry = |key| resource_entry(&none, key, overrides, ConfigSource::ClientMetrics);
-    shown(&none, Scope::ClientMetrics, overrides).map(entry).collect()
+    visible_keys(&none, Scope::ClientMetrics, overrides).map(entry).collect()
 }
 
 /// Describes log levels, given as pairs of logger name and level.
@@ -148,7 +148,7 @@ fn broker_entry(layers: &Layers, name: &str) -> ConfigEntry {
     }
     let synonyms = synonyms(layers, name, &names, is_sensitive);
     let value = match key.filter(|_| !is_sensitive) {
-        Some(key) => in_force(layers, name, key),
+        Some(key) => effective_value(layers, name, key),
         None => None,
     };
     let mut entry = ConfigEntry {
@@ -165,7 +165,7 @@ fn broker_entry(layers: &Layers, name: &str) -> ConfigEntry {
     if name == INTER_BROKER_PROTOCOL {
         entry.value = Some(INTER_BROKER_PROTOCOL_SHOWN.to_owned());
         entry.is_sensitive = false;
-        entry.kind = Some(Kind::String);
+        entry.kind = Some(ConfigType::String);
         entry.source = ConfigSource::Default;
         entry.synonyms = Vec::new();
         entry.documentation = Some("The Kafka version this broker is compatible with.");
@@ -174,16 +174,16 @@ fn broker_entry(layers: &Layers, name: &str) -> ConfigEntry {
 }
 
 /// Returns the effective value of a broker config, formatted for display.
-fn in_force(layers: &Layers, name: &str, key: &ConfigKey) -> Option<String> {
-    let text = match layers.given(name) {
+fn effective_value(layers: &Layers, name: &str, key: &ConfigKey) -> Option<String> {
+    let text = match layers.get(name) {
         Some(setting) => setting.value.as_str(),
         None => key.default?,
     };
-    Some(if key.name == name { show(key, text) } else { text.to_owned() })
+    Some(if key.name == name { format_value(key, text) } else { text.to_owned() })
 }
 
 /// Normalizes a value according to its type. Values of internal keys are returned unchanged.
-fn show(key: &ConfigKey, text: &str) -> String {
+fn format_value(key: &ConfigKey, text: &str) -> String {
     if key.internal {
         return text.to_owned();
     }
@@ -205,7 +205,7 @@ fn synonyms(layers: &Layers, name: &str, names: &[&str], is_sensitive: bool) -> 
     };
     let mut all = from(&layers.dynamic_broker, ConfigSource::DynamicBroker);
     all.extend(from(&layers.dynamic_default, ConfigSource::DynamicDefaultBroker));
-    all.extend(from(&layers.fixed, ConfigSource::StaticBroker));
+    all.extend(from(&layers.static_configs, ConfigSource::StaticBroker));
     let keys = names.iter().filter_map(|name| table::find(Scope::Broker, name));
     all.extend(keys.filter_map(default_synonym));
     let skipped = all.iter().position(|synonym| synonym.name == name).unwrap_or(all.len());
@@ -220,14 +220,14 @@ fn default_synonym(key: &'static ConfigKey) -> Option<Synonym> {
 
 /// Returns the keys to describe for a resource. Internal keys are included only if they or their broker default are
 /// set.
-fn shown(
+fn visible_keys(
     layers: &Layers,
     scope: Scope,
     overrides: &Overrides<'_>,
 ) -> impl Iterator<Item = &'static ConfigKey> {
     let is_set = |key: &ConfigKey| {
         overrides.contains_key(key.name)
-            || key.broker_defaults.iter().any(|name| layers.given(name).is_some())
+            || key.broker_defaults.iter().any(|name| layers.get(name).is_some())
     };
     table::keys(scope).filter(move |key| !key.internal || is_set(key))
 }
@@ -242,7 +242,7 @@ fn resource_entry(
         Some(name) => synonyms(layers, name, &broker_synonyms(name), key.is_sensitive()),
         None => Vec::new(),
     };
-    let own = overrides.get(key.name).map(|text| show(key, text));
+    let own = overrides.get(key.name).map(|text| format_value(key, text));
     if let Some(value) = &own {
         let synonym =
             Synonym { name: key.name.to_owned(), value: Some(value.clone()), source: own_source };

@@ -34,7 +34,7 @@ pub const COMMAND_CONFIG_VARIABLE: &str = "BARNABAS_COMMAND_CONFIG";
 pub const PROFILE_VARIABLE: &str = "BARNABAS_PROFILE";
 
 /// Variables that only CLI commands read. They are not broker configs.
-const OF_COMMANDS: [&str; 3] = [BOOTSTRAP_VARIABLE, COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE];
+const CLI_VARIABLES: [&str; 3] = [BOOTSTRAP_VARIABLE, COMMAND_CONFIG_VARIABLE, PROFILE_VARIABLE];
 
 /// Variables of the image that are not configuration keys and mean nothing without a JVM.
 const JVM_ONLY: [&str; 12] = [
@@ -63,37 +63,37 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
     let mut variables: Vec<(String, String)> = variables.into_iter().collect();
     // Process Bitnami's names first, so that the plain names override them.
     variables.sort_by_key(|(name, _)| (!name.starts_with("KAFKA_CFG_"), name.clone()));
-    let mut found = Environment::default();
+    let mut parsed = Environment::default();
     let mut jvm_only = Vec::new();
     for (name, value) in &variables {
         if name == MOUNTED {
-            found.mounted = Some(value.into());
+            parsed.mounted = Some(value.into());
         } else if CLUSTER_ID.contains(&name.as_str()) {
-            if !value.is_empty() && found.cluster_id.is_none() {
-                found.cluster_id = Some(value.clone());
+            if !value.is_empty() && parsed.cluster_id.is_none() {
+                parsed.cluster_id = Some(value.clone());
             }
         } else if let Some(file) = jaas_file(name, value) {
-            found.set("barnabas.jaas.file", file, name);
+            parsed.set("barnabas.jaas.file", file, name);
         } else if JVM_ONLY.contains(&name.as_str()) {
             jvm_only.push(name.as_str());
         } else if name == FORMAT {
-            found.add_format_words(value);
+            parsed.add_format_args(value);
         } else if name == "KAFKA_LOG4J_ROOT_LOGLEVEL" {
             match log_level(value) {
-                Some(level) => found.set("barnabas.log.level", level, name),
-                None => found.notes.push(format!("{name}={value} is not a log4j level: ignored")),
+                Some(level) => parsed.set("barnabas.log.level", level, name),
+                None => parsed.notes.push(format!("{name}={value} is not a log4j level: ignored")),
             }
         } else if is_service_link(name, value) {
-            found.notes.push(format!("{name} is a Kubernetes service variable: ignored"));
+            parsed.notes.push(format!("{name} is a Kubernetes service variable: ignored"));
         } else if let Some(key) = key_of(name) {
-            found.set(&key, value, name);
+            parsed.set(&key, value, name);
         }
     }
     if !jvm_only.is_empty() {
-        found.notes.push(format!("ignored (JVM only): {}", jvm_only.join(", ")));
+        parsed.notes.push(format!("ignored (JVM only): {}", jvm_only.join(", ")));
     }
-    found.derive_listeners();
-    found
+    parsed.derive_listeners();
+    parsed
 }
 
 /// Returns the path of the JAAS file if `variable` is `KAFKA_OPTS` and sets `java.security.auth.login.config`.
@@ -106,7 +106,7 @@ fn jaas_file<'a>(variable: &str, value: &'a str) -> Option<&'a str> {
 
 /// Returns the config key that a variable sets, if any.
 fn key_of(variable: &str) -> Option<String> {
-    if OF_COMMANDS.contains(&variable) {
+    if CLI_VARIABLES.contains(&variable) {
         return None;
     }
     let (prefix, rest) = if let Some(rest) = variable.strip_prefix("KAFKA_CFG_") {
@@ -155,7 +155,7 @@ impl Environment {
     /// Extracts the initial voters (`--initial-controllers ID@HOST:PORT:DIRECTORY-ID,...`) and the bootstrap users
     /// (`--add-scram SCRAM-SHA-512=[name=admin,password=secret]`) from the format arguments. Formatting itself is not
     /// needed.
-    fn add_format_words(&mut self, words: &str) {
+    fn add_format_args(&mut self, words: &str) {
         let mut words = words.split_whitespace().flat_map(|word| {
             // The value itself may contain `=`.
             let is_joined = word.starts_with("--");
@@ -197,8 +197,8 @@ impl Environment {
             return;
         }
         let Some(advertised) = self.settings.get("advertised.listeners") else { return };
-        let everywhere: Vec<String> = advertised.value.split(',').map(any_host).collect();
-        let value = everywhere.join(",");
+        let wildcard_listeners: Vec<String> = advertised.value.split(',').map(any_host).collect();
+        let value = wildcard_listeners.join(",");
         self.notes.push(format!("listeners={value}, taken from {}", advertised.origin));
         let origin = advertised.origin.clone();
         self.settings.insert("listeners".to_owned(), Setting { value, origin });
@@ -222,12 +222,12 @@ mod tests {
         read(variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())))
     }
 
-    fn value<'a>(found: &'a Environment, key: &str) -> Option<&'a str> {
-        found.settings.get(key).map(|setting| setting.value.as_str())
+    fn value<'a>(parsed: &'a Environment, key: &str) -> Option<&'a str> {
+        parsed.settings.get(key).map(|setting| setting.value.as_str())
     }
 
     #[test]
-    fn names_become_keys() {
+    fn maps_variable_names_to_keys() {
         for (variable, key) in [
             ("KAFKA_LOG_DIRS", "log.dirs"),
             ("KAFKA_NODE_ID", "node.id"),
@@ -242,16 +242,16 @@ mod tests {
             ("KAFKA_CFG_NUM_PARTITIONS", "num.partitions"),
             ("BARNABAS_HTTP_LISTENERS", "barnabas.http.listeners"),
         ] {
-            let found = environment(&[(variable, "x")]);
-            assert_eq!(value(&found, key), Some("x"), "{variable}");
-            let origin = &found.settings[key].origin;
+            let parsed = environment(&[(variable, "x")]);
+            assert_eq!(value(&parsed, key), Some("x"), "{variable}");
+            let origin = &parsed.settings[key].origin;
             assert_eq!(origin.to_string(), format!("environment variable {variable}"));
         }
     }
 
     #[test]
-    fn what_is_no_key_is_left_out() {
-        let found = environment(&[
+    fn ignores_variables_that_are_not_configs() {
+        let parsed = environment(&[
             ("PATH", "/bin"),
             ("KAFKA_", "x"),
             ("ALLOW_PLAINTEXT_LISTENER", "yes"),
@@ -267,69 +267,71 @@ mod tests {
             (COMMAND_CONFIG_VARIABLE, "client.properties"),
             (PROFILE_VARIABLE, "castle"),
         ]);
-        assert_eq!(found.settings, Settings::new());
-        assert!(found.notes.iter().any(|n| n == "ignored (JVM only): KAFKA_HEAP_OPTS, KAFKA_OPTS"));
-    }
-
-    #[test]
-    fn java_is_told_by_an_option_where_the_passwords_are() {
-        let options = "-Xmx1G -Djava.security.auth.login.config=/etc/kafka/jaas.conf";
-        let found = environment(&[("KAFKA_OPTS", options)]);
-        assert_eq!(value(&found, "barnabas.jaas.file"), Some("/etc/kafka/jaas.conf"));
-    }
-
-    #[test]
-    fn cluster_id_and_log_level() {
-        let found = environment(&[("KAFKA_KRAFT_CLUSTER_ID", "b"), ("CLUSTER_ID", "a")]);
-        assert_eq!(found.cluster_id.as_deref(), Some("a"));
-        assert_eq!(environment(&[("CLUSTER_ID", "")]).cluster_id, None);
-        let found = environment(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARN")]);
-        assert_eq!(value(&found, "barnabas.log.level"), Some("warn"));
-        let found = environment(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARNING")]);
-        assert_eq!(value(&found, "barnabas.log.level"), None);
-        assert_eq!(
-            found.notes,
-            ["KAFKA_LOG4J_ROOT_LOGLEVEL=WARNING is no level of log4j: ignored"]
+        assert_eq!(parsed.settings, Settings::new());
+        assert!(
+            parsed.notes.iter().any(|n| n == "ignored (JVM only): KAFKA_HEAP_OPTS, KAFKA_OPTS")
         );
     }
 
     #[test]
-    fn listeners_follow_the_advertised_ones() {
-        let advertised = ("KAFKA_ADVERTISED_LISTENERS", "A://my.host:9092,B://[::1]:29092");
-        let found = environment(&[advertised]);
-        assert_eq!(value(&found, "listeners"), Some("A://0.0.0.0:9092,B://0.0.0.0:29092"));
-        let found = environment(&[advertised, ("KAFKA_LISTENERS", "A://:1")]);
-        assert_eq!(value(&found, "listeners"), Some("A://:1"));
-        let found = environment(&[advertised, ("KAFKA_PROCESS_ROLES", "controller")]);
-        assert_eq!(value(&found, "listeners"), None);
+    fn reads_jaas_file_from_kafka_opts() {
+        let options = "-Xmx1G -Djava.security.auth.login.config=/etc/kafka/jaas.conf";
+        let parsed = environment(&[("KAFKA_OPTS", options)]);
+        assert_eq!(value(&parsed, "barnabas.jaas.file"), Some("/etc/kafka/jaas.conf"));
     }
 
     #[test]
-    fn the_first_voters_are_those_that_the_image_would_format_for() {
+    fn cluster_id_and_log_level() {
+        let parsed = environment(&[("KAFKA_KRAFT_CLUSTER_ID", "b"), ("CLUSTER_ID", "a")]);
+        assert_eq!(parsed.cluster_id.as_deref(), Some("a"));
+        assert_eq!(environment(&[("CLUSTER_ID", "")]).cluster_id, None);
+        let parsed = environment(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARN")]);
+        assert_eq!(value(&parsed, "barnabas.log.level"), Some("warn"));
+        let parsed = environment(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "WARNING")]);
+        assert_eq!(value(&parsed, "barnabas.log.level"), None);
+        assert_eq!(
+            parsed.notes,
+            ["KAFKA_LOG4J_ROOT_LOGLEVEL=WARNING is not a log4j level: ignored"]
+        );
+    }
+
+    #[test]
+    fn derives_listeners_from_advertised_listeners() {
+        let advertised = ("KAFKA_ADVERTISED_LISTENERS", "A://my.host:9092,B://[::1]:29092");
+        let parsed = environment(&[advertised]);
+        assert_eq!(value(&parsed, "listeners"), Some("A://0.0.0.0:9092,B://0.0.0.0:29092"));
+        let parsed = environment(&[advertised, ("KAFKA_LISTENERS", "A://:1")]);
+        assert_eq!(value(&parsed, "listeners"), Some("A://:1"));
+        let parsed = environment(&[advertised, ("KAFKA_PROCESS_ROLES", "controller")]);
+        assert_eq!(value(&parsed, "listeners"), None);
+    }
+
+    #[test]
+    fn reads_initial_voters_from_format_args() {
         let words = "--release-version 4.1 --initial-controllers \
                      1@a:9093:HuwpaoxFHE2B-Yj6GvZ1Tw,2@[::1]:9094:3F8JcoXA2wdo2wrJ8PZUQQ";
-        let found = environment(&[("STORAGE_FORMAT_ARGS", words)]);
-        assert_eq!(value(&found, "controller.quorum.voters"), Some("1@a:9093,2@[::1]:9094"));
-        let found = environment(&[("STORAGE_FORMAT_ARGS", "--standalone")]);
-        assert_eq!(found.settings, Settings::new());
+        let parsed = environment(&[("STORAGE_FORMAT_ARGS", words)]);
+        assert_eq!(value(&parsed, "controller.quorum.voters"), Some("1@a:9093,2@[::1]:9094"));
+        let parsed = environment(&[("STORAGE_FORMAT_ARGS", "--standalone")]);
+        assert_eq!(parsed.settings, Settings::new());
     }
 
     #[test]
-    fn the_first_users_are_those_that_the_image_would_format_with() {
+    fn reads_bootstrap_users_from_format_args() {
         let users = "SCRAM-SHA-256=[name=a,password=b]";
         for words in [
             format!("--add-scram {users} --release-version 4.1 -S '{users}'"),
             format!("--standalone --add-scram={users} --add-scram={users}"),
         ] {
-            let found = environment(&[("STORAGE_FORMAT_ARGS", &words)]);
+            let parsed = environment(&[("STORAGE_FORMAT_ARGS", &words)]);
             let both = format!("{users},{users}");
-            assert_eq!(value(&found, "barnabas.add.scram"), Some(&*both), "{words}");
+            assert_eq!(value(&parsed, "barnabas.add.scram"), Some(&*both), "{words}");
         }
     }
 
     #[test]
     fn the_plain_prefix_wins_over_the_bitnami_one() {
-        let found = environment(&[("KAFKA_BROKER_RACK", "a"), ("KAFKA_CFG_BROKER_RACK", "b")]);
-        assert_eq!(value(&found, "broker.rack"), Some("a"));
+        let parsed = environment(&[("KAFKA_BROKER_RACK", "a"), ("KAFKA_CFG_BROKER_RACK", "b")]);
+        assert_eq!(value(&parsed, "broker.rack"), Some("a"));
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::properties::MalformedEscape;
-use super::settings::{Origin, Setting, shown};
+use super::settings::{Origin, Setting, redacted};
 use super::value::InvalidValue;
 
 /// The reason why a configuration is rejected.
@@ -20,23 +20,23 @@ pub enum ConfigError {
     #[error("--override {given}: expected key=value")]
     Override { given: String },
     #[error("{at}{name}={shown} is not valid: expected {allowed}")]
-    Value { at: Place, name: String, shown: String, allowed: String },
+    Value { at: OriginPrefix, name: String, shown: String, allowed: String },
     /// Configs that conflict with each other or that this release does not support.
-    #[error("{at}{sentence}")]
-    Refused { at: Place, sentence: String },
+    #[error("{at}{message}")]
+    Refused { at: OriginPrefix, message: String },
 }
 
 /// The prefix of an error message that locates a config, such as `server.properties:12: `. Empty if there is no origin.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Place(Option<Origin>);
+pub struct OriginPrefix(Option<Origin>);
 
-impl From<Option<&Setting>> for Place {
+impl From<Option<&Setting>> for OriginPrefix {
     fn from(setting: Option<&Setting>) -> Self {
         Self(setting.map(|setting| setting.origin.clone()))
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for OriginPrefix {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Some(origin) => write!(f, "{origin}: "),
@@ -52,8 +52,12 @@ impl ConfigError {
     }
 
     /// Creates an error with the message `name=value: reason`.
-    pub(super) fn refused(name: &str, setting: Option<&Setting>, why: impl fmt::Display) -> Self {
-        let value = setting.map_or(String::new(), |setting| shown(name, &setting.value));
-        Self::Refused { at: setting.into(), sentence: format!("{name}={value}: {why}") }
+    pub(super) fn refused(
+        name: &str,
+        setting: Option<&Setting>,
+        reason: impl fmt::Display,
+    ) -> Self {
+        let value = setting.map_or(String::new(), |setting| redacted(name, &setting.value));
+        Self::Refused { at: setting.into(), message: format!("{name}={value}: {reason}") }
     }
 }

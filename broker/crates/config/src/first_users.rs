@@ -20,7 +20,7 @@ const ITERATIONS: RangeInclusive<u32> =
 
 /// One bootstrap user, such as `SCRAM-SHA-256=[name=alice,password=secret]`.
 #[derive(Clone, PartialEq, Eq)]
-pub struct FirstUser {
+pub struct BootstrapUser {
     name: String,
     mechanism: ScramMechanism,
     iterations: NonZeroU32,
@@ -38,10 +38,10 @@ enum Secret {
 ///
 /// # Errors
 /// The text is malformed. The message never contains a secret.
-pub fn parse(text: &str) -> Result<Vec<FirstUser>, String> {
-    let is_between = |c: char| c == ',' || c == ';' || c.is_whitespace();
+pub fn parse(text: &str) -> Result<Vec<BootstrapUser>, String> {
+    let is_separator = |c: char| c == ',' || c == ';' || c.is_whitespace();
     let mut users = Vec::new();
-    let mut rest = text.trim_matches(is_between);
+    let mut rest = text.trim_matches(is_separator);
     while !rest.is_empty() {
         let (name, after) = rest.split_once('=').ok_or(FORM)?;
         let mechanism = ScramMechanism::from_name(name).ok_or(FORM)?;
@@ -51,17 +51,17 @@ pub fn parse(text: &str) -> Result<Vec<FirstUser>, String> {
         let mut ends = settings.match_indices(']').map(|(at, _)| settings.split_at(at));
         let (settings, next) = ends
             .find_map(|(settings, next)| {
-                let next = next[1..].trim_start_matches(is_between);
+                let next = next[1..].trim_start_matches(is_separator);
                 (next.is_empty() || next.starts_with("SCRAM-")).then_some((settings, next))
             })
             .ok_or_else(|| format!("{name}=[ is not closed by a ]"))?;
-        users.push(FirstUser::parse(mechanism, settings)?);
+        users.push(BootstrapUser::parse(mechanism, settings)?);
         rest = next;
     }
     Ok(users)
 }
 
-impl FirstUser {
+impl BootstrapUser {
     fn parse(mechanism: ScramMechanism, settings: &str) -> Result<Self, String> {
         let (mut name, mut password, mut salted) = (None, None, None);
         let (mut salt, mut iterations) = (None, *ITERATIONS.start());
@@ -139,10 +139,10 @@ impl FirstUser {
     }
 
     /// Returns whether a stored credential has this user's password.
-    pub fn has_password_of(&self, known: &ScramCredential) -> bool {
-        let iterations = u32::try_from(known.iterations).ok().and_then(NonZeroU32::new);
+    pub fn has_password_of(&self, stored: &ScramCredential) -> bool {
+        let iterations = u32::try_from(stored.iterations).ok().and_then(NonZeroU32::new);
         iterations.is_some_and(|iterations| {
-            self.keys(known.salt.clone(), iterations).stored_key == known.stored_key
+            self.keys(stored.salt.clone(), iterations).stored_key == stored.stored_key
         })
     }
 
@@ -168,7 +168,7 @@ impl Secret {
 }
 
 /// Omits the password, to keep it out of logs.
-impl fmt::Debug for FirstUser {
+impl fmt::Debug for BootstrapUser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}=[name={}]", self.mechanism.name(), self.name)
     }
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn users_are_read_as_kafkas_tool_reads_them() {
+    fn parses_kafka_storage_syntax() {
         let text = " SCRAM-SHA-256=[name=alice,password=a]b=c], \
                     SCRAM-SHA-512=[password=\"d e\",name=bob,iterations=8192,salt=AAEC]";
         let users = parse(text).unwrap();
@@ -190,16 +190,16 @@ mod tests {
         let iterations = NonZeroU32::new(8192).unwrap();
         let keys = ScramKeys::from_password(ScramMechanism::Sha512, "d e", bob.salt, iterations);
         assert_eq!((bob.server_key, bob.stored_key), (keys.server_key, keys.stored_key));
-        let (one, other) = (users[0].credential(), users[0].credential());
-        assert_ne!(one.salt, other.salt);
-        assert!(users[0].has_password_of(&one) && users[0].has_password_of(&other));
+        let (first, other) = (users[0].credential(), users[0].credential());
+        assert_ne!(first.salt, other.salt);
+        assert!(users[0].has_password_of(&first) && users[0].has_password_of(&other));
         let changed = parse("SCRAM-SHA-256=[name=alice,password=new]").unwrap();
-        assert!(!changed[0].has_password_of(&one));
+        assert!(!changed[0].has_password_of(&first));
         assert!(parse(" ").unwrap().is_empty());
     }
 
     #[test]
-    fn what_is_wrong_is_said_without_the_secret() {
+    fn errors_do_not_contain_the_secret() {
         for (text, part) in [
             ("alice:hush", "SCRAM-SHA-512=["),
             ("PLAIN=[name=a,password=hush]", "SCRAM-SHA-512=["),
@@ -215,9 +215,9 @@ mod tests {
             ("SCRAM-SHA-256=[name=a,saltedpassword=aHVzaA==]", "needs its salt"),
             ("SCRAM-SHA-256=[name=a,password=hush,salt=!]", "salt is not valid base64"),
         ] {
-            let said = parse(text).unwrap_err();
-            assert!(said.contains(part), "{text}: {said}");
-            assert!(!said.contains("hush"), "{said}");
+            let error = parse(text).unwrap_err();
+            assert!(error.contains(part), "{text}: {error}");
+            assert!(!error.contains("hush"), "{error}");
         }
     }
 }

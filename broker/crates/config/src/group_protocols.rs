@@ -37,18 +37,20 @@ impl GroupProtocols {
     pub(super) fn read(read: &Reader<'_>) -> Result<Self, ConfigError> {
         for (key, name, class) in ASSIGNORS {
             let assignors = read.list(key).unwrap_or_default();
-            if let Some(other) = assignors.iter().find(|one| *one != name && *one != class) {
-                let why = format!(
+            if let Some(other) =
+                assignors.iter().find(|assignor| *assignor != name && *assignor != class)
+            {
+                let reason = format!(
                     "the assignor {other} is not built in, and Barnabas cannot load Java classes; use {name}"
                 );
-                return Err(read.refused(key, why));
+                return Err(read.refused(key, reason));
             }
         }
         let protocols = read.list(PROTOCOLS).unwrap_or_default();
         let has = |name: &str| protocols.iter().any(|protocol| protocol == name);
         if !has("classic") {
-            let why = "the classic protocol cannot be disabled; add classic to the list";
-            return Err(read.refused(PROTOCOLS, why));
+            let reason = "the classic protocol cannot be disabled; add classic to the list";
+            return Err(read.refused(PROTOCOLS, reason));
         }
         Ok(Self { consumer: has("consumer"), streams: has("streams") })
     }

@@ -39,7 +39,7 @@ impl Default for AssignmentInterval {
 
 /// The `group.consumer.*` configs of consumer groups (KIP-848).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConsumerConfig {
+pub struct ConsumerGroupConfig {
     pub session_timeout_ms: i32,
     pub session_timeout_ms_min: i32,
     pub session_timeout_ms_max: i32,
@@ -53,13 +53,13 @@ pub struct ConsumerConfig {
     pub migration: MigrationPolicy,
 }
 
-impl ConsumerConfig {
+impl ConsumerGroupConfig {
     pub fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
 }
 
-impl Default for ConsumerConfig {
+impl Default for ConsumerGroupConfig {
     fn default() -> Self {
         Self {
             session_timeout_ms: 45_000,

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typo_finds_its_key_and_a_strange_name_finds_none() {
+    fn suggests_key_only_for_close_match() {
         let keys = ["num.partitions", "log.dirs", "log.dir", "listeners"];
         let near = |typed| nearest(typed, keys.into_iter());
         assert_eq!(near("num.partitons"), Some("num.partitions"));

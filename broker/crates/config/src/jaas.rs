@@ -46,7 +46,7 @@ pub enum JaasError {
     #[error("expected the flag `required` after the login module name")]
     NoFlag,
     #[error("expected the flag `required` after the login module name")]
-    FlagIsNoText,
+    FlagNotText,
     #[error("expected required, requisite, sufficient or optional after the login module name")]
     UnknownFlag(String),
     #[error(
@@ -60,7 +60,7 @@ pub enum JaasError {
     #[error("expected a section of the form KafkaServer {{ ... }};")]
     NoSection,
     #[error("duplicate section {0}")]
-    SectionTwice(String),
+    DuplicateSection(String),
 }
 
 impl LoginModules {
@@ -69,7 +69,7 @@ impl LoginModules {
     /// # Errors
     /// The text is malformed, or it does not contain exactly one allowed login module.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        let mut tokens = Tokens::of_property(text);
+        let mut tokens = Tokens::for_property(text);
         let mut modules = Vec::new();
         loop {
             match tokens.next() {
@@ -89,7 +89,7 @@ impl LoginModules {
     /// # Errors
     /// The first malformed or duplicate section.
     pub fn parse_file(text: &str) -> Result<BTreeMap<String, Self>, JaasError> {
-        let mut tokens = Tokens::of_file(text);
+        let mut tokens = Tokens::for_file(text);
         let mut sections = BTreeMap::new();
         loop {
             let name = match tokens.next() {
@@ -100,14 +100,14 @@ impl LoginModules {
             let mut modules = Vec::new();
             loop {
                 match tokens.next() {
-                    Token::Sign('}') => break,
+                    Token::Symbol('}') => break,
                     Token::End => return Err(JaasError::NoSection),
                     first => modules.push(module(first, &mut tokens)?),
                 }
             }
             expect(';', &mut tokens)?;
             if sections.insert(name.clone(), Self(modules)).is_some() {
-                return Err(JaasError::SectionTwice(name));
+                return Err(JaasError::DuplicateSection(name));
             }
         }
     }
@@ -153,8 +153,8 @@ impl LoginModules {
     }
 }
 
-fn expect(sign: char, tokens: &mut Tokens<'_>) -> Result<(), JaasError> {
-    if tokens.next() == Token::Sign(sign) { Ok(()) } else { Err(JaasError::NoSection) }
+fn expect(symbol: char, tokens: &mut Tokens<'_>) -> Result<(), JaasError> {
+    if tokens.next() == Token::Symbol(symbol) { Ok(()) } else { Err(JaasError::NoSection) }
 }
 
 const FLAGS: [&str; 4] = ["REQUIRED", "REQUISITE", "SUFFICIENT", "OPTIONAL"];
@@ -164,7 +164,7 @@ fn module(first: Token, tokens: &mut Tokens<'_>) -> Result<LoginModule, JaasErro
     let class = text_of(first).unwrap_or_default();
     let flag = match tokens.next() {
         Token::End => return Err(JaasError::NoFlag),
-        flag => text_of(flag).ok_or(JaasError::FlagIsNoText)?,
+        flag => text_of(flag).ok_or(JaasError::FlagNotText)?,
     };
     if !FLAGS.contains(&flag.to_uppercase().as_str()) {
         return Err(JaasError::UnknownFlag(flag));
@@ -173,11 +173,11 @@ fn module(first: Token, tokens: &mut Tokens<'_>) -> Result<LoginModule, JaasErro
     loop {
         let key = match tokens.next() {
             Token::End => return Err(JaasError::NoSemicolon),
-            Token::Sign(';') => break,
+            Token::Symbol(';') => break,
             key => text_of(key),
         };
         let value = match tokens.next() {
-            Token::Sign('=') => text_of(tokens.next()),
+            Token::Symbol('=') => text_of(tokens.next()),
             _ => None,
         };
         let Some(value) = value else {
@@ -197,7 +197,7 @@ fn module(first: Token, tokens: &mut Tokens<'_>) -> Result<LoginModule, JaasErro
 fn text_of(token: Token) -> Option<String> {
     match token {
         Token::Text(text) => Some(text),
-        Token::End | Token::Number | Token::Sign(_) => None,
+        Token::End | Token::Number | Token::Symbol(_) => None,
     }
 }
 

@@ -6,30 +6,32 @@ use super::{BrokerConfig, ConfigError, Sources, check};
 
 /// The errors and warnings that startup would produce for a configuration.
 #[derive(Debug, Default)]
-pub struct Judgement {
+pub struct ValidationReport {
     /// The broker would not start unless this is empty.
     pub errors: Vec<ConfigError>,
     pub warnings: Vec<String>,
 }
 
 /// Validates a configuration without starting the broker.
-pub fn judge(sources: &Sources) -> Judgement {
+pub fn validate_sources(sources: &Sources) -> ValidationReport {
     let merged = match sources.merge() {
         Ok(merged) => merged,
-        Err(error) => return Judgement { errors: vec![error], ..Judgement::default() },
+        Err(error) => {
+            return ValidationReport { errors: vec![error], ..ValidationReport::default() };
+        }
     };
-    let alone = |(name, setting): (&String, &Setting)| {
-        let alone = Settings::from([(name.clone(), setting.clone())]);
+    let validate_one = |(name, setting): (&String, &Setting)| {
+        let single = Settings::from([(name.clone(), setting.clone())]);
         // Discard the warnings, because the full load below repeats them.
-        check::settings(&alone, &mut Vec::new()).err()
+        check::validate_values(&single, &mut Vec::new()).err()
     };
-    let errors: Vec<ConfigError> = merged.settings.iter().filter_map(alone).collect();
+    let errors: Vec<ConfigError> = merged.settings.iter().filter_map(validate_one).collect();
     if !errors.is_empty() {
-        return Judgement { errors, warnings: merged.warnings };
+        return ValidationReport { errors, warnings: merged.warnings };
     }
     match BrokerConfig::load(sources) {
-        Ok(loaded) => Judgement { errors, warnings: loaded.warnings },
-        Err(error) => Judgement { errors: vec![error], warnings: merged.warnings },
+        Ok(loaded) => ValidationReport { errors, warnings: loaded.warnings },
+        Err(error) => ValidationReport { errors: vec![error], warnings: merged.warnings },
     }
 }
 
@@ -37,20 +39,20 @@ pub fn judge(sources: &Sources) -> Judgement {
 mod tests {
     use super::*;
 
-    fn judged(overrides: &[&str]) -> (String, String) {
-        let overrides = overrides.iter().map(|one| (*one).to_owned()).collect();
-        let said = judge(&Sources { overrides, ..Sources::default() });
-        let errors: Vec<String> = said.errors.iter().map(ToString::to_string).collect();
-        (errors.join("\n"), said.warnings.join("\n"))
+    fn validate(overrides: &[&str]) -> (String, String) {
+        let overrides = overrides.iter().map(|entry| (*entry).to_owned()).collect();
+        let report = validate_sources(&Sources { overrides, ..Sources::default() });
+        let errors: Vec<String> = report.errors.iter().map(ToString::to_string).collect();
+        (errors.join("\n"), report.warnings.join("\n"))
     }
 
     #[test]
-    fn all_mistakes_are_named_at_once() {
-        let (errors, _) = judged(&["num.partitions=many", "log.retention.bytes=x"]);
+    fn reports_all_errors_at_once() {
+        let (errors, _) = validate(&["num.partitions=many", "log.retention.bytes=x"]);
         assert!(errors.contains("num.partitions=many") && errors.contains("log.retention.bytes=x"));
-        let (errors, _) = judged(&["log.retention.ms=0"]);
+        let (errors, _) = validate(&["log.retention.ms=0"]);
         assert!(errors.contains("log.retention.ms=0"), "{errors}");
-        let (errors, warnings) = judged(&["num.partitons=3"]);
+        let (errors, warnings) = validate(&["num.partitons=3"]);
         assert!(errors.is_empty() && warnings.contains("num.partitions"), "{errors} {warnings}");
     }
 }

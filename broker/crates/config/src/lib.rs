@@ -41,22 +41,22 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pub use authorizer::{Exceptions, listed_principals};
+pub use authorizer::{AuthorizerConfig, listed_principals};
 pub use coordinators::{AddPartitionsRetry, CoordinatorLogConfig, CoordinatorsConfig};
 pub use error::ConfigError;
 pub use group_protocols::GroupProtocols;
 pub use jaas::LoginModules;
-pub use judge::{Judgement, judge};
+pub use judge::{ValidationReport, validate_sources};
 pub use listeners::{Endpoint, Listeners, SecurityProtocol};
 pub use live::{LiveConfig, Subscriber};
 pub use load::Sources;
 pub use log_config::is_dropped_topic_key;
-pub use oauth::{ClaimRules, KeySource, OauthConfig, Pace, truststore};
+pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig, truststore};
 pub use peers::{ConnectTimeout, PeerConfig};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener};
 
-use self::first_users::FirstUser;
-use self::quorum::ListedNode;
+use self::first_users::BootstrapUser;
+use self::quorum::ConfiguredController;
 use self::quota::Windows;
 use broker_common::logging::LogFormat;
 use controller::config_rules::{LeaderBalance, MetadataLimits};
@@ -75,7 +75,7 @@ pub struct BrokerConfig {
     pub cluster_id: Option<String>,
     pub listeners: Listeners,
     /// `None` if no authorizer is configured, which allows all operations.
-    pub authorizer: Option<Exceptions>,
+    pub authorizer: Option<AuthorizerConfig>,
     pub network: NetworkConfig,
     pub connections: ConnectionLimits,
     pub quotas: QuotaConfig,
@@ -97,7 +97,7 @@ pub struct BrokerConfig {
     pub peers: PeerConfig,
     pub durability: Durability,
     pub validate_compressed: ValidateCompressed,
-    pub observe: ObserveConfig,
+    pub observability: ObservabilityConfig,
     pub http: HttpConfig,
     pub sasl: SaslConfig,
     layers: Layers,
@@ -154,7 +154,7 @@ pub struct ConnectionLimits {
 #[derive(Debug, Clone, PartialEq)]
 pub struct ConnectionRateConfig {
     /// The limit for all listeners together, except the exempt one.
-    pub of_broker: f64,
+    pub broker_wide: f64,
     pub by_listener: BTreeMap<String, f64>,
     /// The inter-broker listener, if there are others. It is exempt so that clients cannot lock out brokers.
     pub exempt: Option<String>,
@@ -243,7 +243,7 @@ pub struct GroupConfig {
     pub group_max_session_timeout_ms: i64,
     pub group_max_size: usize,
     /// The configuration of consumer groups (KIP-848).
-    pub consumer: groups::ConsumerConfig,
+    pub consumer: groups::ConsumerGroupConfig,
     /// The configuration of streams groups (KIP-1071).
     pub streams: groups::StreamsConfig,
 }
@@ -307,7 +307,7 @@ pub struct ShareConfig {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ControllerConfig {
     /// The configured controllers. Empty on a standalone node.
-    pub quorum: Vec<ListedNode>,
+    pub quorum: Vec<ConfiguredController>,
     /// The directory that contains the metadata log.
     pub metadata_log_dir: PathBuf,
     /// `None` uses the controller's own default, which keeps startup fast.
@@ -319,7 +319,7 @@ pub struct ControllerConfig {
     /// `barnabas.shutdown.redirect.ms`
     pub shutdown_redirect_ms: u64,
     /// The users to create if the cluster has never had them.
-    pub first_users: Vec<FirstUser>,
+    pub bootstrap_users: Vec<BootstrapUser>,
 }
 
 /// The guarantee of an `acks=all` response (`barnabas.durability`).
@@ -340,7 +340,7 @@ pub enum ValidateCompressed {
 
 /// The configuration of logging and client telemetry.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ObserveConfig {
+pub struct ObservabilityConfig {
     /// The maximum size of a metrics payload that a client may push.
     pub telemetry_max_bytes: usize,
     /// Directives of tracing's `EnvFilter`: `info`, or `info,broker::group=debug`.
@@ -354,18 +354,18 @@ pub struct HttpConfig {
     /// Empty if HTTP is disabled.
     pub listeners: Vec<Endpoint>,
     /// Whether the listeners were configured explicitly. If so, startup fails when they cannot be bound.
-    pub is_asked_for: bool,
+    pub is_explicit: bool,
     /// Additional host names by which browsers reach this node.
     pub names: Vec<String>,
     /// Whether console users may make changes, even without authentication.
-    pub takes_changes: bool,
+    pub allows_changes: bool,
     /// The URL of a schema registry. It may contain a password.
     pub registry: Option<secret::Secret>,
 }
 
 /// A loaded configuration and the messages to log once logging is initialized.
 #[derive(Debug)]
-pub struct Loaded {
+pub struct LoadedConfig {
     pub config: BrokerConfig,
     /// Messages to log at info level.
     pub notes: Vec<String>,
@@ -377,13 +377,13 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// [`ConfigError`] for the first config that is invalid or unsupported.
-    pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
+    pub fn load(sources: &Sources) -> Result<LoadedConfig, ConfigError> {
         let load::Merged { mut settings, cluster_id, notes, mut warnings } = sources.merge()?;
-        check::settings(&settings, &mut warnings)?;
+        check::validate_values(&settings, &mut warnings)?;
         load::mirror_node_id(&mut settings);
-        let mut layers = Layers { fixed: Arc::new(settings), ..Layers::default() };
+        let mut layers = Layers { static_configs: Arc::new(settings), ..Layers::default() };
         layers.jaas_file = Arc::new(sasl::read_jaas_file(&layers)?);
-        if layers.given("log.dirs").or(layers.given("log.dir")).is_none() {
+        if layers.get("log.dirs").or(layers.get("log.dir")).is_none() {
             let default = "/tmp/kafka-logs, which may be erased when the machine restarts";
             warnings
                 .push(format!("log.dirs is not set: data is stored in Kafka's default, {default}"));
@@ -391,7 +391,7 @@ impl BrokerConfig {
         let mut config = Self::from_layers(layers, &mut warnings)?;
         config.cluster_id = cluster_id;
         warnings.extend(advice::advice(&config));
-        Ok(Loaded { config, notes, warnings })
+        Ok(LoadedConfig { config, notes, warnings })
     }
 
     /// Returns the raw configs that this configuration was built from, with their origins.
@@ -404,43 +404,43 @@ impl BrokerConfig {
     /// # Errors
     /// [`ConfigError`] if the configs contradict each other.
     pub fn tls(&self, listener: &str) -> Result<tls::TlsConfig, ConfigError> {
-        tls::TlsConfig::of(&self.layers, listener, self.listeners.protocol(listener))
+        tls::TlsConfig::for_listener(&self.layers, listener, self.listeners.protocol(listener))
     }
 
     /// Returns the host names that clients or other nodes use to reach a listener of this node.
-    pub fn hosts_of(&self, listener: &str) -> Vec<&str> {
+    pub fn advertised_hosts(&self, listener: &str) -> Vec<&str> {
         let Listeners { advertised, controller, advertised_controller, .. } = &self.listeners;
         if controller.first().is_none_or(|first| first.name != listener) {
             let own = advertised.iter().filter(|endpoint| endpoint.name == listener);
             return own.map(|endpoint| &*endpoint.host).collect();
         }
         // Other nodes use the address in the voter list.
-        let is_me = |node: &&ListedNode| node.node_id == Some(self.node_id);
-        let listed = self.controller.quorum.iter().find(is_me).map(|node| &*node.address.host);
+        let is_local = |node: &&ConfiguredController| node.node_id == Some(self.node_id);
+        let listed = self.controller.quorum.iter().find(is_local).map(|node| &*node.address.host);
         let advertised = advertised_controller.iter().map(|endpoint| &*endpoint.host);
         listed.into_iter().chain(advertised).take(1).collect()
     }
 
     fn from_layers(layers: Layers, warnings: &mut Vec<String>) -> Result<Self, ConfigError> {
-        check::cross(&layers)?;
+        check::validate_constraints(&layers)?;
         let node_id = check::node_id(&layers)?;
         let roles = quorum::roles(&layers)?;
         let quorum = quorum::listed(&layers, node_id, roles)?;
         let host_name = host_name();
         let listeners = listeners::build(&layers, &host_name, roles, !quorum.is_empty())?;
-        let read = Reader::new(&layers, quorum::brokers(roles, &quorum, &listeners))?;
+        let read = Reader::new(&layers, quorum::expected_brokers(roles, &quorum, &listeners))?;
         let authorizer = authorizer::build(&layers, &listeners, warnings)?;
         let endpoints = listeners.advertised.iter().chain(&listeners.controller);
         let own_hosts: Vec<&str> =
             endpoints.map(|endpoint| &*endpoint.host).chain([&*host_name]).collect();
         if roles.is_controller() {
-            warnings.extend(quorum::one_address(&layers, &own_hosts));
+            warnings.extend(quorum::single_address_warning(&layers, &own_hosts));
         }
         let own = listeners.bound.iter().chain(&listeners.controller);
         for name in own.map(|endpoint| &endpoint.name) {
             let protocol = listeners.protocol(name);
             if protocol.has_tls() {
-                warnings.extend(tls::TlsConfig::of(&layers, name, protocol)?.warning());
+                warnings.extend(tls::TlsConfig::for_listener(&layers, name, protocol)?.warning());
             }
         }
         let storage = read.storage();
@@ -474,7 +474,7 @@ impl BrokerConfig {
             peers: PeerConfig::read(&read),
             durability: read.durability(),
             validate_compressed: read.validate_compressed(),
-            observe: read.observe(),
+            observability: read.observe(),
             http: read.http()?,
             sasl,
             layers,

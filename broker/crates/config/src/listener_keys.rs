@@ -21,7 +21,7 @@ pub(super) struct ListenerKeys<'a> {
 
 impl<'a> ListenerKeys<'a> {
     /// Returns the most specific name of `key` for this listener.
-    pub(super) fn own_name(&self, key: &str) -> String {
+    pub(super) fn prefixed_name(&self, key: &str) -> String {
         let listener = self.listener.to_lowercase();
         match self.mechanism {
             Some(mechanism) => {
@@ -33,10 +33,10 @@ impl<'a> ListenerKeys<'a> {
 
     /// Returns the effective config and the name under which it was set.
     pub(super) fn given(&self, key: &str) -> Option<(String, &'a Setting)> {
-        let own = self.own_name(key);
-        match self.layers.given(&own) {
-            Some(setting) => Some((own, setting)),
-            None => self.layers.given_for(self.listener, key),
+        let prefixed = self.prefixed_name(key);
+        match self.layers.get(&prefixed) {
+            Some(setting) => Some((prefixed, setting)),
+            None => self.layers.get_for(self.listener, key),
         }
     }
 
@@ -45,9 +45,9 @@ impl<'a> ListenerKeys<'a> {
         self.given(key).map_or(key.to_owned(), |(name, _)| name)
     }
 
-    pub(super) fn refused(&self, key: &str, why: impl Display) -> ConfigError {
+    pub(super) fn refused(&self, key: &str, reason: impl Display) -> ConfigError {
         let setting = self.given(key).map(|(_, setting)| setting);
-        ConfigError::refused(&self.name_of(key), setting, why)
+        ConfigError::refused(&self.name_of(key), setting, reason)
     }
 
     /// Returns the configured value or the default.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::ProcessRoles;
-use super::error::{ConfigError, Place};
+use super::error::{ConfigError, OriginPrefix};
 use super::settings::{Layers, Setting};
 use super::value::split_list;
 
@@ -152,27 +152,27 @@ pub(super) fn build(
     has_quorum: bool,
 ) -> Result<Listeners, ConfigError> {
     let listeners = endpoints(layers, "listeners")?;
-    distinct(layers, &listeners)?;
+    validate_unique(layers, &listeners)?;
     let controller_names = controller_names(layers, &listeners);
     let mut protocols = protocol_map(layers, &controller_names, &listeners)?;
     let (controller, bound): (Vec<_>, Vec<_>) =
         listeners.into_iter().partition(|endpoint| controller_names.contains(&endpoint.name));
     for endpoint in &bound {
-        has_protocol(layers, "listeners", &endpoint.name, &protocols)?;
+        require_protocol(layers, "listeners", &endpoint.name, &protocols)?;
     }
     for name in &controller_names {
         let is_own = controller.iter().any(|endpoint| endpoint.name == *name);
         let key = if is_own { "listeners" } else { "controller.listener.names" };
-        has_protocol(layers, key, name, &protocols)?;
+        require_protocol(layers, key, name, &protocols)?;
     }
-    go_with_roles(roles, has_quorum, &bound, &controller)
-        .map_err(|why| ConfigError::refused("listeners", layers.given("listeners"), why))?;
+    validate_roles(roles, has_quorum, &bound, &controller)
+        .map_err(|reason| ConfigError::refused("listeners", layers.get("listeners"), reason))?;
     let advertised_controller =
         advertised_controller(layers, &controller, &controller_names, host_name)?;
     let to_controllers = controller_names.first().cloned();
     // As on SASL_SSL listeners, only the listener-prefixed `ssl.client.auth` enables client certificates.
     protocols.entry(HTTPS.to_owned()).or_insert(SecurityProtocol::SaslSsl);
-    let of_quorum = Listeners {
+    let quorum_listeners = Listeners {
         controller,
         advertised_controller,
         to_controllers,
@@ -180,15 +180,18 @@ pub(super) fn build(
         ..Listeners::default()
     };
     if !roles.is_broker() {
-        return Ok(Listeners { inter_broker: inter_broker_of_others(layers), ..of_quorum });
+        return Ok(Listeners {
+            inter_broker: inter_broker_on_controller(layers),
+            ..quorum_listeners
+        });
     }
     let advertised = advertised(layers, &bound, &controller_names, host_name)?;
     let inter_broker = inter_broker(layers, &advertised)?;
-    Ok(Listeners { bound, advertised, inter_broker, ..of_quorum })
+    Ok(Listeners { bound, advertised, inter_broker, ..quorum_listeners })
 }
 
 /// Checks that the node has listeners for each of its roles and for no other role.
-fn go_with_roles(
+fn validate_roles(
     roles: ProcessRoles,
     has_quorum: bool,
     bound: &[Endpoint],
@@ -216,18 +219,18 @@ fn go_with_roles(
 }
 
 fn endpoints(layers: &Layers, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
-    let setting = layers.given(key);
+    let setting = layers.get(key);
     let text = setting.map_or("PLAINTEXT://:9092", |setting| setting.value.as_str());
     let parse = |text: &String| Endpoint::parse(text);
     let parsed: Result<Vec<_>, String> = split_list(text).iter().map(parse).collect();
-    parsed.map_err(|why| ConfigError::refused(key, setting, why))
+    parsed.map_err(|reason| ConfigError::refused(key, setting, reason))
 }
 
 /// Checks that listener names and ports are unique, as Kafka requires.
-fn distinct(layers: &Layers, listeners: &[Endpoint]) -> Result<(), ConfigError> {
+fn validate_unique(layers: &Layers, listeners: &[Endpoint]) -> Result<(), ConfigError> {
     for (at, endpoint) in listeners.iter().enumerate() {
         for earlier in &listeners[..at] {
-            let same = if earlier.name == endpoint.name {
+            let reason = if earlier.name == endpoint.name {
                 "Each listener must have a different name"
             } else if earlier.port == endpoint.port
                 && endpoint.port != 0
@@ -237,7 +240,7 @@ fn distinct(layers: &Layers, listeners: &[Endpoint]) -> Result<(), ConfigError> 
             } else {
                 continue;
             };
-            return Err(ConfigError::refused("listeners", layers.given("listeners"), same));
+            return Err(ConfigError::refused("listeners", layers.get("listeners"), reason));
         }
     }
     Ok(())
@@ -255,7 +258,7 @@ fn protocol_map(
     listeners: &[Endpoint],
 ) -> Result<BTreeMap<String, SecurityProtocol>, ConfigError> {
     const KEY: &str = "listener.security.protocol.map";
-    let setting = layers.given(KEY);
+    let setting = layers.get(KEY);
     let Some(given) = setting else {
         return Ok(default_protocols(controller_names, listeners));
     };
@@ -263,17 +266,17 @@ fn protocol_map(
         let (name, protocol) =
             text.split_once(':').ok_or_else(|| format!("{text:?} has no colon"))?;
         let protocol = protocol.trim().to_uppercase();
-        let Some(known) = SecurityProtocol::from_name(&protocol) else {
+        let Some(parsed_protocol) = SecurityProtocol::from_name(&protocol) else {
             let names = SecurityProtocol::ALL.map(SecurityProtocol::name);
             return Err(format!("{protocol} is not one of {}", names.join(", ")));
         };
-        Ok((name.trim().to_uppercase(), known))
+        Ok((name.trim().to_uppercase(), parsed_protocol))
     };
     let parsed: Result<BTreeMap<_, _>, String> =
         split_list(&given.value).iter().map(entry).collect();
-    parsed.map_err(|why| {
-        let why = format!("{why}; expected NAME:PROTOCOL,NAME:PROTOCOL");
-        ConfigError::refused(KEY, setting, why)
+    parsed.map_err(|reason| {
+        let reason = format!("{reason}; expected NAME:PROTOCOL,NAME:PROTOCOL");
+        ConfigError::refused(KEY, setting, reason)
     })
 }
 
@@ -286,8 +289,9 @@ fn default_protocols(
     let own = |protocol: SecurityProtocol| (protocol.name().to_owned(), protocol);
     let mut protocols = BTreeMap::from(SecurityProtocol::ALL.map(own));
     let mut used = listeners.iter().map(|endpoint| &endpoint.name).chain(controller_names);
-    let is_secured =
-        |name: &String| protocols.get(name).is_some_and(|one| *one != SecurityProtocol::Plaintext);
+    let is_secured = |name: &String| {
+        protocols.get(name).is_some_and(|protocol| *protocol != SecurityProtocol::Plaintext)
+    };
     if !used.any(is_secured) {
         let open = controller_names.iter().map(|name| (name.clone(), SecurityProtocol::Plaintext));
         protocols.extend(open);
@@ -298,7 +302,7 @@ fn default_protocols(
 /// Returns the names of the controller listeners. If the key is unset, a listener named CONTROLLER is used, as in
 /// Kafka's example configs.
 fn controller_names(layers: &Layers, listeners: &[Endpoint]) -> Vec<String> {
-    match layers.given("controller.listener.names") {
+    match layers.get("controller.listener.names") {
         Some(setting) => split_list(&setting.value.to_uppercase()),
         None => {
             let named = listeners.iter().filter(|endpoint| endpoint.name == "CONTROLLER");
@@ -308,7 +312,7 @@ fn controller_names(layers: &Layers, listeners: &[Endpoint]) -> Vec<String> {
 }
 
 /// Checks that a listener has a security protocol, which is never guessed. `key` is the config that names the listener.
-fn has_protocol(
+fn require_protocol(
     layers: &Layers,
     key: &str,
     name: &str,
@@ -317,11 +321,11 @@ fn has_protocol(
     if protocols.contains_key(name) {
         return Ok(());
     }
-    let why = format!(
+    let reason = format!(
         "listener.security.protocol.map has no entry for listener {name}; add {name}:PLAINTEXT, \
          {name}:SSL, {name}:SASL_PLAINTEXT or {name}:SASL_SSL"
     );
-    Err(ConfigError::refused(key, layers.given(key), why))
+    Err(ConfigError::refused(key, layers.get(key), reason))
 }
 
 fn advertised(
@@ -331,14 +335,14 @@ fn advertised(
     host_name: &str,
 ) -> Result<Vec<Endpoint>, ConfigError> {
     // If `advertised.listeners` is unset, it defaults to `listeners`, so errors name that key.
-    let key = match layers.given("advertised.listeners") {
+    let key = match layers.get("advertised.listeners") {
         Some(_) => "advertised.listeners",
         None => "listeners",
     };
-    let setting = layers.given(key);
+    let setting = layers.get(key);
     let mut advertised = endpoints(layers, key)?;
     advertised.retain(|endpoint| !controller_names.contains(&endpoint.name));
-    let refuse = |why: String| Err(ConfigError::refused(key, setting, why));
+    let refuse = |reason: String| Err(ConfigError::refused(key, setting, reason));
     for endpoint in &mut advertised {
         if !bound.iter().any(|bound| bound.name == endpoint.name) {
             let names = names_of(bound);
@@ -368,12 +372,12 @@ fn advertised_controller(
     controller_names: &[String],
     host_name: &str,
 ) -> Result<Option<Endpoint>, ConfigError> {
-    let mut said = match layers.given("advertised.listeners") {
+    let mut configured = match layers.get("advertised.listeners") {
         Some(_) if !controller.is_empty() => endpoints(layers, "advertised.listeners")?,
         Some(_) | None => Vec::new(),
     };
-    said.retain(|endpoint| controller_names.contains(&endpoint.name));
-    let mut endpoint = said.into_iter().next().or_else(|| controller.first().cloned());
+    configured.retain(|endpoint| controller_names.contains(&endpoint.name));
+    let mut endpoint = configured.into_iter().next().or_else(|| controller.first().cloned());
     if let Some(endpoint) = &mut endpoint
         && matches!(endpoint.host.as_str(), "" | "0.0.0.0" | "::")
     {
@@ -387,21 +391,21 @@ fn names_of(endpoints: &[Endpoint]) -> String {
 }
 
 /// Returns the inter-broker listener name configured on a controller-only node, or an empty string.
-fn inter_broker_of_others(layers: &Layers) -> String {
+fn inter_broker_on_controller(layers: &Layers) -> String {
     let keys = ["inter.broker.listener.name", "security.inter.broker.protocol"];
-    let said = keys.into_iter().find_map(|key| layers.given(key));
-    said.map(|setting| setting.value.trim().to_uppercase()).unwrap_or_default()
+    let configured = keys.into_iter().find_map(|key| layers.get(key));
+    configured.map(|setting| setting.value.trim().to_uppercase()).unwrap_or_default()
 }
 
 fn inter_broker(layers: &Layers, advertised: &[Endpoint]) -> Result<String, ConfigError> {
-    let by_name = layers.given("inter.broker.listener.name");
-    let by_protocol = layers.given("security.inter.broker.protocol");
+    let by_name = layers.get("inter.broker.listener.name");
+    let by_protocol = layers.get("security.inter.broker.protocol");
     let (key, setting): (&str, Option<&Setting>) = match (by_name, by_protocol) {
         (Some(_), Some(_)) => {
-            let sentence = "Only one of inter.broker.listener.name and \
+            let message = "Only one of inter.broker.listener.name and \
                             security.inter.broker.protocol should be set"
                 .to_owned();
-            return Err(ConfigError::Refused { at: Place::from(by_name), sentence });
+            return Err(ConfigError::Refused { at: OriginPrefix::from(by_name), message });
         }
         (Some(_), None) => ("inter.broker.listener.name", by_name),
         (None, _) => ("security.inter.broker.protocol", by_protocol),
@@ -413,12 +417,12 @@ fn inter_broker(layers: &Layers, advertised: &[Endpoint]) -> Result<String, Conf
     if let (None, [only]) = (setting, advertised) {
         return Ok(only.name.clone());
     }
-    let why = format!("must name one of the advertised listeners: {}", names_of(advertised));
+    let reason = format!("must name one of the advertised listeners: {}", names_of(advertised));
     Err(match setting {
-        Some(_) => ConfigError::refused(key, setting, why),
+        Some(_) => ConfigError::refused(key, setting, reason),
         None => ConfigError::Refused {
-            at: Place::default(),
-            sentence: format!("inter.broker.listener.name {why}"),
+            at: OriginPrefix::default(),
+            message: format!("inter.broker.listener.name {reason}"),
         },
     })
 }

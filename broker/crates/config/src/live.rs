@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
-use storage::attempt;
+use storage::catch_panic;
 
 use super::error::ConfigError;
 use super::settings::{Layers, Origin, Setting, Settings, broker_key};
@@ -64,7 +64,7 @@ impl LiveConfig {
         let new = Arc::new(new);
         self.current.store(Arc::clone(&new));
         for subscriber in subscribers.iter() {
-            attempt("a config change subscriber", || subscriber(&old, &new));
+            catch_panic("a config change subscriber", || subscriber(&old, &new));
         }
         Ok(())
     }
@@ -117,7 +117,7 @@ impl BrokerConfig {
         let layers = Layers {
             dynamic_broker: Arc::new(dynamic_broker),
             dynamic_default: Arc::new(dynamic_default),
-            fixed: Arc::clone(&self.layers.fixed),
+            static_configs: Arc::clone(&self.layers.static_configs),
             jaas_file: Arc::clone(&self.layers.jaas_file),
         };
         let mut config = Self::from_layers(layers, &mut Vec::new())?;
@@ -138,47 +138,47 @@ mod tests {
     }
 
     #[test]
-    fn this_broker_wins_over_all_brokers_wins_over_the_file() {
+    fn per_broker_overrides_cluster_wide_overrides_static() {
         let live = live(&["message.max.bytes=100"]);
-        let in_force = || live.load().log.max_message_bytes;
-        assert_eq!(in_force(), 100);
+        let effective = || live.load().log.max_message_bytes;
+        assert_eq!(effective(), 100);
         live.apply([("message.max.bytes", "200")], []).unwrap();
-        assert_eq!(in_force(), 200);
+        assert_eq!(effective(), 200);
         live.apply([("message.max.bytes", "200")], [("message.max.bytes", "300")]).unwrap();
-        assert_eq!(in_force(), 300);
+        assert_eq!(effective(), 300);
         live.apply([], []).unwrap();
-        assert_eq!(in_force(), 100);
+        assert_eq!(effective(), 100);
     }
 
     #[test]
-    fn subscribers_hear_of_changes_and_of_nothing_else() {
+    fn notifies_subscribers_only_of_changes() {
         let live = live(&[]);
-        let heard = Arc::new(Mutex::new(Vec::new()));
-        let log = Arc::clone(&heard);
+        let observed = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&observed);
         live.subscribe(Box::new(move |old, new| {
             log.lock().push((old.connections.max_connections, new.connections.max_connections));
         }));
         live.apply([], [("max.connections", "5")]).unwrap();
         live.apply([], [("max.connections", "5")]).unwrap();
-        assert_eq!(*heard.lock(), [(2_147_483_647, 5)]);
+        assert_eq!(*observed.lock(), [(2_147_483_647, 5)]);
     }
 
     #[test]
-    fn a_subscriber_that_panics_keeps_no_other_from_hearing() {
+    fn panicking_subscriber_does_not_block_others() {
         let live = live(&[]);
-        let heard = Arc::new(Mutex::new(0));
-        let count = Arc::clone(&heard);
+        let observed = Arc::new(Mutex::new(0));
+        let count = Arc::clone(&observed);
         live.subscribe(Box::new(|_, _| panic!("on purpose")));
         live.subscribe(Box::new(move |_, new| *count.lock() = new.connections.max_connections));
         live.apply([], [("max.connections", "5")]).unwrap();
-        assert_eq!(*heard.lock(), 5);
+        assert_eq!(*observed.lock(), 5);
     }
 
     #[test]
-    fn what_cannot_be_dynamic_is_left_out_and_a_contradiction_changes_nothing() {
+    fn skips_invalid_configs_and_rejects_conflicts() {
         let live = live(&[]);
-        let odd = [("num.partitions", "7"), ("max.connections", "x"), ("listeners", "A://:1")];
-        live.apply([], odd).unwrap();
+        let invalid = [("num.partitions", "7"), ("max.connections", "x"), ("listeners", "A://:1")];
+        live.apply([], invalid).unwrap();
         assert_eq!(live.load().topics.num_partitions, 1);
         assert_eq!(live.load().listeners.bound[0].name, "PLAINTEXT");
         assert!(live.apply([], [("log.retention.ms", "0")]).is_err());
@@ -190,7 +190,7 @@ mod tests {
         let live = live(&[]);
         let key = "listener.name.a.ssl.key.password";
         live.apply([], [(key, "${file:/secrets:key}"), ("max.connections", "5")]).unwrap();
-        assert_eq!(live.load().layers.given(key), None);
+        assert_eq!(live.load().layers.get(key), None);
         assert_eq!(live.load().connections.max_connections, 5);
     }
 }

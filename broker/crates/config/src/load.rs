@@ -83,15 +83,15 @@ fn log_dirs_of_another_image(is_mounted: impl Fn(&Path) -> bool) -> Option<&'sta
 
 /// Returns whether `directory` is a mount point.
 fn is_mounted(directory: &Path) -> bool {
-    let device = |path: &Path| std::fs::metadata(path).map(|found| found.dev()).ok();
+    let device = |path: &Path| std::fs::metadata(path).map(|metadata| metadata.dev()).ok();
     let parent = directory.parent().and_then(device);
     device(directory).is_some_and(|device| parent.is_some_and(|parent| parent != device))
 }
 
 impl Sources {
     pub(super) fn merge(&self) -> Result<Merged, ConfigError> {
-        let (merged, refused) = self.gather();
-        refused.map(|()| merged)
+        let (merged, result) = self.gather();
+        result.map(|()| merged)
     }
 
     /// Returns the configured log format, even if other parts of the configuration are invalid.
@@ -110,12 +110,12 @@ impl Sources {
             env::read(self.environment.clone());
         let in_image = mounted.is_some();
         let file = self.file.clone().or(mounted.filter(|path| path.exists()));
-        let mut refused = file.as_ref().map_or(Ok(()), |path| merged.add_file(path));
+        let mut result = file.as_ref().map_or(Ok(()), |path| merged.add_file(path));
         merged.settings.extend(settings);
         merged.cluster_id = cluster_id;
         merged.notes.extend(notes);
         for given in &self.overrides {
-            refused = refused.and(merged.add_override(given));
+            result = result.and(merged.add_override(given));
         }
         merged.add_built_in(NODE);
         merged.add_heartbeat_timing();
@@ -130,10 +130,10 @@ impl Sources {
                 merged.add_built_in(SINGLE_NODE);
             }
         }
-        refused = refused
+        result = result
             .and_then(|()| secrets::resolve(&mut merged.settings, Path::new(secrets::DIRECTORY)))
             .and_then(|()| providers::resolve(&mut merged.settings, &self.environment));
-        (merged, refused)
+        (merged, result)
     }
 }
 
@@ -208,14 +208,14 @@ impl Merged {
     /// Adds the built-in values of keys that are still unset.
     fn add_built_in(&mut self, built_in: &[(&str, &str)]) {
         for (key, value) in built_in {
-            let also_sets_it = match *key {
+            let related_key = match *key {
                 "node.id" => "broker.id",
                 "log.dirs" => "log.dir",
                 // If `listeners` is set, derive the advertised listeners from it, as Kafka does.
                 "advertised.listeners" => "listeners",
                 key => key,
             };
-            if !self.settings.contains_key(also_sets_it) && !self.settings.contains_key(*key) {
+            if !self.settings.contains_key(related_key) && !self.settings.contains_key(*key) {
                 let setting = Setting { value: (*value).to_owned(), origin: Origin::BuiltIn };
                 self.settings.insert((*key).to_owned(), setting);
             }
@@ -237,11 +237,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn data_is_kept_in_the_volume_that_is_mounted() {
-        let found = |mounted: &str| log_dirs_of_another_image(|path| path == Path::new(mounted));
-        assert_eq!(found("/var/lib/kafka/data"), Some("/var/lib/kafka/data"));
-        assert_eq!(found("/bitnami/kafka"), Some("/bitnami/kafka/data"));
-        assert_eq!(found("/var/lib/barnabas"), None);
+    fn stores_data_in_mounted_volume() {
+        let log_dirs = |mounted: &str| log_dirs_of_another_image(|path| path == Path::new(mounted));
+        assert_eq!(log_dirs("/var/lib/kafka/data"), Some("/var/lib/kafka/data"));
+        assert_eq!(log_dirs("/bitnami/kafka"), Some("/bitnami/kafka/data"));
+        assert_eq!(log_dirs("/var/lib/barnabas"), None);
         assert!(is_mounted(Path::new("/proc")));
         assert!(!is_mounted(Path::new("/proc/self")));
     }

@@ -66,14 +66,14 @@ pub(super) fn defaults(layers: &Layers) -> LogConfig {
 pub(super) fn default_value(layers: &Layers, key: &ConfigKey) -> Option<Value> {
     let own = || value::parse(key, key.name, key.default?).ok();
     let names = key.broker_defaults.first().map_or(Vec::new(), |name| table::broker_synonyms(name));
-    let given = names.iter().find(|name| layers.given(name).is_some());
+    let given = names.iter().find(|name| layers.get(name).is_some());
     let has_default = |name: &&&str| matches!(layers.value(name), Ok(Some(_)));
     let name = given.or_else(|| names.iter().find(has_default));
     let Some(name) = name else { return own() };
     match layers.value(name).ok()?? {
         Value::Number(number) => Some(Value::Number(in_ms(name, number))),
         // The group config names one assignor. The broker config is a list whose first entry is the default.
-        Value::List(list) if key.kind == table::Kind::String => {
+        Value::List(list) if key.kind == table::ConfigType::String => {
             list.into_iter().next().map(Value::Text)
         }
         other => Some(other),
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_set_gives_kafkas_defaults() {
+    fn defaults_match_kafka() {
         assert_eq!(config(&[]).log_config([]), LogConfig::default());
     }
 
@@ -187,12 +187,12 @@ mod tests {
     /// Each key changes only its own field, whether it is set on the topic, statically or dynamically. The storage
     /// tests cover the effects of the fields.
     #[test]
-    fn every_acted_on_key_of_logs_changes_its_own_field() {
+    fn each_implemented_log_key_changes_its_own_field() {
         for key in table::keys(Scope::Topic) {
             // Replication reads the throttled replica lists, so they are not part of the log config.
-            let is_of_logs = key.valid != table::Valid::ThrottledReplicas
+            let is_log_key = key.validator != table::Validator::ThrottledReplicas
                 && !key.name.starts_with("errors.deadletterqueue.");
-            if key.treatment != table::Treatment::Acted || !is_of_logs {
+            if key.support != table::Support::Implemented || !is_log_key {
                 continue;
             }
             let other = match key.name {
@@ -206,11 +206,11 @@ mod tests {
                 _ => "2000000",
             };
             let field = key.name.trim_start_matches("internal.").replace('.', "_");
-            let wanted = (field, 0);
-            assert_eq!(changed(&config(&[]).log_config([(key.name, other)])), wanted);
+            let expected = (field, 0);
+            assert_eq!(changed(&config(&[]).log_config([(key.name, other)])), expected);
             for name in key.broker_defaults {
                 let given = config(&[&format!("{name}={other}")]).log;
-                assert_eq!(changed(&given), wanted, "{name}");
+                assert_eq!(changed(&given), expected, "{name}");
                 if table::find(Scope::Broker, name).unwrap().update == UpdateMode::ClusterWide {
                     let live = LiveConfig::new(config(&[]));
                     live.apply([(*name, other)], []).unwrap();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn broker_keys_are_the_topics_defaults_with_synonyms_in_order() {
+    fn broker_synonyms_provide_topic_defaults_in_order() {
         let log = config(&["log.retention.hours=2", "log.roll.hours=3", "message.max.bytes=5"]).log;
         assert_eq!(
             (log.retention_ms, log.segment_ms, log.max_message_bytes),
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topics_own_setting_wins_and_a_bad_one_counts_as_unset() {
+    fn topic_override_wins_unless_invalid() {
         let config = config(&["log.retention.ms=5"]);
         assert_eq!(config.log_config([("retention.ms", "6")]).retention_ms, 6);
         assert_eq!(config.log_config([("retention.ms", "x")]).retention_ms, 5);

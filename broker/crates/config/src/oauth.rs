@@ -13,13 +13,13 @@ use super::jaas::LoginModules;
 use super::listener_keys::ListenerKeys;
 use super::secret::Secret;
 use super::settings::Layers;
-use super::tls::{StoreConfig, StorePlace};
+use super::tls::{StoreConfig, StoreSource};
 
 /// How a listener validates OAUTHBEARER tokens.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OauthConfig {
     /// Verifies signatures with the keys of an identity provider.
-    Signed { rules: ClaimRules, keys: KeySource, pace: Pace },
+    Signed { rules: ClaimRules, keys: KeySource, refresh: JwksRefresh },
     /// Accepts unsigned tokens.
     Unsecured(UnsecuredRules),
 }
@@ -49,9 +49,9 @@ pub enum KeySource {
 
 /// The refresh interval and retry backoff for the JWKS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pace {
+pub struct JwksRefresh {
     /// `sasl.oauthbearer.jwks.endpoint.refresh.ms`
-    pub refresh: Duration,
+    pub interval: Duration,
     /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.ms`
     pub backoff: Duration,
     /// `sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms`
@@ -74,7 +74,7 @@ impl OauthConfig {
     ///
     /// # Errors
     /// A required config is missing or invalid.
-    pub(super) fn of(
+    pub(super) fn for_listener(
         layers: &Layers,
         listener: &str,
         jaas: &LoginModules,
@@ -85,22 +85,24 @@ impl OauthConfig {
             Some(SIGNED_CLASS) => false,
             Some(UNSECURED_CLASS) => true,
             Some(_) => {
-                let why = "Java classes cannot be loaded; \
+                let reason = "Java classes cannot be loaded; \
                      org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler \
                      is built in";
-                return Err(keys.refused(CLASS, why));
+                return Err(keys.refused(CLASS, reason));
             }
             None => keys.text(URL)?.is_none() && jaas.option_names().any(UnsecuredRules::is_option),
         };
         if unsecured {
             let rules = UnsecuredRules::new(|name| jaas.option(name));
-            return rules.map(Self::Unsecured).map_err(|why| keys.refused("sasl.jaas.config", why));
+            return rules
+                .map(Self::Unsecured)
+                .map_err(|reason| keys.refused("sasl.jaas.config", reason));
         }
         let Some(url) = keys.text(URL)? else {
-            let why = "OAUTHBEARER needs the JWKS of the identity provider as an https:// or file:// \
+            let reason = "OAUTHBEARER needs the JWKS of the identity provider as an https:// or file:// \
                  URL; for development, the option unsecuredLoginStringClaim_sub in \
                  sasl.jaas.config enables unsigned tokens";
-            return Err(keys.refused(URL, why));
+            return Err(keys.refused(URL, reason));
         };
         let source = if let Some(path) = url.strip_prefix("file:") {
             // Java also accepts `file:/keys.json`.
@@ -114,8 +116,8 @@ impl OauthConfig {
         Ok(Self::Signed {
             rules: keys.rules()?,
             keys: source,
-            pace: Pace {
-                refresh: milliseconds("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
+            refresh: JwksRefresh {
+                interval: milliseconds("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
                 backoff: milliseconds("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")?,
                 backoff_max: milliseconds("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms")?,
             },
@@ -130,13 +132,14 @@ impl OauthConfig {
                  any identity. Use this only for development"
             )],
             Self::Signed { rules, .. } => {
-                let any = |key, claim| {
+                let warning = |key, claim| {
                     format!(
                         "Listener {listener} accepts tokens with any {claim} claim ({key}=true)"
                     )
                 };
-                let audience = rules.expected_audience.is_empty().then(|| any(ANY_AUDIENCE, "aud"));
-                let issuer = rules.expected_issuer.is_none().then(|| any(ANY_ISSUER, "iss"));
+                let audience =
+                    rules.expected_audience.is_empty().then(|| warning(ANY_AUDIENCE, "aud"));
+                let issuer = rules.expected_issuer.is_none().then(|| warning(ANY_ISSUER, "iss"));
                 audience.into_iter().chain(issuer).collect()
             }
         }
@@ -188,17 +191,17 @@ pub fn truststore(jaas: &LoginModules) -> Option<StoreConfig> {
     const TEXT: &str = "ssl.truststore.certificates";
     let text = jaas
         .option(TEXT)
-        .map(|pem| StorePlace::Text { key: TEXT.to_owned(), pem: Secret::new(pem) });
-    let file = || Some(StorePlace::File(jaas.option("ssl.truststore.location")?.into()));
+        .map(|pem| StoreSource::Text { key: TEXT.to_owned(), pem: Secret::new(pem) });
+    let file = || Some(StoreSource::File(jaas.option("ssl.truststore.location")?.into()));
     let password = jaas.option("ssl.truststore.password").map(Secret::new);
-    Some(StoreConfig { place: text.or_else(file)?, password, key_password: None })
+    Some(StoreConfig { source: text.or_else(file)?, password, key_password: None })
 }
 
 /// Returns Kafka's error message for a claim that cannot be verified.
-fn not_verified(key: &str, claim: &str, what: &str, any: &str, noun: &str) -> String {
+fn not_verified(key: &str, claim: &str, expected: &str, allow_key: &str, noun: &str) -> String {
     format!(
         "The OAuth validator for the broker requires \"{key}\" to be configured so that the token's {claim} \
-         claim can be verified, but it was not set. Set \"{key}\" to {what}, or set \"{any}\" to true to accept \
+         claim can be verified, but it was not set. Set \"{key}\" to {expected}, or set \"{allow_key}\" to true to accept \
          tokens regardless of their {noun}."
     )
 }

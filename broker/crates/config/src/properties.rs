@@ -170,10 +170,10 @@ mod tests {
     #[test]
     fn comments_blank_lines_and_line_numbers() {
         let text = "# one\r\n! two\n\n   # three\na=1\rb=2 # not a comment\r\n\\\nc=3";
-        let found = read(text);
-        assert_eq!(found[0], ("a".to_owned(), "1".to_owned(), 5));
-        assert_eq!(found[1], ("b".to_owned(), "2 # not a comment".to_owned(), 6));
-        assert_eq!(found[2].0, "c");
+        let properties = read(text);
+        assert_eq!(properties[0], ("a".to_owned(), "1".to_owned(), 5));
+        assert_eq!(properties[1], ("b".to_owned(), "2 # not a comment".to_owned(), 6));
+        assert_eq!(properties[2].0, "c");
     }
 
     #[test]
@@ -182,12 +182,12 @@ mod tests {
         assert_eq!(pair("a=1\\\\").1, "1\\", "two backslashes are one, and no continuation");
         assert_eq!(pair("a=1\\").1, "1", "nothing follows");
         assert_eq!(pair("a=1\\\n# still the value").1, "1# still the value");
-        let found = read("a=1\\\n2\nb=3");
-        assert_eq!(found[1], ("b".to_owned(), "3".to_owned(), 3));
+        let properties = read("a=1\\\n2\nb=3");
+        assert_eq!(properties[1], ("b".to_owned(), "3".to_owned(), 3));
     }
 
     #[test]
-    fn duplicates_are_kept_for_the_caller_to_judge() {
+    fn keeps_duplicate_keys() {
         assert_eq!(read("a=1\na=2").len(), 2);
         assert!(read("").is_empty());
     }
@@ -200,7 +200,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_text_is_read_or_refused_and_escaped_text_comes_back(key in "\\PC{1,9}", value in "\\PC{0,9}") {
+        fn never_panics_and_round_trips_escaped_text(key in "\\PC{1,9}", value in "\\PC{0,9}") {
             let _ = parse(&format!("{key}\n{value}\\"));
             let escape = |text: &str| -> String {
                 text.chars().flat_map(|c| ['\\', c]).collect::<String>()

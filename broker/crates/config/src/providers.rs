@@ -11,7 +11,7 @@ mod allowed;
 
 use std::collections::BTreeMap;
 
-use allowed::{Names, Paths};
+use allowed::{AllowedNames, AllowedPaths};
 
 use super::error::ConfigError;
 use super::properties;
@@ -22,10 +22,10 @@ use super::value::split_list;
 #[derive(Debug)]
 enum Provider {
     /// Reads a key from a properties file.
-    File(Paths),
+    File(AllowedPaths),
     /// Reads a whole file from a directory.
-    Directory(Paths),
-    Env(Names),
+    Directory(AllowedPaths),
+    Env(AllowedNames),
 }
 
 /// Replaces every reference in `settings` and removes the providers' own configs.
@@ -45,12 +45,12 @@ pub(super) fn resolve(
         let is_unknown = |name: &str| !providers.contains_key(name);
         if is_sensitive(key) && referenced_providers(&setting.value).any(is_unknown) {
             // The message omits the provider's name, which may be part of a password.
-            let why = "the value has a ${provider:...} reference to a provider that is not in \
+            let reason = "the value has a ${provider:...} reference to a provider that is not in \
                        config.providers; add the provider or remove the reference";
-            return Err(ConfigError::refused(key, Some(setting), why));
+            return Err(ConfigError::refused(key, Some(setting), reason));
         }
         if let Some(value) = replace(&setting.value, &providers, environment)
-            .map_err(|why| ConfigError::refused(key, Some(setting), why))?
+            .map_err(|reason| ConfigError::refused(key, Some(setting), reason))?
         {
             setting.value = value;
         }
@@ -89,21 +89,21 @@ fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
     let key = format!("config.providers.{name}.class");
     let class = settings.get(&key);
     let class_name = class.and_then(|setting| setting.value.trim().rsplit('.').next());
-    type Make = fn(&str) -> Result<Provider, String>;
-    let (parameter, make): (_, Make) = match class_name {
+    type Constructor = fn(&str) -> Result<Provider, String>;
+    let (parameter, create): (_, Constructor) = match class_name {
         Some("FileConfigProvider") => {
-            ("allowed.paths", |given| Paths::parse(given).map(Provider::File))
+            ("allowed.paths", |given| AllowedPaths::parse(given).map(Provider::File))
         }
         Some("DirectoryConfigProvider") => {
-            ("allowed.paths", |given| Paths::parse(given).map(Provider::Directory))
+            ("allowed.paths", |given| AllowedPaths::parse(given).map(Provider::Directory))
         }
         Some("EnvVarConfigProvider") => {
-            ("allowlist.pattern", |given| Names::parse(given).map(Provider::Env))
+            ("allowlist.pattern", |given| AllowedNames::parse(given).map(Provider::Env))
         }
         _ => {
-            let why = "must be Kafka's FileConfigProvider, DirectoryConfigProvider or \
+            let reason = "must be Kafka's FileConfigProvider, DirectoryConfigProvider or \
                        EnvVarConfigProvider";
-            return Err(ConfigError::refused(&key, class, why));
+            return Err(ConfigError::refused(&key, class, reason));
         }
     };
     // Reject unknown parameters, because a misspelled one would silently restrict nothing.
@@ -112,14 +112,13 @@ fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
         key.strip_prefix(&prefix).map(|parameter| (key, parameter, setting))
     });
     if let Some((key, _, setting)) = given.clone().find(|(_, found, _)| *found != parameter) {
-        let why = format!("the only parameter of this provider is {prefix}{parameter}");
-        return Err(ConfigError::refused(key, Some(setting), why));
+        let reason = format!("the only parameter of this provider is {prefix}{parameter}");
+        return Err(ConfigError::refused(key, Some(setting), reason));
     }
     match given.next() {
-        Some((key, _, setting)) => {
-            make(&setting.value).map_err(|why| ConfigError::refused(key, Some(setting), why))
-        }
-        None => make("").map_err(|why| ConfigError::refused(&key, class, why)),
+        Some((key, _, setting)) => create(&setting.value)
+            .map_err(|reason| ConfigError::refused(key, Some(setting), reason)),
+        None => create("").map_err(|reason| ConfigError::refused(&key, class, reason)),
     }
 }
 
@@ -239,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_looked_up_is_refused() {
+    fn rejects_unresolvable_reference() {
         let mut missing =
             settings(&[("config.providers", "env"), ENV, ("broker.rack", "${env:NONE}")]);
         let error = resolve(&mut missing, &[]).unwrap_err().to_string();
@@ -249,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_parameters_exclude_is_refused() {
+    fn rejects_path_outside_allowed_paths() {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().display();
         std::fs::create_dir(dir.path().join("open")).unwrap();
@@ -279,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn only_variables_that_the_pattern_names_are_read() {
+    fn reads_only_variables_matching_allowlist() {
         let read = |parameter: &str, name: &str| {
             let reference = format!("${{env:{name}}}");
             let parameter = format!("config.providers.env.param.{parameter}");

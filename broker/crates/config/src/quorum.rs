@@ -19,7 +19,7 @@ const SERVERS: &str = "controller.quorum.bootstrap.servers";
 /// The list contains no role.
 pub(super) fn roles(layers: &Layers) -> Result<ProcessRoles, ConfigError> {
     const KEY: &str = "process.roles";
-    let given = layers.given(KEY);
+    let given = layers.get(KEY);
     let roles = given.map_or(Vec::new(), |given| split_list(&given.value));
     let is = |role: &str| roles.iter().any(|given| given == role);
     match (is("broker"), is("controller")) {
@@ -40,17 +40,17 @@ pub(super) fn listed(
     layers: &Layers,
     node_id: i32,
     roles: ProcessRoles,
-) -> Result<Vec<ListedNode>, ConfigError> {
-    let values = |key: &str| layers.given(key).map_or(Vec::new(), |s| split_list(&s.value));
-    let refuse = |key: &str, why: &str| ConfigError::refused(key, layers.given(key), why);
+) -> Result<Vec<ConfiguredController>, ConfigError> {
+    let values = |key: &str| layers.get(key).map_or(Vec::new(), |s| split_list(&s.value));
+    let reject = |key: &str, reason: &str| ConfigError::refused(key, layers.get(key), reason);
     let mut voters = Vec::new();
     for voter in values(VOTERS) {
         let parsed = parse_voter(&voter);
-        voters.push(parsed.ok_or_else(|| refuse(VOTERS, "expected id@host:port"))?);
+        voters.push(parsed.ok_or_else(|| reject(VOTERS, "expected id@host:port"))?);
     }
     let is_voter = voters.iter().any(|voter| voter.node_id == Some(node_id));
     if !voters.is_empty() && is_voter != roles.is_controller() {
-        let why = if is_voter {
+        let reason = if is_voter {
             format!(
                 "if process.roles contains just the 'broker' role, the node id {node_id} must not be \
                  included in the set of voters"
@@ -58,20 +58,20 @@ pub(super) fn listed(
         } else {
             format!("the node id {node_id} must be included in the set of voters")
         };
-        return Err(refuse(VOTERS, &why));
+        return Err(reject(VOTERS, &reason));
     }
     if voters.is_empty() {
         for server in values(SERVERS) {
             let address = parse_address(&server);
-            let address = address.ok_or_else(|| refuse(SERVERS, "expected host:port"))?;
-            voters.push(ListedNode { node_id: None, address });
+            let address = address.ok_or_else(|| reject(SERVERS, "expected host:port"))?;
+            voters.push(ConfiguredController { node_id: None, address });
         }
     }
     match roles {
         ProcessRoles::Broker if voters.is_empty() => {
-            let why = "a broker-only node needs the addresses of the controllers: set \
+            let reason = "a broker-only node needs the addresses of the controllers: set \
                  controller.quorum.bootstrap.servers";
-            return Err(refuse("process.roles", why));
+            return Err(reject("process.roles", reason));
         }
         ProcessRoles::Broker => {}
         ProcessRoles::Controller | ProcessRoles::Both if voters.len() < 2 => voters.clear(),
@@ -81,9 +81,9 @@ pub(super) fn listed(
 }
 
 /// Returns the expected number of brokers, if it is known: 1 if no other node can join, otherwise one per controller.
-pub(super) fn brokers(
+pub(super) fn expected_brokers(
     roles: ProcessRoles,
-    listed: &[ListedNode],
+    listed: &[ConfiguredController],
     listeners: &Listeners,
 ) -> Option<usize> {
     let is_closed = listeners.controller.is_empty();
@@ -93,11 +93,11 @@ pub(super) fn brokers(
 
 /// Returns a warning if the bootstrap list is one address of another host, such as a headless service. Each node would
 /// then bootstrap its own cluster. `own_hosts` are this node's hostnames.
-pub(super) fn one_address(layers: &Layers, own_hosts: &[&str]) -> Option<String> {
-    if layers.given(VOTERS).is_some_and(|voters| !split_list(&voters.value).is_empty()) {
+pub(super) fn single_address_warning(layers: &Layers, own_hosts: &[&str]) -> Option<String> {
+    if layers.get(VOTERS).is_some_and(|voters| !split_list(&voters.value).is_empty()) {
         return None;
     }
-    let servers = split_list(&layers.given(SERVERS)?.value);
+    let servers = split_list(&layers.get(SERVERS)?.value);
     let [server] = &servers[..] else { return None };
     let host = parse_address(server)?.host;
     let is_local = host.parse().map_or(&*host == "localhost", |ip: IpAddr| ip.is_loopback());
@@ -109,10 +109,10 @@ pub(super) fn one_address(layers: &Layers, own_hosts: &[&str]) -> Option<String>
     })
 }
 
-fn parse_voter(text: &str) -> Option<ListedNode> {
+fn parse_voter(text: &str) -> Option<ConfiguredController> {
     let (id, address) = text.split_once('@')?;
     let node_id = id.trim().parse().ok().filter(|id| *id >= 0)?;
-    Some(ListedNode { node_id: Some(node_id), address: parse_address(address)? })
+    Some(ConfiguredController { node_id: Some(node_id), address: parse_address(address)? })
 }
 
 fn parse_address(text: &str) -> Option<Address> {
@@ -123,7 +123,7 @@ fn parse_address(text: &str) -> Option<Address> {
 
 /// A quorum node from the configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListedNode {
+pub struct ConfiguredController {
     /// Present with `controller.quorum.voters`, but not with `controller.quorum.bootstrap.servers`.
     pub node_id: Option<i32>,
     pub address: Address,

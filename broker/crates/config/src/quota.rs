@@ -9,12 +9,12 @@ pub struct Windows {
 
 impl Windows {
     /// Returns the total duration of the samples. An idle rate resets after this long.
-    pub fn memory_ms(self) -> i64 {
+    pub fn span_ms(self) -> i64 {
         i64::try_from(self.samples).unwrap_or(i64::MAX).saturating_mul(self.sample_ms)
     }
 
     /// Returns the largest single amount that does not exceed a quota of `per_second`.
-    pub fn most_at_once(self, per_second: f64) -> f64 {
+    pub fn max_burst(self, per_second: f64) -> f64 {
         per_second * (self.samples.saturating_sub(1) as f64) * (self.sample_ms as f64) / 1000.0
     }
 }

@@ -19,16 +19,16 @@ use super::table::{self, Scope};
 use super::value::Value;
 use super::{
     ConnectionLimits, ConnectionRateConfig, ControllerConfig, Durability, Endpoint, FetchConfig,
-    GroupConfig, HttpConfig, Listeners, NetworkConfig, ObserveConfig, OffsetsConfig,
+    GroupConfig, HttpConfig, Listeners, NetworkConfig, ObservabilityConfig, OffsetsConfig,
     ProducerConfig, QuotaConfig, ReplicaSelector, ReplicationConfig, ShareConfig, StorageConfig,
     TopicDefaults, TransactionsConfig, ValidateCompressed,
 };
 use crate::first_users;
-use crate::first_users::FirstUser;
+use crate::first_users::BootstrapUser;
 use crate::groups::Assignor;
 use crate::groups::ShareMembersConfig;
-use crate::groups::{AssignmentInterval, ConsumerConfig, MigrationPolicy, StreamsConfig};
-use crate::quorum::ListedNode;
+use crate::groups::{AssignmentInterval, ConsumerGroupConfig, MigrationPolicy, StreamsConfig};
+use crate::quorum::ConfiguredController;
 use crate::quota::Windows;
 
 /// The key that lists the bootstrap SCRAM users.
@@ -47,7 +47,7 @@ impl<'a> Reader<'a> {
         for key in table::keys(Scope::Broker) {
             let value = layers
                 .value(key.name)
-                .map_err(|invalid| ConfigError::value(key.name, layers.given(key.name), invalid))?;
+                .map_err(|invalid| ConfigError::value(key.name, layers.get(key.name), invalid))?;
             if let Some(value) = value {
                 values.insert(key.name, value);
             }
@@ -60,7 +60,7 @@ impl<'a> Reader<'a> {
     pub(super) fn number(&self, name: &str) -> i64 {
         match self.values.get(name) {
             Some(Value::Number(number)) => *number,
-            other => mistake(name, other),
+            other => type_mismatch(name, other),
         }
     }
 
@@ -76,12 +76,12 @@ impl<'a> Reader<'a> {
 
     /// Returns a number only if it is set explicitly, for keys whose default differs from Kafka's.
     pub(super) fn explicit(&self, name: &str) -> Option<i64> {
-        self.layers.given(name).map(|_| self.number(name))
+        self.layers.get(name).map(|_| self.number(name))
     }
 
     /// Returns a duration in milliseconds only if it is set explicitly.
     pub(super) fn explicit_millis(&self, name: &str) -> Option<Duration> {
-        self.layers.given(name).map(|_| self.millis(name))
+        self.layers.get(name).map(|_| self.millis(name))
     }
 
     fn size(&self, name: &str) -> usize {
@@ -95,14 +95,14 @@ impl<'a> Reader<'a> {
     pub(super) fn flag(&self, name: &str) -> bool {
         match self.values.get(name) {
             Some(Value::Boolean(flag)) => *flag,
-            other => mistake(name, other),
+            other => type_mismatch(name, other),
         }
     }
 
     fn double(&self, name: &str) -> f64 {
         match self.values.get(name) {
             Some(Value::Double(number)) => *number,
-            other => mistake(name, other),
+            other => type_mismatch(name, other),
         }
     }
 
@@ -110,7 +110,7 @@ impl<'a> Reader<'a> {
         match self.values.get(name) {
             Some(Value::Text(text)) => Some(text.clone()),
             None => None,
-            other => mistake(name, other),
+            other => type_mismatch(name, other),
         }
     }
 
@@ -118,13 +118,13 @@ impl<'a> Reader<'a> {
         match self.values.get(name) {
             Some(Value::List(list)) => Some(list.clone()),
             None => None,
-            other => mistake(name, other),
+            other => type_mismatch(name, other),
         }
     }
 
     /// Returns the error that rejects the configured value of `name`.
-    pub(super) fn refused(&self, name: &str, why: impl Display) -> ConfigError {
-        ConfigError::refused(name, self.layers.given(name), why)
+    pub(super) fn refused(&self, name: &str, reason: impl Display) -> ConfigError {
+        ConfigError::refused(name, self.layers.get(name), reason)
     }
 
     pub(super) fn network(&self) -> NetworkConfig {
@@ -154,14 +154,15 @@ impl<'a> Reader<'a> {
 
     fn connection_rates(&self, listeners: &Listeners) -> ConnectionRateConfig {
         const KEY: &str = "max.connection.creation.rate";
-        let names = listeners.bound.iter().chain(&listeners.controller).map(|one| &one.name);
+        let names =
+            listeners.bound.iter().chain(&listeners.controller).map(|endpoint| &endpoint.name);
         let rate = |name: &String| match self.layers.value_for(name, KEY) {
             Ok(Some(Value::Number(rate))) => Some((name.clone(), rate as f64)),
             _ => None,
         };
         let has_others = listeners.bound.len() > 1;
         ConnectionRateConfig {
-            of_broker: self.number(KEY) as f64,
+            broker_wide: self.number(KEY) as f64,
             by_listener: names.filter_map(rate).collect(),
             exempt: has_others.then(|| listeners.inter_broker.clone()),
         }
@@ -193,7 +194,7 @@ impl<'a> Reader<'a> {
     pub(super) fn replication(&self, warnings: &mut Vec<String>) -> ReplicationConfig {
         ReplicationConfig {
             replica_lag_time_max_ms: self.number("replica.lag.time.max.ms"),
-            is_lag_time_configured: self.layers.given("replica.lag.time.max.ms").is_some(),
+            is_lag_time_configured: self.layers.get("replica.lag.time.max.ms").is_some(),
             replica_fetch_wait_max_ms: self.int("replica.fetch.wait.max.ms"),
             replica_fetch_min_bytes: self.int("replica.fetch.min.bytes"),
             replica_fetch_max_bytes: self.int("replica.fetch.max.bytes"),
@@ -211,7 +212,7 @@ impl<'a> Reader<'a> {
 
     /// Returns a throttle rate, or `None` if it is not set.
     fn rate(&self, name: &str) -> Option<u64> {
-        self.layers.given(name).map(|_| self.unsigned(name))
+        self.layers.get(name).map(|_| self.unsigned(name))
     }
 
     /// Maps the class name to one of Kafka's two selectors, which are built in.
@@ -282,7 +283,7 @@ impl<'a> Reader<'a> {
                 check_interval_ms: self
                     .number("leader.imbalance.check.interval.seconds")
                     .saturating_mul(1000),
-                prefer: self.flag("auto.leader.rebalance.enable"),
+                auto_rebalance: self.flag("auto.leader.rebalance.enable"),
             },
         }
     }
@@ -290,16 +291,16 @@ impl<'a> Reader<'a> {
     /// Reads a replication factor. A default is capped to the expected size of the cluster. An explicit value is capped
     /// only on a single node that no other node can join.
     fn replicas(&self, name: &str, warnings: &mut Vec<String>) -> i16 {
-        let wanted = self.number(name);
-        let explicit = self.layers.given(name).filter(|setting| setting.origin != Origin::BuiltIn);
+        let configured = self.number(name);
+        let explicit = self.layers.get(name).filter(|setting| setting.origin != Origin::BuiltIn);
         let factor = match explicit {
-            Some(_) if self.cluster_size > 1 => wanted,
-            Some(_) | None => wanted.min(self.cluster_size),
+            Some(_) if self.cluster_size > 1 => configured,
+            Some(_) | None => configured.min(self.cluster_size),
         };
-        if let Some(setting) = explicit.filter(|_| factor < wanted) {
+        if let Some(setting) = explicit.filter(|_| factor < configured) {
             let origin = &setting.origin;
             warnings.push(format!(
-                "{origin}: {name}={wanted}: using 1, because this is a single node without a \
+                "{origin}: {name}={configured}: using 1, because this is a single node without a \
                  controller listener. Set the key to 1, or configure a cluster."
             ));
         }
@@ -322,7 +323,7 @@ impl<'a> Reader<'a> {
     fn assignment(&self, protocol: &str) -> AssignmentInterval {
         let key = |bound: &str| format!("group.{protocol}.{bound}assignment.interval.ms");
         let (ms_min, ms_max) = (self.int(&key("min.")), self.int(&key("max.")));
-        let ms = self.layers.given(&key("")).map_or(ms_min, |_| self.int(&key("")));
+        let ms = self.layers.get(&key("")).map_or(ms_min, |_| self.int(&key("")));
         AssignmentInterval { ms, ms_min, ms_max }
     }
 
@@ -345,13 +346,13 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn consumer_groups(&self, warnings: &mut Vec<String>) -> ConsumerConfig {
+    fn consumer_groups(&self, warnings: &mut Vec<String>) -> ConsumerGroupConfig {
         const KEY: &str = "group.consumer.assignors";
         /// Kafka also accepts the class names of its assignors.
         const CLASSES: &str = "org.apache.kafka.coordinator.group.assignor.";
         let assignors = self.list(KEY).unwrap_or_default();
         let policy = self.text("group.consumer.migration.policy");
-        let mut known = |name: &String| match name.strip_prefix(CLASSES).unwrap_or(name) {
+        let mut parse_assignor = |name: &String| match name.strip_prefix(CLASSES).unwrap_or(name) {
             "uniform" | "UniformAssignor" => Some(Assignor::Uniform),
             "range" | "RangeAssignor" => Some(Assignor::Range),
             _ => {
@@ -359,7 +360,7 @@ impl<'a> Reader<'a> {
                 None
             }
         };
-        ConsumerConfig {
+        ConsumerGroupConfig {
             session_timeout_ms: self.int("group.consumer.session.timeout.ms"),
             session_timeout_ms_min: self.int("group.consumer.min.session.timeout.ms"),
             session_timeout_ms_max: self.int("group.consumer.max.session.timeout.ms"),
@@ -368,7 +369,7 @@ impl<'a> Reader<'a> {
             heartbeat_ms_max: self.int("group.consumer.max.heartbeat.interval.ms"),
             assignment: self.assignment("consumer"),
             max_size: self.size("group.consumer.max.size"),
-            assignors: assignors.iter().filter_map(&mut known).collect(),
+            assignors: assignors.iter().filter_map(&mut parse_assignor).collect(),
             migration: MigrationPolicy::from_name(&policy.unwrap_or_default()),
         }
     }
@@ -440,7 +441,7 @@ impl<'a> Reader<'a> {
     pub(super) fn controller(
         &self,
         storage: &StorageConfig,
-        quorum: Vec<ListedNode>,
+        quorum: Vec<ConfiguredController>,
     ) -> Result<ControllerConfig, ConfigError> {
         const SNAPSHOT_BYTES: &str = "metadata.log.max.record.bytes.between.snapshots";
         let given = self.text("metadata.log.dir").map(PathBuf::from);
@@ -450,20 +451,20 @@ impl<'a> Reader<'a> {
             metadata_log_dir: given.unwrap_or_else(first),
             metadata_log_max_record_bytes_between_snapshots: self
                 .layers
-                .given(SNAPSHOT_BYTES)
+                .get(SNAPSHOT_BYTES)
                 .map(|_| self.unsigned(SNAPSHOT_BYTES)),
             broker_heartbeat_interval_ms: self.unsigned("broker.heartbeat.interval.ms"),
             broker_session_timeout_ms: self.number("broker.session.timeout.ms"),
             controlled_shutdown: self.flag("controlled.shutdown.enable"),
             shutdown_redirect_ms: self.unsigned("barnabas.shutdown.redirect.ms"),
-            first_users: self.first_users()?,
+            bootstrap_users: self.bootstrap_users()?,
         })
     }
 
-    fn first_users(&self) -> Result<Vec<FirstUser>, ConfigError> {
-        let given = self.layers.given(ADD_SCRAM);
+    fn bootstrap_users(&self) -> Result<Vec<BootstrapUser>, ConfigError> {
+        let given = self.layers.get(ADD_SCRAM);
         let users = given.map_or(Ok(Vec::new()), |setting| first_users::parse(&setting.value));
-        users.map_err(|why| ConfigError::refused(ADD_SCRAM, given, why))
+        users.map_err(|reason| ConfigError::refused(ADD_SCRAM, given, reason))
     }
 
     pub(super) fn durability(&self) -> Durability {
@@ -480,9 +481,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(super) fn observe(&self) -> ObserveConfig {
+    pub(super) fn observe(&self) -> ObservabilityConfig {
         let json = self.text("barnabas.log.format").as_deref() == Some("json");
-        ObserveConfig {
+        ObservabilityConfig {
             telemetry_max_bytes: self.size("telemetry.max.bytes"),
             log_level: self.text("barnabas.log.level").unwrap_or_default().to_lowercase(),
             log_format: if json { LogFormat::Json } else { LogFormat::Text },
@@ -500,25 +501,25 @@ impl<'a> Reader<'a> {
                 _ => None,
             };
             endpoint.ok_or_else(|| {
-                let why =
+                let reason =
                     format!("{url:?} is not of the form http://host:port or https://host:port");
-                ConfigError::refused(HTTP, self.layers.given(HTTP), why)
+                ConfigError::refused(HTTP, self.layers.get(HTTP), reason)
             })
         };
         let addresses: Result<_, _> =
             self.list(HTTP).unwrap_or_default().iter().map(address).collect();
         Ok(HttpConfig {
             listeners: addresses?,
-            is_asked_for: self.layers.given(HTTP).is_some(),
+            is_explicit: self.layers.get(HTTP).is_some(),
             names: self.list("barnabas.http.names").unwrap_or_default(),
-            takes_changes: self.flag("barnabas.http.write"),
+            allows_changes: self.flag("barnabas.http.write"),
             registry: self.registry()?,
         })
     }
 
     fn registry(&self) -> Result<Option<Secret>, ConfigError> {
         const REGISTRY: &str = "barnabas.http.registry.url";
-        let given = self.layers.given(REGISTRY).filter(|setting| !setting.value.is_empty());
+        let given = self.layers.get(REGISTRY).filter(|setting| !setting.value.is_empty());
         let Some(setting) = given else { return Ok(None) };
         if !setting.value.starts_with("http://") && !setting.value.starts_with("https://") {
             return Err(ConfigError::refused(
@@ -531,7 +532,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-fn mistake<T: Default>(name: &str, found: Option<&Value>) -> T {
+fn type_mismatch<T: Default>(name: &str, found: Option<&Value>) -> T {
     debug_assert!(false, "{name} is read with the wrong type: {found:?}");
     T::default()
 }

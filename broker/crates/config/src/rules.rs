@@ -12,7 +12,7 @@ use controller::image::configs::{ConfigResource, ConfigResourceType, ConfigsImag
 use protocol_codec::error_code::ErrorCode;
 use storage::LogConfig;
 
-use super::alter::{self, AlterError, Configs};
+use super::alter::{self, AlterConfigError, Configs};
 use super::describe::Overrides;
 use super::table::Scope;
 use super::value::Value;
@@ -38,8 +38,12 @@ impl ConfigRules for LiveConfig {
             }
         };
         checked.map_err(|error| match error {
-            AlterError::InvalidConfig(why) => ApiError::new(ErrorCode::InvalidConfig, why),
-            AlterError::InvalidRequest(why) => ApiError::new(ErrorCode::InvalidRequest, why),
+            AlterConfigError::InvalidConfig(message) => {
+                ApiError::new(ErrorCode::InvalidConfig, message)
+            }
+            AlterConfigError::InvalidRequest(message) => {
+                ApiError::new(ErrorCode::InvalidRequest, message)
+            }
         })
     }
 
@@ -64,7 +68,7 @@ impl ConfigRules for LiveConfig {
     }
 
     fn mutation_burst_seconds(&self) -> f64 {
-        self.load().quotas.mutations.memory_ms() as f64 / 1000.0
+        self.load().quotas.mutations.span_ms() as f64 / 1000.0
     }
 
     fn internal_replication_factor(&self, topic: &str) -> Option<usize> {
@@ -84,13 +88,13 @@ impl BrokerConfig {
 
     /// Returns the configured replication factor of an internal topic, or `None` for any other topic.
     pub fn internal_replication_factor(&self, topic: &str) -> Option<usize> {
-        let wanted = match topic {
+        let factor = match topic {
             OFFSETS_TOPIC => self.offsets.offsets_topic_replication_factor,
             TRANSACTION_STATE_TOPIC => self.transactions.state_log_replication_factor,
             SHARE_STATE_TOPIC => self.share.state_topic_replication_factor,
             _ => return None,
         };
-        Some(usize::try_from(wanted).unwrap_or(1))
+        Some(usize::try_from(factor).unwrap_or(1))
     }
 }
 
@@ -122,7 +126,7 @@ fn changed_or_known<'a>(
 impl LiveConfig {
     /// Applies the dynamic broker configs from the metadata. If they conflict, it logs an error and keeps the current
     /// configuration.
-    pub fn follow(&self, configs: &ConfigsImage) {
+    pub fn update_from_image(&self, configs: &ConfigsImage) {
         let node_id = self.load().node_id;
         let all_brokers = overrides(configs, &ConfigResource::default_broker());
         let this_broker = overrides(configs, &ConfigResource::broker(node_id));
@@ -143,7 +147,7 @@ impl BrokerConfig {
         ];
         let value = |name: &str| {
             let set = resources.iter().filter_map(|resource| configs.value(resource, name));
-            self.layers.fixed_value_or(name, set.map(|text| &**text))
+            self.layers.first_valid_value(name, set.map(|text| &**text))
         };
         let min_insync_replicas = match value("min.insync.replicas") {
             Some(Value::Number(number)) => usize::try_from(number).unwrap_or(1),
@@ -161,7 +165,7 @@ impl BrokerConfig {
 
 /// Returns the dynamic configs of `resource`.
 pub fn overrides<'a>(configs: &'a ConfigsImage, resource: &ConfigResource) -> Overrides<'a> {
-    let set = configs.of(resource).into_iter().flatten();
+    let set = configs.get(resource).into_iter().flatten();
     set.map(|(name, value)| (&**name, &**value)).collect()
 }
 
@@ -183,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_carry_kafkas_error_codes() {
+    fn rejections_use_kafka_error_codes() {
         let code = |resource, pairs: &[(&str, &str)], existing: &[(&str, &str)]| {
             live().validate(&resource, &map(pairs), &map(existing)).map_err(|error| error.code)
         };
@@ -202,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn leaders_are_elected_and_move_back_as_configured() {
+    fn leader_election_and_rebalance_follow_config() {
         let overrides = [
             "auto.leader.rebalance.enable=false",
             "leader.imbalance.check.interval.seconds=7",
@@ -211,18 +215,19 @@ mod tests {
         let overrides = overrides.map(str::to_owned).to_vec();
         let sources = Sources { overrides, ..Sources::default() };
         let given = LiveConfig::new(BrokerConfig::load(&sources).unwrap().config);
-        let told = |live: &LiveConfig| {
+        let observed = |live: &LiveConfig| {
             let unclean = live.election(&ConfigsImage::default(), "t").unclean;
             (live.leader_balance(), unclean)
         };
-        let balance = |check_interval_ms, prefer| LeaderBalance { check_interval_ms, prefer };
-        assert_eq!(told(&live()), (balance(300_000, true), false));
-        assert_eq!(told(&given), (balance(7000, false), true));
+        let balance =
+            |check_interval_ms, prefer| LeaderBalance { check_interval_ms, auto_rebalance: prefer };
+        assert_eq!(observed(&live()), (balance(300_000, true), false));
+        assert_eq!(observed(&given), (balance(7000, false), true));
     }
 
     /// The controller must update eligible leader replicas based on the config change that it is processing.
     #[test]
-    fn elections_go_by_what_the_metadata_says_and_then_by_the_file() {
+    fn election_config_prefers_metadata_over_static_config() {
         let overrides = vec!["min.insync.replicas=3".to_owned()];
         let sources = Sources { overrides, ..Sources::default() };
         let live = LiveConfig::new(BrokerConfig::load(&sources).unwrap().config);
@@ -243,12 +248,12 @@ mod tests {
         assert_eq!(min(&[]), 3);
         assert_eq!(min(&[(all(), "1")]), 1);
         assert_eq!(min(&[(all(), "1"), (ConfigResource::topic("t"), "2")]), 2);
-        live.follow(&image(&[(all(), "1")]).configs);
+        live.update_from_image(&image(&[(all(), "1")]).configs);
         assert_eq!(min(&[]), 3, "the config was removed, but the live config is not updated yet");
     }
 
     #[test]
-    fn clients_may_create_as_much_at_once_as_configured() {
+    fn mutation_burst_follows_quota_window() {
         let overrides = ["controller.quota.window.num=3", "controller.quota.window.size.seconds=5"];
         let overrides = overrides.map(str::to_owned).to_vec();
         let sources = Sources { overrides, ..Sources::default() };
@@ -258,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_can_be_added_to() {
+    fn list_configs_support_append() {
         let live = live();
         assert!(live.is_list(ConfigResourceType::Topic, "cleanup.policy"));
         assert!(!live.is_list(ConfigResourceType::Broker, "message.max.bytes"));
@@ -270,7 +275,7 @@ mod tests {
     fn metadata_without_configs_changes_nothing() {
         let live = live();
         let none = ConfigsImage::default();
-        live.follow(&none);
+        live.update_from_image(&none);
         assert_eq!(live.load().topic_log_config(&none, "t"), LogConfig::default());
     }
 }

@@ -52,7 +52,7 @@ pub struct SaslListener {
     /// In the order of `sasl.enabled.mechanisms`.
     pub mechanisms: Vec<EnabledMechanism>,
     /// This node's credentials for the same listener on other nodes, if nodes use it to connect to each other.
-    pub nodes: Option<SaslIdentity>,
+    pub node_identity: Option<SaslIdentity>,
 }
 
 /// A mechanism that is enabled on one listener.
@@ -74,7 +74,7 @@ pub struct SaslIdentity {
     /// For OAUTHBEARER, the token.
     pub password: String,
     /// Whether `user` and `password` are the ID and HMAC of a delegation token.
-    pub is_by_token: bool,
+    pub is_delegation_token: bool,
 }
 
 impl SaslConfig {
@@ -86,42 +86,42 @@ impl SaslConfig {
     /// Returns the token validation configs of all OAUTHBEARER listeners.
     pub fn oauth(&self) -> impl Iterator<Item = &OauthConfig> {
         let mechanisms = self.listeners.values().flat_map(|listener| &listener.mechanisms);
-        mechanisms.filter_map(|one| one.oauth.as_ref())
+        mechanisms.filter_map(|entry| entry.oauth.as_ref())
     }
 
     /// Returns startup warnings about token checks that are disabled.
     pub(super) fn warnings(&self) -> Vec<String> {
         let listeners = self.listeners.iter().flat_map(|(name, listener)| {
-            listener.mechanisms.iter().filter_map(move |one| Some((name, one.oauth.as_ref()?)))
+            listener.mechanisms.iter().filter_map(move |entry| Some((name, entry.oauth.as_ref()?)))
         });
         listeners.flat_map(|(name, oauth)| oauth.warnings(name)).collect()
     }
 
     /// Returns the SASL/PLAIN users as pairs of listener and username.
     fn plain_users(&self) -> impl Iterator<Item = (&str, &str)> {
-        let plain = |one: &&EnabledMechanism| one.mechanism == SaslMechanism::Plain;
+        let plain = |entry: &&EnabledMechanism| entry.mechanism == SaslMechanism::Plain;
         self.listeners.iter().flat_map(move |(listener, settings)| {
             let modules = settings.mechanisms.iter().filter(plain);
-            modules.flat_map(|one| one.jaas.plain_users()).map(|user| (listener.as_str(), user))
+            modules.flat_map(|entry| entry.jaas.plain_users()).map(|user| (listener.as_str(), user))
         })
     }
 
     /// Returns whether `user` is a PLAIN user of any listener, or the user with which this node authenticates.
     pub fn has_jaas_user(&self, user: &str) -> bool {
         self.plain_users().any(|(_, name)| name == user)
-            || self.nodes().any(|(_, identity)| identity.user == user)
+            || self.node_identities().any(|(_, identity)| identity.user == user)
     }
 
     /// Returns the SASL/PLAIN users that `other` lacks, as pairs of listener and username.
     pub fn users_missing_in<'a>(&'a self, other: &'a Self) -> Vec<(&'a str, &'a str)> {
-        let stay: HashSet<_> = other.plain_users().collect();
-        self.plain_users().filter(|user| !stay.contains(user)).collect()
+        let remaining: HashSet<_> = other.plain_users().collect();
+        self.plain_users().filter(|user| !remaining.contains(user)).collect()
     }
 
     /// Returns this node's credentials for each listener that nodes use to connect to each other.
-    pub fn nodes(&self) -> impl Iterator<Item = (&str, &SaslIdentity)> {
+    pub fn node_identities(&self) -> impl Iterator<Item = (&str, &SaslIdentity)> {
         let listeners = self.listeners.iter();
-        listeners.filter_map(|(name, one)| Some((&**name, one.nodes.as_ref()?)))
+        listeners.filter_map(|(name, entry)| Some((&**name, entry.node_identity.as_ref()?)))
     }
 
     /// Reads the configs of all SASL listeners and of the connections to other nodes.
@@ -133,10 +133,10 @@ impl SaslConfig {
         listeners: &Listeners,
         has_quorum: bool,
     ) -> Result<Self, ConfigError> {
-        let read = Reader { layers };
+        let read = SaslReader { layers };
         let identity = |listener: Option<&String>, key| match listener {
             // A single node does not connect to other nodes.
-            _ if !has_quorum && layers.given(key).is_none() => Ok(None),
+            _ if !has_quorum && layers.get(key).is_none() => Ok(None),
             Some(name) if listeners.protocol(name).has_sasl() => read.identity(name, key).map(Some),
             _ => Ok(None),
         };
@@ -160,11 +160,11 @@ impl SaslConfig {
             };
             let mechanisms = read.mechanisms(name)?;
             if let Some(nodes) = &nodes
-                && mechanisms.iter().all(|one| one.mechanism != nodes.mechanism)
+                && mechanisms.iter().all(|entry| entry.mechanism != nodes.mechanism)
             {
-                return Err(read.nodes_stay_out(name, nodes.mechanism));
+                return Err(read.node_mechanism_disabled(name, nodes.mechanism));
             }
-            own.insert(name.clone(), SaslListener { mechanisms, nodes });
+            own.insert(name.clone(), SaslListener { mechanisms, node_identity: nodes });
         }
         let number = |key| match layers.value(key) {
             Ok(Some(Value::Number(number))) => u64::try_from(number).unwrap_or(0),
@@ -196,29 +196,30 @@ impl SaslConfig {
 const ENABLED: &str = "sasl.enabled.mechanisms";
 const JAAS_FILE: &str = "barnabas.jaas.file";
 
-struct Reader<'a> {
+struct SaslReader<'a> {
     layers: &'a Layers,
 }
 
-impl Reader<'_> {
+impl SaslReader<'_> {
     fn mechanisms(&self, listener: &str) -> Result<Vec<EnabledMechanism>, ConfigError> {
         let keys = ListenerKeys { layers: self.layers, listener, mechanism: None };
         let names = keys.list(ENABLED)?;
         if names.is_empty() {
-            let why = format!("listener {listener} uses SASL but has no mechanism");
-            return Err(keys.refused(ENABLED, why));
+            let reason = format!("listener {listener} uses SASL but has no mechanism");
+            return Err(keys.refused(ENABLED, reason));
         }
         let mut enabled = Vec::new();
         for name in names {
-            let mechanism = known(&name)
-                .map_err(|why| keys.refused(ENABLED, format!("{why} for listener {listener}")))?;
+            let mechanism = parse_mechanism(&name).map_err(|reason| {
+                keys.refused(ENABLED, format!("{reason} for listener {listener}"))
+            })?;
             self.check_callback_handler(listener, mechanism)?;
             let jaas = Arc::new(self.jaas(listener, mechanism)?);
             if mechanism == SaslMechanism::Plain && jaas.plain_users().next().is_none() {
-                return Err(self.nobody(listener));
+                return Err(self.no_plain_users(listener));
             }
             let oauth = (mechanism == SaslMechanism::OauthBearer)
-                .then(|| OauthConfig::of(self.layers, listener, &jaas))
+                .then(|| OauthConfig::for_listener(self.layers, listener, &jaas))
                 .transpose()?;
             let keys = ListenerKeys { mechanism: Some(mechanism), ..keys };
             let max_reauth = Some(keys.number("connections.max.reauth.ms")?).filter(|ms| *ms > 0);
@@ -246,14 +247,14 @@ impl Reader<'_> {
             SaslMechanism::OauthBearer => return Ok(()),
         };
         let keys = ListenerKeys { layers: self.layers, listener, mechanism: Some(mechanism) };
-        let key = keys.own_name("sasl.server.callback.handler.class");
-        match self.layers.given(&key) {
+        let key = keys.prefixed_name("sasl.server.callback.handler.class");
+        match self.layers.get(&key) {
             Some(setting) if !["", built_in].contains(&setting.value.trim()) => {
-                let why = format!(
+                let reason = format!(
                     "Barnabas cannot load Java classes; remove this setting to use the built-in {mechanism} \
                      authentication"
                 );
-                Err(ConfigError::refused(&key, Some(setting), why))
+                Err(ConfigError::refused(&key, Some(setting), reason))
             }
             _ => Ok(()),
         }
@@ -263,32 +264,32 @@ impl Reader<'_> {
     /// connections.
     fn jaas(&self, listener: &str, mechanism: SaslMechanism) -> Result<LoginModules, ConfigError> {
         let key = self.jaas_key(listener, mechanism);
-        let Some(setting) = self.layers.given(&key) else {
+        let Some(setting) = self.layers.get(&key) else {
             let section = self.layers.jaas_file.section(listener, mechanism).unwrap_or_default();
             // Java substitutes system properties in a JAAS file. Here the placeholder would become the password.
             if section.has_placeholder() {
-                let why = format!(
+                let reason = format!(
                     "an option for {mechanism} contains a ${{...}} placeholder, which is not expanded in a \
                      JAAS file; write the value itself, or use {key} with a config provider"
                 );
-                return Err(ConfigError::refused(JAAS_FILE, self.layers.given(JAAS_FILE), why));
+                return Err(ConfigError::refused(JAAS_FILE, self.layers.get(JAAS_FILE), reason));
             }
             return Ok(section);
         };
         LoginModules::parse(&setting.value)
-            .map_err(|why| ConfigError::refused(&key, Some(setting), why))
+            .map_err(|reason| ConfigError::refused(&key, Some(setting), reason))
     }
 
     /// Returns the credentials with which this node authenticates to `listener` on other nodes.
     fn identity(&self, listener: &str, key: &str) -> Result<SaslIdentity, ConfigError> {
-        let given = self.layers.given(key);
+        let given = self.layers.get(key);
         let name = given.map_or("GSSAPI", |setting| setting.value.trim());
-        let refuse = |why: String| ConfigError::refused(key, given, why);
-        let mechanism = known(name).map_err(|why| {
-            refuse(format!("{why} for connections to listener {listener} of other nodes"))
+        let reject = |reason: String| ConfigError::refused(key, given, reason);
+        let mechanism = parse_mechanism(name).map_err(|reason| {
+            reject(format!("{reason} for connections to listener {listener} of other nodes"))
         })?;
         if mechanism == SaslMechanism::OauthBearer {
-            return Err(refuse(
+            return Err(reject(
                 "nodes can authenticate to each other only with PLAIN or SCRAM".to_owned(),
             ));
         }
@@ -298,46 +299,46 @@ impl Reader<'_> {
         let password = jaas.option("password").filter(|password| !password.is_empty());
         let Some((user, password)) = user.zip(password) else {
             let key = self.jaas_key(listener, mechanism);
-            return Err(refuse(format!(
+            return Err(reject(format!(
                 "{key} must set username=\"...\" password=\"...\", which this node uses to \
                  authenticate to other nodes"
             )));
         };
         let (user, password) = (user.to_owned(), password.to_owned());
-        Ok(SaslIdentity { mechanism, user, password, is_by_token: false })
+        Ok(SaslIdentity { mechanism, user, password, is_delegation_token: false })
     }
 
     /// Returns `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, the only form that Kafka reads for a listener.
     fn jaas_key(&self, listener: &str, mechanism: SaslMechanism) -> String {
         let keys = ListenerKeys { layers: self.layers, listener, mechanism: Some(mechanism) };
-        keys.own_name("sasl.jaas.config")
+        keys.prefixed_name("sasl.jaas.config")
     }
 
-    fn nodes_stay_out(&self, listener: &str, mechanism: SaslMechanism) -> ConfigError {
-        let why = format!(
+    fn node_mechanism_disabled(&self, listener: &str, mechanism: SaslMechanism) -> ConfigError {
+        let reason = format!(
             "the list must contain {mechanism}, which nodes use to authenticate on listener {listener}"
         );
-        ListenerKeys { layers: self.layers, listener, mechanism: None }.refused(ENABLED, why)
+        ListenerKeys { layers: self.layers, listener, mechanism: None }.refused(ENABLED, reason)
     }
 
-    fn nobody(&self, listener: &str) -> ConfigError {
+    fn no_plain_users(&self, listener: &str) -> ConfigError {
         let key = self.jaas_key(listener, SaslMechanism::Plain);
         let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-        let hint = match self.layers.given("sasl.jaas.config") {
+        let hint = match self.layers.get("sasl.jaas.config") {
             Some(_) => {
                 " (sasl.jaas.config without the listener and mechanism prefix applies only to clients)"
             }
             None => "",
         };
-        let why = format!(
+        let reason = format!(
             "PLAIN on listener {listener} has no users{hint}; add them like this: {module} \
              user_alice=\"PASSWORD\";"
         );
-        ConfigError::refused(&key, self.layers.given(&key), why)
+        ConfigError::refused(&key, self.layers.get(&key), reason)
     }
 }
 
-fn known(name: &str) -> Result<SaslMechanism, String> {
+fn parse_mechanism(name: &str) -> Result<SaslMechanism, String> {
     let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
     SaslMechanism::from_name(name).ok_or_else(|| match name {
         "GSSAPI" => {
@@ -361,9 +362,9 @@ impl fmt::Debug for SaslIdentity {
 mod tests;
 
 pub(super) fn read_jaas_file(layers: &Layers) -> Result<JaasFile, ConfigError> {
-    let Some(setting) = layers.given(JAAS_FILE) else { return Ok(JaasFile(BTreeMap::new())) };
-    let refuse = |why: String| ConfigError::refused(JAAS_FILE, Some(setting), why);
+    let Some(setting) = layers.get(JAAS_FILE) else { return Ok(JaasFile(BTreeMap::new())) };
+    let reject = |reason: String| ConfigError::refused(JAAS_FILE, Some(setting), reason);
     let text = std::fs::read_to_string(&setting.value)
-        .map_err(|error| refuse(format!("cannot read the file: {error}")))?;
-    LoginModules::parse_file(&text).map(JaasFile).map_err(|error| refuse(error.to_string()))
+        .map_err(|error| reject(format!("cannot read the file: {error}")))?;
+    LoginModules::parse_file(&text).map(JaasFile).map_err(|error| reject(error.to_string()))
 }

@@ -62,7 +62,7 @@ mod tests {
     use crate::env;
 
     #[test]
-    fn files_of_the_image_become_locations_and_passwords() {
+    fn resolves_secret_files_to_locations_and_passwords() {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("secret"), "pass word\n").unwrap();
         let resolved = |listeners: &str, credentials: &str| {

@@ -63,7 +63,7 @@ pub fn broker_key(name: &str) -> Option<&'static ConfigKey> {
 }
 
 /// Returns a value for logs and errors, redacted if it may be sensitive.
-pub fn shown(name: &str, value: &str) -> String {
+pub fn redacted(name: &str, value: &str) -> String {
     // An unknown key may hold a plugin's secret.
     match broker_key(name) {
         Some(key) if !key.is_sensitive() => value.to_owned(),
@@ -77,36 +77,36 @@ pub struct Layers {
     pub dynamic_broker: Arc<Settings>,
     pub dynamic_default: Arc<Settings>,
     /// The static configs: built-in values, file, environment and command line, already merged.
-    pub fixed: Arc<Settings>,
+    pub static_configs: Arc<Settings>,
     /// The contents of `barnabas.jaas.file`. It is read once, so that validating a change does no file I/O.
     pub(super) jaas_file: Arc<JaasFile>,
 }
 
 impl Layers {
     /// Returns the effective config with exactly this name, if any layer sets it.
-    pub fn given(&self, name: &str) -> Option<&Setting> {
-        let layers = [&self.dynamic_broker, &self.dynamic_default, &self.fixed];
+    pub fn get(&self, name: &str) -> Option<&Setting> {
+        let layers = [&self.dynamic_broker, &self.dynamic_default, &self.static_configs];
         layers.into_iter().find_map(|layer| layer.get(name))
     }
 
     /// Returns the first valid value among `texts`, the static config and the default.
-    pub(super) fn fixed_value_or<'a>(
+    pub(super) fn first_valid_value<'a>(
         &'a self,
         name: &str,
         texts: impl Iterator<Item = &'a str>,
     ) -> Option<Value> {
         let key = table::find(Scope::Broker, name)?;
-        let fixed = self.fixed.get(name).map(|setting| setting.value.as_str());
+        let fixed = self.static_configs.get(name).map(|setting| setting.value.as_str());
         let mut texts = texts.chain(fixed).chain(key.default);
         texts.find_map(|text| value::parse(key, name, text).ok())
     }
 
     /// Returns the config of `key` for one listener, and its full name. `listener.name.<lowercase name>.KEY` overrides
     /// `KEY`.
-    pub fn given_for(&self, listener: &str, key: &str) -> Option<(String, &Setting)> {
+    pub fn get_for(&self, listener: &str, key: &str) -> Option<(String, &Setting)> {
         let own = format!("listener.name.{}.{key}", listener.to_lowercase());
-        let all = || self.given(key).map(|setting| (key.to_owned(), setting));
-        self.given(&own).map(|setting| (own.clone(), setting)).or_else(all)
+        let all = || self.get(key).map(|setting| (key.to_owned(), setting));
+        self.get(&own).map(|setting| (own.clone(), setting)).or_else(all)
     }
 
     /// Returns the parsed value of `key` for one listener, or the default.
@@ -115,7 +115,7 @@ impl Layers {
     /// The value is invalid.
     pub fn value_for(&self, listener: &str, key: &str) -> Result<Option<Value>, InvalidValue> {
         let Some(row) = table::find(Scope::Broker, key) else { return Ok(None) };
-        match self.given_for(listener, key) {
+        match self.get_for(listener, key) {
             Some((name, setting)) => value::parse(row, &name, &setting.value).map(Some),
             None => self.value(key),
         }
@@ -127,7 +127,7 @@ impl Layers {
     /// The value is invalid.
     pub fn value(&self, name: &str) -> Result<Option<Value>, InvalidValue> {
         let Some(key) = table::find(Scope::Broker, name) else { return Ok(None) };
-        let text = match self.given(name) {
+        let text = match self.get(name) {
             Some(setting) => Some(setting.value.as_str()),
             None => key.default,
         };

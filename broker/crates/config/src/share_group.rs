@@ -24,8 +24,8 @@ pub enum OffsetReset {
 pub struct ShareGroupConfig {
     pub offset_reset: OffsetReset,
     /// `share.isolation.level`: whether only records of committed transactions are delivered.
-    pub is_committed: bool,
-    pub partition: Settings,
+    pub is_read_committed: bool,
+    pub partition: SharePartitionConfig,
     /// `errors.deadletterqueue.topic.name`, if it is set.
     pub dead_letter_topic: Option<String>,
     /// `errors.deadletterqueue.copy.record.enable`
@@ -39,7 +39,7 @@ impl BrokerConfig {
     /// Returns the configs of a share group. Invalid values are ignored: they were validated when they were set,
     /// possibly by another release. Numbers are clamped to the broker's current bounds.
     pub fn share_group(&self, image: &MetadataImage, group: &str) -> ShareGroupConfig {
-        let own = image.configs.of(&ConfigResource::new(ConfigResourceType::Group, group));
+        let own = image.configs.get(&ConfigResource::new(ConfigResourceType::Group, group));
         let value = |name: &str| {
             let key = table::find(Scope::Group, name)?;
             let given = own.and_then(|own| own.get(name));
@@ -66,12 +66,12 @@ impl BrokerConfig {
             .filter(|name| has_dead_letters && !name.is_empty());
         ShareGroupConfig {
             offset_reset: offset_reset(&text("share.auto.offset.reset")),
-            is_committed: text("share.isolation.level") == "read_committed",
-            partition: Settings {
+            is_read_committed: text("share.isolation.level") == "read_committed",
+            partition: SharePartitionConfig {
                 deliveries_max: i16::try_from(number("share.delivery.count.limit"))
                     .unwrap_or(i16::MAX),
                 lock_ms: number("share.record.lock.duration.ms"),
-                open_max: number("share.partition.max.record.locks"),
+                in_flight_max: number("share.partition.max.record.locks"),
                 renews: flag("share.renew.acknowledge.enable"),
                 backoff_ms: number("barnabas.share.retry.backoff.ms"),
                 backoff_max_ms: number("barnabas.share.retry.backoff.max.ms"),
@@ -93,13 +93,13 @@ fn offset_reset(text: &str) -> OffsetReset {
 
 /// The group configs that apply to a share partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Settings {
+pub struct SharePartitionConfig {
     /// `share.delivery.count.limit`
     pub deliveries_max: i16,
     /// `share.record.lock.duration.ms`
     pub lock_ms: i64,
     /// `share.partition.max.record.locks`: the limit on delivered but incomplete records.
-    pub open_max: i64,
+    pub in_flight_max: i64,
     /// `share.renew.acknowledge.enable`
     pub renews: bool,
     /// `barnabas.share.retry.backoff.ms`: the delay before a released record is redelivered. It doubles each time.
@@ -110,9 +110,9 @@ pub struct Settings {
     pub has_dead_letters: bool,
 }
 
-impl Settings {
+impl SharePartitionConfig {
     /// Returns whether this is a record's last delivery, which gets a response of its own.
-    pub fn goes_alone(&self, delivery: i16) -> bool {
+    pub fn isolates(&self, delivery: i16) -> bool {
         self.deliveries_max > 2 && delivery >= self.deliveries_max
     }
 }
@@ -143,16 +143,18 @@ mod tests {
     }
 
     #[test]
-    fn a_group_does_as_it_says_or_as_the_broker_does() {
+    fn group_configs_override_broker_defaults() {
         let config = broker(&[
             "group.share.delivery.count.limit=7",
             "group.share.partition.max.record.locks=300",
             "group.share.record.lock.duration.ms=17000",
         ]);
         let plain = config.share_group(&MetadataImage::default(), "g");
-        let Settings { deliveries_max, open_max, lock_ms, renews, .. } = plain.partition;
+        let SharePartitionConfig {
+            deliveries_max, in_flight_max: open_max, lock_ms, renews, ..
+        } = plain.partition;
         assert_eq!((deliveries_max, open_max, lock_ms, renews), (7, 300, 17_000, true));
-        assert_eq!((plain.offset_reset, plain.is_committed), (OffsetReset::Latest, false));
+        assert_eq!((plain.offset_reset, plain.is_read_committed), (OffsetReset::Latest, false));
 
         let mut image = image(
             "g",
@@ -167,7 +169,7 @@ mod tests {
         let own = config.share_group(&image, "g");
         assert_eq!((own.partition.deliveries_max, own.partition.backoff_ms), (3, 250));
         assert_eq!(
-            (own.offset_reset, own.is_committed),
+            (own.offset_reset, own.is_read_committed),
             (OffsetReset::ByDuration(3_600_000), true)
         );
         assert!(own.partition.has_dead_letters);
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bounds_of_the_broker_hold_for_what_a_group_has_set_before() {
+    fn clamps_group_configs_to_broker_bounds() {
         let image = |deliveries, locks, lock_ms| {
             image(
                 "g",
@@ -191,8 +193,8 @@ mod tests {
                 ],
             )
         };
-        let of_group = |config: &BrokerConfig, image: &MetadataImage| {
-            let Settings { deliveries_max, open_max, lock_ms, .. } =
+        let limits = |config: &BrokerConfig, image: &MetadataImage| {
+            let SharePartitionConfig { deliveries_max, in_flight_max: open_max, lock_ms, .. } =
                 config.share_group(image, "g").partition;
             (deliveries_max, open_max, lock_ms)
         };
@@ -201,12 +203,12 @@ mod tests {
             "group.share.max.partition.max.record.locks=2100",
             "group.share.max.record.lock.duration.ms=40000",
         ]);
-        assert_eq!(of_group(&low, &image("9", "4000", "60000")), (6, 2_100, 40_000));
+        assert_eq!(limits(&low, &image("9", "4000", "60000")), (6, 2_100, 40_000));
         let high = broker(&[
             "group.share.min.delivery.count.limit=4",
             "group.share.min.partition.max.record.locks=500",
             "group.share.min.record.lock.duration.ms=20000",
         ]);
-        assert_eq!(of_group(&high, &image("2", "100", "15000")), (4, 500, 20_000));
+        assert_eq!(limits(&high, &image("2", "100", "15000")), (4, 500, 20_000));
     }
 }

@@ -26,7 +26,7 @@ mod transactions;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
-pub use row::{ConfigKey, Kind, Treatment, UpdateMode, Valid};
+pub use row::{ConfigKey, ConfigType, Support, UpdateMode, Validator};
 
 /// The resource type that a config key applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

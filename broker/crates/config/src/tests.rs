@@ -2,19 +2,23 @@
 
 use std::fs;
 
-use super::table::{ConfigKey, Valid};
+use super::table::{ConfigKey, Validator};
 use super::*;
-use crate::quorum::ListedNode;
+use crate::quorum::ConfiguredController;
 
-fn load(text: &str) -> Result<Loaded, String> {
+fn load(text: &str) -> Result<LoadedConfig, String> {
     load_with(text, &[], &[])
 }
 
-fn load_with(text: &str, env: &[(&str, &str)], overrides: &[&str]) -> Result<Loaded, String> {
+fn load_with(text: &str, env: &[(&str, &str)], overrides: &[&str]) -> Result<LoadedConfig, String> {
     load_bytes(text.as_bytes(), env, overrides)
 }
 
-fn load_bytes(text: &[u8], env: &[(&str, &str)], overrides: &[&str]) -> Result<Loaded, String> {
+fn load_bytes(
+    text: &[u8],
+    env: &[(&str, &str)],
+    overrides: &[&str],
+) -> Result<LoadedConfig, String> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("server.properties");
     fs::write(&path, text).unwrap();
@@ -51,7 +55,7 @@ fn zero_configuration_is_one_node_on_localhost() {
 
 /// The example file of Kafka 4 must work unchanged.
 #[test]
-fn kafkas_own_example_file_is_accepted() {
+fn accepts_kafka_example_config() {
     let text = "process.roles=broker,controller\nnode.id=1\n\
         controller.quorum.bootstrap.servers=localhost:9093\n\
         listeners=PLAINTEXT://:9092,CONTROLLER://:9093\ninter.broker.listener.name=PLAINTEXT\n\
@@ -78,8 +82,8 @@ fn kafkas_own_example_file_is_accepted() {
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table with a row for each error")]
-fn refusals_are_one_sentence_with_place_key_value_and_what_is_allowed() {
-    for (text, sentence) in [
+fn errors_name_origin_key_value_and_allowed_values() {
+    for (text, expected) in [
         (
             "\nnum.partitions=0",
             "server.properties:2: num.partitions=0 is not valid: expected an integer from 1 to 2147483647",
@@ -177,13 +181,13 @@ fn refusals_are_one_sentence_with_place_key_value_and_what_is_allowed() {
             "server.properties, line 1: malformed \\uXXXX escape, four hexadecimal digits must follow \\u",
         ),
     ] {
-        assert_eq!(load(text).unwrap_err(), sentence);
+        assert_eq!(load(text).unwrap_err(), expected);
     }
 }
 
 #[test]
-fn a_node_has_the_listeners_and_the_controllers_that_its_role_wants() {
-    for (text, why) in [
+fn validates_listeners_and_voters_against_roles() {
+    for (text, expected) in [
         (
             "process.roles=controller\nlisteners=PLAINTEXT://:9092",
             "server.properties:2: listeners=PLAINTEXT://:9092: must only contain listeners of controller.listener.names when process.roles=controller",
@@ -198,15 +202,15 @@ fn a_node_has_the_listeners_and_the_controllers_that_its_role_wants() {
             "server.properties:2: controller.quorum.voters=1@h:9093: if process.roles contains just the 'broker' role, the node id 1 must not be included in the set of voters",
         ),
     ] {
-        assert_eq!(load(text).unwrap_err(), why);
+        assert_eq!(load(text).unwrap_err(), expected);
     }
 }
 
 /// An unknown value must never silently fall back to another one.
 #[test]
-fn a_key_with_a_set_of_values_refuses_any_other() {
+fn enumerated_keys_reject_unknown_values() {
     let has_set = |key: &&ConfigKey| {
-        let named = matches!(key.valid, Valid::OneOf(_) | Valid::OneOfIgnoreCase(_));
+        let named = matches!(key.validator, Validator::OneOf(_) | Validator::OneOfIgnoreCase(_));
         // Any string can be a hostname of the web console.
         let takes_any = key.name == "barnabas.http.names";
         named || key.name.starts_with(table::OWN_PREFIX) && !takes_any
@@ -214,17 +218,17 @@ fn a_key_with_a_set_of_values_refuses_any_other() {
     let keys: Vec<&ConfigKey> = table::keys(table::Scope::Broker).filter(has_set).collect();
     assert!(keys.len() > 12, "{}", keys.len());
     for key in keys {
-        let refused = load(&format!("{}=sideways", key.name)).unwrap_err();
-        assert!(refused.starts_with(&format!("server.properties:1: {}=", key.name)), "{refused}");
+        let error = load(&format!("{}=sideways", key.name)).unwrap_err();
+        assert!(error.starts_with(&format!("server.properties:1: {}=", key.name)), "{error}");
     }
 }
 
 #[test]
 fn log_levels() {
     let level = |value: &str| load(&format!("barnabas.log.level={value}"));
-    let of_acls = "info,kafka.authorizer.logger=debug";
-    for value in ["WARN", "off", "info,broker::group=debug", "storage=Trace", of_acls] {
-        let read = level(value).unwrap().config.observe.log_level;
+    let with_authorizer = "info,kafka.authorizer.logger=debug";
+    for value in ["WARN", "off", "info,broker::group=debug", "storage=Trace", with_authorizer] {
+        let read = level(value).unwrap().config.observability.log_level;
         assert_eq!(read, value.to_lowercase());
         let filter = tracing_subscriber::EnvFilter::try_new(&read).unwrap();
         assert_eq!(filter.to_string().len(), read.len(), "parsed as: {filter}");
@@ -236,7 +240,7 @@ fn log_levels() {
 }
 
 #[test]
-fn addresses_of_the_page() {
+fn parses_http_listeners() {
     let read = |value: &str| load(&format!("barnabas.http.listeners={value}"));
     for (value, host) in [
         ("http://:9644", ""),
@@ -259,7 +263,7 @@ fn addresses_of_the_page() {
 
 /// Non-ASCII bytes are decoded as in Kafka 4.4, regardless of the editor or locale.
 #[test]
-fn bytes_beyond_ascii() {
+fn reads_file_as_iso_8859_1() {
     let rack = |bytes: &[u8]| {
         let loaded = load_bytes(bytes, &[], &[]).unwrap();
         (loaded.config.rack.unwrap(), loaded.warnings)
@@ -277,15 +281,15 @@ fn bytes_beyond_ascii() {
 #[test]
 fn a_meta_address_is_not_advertised() {
     let error = load("listeners=PLAINTEXT://0.0.0.0:9092").unwrap_err();
-    let place =
+    let prefix =
         "server.properties:1: listeners=PLAINTEXT://0.0.0.0:9092: advertised.listeners cannot ";
-    assert!(error.starts_with(place), "{error}");
+    assert!(error.starts_with(prefix), "{error}");
     assert!(error.contains("use the nonroutable meta-address 0.0.0.0"), "{error}");
     assert!(error.contains("for example advertised.listeners=PLAINTEXT://"), "{error}");
 }
 
 #[test]
-fn protecting_keys_at_their_harmless_values_start() {
+fn accepts_unsupported_security_keys_at_defaults() {
     let text = "authorizer.class.name=\nsecurity.inter.broker.protocol=PLAINTEXT\n\
         principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
     assert!(load(text).is_ok());
@@ -312,17 +316,17 @@ fn warnings_name_typos_dropped_keys_and_duplicates() {
 }
 
 #[test]
-fn super_users_with_a_comma_between_them_are_said_to_be_one() {
+fn warns_about_comma_separated_super_users() {
     let text = "log.dirs=/a\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
         super.users=";
-    let said = |users: &str| load(&format!("{text}{users}")).unwrap().warnings.join("\n");
+    let warnings = |users: &str| load(&format!("{text}{users}")).unwrap().warnings.join("\n");
     let two = "super.users: User:admin, User:CN=node is treated as one user; separate multiple users with semicolons";
-    assert_eq!(said("User:admin, User:CN=node"), two);
-    assert_eq!(said("User:admin;User:CN=node,O=x"), "");
+    assert_eq!(warnings("User:admin, User:CN=node"), two);
+    assert_eq!(warnings("User:admin;User:CN=node,O=x"), "");
 }
 
 #[test]
-fn the_command_line_beats_the_environment_beats_the_file() {
+fn command_line_overrides_environment_overrides_file() {
     let text = "num.partitions=1\nbroker.rack=a\nlog.dirs=/x";
     let env = [("KAFKA_NUM_PARTITIONS", "2"), ("KAFKA_BROKER_RACK", "b")];
     let loaded = load_with(text, &env, &["num.partitions=3"]).unwrap();
@@ -336,7 +340,7 @@ fn the_command_line_beats_the_environment_beats_the_file() {
 }
 
 #[test]
-fn a_replication_factor_above_the_cluster_size_is_capped_and_said() {
+fn caps_replication_factor_on_single_node_and_warns() {
     let loaded = load("offsets.topic.replication.factor=3").unwrap();
     assert_eq!(loaded.config.offsets.offsets_topic_replication_factor, 1);
     assert!(loaded.warnings[1].contains("using 1, because this is a single node"));
@@ -351,14 +355,14 @@ fn a_replication_factor_above_the_cluster_size_is_capped_and_said() {
 }
 
 #[test]
-fn a_selector_of_replicas_that_is_not_built_in_is_done_without_and_said() {
+fn ignores_custom_replica_selector_and_warns() {
     let loaded = load("log.dirs=/x\nreplica.selector.class=com.example.Near").unwrap();
     assert_eq!(loaded.config.replication.replica_selector, ReplicaSelector::Leader);
     assert!(loaded.warnings[0].contains("consumers read from leaders"), "{:?}", loaded.warnings);
 }
 
 #[test]
-fn a_free_port_is_advertised_once_it_is_known() {
+fn advertises_bound_ephemeral_port() {
     let loaded = load("listeners=PLAINTEXT://localhost:0").unwrap();
     let resolved = loaded.config.listeners.advertised_as_bound(|_| Some(4711));
     assert_eq!(resolved[0].to_string(), "PLAINTEXT://localhost:4711");
@@ -366,7 +370,7 @@ fn a_free_port_is_advertised_once_it_is_known() {
 
 /// As in Kafka's image, environment variables and a mounted file replace the built-in values.
 #[test]
-fn variables_replace_the_settings_of_the_image() {
+fn variables_override_image_defaults() {
     let dir = tempfile::tempdir().unwrap();
     let mounted = dir.path().join("server.properties");
     let load = |variable: (&str, &str)| {
@@ -375,7 +379,7 @@ fn variables_replace_the_settings_of_the_image() {
         let sources = Sources { environment: environment.into(), ..Sources::default() };
         BrokerConfig::load(&sources).map_err(|error| error.to_string())
     };
-    let said = |variable: (&str, &str)| {
+    let effective = |variable: (&str, &str)| {
         let config = load(variable).unwrap().config;
         let advertised = config.listeners.advertised[0].to_string().replace(&host_name(), "HOST");
         let log_dir = config.storage.log_dirs[0].display().to_string();
@@ -384,21 +388,27 @@ fn variables_replace_the_settings_of_the_image() {
     let expected = |a: &str, b: &str, c: &str| (a.to_owned(), b.to_owned(), c.to_owned());
     let (all, local) = ("PLAINTEXT://:9092", "PLAINTEXT://localhost:9092");
     let data = "/var/lib/barnabas/data";
-    assert_eq!(said(("KAFKA_NUM_PARTITIONS", "2")), expected(all, local, data));
-    assert_eq!(said(("KAFKA_LOG_DIR", "/mine")), expected(all, local, "/mine"));
+    assert_eq!(effective(("KAFKA_NUM_PARTITIONS", "2")), expected(all, local, data));
+    assert_eq!(effective(("KAFKA_LOG_DIR", "/mine")), expected(all, local, "/mine"));
     let port = "PLAINTEXT://:19092";
-    assert_eq!(said(("KAFKA_LISTENERS", port)), expected(port, "PLAINTEXT://HOST:19092", data));
-    let (any, there) = ("PLAINTEXT://0.0.0.0:1", "PLAINTEXT://there:1");
-    assert_eq!(said(("KAFKA_ADVERTISED_LISTENERS", there)), expected(any, there, data));
-    let refused = load(("KAFKA_LISTENERS", "A://:1")).unwrap_err();
-    assert!(refused.starts_with("environment variable KAFKA_LISTENERS: "), "{refused}");
+    assert_eq!(
+        effective(("KAFKA_LISTENERS", port)),
+        expected(port, "PLAINTEXT://HOST:19092", data)
+    );
+    let (any, remote) = ("PLAINTEXT://0.0.0.0:1", "PLAINTEXT://there:1");
+    assert_eq!(effective(("KAFKA_ADVERTISED_LISTENERS", remote)), expected(any, remote, data));
+    let error = load(("KAFKA_LISTENERS", "A://:1")).unwrap_err();
+    assert!(error.starts_with("environment variable KAFKA_LISTENERS: "), "{error}");
     fs::write(&mounted, "log.dirs=/file\nlisteners=PLAINTEXT://:5").unwrap();
-    assert_eq!(said(("KAFKA_LISTENERS", port)), expected(port, "PLAINTEXT://HOST:19092", "/file"));
+    assert_eq!(
+        effective(("KAFKA_LISTENERS", port)),
+        expected(port, "PLAINTEXT://HOST:19092", "/file")
+    );
 }
 
 /// With JSON logging, config errors must be logged as JSON too.
 #[test]
-fn the_form_of_log_lines_is_known_although_something_is_refused() {
+fn log_format_is_known_despite_config_error() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("f");
     let json = "barnabas.log.format=json";
@@ -417,7 +427,7 @@ fn the_form_of_log_lines_is_known_although_something_is_refused() {
 
 /// Uses the variables that Testcontainers and the compose files in Kafka's documentation set.
 #[test]
-fn the_environments_of_well_known_containers_start() {
+fn accepts_testcontainers_environment() {
     let environment = [
         ("CLUSTER_ID", "5L6g3nShT-eMCtK--X86sw"),
         ("KAFKA_ADVERTISED_LISTENERS", "TC-0://localhost:32768,BROKER://b6f1:9093"),
@@ -445,7 +455,7 @@ fn the_environments_of_well_known_containers_start() {
 }
 
 #[test]
-fn one_address_for_all_nodes_is_said_to_make_as_many_clusters() {
+fn warns_about_single_bootstrap_address() {
     let text = "log.dirs=/x\nadvertised.listeners=PLAINTEXT://kafka-1:9092\n";
     let warnings = |servers: &str| {
         let servers = format!("{text}controller.quorum.bootstrap.servers={servers}");
@@ -479,11 +489,11 @@ fn a_cluster_has_short_sessions_unless_either_heartbeat_key_is_set() {
 }
 
 #[test]
-fn the_nodes_of_the_quorum_are_those_that_are_listed() {
+fn reads_quorum_from_voters_or_bootstrap_servers() {
     let listeners = "listeners=PLAINTEXT://:9092,CONTROLLER://:9093\n";
     let listed = |text: &str| {
         let quorum = load(&format!("{listeners}{text}")).unwrap().config.controller.quorum;
-        let show = |node: &ListedNode| format!("{:?} {}", node.node_id, node.address);
+        let show = |node: &ConfiguredController| format!("{:?} {}", node.node_id, node.address);
         quorum.iter().map(show).collect::<Vec<_>>()
     };
     let voters = "controller.quorum.voters=1@a:9093, 2@[::1]:9094";
@@ -499,14 +509,14 @@ fn the_nodes_of_the_quorum_are_those_that_are_listed() {
 }
 
 #[test]
-fn log_dir_counts_where_log_dirs_is_not_given() {
+fn log_dirs_overrides_log_dir() {
     let dirs = |text| load(text).unwrap().config.storage.log_dirs;
     assert_eq!(dirs("log.dir=/a"), [PathBuf::from("/a")]);
     assert_eq!(dirs("log.dir=/a\nlog.dirs=/b,/c"), [PathBuf::from("/b"), PathBuf::from("/c")]);
 }
 
 #[test]
-fn a_bad_node_id_is_named_as_it_was_given() {
+fn invalid_node_id_error_names_configured_key() {
     let error = load("node.id=x").unwrap_err();
     assert!(error.starts_with("server.properties:1: node.id=x is not valid"), "{error}");
     let error = load("broker.id=x").unwrap_err();

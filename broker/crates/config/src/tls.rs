@@ -27,7 +27,7 @@ pub struct TlsConfig {
     /// Java's names. An empty list enables all supported suites.
     pub cipher_suites: Vec<String>,
     /// Whether a server's certificate must match its hostname (`ssl.endpoint.identification.algorithm`).
-    pub identifies_endpoints: bool,
+    pub verifies_hostname: bool,
     pub principal_mapping_rules: String,
     /// Whether a reloaded certificate may change its DN (`ssl.allow.dn.changes`) or drop SANs
     /// (`ssl.allow.san.changes`).
@@ -38,7 +38,7 @@ pub struct TlsConfig {
 /// A keystore or truststore and its passwords.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
-    pub place: StorePlace,
+    pub source: StoreSource,
     /// The password of the store.
     pub password: Option<Secret>,
     /// The password of the private key, if it has a separate one.
@@ -47,7 +47,7 @@ pub struct StoreConfig {
 
 /// The source of a keystore or truststore.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StorePlace {
+pub enum StoreSource {
     File(PathBuf),
     /// Inline PEM text from the config named `key`.
     Text {
@@ -61,7 +61,7 @@ pub enum StorePlace {
 pub enum ClientAuth {
     None,
     /// The unprefixed `ssl.client.auth` is set, but does not apply because this listener uses SASL.
-    OnlyOfSsl,
+    IgnoredForSasl,
     /// A client without a certificate is accepted as `User:ANONYMOUS`.
     Requested,
     Required,
@@ -71,7 +71,7 @@ impl TlsConfig {
     /// Returns a warning if `ssl.client.auth` is set but does not apply to this listener.
     pub(super) fn warning(&self) -> Option<String> {
         let (listener, prefix) = (&self.listener, self.listener.to_lowercase());
-        (self.client_auth == ClientAuth::OnlyOfSsl).then(|| {
+        (self.client_auth == ClientAuth::IgnoredForSasl).then(|| {
             format!(
                 "ssl.client.auth applies only to SSL listeners, not to the SASL listener \
                  {listener}; to require client certificates there too, set \
@@ -84,9 +84,9 @@ impl TlsConfig {
 impl fmt::Display for StoreConfig {
     /// Writes the path or the config key, for error messages.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.place {
-            StorePlace::File(path) => path.display().fmt(f),
-            StorePlace::Text { key, .. } => f.write_str(key),
+        match &self.source {
+            StoreSource::File(path) => path.display().fmt(f),
+            StoreSource::Text { key, .. } => f.write_str(key),
         }
     }
 }
@@ -96,7 +96,7 @@ impl TlsConfig {
     ///
     /// # Errors
     /// The configs conflict.
-    pub(super) fn of(
+    pub(super) fn for_listener(
         layers: &Layers,
         listener: &str,
         protocol: SecurityProtocol,
@@ -109,7 +109,7 @@ impl TlsConfig {
             client_auth: keys.client_auth(protocol)?,
             enabled_protocols: keys.list("ssl.enabled.protocols")?,
             cipher_suites: keys.list("ssl.cipher.suites")?,
-            identifies_endpoints: keys.text("ssl.endpoint.identification.algorithm")?.is_some(),
+            verifies_hostname: keys.text("ssl.endpoint.identification.algorithm")?.is_some(),
             principal_mapping_rules: keys.text("ssl.principal.mapping.rules")?.unwrap_or_default(),
             allows_dn_changes: keys.flag("ssl.allow.dn.changes")?,
             allows_san_changes: keys.flag("ssl.allow.san.changes")?,
@@ -125,7 +125,7 @@ impl ListenerKeys<'_> {
         let is_general = self.name_of(KEY) == KEY;
         Ok(match self.text(KEY)?.as_deref() {
             Some("required" | "requested") if protocol.has_sasl() && is_general => {
-                ClientAuth::OnlyOfSsl
+                ClientAuth::IgnoredForSasl
             }
             Some("required") => ClientAuth::Required,
             Some("requested") => ClientAuth::Requested,
@@ -138,40 +138,41 @@ impl ListenerKeys<'_> {
         let password = self.secret("ssl.keystore.password")?;
         let (key, chain) =
             (self.secret("ssl.keystore.key")?, self.secret("ssl.keystore.certificate.chain")?);
-        let place = match (key, chain) {
+        let source = match (key, chain) {
             (Some(key), Some(chain)) => {
                 let pem = Secret(format!("{}\n{}", key.0, chain.0));
-                StorePlace::Text { key: self.name_of("ssl.keystore.key"), pem }
+                StoreSource::Text { key: self.name_of("ssl.keystore.key"), pem }
             }
             (Some(_), None) => {
-                let why =
+                let reason =
                     "the certificate for this key is missing; set ssl.keystore.certificate.chain";
-                return Err(self.refused("ssl.keystore.key", why));
+                return Err(self.refused("ssl.keystore.key", reason));
             }
             (None, Some(_)) => {
-                let why = "the private key for this certificate is missing; set ssl.keystore.key";
-                return Err(self.refused("ssl.keystore.certificate.chain", why));
+                let reason =
+                    "the private key for this certificate is missing; set ssl.keystore.key";
+                return Err(self.refused("ssl.keystore.certificate.chain", reason));
             }
             (None, None) => match self.text("ssl.keystore.location")? {
-                Some(path) => StorePlace::File(path.into()),
+                Some(path) => StoreSource::File(path.into()),
                 None => return Ok(None),
             },
         };
-        Ok(Some(StoreConfig { place, password, key_password }))
+        Ok(Some(StoreConfig { source, password, key_password }))
     }
 
     fn truststore(&self) -> Result<Option<StoreConfig>, ConfigError> {
         const TEXT: &str = "ssl.truststore.certificates";
-        let place = match (self.secret(TEXT)?, self.text("ssl.truststore.location")?) {
-            (Some(pem), None) => StorePlace::Text { key: self.name_of(TEXT), pem },
-            (None, Some(path)) => StorePlace::File(path.into()),
+        let source = match (self.secret(TEXT)?, self.text("ssl.truststore.location")?) {
+            (Some(pem), None) => StoreSource::Text { key: self.name_of(TEXT), pem },
+            (None, Some(path)) => StoreSource::File(path.into()),
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => {
-                let why = "ssl.truststore.location is also set; set only one of them";
-                return Err(self.refused(TEXT, why));
+                let reason = "ssl.truststore.location is also set; set only one of them";
+                return Err(self.refused(TEXT, reason));
             }
         };
         let password = self.secret("ssl.truststore.password")?;
-        Ok(Some(StoreConfig { place, password, key_password: None }))
+        Ok(Some(StoreConfig { source, password, key_password: None }))
     }
 }

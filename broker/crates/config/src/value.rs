@@ -9,7 +9,7 @@ use std::fmt;
 use broker_common::java_text;
 use broker_common::logging::audit;
 
-use super::table::{ConfigKey, Kind, Valid};
+use super::table::{ConfigKey, ConfigType, Validator};
 
 /// A parsed config value.
 #[derive(Clone, PartialEq)]
@@ -26,11 +26,11 @@ pub enum Value {
 
 /// An invalid config value, with Kafka's error message and the allowed values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{sentence}")]
+#[error("{message}")]
 pub struct InvalidValue {
     /// The value for display, redacted if it is sensitive.
     pub shown: String,
-    pub sentence: String,
+    pub message: String,
     /// The allowed values as a noun phrase, such as "an integer of at least 1".
     pub allowed: String,
 }
@@ -43,14 +43,14 @@ pub const HIDDEN: &str = "[hidden]";
 /// # Errors
 /// The value has the wrong type or violates the key's constraint.
 pub fn parse(key: &ConfigKey, name: &str, text: &str) -> Result<Value, InvalidValue> {
-    let refuse = |refusal: Refusal, shown: &str| InvalidValue {
+    let reject = |violation: Violation, shown: &str| InvalidValue {
         shown: shown.to_owned(),
-        sentence: refusal.sentence(name, shown),
+        message: violation.message(name, shown),
         allowed: allowed(key),
     };
     let given = if key.is_sensitive() { HIDDEN } else { text };
-    let mut value = parse_type(key.kind, text).map_err(|refusal| refuse(refusal, given))?;
-    check(key, &value).map_err(|refusal| refuse(refusal, &value.to_string()))?;
+    let mut value = parse_type(key.kind, text).map_err(|violation| reject(violation, given))?;
+    check(key, &value).map_err(|violation| reject(violation, &value.to_string()))?;
     if let Value::List(elements) = &mut value {
         let mut seen = HashSet::new();
         elements.retain(|element| seen.insert(element.clone()));
@@ -59,7 +59,7 @@ pub fn parse(key: &ConfigKey, name: &str, text: &str) -> Result<Value, InvalidVa
 }
 
 /// The reason why a value is invalid, before it is formatted as Kafka's message.
-enum Refusal {
+enum Violation {
     /// The text after "Invalid value ... for configuration ...: ".
     Whole(String),
     /// Like `Whole`, but for one part of the value. Holds the formatted part and the reason.
@@ -68,8 +68,8 @@ enum Refusal {
     List(String),
 }
 
-impl Refusal {
-    fn sentence(self, name: &str, shown: &str) -> String {
+impl Violation {
+    fn message(self, name: &str, shown: &str) -> String {
         let invalid = |value: &str, reason: &str| {
             format!(
                 "Invalid value {value} for configuration {name}: {}",
@@ -84,32 +84,32 @@ impl Refusal {
     }
 }
 
-fn parse_type(kind: Kind, text: &str) -> Result<Value, Refusal> {
+fn parse_type(kind: ConfigType, text: &str) -> Result<Value, Violation> {
     let trimmed = java_text::trim(text);
-    let whole = |least: i64, most: i64| {
-        let number = trimmed.parse::<i64>().ok().filter(|n| (least..=most).contains(n));
-        let reason = || Refusal::Whole(format!("Not a number of type {}", kind.name()));
+    let integer = |min: i64, max: i64| {
+        let number = trimmed.parse::<i64>().ok().filter(|n| (min..=max).contains(n));
+        let reason = || Violation::Whole(format!("Not a number of type {}", kind.name()));
         number.map(Value::Number).ok_or_else(reason)
     };
     match kind {
-        Kind::Boolean => match trimmed.to_ascii_lowercase().as_str() {
+        ConfigType::Boolean => match trimmed.to_ascii_lowercase().as_str() {
             "true" => Ok(Value::Boolean(true)),
             "false" => Ok(Value::Boolean(false)),
-            _ => Err(Refusal::Whole("Expected value to be either true or false".to_owned())),
+            _ => Err(Violation::Whole("Expected value to be either true or false".to_owned())),
         },
-        Kind::Short => whole(i64::from(i16::MIN), i64::from(i16::MAX)),
-        Kind::Int => whole(i64::from(i32::MIN), i64::from(i32::MAX)),
-        Kind::Long => whole(i64::MIN, i64::MAX),
-        Kind::Double => match trimmed.parse::<f64>() {
+        ConfigType::Short => integer(i64::from(i16::MIN), i64::from(i16::MAX)),
+        ConfigType::Int => integer(i64::from(i32::MIN), i64::from(i32::MAX)),
+        ConfigType::Long => integer(i64::MIN, i64::MAX),
+        ConfigType::Double => match trimmed.parse::<f64>() {
             Ok(number) if !number.is_nan() => Ok(Value::Double(number)),
-            _ => Err(Refusal::Whole("Not a number of type DOUBLE".to_owned())),
+            _ => Err(Violation::Whole("Not a number of type DOUBLE".to_owned())),
         },
-        Kind::String | Kind::Class => Ok(Value::Text(trimmed.to_owned())),
-        Kind::Password => Ok(Value::Secret(trimmed.to_owned())),
-        Kind::List => {
+        ConfigType::String | ConfigType::Class => Ok(Value::Text(trimmed.to_owned())),
+        ConfigType::Password => Ok(Value::Secret(trimmed.to_owned())),
+        ConfigType::List => {
             let elements = split_list(trimmed);
             if elements.iter().any(String::is_empty) {
-                return Err(Refusal::List("values must not be empty.".to_owned()));
+                return Err(Violation::List("values must not be empty.".to_owned()));
             }
             Ok(Value::List(elements))
         }
@@ -125,67 +125,67 @@ pub fn split_list(text: &str) -> Vec<String> {
 }
 
 /// Returns whether a comma-separated value has duplicate elements.
-pub fn names_one_twice(text: &str) -> bool {
+pub fn has_duplicates(text: &str) -> bool {
     let mut seen = HashSet::new();
     !split_list(text).into_iter().all(|element| seen.insert(element))
 }
 
-fn check(key: &ConfigKey, value: &Value) -> Result<(), Refusal> {
-    let whole = |reason: String| Err(Refusal::Whole(reason));
-    match (key.valid, value) {
-        (Valid::AtLeast(least), Value::Number(n)) => bounds(*n, least, i64::MAX),
-        (Valid::Between(least, most), Value::Number(n)) => bounds(*n, least, most),
-        (Valid::BetweenDoubles(least, _), Value::Double(n)) if *n < least => {
-            Err(Refusal::Part(java_number(*n), format!("Value must be at least {least}")))
+fn check(key: &ConfigKey, value: &Value) -> Result<(), Violation> {
+    let whole = |reason: String| Err(Violation::Whole(reason));
+    match (key.validator, value) {
+        (Validator::AtLeast(min), Value::Number(n)) => bounds(*n, min, i64::MAX),
+        (Validator::Between(min, max), Value::Number(n)) => bounds(*n, min, max),
+        (Validator::BetweenDoubles(min, _), Value::Double(n)) if *n < min => {
+            Err(Violation::Part(java_number(*n), format!("Value must be at least {min}")))
         }
-        (Valid::BetweenDoubles(_, most), Value::Double(n)) if *n > most => {
-            Err(Refusal::Part(java_number(*n), format!("Value must be no more than {most}")))
+        (Validator::BetweenDoubles(_, max), Value::Double(n)) if *n > max => {
+            Err(Violation::Part(java_number(*n), format!("Value must be no more than {max}")))
         }
-        (Valid::GzipLevel, Value::Number(n)) if *n != -1 && !(1..=9).contains(n) => {
+        (Validator::GzipLevel, Value::Number(n)) if *n != -1 && !(1..=9).contains(n) => {
             whole("Value must be between 1 and 9 or equal to -1".to_owned())
         }
-        (Valid::OneOf(words), Value::Text(text)) => one_of(words, text),
-        (Valid::OneOf(words), Value::List(list)) => {
+        (Validator::OneOf(words), Value::Text(text)) => one_of(words, text),
+        (Validator::OneOf(words), Value::List(list)) => {
             list.iter().try_for_each(|text| one_of(words, text))
         }
-        (Valid::OneOfIgnoreCase(words), Value::Text(text)) => {
+        (Validator::OneOfIgnoreCase(words), Value::Text(text)) => {
             if words.iter().any(|word| word.eq_ignore_ascii_case(text)) {
                 return Ok(());
             }
             whole(format!("String must be one of (case insensitive): {}", words.join(", ")))
         }
-        (Valid::NonEmpty, Value::Text(text)) if text.is_empty() => {
+        (Validator::NonEmpty, Value::Text(text)) if text.is_empty() => {
             whole("String must be non-empty".to_owned())
         }
-        (Valid::NonEmptyList, Value::List(list)) if list.is_empty() => Err(Refusal::List(
+        (Validator::NonEmptyList, Value::List(list)) if list.is_empty() => Err(Violation::List(
             "must not be empty. Valid values include: any non-empty value".to_owned(),
         )),
-        (Valid::ThrottledReplicas, Value::List(list)) => throttled_replicas(list),
-        (Valid::OffsetReset, Value::Text(text)) => offset_reset(text),
-        (Valid::LogLevels, Value::Text(text)) => log_levels(text),
+        (Validator::ThrottledReplicas, Value::List(list)) => throttled_replicas(list),
+        (Validator::OffsetReset, Value::Text(text)) => offset_reset(text),
+        (Validator::LogLevels, Value::Text(text)) => log_levels(text),
         _ => Ok(()),
     }
 }
 
-fn bounds(n: i64, least: i64, most: i64) -> Result<(), Refusal> {
-    if n < least {
-        Err(Refusal::Whole(format!("Value must be at least {least}")))
-    } else if n > most {
-        Err(Refusal::Whole(format!("Value must be no more than {most}")))
+fn bounds(n: i64, min: i64, max: i64) -> Result<(), Violation> {
+    if n < min {
+        Err(Violation::Whole(format!("Value must be at least {min}")))
+    } else if n > max {
+        Err(Violation::Whole(format!("Value must be no more than {max}")))
     } else {
         Ok(())
     }
 }
 
-fn one_of(words: &[&str], text: &str) -> Result<(), Refusal> {
+fn one_of(words: &[&str], text: &str) -> Result<(), Violation> {
     if words.contains(&text) {
         return Ok(());
     }
     let reason = format!("String must be one of: {}", words.join(", "));
-    Err(Refusal::Part(text.to_owned(), reason))
+    Err(Violation::Part(text.to_owned(), reason))
 }
 
-fn throttled_replicas(list: &[String]) -> Result<(), Refusal> {
+fn throttled_replicas(list: &[String]) -> Result<(), Violation> {
     let pair = |text: &String| {
         let is_number = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_digit());
         text.split_once(':').is_some_and(|(p, b)| is_number(p) && is_number(b))
@@ -195,11 +195,11 @@ fn throttled_replicas(list: &[String]) -> Result<(), Refusal> {
     }
     let reason = "{name} must be the literal '*' or a list of replicas in the following format: \
                   [partitionId]:[brokerId],[partitionId]:[brokerId],...";
-    Err(Refusal::Part(format!("[{}]", list.join(", ")), reason.to_owned()))
+    Err(Violation::Part(format!("[{}]", list.join(", ")), reason.to_owned()))
 }
 
 /// Accepts `latest`, `earliest`, or `by_duration:` with a non-negative duration such as PT1H.
-fn offset_reset(text: &str) -> Result<(), Refusal> {
+fn offset_reset(text: &str) -> Result<(), Violation> {
     let duration = match text {
         "latest" | "earliest" => return Ok(()),
         other => other.strip_prefix("by_duration:"),
@@ -209,7 +209,7 @@ fn offset_reset(text: &str) -> Result<(), Refusal> {
     }
     let reason = "The value must be either 'earliest', 'latest' or of the format \
                   'by_duration:<PnDTnHnMn.nS>'.";
-    Err(Refusal::Whole(format!("Invalid value `{text}` for configuration {{name}}. {reason}")))
+    Err(Violation::Whole(format!("Invalid value `{text}` for configuration {{name}}. {reason}")))
 }
 
 /// Parses an ISO-8601 duration such as `PT1H` into milliseconds.
@@ -249,14 +249,14 @@ fn duration_fields(mut text: &str, units: &[(char, f64)]) -> Option<f64> {
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
 /// The crates that log. A directive for any other name would silently disable all logging.
-const LOGGING: [&str; 5] = ["barnabas", "broker", "controller", "protocol_codec", "storage"];
+const LOGGING_CRATES: [&str; 5] = ["barnabas", "broker", "controller", "protocol_codec", "storage"];
 
-fn log_levels(text: &str) -> Result<(), Refusal> {
+fn log_levels(text: &str) -> Result<(), Violation> {
     let is_level = |level: &str| LEVELS.iter().any(|known| known.eq_ignore_ascii_case(level));
     let is_module = |module: &str| {
         let root = module.split("::").next().unwrap_or_default();
         let is_path = module.chars().all(|c| c.is_ascii_lowercase() || "_:".contains(c));
-        ((LOGGING.contains(&root) || root.starts_with("broker_")) && is_path)
+        ((LOGGING_CRATES.contains(&root) || root.starts_with("broker_")) && is_path)
             || module == audit::TARGET
     };
     let is_directive = |directive: &str| match directive.split_once('=') {
@@ -266,41 +266,41 @@ fn log_levels(text: &str) -> Result<(), Refusal> {
     if text.split(',').all(is_directive) {
         return Ok(());
     }
-    Err(Refusal::Whole("Not a log level or a list of per-module levels".to_owned()))
+    Err(Violation::Whole("Not a log level or a list of per-module levels".to_owned()))
 }
 
 /// Describes the values that `key` accepts, as a noun phrase that follows "expected".
 pub fn allowed(key: &ConfigKey) -> String {
     let plain = match key.kind {
-        Kind::Boolean => "true or false",
-        Kind::Short => "an integer from -32768 to 32767",
-        Kind::Int => "an integer from -2147483648 to 2147483647",
-        Kind::Long => "an integer",
-        Kind::Double => "a number",
-        Kind::String | Kind::Password => "any string",
-        Kind::List => "a comma-separated list",
-        Kind::Class => "a class name",
+        ConfigType::Boolean => "true or false",
+        ConfigType::Short => "an integer from -32768 to 32767",
+        ConfigType::Int => "an integer from -2147483648 to 2147483647",
+        ConfigType::Long => "an integer",
+        ConfigType::Double => "a number",
+        ConfigType::String | ConfigType::Password => "any string",
+        ConfigType::List => "a comma-separated list",
+        ConfigType::Class => "a class name",
     };
-    let list_of = if key.kind == Kind::List { "a comma-separated list of " } else { "" };
-    match key.valid {
-        Valid::AtLeast(least) => match key.kind {
-            Kind::Int => format!("an integer from {least} to {}", i32::MAX),
-            Kind::Short => format!("an integer from {least} to {}", i16::MAX),
-            _ => format!("an integer of at least {least}"),
+    let list_of = if key.kind == ConfigType::List { "a comma-separated list of " } else { "" };
+    match key.validator {
+        Validator::AtLeast(min) => match key.kind {
+            ConfigType::Int => format!("an integer from {min} to {}", i32::MAX),
+            ConfigType::Short => format!("an integer from {min} to {}", i16::MAX),
+            _ => format!("an integer of at least {min}"),
         },
-        Valid::Between(least, most) => format!("an integer from {least} to {most}"),
-        Valid::BetweenDoubles(least, most) => format!("a number from {least} to {most}"),
-        Valid::OneOf(words) => format!("{list_of}{}", words.join(" | ")),
-        Valid::OneOfIgnoreCase(words) => words.join(" | ").to_lowercase(),
-        Valid::GzipLevel => "an integer from 1 to 9, or -1".to_owned(),
-        Valid::NonEmpty => "a non-empty string".to_owned(),
-        Valid::ThrottledReplicas => "* or pairs such as 0:1,1:2 (partition:broker)".to_owned(),
-        Valid::OffsetReset => "latest | earliest | by_duration:PT1H".to_owned(),
-        Valid::LogLevels => {
+        Validator::Between(min, max) => format!("an integer from {min} to {max}"),
+        Validator::BetweenDoubles(min, max) => format!("a number from {min} to {max}"),
+        Validator::OneOf(words) => format!("{list_of}{}", words.join(" | ")),
+        Validator::OneOfIgnoreCase(words) => words.join(" | ").to_lowercase(),
+        Validator::GzipLevel => "an integer from 1 to 9, or -1".to_owned(),
+        Validator::NonEmpty => "a non-empty string".to_owned(),
+        Validator::ThrottledReplicas => "* or pairs such as 0:1,1:2 (partition:broker)".to_owned(),
+        Validator::OffsetReset => "latest | earliest | by_duration:PT1H".to_owned(),
+        Validator::LogLevels => {
             format!("{}, or per-module levels such as info,broker::group=debug", LEVELS.join(" | "))
         }
-        Valid::NonEmptyList => "a non-empty comma-separated list".to_owned(),
-        Valid::Any => plain.to_owned(),
+        Validator::NonEmptyList => "a non-empty comma-separated list".to_owned(),
+        Validator::Any => plain.to_owned(),
     }
 }
 

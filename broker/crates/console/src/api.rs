@@ -22,13 +22,13 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response, map_resp
 use axum::response::Response;
 use axum::routing::{get, post};
 
-use super::Site;
-use super::connections::Ends;
-use super::error::{ApiError, in_json};
+use super::HttpState;
+use super::connections::ConnectionAddrs;
+use super::error::{ApiError, errors_as_json};
 use super::limits::small_body;
 
 /// Returns the routes below `/api`. A layer applies to the routes above it, and the last layer runs first.
-pub(super) fn routes(site: &Site) -> Router<Site> {
+pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
     let public = Router::new()
         .route("/session", get(login::session))
         .route("/login", post(login::log_in))
@@ -43,44 +43,47 @@ pub(super) fn routes(site: &Site) -> Router<Site> {
         .route("/topics", get(topics::list).post(topics::create))
         .route("/topics/{topic}", get(topics::describe))
         .route("/topics/{topic}/delete", post(topics::delete))
-        .route("/topics/{topic}/configs", get(configs::of_topic).post(configs::alter_topic))
-        .route("/topics/{topic}/records/{partition}/{offset}/{part}", get(records::part))
-        .route("/brokers/{broker}/configs", get(configs::of_broker).post(configs::alter_broker))
+        .route("/topics/{topic}/configs", get(configs::describe_topic).post(configs::alter_topic))
+        .route("/topics/{topic}/records/{partition}/{offset}/{part}", get(records::download_field))
+        .route(
+            "/brokers/{broker}/configs",
+            get(configs::describe_broker).post(configs::alter_broker),
+        )
         .route("/groups", get(groups::list))
         .route("/group", get(groups::describe))
         .route("/group/seek", post(groups::seek))
         .route_layer(from_fn(small_body))
         .route("/topics/{topic}/records", records.layer(DefaultBodyLimit::disable()))
-        .route_layer(from_fn_with_state(site.clone(), authenticate))
+        .route_layer(from_fn_with_state(state.clone(), authenticate))
         .merge(public)
-        .fallback(async || ApiError::missing("unknown API path"))
-        .layer(map_response(in_json))
-        .layer(map_response_with_state(site.clone(), count_rejections))
+        .fallback(async || ApiError::not_found("unknown API path"))
+        .layer(map_response(errors_as_json))
+        .layer(map_response_with_state(state.clone(), count_rejections))
 }
 
 /// Middleware that authenticates a request before its body is read, and passes the `Visitor` to the handler.
 async fn authenticate(
-    State(site): State<Site>,
-    ends: Ends,
+    State(state): State<HttpState>,
+    endpoints: ConnectionAddrs,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let (mut head, body) = request.into_parts();
-    let visitor = site.visitors.admit(&head.headers, ends).await?;
+    let console_user = state.users.admit(&head.headers, endpoints).await?;
     // Without logins, all clients are the same principal and only the connection limit applies.
-    let user = visitor.user.as_deref();
-    let _permit = user.map(|user| site.limits.requests.acquire(user, 1)).transpose()?;
-    head.extensions.insert(visitor);
+    let user = console_user.user.as_deref();
+    let _permit = user.map(|user| state.limits.requests.acquire(user, 1)).transpose()?;
+    head.extensions.insert(console_user);
     Ok(next.run(Request::from_parts(head, body)).await)
 }
 
-async fn count_rejections(State(site): State<Site>, response: Response) -> Response {
+async fn count_rejections(State(state): State<HttpState>, response: Response) -> Response {
     if matches!(response.status(), StatusCode::PAYLOAD_TOO_LARGE | StatusCode::TOO_MANY_REQUESTS) {
-        site.broker.metrics().http_requests_rejected.fetch_add(1, Ordering::Relaxed);
+        state.broker.metrics().http_requests_rejected.fetch_add(1, Ordering::Relaxed);
     }
     response
 }
 
 fn number(text: &str) -> Result<i64, ApiError> {
-    text.parse().map_err(|_| ApiError::bad(format!("{text:?} is not a number")))
+    text.parse().map_err(|_| ApiError::bad_request(format!("{text:?} is not a number")))
 }

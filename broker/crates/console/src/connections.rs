@@ -24,40 +24,40 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::encrypted::{self, Door, Opened};
+use super::encrypted::{self, AcceptedStream, HttpsAcceptor};
 
 pub(super) const CONNECTIONS_MAX: usize = 128;
 
 /// The timeout for the request line and headers. It also applies to later requests on a keep-alive connection.
-const HEAD_TIME: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The size limit for the request line and headers together.
 const HEAD_BYTES_MAX: usize = 16 * 1024;
 
 /// A new connection cannot be evicted for this long, so that it has time to send a request.
-const NEW_FOR: Duration = Duration::from_millis(250);
+const GRACE_PERIOD: Duration = Duration::from_millis(250);
 
 /// The backoff after a failed accept, which can mean that file descriptors are exhausted.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The addresses of a request's connection. IPv4-mapped addresses are converted to IPv4.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Ends {
-    pub(super) browser: SocketAddr,
-    pub(super) here: SocketAddr,
+pub(super) struct ConnectionAddrs {
+    pub(super) peer: SocketAddr,
+    pub(super) local: SocketAddr,
     pub(super) is_encrypted: bool,
 }
 
 #[derive(Debug, Default)]
 struct Connections {
     /// Ordered by eviction priority, then by arrival.
-    connected: Mutex<BTreeMap<(State, u64), Ended>>,
+    connected: Mutex<BTreeMap<(ConnectionState, u64), CloseHandle>>,
     /// Notified when a connection closes or changes its state.
     changed: Notify,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum State {
+enum ConnectionState {
     /// Accepted at this time, with no request yet.
     New(Instant),
     Idle,
@@ -68,71 +68,80 @@ enum State {
 }
 
 /// Dropping this closes the connection.
-type Ended = oneshot::Sender<Infallible>;
+type CloseHandle = oneshot::Sender<Infallible>;
 
 /// A connection's entry in `Connections`, released on drop.
-struct Place {
+struct ConnectionSlot {
     connections: Arc<Connections>,
-    state: Mutex<State>,
+    state: Mutex<ConnectionState>,
     number: u64,
 }
 
 /// Serves requests on `listener` forever.
 pub(super) async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, router: Router) {
     let connections = Arc::new(Connections::default());
-    let door = tls.map(|tls| Arc::new(Door::new(tls)));
+    let acceptor = tls.map(|tls| Arc::new(HttpsAcceptor::new(tls)));
     for number in 0.. {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let (place, ended) = connections.admit(number).await;
-                let (door, router) = (door.clone(), router.clone());
+                let (slot, closed) = connections.admit(number).await;
+                let (acceptor, router) = (acceptor.clone(), router.clone());
                 tokio::spawn(async move {
                     tokio::select! {
-                        () = admit(stream, door, router, place) => {}
-                        _ = ended => {}
+                        () = handle_connection(stream, acceptor, router, slot) => {}
+                        _ = closed => {}
                     }
                 });
             }
             Err(error) => {
                 tracing::debug!(%error, "Failed to accept an HTTP connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
-async fn admit(stream: TcpStream, door: Option<Arc<Door>>, router: Router, place: Place) {
-    let (Ok(browser), Ok(here)) = (stream.peer_addr(), stream.local_addr()) else { return };
-    let plain = |one: SocketAddr| SocketAddr::new(one.ip().to_canonical(), one.port());
-    let ends = Ends { browser: plain(browser), here: plain(here), is_encrypted: door.is_some() };
-    let Some(door) = door else { return answer(stream, ends, router, place).await };
-    match door.open(stream).await {
-        Ok(Opened::Encrypted(stream)) => answer(stream, ends, router, place).await,
-        Ok(Opened::Plain(stream)) => answer(stream, ends, encrypted::sent_on(), place).await,
-        Err(error) => {
-            tracing::debug!(browser = %ends.browser.ip(), "HTTPS handshake failed: {error}")
+async fn handle_connection(
+    stream: TcpStream,
+    acceptor: Option<Arc<HttpsAcceptor>>,
+    router: Router,
+    slot: ConnectionSlot,
+) {
+    let (Ok(peer), Ok(local)) = (stream.peer_addr(), stream.local_addr()) else { return };
+    let plain = |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
+    let addrs = ConnectionAddrs {
+        peer: plain(peer),
+        local: plain(local),
+        is_encrypted: acceptor.is_some(),
+    };
+    let Some(acceptor) = acceptor else { return serve_http(stream, addrs, router, slot).await };
+    match acceptor.accept(stream).await {
+        Ok(AcceptedStream::Encrypted(stream)) => serve_http(stream, addrs, router, slot).await,
+        Ok(AcceptedStream::Plain(stream)) => {
+            serve_http(stream, addrs, encrypted::redirect_to_https(), slot).await
         }
+        Err(error) => tracing::debug!(peer = %addrs.peer.ip(), "HTTPS handshake failed: {error}"),
     }
 }
 
-async fn answer<S>(stream: S, ends: Ends, router: Router, place: Place)
+async fn serve_http<S>(stream: S, addrs: ConnectionAddrs, router: Router, slot: ConnectionSlot)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     let service = TowerToHyperService::new(router);
     let service = service_fn(|mut request: Request<Incoming>| {
         let is_whole = request.body().is_end_stream();
-        place.is_now(if is_whole { State::Busy } else { State::Sending });
-        request.extensions_mut().insert(ends);
-        let answer = service.call(request);
+        slot.set_state(if is_whole { ConnectionState::Busy } else { ConnectionState::Sending });
+        request.extensions_mut().insert(addrs);
+        let response = service.call(request);
         async {
-            let answer = answer.await;
-            place.is_now(State::Idle);
-            answer
+            let response = response.await;
+            slot.set_state(ConnectionState::Idle);
+            response
         }
     });
     let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIME).max_buf_size(HEAD_BYTES_MAX);
+    http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
     // Otherwise hyper copies a body for TLS and drops it, which releases its charge in `RecordMemory` too early.
     http.writev(true);
     // Slow, disconnected and non-HTTP peers are not worth logging.
@@ -141,46 +150,49 @@ where
 
 impl Connections {
     /// Waits for a free slot for a new connection.
-    async fn admit(self: &Arc<Self>, number: u64) -> (Place, oneshot::Receiver<Infallible>) {
-        let (ended, ends) = oneshot::channel();
-        while !self.has_room(Instant::now()) {
+    async fn admit(
+        self: &Arc<Self>,
+        number: u64,
+    ) -> (ConnectionSlot, oneshot::Receiver<Infallible>) {
+        let (close_handle, closed) = oneshot::channel();
+        while !self.try_free_slot(Instant::now()) {
             // Poll as well, because no notification is sent when a grace period expires.
-            let _either_way = timeout(NEW_FOR, self.changed.notified()).await;
+            let _timed_out = timeout(GRACE_PERIOD, self.changed.notified()).await;
         }
-        let state = State::New(Instant::now());
-        self.connected.lock().insert((state, number), ended);
-        (Place { connections: self.clone(), state: Mutex::new(state), number }, ends)
+        let state = ConnectionState::New(Instant::now());
+        self.connected.lock().insert((state, number), close_handle);
+        (ConnectionSlot { connections: self.clone(), state: Mutex::new(state), number }, closed)
     }
 
     /// Returns whether a slot is free, evicting a connection if necessary.
-    fn has_room(&self, now: Instant) -> bool {
+    fn try_free_slot(&self, now: Instant) -> bool {
         let mut connected = self.connected.lock();
         if connected.len() < CONNECTIONS_MAX {
             return true;
         }
-        let gives_way = |state: &State| match state {
-            State::New(since) => now.duration_since(*since) >= NEW_FOR,
-            State::Idle | State::Sending => true,
-            State::Busy => false,
+        let is_evictable = |state: &ConnectionState| match state {
+            ConnectionState::New(since) => now.duration_since(*since) >= GRACE_PERIOD,
+            ConnectionState::Idle | ConnectionState::Sending => true,
+            ConnectionState::Busy => false,
         };
-        let first = connected.keys().find(|(state, _)| gives_way(state)).copied();
+        let first = connected.keys().find(|(state, _)| is_evictable(state)).copied();
         first.and_then(|first| connected.remove(&first)).is_some()
     }
 }
 
-impl Place {
-    fn is_now(&self, state: State) {
+impl ConnectionSlot {
+    fn set_state(&self, state: ConnectionState) {
         let before = std::mem::replace(&mut *self.state.lock(), state);
         let mut connected = self.connections.connected.lock();
         // There is no entry if the connection was evicted.
-        if let Some(ended) = connected.remove(&(before, self.number)) {
-            connected.insert((state, self.number), ended);
+        if let Some(close_handle) = connected.remove(&(before, self.number)) {
+            connected.insert((state, self.number), close_handle);
             self.connections.changed.notify_one();
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.connections.connected.lock().remove(&(*self.state.lock(), self.number));
         self.connections.changed.notify_one();
@@ -209,25 +221,26 @@ mod tests {
         address
     }
 
-    async fn ask(address: SocketAddr, request: &[u8]) -> String {
+    async fn send_request(address: SocketAddr, request: &[u8]) -> String {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(request).await.unwrap();
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         // A server that closes with unread bytes may reset the connection after its response.
-        let _ = stream.read_to_end(&mut answer).await;
-        String::from_utf8(answer).unwrap()
+        let _ = stream.read_to_end(&mut response).await;
+        String::from_utf8(response).unwrap()
     }
 
     /// Regression test: in a penetration test, 64 idle connections blocked metrics for ten seconds.
     #[tokio::test]
-    async fn silent_connections_keep_nobody_out() {
+    async fn idle_connections_do_not_block_new_ones() {
         let address = listen().await;
         let mut silent = Vec::new();
         for _ in 0..2 * CONNECTIONS_MAX {
             silent.push(TcpStream::connect(address).await.unwrap());
         }
-        let answer = ask(address, b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
-        assert!(answer.ends_with("\r\n\r\nhere"), "{answer}");
+        let response =
+            send_request(address, b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
+        assert!(response.ends_with("\r\n\r\nhere"), "{response}");
         let mut first = silent.remove(0);
         assert_eq!(
             first.read(&mut [0]).await.unwrap_or(0),
@@ -238,38 +251,41 @@ mod tests {
 
     /// Regression test: in a load test, 372 of 500 concurrent requests got no response.
     #[tokio::test]
-    async fn who_is_being_answered_does_not_give_way() {
-        let (release, begun) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
-        let (seen, wait) = (begun.clone(), release.clone());
+    async fn busy_connections_are_not_evicted() {
+        let (release, started) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
+        let (seen, wait) = (started.clone(), release.clone());
         let work = move || {
             seen.fetch_add(1, Ordering::Relaxed);
             let wait = wait.clone();
             async move {
-                let _until_all_are_there = wait.acquire().await;
+                let _released = wait.acquire().await;
                 "here"
             }
         };
         let address = listen_with(Router::new().route("/", get(work))).await;
-        let mut asked = JoinSet::new();
+        let mut requests = JoinSet::new();
         for _ in 0..2 * CONNECTIONS_MAX {
-            asked.spawn(ask(address, b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n"));
+            requests.spawn(send_request(
+                address,
+                b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n",
+            ));
         }
-        while begun.load(Ordering::Relaxed) < CONNECTIONS_MAX {
+        while started.load(Ordering::Relaxed) < CONNECTIONS_MAX {
             tokio::task::yield_now().await;
         }
         release.close();
-        for answer in asked.join_all().await {
-            assert!(answer.ends_with("\r\n\r\nhere"), "{answer:?}");
+        for response in requests.join_all().await {
+            assert!(response.ends_with("\r\n\r\nhere"), "{response:?}");
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_request_that_does_not_come_ends_its_connection() {
-        assert!(!ask(listen().await, b"GET / HTTP/1.1\r\nHost:").await.contains("200"));
+    async fn incomplete_request_times_out() {
+        assert!(!send_request(listen().await, b"GET / HTTP/1.1\r\nHost:").await.contains("200"));
     }
 
     #[tokio::test]
-    async fn what_is_no_request_is_refused() {
+    async fn rejects_invalid_requests() {
         let address = listen().await;
         let long = format!("GET / HTTP/1.1\r\nHost: {}\r\n\r\n", "x".repeat(HEAD_BYTES_MAX));
         for (request, status) in [
@@ -278,8 +294,8 @@ mod tests {
             (b"\x00\x00\x00\x01\r\n\r\n", "400"),
             (long.as_bytes(), "431"),
         ] {
-            let answer = ask(address, request).await;
-            assert!(answer.starts_with(&format!("HTTP/1.1 {status} ")), "{answer}");
+            let response = send_request(address, request).await;
+            assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{response}");
         }
     }
 }

@@ -11,9 +11,9 @@ use axum::Router;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use broker_security::tls::ServerTls;
-use broker_transport::strangers::Patience;
+use broker_transport::strangers::AuthDeadline;
 use broker_transport::tls::TlsStream;
-use broker_transport::tls::handshake::{HandshakeError, Handshakes};
+use broker_transport::tls::handshake::{HandshakeError, HandshakeLimiter};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -22,46 +22,46 @@ const HANDSHAKE: u8 = 22;
 
 /// Accepts the connections of an HTTPS listener.
 #[derive(Debug)]
-pub(super) struct Door {
+pub(super) struct HttpsAcceptor {
     tls: Arc<ServerTls>,
-    handshakes: Handshakes,
+    handshakes: HandshakeLimiter,
 }
 
-pub(super) enum Opened {
-    Encrypted(Encrypted),
+pub(super) enum AcceptedStream {
+    Encrypted(HttpsStream),
     Plain(TcpStream),
 }
 
 /// Adapts a TLS stream to `AsyncRead` and `AsyncWrite`.
-pub(super) struct Encrypted(Box<TlsStream>);
+pub(super) struct HttpsStream(Box<TlsStream>);
 
-impl Door {
+impl HttpsAcceptor {
     pub(super) fn new(tls: Arc<ServerTls>) -> Self {
-        Self { tls, handshakes: Handshakes::default() }
+        Self { tls, handshakes: HandshakeLimiter::default() }
     }
 
     /// Runs the TLS handshake within a ten-second deadline, unless the client sends plain HTTP.
-    pub(super) async fn open(&self, stream: TcpStream) -> Result<Opened, HandshakeError> {
-        let mut patience = Patience::default();
+    pub(super) async fn accept(&self, stream: TcpStream) -> Result<AcceptedStream, HandshakeError> {
+        let mut deadline = AuthDeadline::default();
         let mut first = [HANDSHAKE];
-        patience.wait_for(stream.peek(&mut first)).await.ok_or(HandshakeError::Late)??;
+        deadline.wait_for(stream.peek(&mut first)).await.ok_or(HandshakeError::Timeout)??;
         if first != [HANDSHAKE] {
-            return Ok(Opened::Plain(stream));
+            return Ok(AcceptedStream::Plain(stream));
         }
         let config = || self.tls.config();
-        let accepted = TlsStream::accept(stream, config, &self.handshakes, &mut patience).await?;
-        Ok(Opened::Encrypted(Encrypted(Box::new(accepted))))
+        let accepted = TlsStream::accept(stream, config, &self.handshakes, &mut deadline).await?;
+        Ok(AcceptedStream::Encrypted(HttpsStream(Box::new(accepted))))
     }
 }
 
 /// Returns a router that redirects every request to its `https://` URL.
-pub(super) fn sent_on() -> Router {
+pub(super) fn redirect_to_https() -> Router {
     Router::new().fallback(async |uri: Uri, headers: HeaderMap| -> Response {
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
         let Some(host) = host else { return StatusCode::BAD_REQUEST.into_response() };
-        let place = uri.path_and_query().map_or("/", |place| place.as_str());
+        let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let headers = [
-            (header::LOCATION, format!("https://{host}{place}")),
+            (header::LOCATION, format!("https://{host}{path}")),
             (header::CONNECTION, "close".to_owned()),
         ];
         (StatusCode::TEMPORARY_REDIRECT, headers, "this listener requires https://\n")
@@ -69,7 +69,7 @@ pub(super) fn sent_on() -> Router {
     })
 }
 
-impl Encrypted {
+impl HttpsStream {
     /// Waits until all encrypted data is written to the socket.
     fn poll_sent(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while !self.0.flush()? {
@@ -79,7 +79,7 @@ impl Encrypted {
     }
 }
 
-impl AsyncRead for Encrypted {
+impl AsyncRead for HttpsStream {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -89,7 +89,7 @@ impl AsyncRead for Encrypted {
     }
 }
 
-impl AsyncWrite for Encrypted {
+impl AsyncWrite for HttpsStream {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -114,7 +114,7 @@ impl AsyncWrite for Encrypted {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         ready!(this.poll_sent(cx))?;
-        this.0.say_goodbye();
+        this.0.send_close_notify();
         this.poll_sent(cx)
     }
 }

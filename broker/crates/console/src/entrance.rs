@@ -18,7 +18,7 @@ use controller::image::MetadataImage;
 
 /// How the web console authenticates, and on which listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Entrance {
+pub(super) enum AuthMode {
     /// No authentication.
     Open(Endpoint),
     /// A user name and password.
@@ -31,7 +31,7 @@ pub(super) enum Entrance {
 
 /// The reason why the console cannot connect to the cluster.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum NoEntrance {
+pub(super) enum ConsoleConnectError {
     #[error("this node is not serving clients yet")]
     NotServing,
     #[error(transparent)]
@@ -41,10 +41,10 @@ pub(super) enum NoEntrance {
 }
 
 /// The password-based mechanisms, in order of preference.
-const BY_PASSWORD: [SaslMechanism; 3] =
+const PASSWORD_MECHANISMS: [SaslMechanism; 3] =
     [SaslMechanism::ScramSha512, SaslMechanism::ScramSha256, SaslMechanism::Plain];
 
-impl Entrance {
+impl AuthMode {
     pub(super) fn of(config: &BrokerConfig) -> Self {
         let listeners = &config.listeners;
         // Prefer the inter-broker listener, because the other brokers have it too.
@@ -56,13 +56,14 @@ impl Entrance {
         if let Some(endpoint) = bound.iter().find(takes_password) {
             return Self::Login((*endpoint).clone());
         }
-        let takes_token =
-            |endpoint: &&&Endpoint| has(config, &endpoint.name, SaslMechanism::OauthBearer);
+        let takes_token = |endpoint: &&&Endpoint| {
+            has_mechanism(config, &endpoint.name, SaslMechanism::OauthBearer)
+        };
         if let Some(endpoint) = bound.iter().find(takes_token) {
             return Self::Token((*endpoint).clone());
         }
         match bound.first() {
-            Some(first) if bound.iter().all(|one| is_open(config, &one.name)) => {
+            Some(first) if bound.iter().all(|entry| is_open(config, &entry.name)) => {
                 Self::Open((*first).clone())
             }
             _ => Self::Closed,
@@ -81,12 +82,15 @@ fn is_open(config: &BrokerConfig, listener: &str) -> bool {
 }
 
 fn mechanisms(config: &BrokerConfig, listener: &str) -> Vec<SaslMechanism> {
-    BY_PASSWORD.into_iter().filter(|wanted| has(config, listener, *wanted)).collect()
+    PASSWORD_MECHANISMS
+        .into_iter()
+        .filter(|wanted| has_mechanism(config, listener, *wanted))
+        .collect()
 }
 
-fn has(config: &BrokerConfig, listener: &str, wanted: SaslMechanism) -> bool {
+fn has_mechanism(config: &BrokerConfig, listener: &str, wanted: SaslMechanism) -> bool {
     let sasl = config.sasl.listener(listener);
-    sasl.is_some_and(|sasl| sasl.mechanisms.iter().any(|one| one.mechanism == wanted))
+    sasl.is_some_and(|sasl| sasl.mechanisms.iter().any(|entry| entry.mechanism == wanted))
 }
 
 /// Chooses a user's SASL mechanism: the first for which the user has SCRAM credentials, or else the last enabled one,
@@ -103,7 +107,7 @@ pub(super) fn mechanism(
             SaslMechanism::ScramSha512 => 2,
             SaslMechanism::Plain | SaslMechanism::OauthBearer => return false,
         };
-        image.scram.of_user(user).any(|credential| credential.mechanism == number)
+        image.scram.for_user(user).any(|credential| credential.mechanism == number)
     };
     let enabled = mechanisms(config, listener);
     enabled.iter().copied().find(has).or(enabled.last().copied())
@@ -111,52 +115,53 @@ pub(super) fn mechanism(
 
 /// Connects to the cluster through this node's own listener. `local_ip` is the address that the browser connected to,
 /// so a remote user gets access only to listeners that are reachable directly.
-pub(super) async fn enter(
+pub(super) async fn connect(
     broker: &Broker,
     listener: &Endpoint,
-    reached_at: IpAddr,
+    local_ip: IpAddr,
     login: Option<SaslIdentity>,
     client: ClientConfig,
-) -> Result<Cluster, NoEntrance> {
+) -> Result<Cluster, ConsoleConnectError> {
     let advertised = broker.endpoint(broker.node_id(), &listener.name);
-    let advertised = advertised.ok_or(NoEntrance::NotServing)?;
+    let advertised = advertised.ok_or(ConsoleConnectError::NotServing)?;
     let port = u16::try_from(advertised.port).unwrap_or_default();
     let advertised = Address::new(&*advertised.host, port);
     let bound_port = if listener.port == 0 { port } else { listener.port };
-    let here = Address::new(host(listener, reached_at), bound_port);
+    let local_address = Address::new(host(listener, local_ip), bound_port);
     let config = broker.config().clone();
     let tls = if config.listeners.protocol(&listener.name).has_tls() {
         Some(config.tls(&listener.name).map_err(TlsError::from)?)
     } else {
         None
     };
-    let is_alone = is_alone(broker);
+    let is_single = is_single_broker(broker);
     let (address, route) = match &tls {
         // Other brokers also receive the password, so verify all certificates against the advertised names.
-        Some(_) if !is_alone => (advertised, Route::Advertised),
-        _ => (here.clone(), Route::Mapped([(advertised, here)].into())),
+        Some(_) if !is_single => (advertised, Route::Advertised),
+        _ => (local_address.clone(), Route::Mapped([(advertised, local_address)].into())),
     };
-    let tls = tls.map(|settings| blocking::allow(|| connects(settings, is_alone))).transpose()?;
+    let tls =
+        tls.map(|settings| blocking::allow(|| client_tls(settings, is_single))).transpose()?;
     let security = Security { tls: tls.map(Into::into), ..Security::default() };
     security.sasl.store(login.map(Into::into));
     Ok(Cluster::connect(&[Seed { address, security }], route, client).await?)
 }
 
 /// Returns whether this node is the only registered broker.
-pub(super) fn is_alone(broker: &Broker) -> bool {
+pub(super) fn is_single_broker(broker: &Broker) -> bool {
     broker.image().brokers.iter().count() == 1
 }
 
 /// Builds the client TLS config without the keystore, which would authenticate the user as this node. A single broker
 /// only connects to itself, so it skips certificate verification.
-fn connects(settings: TlsConfig, is_alone: bool) -> Result<ClientTls, TlsError> {
+fn client_tls(settings: TlsConfig, is_single: bool) -> Result<ClientTls, TlsError> {
     let settings = TlsConfig { keystore: None, ..settings };
-    if is_alone { ClientTls::of_anybody(&settings) } else { ClientTls::open(&settings) }
+    if is_single { ClientTls::open_unverified(&settings) } else { ClientTls::open(&settings) }
 }
 
-fn host(listener: &Endpoint, reached_at: IpAddr) -> String {
+fn host(listener: &Endpoint, local_ip: IpAddr) -> String {
     let is_any = matches!(listener.host.as_str(), "" | "0.0.0.0" | "::");
-    match reached_at {
+    match local_ip {
         // A local user can reach all addresses of this machine.
         local if local.is_loopback() && !is_any => listener.host.clone(),
         local if local.is_loopback() => Ipv4Addr::LOCALHOST.to_string(),
@@ -169,26 +174,26 @@ mod tests {
     use super::*;
     use broker_config::Sources;
 
-    fn entrance(given: &[&str]) -> String {
-        let overrides = given.iter().map(|one| (*one).to_owned()).collect();
+    fn auth_mode(given: &[&str]) -> String {
+        let overrides = given.iter().map(|entry| (*entry).to_owned()).collect();
         let config = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
-        match Entrance::of(&config.config) {
-            Entrance::Open(endpoint) => format!("open {}", endpoint.name),
-            Entrance::Login(endpoint) => format!("login {}", endpoint.name),
-            Entrance::Token(endpoint) => format!("token {}", endpoint.name),
-            Entrance::Closed => "closed".to_owned(),
+        match AuthMode::of(&config.config) {
+            AuthMode::Open(endpoint) => format!("open {}", endpoint.name),
+            AuthMode::Login(endpoint) => format!("login {}", endpoint.name),
+            AuthMode::Token(endpoint) => format!("token {}", endpoint.name),
+            AuthMode::Closed => "closed".to_owned(),
         }
     }
 
     #[test]
-    fn one_listener_that_asks_for_a_proof_is_enough() {
+    fn one_authenticated_listener_requires_login() {
         const MAP: &str = "listener.security.protocol.map=IN:PLAINTEXT,OUT:SASL_PLAINTEXT";
         const SCRAM: &str = "sasl.enabled.mechanisms=SCRAM-SHA-512";
         const BOTH: &str = "listeners=IN://:9092,OUT://:9093";
         const WITHIN: &str = "inter.broker.listener.name=IN";
-        assert_eq!(entrance(&[]), "open PLAINTEXT");
+        assert_eq!(auth_mode(&[]), "open PLAINTEXT");
         assert_eq!(
-            entrance(&["listeners=SSL://:9092", "security.inter.broker.protocol=SSL"]),
+            auth_mode(&["listeners=SSL://:9092", "security.inter.broker.protocol=SSL"]),
             "open SSL"
         );
         let certified = [
@@ -196,19 +201,19 @@ mod tests {
             "security.inter.broker.protocol=SSL",
             "ssl.client.auth=required",
         ];
-        assert_eq!(entrance(&certified), "closed");
-        assert_eq!(entrance(&[MAP, BOTH, WITHIN, SCRAM]), "login OUT");
+        assert_eq!(auth_mode(&certified), "closed");
+        assert_eq!(auth_mode(&[MAP, BOTH, WITHIN, SCRAM]), "login OUT");
         const TOKENS: &str = "sasl.enabled.mechanisms=OAUTHBEARER";
         const UNSIGNED: &str = "listener.name.out.oauthbearer.sasl.jaas.config=\
             org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
             unsecuredLoginStringClaim_sub=\"x\";";
-        assert_eq!(entrance(&[MAP, BOTH, WITHIN, TOKENS, UNSIGNED]), "token OUT");
+        assert_eq!(auth_mode(&[MAP, BOTH, WITHIN, TOKENS, UNSIGNED]), "token OUT");
     }
 
     #[test]
-    fn the_page_reaches_no_further_than_its_visitor() {
-        let at = |listener: &str, reached_at: &str| {
-            host(&Endpoint::parse(listener).unwrap(), reached_at.parse().unwrap())
+    fn console_only_uses_addresses_the_user_can_reach() {
+        let at = |listener: &str, local_ip: &str| {
+            host(&Endpoint::parse(listener).unwrap(), local_ip.parse().unwrap())
         };
         assert_eq!(at("PLAINTEXT://:9092", "127.0.0.1"), "127.0.0.1");
         assert_eq!(at("PLAINTEXT://10.0.0.1:9092", "::1"), "10.0.0.1");

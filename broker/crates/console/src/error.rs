@@ -10,7 +10,7 @@ use protocol_codec::ErrorCode;
 use serde_json::json;
 
 /// An upper bound for the length of axum's own rejection messages.
-const SENTENCE_BYTES_MAX: usize = 4096;
+const MESSAGE_BYTES_MAX: usize = 4096;
 
 #[derive(Debug)]
 pub(super) struct ApiError {
@@ -23,12 +23,12 @@ impl ApiError {
         Self { status, message: truncated(message.into()) }
     }
 
-    pub(super) fn missing(what: impl Into<String>) -> Self {
-        Self::new(StatusCode::NOT_FOUND, what)
+    pub(super) fn not_found(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, message)
     }
 
-    pub(super) fn bad(why: impl Into<String>) -> Self {
-        Self::new(StatusCode::BAD_REQUEST, why)
+    pub(super) fn bad_request(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, message)
     }
 }
 
@@ -38,14 +38,14 @@ impl From<ClusterError> for ApiError {
         let status = match &error {
             ClusterError::NoSuchBroker(_) => StatusCode::NOT_FOUND,
             ClusterError::Unsupported { .. } => StatusCode::NOT_IMPLEMENTED,
-            ClusterError::NobodyAnswers(_) | ClusterError::Call(_) => StatusCode::BAD_GATEWAY,
-            ClusterError::Refused { code, .. } => of_code(*code),
+            ClusterError::NoBrokerReachable(_) | ClusterError::Call(_) => StatusCode::BAD_GATEWAY,
+            ClusterError::Refused { code, .. } => status_for(*code),
         };
         Self::new(status, error.to_string())
     }
 }
 
-fn of_code(code: ErrorCode) -> StatusCode {
+fn status_for(code: ErrorCode) -> StatusCode {
     match code {
         ErrorCode::TopicAuthorizationFailed
         | ErrorCode::GroupAuthorizationFailed
@@ -64,7 +64,7 @@ impl IntoResponse for ApiError {
 }
 
 /// Converts axum's own error responses to the JSON format of `ApiError`.
-pub(super) async fn in_json(response: Response) -> Response {
+pub(super) async fn errors_as_json(response: Response) -> Response {
     let kind = response.headers().get(header::CONTENT_TYPE);
     let is_json = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/json"));
     let status = response.status();
@@ -72,14 +72,14 @@ pub(super) async fn in_json(response: Response) -> Response {
         return response;
     }
     let (mut parts, body) = response.into_parts();
-    let said = to_bytes(body, SENTENCE_BYTES_MAX).await.unwrap_or_default();
-    let message = match &*String::from_utf8_lossy(&said) {
+    let text = to_bytes(body, MESSAGE_BYTES_MAX).await.unwrap_or_default();
+    let message = match &*String::from_utf8_lossy(&text) {
         "" => status.canonical_reason().unwrap_or("the request was rejected").to_owned(),
-        said => said.to_owned(),
+        text => text.to_owned(),
     };
     let mut response = ApiError::new(status, message).into_response();
-    for about_body in [header::CONTENT_TYPE, header::CONTENT_LENGTH] {
-        parts.headers.remove(about_body);
+    for body_header in [header::CONTENT_TYPE, header::CONTENT_LENGTH] {
+        parts.headers.remove(body_header);
     }
     response.headers_mut().extend(parts.headers);
     response

@@ -28,7 +28,7 @@ pub(super) async fn guard(
 ) -> Response {
     let refused = refusal(request.headers(), &broker.config());
     let mut response = match refused {
-        Some(why) => ApiError::new(StatusCode::FORBIDDEN, why).into_response(),
+        Some(reason) => ApiError::new(StatusCode::FORBIDDEN, reason).into_response(),
         None => next.run(request).await,
     };
     let headers = response.headers_mut();
@@ -45,14 +45,14 @@ pub(super) async fn guard(
 /// Returns the reason to reject a request, if there is one.
 fn refusal(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-    let reached_by = text(header::HOST).unwrap_or_default();
-    let host = without_port(reached_by);
-    if !is_own(host, config) {
+    let host_header = text(header::HOST).unwrap_or_default();
+    let host = without_port(host_header);
+    if !is_own_host(host, config) {
         return Some(format!(
             "unknown host name {host:?}; if it refers to this node, add it to barnabas.http.names"
         ));
     }
-    let is_ours = match text(header::HeaderName::from_static("sec-fetch-site")) {
+    let is_same_origin = match text(header::HeaderName::from_static("sec-fetch-site")) {
         // A request from the console, the address bar or a bookmark.
         Some("same-origin" | "none") => true,
         // Allow links from other sites. Unlike a form that changes state, a link sends no `Origin`.
@@ -61,10 +61,11 @@ fn refusal(headers: &HeaderMap, config: &BrokerConfig) -> Option<String> {
                 && text(header::ORIGIN).is_none()
         }
         // Over plain HTTP, browsers omit `Sec-Fetch-Site` but send `Origin` with requests that change state.
-        None => text(header::ORIGIN)
-            .is_none_or(|origin| origin.split_once("://").is_some_and(|(_, at)| at == reached_by)),
+        None => text(header::ORIGIN).is_none_or(|origin| {
+            origin.split_once("://").is_some_and(|(_, authority)| authority == host_header)
+        }),
     };
-    (!is_ours).then(|| "cross-site requests are not allowed".to_owned())
+    (!is_same_origin).then(|| "cross-site requests are not allowed".to_owned())
 }
 
 fn without_port(host: &str) -> &str {
@@ -75,7 +76,7 @@ fn without_port(host: &str) -> &str {
 }
 
 /// Returns whether `host` is an IP address or a name of this node. DNS rebinding needs a name the attacker owns.
-fn is_own(host: &str, config: &BrokerConfig) -> bool {
+fn is_own_host(host: &str, config: &BrokerConfig) -> bool {
     let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
     let advertised = config.listeners.advertised.iter().map(|endpoint| &endpoint.host);
     let listening = config.http.listeners.iter().map(|endpoint| &endpoint.host);
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn only_own_names_are_answered() {
+    fn rejects_unknown_host_names() {
         for own in [
             "localhost:9644",
             "127.0.0.1:9644",
@@ -115,14 +116,14 @@ mod tests {
         ] {
             assert_eq!(refused(&[("host", own)]), None, "{own}");
         }
-        for strange in ["evil.example:9644", "localhost.evil.example", "", ":9644"] {
-            let why = refused(&[("host", strange)]).unwrap_or_default();
-            assert!(why.contains("barnabas.http.names"), "{strange}: {why}");
+        for foreign in ["evil.example:9644", "localhost.evil.example", "", ":9644"] {
+            let reason = refused(&[("host", foreign)]).unwrap_or_default();
+            assert!(reason.contains("barnabas.http.names"), "{foreign}: {reason}");
         }
     }
 
     #[test]
-    fn other_sites_are_not_answered() {
+    fn rejects_cross_site_requests() {
         const HOST: (&str, &str) = ("host", "localhost:9644");
         for ours in [
             ("sec-fetch-site", "same-origin"),

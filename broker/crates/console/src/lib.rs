@@ -44,74 +44,68 @@ use tokio::net::TcpListener;
 use self::limits::Limits;
 use self::record_memory::RecordMemory;
 use self::schemas::Schemas;
-use self::visitor::Visitors;
+use self::visitor::ConsoleUsers;
 
 /// The state shared by all HTTP listeners of a node, so that a session is valid on all of them.
 #[derive(Clone, Debug)]
-pub struct Site {
+pub struct HttpState {
     broker: Arc<Broker>,
-    visitors: Arc<Visitors>,
+    users: Arc<ConsoleUsers>,
     schemas: Arc<Schemas>,
     limits: Arc<Limits>,
     record_memory: Arc<RecordMemory>,
 }
 
-impl Site {
+impl HttpState {
     /// Creates the HTTP state for a node.
     pub fn new(broker: Arc<Broker>) -> Self {
         let schemas = Schemas::new(broker.config().http.registry.as_ref());
-        let visitors = Visitors::new(broker.clone());
+        let users = ConsoleUsers::new(broker.clone());
         let limits = Arc::new(Limits::new());
         let record_memory = Arc::new(RecordMemory::new());
-        Self {
-            visitors: Arc::new(visitors),
-            schemas: Arc::new(schemas),
-            limits,
-            record_memory,
-            broker,
-        }
+        Self { users: Arc::new(users), schemas: Arc::new(schemas), limits, record_memory, broker }
     }
 }
 
 /// Serves HTTP on `listener` forever, or HTTPS if `tls` is set.
-pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, site: Site) {
-    connections::serve(listener, tls, router(site)).await;
+pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, state: HttpState) {
+    connections::serve(listener, tls, router(state)).await;
 }
 
-fn router(site: Site) -> Router {
-    let is_broker = site.broker.config().roles.is_broker();
-    let for_people =
-        if is_broker { page::routes().nest("/api", api::routes(&site)) } else { Router::new() };
-    let guarded = for_people.layer(from_fn_with_state(site.clone(), guard::guard));
+fn router(state: HttpState) -> Router {
+    let is_broker = state.broker.config().roles.is_broker();
+    let console =
+        if is_broker { page::routes().nest("/api", api::routes(&state)) } else { Router::new() };
+    let guarded = console.layer(from_fn_with_state(state.clone(), guard::guard));
     Router::new()
         .route("/metrics", get(probes::metrics))
         .route("/healthz", get(probes::health))
         .route("/readyz", get(probes::readiness))
         .merge(guarded)
-        .with_state(site)
+        .with_state(state)
 }
 
-impl FromRef<Site> for Arc<Broker> {
-    fn from_ref(site: &Site) -> Self {
-        site.broker.clone()
+impl FromRef<HttpState> for Arc<Broker> {
+    fn from_ref(state: &HttpState) -> Self {
+        state.broker.clone()
     }
 }
 
-impl FromRef<Site> for Arc<Visitors> {
-    fn from_ref(site: &Site) -> Self {
-        site.visitors.clone()
+impl FromRef<HttpState> for Arc<ConsoleUsers> {
+    fn from_ref(state: &HttpState) -> Self {
+        state.users.clone()
     }
 }
 
-impl FromRef<Site> for Arc<RecordMemory> {
-    fn from_ref(site: &Site) -> Self {
-        site.record_memory.clone()
+impl FromRef<HttpState> for Arc<RecordMemory> {
+    fn from_ref(state: &HttpState) -> Self {
+        state.record_memory.clone()
     }
 }
 
-impl FromRef<Site> for Arc<Schemas> {
-    fn from_ref(site: &Site) -> Self {
-        site.schemas.clone()
+impl FromRef<HttpState> for Arc<Schemas> {
+    fn from_ref(state: &HttpState) -> Self {
+        state.schemas.clone()
     }
 }
 

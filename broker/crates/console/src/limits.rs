@@ -84,7 +84,8 @@ pub(super) async fn read_body(request: Request, bytes_max: usize) -> Result<Requ
     let (parts, mut body) = request.into_parts();
     // `axum::body::to_bytes` keeps every chunk, which multiplies the memory for a body that is sent byte by byte.
     while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
-        let unreadable = |error| ApiError::bad(format!("cannot read the request body: {error}"));
+        let unreadable =
+            |error| ApiError::bad_request(format!("cannot read the request body: {error}"));
         let Ok(chunk) = frame.map_err(unreadable)?.into_data() else { continue };
         if bytes.len() + chunk.len() > bytes_max {
             return Err(too_large(bytes_max, "bytes"));

@@ -9,13 +9,13 @@ use broker_server::broker::Broker;
 use broker_server::run::StartError;
 use tokio::net::TcpListener;
 
-use crate::{Site, serve};
+use crate::{HttpState, serve};
 
 /// Starts the listeners for metrics and the web console, and returns their URLs. If the default port is in use, for
 /// example by another node on this machine, the node runs without them.
 pub async fn serve_http(broker: &Arc<Broker>) -> Result<Vec<String>, StartError> {
-    let HttpConfig { listeners, is_asked_for, .. } = broker.config().http.clone();
-    let site = Site::new(broker.clone());
+    let HttpConfig { listeners, is_explicit, .. } = broker.config().http.clone();
+    let site = HttpState::new(broker.clone());
     let mut addresses = Vec::new();
     for Endpoint { name, host, port } in listeners {
         let bound = if host.is_empty() {
@@ -33,12 +33,12 @@ pub async fn serve_http(broker: &Arc<Broker>) -> Result<Vec<String>, StartError>
                 // A wildcard address is reported as localhost, which works from this machine.
                 let local = format!("localhost:{}", bound_at.port());
                 let is_any = bound_at.ip().is_unspecified();
-                let place = if is_any { local } else { bound_at.to_string() };
-                addresses.push(format!("{scheme}://{place}"));
+                let authority = if is_any { local } else { bound_at.to_string() };
+                addresses.push(format!("{scheme}://{authority}"));
                 let tls = (name == HTTPS).then(|| broker.tls().server(&name).cloned()).flatten();
                 tokio::spawn(serve(listener, tls, site.clone()));
             }
-            Err(error) if is_asked_for => return Err(StartError::Http { address, error }),
+            Err(error) if is_explicit => return Err(StartError::Http { address, error }),
             Err(error) => tracing::info!(
                 "The web console and metrics are disabled: cannot listen on {address} ({error}). \
                  Set barnabas.http.listeners=http://host:port to use another address"

@@ -7,7 +7,7 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
 
-use super::Site;
+use super::HttpState;
 
 const HTML: &str = "text/html; charset=utf-8";
 const CSS: &str = "text/css; charset=utf-8";
@@ -42,18 +42,18 @@ const FILES: &[(&str, &str, &[u8])] = files![
     SCRIPT "write.js",
 ];
 
-pub(super) fn routes() -> axum::Router<Site> {
+pub(super) fn routes() -> axum::Router<HttpState> {
     axum::Router::new()
         .route("/", get(|| async { file("index.html") }))
         .route("/{file}", get(|Path(name): Path<String>| async move { file(&name) }))
 }
 
 fn file(name: &str) -> impl IntoResponse + use<> {
-    let (status, kind, content) = match FILES.iter().find(|(one, ..)| *one == name) {
+    let (status, kind, content) = match FILES.iter().find(|(file_name, ..)| *file_name == name) {
         Some((_, kind, content)) => (StatusCode::OK, *kind, *content),
         None => {
-            let lost = &b"page not found; the web console is at /\n"[..];
-            (StatusCode::NOT_FOUND, "text/plain", lost)
+            let not_found = &b"page not found; the web console is at /\n"[..];
+            (StatusCode::NOT_FOUND, "text/plain", not_found)
         }
     };
     // The files change only with the binary, but a browser cannot detect an upgrade without revalidating.
@@ -66,7 +66,7 @@ mod tests {
 
     /// The console must work offline and behind any proxy, so every reference is relative and embedded.
     #[test]
-    fn the_page_has_all_that_it_needs() {
+    fn console_is_self_contained() {
         let size: usize = FILES.iter().map(|(.., content)| content.len()).sum();
         assert!(size < 300_000, "{size} bytes");
         for (file, _, content) in FILES {
@@ -74,8 +74,8 @@ mod tests {
             for mark in ["from \"", "src=\"", "href=\""] {
                 for named in text.split(mark).skip(1).filter_map(|rest| rest.split('"').next()) {
                     let name = named.trim_start_matches("./");
-                    let is_here =
-                        name.starts_with('#') || FILES.iter().any(|(one, ..)| *one == name);
+                    let is_here = name.starts_with('#')
+                        || FILES.iter().any(|(file_name, ..)| *file_name == name);
                     assert!(is_here, "{file} references the missing file {named}");
                 }
             }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_client::admin::look::Part;
+use broker_client::admin::look::RecordField;
 use broker_client::registry::{Decoded, MAGIC, Registry};
 use broker_config::secret::Secret;
 use bytes::Bytes;
@@ -13,19 +13,19 @@ use parking_lot::Mutex;
 use tokio::time::timeout;
 
 /// How long a request for records waits for schemas.
-const PATIENCE: Duration = Duration::from_secs(3);
+const SCHEMA_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A failed schema lookup is retried after this time.
-const FAILURES_KEPT: Duration = Duration::from_secs(30);
+const FAILURE_TTL: Duration = Duration::from_secs(30);
 
 /// The memory for decoding one key or value. The lock on the registry allows only one at a time.
 const VALUE_BYTES_MAX: usize = 32 << 20;
 
 #[derive(Debug)]
-pub(super) struct Schemas(Option<Arc<Mutex<Known>>>);
+pub(super) struct Schemas(Option<Arc<Mutex<RegistryState>>>);
 
 #[derive(Debug)]
-struct Known {
+struct RegistryState {
     registry: Registry,
     /// True if a failure has been logged since `failures_since`. Producers choose the schema IDs, so only one is logged.
     has_logged: bool,
@@ -34,8 +34,8 @@ struct Known {
 
 /// The result of decoding a key or value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Read {
-    Json(Part),
+pub(super) enum DecodeResult {
+    Json(RecordField),
     /// The data has a schema but cannot be decoded, for this reason.
     Unreadable(String),
     /// The data has no known schema.
@@ -44,65 +44,65 @@ pub(super) enum Read {
 
 impl Schemas {
     pub(super) fn new(registry: Option<&Secret>) -> Self {
-        let known = |url: &Secret| {
-            Arc::new(Mutex::new(Known {
+        let state = |url: &Secret| {
+            Arc::new(Mutex::new(RegistryState {
                 registry: Registry::new(url.reveal(), VALUE_BYTES_MAX),
                 has_logged: false,
                 failures_since: Instant::now(),
             }))
         };
-        Self(registry.map(known))
+        Self(registry.map(state))
     }
 
-    pub(super) fn are_known(&self) -> bool {
+    pub(super) fn has_registry(&self) -> bool {
         self.0.is_some()
     }
 
     /// Decodes whole keys or values and returns them in order. At most `json_bytes` of each JSON text are kept.
-    pub(super) async fn read(&self, parts: Vec<Bytes>, json_bytes: usize) -> Vec<Read> {
-        let unknown = vec![Read::Plain; parts.len()];
-        let Some(known) = self.0.clone() else { return unknown };
+    pub(super) async fn decode(&self, parts: Vec<Bytes>, json_bytes: usize) -> Vec<DecodeResult> {
+        let undecoded = vec![DecodeResult::Plain; parts.len()];
+        let Some(state) = self.0.clone() else { return undecoded };
         if !parts.iter().any(|part| part.first() == Some(&MAGIC)) {
-            return unknown;
+            return undecoded;
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + SCHEMA_TIMEOUT;
         let work = tokio::task::spawn_blocking(move || {
-            let mut known = known.try_lock_until(deadline)?;
-            known.forget(Instant::now());
+            let mut state = state.try_lock_until(deadline)?;
+            state.expire_failures(Instant::now());
             let read =
-                |part: &Bytes| (Instant::now() < deadline).then(|| known.read(part, json_bytes));
-            parts.iter().map(read).collect::<Option<Vec<Read>>>()
+                |part: &Bytes| (Instant::now() < deadline).then(|| state.decode(part, json_bytes));
+            parts.iter().map(read).collect::<Option<Vec<DecodeResult>>>()
         });
         // After a timeout, the current schema is still fetched and cached for the next request.
-        match timeout(PATIENCE, work).await {
+        match timeout(SCHEMA_TIMEOUT, work).await {
             Ok(Ok(Some(read))) => read,
-            Ok(Ok(None) | Err(_)) | Err(_) => unknown,
+            Ok(Ok(None) | Err(_)) | Err(_) => undecoded,
         }
     }
 }
 
-impl Known {
-    fn forget(&mut self, now: Instant) {
-        if now.saturating_duration_since(self.failures_since) >= FAILURES_KEPT {
-            self.registry.forget_failures();
+impl RegistryState {
+    fn expire_failures(&mut self, now: Instant) {
+        if now.saturating_duration_since(self.failures_since) >= FAILURE_TTL {
+            self.registry.clear_errors();
             self.has_logged = false;
             self.failures_since = now;
         }
     }
 
-    fn read(&mut self, part: &Bytes, json_bytes: usize) -> Read {
+    fn decode(&mut self, part: &Bytes, json_bytes: usize) -> DecodeResult {
         match self.registry.decode(part) {
             Decoded::Json(json, _) => {
                 let json = json.as_bytes();
-                let beginning = Bytes::copy_from_slice(json.get(..json_bytes).unwrap_or(json));
-                Read::Json(Part { beginning, size: json.len() })
+                let prefix = Bytes::copy_from_slice(json.get(..json_bytes).unwrap_or(json));
+                DecodeResult::Json(RecordField { prefix, size: json.len() })
             }
-            Decoded::Plain => Read::Plain,
+            Decoded::Plain => DecodeResult::Plain,
             Decoded::Unreadable { reason, is_first } => {
                 if is_first && !std::mem::replace(&mut self.has_logged, true) {
                     tracing::info!("The web console failed to decode a record: {reason}");
                 }
-                Read::Unreadable(reason)
+                DecodeResult::Unreadable(reason)
             }
         }
     }

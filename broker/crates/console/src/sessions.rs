@@ -11,18 +11,18 @@ use parking_lot::Mutex;
 const SESSIONS_MAX: usize = 200;
 
 /// A session expires after this time without requests.
-const IDLE_MAX: Duration = Duration::from_secs(12 * 3600);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(12 * 3600);
 
-type BySecret = HashMap<String, (Instant, Session)>;
+type BySecret = HashMap<String, (Instant, ConsoleSession)>;
 
 #[derive(Clone, Debug)]
-pub(super) struct Session {
+pub(super) struct ConsoleSession {
     pub(super) user: String,
     pub(super) cluster: Cluster,
     /// The cluster had a single broker at login, so the session does not verify certificates.
-    pub(super) was_alone: bool,
+    pub(super) was_single_broker: bool,
     /// When the login's credentials expire. `None` if they do not.
-    pub(super) ends_at: Option<Instant>,
+    pub(super) expires_at: Option<Instant>,
 }
 
 /// The sessions, keyed by the secret in their cookie.
@@ -31,11 +31,12 @@ pub(super) struct Sessions(Mutex<BySecret>);
 
 impl Sessions {
     /// Keeps a session and returns its secret. At the limit, the user with the most sessions loses one.
-    pub(super) fn begin(&self, session: Session, now: Instant) -> String {
+    pub(super) fn insert(&self, session: ConsoleSession, now: Instant) -> String {
         let mut sessions = self.0.lock();
-        end_old(&mut sessions, now);
+        remove_expired(&mut sessions, now);
         if sessions.len() >= SESSIONS_MAX {
-            let all = sessions.iter().map(|(secret, (used, one))| (&**secret, &*one.user, *used));
+            let all =
+                sessions.iter().map(|(secret, (used, entry))| (&**secret, &*entry.user, *used));
             let oldest = oldest_of_largest_user(all).unwrap_or_default().to_owned();
             sessions.remove(&oldest);
         }
@@ -44,9 +45,9 @@ impl Sessions {
         secret
     }
 
-    pub(super) fn find(&self, secret: &str, now: Instant) -> Option<Session> {
+    pub(super) fn find(&self, secret: &str, now: Instant) -> Option<ConsoleSession> {
         let mut sessions = self.0.lock();
-        end_old(&mut sessions, now);
+        remove_expired(&mut sessions, now);
         let (used, session) = sessions.get_mut(secret)?;
         *used = now;
         Some(session.clone())
@@ -69,10 +70,10 @@ fn oldest_of_largest_user<'a>(
 }
 
 /// Drops expired sessions, which closes connections that would otherwise reconnect forever.
-fn end_old(sessions: &mut BySecret, now: Instant) {
+fn remove_expired(sessions: &mut BySecret, now: Instant) {
     sessions.retain(|_, (used, session)| {
-        let is_over = session.ends_at.is_some_and(|end| end <= now);
-        !is_over && now.saturating_duration_since(*used) < IDLE_MAX
+        let is_over = session.expires_at.is_some_and(|end| end <= now);
+        !is_over && now.saturating_duration_since(*used) < IDLE_TIMEOUT
     });
 }
 
@@ -81,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_user_with_the_most_sessions_loses_the_oldest() {
+    fn evicts_oldest_session_of_user_with_most_sessions() {
         let start = Instant::now();
         let sessions = [("1", "alice", 0), ("2", "bob", 2), ("3", "bob", 1)]
             .map(|(secret, user, seconds)| (secret, user, start + Duration::from_secs(seconds)));

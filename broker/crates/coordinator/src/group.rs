@@ -47,7 +47,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_config::BrokerConfig;
-use broker_config::groups::ConsumerConfig;
+use broker_config::groups::ConsumerGroupConfig;
 use broker_config::groups::ShareMembersConfig;
 use broker_config::groups::StreamsConfig;
 
@@ -56,7 +56,7 @@ use crate::runtime::CoordinatorRuntime;
 use crate::runtime::budget::StateBudget;
 
 /// The group coordinator of this broker.
-pub type GroupCoordinator = CoordinatorRuntime<machine::Machine>;
+pub type GroupCoordinator = CoordinatorRuntime<machine::GroupMachine>;
 
 /// The config of the group coordinator. `Default` gives Kafka's defaults.
 #[derive(Debug, Clone)]
@@ -81,7 +81,7 @@ pub struct GroupConfig {
     pub offsets_topic_partitions: i32,
     /// The maximum batch size of the internal topic (`message.max.bytes`).
     pub record_bytes_max: usize,
-    pub consumer: ConsumerConfig,
+    pub consumer: ConsumerGroupConfig,
     pub streams: StreamsConfig,
     pub share: ShareMembersConfig,
     /// The counters shared by all state machines of this coordinator.
@@ -128,7 +128,7 @@ impl Default for GroupConfig {
             retention_check_interval_ms: 600_000,
             offsets_topic_partitions: 50,
             record_bytes_max: 1_048_588,
-            consumer: ConsumerConfig::default(),
+            consumer: ConsumerGroupConfig::default(),
             streams: StreamsConfig::default(),
             share: ShareMembersConfig::default(),
             metrics: Arc::default(),

@@ -29,9 +29,9 @@ mod shard;
 mod shared;
 pub mod timer;
 
-pub use self::coordinator::parked;
-pub use self::coordinator::{CoordinatorClock, CoordinatorRuntime, Limits, Ordered};
-pub use machine::{Now, Outcome, StateMachine, Token};
+pub use self::coordinator::await_reply;
+pub use self::coordinator::{CoordinatorClock, CoordinatorRuntime, ShardTask, TopicLimits};
+pub use machine::{EventOutcome, Now, StateMachine, Token};
 pub use partition::partition_for;
 pub use shard::Reply;
 pub use shard::ShardNumber;

@@ -24,7 +24,7 @@ use crate::runtime::CoordinatorRuntime;
 use crate::runtime::budget::StateBudget;
 
 /// The transaction coordinator of this broker.
-pub type TransactionCoordinator = CoordinatorRuntime<machine::Machine>;
+pub type TransactionCoordinator = CoordinatorRuntime<machine::TransactionMachine>;
 
 /// The config of the transaction coordinator.
 #[derive(Debug, Clone)]

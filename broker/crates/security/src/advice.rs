@@ -3,39 +3,49 @@
 use broker_common::principal::Principal;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_common::scram::ScramMechanism;
-use broker_config::first_users::FirstUser;
+use broker_config::first_users::BootstrapUser;
 use broker_config::tls::ClientAuth;
-use broker_config::{BrokerConfig, Endpoint, Exceptions, SecurityProtocol};
+use broker_config::{AuthorizerConfig, BrokerConfig, Endpoint, SecurityProtocol};
 use controller::image::security::ScramImage;
 
 use super::tls::NodeTls;
 
 /// A listener that nodes use to connect to each other, and this node's principal on it.
 #[derive(Debug)]
-struct Introduction<'a> {
+struct NodePrincipal<'a> {
     listener: &'a str,
     principal: Principal,
 }
 
 /// Returns the security warnings for a configuration, given the cluster's SCRAM users.
 pub fn advice(config: &BrokerConfig, tls: &NodeTls, scram: &ScramImage) -> Vec<String> {
-    let mut advice: Vec<String> =
-        config.listeners.bound.iter().filter_map(|one| readable(config, one)).collect();
-    advice.extend(config.controller.first_users.iter().filter_map(|user| unused(user, scram)));
-    advice.extend(strange_hosts(config, tls));
+    let mut advice: Vec<String> = config
+        .listeners
+        .bound
+        .iter()
+        .filter_map(|entry| cleartext_passwords(config, entry))
+        .collect();
+    advice.extend(
+        config
+            .controller
+            .bootstrap_users
+            .iter()
+            .filter_map(|user| stale_bootstrap_user(user, scram)),
+    );
+    advice.extend(hostname_mismatches(config, tls));
     if let Some(exceptions) = &config.authorizer {
-        let introductions = introductions(config, tls);
-        advice.extend(introductions.iter().filter_map(|one| unknown_node(exceptions, one)));
+        let principals = node_principals(config, tls);
+        advice.extend(principals.iter().filter_map(|entry| unauthorized_node(exceptions, entry)));
         advice.extend(open_to_all(config, exceptions));
-        advice.extend(nobodies(config, exceptions, &introductions, scram));
+        advice.extend(missing_super_users(config, exceptions, &principals, scram));
     }
     advice
 }
 
 /// Warns about SASL/PLAIN without TLS, which sends passwords in cleartext.
-fn readable(config: &BrokerConfig, endpoint: &Endpoint) -> Option<String> {
+fn cleartext_passwords(config: &BrokerConfig, endpoint: &Endpoint) -> Option<String> {
     let is_plain = config.listeners.protocol(&endpoint.name) == SecurityProtocol::SaslPlaintext;
-    let has_plain = mechanisms(config, &endpoint.name).any(|one| one == SaslMechanism::Plain);
+    let has_plain = mechanisms(config, &endpoint.name).any(|entry| entry == SaslMechanism::Plain);
     let is_local = matches!(endpoint.host.as_str(), "localhost" | "127.0.0.1" | "::1");
     (is_plain && has_plain && !is_local).then(|| {
         format!(
@@ -45,44 +55,44 @@ fn readable(config: &BrokerConfig, endpoint: &Endpoint) -> Option<String> {
 }
 
 /// Returns a warning for each certificate that does not cover the advertised host of its listener.
-pub fn strange_hosts(config: &BrokerConfig, tls: &NodeTls) -> Vec<String> {
+pub fn hostname_mismatches(config: &BrokerConfig, tls: &NodeTls) -> Vec<String> {
     let own = config.listeners.bound.iter().chain(&config.listeners.controller);
     let named = own.flat_map(|listener| {
         let name = &*listener.name;
-        config.hosts_of(name).into_iter().map(move |host| (name, host))
+        config.advertised_hosts(name).into_iter().map(move |host| (name, host))
     });
-    let strange = named.filter_map(|(listener, host)| {
-        let named = tls.server(listener)?.names_instead_of(host)?;
+    let warnings = named.filter_map(|(listener, host)| {
+        let named = tls.server(listener)?.hostname_mismatch(host)?;
         Some(format!(
             "Listener {listener} advertises {host}, but its certificate is for {named}: create a \
              certificate that includes {host} (barnabas certificate), or set advertised.listeners \
              to a name in the certificate"
         ))
     });
-    strange.collect()
+    warnings.collect()
 }
 
 /// Warns if this node is not a super user, the most common reason why a cluster with an authorizer fails to bootstrap.
-fn unknown_node(exceptions: &Exceptions, one: &Introduction<'_>) -> Option<String> {
-    let Introduction { listener, principal } = one;
+fn unauthorized_node(exceptions: &AuthorizerConfig, entry: &NodePrincipal<'_>) -> Option<String> {
+    let NodePrincipal { listener, principal } = entry;
     if exceptions.super_users.contains(principal) || exceptions.everyone_if_no_acl_found {
         return None;
     }
-    let what =
+    let problem =
         format!("super.users: this node authenticates as {principal} on listener {listener}");
     Some(if *principal == Principal::anonymous() {
         format!(
-            "{what}, like any unauthenticated client, so other nodes reject its requests. Enable \
-             authentication on that listener (SSL with ssl.client.auth=required, or SASL). Add \
-             {principal} only on a fully isolated network"
+            "{problem}, like any unauthenticated client, so other nodes reject its requests. \
+             Enable authentication on that listener (SSL with ssl.client.auth=required, or SASL). \
+             Add {principal} only on a fully isolated network"
         )
     } else {
         let mut all: Vec<String> = exceptions.super_users.iter().map(ToString::to_string).collect();
         all.push(principal.to_string());
         all.sort();
         format!(
-            "{what}, so other nodes reject its requests unless an ACL allows ClusterAction. Set \
-             on all nodes: super.users={}",
+            "{problem}, so other nodes reject its requests unless an ACL allows ClusterAction. \
+             Set on all nodes: super.users={}",
             all.join(";")
         )
     })
@@ -90,20 +100,21 @@ fn unknown_node(exceptions: &Exceptions, one: &Introduction<'_>) -> Option<Strin
 
 /// Returns this node's principal on the controller listener if it is not a super user. Until the ACLs are loaded, this
 /// node then rejects peers with the same principal.
-pub fn unknown_here(config: &BrokerConfig, tls: &NodeTls) -> Option<Principal> {
+pub fn unauthorized_quorum_principal(config: &BrokerConfig, tls: &NodeTls) -> Option<Principal> {
     let exceptions = config.authorizer.as_ref()?;
     let to_controllers = config.listeners.to_controllers.as_deref();
-    let mut introductions = introductions(config, tls).into_iter();
-    let own = introductions.find(|one| Some(one.listener) == to_controllers)?.principal;
+    let mut principals = node_principals(config, tls).into_iter();
+    let own = principals.find(|entry| Some(entry.listener) == to_controllers)?.principal;
     (!exceptions.super_users.contains(&own)).then_some(own)
 }
 
 /// Warns if `User:ANONYMOUS` is a super user and a listener does not require authentication.
-fn open_to_all(config: &BrokerConfig, exceptions: &Exceptions) -> Option<String> {
+fn open_to_all(config: &BrokerConfig, exceptions: &AuthorizerConfig) -> Option<String> {
     if !exceptions.super_users.contains(&Principal::anonymous()) {
         return None;
     }
-    let open = config.listeners.bound.iter().filter(|one| !asks_for_name(config, &one.name));
+    let open =
+        config.listeners.bound.iter().filter(|entry| !requires_authentication(config, &entry.name));
     let open: Vec<String> = open.map(ToString::to_string).collect();
     (!open.is_empty()).then(|| {
         format!(
@@ -115,10 +126,10 @@ fn open_to_all(config: &BrokerConfig, exceptions: &Exceptions) -> Option<String>
 }
 
 /// Warns about super users that have no credentials on any listener.
-fn nobodies(
+fn missing_super_users(
     config: &BrokerConfig,
-    exceptions: &Exceptions,
-    nodes: &[Introduction<'_>],
+    exceptions: &AuthorizerConfig,
+    nodes: &[NodePrincipal<'_>],
     scram: &ScramImage,
 ) -> Option<String> {
     let listeners = || config.listeners.bound.iter().map(|endpoint| &*endpoint.name);
@@ -133,28 +144,29 @@ fn nobodies(
     let known = |user: &str| {
         listeners().any(|name| {
             let Some(sasl) = config.sasl.listener(name) else { return false };
-            sasl.mechanisms.iter().any(|one| match one.mechanism {
-                SaslMechanism::Plain => one.jaas.plain_password(user).is_some(),
+            sasl.mechanisms.iter().any(|entry| match entry.mechanism {
+                SaslMechanism::Plain => entry.jaas.plain_password(user).is_some(),
                 // An identity provider can issue a token for any name.
-                _ => {
-                    ScramMechanism::of(one.mechanism).is_none_or(|_| has_scram(config, scram, user))
-                }
+                _ => ScramMechanism::from_sasl(entry.mechanism)
+                    .is_none_or(|_| has_scram(config, scram, user)),
             })
         })
     };
-    let is_nobody = |one: &&Principal| {
-        **one != Principal::anonymous()
-            && !nodes.iter().any(|node| node.principal == **one)
-            && !known(&one.name)
+    let is_missing = |entry: &&Principal| {
+        **entry != Principal::anonymous()
+            && !nodes.iter().any(|node| node.principal == **entry)
+            && !known(&entry.name)
     };
-    let mut nobodies: Vec<&Principal> = exceptions.super_users.iter().filter(is_nobody).collect();
-    nobodies.sort_by_cached_key(ToString::to_string);
-    let first = &nobodies.first()?.name;
-    let all: Vec<String> = nobodies.iter().map(ToString::to_string).collect();
+    let mut missing: Vec<&Principal> = exceptions.super_users.iter().filter(is_missing).collect();
+    missing.sort_by_cached_key(ToString::to_string);
+    let first = &missing.first()?.name;
+    let all: Vec<String> = missing.iter().map(ToString::to_string).collect();
     let mut enabled = listeners().flat_map(|name| mechanisms(config, name));
-    let remedy = match enabled.find_map(ScramMechanism::of).map(ScramMechanism::name) {
+    let fix = match enabled.find_map(ScramMechanism::from_sasl).map(ScramMechanism::name) {
         None => format!("Add user_{first}=\"PASSWORD\" to the sasl.jaas.config of a listener"),
-        Some(_) if ScramMechanism::ALL.iter().any(|one| scram.is_removed(first, one.code())) => {
+        Some(_)
+            if ScramMechanism::ALL.iter().any(|entry| scram.is_removed(first, entry.code())) =>
+        {
             format!(
                 "{first} was deleted. If no other user can recreate it, add another user to \
                  super.users and barnabas.add.scram, and restart this node"
@@ -165,32 +177,33 @@ fn nobodies(
         ),
     };
     Some(format!(
-        "super.users: no client can authenticate as {}: no listener has such a user. {remedy}",
+        "super.users: no client can authenticate as {}: no listener has such a user. {fix}",
         all.join(", ")
     ))
 }
 
 /// Returns whether the SCRAM user exists or will be created from `barnabas.add.scram`.
 fn has_scram(config: &BrokerConfig, scram: &ScramImage, user: &str) -> bool {
-    let is_made = |first: &FirstUser| {
+    let is_created = |first: &BootstrapUser| {
         first.name() == user && !scram.is_removed(user, first.mechanism().code())
     };
-    scram.of_user(user).next().is_some() || config.controller.first_users.iter().any(is_made)
+    scram.for_user(user).next().is_some()
+        || config.controller.bootstrap_users.iter().any(is_created)
 }
 
 /// Warns about a bootstrap user whose password was changed or that was deleted.
-fn unused(user: &FirstUser, scram: &ScramImage) -> Option<String> {
+fn stale_bootstrap_user(user: &BootstrapUser, scram: &ScramImage) -> Option<String> {
     let (name, mechanism) = (user.name(), user.mechanism().code());
-    let why = match scram.get(name, mechanism) {
+    let reason = match scram.get(name, mechanism) {
         Some(known) if !user.has_password_of(known) => "now has a different password",
         None if scram.is_removed(name, mechanism) => "was deleted",
         Some(_) | None => return None,
     };
     Some(format!(
-        "barnabas.add.scram is ignored: {name} {why}, and the cluster metadata takes precedence. \
-         Change the user with kafka-configs.sh --alter --entity-type users --entity-name {name} \
-         --add-config '{}=[password=...]'. If no authorized user can authenticate, add another \
-         user here and to super.users",
+        "barnabas.add.scram is ignored: {name} {reason}, and the cluster metadata takes \
+         precedence. Change the user with kafka-configs.sh --alter --entity-type users \
+         --entity-name {name} --add-config '{}=[password=...]'. If no authorized user can \
+         authenticate, add another user here and to super.users",
         user.mechanism().name()
     ))
 }
@@ -200,10 +213,10 @@ fn mechanisms<'a>(
     listener: &str,
 ) -> impl Iterator<Item = SaslMechanism> + use<'a> {
     let sasl = config.sasl.listener(listener);
-    sasl.into_iter().flat_map(|sasl| sasl.mechanisms.iter().map(|one| one.mechanism))
+    sasl.into_iter().flat_map(|sasl| sasl.mechanisms.iter().map(|entry| entry.mechanism))
 }
 
-fn asks_for_name(config: &BrokerConfig, listener: &str) -> bool {
+fn requires_authentication(config: &BrokerConfig, listener: &str) -> bool {
     match config.listeners.protocol(listener) {
         SecurityProtocol::Plaintext => false,
         SecurityProtocol::Ssl => client_auth(config, listener) == ClientAuth::Required,
@@ -216,7 +229,7 @@ fn client_auth(config: &BrokerConfig, listener: &str) -> ClientAuth {
 }
 
 /// Returns the principals that other nodes see for this node, as far as they can be determined locally.
-fn introductions<'a>(config: &'a BrokerConfig, tls: &NodeTls) -> Vec<Introduction<'a>> {
+fn node_principals<'a>(config: &'a BrokerConfig, tls: &NodeTls) -> Vec<NodePrincipal<'a>> {
     if config.controller.quorum.is_empty() {
         return Vec::new();
     }
@@ -227,20 +240,24 @@ fn introductions<'a>(config: &'a BrokerConfig, tls: &NodeTls) -> Vec<Introductio
     let to_controllers = listeners.to_controllers.as_deref();
     let to_controllers = to_controllers.map(|name| (name, &config.sasl.to_controllers));
     let nodes = to_brokers.into_iter().chain(to_controllers);
-    let introduced = nodes.filter_map(|(listener, identity)| {
+    let principals = nodes.filter_map(|(listener, identity)| {
         let principal = match (identity, config.listeners.protocol(listener)) {
             (Some(identity), _) => Principal::user(&identity.user),
-            (None, SecurityProtocol::Ssl) => by_certificate(config, tls, listener)?,
+            (None, SecurityProtocol::Ssl) => certificate_principal(config, tls, listener)?,
             (None, _) => Principal::anonymous(),
         };
-        Some(Introduction { listener, principal })
+        Some(NodePrincipal { listener, principal })
     });
-    introduced.collect()
+    principals.collect()
 }
 
 /// Returns the principal of this node's certificate under the listener's mapping rules, or `None` without such a
 /// listener.
-fn by_certificate(config: &BrokerConfig, tls: &NodeTls, listener: &str) -> Option<Principal> {
+fn certificate_principal(
+    config: &BrokerConfig,
+    tls: &NodeTls,
+    listener: &str,
+) -> Option<Principal> {
     if client_auth(config, listener) == ClientAuth::None {
         return Some(Principal::anonymous());
     }

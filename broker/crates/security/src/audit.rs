@@ -17,7 +17,7 @@ use crate::context::RequestContext;
 
 /// The rule that determined an authorization decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Rule<'a> {
+pub enum MatchingRule<'a> {
     SuperUser,
     Acl(&'a AclBinding),
     DefaultAllow,
@@ -26,7 +26,7 @@ pub enum Rule<'a> {
     NotReady,
 }
 
-impl Rule<'_> {
+impl MatchingRule<'_> {
     /// Returns the decision that this rule implies.
     pub fn decision(&self) -> Decision {
         match self {
@@ -37,7 +37,7 @@ impl Rule<'_> {
     }
 }
 
-impl fmt::Display for Rule<'_> {
+impl fmt::Display for MatchingRule<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::SuperUser => f.write_str("SuperUser"),
@@ -60,26 +60,26 @@ impl fmt::Display for Acl<'_> {
             f,
             "StandardAcl[resourceType={}, resourceName={}, patternType={}, principal={}, host={}, \
              operation={}, permissionType={}]",
-            acl::word(RESOURCE_TYPES, acl.resource_type),
+            acl::code_name(RESOURCE_TYPES, acl.resource_type),
             acl.resource_name,
-            acl::word(PATTERN_TYPES, acl.pattern_type),
+            acl::code_name(PATTERN_TYPES, acl.pattern_type),
             acl.principal,
             acl.host,
-            acl::word(OPERATIONS, acl.operation),
-            acl::word(PERMISSION_TYPES, acl.permission_type),
+            acl::code_name(OPERATIONS, acl.operation),
+            acl::code_name(PERMISSION_TYPES, acl.permission_type),
         )
     }
 }
 
 /// One line of the audit log.
-struct Line<'a> {
+struct AuditLine<'a> {
     request: &'a RequestContext,
     operation: Operation,
     resource: Resource<'a>,
-    rule: Rule<'a>,
+    rule: MatchingRule<'a>,
 }
 
-impl fmt::Display for Line<'_> {
+impl fmt::Display for AuditLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { request, operation, resource, rule } = self;
         let connection = &request.connection;
@@ -92,7 +92,7 @@ impl fmt::Display for Line<'_> {
             "Principal = {} is {decision} operation = {} from host = {} on resource = {}:LITERAL:{} \
              for request = {} with resourceRefCount = 1 based on rule {rule}",
             connection.principal(),
-            acl::word(OPERATIONS, operation.code()),
+            acl::code_name(OPERATIONS, operation.code()),
             connection.peer.ip(),
             type_name(resource.kind()),
             resource.name(),
@@ -115,21 +115,21 @@ pub fn type_name(kind: ResourceType) -> &'static str {
 
 /// Logs a decision. `is_known` is called only for denials, and returns whether the resource exists or an ACL names it.
 #[allow(clippy::if_same_then_else, reason = "repeated log lines are counted per call site")]
-pub(super) fn note(
+pub(super) fn log_decision(
     request: &RequestContext,
     operation: Operation,
     resource: Resource<'_>,
     purpose: Purpose,
-    rule: Rule<'_>,
+    rule: MatchingRule<'_>,
     is_known: impl FnOnce() -> bool,
 ) {
-    let line = Line { request, operation, resource, rule };
+    let line = AuditLine { request, operation, resource, rule };
     match (rule.decision(), purpose) {
         (Decision::Denied, Purpose::Act) => {
             let connection = &request.connection;
             let (principal, host) = (connection.principal().clone(), connection.peer.ip());
             let client = repeats::Client { principal, host };
-            repeats::about(client, || {
+            repeats::for_client(client, || {
                 if is_known() {
                     tracing::info!(target: TARGET, "{line}");
                 } else {

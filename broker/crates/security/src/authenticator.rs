@@ -19,18 +19,18 @@ use broker_config::{EnabledMechanism, SaslConfig, SaslIdentity};
 use controller::{MetadataDelta, MetadataImage};
 use parking_lot::Mutex;
 
-use self::failures::{Failures, Noted, Source, shown};
-use self::scram_users::{Decoys, KnownUsers, OwnKeys};
-use super::sasl::exchange::{Exchange, Frame, Framing, Now, Progress, Unexpected};
-use super::sasl::mechanism::{Credential, Mechanism, Refusal};
+use self::failures::{FailureCounts, FailureSource, Recorded, sanitize};
+use self::scram_users::{Decoys, ListenerUsers, NodeKeyCache};
+use super::sasl::exchange::{FrameKind, Framing, Now, SaslExchange, SaslProgress, SaslViolation};
+use super::sasl::mechanism::{AuthFailure, Credential, Mechanism};
 use super::sasl::plain::PlainServer;
 use super::sasl::revocations::{Revocations, Revoked};
 use super::sasl::scram::ScramServer;
 use crate::context::ConnectionInfo;
 use crate::delegation_tokens::is_orphaned;
-use crate::metrics::BY_NOTHING;
+use crate::metrics::NO_MECHANISM;
 use crate::metrics::{LoginMetrics, LoginOutcome};
-use crate::oauth::{OauthServer, Validators};
+use crate::oauth::{OauthServer, TokenValidators};
 
 /// The maximum number of characters of a failure reason to log. The reason may echo client input.
 const REASON_CHARS_MAX: usize = 200;
@@ -44,11 +44,11 @@ pub struct Authenticator {
     config: ArcSwap<SaslConfig>,
     image: ArcSwap<MetadataImage>,
     revocations: Revocations,
-    failures: Arc<Failures>,
+    failures: Arc<FailureCounts>,
     /// As in Kafka, connections that never attempt to authenticate are not counted.
     logins: Arc<LoginMetrics>,
-    own_keys: OwnKeys,
-    validators: Validators,
+    own_keys: NodeKeyCache,
+    validators: TokenValidators,
     decoys: Decoys,
 }
 
@@ -58,22 +58,22 @@ pub enum HandshakeError {
     /// The listener does not use SASL, or the connection cannot re-authenticate now.
     IllegalState,
     /// Another exchange is in progress, and now fails.
-    OutOfTurn,
+    AlreadyInProgress,
     UnsupportedMechanism,
 }
 
 impl Authenticator {
     /// Creates an authenticator with empty metadata, and starts the OAUTHBEARER validators.
     pub fn new(config: &SaslConfig, logins: Arc<LoginMetrics>) -> Self {
-        let validators = Validators::default();
-        validators.follow(config);
+        let validators = TokenValidators::default();
+        validators.reconfigure(config);
         Self {
             config: ArcSwap::from_pointee(config.clone()),
             image: ArcSwap::default(),
             revocations: Revocations::default(),
             failures: Arc::default(),
             logins,
-            own_keys: OwnKeys::default(),
+            own_keys: NodeKeyCache::default(),
             validators,
             decoys: Decoys::default(),
         }
@@ -84,16 +84,21 @@ impl Authenticator {
     ///
     /// The image is stored last. A new exchange reads the image's log position first, so everything it reads later is
     /// at least that recent.
-    pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, config: &SaslConfig) {
+    pub fn on_metadata_update(
+        &self,
+        delta: &MetadataDelta,
+        image: &Arc<MetadataImage>,
+        config: &SaslConfig,
+    ) {
         let position = image.last_applied.index;
         for (user, mechanism) in image.scram.removed_since(&delta.previous.scram) {
             let credential = Credential::Scram { user: (&*user).into(), mechanism };
             self.revocations.revoke(credential, position);
         }
-        self.end_own_password(&delta.previous, image, config);
+        self.revoke_node_password(&delta.previous, image, config);
         let before = self.config.load_full();
         if *before != *config {
-            self.validators.follow(config);
+            self.validators.reconfigure(config);
             self.config.store(Arc::new(config.clone()));
             for (listener, user) in before.users_missing_in(config) {
                 let (listener, user) = (listener.into(), user.into());
@@ -105,10 +110,15 @@ impl Authenticator {
 
     /// Revokes sessions that used this node's configured SCRAM password, if the first image contains that user or the
     /// user is deleted. If the user is created later, the sessions continue, as after any password change.
-    fn end_own_password(&self, before: &MetadataImage, image: &MetadataImage, config: &SaslConfig) {
+    fn revoke_node_password(
+        &self,
+        before: &MetadataImage,
+        image: &MetadataImage,
+        config: &SaslConfig,
+    ) {
         let is_first = before.last_applied.index == 0;
-        for (listener, own) in config.nodes() {
-            let Some(mechanism) = ScramMechanism::of(own.mechanism) else { continue };
+        for (listener, own) in config.node_identities() {
+            let Some(mechanism) = ScramMechanism::from_sasl(own.mechanism) else { continue };
             let is_removed =
                 |image: &MetadataImage| image.scram.is_removed(&own.user, mechanism.code());
             let is_found = is_first && image.scram.get(&own.user, mechanism.code()).is_some();
@@ -127,10 +137,10 @@ impl Authenticator {
     /// The frame is not allowed, or the session has expired or was revoked.
     pub fn admit(
         &self,
-        exchange: &Mutex<Exchange>,
+        exchange: &Mutex<SaslExchange>,
         frame: &[u8],
         wall_ms: impl Fn() -> i64,
-    ) -> Result<Frame, Unexpected> {
+    ) -> Result<FrameKind, SaslViolation> {
         let api = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
         exchange.lock().admit(api, Instant::now(), |credential, as_of| {
             self.still_valid(credential, as_of, wall_ms)
@@ -145,7 +155,7 @@ impl Authenticator {
         &self,
         client: &ConnectionInfo,
         wall_ms: impl FnOnce() -> i64,
-    ) -> Result<(), Unexpected> {
+    ) -> Result<(), SaslViolation> {
         let Some(exchange) = client.exchange() else { return Ok(()) };
         exchange.lock().confirm(|credential, as_of| self.still_valid(credential, as_of, wall_ms))
     }
@@ -174,28 +184,28 @@ impl Authenticator {
     }
 
     /// Records a rejected handshake in the metrics.
-    fn note_refused(&self, client: &ConnectionInfo, exchange: &Exchange) {
-        let mechanism = exchange.mechanism().map_or(BY_NOTHING, SaslMechanism::name);
-        let outcome = if exchange.is_known() {
+    fn record_rejected_handshake(&self, client: &ConnectionInfo, exchange: &SaslExchange) {
+        let mechanism = exchange.mechanism().map_or(NO_MECHANISM, SaslMechanism::name);
+        let outcome = if exchange.is_authenticated() {
             LoginOutcome::ReauthenticationFailure
         } else {
             LoginOutcome::Failure
         };
-        self.logins.note(&client.listener, mechanism, outcome, Instant::now());
+        self.logins.record(&client.listener, mechanism, outcome, Instant::now());
     }
 
     /// Returns the names of the mechanisms that are enabled on `listener`.
     pub fn mechanisms(&self, listener: &str) -> Vec<&'static str> {
         let config = self.config.load();
         let mechanisms = config.listener(listener).map(|settings| &settings.mechanisms);
-        mechanisms.into_iter().flatten().map(|one| one.mechanism.name()).collect()
+        mechanisms.into_iter().flatten().map(|entry| entry.mechanism.name()).collect()
     }
 
     /// Starts the exchange that a SaslHandshake requests.
     ///
     /// # Errors
     /// The mechanism is not enabled, or a handshake is not allowed in this state.
-    pub fn begin(
+    pub fn start_exchange(
         self: &Arc<Self>,
         client: &ConnectionInfo,
         mechanism: &str,
@@ -204,24 +214,24 @@ impl Authenticator {
         let now = Instant::now();
         let exchange = client.exchange().ok_or(HandshakeError::IllegalState)?;
         let mut exchange = exchange.lock();
-        if !exchange.may_begin(now) {
+        if !exchange.can_start(now) {
             if exchange.mechanism().is_none() {
                 return Err(HandshakeError::IllegalState);
             }
-            self.note_refused(client, &exchange);
-            exchange.refuse();
-            return Err(HandshakeError::OutOfTurn);
+            self.record_rejected_handshake(client, &exchange);
+            exchange.fail();
+            return Err(HandshakeError::AlreadyInProgress);
         }
         let as_of = self.image.load().last_applied.index;
         let enabled = SaslMechanism::from_name(mechanism)
             .and_then(|mechanism| self.enabled(&client.listener, mechanism))
             .and_then(|enabled| Some((enabled.mechanism, self.server(client, &enabled)?)));
         let Some(enabled) = enabled else {
-            self.note_refused(client, &exchange);
-            exchange.refuse();
+            self.record_rejected_handshake(client, &exchange);
+            exchange.fail();
             return Err(HandshakeError::UnsupportedMechanism);
         };
-        exchange.begin(enabled, framing, as_of, now);
+        exchange.start(enabled, framing, as_of, now);
         Ok(())
     }
 
@@ -231,29 +241,30 @@ impl Authenticator {
         client: &ConnectionInfo,
         message: &[u8],
         now: Now,
-    ) -> Option<Result<Progress, Refusal>> {
+    ) -> Option<Result<SaslProgress, AuthFailure>> {
         let mut exchange = client.exchange()?.lock();
         let mechanism = exchange.mechanism()?;
-        let max_reauth = self.enabled(&client.listener, mechanism).and_then(|one| one.max_reauth);
-        let is_again = exchange.is_known();
+        let max_reauth =
+            self.enabled(&client.listener, mechanism).and_then(|entry| entry.max_reauth);
+        let is_reauth = exchange.is_authenticated();
         let result = exchange.step(message, now, max_reauth)?;
-        if let Ok(Progress { known: Some(known), .. }) = &result {
-            client.authenticated_as(known.login.principal.clone());
-            self.report_guesses(client, &known.login.principal.name);
+        if let Ok(SaslProgress { authenticated: Some(session), .. }) = &result {
+            client.authenticated_as(session.login.principal.clone());
+            self.log_prior_failures(client, &session.login.principal.name);
         }
-        let outcome = match (&result, is_again) {
-            (Ok(Progress { known: None, .. }), _) => return Some(result),
+        let outcome = match (&result, is_reauth) {
+            (Ok(SaslProgress { authenticated: None, .. }), _) => return Some(result),
             (Ok(_), false) => LoginOutcome::Success,
             (Ok(_), true) => LoginOutcome::ReauthenticationSuccess,
             (Err(_), false) => LoginOutcome::Failure,
             (Err(_), true) => LoginOutcome::ReauthenticationFailure,
         };
-        self.logins.note(&client.listener, mechanism.name(), outcome, now.instant);
+        self.logins.record(&client.listener, mechanism.name(), outcome, now.instant);
         Some(result)
     }
 
     /// Sleeps for `connection.failed.authentication.delay.ms`, which slows down password guessing.
-    pub async fn hold_back(&self) {
+    pub async fn delay_failure(&self) {
         let delay = self.config.load().failed_authentication_delay;
         tokio::time::sleep(delay).await;
     }
@@ -261,22 +272,22 @@ impl Authenticator {
     /// Logs the first failed authentication of a source, and later the number of repeats. Existing users are counted
     /// separately, so that made-up names cannot hide an attack on them.
     #[allow(clippy::if_same_then_else, reason = "repeated log lines are counted per call site")]
-    pub fn report(&self, client: &ConnectionInfo, mechanism: &str, refusal: &Refusal) {
-        let source = Source {
+    pub fn log_failure(&self, client: &ConnectionInfo, mechanism: &str, refusal: &AuthFailure) {
+        let source = FailureSource {
             address: client.peer.ip(),
             listener: (&*client.listener).into(),
-            mechanism: shown(mechanism, NAME_CHARS_MAX).into(),
-            user: shown(&refusal.user, NAME_CHARS_MAX).into(),
-            is_user: refusal.is_user,
+            mechanism: sanitize(mechanism, NAME_CHARS_MAX).into(),
+            user: sanitize(&refusal.user, NAME_CHARS_MAX).into(),
+            user_exists: refusal.user_exists,
         };
-        match self.failures.note(&source) {
-            Noted::Counted => return,
-            Noted::Uncounted => {}
-            Noted::First => {
+        match self.failures.record(&source) {
+            Recorded::Counted => return,
+            Recorded::Uncounted => {}
+            Recorded::First => {
                 let (failures, source) = (self.failures.clone(), source.clone());
                 tokio::spawn(async move {
                     tokio::time::sleep(failures::WINDOW).await;
-                    say_more(&source, failures.end(&source), "");
+                    log_repeats(&source, failures.end(&source), "");
                 });
             }
         }
@@ -284,21 +295,21 @@ impl Authenticator {
         let software = client
             .client_software()
             .map_or_else(unknown, |(name, version)| format!("{name} {version}"));
-        let software = shown(&software, NAME_CHARS_MAX);
-        let why = shown(&refusal.why, REASON_CHARS_MAX);
-        about(&source, || {
-            if source.is_user {
-                tracing::warn!("Failed authentication of {source}, {software}: {why}");
+        let software = sanitize(&software, NAME_CHARS_MAX);
+        let reason = sanitize(&refusal.reason, REASON_CHARS_MAX);
+        log_for_source(&source, || {
+            if source.user_exists {
+                tracing::warn!("Failed authentication of {source}, {software}: {reason}");
             } else {
-                tracing::warn!("Failed authentication of {source}, {software}: {why}");
+                tracing::warn!("Failed authentication of {source}, {software}: {reason}");
             }
         });
     }
 
     /// Logs the pending failure counts for a user that has just authenticated, because a guess may have succeeded.
-    fn report_guesses(&self, client: &ConnectionInfo, user: &str) {
-        for (source, count) in self.failures.of_user(&shown(user, NAME_CHARS_MAX)) {
-            say_more(
+    fn log_prior_failures(&self, client: &ConnectionInfo, user: &str) {
+        for (source, count) in self.failures.take_for_user(&sanitize(user, NAME_CHARS_MAX)) {
+            log_repeats(
                 &source,
                 count,
                 &format!(", before a successful authentication from {}", client.peer.ip()),
@@ -309,7 +320,7 @@ impl Authenticator {
     fn enabled(&self, listener: &str, mechanism: SaslMechanism) -> Option<EnabledMechanism> {
         let config = self.config.load();
         let mut mechanisms = config.listener(listener)?.mechanisms.iter();
-        mechanisms.find(|one| one.mechanism == mechanism).cloned()
+        mechanisms.find(|entry| entry.mechanism == mechanism).cloned()
     }
 
     fn server(
@@ -325,15 +336,15 @@ impl Authenticator {
             SaslMechanism::OauthBearer => {
                 // Every listener with OAUTHBEARER has this config.
                 let oauth = enabled.oauth.as_ref()?;
-                return Some(Box::new(OauthServer::new(self.validators.of(oauth))));
+                return Some(Box::new(OauthServer::new(self.validators.get(oauth))));
             }
             SaslMechanism::ScramSha256 => ScramMechanism::Sha256,
             SaslMechanism::ScramSha512 => ScramMechanism::Sha512,
         };
-        let users = KnownUsers {
+        let users = ListenerUsers {
             authenticator: self.clone(),
             listener: client.listener.clone(),
-            own: self.own_identity(&client.listener, enabled.mechanism),
+            node_identity: self.own_identity(&client.listener, enabled.mechanism),
         };
         Some(Box::new(ScramServer::new(mechanism, Arc::new(users), salt::random())))
     }
@@ -341,22 +352,22 @@ impl Authenticator {
     /// Returns this node's own credentials for `listener`, if they use `mechanism`.
     fn own_identity(&self, listener: &str, mechanism: SaslMechanism) -> Option<SaslIdentity> {
         let config = self.config.load();
-        let nodes = config.listener(listener)?.nodes.as_ref();
+        let nodes = config.listener(listener)?.node_identity.as_ref();
         nodes.filter(|identity| identity.mechanism == mechanism).cloned()
     }
 }
 
-fn say_more(source: &Source, count: u64, then: &str) {
+fn log_repeats(source: &FailureSource, count: u64, suffix: &str) {
     if count > 0 {
-        about(source, || {
-            tracing::warn!("Failed authentication of {source}: {count} more times{then}");
+        log_for_source(source, || {
+            tracing::warn!("Failed authentication of {source}: {count} more times{suffix}");
         });
     }
 }
 
-fn about(source: &Source, log: impl FnOnce()) {
+fn log_for_source(source: &FailureSource, log: impl FnOnce()) {
     let client = Client { principal: Principal::anonymous(), host: source.address };
-    repeats::about(client, log);
+    repeats::for_client(client, log);
 }
 
 pub mod answers;

@@ -96,7 +96,7 @@ pub trait Authorizer: Debug + Send + Sync {
 
     /// Receives each new metadata image before the rest of the broker does. The first call happens once this node has
     /// caught up with the quorum.
-    fn follow(&self, _: &MetadataImage) {}
+    fn on_metadata_update(&self, _: &MetadataImage) {}
 
     /// Writes the authorizer's metrics for `/metrics`.
     fn collect(&self, _now: Instant, _: &mut Exposition) {}

@@ -8,23 +8,23 @@ use std::fmt::Write as _;
 use broker_common::scram::ScramMechanism;
 use controller::command::{
     AlterUserScramCredentials, ConfigChange, ConfigOperation, ConfigOperations, ElectionType,
-    PartitionResult, TokenChange, UserResult,
+    PartitionResult, ScramUserResult, TokenChange,
 };
 use controller::image::MetadataImage;
 use controller::image::client_quotas::QuotaEntity;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::membership::VoterChange;
-use controller::{Command, Outcome};
+use controller::{Command, CommandOutcome};
 
 use super::audit;
 use crate::context::RequestContext;
 
 /// Logs the changes that a request made.
-pub fn note(request: &RequestContext, command: &Command, outcome: &Outcome) {
+pub fn log_changes(request: &RequestContext, command: &Command, outcome: &CommandOutcome) {
     let connection = &request.connection;
-    let (who, host) = (connection.principal(), connection.peer.ip());
+    let (principal, host) = (connection.principal(), connection.peer.ip());
     for change in changes(command, outcome) {
-        tracing::info!("{who} from {host} {change}");
+        tracing::info!("{principal} from {host} {change}");
     }
 }
 
@@ -33,13 +33,13 @@ pub fn note(request: &RequestContext, command: &Command, outcome: &Outcome) {
 /// The controller's outcome does not list the tokens, so this compares the images `before` and `after` the command.
 pub fn log_revoked_tokens(
     request: &RequestContext,
-    results: &[UserResult],
+    results: &[ScramUserResult],
     before: &MetadataImage,
     after: &MetadataImage,
 ) {
-    let changed = results.iter().filter(|one| one.result.is_ok()).map(|one| &*one.user);
+    let changed = results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &*entry.user);
     let deleted: HashSet<&str> =
-        changed.filter(|user| after.scram.of_user(user).count() == 0).collect();
+        changed.filter(|user| after.scram.for_user(user).count() == 0).collect();
     let is_deleted = |principal: &str| {
         principal.strip_prefix("User:").is_some_and(|user| deleted.contains(user))
     };
@@ -57,151 +57,162 @@ pub fn log_revoked_tokens(
 }
 
 /// Describes each change of a command, as a phrase that follows the principal.
-fn changes(command: &Command, outcome: &Outcome) -> Vec<String> {
+fn changes(command: &Command, outcome: &CommandOutcome) -> Vec<String> {
     match (command, outcome) {
         (Command::Charged(charged), outcome) => changes(&charged.command, outcome),
-        (command, Outcome::Throttled { outcome, .. }) => changes(command, outcome),
-        (Command::CreateTopics(create), Outcome::CreateTopics(results))
+        (command, CommandOutcome::Throttled { outcome, .. }) => changes(command, outcome),
+        (Command::CreateTopics(create), CommandOutcome::CreateTopics(results))
             if !create.validate_only =>
         {
-            let made =
+            let applied =
                 results.iter().filter_map(|topic| Some((&topic.name, topic.result.as_ref().ok()?)));
-            let made = made.map(|(name, topic)| {
+            let applied = applied.map(|(name, topic)| {
                 let (partitions, replicas) = (topic.num_partitions, topic.replication_factor);
                 format!("created topic {name} with {partitions} partitions, replication factor {replicas}")
             });
-            made.collect()
+            applied.collect()
         }
-        (Command::DeleteTopics { .. }, Outcome::DeleteTopics(results)) => {
-            let gone = results.iter().filter(|topic| topic.result.is_ok());
+        (Command::DeleteTopics { .. }, CommandOutcome::DeleteTopics(results)) => {
+            let deleted = results.iter().filter(|topic| topic.result.is_ok());
             let name = |name: &Option<_>| name.as_deref().unwrap_or("(unknown name)").to_owned();
-            gone.map(|topic| format!("deleted topic {}", name(&topic.name))).collect()
+            deleted.map(|topic| format!("deleted topic {}", name(&topic.name))).collect()
         }
         (
             Command::CreatePartitions { topics, validate_only: false },
-            Outcome::CreatePartitions(results),
+            CommandOutcome::CreatePartitions(results),
         ) => {
-            let made = results.iter().filter(|one| one.result.is_ok()).map(|one| &one.name);
-            let made: HashSet<_> = made.collect();
-            let grown = topics.iter().filter(|topic| made.contains(&topic.name));
+            let applied =
+                results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &entry.name);
+            let applied: HashSet<_> = applied.collect();
+            let grown = topics.iter().filter(|topic| applied.contains(&topic.name));
             grown
                 .map(|topic| {
                     format!("increased topic {} to {} partitions", topic.name, topic.count)
                 })
                 .collect()
         }
-        (Command::AlterConfigs(alter), Outcome::AlterConfigs(results)) if !alter.validate_only => {
-            let made = alter.changes.iter().zip(results).filter(|(_, one)| one.result.is_ok());
-            made.map(|(change, _)| configs(change)).collect()
+        (Command::AlterConfigs(alter), CommandOutcome::AlterConfigs(results))
+            if !alter.validate_only =>
+        {
+            let applied =
+                alter.changes.iter().zip(results).filter(|(_, entry)| entry.result.is_ok());
+            applied.map(|(change, _)| configs(change)).collect()
         }
         (
             Command::AlterPartitionReassignments(alter),
-            Outcome::AlterPartitionReassignments(results),
+            CommandOutcome::AlterPartitionReassignments(results),
         ) => {
-            let made =
-                alter.reassignments.iter().zip(results).filter(|(_, one)| one.result.is_ok());
-            made.map(|(one, result)| match &one.replicas {
-                Some(replicas) => {
-                    format!("started reassigning {} to brokers {replicas:?}", partition(result))
-                }
-                None => format!("cancelled the reassignment of {}", partition(result)),
-            })
-            .collect()
+            let applied =
+                alter.reassignments.iter().zip(results).filter(|(_, entry)| entry.result.is_ok());
+            applied
+                .map(|(entry, result)| match &entry.replicas {
+                    Some(replicas) => {
+                        format!("started reassigning {} to brokers {replicas:?}", partition(result))
+                    }
+                    None => format!("cancelled the reassignment of {}", partition(result)),
+                })
+                .collect()
         }
-        (Command::ElectLeaders { election, .. }, Outcome::ElectLeaders(results)) => {
-            let how = match election {
+        (Command::ElectLeaders { election, .. }, CommandOutcome::ElectLeaders(results)) => {
+            let election_type = match election {
                 ElectionType::Preferred => "preferred",
                 ElectionType::Unclean => "unclean",
             };
-            let elected = results.iter().filter(|one| one.result.is_ok());
-            elected.map(|one| format!("elected a leader for {} ({how})", partition(one))).collect()
+            let elected = results.iter().filter(|entry| entry.result.is_ok());
+            elected
+                .map(|entry| format!("elected a leader for {} ({election_type})", partition(entry)))
+                .collect()
         }
-        _ => changes_of_access(command, outcome),
+        _ => access_changes(command, outcome),
     }
 }
 
 /// Describes changes to ACLs, users, quotas, tokens, features and cluster membership.
-fn changes_of_access(command: &Command, outcome: &Outcome) -> Vec<String> {
-    let if_done = |is_done: bool, what: String| is_done.then_some(what).into_iter().collect();
+fn access_changes(command: &Command, outcome: &CommandOutcome) -> Vec<String> {
+    let if_done = |is_done: bool, action: String| is_done.then_some(action).into_iter().collect();
     match (command, outcome) {
-        (Command::CreateAcls { acls }, Outcome::CreateAcls(results)) => {
-            let made = acls.iter().zip(results).filter(|(_, result)| result.is_ok());
-            made.map(|(acl, _)| format!("added the ACL {}", audit::Acl(acl))).collect()
+        (Command::CreateAcls { acls }, CommandOutcome::CreateAcls(results)) => {
+            let applied = acls.iter().zip(results).filter(|(_, result)| result.is_ok());
+            applied.map(|(acl, _)| format!("added the ACL {}", audit::Acl(acl))).collect()
         }
-        (Command::DeleteAcls { .. }, Outcome::DeleteAcls(results)) => {
-            let gone = results.iter().flatten().flatten();
-            gone.map(|acl| format!("removed the ACL {}", audit::Acl(acl))).collect()
+        (Command::DeleteAcls { .. }, CommandOutcome::DeleteAcls(results)) => {
+            let deleted = results.iter().flatten().flatten();
+            deleted.map(|acl| format!("removed the ACL {}", audit::Acl(acl))).collect()
         }
         (
             Command::AlterUserScramCredentials(alter),
-            Outcome::AlterUserScramCredentials(results),
+            CommandOutcome::AlterUserScramCredentials(results),
         ) => {
-            let done = results.iter().filter(|one| one.result.is_ok()).map(|one| &*one.user);
+            let done =
+                results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &*entry.user);
             credentials(alter, &done.collect())
         }
-        (Command::AlterClientQuotas(alter), Outcome::AlterClientQuotas(results))
+        (Command::AlterClientQuotas(alter), CommandOutcome::AlterClientQuotas(results))
             if !alter.validate_only =>
         {
-            let done = results.iter().filter(|one| one.result.is_ok()).map(|one| &one.entity);
+            let done =
+                results.iter().filter(|entry| entry.result.is_ok()).map(|entry| &entry.entity);
             let done: HashSet<_> = done.collect();
-            let done = alter.alterations.iter().filter(|one| done.contains(&one.entity));
-            done.map(|one| {
-                let quotas = one.ops.iter().map(|(key, value)| match value {
+            let done = alter.alterations.iter().filter(|entry| done.contains(&entry.entity));
+            done.map(|entry| {
+                let quotas = entry.ops.iter().map(|(key, value)| match value {
                     Some(value) => format!("{key}={value}"),
                     None => format!("{key} deleted"),
                 });
                 let quotas = quotas.collect::<Vec<_>>().join(", ");
-                format!("set the quotas of {}: {quotas}", entity(&one.entity))
+                format!("set the quotas of {}: {quotas}", entity(&entry.entity))
             })
             .collect()
         }
-        (Command::CreateDelegationToken(_), Outcome::CreateDelegationToken(token)) => {
+        (Command::CreateDelegationToken(_), CommandOutcome::CreateDelegationToken(token)) => {
             vec![format!("created the delegation token {} of {}", token.token_id, token.owner)]
         }
-        (Command::ChangeDelegationToken(change), Outcome::ChangeDelegationToken(result)) => {
-            let what = match change.change {
+        (Command::ChangeDelegationToken(change), CommandOutcome::ChangeDelegationToken(result)) => {
+            let action = match change.change {
                 TokenChange::Renew { .. } => "renewed",
                 TokenChange::Expire { .. } => "changed the expiry of",
                 TokenChange::Remove => "removed",
             };
-            if_done(result.is_ok(), format!("{what} the delegation token {}", change.token_id))
+            if_done(result.is_ok(), format!("{action} the delegation token {}", change.token_id))
         }
-        (Command::UpdateFeatures(update), Outcome::UpdateFeatures(result))
+        (Command::UpdateFeatures(update), CommandOutcome::UpdateFeatures(result))
             if !update.validate_only =>
         {
-            let levels = update.updates.iter().map(|one| format!("{}={}", one.name, one.level));
+            let levels =
+                update.updates.iter().map(|entry| format!("{}={}", entry.name, entry.level));
             if_done(
                 result.is_ok(),
                 format!("set features: {}", levels.collect::<Vec<_>>().join(", ")),
             )
         }
-        (Command::UnregisterBroker { broker_id }, Outcome::UnregisterBroker(result)) => {
+        (Command::UnregisterBroker { broker_id }, CommandOutcome::UnregisterBroker(result)) => {
             if_done(result.is_ok(), format!("unregistered broker {broker_id}"))
         }
-        (Command::ChangeVoters(VoterChange::Add(voter)), Outcome::ChangeVoters(result)) => {
+        (Command::ChangeVoters(VoterChange::Add(voter)), CommandOutcome::ChangeVoters(result)) => {
             if_done(result.is_ok(), format!("added node {} to the voters", voter.node_id))
         }
-        (Command::ChangeVoters(VoterChange::Remove(voter)), Outcome::ChangeVoters(result)) => {
-            if_done(result.is_ok(), format!("removed node {} from the voters", voter.node_id))
-        }
+        (
+            Command::ChangeVoters(VoterChange::Remove(voter)),
+            CommandOutcome::ChangeVoters(result),
+        ) => if_done(result.is_ok(), format!("removed node {} from the voters", voter.node_id)),
         _ => Vec::new(),
     }
 }
 
 fn credentials(alter: &AlterUserScramCredentials, done: &HashSet<&str>) -> Vec<String> {
     let mechanism = |code| ScramMechanism::from_code(code).map_or("SCRAM", ScramMechanism::name);
-    let set = alter.upsertions.iter().filter(|one| done.contains(&*one.user)).map(|one| {
-        format!("set the password of user {} for {}", one.user, mechanism(one.mechanism))
+    let set = alter.upsertions.iter().filter(|entry| done.contains(&*entry.user)).map(|entry| {
+        format!("set the password of user {} for {}", entry.user, mechanism(entry.mechanism))
     });
-    let removed = alter.deletions.iter().filter(|one| done.contains(&*one.user)).map(|one| {
-        format!("removed the password of user {} for {}", one.user, mechanism(one.mechanism))
+    let removed = alter.deletions.iter().filter(|entry| done.contains(&*entry.user)).map(|entry| {
+        format!("removed the password of user {} for {}", entry.user, mechanism(entry.mechanism))
     });
     set.chain(removed).collect()
 }
 
 fn configs(change: &ConfigChange) -> String {
     let ConfigResource { kind, name } = &change.resource;
-    let mut said = match kind {
+    let mut line = match kind {
         ConfigResourceType::Broker if name.is_empty() => {
             "changed configs of all brokers:".to_owned()
         }
@@ -213,7 +224,7 @@ fn configs(change: &ConfigChange) -> String {
     let shown = |key: &str, value: &Option<_>| {
         let value = value.as_deref().unwrap_or_default();
         match kind {
-            ConfigResourceType::Broker => broker_config::settings::shown(key, value),
+            ConfigResourceType::Broker => broker_config::settings::redacted(key, value),
             _ => value.to_owned(),
         }
     };
@@ -222,23 +233,23 @@ fn configs(change: &ConfigChange) -> String {
         ConfigOperations::Incremental(operations) => {
             for (key, operation) in operations {
                 let _ = match operation {
-                    ConfigOperation::Set(value) => write!(said, " {key}={}", shown(key, value)),
-                    ConfigOperation::Delete => write!(said, " {key} deleted"),
-                    ConfigOperation::Append(value) => write!(said, " {key}+={}", shown(key, value)),
+                    ConfigOperation::Set(value) => write!(line, " {key}={}", shown(key, value)),
+                    ConfigOperation::Delete => write!(line, " {key} deleted"),
+                    ConfigOperation::Append(value) => write!(line, " {key}+={}", shown(key, value)),
                     ConfigOperation::Subtract(value) => {
-                        write!(said, " {key}-={}", shown(key, value))
+                        write!(line, " {key}-={}", shown(key, value))
                     }
                 };
             }
         }
         ConfigOperations::Replace(all) => {
             for (key, value) in all {
-                let _ = write!(said, " {key}={}", shown(key, value));
+                let _ = write!(line, " {key}={}", shown(key, value));
             }
-            said.push_str(" (replacing all other configs)");
+            line.push_str(" (replacing all other configs)");
         }
     }
-    said
+    line
 }
 
 fn partition(result: &PartitionResult) -> String {

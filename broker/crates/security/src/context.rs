@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use protocol_codec::{ApiKey, StrBytes};
 use tokio::sync::watch;
 
-use crate::sasl::{Credential, Exchange};
+use crate::sasl::{Credential, SaslExchange};
 
 /// The header of a request and the connection that it arrived on.
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ pub struct RequestContext {
     pub connection: Arc<ConnectionInfo>,
     pub received: Instant,
     /// The maximum memory that the response may use, in bytes.
-    pub answer_bytes_max: usize,
+    pub response_bytes_max: usize,
 }
 
 /// The maximum stored length of a client's software name and version, in characters.
@@ -48,7 +48,7 @@ pub struct ConnectionInfo {
     /// Set once, on authentication.
     principal: OnceLock<Principal>,
     /// `None` if the listener does not use SASL.
-    exchange: Option<Mutex<Exchange>>,
+    exchange: Option<Mutex<SaslExchange>>,
     /// The client's software name and version from ApiVersions.
     client_software: OnceLock<(StrBytes, StrBytes)>,
     /// See [`ConnectionInfo::hold`].
@@ -60,14 +60,14 @@ pub struct ConnectionInfo {
     /// See [`ConnectionInfo::count_as_client`].
     client: OnceLock<watch::Receiver<()>>,
     /// A value that is dropped when the connection closes.
-    kept: OnceLock<Box<dyn Any + Send + Sync>>,
+    attachment: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 /// A guard that keeps other requests of the connection from starting.
 #[derive(Debug)]
-pub struct Hold<'a>(&'a AtomicBool);
+pub struct HoldGuard<'a>(&'a AtomicBool);
 
-impl Drop for Hold<'_> {
+impl Drop for HoldGuard<'_> {
     fn drop(&mut self) {
         self.0.store(false, Ordering::Release);
     }
@@ -104,7 +104,7 @@ impl RequestContext {
             client_id: None,
             connection: Arc::new(connection),
             received: Instant::now(),
-            answer_bytes_max: usize::MAX,
+            response_bytes_max: usize::MAX,
         }
     }
 
@@ -139,7 +139,7 @@ impl ConnectionInfo {
             charges: AtomicUsize::new(0),
             extensions: Extensions::default(),
             client: OnceLock::new(),
-            kept: OnceLock::new(),
+            attachment: OnceLock::new(),
         }
     }
 
@@ -160,17 +160,17 @@ impl ConnectionInfo {
     }
 
     /// Returns the state of the SASL exchange, or `None` if the listener does not use SASL.
-    pub fn exchange(&self) -> Option<&Mutex<Exchange>> {
+    pub fn exchange(&self) -> Option<&Mutex<SaslExchange>> {
         self.exchange.as_ref()
     }
 
     /// Returns whether the client still has to authenticate with SASL.
-    pub fn is_stranger(&self) -> bool {
-        self.exchange.as_ref().is_some_and(|exchange| !exchange.lock().is_known())
+    pub fn is_unauthenticated(&self) -> bool {
+        self.exchange.as_ref().is_some_and(|exchange| !exchange.lock().is_authenticated())
     }
 
     /// Returns whether the client authenticated with a delegation token.
-    pub fn is_by_delegation_token(&self) -> bool {
+    pub fn uses_delegation_token(&self) -> bool {
         let exchange = self.exchange.as_ref().map(Mutex::lock);
         let credential = exchange.as_ref().and_then(|exchange| exchange.credential());
         matches!(credential, Some(Credential::DelegationToken { .. }))
@@ -178,9 +178,9 @@ impl ConnectionInfo {
 
     /// Keeps later requests from starting until the guard is dropped, even those that could run concurrently with the
     /// current one. There is at most one guard, because no other request starts in the meantime.
-    pub fn hold(&self) -> Hold<'_> {
+    pub fn hold(&self) -> HoldGuard<'_> {
         self.is_held.store(true, Ordering::Release);
-        Hold(&self.is_held)
+        HoldGuard(&self.is_held)
     }
 
     /// Returns whether a [`HoldGuard`] exists.
@@ -206,16 +206,16 @@ impl ConnectionInfo {
     }
 
     /// Attaches a value that is dropped when the connection closes. Only the first call has an effect.
-    pub fn keep(&self, what: impl FnOnce() -> Box<dyn Any + Send + Sync>) {
-        self.kept.get_or_init(what);
+    pub fn attach(&self, create: impl FnOnce() -> Box<dyn Any + Send + Sync>) {
+        self.attachment.get_or_init(create);
     }
 
     /// Records the client's software name and version, truncated if necessary. Only the first call has an effect.
     pub fn set_client_software(&self, name: &str, version: &str) {
         // Copy the strings, because they are slices of the request frame.
-        let kept =
+        let truncated =
             |text: &str| StrBytes::from(text.chars().take(SOFTWARE_CHARS_MAX).collect::<String>());
-        let _ = self.client_software.set((kept(name), kept(version)));
+        let _ = self.client_software.set((truncated(name), truncated(version)));
     }
 
     /// Returns the client's software name and version, if it has sent them.

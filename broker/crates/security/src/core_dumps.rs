@@ -8,7 +8,7 @@ const LIMIT_BYTES: u64 = 1;
 
 /// Disables core dumps for this process. The hard limit is unchanged, so an operator can enable them at runtime with
 /// `prlimit --core=unlimited --pid N`.
-pub fn leave_none() {
+pub fn disable() {
     let mut limit = getrlimit(Resource::Core);
     limit.current = Some(limit.maximum.map_or(LIMIT_BYTES, |maximum| maximum.min(LIMIT_BYTES)));
     if let Err(error) = setrlimit(Resource::Core, limit) {
@@ -21,9 +21,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn they_are_off_and_can_be_switched_on() {
+    fn lowers_only_the_soft_limit() {
         let before = getrlimit(Resource::Core);
-        leave_none();
+        disable();
         let now = getrlimit(Resource::Core);
         let expected = u64::from(before.maximum != Some(0));
         assert_eq!((now.current, now.maximum), (Some(expected), before.maximum));

@@ -22,11 +22,11 @@ pub struct TokenSecret(hmac::Key);
 
 impl TokenSecret {
     /// Returns the configured key, or `None` if delegation tokens are disabled.
-    pub fn of(config: &BrokerConfig) -> Option<Self> {
-        Self::of_sasl(&config.sasl)
+    pub fn from_config(config: &BrokerConfig) -> Option<Self> {
+        Self::from_sasl(&config.sasl)
     }
 
-    pub(super) fn of_sasl(config: &SaslConfig) -> Option<Self> {
+    pub(super) fn from_sasl(config: &SaslConfig) -> Option<Self> {
         config.delegation_tokens.secret_key.as_ref().map(|key| Self::new(key.reveal()))
     }
 
@@ -43,12 +43,12 @@ impl TokenSecret {
     pub fn find<'a>(
         &self,
         tokens: &'a DelegationTokensImage,
-        shown: &[u8],
+        presented: &[u8],
     ) -> Option<&'a Arc<DelegationToken>> {
-        let is_it = |token: &&Arc<DelegationToken>| {
-            hmac::verify(&self.0, token.token_id.as_bytes(), shown).is_ok()
+        let matches = |token: &&Arc<DelegationToken>| {
+            hmac::verify(&self.0, token.token_id.as_bytes(), presented).is_ok()
         };
-        tokens.iter().find(is_it)
+        tokens.iter().find(matches)
     }
 
     /// Returns the SCRAM keys of a token. The password is the base64-encoded HMAC.
@@ -75,7 +75,7 @@ pub(super) fn is_orphaned(
         return false;
     }
     let user = Principal::parse_or_user(&token.requester).name;
-    !config.has_jaas_user(&user) && image.scram.of_user(&user).next().is_none()
+    !config.has_jaas_user(&user) && image.scram.for_user(&user).next().is_none()
 }
 
 /// Returns the login for a token: the owner's principal, valid until the token expires.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_config::tls::StoreConfig;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use super::tls::authorities;
+use super::tls::trusted_cas;
 
 /// Returns a client for `url` that trusts the CAs in `truststore`, or the system CAs.
 ///
@@ -15,11 +15,11 @@ use super::tls::authorities;
 pub fn agent(
     url: &str,
     truststore: Option<&StoreConfig>,
-    answer_max: Duration,
+    timeout: Duration,
 ) -> Result<ureq::Agent, String> {
     let certificates: Vec<Certificate<'static>> = if url.starts_with("https:") {
-        let authorities = authorities(truststore).map_err(|problem| problem.to_string())?;
-        authorities.iter().map(|der| Certificate::from_der(der).to_owned()).collect()
+        let roots = trusted_cas(truststore).map_err(|error| error.to_string())?;
+        roots.iter().map(|der| Certificate::from_der(der).to_owned()).collect()
     } else {
         Vec::new()
     };
@@ -27,6 +27,6 @@ pub fn agent(
         .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .root_certs(RootCerts::new_with_certs(&certificates))
         .build();
-    let config = ureq::Agent::config_builder().tls_config(tls).timeout_global(Some(answer_max));
+    let config = ureq::Agent::config_builder().tls_config(tls).timeout_global(Some(timeout));
     Ok(ureq::Agent::new_with_config(config.build()))
 }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use broker_common::prometheus::exposition::{Exposition, Labels};
-use broker_common::prometheus::recent::Recent;
+use broker_common::prometheus::recent::RateCounter;
 use parking_lot::Mutex;
 
 /// The mechanism label for clients that authenticate with a certificate.
 pub const BY_CERTIFICATE: &str = "SSL";
 
 /// The mechanism label for clients that did not select a supported mechanism.
-pub const BY_NOTHING: &str = "none";
+pub const NO_MECHANISM: &str = "none";
 
 /// The name and help text of an outcome's rate and of its count.
 type Names = [(&'static str, &'static str); 2];
@@ -72,29 +72,29 @@ pub enum LoginOutcome {
 /// Authentication attempts by listener and mechanism. Unknown mechanism names from clients are never used as labels.
 #[derive(Debug, Default)]
 pub struct LoginMetrics {
-    by_way: Mutex<BTreeMap<Way, [Recent; OUTCOMES.len()]>>,
+    by_mechanism: Mutex<BTreeMap<ListenerMechanism, [RateCounter; OUTCOMES.len()]>>,
 }
 
-type Way = (Arc<str>, &'static str);
+type ListenerMechanism = (Arc<str>, &'static str);
 
 impl LoginMetrics {
     /// Exports this listener and mechanism even before the first attempt, so that alerts have a baseline.
-    pub fn expect(&self, listener: &Arc<str>, mechanism: &'static str, now: Instant) {
-        let new = || OUTCOMES.map(|_| Recent::new(now));
-        self.by_way.lock().entry((listener.clone(), mechanism)).or_insert_with(new);
+    pub fn register(&self, listener: &Arc<str>, mechanism: &'static str, now: Instant) {
+        let new = || OUTCOMES.map(|_| RateCounter::new(now));
+        self.by_mechanism.lock().entry((listener.clone(), mechanism)).or_insert_with(new);
     }
 
     /// Counts one attempt.
-    pub fn note(
+    pub fn record(
         &self,
         listener: &Arc<str>,
         mechanism: &'static str,
         outcome: LoginOutcome,
         now: Instant,
     ) {
-        let new = || OUTCOMES.map(|_| Recent::new(now));
-        let mut by_way = self.by_way.lock();
-        let counts = by_way.entry((listener.clone(), mechanism)).or_insert_with(new);
+        let new = || OUTCOMES.map(|_| RateCounter::new(now));
+        let mut by_mechanism = self.by_mechanism.lock();
+        let counts = by_mechanism.entry((listener.clone(), mechanism)).or_insert_with(new);
         if let Some(count) = counts.get(outcome as usize) {
             count.add_one();
         }
@@ -102,7 +102,7 @@ impl LoginMetrics {
 
     /// Writes the rate and count of each outcome.
     pub fn collect(&self, now: Instant, out: &mut Exposition) {
-        for ((listener, mechanism), counts) in self.by_way.lock().iter() {
+        for ((listener, mechanism), counts) in self.by_mechanism.lock().iter() {
             let labels = [("listener", &**listener), ("mechanism", mechanism)];
             for ([rate, total], count) in OUTCOMES.iter().zip(counts) {
                 out.gauge(rate.0, rate.1, &labels, count.per_second(now));
@@ -115,18 +115,18 @@ impl LoginMetrics {
 /// The numbers of allowed and denied authorization checks.
 #[derive(Debug)]
 pub struct AuthorizerMetrics {
-    allowed: Recent,
-    denied: Recent,
+    allowed: RateCounter,
+    denied: RateCounter,
 }
 
 impl AuthorizerMetrics {
     /// Creates counters whose rates start at `now`.
     pub fn new(now: Instant) -> Self {
-        Self { allowed: Recent::new(now), denied: Recent::new(now) }
+        Self { allowed: RateCounter::new(now), denied: RateCounter::new(now) }
     }
 
     /// Counts one authorization check.
-    pub fn note(&self, is_allowed: bool) {
+    pub fn record(&self, is_allowed: bool) {
         if is_allowed { &self.allowed } else { &self.denied }.add_one();
     }
 
@@ -138,7 +138,8 @@ impl AuthorizerMetrics {
             ("class", "StandardAuthorizer"),
             ("role", "broker"),
         ];
-        let [allowed, denied] = [&self.allowed, &self.denied].map(|one| 60.0 * one.per_second(now));
+        let [allowed, denied] =
+            [&self.allowed, &self.denied].map(|counter| 60.0 * counter.per_second(now));
         for (name, help, value) in [
             (
                 "kafka_server_plugins_authorization_allowed_rate_per_minute",
@@ -167,10 +168,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_way_in_is_shown_with_what_came_of_it() {
+    fn exports_outcomes_of_every_mechanism() {
         let (metrics, now) = (LoginMetrics::default(), Instant::now());
         let clients: Arc<str> = "CLIENTS".into();
-        metrics.expect(&clients, "PLAIN", now);
+        metrics.register(&clients, "PLAIN", now);
         for outcome in [
             LoginOutcome::Success,
             LoginOutcome::Failure,
@@ -178,12 +179,12 @@ mod tests {
             LoginOutcome::ReauthenticationSuccess,
             LoginOutcome::ReauthenticationFailure,
         ] {
-            metrics.note(&clients, BY_CERTIFICATE, outcome, now);
+            metrics.record(&clients, BY_CERTIFICATE, outcome, now);
         }
         let mut out = Exposition::default();
         metrics.collect(now, &mut out);
         let text = out.finish();
-        for (what, by_certificate) in [
+        for (outcome_name, by_certificate) in [
             ("successful_authentication", 1),
             ("failed_authentication", 2),
             ("successful_reauthentication", 1),
@@ -191,7 +192,7 @@ mod tests {
         ] {
             for (mechanism, count) in [("SSL", by_certificate), ("PLAIN", 0)] {
                 let line = format!(
-                    "kafka_server_socket_server_metrics_{what}_total{{listener=\"CLIENTS\",\
+                    "kafka_server_socket_server_metrics_{outcome_name}_total{{listener=\"CLIENTS\",\
                      mechanism=\"{mechanism}\"}} {count}"
                 );
                 assert!(text.lines().any(|found| found == line), "{line}\n{text}");

@@ -28,16 +28,16 @@ use broker_config::oauth::UnsecuredRules;
 use broker_config::{ClaimRules, OauthConfig};
 
 use claims::{Bearer, ClaimError};
-use jws::{Jws, NoJws};
-use key_set::{KeySet, Unverified};
-use provider::Provider;
+use jws::{Jwt, MalformedJwt};
+use key_set::{Jwks, VerifyError};
+use provider::JwksProvider;
 
-pub use server::{OauthServer, Validators};
+pub use server::{OauthServer, TokenValidators};
 
 /// Validates the tokens of a listener.
 #[derive(Debug)]
-pub enum Validator {
-    Signed { rules: ClaimRules, provider: Arc<Provider> },
+pub enum TokenValidator {
+    Signed { rules: ClaimRules, provider: Arc<JwksProvider> },
     Unsecured(UnsecuredRules),
 }
 
@@ -45,30 +45,30 @@ pub enum Validator {
 #[derive(Debug, PartialEq, Eq)]
 pub struct InvalidToken {
     /// The reason, for the log only.
-    pub why: String,
+    pub reason: String,
     /// The JSON error for the client (RFC 7628, section 3.2.2).
-    pub told: String,
+    pub client_error: String,
 }
 
 /// The reason why a signed token is rejected.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-enum Refused {
+enum TokenError {
     #[error(transparent)]
-    Malformed(#[from] NoJws),
+    Malformed(#[from] MalformedJwt),
     #[error(transparent)]
-    Unverified(#[from] Unverified),
+    Unverified(#[from] VerifyError),
     #[error(transparent)]
     Claims(#[from] ClaimError),
 }
 
-impl Validator {
+impl TokenValidator {
     /// Creates a validator. For signed tokens, this starts the JWKS refresh thread.
     pub fn start(config: &OauthConfig) -> Self {
         match config {
             OauthConfig::Unsecured(rules) => Self::Unsecured(rules.clone()),
-            OauthConfig::Signed { rules, keys, pace } => Self::Signed {
+            OauthConfig::Signed { rules, keys, refresh } => Self::Signed {
                 rules: rules.clone(),
-                provider: Provider::start(keys.clone(), *pace),
+                provider: JwksProvider::start(keys.clone(), *refresh),
             },
         }
     }
@@ -79,31 +79,37 @@ impl Validator {
     /// The token is malformed, or its signature or claims are invalid.
     pub fn validate(&self, token: &str, now_ms: i64) -> Result<Bearer, InvalidToken> {
         match self {
-            Self::Signed { rules, provider } => signed(token, rules, &provider.keys(), now_ms)
-                .map_err(|refused| {
-                    if let Refused::Unverified(Unverified::NoKey { .. }) = refused {
-                        provider.miss_key();
+            Self::Signed { rules, provider } => {
+                validate_signed(token, rules, &provider.keys(), now_ms).map_err(|error| {
+                    if let TokenError::Unverified(VerifyError::NoKey { .. }) = error {
+                        provider.request_refresh();
                     }
                     InvalidToken {
-                        why: refused.to_string(),
-                        told: r#"{"status":"invalid_token"}"#.to_owned(),
+                        reason: error.to_string(),
+                        client_error: r#"{"status":"invalid_token"}"#.to_owned(),
                     }
-                }),
-            Self::Unsecured(rules) => unsecured::check(rules, token, now_ms).map_err(|refused| {
-                let told = match refused.missing_scope {
+                })
+            }
+            Self::Unsecured(rules) => unsecured::check(rules, token, now_ms).map_err(|error| {
+                let client_error = match error.missing_scope {
                     None => r#"{"status":"invalid_token"}"#.to_owned(),
                     Some(scope) => {
                         format!(r#"{{"status":"insufficient_scope", "scope":"{scope}"}}"#)
                     }
                 };
-                InvalidToken { why: refused.why.to_owned(), told }
+                InvalidToken { reason: error.reason.to_owned(), client_error }
             }),
         }
     }
 }
 
-fn signed(token: &str, rules: &ClaimRules, keys: &KeySet, now_ms: i64) -> Result<Bearer, Refused> {
-    let jws = Jws::parse(token)?;
+fn validate_signed(
+    token: &str,
+    rules: &ClaimRules,
+    keys: &Jwks,
+    now_ms: i64,
+) -> Result<Bearer, TokenError> {
+    let jws = Jwt::parse(token)?;
     keys.verify(&jws)?;
     Ok(claims::check(rules, &jws.claims, now_ms)?)
 }

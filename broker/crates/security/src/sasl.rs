@@ -21,5 +21,5 @@ pub mod plain;
 pub(crate) mod revocations;
 pub mod scram;
 
-pub use exchange::{Exchange, Frame, Unexpected};
-pub use mechanism::{Credential, Login, Mechanism, Refusal, Step};
+pub use exchange::{FrameKind, SaslExchange, SaslViolation};
+pub use mechanism::{AuthFailure, Credential, Login, Mechanism, SaslStep};

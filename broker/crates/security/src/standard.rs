@@ -14,14 +14,14 @@ use std::time::Instant;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use broker_common::principal::Principal;
 use broker_common::prometheus::exposition::Exposition;
-use broker_config::Exceptions;
+use broker_config::AuthorizerConfig;
 use controller::MetadataImage;
 use controller::image::security::AclsImage;
 use controller::image::topics::TopicsImage;
 
-pub use index::{AclIndex, Client, Found};
+pub use index::{AclIndex, AclMatch, Requester};
 
-use super::audit::{self, Rule};
+use super::audit::{self, MatchingRule};
 use super::{Authorizer, Decision, Operation, Purpose, Resource, ResourceType};
 use crate::context::RequestContext;
 use crate::metrics::AuthorizerMetrics;
@@ -32,9 +32,9 @@ const ANY_NAME: &str = "hardcode";
 /// The ACL-based authorizer.
 #[derive(Debug)]
 pub struct StandardAuthorizer {
-    exceptions: Exceptions,
+    exceptions: AuthorizerConfig,
     /// `None` until this node has caught up with the cluster metadata.
-    known: ArcSwapOption<Known>,
+    loaded: ArcSwapOption<LoadedAcls>,
     /// For the audit log.
     topics: ArcSwap<TopicsImage>,
     metrics: AuthorizerMetrics,
@@ -42,37 +42,37 @@ pub struct StandardAuthorizer {
 
 /// The ACLs and their index.
 #[derive(Debug, Default)]
-struct Known {
+struct LoadedAcls {
     acls: AclsImage,
     index: AclIndex,
 }
 
 /// Returns the deciding rule for the result of an ACL lookup.
-pub fn judge<'a>(exceptions: &Exceptions, found: Found<'a>) -> Rule<'a> {
+pub fn matching_rule<'a>(exceptions: &AuthorizerConfig, found: AclMatch<'a>) -> MatchingRule<'a> {
     match found {
-        Found::Acl(acl) => Rule::Acl(acl),
-        Found::NoAcl if exceptions.everyone_if_no_acl_found => Rule::DefaultAllow,
-        Found::NoAcl | Found::NoneAllows => Rule::DefaultDeny,
+        AclMatch::Acl(acl) => MatchingRule::Acl(acl),
+        AclMatch::NoAcl if exceptions.everyone_if_no_acl_found => MatchingRule::DefaultAllow,
+        AclMatch::NoAcl | AclMatch::NoneAllows => MatchingRule::DefaultDeny,
     }
 }
 
 /// Returns whether the client may perform `operation` on at least one resource of a type.
 pub fn allow_any(
-    exceptions: &Exceptions,
+    exceptions: &AuthorizerConfig,
     index: &AclIndex,
-    client: Client<'_>,
+    client: Requester<'_>,
     operation: Operation,
     kind: ResourceType,
 ) -> bool {
-    let of_others = judge(exceptions, index.find(client, operation, kind, ANY_NAME));
-    of_others.decision() == Decision::Allowed || index.allows_any(client, operation, kind)
+    let default_rule = matching_rule(exceptions, index.find(client, operation, kind, ANY_NAME));
+    default_rule.decision() == Decision::Allowed || index.allows_any(client, operation, kind)
 }
 
 impl StandardAuthorizer {
     /// Creates an authorizer that allows only super users until it receives metadata.
-    pub fn new(exceptions: Exceptions) -> Self {
+    pub fn new(exceptions: AuthorizerConfig) -> Self {
         let metrics = AuthorizerMetrics::new(Instant::now());
-        Self { exceptions, known: ArcSwapOption::empty(), topics: ArcSwap::default(), metrics }
+        Self { exceptions, loaded: ArcSwapOption::empty(), topics: ArcSwap::default(), metrics }
     }
 
     fn is_super(&self, principal: &Principal) -> bool {
@@ -90,24 +90,23 @@ impl Authorizer for StandardAuthorizer {
         purpose: Purpose,
     ) -> Decision {
         let client = client(request);
-        let known = self.known.load();
-        let rule = match known.as_deref() {
-            _ if self.is_super(client.principal) => Rule::SuperUser,
-            Some(known) => {
+        let loaded = self.loaded.load();
+        let rule = match loaded.as_deref() {
+            _ if self.is_super(client.principal) => MatchingRule::SuperUser,
+            Some(loaded) => {
                 let (kind, name) = (resource.kind(), resource.name());
-                judge(&self.exceptions, known.index.find(client, operation, kind, name))
+                matching_rule(&self.exceptions, loaded.index.find(client, operation, kind, name))
             }
-            None => Rule::NotReady,
+            None => MatchingRule::NotReady,
         };
         let is_known = || {
             let (kind, name) = (resource.kind(), resource.name());
-            let is_there =
-                kind == ResourceType::Topic && self.topics.load().by_name(name).is_some();
-            is_there || known.as_deref().is_some_and(|known| known.index.names(kind, name))
+            let exists = kind == ResourceType::Topic && self.topics.load().by_name(name).is_some();
+            exists || loaded.as_deref().is_some_and(|loaded| loaded.index.has_literal(kind, name))
         };
-        audit::note(request, operation, resource, purpose, rule, is_known);
+        audit::log_decision(request, operation, resource, purpose, rule, is_known);
         let decision = rule.decision();
-        self.metrics.note(decision == Decision::Allowed);
+        self.metrics.record(decision == Decision::Allowed);
         decision
     }
 
@@ -121,8 +120,8 @@ impl Authorizer for StandardAuthorizer {
         if self.is_super(client.principal) {
             return Decision::Allowed;
         }
-        let known = self.known.load();
-        let Some(index) = known.as_deref().map(|known| &known.index) else {
+        let loaded = self.loaded.load();
+        let Some(index) = loaded.as_deref().map(|loaded| &loaded.index) else {
             return Decision::Denied;
         };
         if allow_any(&self.exceptions, index, client, operation, kind) {
@@ -132,23 +131,23 @@ impl Authorizer for StandardAuthorizer {
         }
     }
 
-    fn follow(&self, image: &MetadataImage) {
+    fn on_metadata_update(&self, image: &MetadataImage) {
         self.topics.store(Arc::new(image.topics.clone()));
-        let before = self.known.load_full();
+        let before = self.loaded.load_full();
         if before.as_ref().is_none_or(|before| before.acls != image.acls) {
             let before = before.unwrap_or_default();
-            let index = before.index.following(&before.acls, &image.acls);
-            self.known.store(Some(Arc::new(Known { acls: image.acls.clone(), index })));
+            let index = before.index.updated(&before.acls, &image.acls);
+            self.loaded.store(Some(Arc::new(LoadedAcls { acls: image.acls.clone(), index })));
         }
     }
 
     fn collect(&self, now: Instant, out: &mut Exposition) {
-        let acls = self.known.load().as_ref().map_or(0, |known| known.acls.iter().count());
+        let acls = self.loaded.load().as_ref().map_or(0, |loaded| loaded.acls.iter().count());
         self.metrics.collect(now, acls, out);
     }
 }
 
-fn client(request: &RequestContext) -> Client<'_> {
+fn client(request: &RequestContext) -> Requester<'_> {
     let connection = &request.connection;
-    Client { principal: connection.principal(), address: connection.peer.ip() }
+    Requester { principal: connection.principal(), address: connection.peer.ip() }
 }

@@ -48,12 +48,12 @@ use rustls::{CertificateError, ClientConfig, ServerConfig};
 use rustls_pki_types::{CertificateDer, InvalidDnsNameError, ServerName};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use self::mapping::{MappingRules, NoName};
-use self::material::Material;
+use self::mapping::{MappingError, MappingRules};
+use self::material::TlsMaterial;
 
 pub use self::expiry::Expiry;
 pub use self::explain::explain;
-pub use self::material::{TlsError, authorities};
+pub use self::material::{TlsError, trusted_cas};
 pub use self::node::NodeTls;
 pub use self::server_name::hide_invalid_server_name;
 
@@ -65,7 +65,7 @@ pub struct ServerTls(ArcSwap<ServerSide>);
 struct ServerSide {
     config: Arc<ServerConfig>,
     /// This node's certificate, followed by its issuers.
-    shown: Vec<CertificateDer<'static>>,
+    chain: Vec<CertificateDer<'static>>,
     rules: MappingRules,
 }
 
@@ -75,11 +75,11 @@ pub struct ClientTls(ArcSwap<ClientConfig>);
 
 /// The reason why a client certificate cannot be mapped to a principal.
 #[derive(Debug, thiserror::Error)]
-pub enum NoPrincipal {
+pub enum PrincipalError {
     #[error("the client's certificate cannot be parsed")]
     Unreadable,
     #[error(transparent)]
-    Name(#[from] NoName),
+    Name(#[from] MappingError),
 }
 
 impl ServerTls {
@@ -88,8 +88,8 @@ impl ServerTls {
     /// # Errors
     /// Its files or configs are invalid.
     pub fn open(config: &TlsConfig) -> Result<Self, TlsError> {
-        let made = Material::read(config.clone()).and_then(|material| material.server());
-        made.map(Self::new).map_err(|problem| problem.of(config))
+        let built = TlsMaterial::read(config.clone()).and_then(|material| material.server());
+        built.map(Self::new).map_err(|error| error.for_listener(config))
     }
 
     fn new(side: ServerSide) -> Self {
@@ -103,9 +103,9 @@ impl ServerTls {
 
     /// Returns the names in the certificate if it does not match `host`, in which case hostname verification would
     /// fail.
-    pub fn names_instead_of(&self, host: &str) -> Option<String> {
-        let (shown, host) = (&self.0.load().shown, hosts::server_name(host).ok()?);
-        match hosts::check(&renewal::own(shown)?, &host) {
+    pub fn hostname_mismatch(&self, host: &str) -> Option<String> {
+        let (chain, host) = (&self.0.load().chain, hosts::server_name(host).ok()?);
+        match hosts::check(&renewal::leaf(chain)?, &host) {
             Err(rustls::Error::InvalidCertificate(CertificateError::NotValidForNameContext {
                 presented,
                 ..
@@ -118,13 +118,13 @@ impl ServerTls {
     ///
     /// # Errors
     /// The certificate cannot be parsed, or no mapping rule matches it.
-    pub fn principal(&self, shown: &[CertificateDer<'_>]) -> Result<Principal, NoPrincipal> {
-        let Some(own) = shown.first() else { return Ok(Principal::anonymous()) };
-        let (_, own) = X509Certificate::from_der(own).map_err(|_| NoPrincipal::Unreadable)?;
-        if !name::is_well_formed(own.subject()) {
-            return Err(NoPrincipal::Unreadable);
+    pub fn principal(&self, chain: &[CertificateDer<'_>]) -> Result<Principal, PrincipalError> {
+        let Some(leaf) = chain.first() else { return Ok(Principal::anonymous()) };
+        let (_, leaf) = X509Certificate::from_der(leaf).map_err(|_| PrincipalError::Unreadable)?;
+        if !name::is_well_formed(leaf.subject()) {
+            return Err(PrincipalError::Unreadable);
         }
-        let name = self.0.load().rules.apply(&name::rfc2253(own.subject()))?;
+        let name = self.0.load().rules.apply(&name::rfc2253(leaf.subject()))?;
         Ok(Principal::user(&name))
     }
 
@@ -132,8 +132,8 @@ impl ServerTls {
     ///
     /// # Errors
     /// As [`Self::principal`].
-    pub fn own_principal(&self) -> Result<Principal, NoPrincipal> {
-        self.principal(&self.0.load().shown)
+    pub fn own_principal(&self) -> Result<Principal, PrincipalError> {
+        self.principal(&self.0.load().chain)
     }
 }
 
@@ -143,8 +143,8 @@ impl ClientTls {
     /// # Errors
     /// Its files or configs are invalid.
     pub fn open(config: &TlsConfig) -> Result<Self, TlsError> {
-        let made = Material::read(config.clone()).and_then(|material| material.client());
-        made.map(Self::new).map_err(|problem| problem.of(config))
+        let built = TlsMaterial::read(config.clone()).and_then(|material| material.client());
+        built.map(Self::new).map_err(|error| error.for_listener(config))
     }
 
     /// Like [`Self::open`], but does not verify the server. This is for health checks of the local node, which send no
@@ -152,10 +152,10 @@ impl ClientTls {
     ///
     /// # Errors
     /// As [`Self::open`].
-    pub fn of_anybody(config: &TlsConfig) -> Result<Self, TlsError> {
-        let read = Material::read(config.clone());
-        let made = read.and_then(|material| material.client_of_anybody());
-        made.map(Self::new).map_err(|problem| problem.of(config))
+    pub fn open_unverified(config: &TlsConfig) -> Result<Self, TlsError> {
+        let read = TlsMaterial::read(config.clone());
+        let built = read.and_then(|material| material.unverified_client());
+        built.map(Self::new).map_err(|error| error.for_listener(config))
     }
 
     fn new(config: ClientConfig) -> Self {
@@ -182,19 +182,19 @@ impl ClientTls {
 /// Validates a client's certificate chain as a listener does, and returns its subject if the chain is trusted.
 ///
 /// Tests and fuzz targets use this function to skip the TLS handshake.
-pub fn examine(
+pub fn verify_client_chain(
     trusted: Vec<CertificateDer<'static>>,
-    shown: &[CertificateDer<'_>],
+    chain: &[CertificateDer<'_>],
     now: rustls_pki_types::UnixTime,
 ) -> Option<String> {
     use self::trust::{PeerRole, Trust};
 
-    let (own, intermediates) = shown.split_first()?;
+    let (leaf, intermediates) = chain.split_first()?;
     let provider = Arc::new(provider::provider());
     let trust = Trust::new(trusted, &provider);
-    trust.judge(PeerRole::Client, own, intermediates, now).ok()?;
-    let (_, own) = X509Certificate::from_der(own).ok()?;
-    Some(name::rfc2253(own.subject()))
+    trust.verify(PeerRole::Client, leaf, intermediates, now).ok()?;
+    let (_, leaf) = X509Certificate::from_der(leaf).ok()?;
+    Some(name::rfc2253(leaf.subject()))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use broker_security::context::{ConnectionInfo, ListenerKind};
 use broker_security::{Operation, ResourceType};
 use protocol_codec::ApiKey;
 
-pub use self::check::{Check, Question, declares};
+pub use self::check::{Action, Check, declares};
 
 /// Where the requests of an API run: on the connection's task, or in a context that allows blocking
 /// ([`crate::blocking`]). The latter costs a few microseconds but does not delay other connections.
@@ -40,7 +40,7 @@ impl Runs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serves {
     /// Broker and controller listeners (KIP-919).
-    Everybody,
+    Universal,
     /// Broker listeners only.
     Clients,
     /// The controller listener only, for other nodes of the metadata quorum. ApiVersions does not list these.
@@ -80,7 +80,7 @@ impl Serves {
     /// Returns whether the listener of `connection` serves such an API.
     pub fn is_reachable_by(self, connection: &ConnectionInfo) -> bool {
         match self {
-            Self::Everybody => true,
+            Self::Universal => true,
             Self::Clients => connection.kind == ListenerKind::Broker,
             Self::Quorum => connection.kind == ListenerKind::Controller,
         }
@@ -96,7 +96,7 @@ impl Serves {
 /// - `unchecked "reason"`: the API needs no authorization.
 macro_rules! apis {
     ($($key:ident $min:literal..=$max:literal $module:ident $serves:ident $runs:ident
-        $([$cost:ident])? $($waits:ident)? => $who:ident $what:tt;)*) => {
+        $([$cost:ident])? $($waits:ident)? => $check:ident $args:tt;)*) => {
         /// All supported APIs, sorted by key. The ApiVersions response is derived from this table.
         pub static APIS: &[Api] = &[$(Api {
             key: ApiKey::$key,
@@ -104,13 +104,13 @@ macro_rules! apis {
             serves: Serves::$serves,
             runs: Runs::$runs,
             waits: apis!(@waits $($waits)?),
-            check: apis!(@check $who $what),
+            check: apis!(@check $check $args),
         },)*];
     };
     (@waits) => { Waits::Alone };
     (@waits overlaps) => { Waits::Overlapping };
     (@waits while_connected) => { Waits::WhileConnected };
-    (@check unchecked $why:literal) => { Check::Unchecked($why) };
+    (@check unchecked $reason:literal) => { Check::Unchecked($reason) };
     (@check handler [$($operation:ident $kind:ident),+]) => {
         Check::Handler(&[$((Operation::$operation, ResourceType::$kind)),+])
     };
@@ -146,13 +146,13 @@ macro_rules! api_table {
         => handler [Describe Group];
     ListGroups                   0..=5   list_groups                  Clients   Long [LISTING]
         => handler [Describe Cluster, Describe Group];
-    SaslHandshake                0..=1   sasl_handshake               Everybody Short [SASL]
+    SaslHandshake                0..=1   sasl_handshake               Universal Short [SASL]
         => unchecked "part of authentication";
-    ApiVersions                  0..=5   api_versions                 Everybody Short [SASL]
+    ApiVersions                  0..=5   api_versions                 Universal Short [SASL]
         => unchecked "only lists the supported APIs";
-    CreateTopics                 2..=7   create_topics                Everybody Short [CONFIGS]
+    CreateTopics                 2..=7   create_topics                Universal Short [CONFIGS]
         => handler [Create Cluster, Create Topic, DescribeConfigs Topic];
-    DeleteTopics                 1..=6   delete_topics                Everybody Short
+    DeleteTopics                 1..=6   delete_topics                Universal Short
         => handler [Delete Cluster, Describe Topic, Delete Topic];
     DeleteRecords                0..=2   delete_records               Clients   Long
         => handler [Delete Topic];
@@ -170,61 +170,61 @@ macro_rules! api_table {
         => handler [Alter Cluster, ClusterAction Cluster];
     TxnOffsetCommit              0..=6   txn_offset_commit            Clients   Short
         => handler [Write TransactionalId, Read Group, Read Topic];
-    DescribeAcls                 1..=3   describe_acls                Everybody Long [LISTING]
+    DescribeAcls                 1..=3   describe_acls                Universal Long [LISTING]
         => Describe Cluster;
-    CreateAcls                   1..=3   create_acls                  Everybody Short
+    CreateAcls                   1..=3   create_acls                  Universal Short
         => handler [Alter Cluster];
-    DeleteAcls                   1..=3   delete_acls                  Everybody Long [LISTING]
+    DeleteAcls                   1..=3   delete_acls                  Universal Long [LISTING]
         => handler [Alter Cluster];
-    DescribeConfigs              1..=4   describe_configs             Everybody Long [CONFIGS]
+    DescribeConfigs              1..=4   describe_configs             Universal Long [CONFIGS]
         => handler [DescribeConfigs Topic, DescribeConfigs Cluster, DescribeConfigs Group];
-    AlterConfigs                 0..=2   alter_configs                Everybody Short [ALTER_CONFIGS]
+    AlterConfigs                 0..=2   alter_configs                Universal Short [ALTER_CONFIGS]
         => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
                     Write Topic, Create Cluster, Create Topic];
     DescribeLogDirs              1..=5   describe_log_dirs            Clients   Long [PARTITIONS]
         => Describe Cluster;
-    SaslAuthenticate             0..=2   sasl_authenticate            Everybody Short [SASL]
+    SaslAuthenticate             0..=2   sasl_authenticate            Universal Short [SASL]
         => unchecked "part of authentication";
-    CreatePartitions             0..=3   create_partitions            Everybody Short
+    CreatePartitions             0..=3   create_partitions            Universal Short
         => handler [Alter Topic];
-    CreateDelegationToken        1..=3   create_delegation_token      Everybody Short
+    CreateDelegationToken        1..=3   create_delegation_token      Universal Short
         => handler [CreateTokens User];
-    RenewDelegationToken         1..=2   renew_delegation_token       Everybody Long
+    RenewDelegationToken         1..=2   renew_delegation_token       Universal Long
         => unchecked "requires the token's HMAC and being its owner or a renewer";
-    ExpireDelegationToken        1..=2   expire_delegation_token      Everybody Long
+    ExpireDelegationToken        1..=2   expire_delegation_token      Universal Long
         => handler [Alter Cluster];
     DescribeDelegationToken      1..=3   describe_delegation_token    Clients   Long [LISTING]
         => handler [Describe DelegationToken, DescribeTokens User];
     DeleteGroups                 0..=3   delete_groups                Clients   Short
         => handler [Delete Group];
-    ElectLeaders                 0..=2   elect_leaders                Everybody Short [PARTITIONS]
+    ElectLeaders                 0..=2   elect_leaders                Universal Short [PARTITIONS]
         => handler [Alter Cluster];
-    IncrementalAlterConfigs      0..=1   incremental_alter_configs    Everybody Short [ALTER_CONFIGS]
+    IncrementalAlterConfigs      0..=1   incremental_alter_configs    Universal Short [ALTER_CONFIGS]
         => handler [AlterConfigs Topic, AlterConfigs Cluster, AlterConfigs Group,
                     Write Topic, Create Cluster, Create Topic];
-    AlterPartitionReassignments  0..=1   alter_partition_reassignments Everybody Short
+    AlterPartitionReassignments  0..=1   alter_partition_reassignments Universal Short
         => handler [Alter Cluster];
-    ListPartitionReassignments   0..=0   list_partition_reassignments Everybody Long [PARTITIONS]
+    ListPartitionReassignments   0..=0   list_partition_reassignments Universal Long [PARTITIONS]
         => Describe Cluster;
     OffsetDelete                 0..=0   offset_delete                Clients   Short
         => handler [Delete Group, Read Topic];
     DescribeClientQuotas         0..=1   describe_client_quotas       Clients   Long [LISTING]
         => handler [DescribeConfigs Cluster];
-    AlterClientQuotas            0..=1   alter_client_quotas          Everybody Short
+    AlterClientQuotas            0..=1   alter_client_quotas          Universal Short
         => handler [AlterConfigs Cluster];
     DescribeUserScramCredentials 0..=0   describe_user_scram_credentials Clients Short [LISTING]
         => handler [Describe Cluster];
-    AlterUserScramCredentials    0..=0   alter_user_scram_credentials Everybody Short
+    AlterUserScramCredentials    0..=0   alter_user_scram_credentials Universal Short
         => handler [Alter Cluster];
-    DescribeQuorum               0..=2   describe_quorum              Everybody Short
+    DescribeQuorum               0..=2   describe_quorum              Universal Short
         => Describe Cluster;
-    UpdateFeatures               0..=2   update_features              Everybody Short
+    UpdateFeatures               0..=2   update_features              Universal Short
         => Alter Cluster;
-    DescribeCluster              0..=2   describe_cluster             Everybody Short
+    DescribeCluster              0..=2   describe_cluster             Universal Short
         => handler [Describe Cluster];
     DescribeProducers            0..=0   describe_producers           Clients   Long [LISTING]
         => handler [Read Topic];
-    UnregisterBroker             0..=0   unregister_broker            Everybody Short
+    UnregisterBroker             0..=0   unregister_broker            Universal Short
         => Alter Cluster;
     DescribeTransactions         0..=0   describe_transactions        Clients   Long [LISTING]
         => handler [Describe TransactionalId, Describe Topic];
@@ -250,9 +250,9 @@ macro_rules! api_table {
         => handler [Read Group, Read Topic];
     ShareAcknowledge             1..=2   share_acknowledge            Clients   Short while_connected
         => handler [Read Group, Read Topic];
-    AddRaftVoter                 0..=1   add_raft_voter               Everybody Short
+    AddRaftVoter                 0..=1   add_raft_voter               Universal Short
         => Alter Cluster;
-    RemoveRaftVoter              0..=0   remove_raft_voter            Everybody Short
+    RemoveRaftVoter              0..=0   remove_raft_voter            Universal Short
         => Alter Cluster;
     InitializeShareGroupState    0..=0   initialize_share_group_state Clients   Short overlaps
         => handler [ClusterAction Cluster];

@@ -12,7 +12,7 @@ use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_config::{BrokerConfig, LiveConfig};
 use controller::ControllerHandle;
 use controller::command::MutatingClient;
-use controller::command::{Command, CreateTopics, NewTopic, Outcome};
+use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
 use controller::fair_share::FairShare;
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
@@ -26,20 +26,20 @@ const TOPIC_BYTES: usize = 512;
 
 /// Creates topics in the background.
 #[derive(Clone, Debug)]
-pub struct AutoTopics {
+pub struct AutoTopicCreator {
     controller: ControllerHandle,
     config: Arc<LiveConfig>,
-    in_flight: Arc<Mutex<InFlight>>,
+    in_flight: Arc<Mutex<PendingTopics>>,
 }
 
 /// The topics that are being created.
 #[derive(Debug)]
-struct InFlight {
+struct PendingTopics {
     names: HashSet<Arc<str>>,
     by_user: FairShare<Arc<str>>,
 }
 
-impl InFlight {
+impl PendingTopics {
     fn new() -> Self {
         Self { names: HashSet::new(), by_user: FairShare::new(IN_FLIGHT_BYTES_MAX) }
     }
@@ -59,10 +59,10 @@ impl InFlight {
     }
 }
 
-impl AutoTopics {
+impl AutoTopicCreator {
     /// Creates a topic creator that submits to `controller`.
     pub fn new(controller: ControllerHandle, config: Arc<LiveConfig>) -> Self {
-        Self { controller, config, in_flight: Arc::new(Mutex::new(InFlight::new())) }
+        Self { controller, config, in_flight: Arc::new(Mutex::new(PendingTopics::new())) }
     }
 
     /// Starts creating the topics that are not already pending. The names must be valid. The topics count against the
@@ -90,24 +90,24 @@ impl AutoTopics {
             default_replication_factor: config.topics.default_replication_factor,
         };
         let names = command.topics.iter().map(|topic| topic.name.clone()).collect();
-        let under_way = UnderWay { names, user, in_flight: self.in_flight.clone() };
+        let pending = PendingCreation { names, user, in_flight: self.in_flight.clone() };
         let command = Command::CreateTopics(command);
         let command = match client {
             Some(client) => client.charge(command, &self.controller.image().client_quotas),
             None => command,
         };
-        tokio::spawn(submit(self.controller.clone(), command, under_way));
+        tokio::spawn(submit(self.controller.clone(), command, pending));
     }
 }
 
 /// The topics of one CreateTopics command. Dropping it, even in a panic, allows them to be requested again.
-struct UnderWay {
+struct PendingCreation {
     names: Vec<Arc<str>>,
     user: Option<Arc<str>>,
-    in_flight: Arc<Mutex<InFlight>>,
+    in_flight: Arc<Mutex<PendingTopics>>,
 }
 
-impl Drop for UnderWay {
+impl Drop for PendingCreation {
     fn drop(&mut self) {
         let mut in_flight = self.in_flight.lock();
         for name in &self.names {
@@ -119,13 +119,13 @@ impl Drop for UnderWay {
     }
 }
 
-async fn submit(controller: ControllerHandle, command: Command, under_way: UnderWay) {
+async fn submit(controller: ControllerHandle, command: Command, pending: PendingCreation) {
     let outcome = match controller.submit(command).await {
-        Ok(Outcome::Throttled { outcome, .. }) => Ok(*outcome),
+        Ok(CommandOutcome::Throttled { outcome, .. }) => Ok(*outcome),
         other => other,
     };
     match outcome {
-        Ok(Outcome::CreateTopics(results)) => {
+        Ok(CommandOutcome::CreateTopics(results)) => {
             for topic in results {
                 match topic.result {
                     Ok(created) => tracing::info!(
@@ -145,7 +145,7 @@ async fn submit(controller: ControllerHandle, command: Command, under_way: Under
         }
         Ok(_) => {}
         Err(error) => tracing::warn!(
-            names = ?under_way.names, "Topics cannot be created automatically: {error}"
+            names = ?pending.names, "Topics cannot be created automatically: {error}"
         ),
     }
 }
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn one_user_cannot_block_the_creation_of_other_topics() {
-        let in_flight = Arc::new(Mutex::new(InFlight::new()));
+        let in_flight = Arc::new(Mutex::new(PendingTopics::new()));
         let [alice, bob] = ["alice", "bob"].map(|user| Some(Arc::<str>::from(user)));
         let add = |name: &str, user: &Option<Arc<str>>| in_flight.lock().add(name, user.as_ref());
         let names: Vec<_> = (0..20_000).filter_map(|n| add(&n.to_string(), &alice)).collect();
@@ -205,7 +205,7 @@ mod tests {
         assert!(add("0", &bob).is_none(), "the topic is pending already");
         assert!(add("other", &bob).is_some());
         assert!(add(OFFSETS_TOPIC, &None).is_some());
-        drop(UnderWay { names, user: alice, in_flight: in_flight.clone() });
+        drop(PendingCreation { names, user: alice, in_flight: in_flight.clone() });
         assert_eq!(in_flight.lock().by_user.total(), TOPIC_BYTES);
     }
 }

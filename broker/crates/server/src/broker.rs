@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::Guard;
-use broker_client::{Security, ToPeers};
+use broker_client::{PeerSecurity, Security};
 use broker_common::address::Address;
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
@@ -22,27 +22,27 @@ use protocol_codec::StrBytes;
 use storage::LogManager;
 
 use crate::api::check::declares;
-use crate::auto_topics::AutoTopics;
+use crate::auto_topics::AutoTopicCreator;
 use crate::connectivity::Connectivity;
 use crate::metrics::Metrics;
 use crate::net::NetContext;
-use crate::node::Links;
+use crate::node::InterBrokerClients;
 use crate::node::NodeContext;
-use crate::producer_ids::ProducerIds;
-use crate::quorum::Identity;
+use crate::producer_ids::ProducerIdManager;
+use crate::quorum::QuorumIdentity;
 use crate::quota::{Quota, Quotas};
 use crate::replication::ReplicaManager;
 use crate::replication::fetch_session::FetchSessionCache;
-use crate::share::Shares;
+use crate::share::ShareManager;
 use crate::share::context::ShareContext;
 use crate::telemetry::Telemetry;
 use crate::transaction::context::TransactionContext;
-use crate::transaction::holding::HeldBack;
+use crate::transaction::holding::BlockedReaders;
 
 /// A running broker. Handlers borrow it, and it lives until the node shuts down.
 #[derive(Debug)]
 pub struct Broker {
-    parts: Parts,
+    parts: BrokerParts,
     fetch_sessions: FetchSessionCache,
     node: Arc<NodeContext>,
     share_context: Arc<ShareContext>,
@@ -52,10 +52,10 @@ pub struct Broker {
 
 /// The components of a [`Broker`], which [`crate::run`] creates at startup.
 #[derive(Debug)]
-pub struct Parts {
+pub struct BrokerParts {
     pub node_id: i32,
     pub epoch: BrokerEpoch,
-    pub identity: Arc<Identity>,
+    pub identity: Arc<QuorumIdentity>,
     pub net: Arc<NetContext>,
     pub clock: Clock,
     pub config: Arc<LiveConfig>,
@@ -64,39 +64,39 @@ pub struct Parts {
     pub replicas: Arc<ReplicaManager>,
     pub groups: GroupCoordinator,
     pub transactions: TransactionCoordinator,
-    pub shares: Arc<Shares>,
-    pub auto_topics: Arc<AutoTopics>,
-    pub producer_ids: ProducerIds,
+    pub shares: Arc<ShareManager>,
+    pub auto_topics: Arc<AutoTopicCreator>,
+    pub producer_ids: ProducerIdManager,
     pub log_levels: LogLevels,
     pub authenticator: Arc<Authenticator>,
     pub metrics: Arc<Metrics>,
     /// The keys and certificates of the listeners.
     pub tls: Arc<NodeTls>,
-    pub to_peers: ToPeers,
+    pub to_peers: PeerSecurity,
     pub quotas: Arc<Quotas>,
-    pub guards: Guards,
+    pub guards: RequestGuards,
 }
 
 /// The authorizer and quota hooks that apply to every request.
 #[derive(Clone, Debug)]
-pub struct Guards {
+pub struct RequestGuards {
     pub authorizer: Arc<dyn Authorizer>,
     /// Replaces the configured client quotas, so that tests can observe the recorded usage.
     pub quota: Option<Arc<dyn Quota>>,
 }
 
-impl Guards {
+impl RequestGuards {
     /// Creates the guards that the configuration specifies.
-    pub fn of(config: &BrokerConfig) -> Self {
+    pub fn from_config(config: &BrokerConfig) -> Self {
         let mut guards = Self::default();
-        if let Some(exceptions) = &config.authorizer {
-            guards.authorizer = Arc::new(StandardAuthorizer::new(exceptions.clone()));
+        if let Some(authorizer) = &config.authorizer {
+            guards.authorizer = Arc::new(StandardAuthorizer::new(authorizer.clone()));
         }
         guards
     }
 }
 
-impl Default for Guards {
+impl Default for RequestGuards {
     fn default() -> Self {
         Self { authorizer: Arc::new(AllowAll), quota: None }
     }
@@ -112,7 +112,7 @@ pub struct NodeAddress {
 
 impl Broker {
     /// Assembles a broker from its components.
-    pub fn new(parts: Parts) -> Self {
+    pub fn new(parts: BrokerParts) -> Self {
         let fetch_sessions = FetchSessionCache::new(&parts.config.load().fetch);
         let node = Arc::new(NodeContext {
             node_id: parts.node_id,
@@ -123,7 +123,7 @@ impl Broker {
             connectivity: parts.connectivity.clone(),
             net: parts.net.clone(),
             to_brokers: parts.to_peers.brokers.clone(),
-            links: Links::default(),
+            links: InterBrokerClients::default(),
         });
         let share_context = Arc::new(ShareContext {
             node: node.clone(),
@@ -138,7 +138,7 @@ impl Broker {
             transactions: parts.transactions.clone(),
             groups: parts.groups.clone(),
             metrics: parts.metrics.clone(),
-            held_back: HeldBack::default(),
+            held_back: BlockedReaders::default(),
         });
         let telemetry = Telemetry::default();
         Self { parts, fetch_sessions, node, share_context, transaction_context, telemetry }
@@ -165,7 +165,7 @@ impl Broker {
     }
 
     /// Returns the identity that this node presents to the metadata quorum.
-    pub fn identity(&self) -> &Arc<Identity> {
+    pub fn identity(&self) -> &Arc<QuorumIdentity> {
         &self.parts.identity
     }
 
@@ -206,12 +206,12 @@ impl Broker {
 
     /// Returns the image for requests that discover leaders. If a leader is suspected to have just failed, waits until
     /// that is resolved.
-    pub async fn settled_image(&self) -> Arc<MetadataImage> {
-        self.replicas().fetchers().doubts().settled(self.controller()).await
+    pub async fn image_for_discovery(&self) -> Arc<MetadataImage> {
+        self.replicas().fetchers().suspected_leaders().await_resolved(self.controller()).await
     }
 
     /// Returns the groups that an open transaction is blocking.
-    pub fn held_back(&self) -> &HeldBack {
+    pub fn held_back(&self) -> &BlockedReaders {
         &self.transaction_context.held_back
     }
 
@@ -241,22 +241,22 @@ impl Broker {
     }
 
     /// Returns the share partitions and the share coordinator.
-    pub fn shares(&self) -> &Arc<Shares> {
+    pub fn shares(&self) -> &Arc<ShareManager> {
         &self.parts.shares
     }
 
     /// Returns the security settings for connections to the inter-broker listener.
-    pub fn to_brokers(&self) -> &Security {
+    pub fn inter_broker_security(&self) -> &Security {
         &self.parts.to_peers.brokers
     }
 
     /// Returns the automatic topic creator.
-    pub fn auto_topics(&self) -> &AutoTopics {
+    pub fn auto_topics(&self) -> &AutoTopicCreator {
         &self.parts.auto_topics
     }
 
     /// Returns the producer ID allocator.
-    pub fn producer_ids(&self) -> &ProducerIds {
+    pub fn producer_ids(&self) -> &ProducerIdManager {
         &self.parts.producer_ids
     }
 
@@ -307,18 +307,18 @@ impl Broker {
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
-        self.decide(context, operation, resource, Purpose::Act)
+        self.authorize(context, operation, resource, Purpose::Act)
     }
 
     /// Returns whether the response may include `resource`. A denied resource is omitted without an error, and audited
     /// only at trace level.
-    pub fn shows(
+    pub fn is_visible(
         &self,
         context: &RequestContext,
         operation: Operation,
         resource: Resource<'_>,
     ) -> bool {
-        self.decide(context, operation, resource, Purpose::Filter)
+        self.authorize(context, operation, resource, Purpose::Filter)
     }
 
     /// Returns whether the request's principal may perform `operation` on at least one resource of this type.
@@ -345,17 +345,17 @@ impl Broker {
         authorizer.authorize(context, operation, resource, Purpose::Filter) == Decision::Allowed
     }
 
-    fn decide(
+    fn authorize(
         &self,
         context: &RequestContext,
         operation: Operation,
         resource: Resource<'_>,
         purpose: Purpose,
     ) -> bool {
-        let question = (operation, resource.kind());
+        let permission = (operation, resource.kind());
         debug_assert!(
-            declares(context.api_key, question),
-            "{} checks the undeclared permission {question:?}",
+            declares(context.api_key, permission),
+            "{} checks the undeclared permission {permission:?}",
             context.api_key
         );
         let authorizer = &self.parts.guards.authorizer;
@@ -381,7 +381,8 @@ impl Broker {
     /// Returns the address of a controller listener. A standalone controller is not registered, so its configuration is
     /// used.
     pub fn controller_address(&self, image: &MetadataImage, node_id: i32) -> Option<Address> {
-        let registered = image.controllers.get(node_id).and_then(|one| one.endpoint.as_ref());
+        let registered =
+            image.controllers.get(node_id).and_then(|controller| controller.endpoint.as_ref());
         if let Some(at) = registered {
             return Some(Address { host: at.host.clone(), port: at.port });
         }

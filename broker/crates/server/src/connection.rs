@@ -24,18 +24,18 @@ use broker_common::watchdog;
 use broker_common::watchdog::Registration;
 use broker_security::context::ConnectionInfo;
 use broker_transport::foreign;
-use broker_transport::foreign::Foreign;
+use broker_transport::foreign::WrongProtocol;
 use broker_transport::input::{FrameError, Input};
-use broker_transport::output::{Output, Written};
+use broker_transport::output::{Output, WriteStatus};
 use broker_transport::pace;
-use broker_transport::pace::Late;
-use broker_transport::strangers::Patience;
+use broker_transport::pace::SlowRequest;
+use broker_transport::strangers::AuthDeadline;
 use broker_transport::stream::Transport;
 use bytes::Bytes;
 use tokio::time::{Instant, Sleep};
 use tracing::field::display;
 
-use self::pending::Pending;
+use self::pending::InFlightRequests;
 use crate::broker::Broker;
 use crate::dispatch;
 use crate::net::NetContext;
@@ -46,7 +46,7 @@ use crate::response::Fault;
 const OUTPUT_BYTES_MAX: usize = 1 << 20;
 
 /// The number of pipelined requests that a connection starts before it yields to other tasks.
-const REQUESTS_A_TURN: usize = 64;
+const REQUESTS_PER_YIELD: usize = 64;
 
 /// The time between an isolated broker's last response and the end of the connection. If librdkafka loses its last
 /// connection while it still processes a Metadata response, it cancels its rebootstrap and never starts another.
@@ -54,7 +54,7 @@ const REDIRECT_CLOSE_DELAY: Duration = Duration::from_millis(250);
 
 /// How long a client may leave responses unread when response memory is low. It is also how long a half-closed
 /// connection waits for a pending response.
-const STALLED_TIME: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a connection that holds processing memory may take to read its responses while other requests wait for it.
 const CHARGED_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -69,7 +69,7 @@ const COPIED_FRAME_BYTES_MAX: usize = 4 << 10;
 
 /// The reason why a connection is closed.
 #[derive(Debug, thiserror::Error)]
-pub enum End {
+pub enum CloseReason {
     #[error("the client closed it")]
     ByClient,
     #[error("the broker is shutting down")]
@@ -77,11 +77,11 @@ pub enum End {
     #[error("idle for too long (connections.max.idle.ms)")]
     Idle,
     #[error("the client did not authenticate in time")]
-    Stranger,
+    AuthTimeout,
     #[error("a hung disk blocked it")]
     HungDisk,
     #[error(transparent)]
-    Late(#[from] Late),
+    SlowRequest(#[from] SlowRequest),
     #[error("the client does not read its responses")]
     SlowReader,
     #[error(
@@ -93,7 +93,7 @@ pub enum End {
     )]
     NoMemory { bytes: usize },
     #[error("{}", .0.advice())]
-    Foreign(Foreign),
+    WrongProtocol(WrongProtocol),
     #[error(transparent)]
     Frame(#[from] FrameError),
     #[error(transparent)]
@@ -108,16 +108,16 @@ pub async fn serve(
     broker: &Broker,
     info: Arc<ConnectionInfo>,
     permit: &ConnectionPermit,
-    patience: Patience,
+    auth_deadline: AuthDeadline,
 ) {
     let net = broker.net();
     let settings = net.settings();
-    let (idle, is_stranger) = (settings.idle_max, info.is_stranger());
-    if !is_stranger {
-        permit.known();
+    let (idle, needs_auth) = (settings.idle_max, info.is_unauthenticated());
+    if !needs_auth {
+        permit.mark_authenticated();
     }
-    let (budget, frame_bytes_max) = if is_stranger {
-        (&net.strangers, settings.stranger_bytes_max)
+    let (budget, frame_bytes_max) = if needs_auth {
+        (&net.unauth_budget, settings.unauth_frame_bytes_max)
     } else {
         (&net.budget, settings.frame_bytes_max)
     };
@@ -130,28 +130,30 @@ pub async fn serve(
         permit,
         input: Input::new(net.pool.clone(), budget.share_of(&info), frame_bytes_max),
         output: Output::default(),
-        pending: Pending::new(&net.waiting, &info, broker),
+        pending: InFlightRequests::new(&net.waiting, &info, broker),
         is_blocked: false,
         client_has_closed: false,
-        stranger: is_stranger.then_some(patience),
+        auth_deadline: needs_auth.then_some(auth_deadline),
         is_first_frame: true,
-        turn: REQUESTS_A_TURN,
+        requests_until_yield: REQUESTS_PER_YIELD,
         muted_until: None,
         idle,
         last_activity: Instant::now(),
         timer: Box::pin(tokio::time::sleep(idle)),
     };
     let task = connection.watched.task();
-    let end = task.run(pin!(connection.run())).await.unwrap_or(End::HungDisk);
-    connection.report(&end);
-    if let End::Foreign(Foreign::Http) = end {
-        connection.output.push(Bytes::from_static(foreign::HTTP_ANSWER));
+    let reason = task.run(pin!(connection.run())).await.unwrap_or(CloseReason::HungDisk);
+    connection.log_close(&reason);
+    if let CloseReason::WrongProtocol(WrongProtocol::Http) = reason {
+        connection.output.push(Bytes::from_static(foreign::HTTP_RESPONSE));
         let _ = connection.output.try_write(&mut connection.transport);
     }
-    if matches!(end, End::Request(Fault::Refused(_))) && broker.connectivity().is_isolated() {
+    if matches!(reason, CloseReason::Request(Fault::Refused(_)))
+        && broker.connectivity().is_isolated()
+    {
         tokio::time::sleep(REDIRECT_CLOSE_DELAY).await;
     }
-    connection.transport.say_goodbye();
+    connection.transport.send_close_notify();
 }
 
 /// Has the watchdog shut the socket down if the connection's task gets stuck, so that the client retries without
@@ -178,15 +180,15 @@ struct Connection<'a> {
     permit: &'a ConnectionPermit,
     input: Input,
     output: Output,
-    pending: Pending<'a>,
+    pending: InFlightRequests<'a>,
     /// Whether a complete request is waiting for earlier ones to finish.
     is_blocked: bool,
     client_has_closed: bool,
     /// Set until the client has authenticated.
-    stranger: Option<Patience>,
+    auth_deadline: Option<AuthDeadline>,
     is_first_frame: bool,
     /// The number of requests that may start before the task yields.
-    turn: usize,
+    requests_until_yield: usize,
     /// While throttled, nothing is read or started before this time.
     muted_until: Option<Instant>,
     idle: Duration,
@@ -198,7 +200,7 @@ struct Connection<'a> {
 /// The event that woke a waiting connection.
 enum Event {
     /// The next response is ready, or a blocked request can start.
-    Answer,
+    Response,
     Readable,
     Timer,
     /// The client closed the connection while reading was paused.
@@ -206,52 +208,53 @@ enum Event {
 }
 
 impl Connection<'_> {
-    async fn run(&mut self) -> End {
+    async fn run(&mut self) -> CloseReason {
         loop {
             let more = match poll_fn(|cx| Poll::Ready(self.start_requests(cx))).await {
                 Ok(more) => more,
-                Err(end) => return self.end_after_flush(end).await,
+                Err(reason) => return self.end_after_flush(reason).await,
             };
-            if let Err(end) = self.flush().await {
-                return end;
+            if let Err(reason) = self.flush().await {
+                return reason;
             }
             if more {
-                if self.turn == 0 {
-                    self.turn = REQUESTS_A_TURN;
+                if self.requests_until_yield == 0 {
+                    self.requests_until_yield = REQUESTS_PER_YIELD;
                     tokio::task::yield_now().await;
                 }
                 continue;
             }
             if self.pending.is_empty() {
                 if self.client_has_closed {
-                    return End::ByClient;
+                    return CloseReason::ByClient;
                 }
                 if self.net.is_draining() {
-                    return End::Shutdown;
+                    return CloseReason::Shutdown;
                 }
             }
-            if let Err(end) = self.wait().await {
-                return end;
+            if let Err(reason) = self.wait().await {
+                return reason;
             }
         }
     }
 
     /// Starts the requests that have arrived and may start. Returns `true` if more can start after a flush or a yield.
-    fn start_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
+    fn start_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
         loop {
-            let throttle = self.pending.take_finished(&mut self.output, &self.net.answers)?;
+            let throttle =
+                self.pending.take_finished(&mut self.output, &self.net.response_budget)?;
             self.mute(throttle);
-            if self.stranger.is_some() && !self.info.is_stranger() {
-                self.stranger = None;
-                self.permit.known();
+            if self.auth_deadline.is_some() && !self.info.is_unauthenticated() {
+                self.auth_deadline = None;
+                self.permit.mark_authenticated();
                 let frame_bytes_max = self.net.settings().frame_bytes_max;
                 self.input.set_limits(self.net.budget.share_of(self.info), frame_bytes_max);
             }
-            if self.output.bytes() > OUTPUT_BYTES_MAX || self.turn == 0 {
+            if self.output.bytes() > OUTPUT_BYTES_MAX || self.requests_until_yield == 0 {
                 return Ok(true);
             }
             if watchdog::is_abandoned() {
-                return Err(End::HungDisk);
+                return Err(CloseReason::HungDisk);
             }
             if self.net.is_draining() || self.muted_until.is_some() {
                 return Ok(false);
@@ -261,7 +264,7 @@ impl Connection<'_> {
             let frame = if may_wait { Bytes::copy_from_slice(&frame) } else { frame };
             let request = dispatch::start(self.broker, self.info, frame)?;
             self.pending.start(request, cx);
-            self.turn -= 1;
+            self.requests_until_yield -= 1;
         }
     }
 
@@ -283,15 +286,15 @@ impl Connection<'_> {
     }
 
     /// Returns the next frame if it is complete and may start.
-    fn take_frame(&mut self) -> Result<Option<Bytes>, End> {
+    fn take_frame(&mut self) -> Result<Option<Bytes>, CloseReason> {
         if self.is_first_frame {
             let Some(first) = self.input.first_bytes() else { return Ok(None) };
-            if let Some(foreign) = foreign::recognise(first) {
-                return Err(End::Foreign(foreign));
+            if let Some(protocol) = foreign::detect(first) {
+                return Err(CloseReason::WrongProtocol(protocol));
             }
             self.is_first_frame = false;
         }
-        let arrived = self.input.arrived()?;
+        let arrived = self.input.peek_frame()?;
         self.is_blocked = arrived.is_some_and(|frame| !self.pending.may_start(frame));
         if self.is_blocked {
             return Ok(None);
@@ -305,57 +308,59 @@ impl Connection<'_> {
     }
 
     /// Sends the responses that are already complete before the connection closes.
-    async fn end_after_flush(&mut self, end: End) -> End {
-        let _ = self.pending.take_finished(&mut self.output, &self.net.answers);
+    async fn end_after_flush(&mut self, reason: CloseReason) -> CloseReason {
+        let _ = self.pending.take_finished(&mut self.output, &self.net.response_budget);
         match self.flush().await {
-            Ok(()) => end,
-            Err(_) => end,
+            Ok(()) => reason,
+            Err(_) => reason,
         }
     }
 
-    async fn flush(&mut self) -> Result<(), End> {
+    async fn flush(&mut self) -> Result<(), CloseReason> {
         if self.output.is_empty() {
             return Ok(());
         }
         let started = Instant::now();
         let mut stalled_since = started;
-        let mut left = self.output.bytes();
+        let mut unsent = self.output.bytes();
         loop {
             match self.output.try_write(&mut self.transport)? {
-                Written::All => {
+                WriteStatus::All => {
                     self.last_activity = Instant::now();
                     return Ok(());
                 }
-                Written::TakeTurns => tokio::task::yield_now().await,
-                Written::Full => {
-                    if self.output.bytes() < left {
-                        left = self.output.bytes();
+                WriteStatus::Yield => tokio::task::yield_now().await,
+                WriteStatus::Full => {
+                    if self.output.bytes() < unsent {
+                        unsent = self.output.bytes();
                         stalled_since = Instant::now();
                     }
                     let now = Instant::now();
-                    if let Some(patience) = &mut self.stranger {
-                        patience.begin(now);
+                    if let Some(auth_deadline) = &mut self.auth_deadline {
+                        auth_deadline.resume(now);
                     }
                     if now >= started + CHARGED_WRITE_TIMEOUT
                         && self.net.processing.blocks_others(self.info)
                     {
                         self.net.processing.count_rejection();
-                        return Err(End::BlocksOthers);
+                        return Err(CloseReason::BlocksOthers);
                     }
-                    let stall_max = self.idle.min(STALLED_TIME);
+                    let stall_max = self.idle.min(STALL_TIMEOUT);
                     let check_after =
                         if self.info.is_charged() { CHARGED_WRITE_TIMEOUT } else { stall_max };
-                    let until = self.or_end_of_patience(now + check_after);
+                    let until = self.cap_to_auth_deadline(now + check_after);
                     let writable = tokio::time::timeout_at(until, self.transport.writable()).await;
-                    if let Some(patience) = &mut self.stranger {
-                        patience.pause(Instant::now());
+                    if let Some(auth_deadline) = &mut self.auth_deadline {
+                        auth_deadline.pause(Instant::now());
                     }
                     match writable {
                         Ok(writable) => writable?,
-                        Err(_) if self.stranger.is_some() => return Err(End::Stranger),
+                        Err(_) if self.auth_deadline.is_some() => {
+                            return Err(CloseReason::AuthTimeout);
+                        }
                         Err(_) if stalled_since.elapsed() < stall_max => {}
                         Err(_) if self.may_stall(stalled_since.elapsed()) => {}
-                        Err(_) => return Err(End::SlowReader),
+                        Err(_) => return Err(CloseReason::SlowReader),
                     }
                 }
             }
@@ -365,45 +370,48 @@ impl Connection<'_> {
     /// Returns whether the client may keep leaving responses unread: up to the idle timeout, unless it holds scarce
     /// memory.
     fn may_stall(&self, stalled: Duration) -> bool {
-        stalled < self.idle && !(self.net.answers.is_short_of_room() && self.output.holds_memory())
+        stalled < self.idle
+            && !(self.net.response_budget.is_low_on_capacity() && self.output.holds_memory())
     }
 
     /// Waits for the next event, and reads from the socket if it is readable.
-    async fn wait(&mut self) -> Result<(), End> {
+    async fn wait(&mut self) -> Result<(), CloseReason> {
         let waits_alone = self.pending.waits_alone();
         let mut may_read = !self.client_has_closed
             && self.muted_until.is_none()
             && !self.is_blocked
-            && self.pending.has_room()
+            && self.pending.has_capacity()
             // A large frame would hold its memory for as long as the previous request waits.
-            && !(waits_alone && self.input.needs_room());
+            && !(waits_alone && self.input.needs_capacity());
         if self.pending.is_empty() || waits_alone {
             self.input.release();
         }
         if self.pending.is_empty() && !self.input.is_within_frame() {
             self.output.release();
         }
-        if let Some(patience) = self.stranger.as_mut().filter(|_| self.pending.is_empty()) {
-            patience.begin(Instant::now());
+        if let Some(auth_deadline) = self.auth_deadline.as_mut().filter(|_| self.pending.is_empty())
+        {
+            auth_deadline.resume(Instant::now());
         }
-        let deadline = self.or_end_of_patience(self.deadline(may_read));
+        let deadline = self.cap_to_auth_deadline(self.deadline(may_read));
         if self.timer.deadline() > deadline {
             self.timer.as_mut().reset(deadline);
         }
         loop {
             let event = self.next_event(may_read).await?;
-            if let (Event::Answer | Event::Readable, Some(patience)) = (&event, &mut self.stranger)
+            if let (Event::Response | Event::Readable, Some(auth_deadline)) =
+                (&event, &mut self.auth_deadline)
             {
-                patience.pause(Instant::now());
+                auth_deadline.pause(Instant::now());
             }
             match event {
-                Event::Answer => return Ok(()),
+                Event::Response => return Ok(()),
                 Event::Closed => {
                     self.pending.abandon();
                     return Ok(());
                 }
                 Event::Timer if self.unmute_if_due() => return Ok(()),
-                Event::Timer => self.judge_time(may_read)?,
+                Event::Timer => self.check_timeouts(may_read)?,
                 Event::Readable if self.input.try_prepare()? => return self.read().await,
                 Event::Readable if self.pending.is_empty() => {
                     self.wait_for_memory().await?;
@@ -415,10 +423,11 @@ impl Connection<'_> {
         }
     }
 
-    async fn wait_for_memory(&mut self) -> Result<(), End> {
+    async fn wait_for_memory(&mut self) -> Result<(), CloseReason> {
         if let Some(bytes) = self.input.large_frame_bytes() {
-            let prepared = tokio::time::timeout(pace::patience(bytes), self.input.prepare()).await;
-            prepared.map_err(|_| Late::Overdue)??;
+            let prepared =
+                tokio::time::timeout(pace::memory_timeout(bytes), self.input.prepare()).await;
+            prepared.map_err(|_| SlowRequest::Overdue)??;
         } else {
             self.input.prepare().await?;
         }
@@ -428,13 +437,15 @@ impl Connection<'_> {
     }
 
     async fn next_event(&mut self, may_read: bool) -> io::Result<Event> {
-        let Self { transport, pending, timer, turn, client_has_closed, .. } = self;
+        let Self {
+            transport, pending, timer, requests_until_yield: turn, client_has_closed, ..
+        } = self;
         // While reading is paused, a disconnect is hidden behind unread bytes, so watch for it separately.
-        let is_deaf = !may_read && !*client_has_closed && pending.ends_with_client();
-        let mut closed = is_deaf.then(|| Box::pin(transport.closed()));
+        let watches_close = !may_read && !*client_has_closed && pending.ends_with_client();
+        let mut closed = watches_close.then(|| Box::pin(transport.closed()));
         let event = poll_fn(|cx| {
             if pending.poll(cx) {
-                return Poll::Ready(Ok(Event::Answer));
+                return Poll::Ready(Ok(Event::Response));
             }
             if may_read && let Poll::Ready(ready) = transport.poll_read_ready(cx) {
                 return Poll::Ready(ready.map(|()| Event::Readable));
@@ -447,7 +458,7 @@ impl Connection<'_> {
             let timer = timer.as_mut().poll(cx);
             if timer.is_pending() {
                 // The task is about to yield.
-                *turn = REQUESTS_A_TURN;
+                *turn = REQUESTS_PER_YIELD;
             }
             timer.map(|()| Ok(Event::Timer))
         });
@@ -455,7 +466,7 @@ impl Connection<'_> {
     }
 
     /// Reads the available bytes without waiting.
-    async fn read(&mut self) -> Result<(), End> {
+    async fn read(&mut self) -> Result<(), CloseReason> {
         let was_within_frame = self.input.is_within_frame();
         let read = poll_fn(|cx| Poll::Ready(pin!(self.input.read(&mut self.transport)).poll(cx)));
         let Poll::Ready(read) = read.await else { return Ok(()) };
@@ -476,7 +487,7 @@ impl Connection<'_> {
                 };
                 Ok(())
             }
-            Err(error) if is_disconnect(&error) => Err(End::ByClient),
+            Err(error) if is_disconnect(&error) => Err(CloseReason::ByClient),
             Err(error) => Err(error.into()),
         }
     }
@@ -494,12 +505,12 @@ impl Connection<'_> {
             return until;
         }
         if self.waits_for_frame(may_read) {
-            return pace::first_judged_at(self.last_activity);
+            return pace::first_check_at(self.last_activity);
         }
         if self.client_has_closed {
             let waits = self.pending.ends_with_client();
-            let patience = if waits { LINGER_TIME } else { STALLED_TIME };
-            return self.last_activity + self.idle.min(patience);
+            let timeout = if waits { LINGER_TIME } else { STALL_TIMEOUT };
+            return self.last_activity + self.idle.min(timeout);
         }
         let holds_more = self.input.is_within_frame();
         if !self.pending.is_empty() && !holds_more {
@@ -510,63 +521,70 @@ impl Connection<'_> {
     }
 
     /// Returns the earlier of `deadline` and the authentication deadline.
-    fn or_end_of_patience(&self, deadline: Instant) -> Instant {
-        let patience = self.stranger.as_ref().and_then(Patience::ends_at);
-        patience.map_or(deadline, |end| deadline.min(end))
+    fn cap_to_auth_deadline(&self, deadline: Instant) -> Instant {
+        let auth_end = self.auth_deadline.as_ref().and_then(AuthDeadline::ends_at);
+        auth_end.map_or(deadline, |at| deadline.min(at))
     }
 
-    fn judge_time(&mut self, may_read: bool) -> Result<(), End> {
+    fn check_timeouts(&mut self, may_read: bool) -> Result<(), CloseReason> {
         let now = Instant::now();
-        if self.stranger.as_ref().and_then(Patience::ends_at).is_some_and(|end| end <= now) {
-            return Err(End::Stranger);
+        if self.auth_deadline.as_ref().and_then(AuthDeadline::ends_at).is_some_and(|at| at <= now) {
+            return Err(CloseReason::AuthTimeout);
         }
         let next = if self.waits_for_frame(may_read) {
-            let behind = now.saturating_duration_since(self.last_activity);
-            now + pace::judge(behind, self.input.is_memory_wanted())?
+            let lag = now.saturating_duration_since(self.last_activity);
+            now + pace::check(lag, self.input.has_memory_waiters())?
         } else {
             self.deadline(may_read)
         };
         if next > now {
-            let next = self.or_end_of_patience(next);
+            let next = self.cap_to_auth_deadline(next);
             self.timer.as_mut().reset(next);
             return Ok(());
         }
-        Err(if self.input.is_within_frame() { Late::Overdue.into() } else { End::Idle })
+        Err(if self.input.is_within_frame() {
+            SlowRequest::Overdue.into()
+        } else {
+            CloseReason::Idle
+        })
     }
 
-    fn report(&self, end: &End) {
+    fn log_close(&self, reason: &CloseReason) {
         let peer = self.info.peer;
-        match end {
-            End::ByClient | End::Shutdown | End::Idle | End::HungDisk => {
-                tracing::debug!(%peer, "Connection closed: {end}");
+        match reason {
+            CloseReason::ByClient
+            | CloseReason::Shutdown
+            | CloseReason::Idle
+            | CloseReason::HungDisk => {
+                tracing::debug!(%peer, "Connection closed: {reason}");
             }
-            End::Io(error) if is_disconnect(error) => {
-                tracing::debug!(%peer, "Connection closed: {end}");
+            CloseReason::Io(error) if is_disconnect(error) => {
+                tracing::debug!(%peer, "Connection closed: {reason}");
             }
             // The rejection has already been logged.
-            End::Request(Fault::Refused(_)) => {
-                tracing::debug!(%peer, "Connection closed: {end}");
+            CloseReason::Request(Fault::Refused(_)) => {
+                tracing::debug!(%peer, "Connection closed: {reason}");
             }
-            End::Request(Fault::NothingToSay) => {
+            CloseReason::Request(Fault::UnackedProduceFailed) => {
                 let client = Client { principal: self.info.principal().clone(), host: peer.ip() };
-                repeats::about(client, || {
+                repeats::for_client(client, || {
                     tracing::info!(%peer, "Closing connection to signal an error of a request with acks=0");
                 });
             }
-            End::Io(_)
-            | End::Late(_)
-            | End::SlowReader
-            | End::BlocksOthers
-            | End::Stranger
-            | End::NoMemory { .. }
-            | End::Foreign(_)
-            | End::Frame(_)
-            | End::Request(_) => {
+            CloseReason::Io(_)
+            | CloseReason::SlowRequest(_)
+            | CloseReason::SlowReader
+            | CloseReason::BlocksOthers
+            | CloseReason::AuthTimeout
+            | CloseReason::NoMemory { .. }
+            | CloseReason::WrongProtocol(_)
+            | CloseReason::Frame(_)
+            | CloseReason::Request(_) => {
                 let principal = self.info.principal();
                 let user = (*principal != Principal::anonymous()).then(|| display(principal));
                 let client = Client { principal: principal.clone(), host: peer.ip() };
-                repeats::about(client, || {
-                    tracing::warn!(%peer, user, "Closing connection: {end}");
+                repeats::for_client(client, || {
+                    tracing::warn!(%peer, user, "Closing connection: {reason}");
                 });
             }
         }

@@ -19,14 +19,14 @@ use controller::command::LinkReport;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use detector::Detector;
-pub use detector::Status;
+pub use detector::ConnectivityStatus;
+use detector::FailureDetector;
 
 /// The state of this broker's connections to the rest of the cluster.
 #[derive(Debug)]
 pub struct Connectivity {
-    pub(crate) detector: Mutex<Detector>,
-    pub(crate) status: watch::Sender<Status>,
+    pub(crate) detector: Mutex<FailureDetector>,
+    pub(crate) status: watch::Sender<ConnectivityStatus>,
     pub(crate) is_isolated: AtomicBool,
     /// See [`Connectivity::lock_roles`].
     pub(crate) roles: Mutex<()>,
@@ -40,8 +40,11 @@ impl Connectivity {
         let heartbeat_ms = i64::try_from(config.controller.broker_heartbeat_interval_ms);
         let session_ms = config.controller.broker_session_timeout_ms;
         Self {
-            detector: Mutex::new(Detector::new(session_ms, heartbeat_ms.unwrap_or(session_ms))),
-            status: watch::Sender::new(Status::default()),
+            detector: Mutex::new(FailureDetector::new(
+                session_ms,
+                heartbeat_ms.unwrap_or(session_ms),
+            )),
+            status: watch::Sender::new(ConnectivityStatus::default()),
             is_isolated: AtomicBool::new(false),
             roles: Mutex::new(()),
             waits_for_followers: config.replication.is_lag_time_configured,
@@ -65,7 +68,7 @@ impl Connectivity {
     }
 
     /// Returns a receiver for the status, which is updated twice a second.
-    pub fn subscribe(&self) -> watch::Receiver<Status> {
+    pub fn subscribe(&self) -> watch::Receiver<ConnectivityStatus> {
         self.status.subscribe()
     }
 

@@ -16,7 +16,7 @@ use protocol_codec::messages::api_versions;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use crate::connectivity::Status;
+use crate::connectivity::ConnectivityStatus;
 use crate::connectivity::detector::TICK_MS;
 use crate::node::NodeContext;
 
@@ -45,8 +45,8 @@ pub async fn run(node: Arc<NodeContext>) {
         probes.retain(|id, probe| peers.get(id) == Some(probe.client.address()));
         if image.brokers.iter().all(|other| other.id == node_id) {
             // A single broker needs no timer.
-            publish(&node, Status::default());
-            if node.controller.applied(image.last_applied.index + 1).await.is_err() {
+            publish(&node, ConnectivityStatus::default());
+            if node.controller.wait_for_applied(image.last_applied.index + 1).await.is_err() {
                 return;
             }
             continue;
@@ -64,7 +64,7 @@ pub async fn run(node: Arc<NodeContext>) {
 /// Returns the inter-broker addresses of the other active brokers.
 fn peers(node: &NodeContext, image: &MetadataImage) -> BTreeMap<i32, Address> {
     let listener = node.config().listeners.inter_broker.clone();
-    let others = image.brokers.iter().filter(|one| one.id != node.node_id && one.is_active());
+    let others = image.brokers.iter().filter(|other| other.id != node.node_id && other.is_active());
     let addresses = others.filter_map(|other| {
         let endpoint = other.endpoint(&listener)?;
         Some((other.id, Address::new(endpoint.host.clone(), endpoint.port)))
@@ -72,7 +72,7 @@ fn peers(node: &NodeContext, image: &MetadataImage) -> BTreeMap<i32, Address> {
     addresses.collect()
 }
 
-fn publish(node: &NodeContext, status: Status) {
+fn publish(node: &NodeContext, status: ConnectivityStatus) {
     let sender = &node.connectivity.status;
     let before = sender.borrow().clone();
     if before == status {

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use broker_coordinator::runtime::owned::owned_str;
 use broker_security::context::{ConnectionInfo, RequestContext};
-use broker_security::sasl::Frame;
+use broker_security::sasl::FrameKind;
 use broker_security::{Operation, Resource};
 use bytes::Bytes;
 use protocol_codec::ApiKey;
@@ -28,18 +28,19 @@ use crate::api::{Api, Serves, Waits, find};
 use crate::broker::Broker;
 use crate::handlers;
 use crate::quota::Usage;
-use crate::response::Answer;
-use crate::response::Answered;
+use crate::response::CompletedRequest;
 use crate::response::Fault;
+use crate::response::IntoReply;
 
 mod cost;
 mod running;
 
 pub use cost::Cost;
-pub use running::Running;
+pub use running::InFlightRequest;
 
 /// A started request: decoding, handling and encoding, as one future.
-pub type RequestFuture<'a> = Pin<Box<dyn Future<Output = Result<Answered, Fault>> + Send + 'a>>;
+pub type RequestFuture<'a> =
+    Pin<Box<dyn Future<Output = Result<CompletedRequest, Fault>> + Send + 'a>>;
 
 /// Decodes, authorizes and handles one request. The last argument is the request's size in bytes.
 type Handler = for<'a> fn(&'a Broker, RequestContext, Reader, usize) -> RequestFuture<'a>;
@@ -55,11 +56,11 @@ macro_rules! handlers {
                     let cost = &handlers!(@cost $($cost)?);
                     let (request, mut admission) =
                         cost::admit::<messages::$module::Request>(broker, &context, cost, reader).await?;
-                    handlers!(@ask $who $what $module (broker context request request_bytes));
+                    handlers!(@authorize $check $args $module (broker context request request_bytes));
                     let handler = pin!(handlers::$module::handle(broker, &context, request));
-                    let answer = admission.run(broker, cost, handler).await;
-                    let answered = finish(broker, &context, request_bytes, answer, Serves::$serves)?;
-                    Ok(admission.finish(answered))
+                    let response = admission.run(broker, cost, handler).await;
+                    let completed = finish(broker, &context, request_bytes, response, Serves::$serves)?;
+                    Ok(admission.finish(completed))
                 }),)*
                 _ => return None,
             };
@@ -68,16 +69,16 @@ macro_rules! handlers {
     };
     (@cost) => { Cost::DEFAULT };
     (@cost $cost:ident) => { Cost::$cost };
-    (@ask unchecked $why:literal $module:ident $request:tt) => {};
-    (@ask handler $questions:tt $module:ident $request:tt) => {};
-    (@ask $operation:ident $kind:ident $module:ident
+    (@authorize unchecked $reason:literal $module:ident $request:tt) => {};
+    (@authorize handler $actions:tt $module:ident $request:tt) => {};
+    (@authorize $operation:ident $kind:ident $module:ident
         ($broker:ident $context:ident $request:ident $request_bytes:ident)) => {
         let resource = handlers!(@resource $kind $request);
         if !$broker.allows(&$context, Operation::$operation, resource) {
             let error_code = resource.denied().into();
             #[allow(clippy::needless_update, reason = "some responses have no other fields")]
-            let answer = messages::$module::Response { error_code, ..Default::default() };
-            return end($broker, &$context, $request_bytes, answer, Asker::Client);
+            let response = messages::$module::Response { error_code, ..Default::default() };
+            return complete($broker, &$context, $request_bytes, response, Origin::Client);
         }
     };
     (@resource Cluster $request:ident) => { Resource::Cluster };
@@ -94,21 +95,22 @@ pub fn start<'a>(
     broker: &'a Broker,
     connection: &Arc<ConnectionInfo>,
     frame: Bytes,
-) -> Result<Running<'a>, Fault> {
+) -> Result<InFlightRequest<'a>, Fault> {
     if let Some(exchange) = connection.exchange()
         && broker.authenticator().admit(exchange, &frame, || broker.clock().wall_ms())?
-            == Frame::Bare
+            == FrameKind::Bare
         && let Some(row) = find(ApiKey::SaslAuthenticate)
     {
-        return Ok(start_bare_message(row, broker, connection, frame));
+        return Ok(start_raw_sasl_token(row, broker, connection, frame));
     }
     if let Some(context) = newer_api_versions(connection, &frame)
         && let Some(row) = find(ApiKey::ApiVersions)
     {
-        let trace = running::Trace::of(&context);
-        let answer = handlers::api_versions::too_new(&context).map(Answered::from);
-        let future = Box::pin(std::future::ready(answer));
-        return Ok(Running::new(row, frame.len(), broker.metrics(), trace, future));
+        let trace = running::RequestTrace::new(&context);
+        let response =
+            handlers::api_versions::unsupported_version(&context).map(CompletedRequest::from);
+        let future = Box::pin(std::future::ready(response));
+        return Ok(InFlightRequest::new(row, frame.len(), broker.metrics(), trace, future));
     }
     let request_bytes = frame.len();
     let mut reader = Reader::new(frame);
@@ -131,20 +133,20 @@ pub fn start<'a>(
         client_id,
         connection: connection.clone(),
         received: Instant::now(),
-        answer_bytes_max: broker.net().answers.room_bytes(),
+        response_bytes_max: broker.net().response_budget.capacity_bytes(),
     };
-    let trace = running::Trace::of(&context);
+    let trace = running::RequestTrace::new(&context);
     let future = handler(broker, context, reader, request_bytes);
-    Ok(Running::new(row, request_bytes, broker.metrics(), trace, future))
+    Ok(InFlightRequest::new(row, request_bytes, broker.metrics(), trace, future))
 }
 
 /// Starts a raw SASL token that has no request header.
-fn start_bare_message<'a>(
+fn start_raw_sasl_token<'a>(
     row: &'static Api,
     broker: &'a Broker,
     connection: &Arc<ConnectionInfo>,
     frame: Bytes,
-) -> Running<'a> {
+) -> InFlightRequest<'a> {
     let context = RequestContext {
         api_key: row.key,
         api_version: 0,
@@ -152,13 +154,14 @@ fn start_bare_message<'a>(
         client_id: None,
         connection: connection.clone(),
         received: Instant::now(),
-        answer_bytes_max: usize::MAX,
+        response_bytes_max: usize::MAX,
     };
-    let (trace, request_bytes) = (running::Trace::of(&context), frame.len());
-    let future = Box::pin(async move {
-        handlers::sasl_authenticate::bare_message(broker, &context, &frame).await
-    });
-    Running::new(row, request_bytes, broker.metrics(), trace, future)
+    let (trace, request_bytes) = (running::RequestTrace::new(&context), frame.len());
+    let future =
+        Box::pin(
+            async move { handlers::sasl_authenticate::raw_token(broker, &context, &frame).await },
+        );
+    InFlightRequest::new(row, request_bytes, broker.metrics(), trace, future)
 }
 
 /// Returns a context if `frame` is an ApiVersions request with an unsupported version. Only the bytes up to the
@@ -175,13 +178,13 @@ fn newer_api_versions(connection: &Arc<ConnectionInfo>, frame: &Bytes) -> Option
         client_id: None,
         connection: connection.clone(),
         received: Instant::now(),
-        answer_bytes_max: usize::MAX,
+        response_bytes_max: usize::MAX,
     })
 }
 
 /// The kind of sender. An unauthorized request always counts as a client's, even if it claims to be from a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asker {
+enum Origin {
     Client,
     Broker,
 }
@@ -191,28 +194,28 @@ fn finish(
     broker: &Broker,
     context: &RequestContext,
     request_bytes: usize,
-    answer: impl Answer,
+    response: impl IntoReply,
     serves: Serves,
-) -> Result<Answered, Fault> {
-    let is_for_broker = answer.is_for_broker() || serves == Serves::Quorum;
-    let asker = if is_for_broker { Asker::Broker } else { Asker::Client };
-    end(broker, context, request_bytes, answer, asker)
+) -> Result<CompletedRequest, Fault> {
+    let is_for_broker = response.is_for_broker() || serves == Serves::Quorum;
+    let origin = if is_for_broker { Origin::Broker } else { Origin::Client };
+    complete(broker, context, request_bytes, response, origin)
 }
 
 /// Records the request's quota usage, sets the throttle time and encodes the response.
-fn end(
+fn complete(
     broker: &Broker,
     context: &RequestContext,
     request_bytes: usize,
-    mut answer: impl Answer,
-    asker: Asker,
-) -> Result<Answered, Fault> {
+    mut response: impl IntoReply,
+    origin: Origin,
+) -> Result<CompletedRequest, Fault> {
     let is_broker = has_broker_client_id(context);
     let is_handshake = matches!(
         context.api_key,
         ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
     );
-    if asker == Asker::Client && !is_handshake && !is_broker {
+    if origin == Origin::Client && !is_handshake && !is_broker {
         context.connection.count_as_client(&broker.net().clients);
     }
     let mut throttle = broker.client_quotas().record(&Usage {
@@ -220,17 +223,17 @@ fn end(
         client_id: context.client_id.as_deref().unwrap_or_default(),
         api: context.api_key,
         request_bytes,
-        acquired_bytes: answer.acquired_bytes(),
-        is_answered: answer.is_told(),
-        is_between_brokers: asker == Asker::Broker,
+        acquired_bytes: response.acquired_bytes(),
+        has_response: response.is_expected(),
+        is_inter_broker: origin == Origin::Broker,
     });
-    if let Some(told_ms) = answer.throttle_time_ms() {
+    if let Some(throttle_ms) = response.throttle_time_ms() {
         // The handler may have set a throttle time for the controller mutation quota.
-        throttle = throttle.max(Duration::from_millis(u64::try_from(*told_ms).unwrap_or(0)));
-        *told_ms = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
+        throttle = throttle.max(Duration::from_millis(u64::try_from(*throttle_ms).unwrap_or(0)));
+        *throttle_ms = i32::try_from(throttle.as_millis()).unwrap_or(i32::MAX);
     }
-    let is_for_node = asker == Asker::Broker;
-    Ok(Answered { reply: answer.encode(context)?, throttle, charge: None, is_for_node })
+    let is_for_node = origin == Origin::Broker;
+    Ok(CompletedRequest { reply: response.encode(context)?, throttle, charge: None, is_for_node })
 }
 
 /// Returns whether the client ID is one that brokers use, such as `broker-1-fetcher`. Any client can claim such an ID.

@@ -1,6 +1,6 @@
 //! Maps the errors of the storage, replication and controller layers to Kafka's error codes.
 
-use broker_config::alter::AlterError;
+use broker_config::alter::AlterConfigError;
 use controller::ControllerError;
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::log::Unwritable;
@@ -102,11 +102,11 @@ pub fn default_message(code: ErrorCode) -> Option<StrBytes> {
     Some(StrBytes::from_static(message))
 }
 
-impl ToErrorCode for AlterError {
+impl ToErrorCode for AlterConfigError {
     fn error_code(&self) -> ErrorCode {
         match self {
-            AlterError::InvalidConfig(_) => ErrorCode::InvalidConfig,
-            AlterError::InvalidRequest(_) => ErrorCode::InvalidRequest,
+            AlterConfigError::InvalidConfig(_) => ErrorCode::InvalidConfig,
+            AlterConfigError::InvalidRequest(_) => ErrorCode::InvalidRequest,
         }
     }
 }

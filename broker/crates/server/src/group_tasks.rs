@@ -5,81 +5,89 @@ use std::time::Duration;
 
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::event::Event;
-use broker_coordinator::group::order::{Order, Question, Solution, Viewer};
-use broker_coordinator::group::share::states::Errand;
-use broker_coordinator::runtime::Ordered;
+use broker_coordinator::group::order::{BackgroundTask, Subscriber, TaskResult, TaskSpec};
+use broker_coordinator::group::share::states::ShareStateUpdate;
+use broker_coordinator::runtime::ShardTask;
 use broker_coordinator::share::key::ShareKey;
 use broker_security::{Authorizer, Decision, Purpose};
 use broker_security::{Operation, Resource};
 use protocol_codec::{StrBytes, Uuid};
-use storage::attempt;
+use storage::catch_panic;
 use tokio::time::timeout;
 
 use crate::share::context::ShareContext;
 use crate::share::persister;
 
 /// How long members wait for a share coordinator before they get an assignment without its partitions.
-const PATIENCE: Duration = Duration::from_secs(3);
+const INITIALIZE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs background tasks until the coordinator stops. Spawn it once.
 pub async fn run(context: Arc<ShareContext>, authorizer: Arc<dyn Authorizer>) {
     loop {
-        let orders = context.groups.orders().await;
-        if orders.is_empty() {
+        let tasks = context.groups.next_tasks().await;
+        if tasks.is_empty() {
             return;
         }
-        for ordered in orders {
+        for scheduled in tasks {
             let context = context.clone();
-            if let Question::Errand(errand) = ordered.order.question {
-                let Ordered { partition, shard, .. } = ordered;
-                let Order { group_id, epoch, .. } = ordered.order;
+            if let TaskSpec::ShareState(update) = scheduled.task.spec {
+                let ShardTask { partition, shard, .. } = scheduled;
+                let BackgroundTask { group_id, epoch, .. } = scheduled.task;
                 tokio::spawn(async move {
-                    let begun = tell_share_coordinators(&context, &group_id, errand).await;
-                    let solution = Some(Solution::Begun(begun));
-                    let solved = Event::Solved { group_id, epoch, solution };
-                    context.groups.tell(partition, shard, solved);
+                    let initialized = initialize_share_state(&context, &group_id, update).await;
+                    let result = Some(TaskResult::Initialized(initialized));
+                    let event = Event::TaskDone { group_id, epoch, result };
+                    context.groups.notify(partition, shard, event);
                 });
                 continue;
             }
             // A task's cost is bounded by its group's size, and each group has at most one task.
             let authorizer = authorizer.clone();
-            tokio::task::spawn_blocking(move || solve(&context.groups, &*authorizer, ordered));
+            tokio::task::spawn_blocking(move || {
+                run_blocking(&context.groups, &*authorizer, scheduled)
+            });
         }
     }
 }
 
 /// Initializes share partitions concurrently and returns those that succeeded. Members are waiting, so an unreachable
 /// coordinator is retried later.
-async fn tell_share_coordinators(
+async fn initialize_share_state(
     context: &Arc<ShareContext>,
     group: &StrBytes,
-    errand: Errand,
+    update: ShareStateUpdate,
 ) -> Vec<(Uuid, i32)> {
-    let mut told = tokio::task::JoinSet::new();
-    for (topic_id, partition, question) in errand.partitions {
+    let mut requests = tokio::task::JoinSet::new();
+    for (topic_id, partition, request) in update.partitions {
         let (context, key) = (Arc::clone(context), ShareKey::new(group, topic_id, partition));
-        told.spawn(async move {
-            let done = timeout(PATIENCE, persister::change(&context, &key, &question)).await;
-            let why = match done {
+        requests.spawn(async move {
+            let done =
+                timeout(INITIALIZE_TIMEOUT, persister::change(&context, &key, &request)).await;
+            let error = match done {
                 Ok(Ok(())) => return Some((topic_id, partition)),
                 Ok(Err(refusal)) => refusal.to_string(),
                 Err(_) => "the request timed out".to_owned(),
             };
-            tracing::warn!(share = %key, "Failed to initialize the share partition: {why}");
+            tracing::warn!(share = %key, "Failed to initialize the share partition: {error}");
             None
         });
     }
-    told.join_all().await.into_iter().flatten().collect()
+    requests.join_all().await.into_iter().flatten().collect()
 }
 
-fn solve(groups: &GroupCoordinator, authorizer: &dyn Authorizer, ordered: Ordered<Order>) {
-    let Ordered { partition, shard, order: Order { group_id, epoch, question }, .. } = ordered;
-    let sees = |viewer: &Viewer, topic: &str| {
+fn run_blocking(
+    groups: &GroupCoordinator,
+    authorizer: &dyn Authorizer,
+    scheduled: ShardTask<BackgroundTask>,
+) {
+    let ShardTask { partition, shard, task: BackgroundTask { group_id, epoch, spec }, .. } =
+        scheduled;
+    let may_describe = |subscriber: &Subscriber, topic: &str| {
         let topic = Resource::Topic(topic);
-        authorizer.authorize(&viewer.0, Operation::Describe, topic, Purpose::Filter)
+        authorizer.authorize(&subscriber.0, Operation::Describe, topic, Purpose::Filter)
             == Decision::Allowed
     };
-    let what = format!("the assignment of group {group_id}");
-    let solution = attempt(what, || question.solve(sees));
-    groups.tell(partition, shard, Event::Solved { group_id, epoch, solution });
+    let description = format!("the assignment of group {group_id}");
+    let result = catch_panic(description, || spec.run(may_describe));
+    groups.notify(partition, shard, Event::TaskDone { group_id, epoch, result });
 }

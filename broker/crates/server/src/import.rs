@@ -27,7 +27,7 @@ use std::sync::Arc;
 use broker_config::{BrokerConfig, Sources};
 use controller::image::MetadataImage;
 use controller::image::security::ScramCredential;
-use controller::import::Takeover;
+use controller::import::MetadataImporter;
 use storage::TopicPartition;
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
 use storage::files::meta_properties::META_PROPERTIES_FILE;
@@ -36,15 +36,15 @@ use storage::inspect::kafka_metadata::{KafkaMetadataLog, KafkaRecord};
 
 use directories::Directories;
 
-pub use report::Report;
-pub use witness::{WitnessError, check as kafka_has_not_run_since};
+pub use report::ImportReport;
+pub use witness::{FingerprintError, check as kafka_has_not_run_since};
 
 /// The maximum number of errors to print, because there can be one per partition.
-const OBSTACLES_SHOWN: usize = 50;
+const ERRORS_SHOWN_MAX: usize = 50;
 
 /// The location of Kafka's data.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct ImportSource {
     /// `log.dirs`.
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`; the first log directory if not set.
@@ -66,21 +66,21 @@ pub struct Import {
 
 /// An import that has passed all checks.
 #[derive(Debug)]
-pub struct Plan {
-    pub report: Report,
+pub struct ImportPlan {
+    pub report: ImportReport,
     image: MetadataImage,
-    witness: String,
+    fingerprint: String,
     metadata_dir: PathBuf,
     directories: Directories,
 }
 
 /// The reasons that an import is not possible: at least one message, each with its fix.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Obstacles(pub Vec<String>);
+pub struct ImportErrors(pub Vec<String>);
 
-impl Obstacles {
-    fn one(obstacle: impl fmt::Display) -> Self {
-        Self(vec![obstacle.to_string()])
+impl ImportErrors {
+    fn single(message: impl fmt::Display) -> Self {
+        Self(vec![message.to_string()])
     }
 
     /// Returns `Err` if there is any error.
@@ -89,13 +89,13 @@ impl Obstacles {
     }
 }
 
-impl fmt::Display for Obstacles {
+impl fmt::Display for ImportErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("this data cannot be imported; nothing was changed:")?;
-        for obstacle in self.0.iter().take(OBSTACLES_SHOWN) {
-            write!(f, "\n  - {obstacle}")?;
+        for message in self.0.iter().take(ERRORS_SHOWN_MAX) {
+            write!(f, "\n  - {message}")?;
         }
-        match self.0.len().saturating_sub(OBSTACLES_SHOWN) {
+        match self.0.len().saturating_sub(ERRORS_SHOWN_MAX) {
             0 => Ok(()),
             more => write!(f, "\n  - and {more} more"),
         }
@@ -110,21 +110,21 @@ impl Import {
     pub fn run(&self) -> Result<String, String> {
         let source = self.source()?;
         let fs: Arc<dyn Fs> = Arc::new(RealFs);
-        let plan = plan(&*fs, &source).map_err(|obstacles| obstacles.to_string())?;
+        let plan = plan(&*fs, &source).map_err(|errors| errors.to_string())?;
         let report = plan.report.to_string();
         if self.dry_run {
             return Ok(format!("{report}Dry run: nothing was changed.\n"));
         }
-        plan.carry_out(&*fs)?;
+        plan.execute(&*fs)?;
         Ok(format!(
             "{report}Imported. Kafka must not be started on this directory while Barnabas uses \
              it; docs/MOVING-IN.md explains what a rollback would lose.\n"
         ))
     }
 
-    fn source(&self) -> Result<Source, String> {
+    fn source(&self) -> Result<ImportSource, String> {
         if self.path.is_dir() {
-            return Ok(Source {
+            return Ok(ImportSource {
                 log_dirs: vec![self.path.clone()],
                 metadata_dir: None,
                 node_id: None,
@@ -138,13 +138,13 @@ impl Import {
         };
         // A config that would keep the server from starting also fails the import.
         let loaded = BrokerConfig::load(&sources).map_err(|error| error.to_string())?;
-        Ok(Source::of(&loaded.config))
+        Ok(ImportSource::from_config(&loaded.config))
     }
 }
 
-impl Source {
+impl ImportSource {
     /// Returns the directories and ids from a broker config.
-    pub fn of(config: &BrokerConfig) -> Self {
+    pub fn from_config(config: &BrokerConfig) -> Self {
         Self {
             log_dirs: config.storage.log_dirs.clone(),
             metadata_dir: Some(config.controller.metadata_log_dir.clone()),
@@ -153,9 +153,9 @@ impl Source {
         }
     }
 
-    fn metadata_dir(&self) -> Result<&PathBuf, Obstacles> {
+    fn metadata_dir(&self) -> Result<&PathBuf, ImportErrors> {
         let dir = self.metadata_dir.as_ref().or_else(|| self.log_dirs.first());
-        dir.ok_or_else(|| Obstacles::one("log.dirs is empty"))
+        dir.ok_or_else(|| ImportErrors::single("log.dirs is empty"))
     }
 }
 
@@ -163,7 +163,7 @@ impl Source {
 ///
 /// # Errors
 /// All failed checks, or the reason that the metadata could not be written. Kafka can still use the directories.
-pub fn take_over_formatted(fs: &dyn Fs, mut source: Source) -> Result<(), String> {
+pub fn import_formatted(fs: &dyn Fs, mut source: ImportSource) -> Result<(), String> {
     if !is_newly_formatted(fs, &source)? {
         return Ok(());
     }
@@ -172,18 +172,18 @@ pub fn take_over_formatted(fs: &dyn Fs, mut source: Source) -> Result<(), String
     if source.log_dirs.is_empty() {
         return Ok(());
     }
-    let plan = plan(fs, &source).map_err(|obstacles| obstacles.to_string())?;
+    let plan = plan(fs, &source).map_err(|errors| errors.to_string())?;
     for line in plan.report.to_string().lines() {
         tracing::info!("{}", line.trim_start());
     }
-    plan.carry_out(fs)
+    plan.execute(fs)
 }
 
 /// Returns whether the metadata comes from `kafka-storage.sh format` and no broker has run on it.
 ///
 /// # Errors
 /// The metadata cannot be read.
-pub fn is_newly_formatted(fs: &dyn Fs, source: &Source) -> Result<bool, String> {
+pub fn is_newly_formatted(fs: &dyn Fs, source: &ImportSource) -> Result<bool, String> {
     let metadata_dir = source.metadata_dir().map_err(|error| error.to_string())?;
     if has(fs, metadata_dir, METADATA_FOLDER) {
         return Ok(false);
@@ -202,13 +202,16 @@ pub fn is_pending(fs: &dyn Fs, metadata_dir: &Path) -> bool {
 ///
 /// # Errors
 /// The metadata cannot be read.
-pub fn formatted_credentials(fs: &dyn Fs, source: &Source) -> Result<Vec<ScramCredential>, String> {
+pub fn formatted_credentials(
+    fs: &dyn Fs,
+    source: &ImportSource,
+) -> Result<Vec<ScramCredential>, String> {
     let metadata_dir = source.metadata_dir().map_err(|error| error.to_string())?;
     if has(fs, metadata_dir, METADATA_FOLDER) {
         return Ok(Vec::new());
     }
     let formatted = formatted(fs, metadata_dir).map_err(|error| error.to_string())?;
-    let mut takeover = Takeover::default();
+    let mut takeover = MetadataImporter::default();
     for record in formatted.into_iter().flat_map(|log| log.records) {
         if let KafkaRecord::Metadata(record) = record {
             takeover.replay(record).map_err(|error| error.to_string())?;
@@ -221,15 +224,15 @@ fn has(fs: &dyn Fs, dir: &Path, name: &str) -> bool {
     fs.exists(&dir.join(name)).unwrap_or(false)
 }
 
-fn formatted(fs: &dyn Fs, metadata_dir: &Path) -> Result<Option<KafkaMetadataLog>, Obstacles> {
-    KafkaMetadataLog::read_formatted(fs, metadata_dir).map_err(Obstacles::one)
+fn formatted(fs: &dyn Fs, metadata_dir: &Path) -> Result<Option<KafkaMetadataLog>, ImportErrors> {
+    KafkaMetadataLog::read_formatted(fs, metadata_dir).map_err(ImportErrors::single)
 }
 
 /// Runs all checks. Directories that have a lock file stay locked while the plan exists.
 ///
 /// # Errors
 /// All failed checks.
-pub fn plan(fs: &dyn Fs, source: &Source) -> Result<Plan, Obstacles> {
+pub fn plan(fs: &dyn Fs, source: &ImportSource) -> Result<ImportPlan, ImportErrors> {
     let formatted = formatted(fs, source.metadata_dir()?)?;
     let is_unused = formatted.is_some();
     let directories = Directories::open(fs, source, !is_unused)?;
@@ -237,62 +240,64 @@ pub fn plan(fs: &dyn Fs, source: &Source) -> Result<Plan, Obstacles> {
     let log = match formatted {
         Some(log) => log,
         None => KafkaMetadataLog::read(fs, &metadata_dir.join(KAFKA_METADATA_FOLDER))
-            .map_err(Obstacles::one)?,
+            .map_err(ImportErrors::single)?,
     };
-    let mut takeover = Takeover::default();
+    let mut takeover = MetadataImporter::default();
     for record in log.records {
         match record {
-            KafkaRecord::Quorum(record) => takeover.quorum(&record),
-            KafkaRecord::Metadata(record) => takeover.replay(record).map_err(Obstacles::one)?,
+            KafkaRecord::Quorum(record) => takeover.replay_control_record(&record),
+            KafkaRecord::Metadata(record) => {
+                takeover.replay(record).map_err(ImportErrors::single)?
+            }
         }
     }
     let (node_id, cluster_id) = (directories.node_id, &directories.cluster_id);
-    let taken = takeover
+    let imported = takeover
         .finish(node_id, cluster_id, log.end_offset, log.epoch)
-        .map_err(|obstacles| Obstacles(obstacles.iter().map(ToString::to_string).collect()))?;
-    let mut image = taken.image;
-    let mut obstacles = Obstacles(Vec::new());
-    let found = partitions::locate(fs, &directories, &mut image, &mut obstacles)?;
+        .map_err(|errors| ImportErrors(errors.iter().map(ToString::to_string).collect()))?;
+    let mut image = imported.image;
+    let mut errors = ImportErrors(Vec::new());
+    let found = partitions::locate(fs, &directories, &mut image, &mut errors)?;
     if let Some(stray) = found.strays.iter().find(|path| is_unused && is_partition(path)) {
-        obstacles.0.push(format!(
+        errors.0.push(format!(
             "the metadata is newly formatted, but {} exists, and Kafka would not serve it either. \
              Restore the metadata that contains its topic, or move the folder elsewhere",
             stray.display()
         ));
     }
-    let coordinators = coordinators::look(fs, &found, &mut obstacles);
-    obstacles.check()?;
-    let witness = witness::describe(fs, &metadata_dir).map_err(Obstacles::one)?;
-    let report = Report {
+    let coordinators = coordinators::scan_internal_topics(fs, &found, &mut errors);
+    errors.check()?;
+    let fingerprint = witness::describe(fs, &metadata_dir).map_err(ImportErrors::single)?;
+    let report = ImportReport {
         cluster_id: cluster_id.clone(),
         node_id,
         end_offset: log.end_offset,
         dirs: found.partitions_per_dir(&directories),
-        counts: report::Counts::of(&image),
+        counts: report::MetadataCounts::from_image(&image),
         coordinators,
-        features_lowered: taken.features_lowered,
+        features_lowered: imported.features_lowered,
         strays: found.strays,
-        passed_over: log.passed_over.iter().map(ToString::to_string).collect(),
+        passed_over: log.skipped_snapshots.iter().map(ToString::to_string).collect(),
     };
-    Ok(Plan { report, image, witness, metadata_dir, directories })
+    Ok(ImportPlan { report, image, fingerprint, metadata_dir, directories })
 }
 
-impl Plan {
+impl ImportPlan {
     /// Writes the Barnabas metadata, which completes the import.
     ///
     /// # Errors
     /// The metadata could not be written. Nothing has changed in that case.
-    pub fn carry_out(mut self, fs: &dyn Fs) -> Result<(), String> {
-        self.directories.lock_all(fs).map_err(|obstacles| obstacles.to_string())?;
+    pub fn execute(mut self, fs: &dyn Fs) -> Result<(), String> {
+        self.directories.lock_all(fs).map_err(|errors| errors.to_string())?;
         // Kafka may have started and stopped before the last lock was taken.
         let now = witness::describe(fs, &self.metadata_dir).map_err(|error| error.to_string())?;
-        if now != self.witness {
+        if now != self.fingerprint {
             return Err(
                 "Kafka has run during the import; nothing was changed: try again".to_owned()
             );
         }
-        let witness = (witness::WITNESS_FILE, self.witness.as_bytes());
-        controller::import::write(&self.metadata_dir, &self.image, witness)
+        let file = (witness::FINGERPRINT_FILE, self.fingerprint.as_bytes());
+        controller::import::write(&self.metadata_dir, &self.image, file)
             .map_err(|error| error.to_string())
     }
 }
@@ -303,6 +308,6 @@ fn is_partition(folder: &Path) -> bool {
 }
 
 /// Formats `<dir>/<name>` for a message.
-fn shown(dir: &Path, name: &str) -> String {
+fn display_path(dir: &Path, name: &str) -> String {
     dir.join(name).display().to_string()
 }

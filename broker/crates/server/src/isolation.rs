@@ -14,16 +14,16 @@ use std::time::Duration;
 
 use broker_common::blocking;
 use broker_coordinator::runtime::{CoordinatorRuntime, StateMachine};
-use broker_security::authenticator::answers::Ending;
+use broker_security::authenticator::answers::SaslReply;
 use broker_security::context::RequestContext;
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::Uuid;
 use protocol_codec::messages::metadata;
-use storage::attempt;
+use storage::catch_panic;
 use tokio::time::sleep;
 
 use crate::broker::Broker;
-use crate::connectivity::Status;
+use crate::connectivity::ConnectivityStatus;
 use crate::connectivity_monitor::TICK;
 use crate::replication::Partition;
 use crate::response::MaybeLast;
@@ -50,7 +50,7 @@ pub async fn run(broker: Arc<Broker>) {
     }
 }
 
-fn update(broker: &Broker, status: &Status) {
+fn update(broker: &Broker, status: &ConnectivityStatus) {
     let connectivity = broker.connectivity();
     // A metadata change is being applied. The next tick sees its result.
     let Some(_roles) = connectivity.roles.try_lock() else { return };
@@ -67,12 +67,15 @@ fn update(broker: &Broker, status: &Status) {
             };
         suspended += usize::from(suspends);
         if suspends || partition.is_suspended() {
-            attempt(format_args!("suspending or resuming {}", partition.topic_partition()), || {
-                partition.set_suspended(suspends);
-                update_coordinator(broker.groups(), partition);
-                update_coordinator(broker.transactions(), partition);
-                update_coordinator(broker.shares().coordinator(), partition);
-            });
+            catch_panic(
+                format_args!("suspending or resuming {}", partition.topic_partition()),
+                || {
+                    partition.set_suspended(suspends);
+                    update_coordinator(broker.groups(), partition);
+                    update_coordinator(broker.transactions(), partition);
+                    update_coordinator(broker.shares().coordinator(), partition);
+                },
+            );
         }
     }
     let is_isolated = suspended > 0 || status.lost_controller && !status.unreachable.is_empty();
@@ -136,8 +139,8 @@ pub fn omit_unneeded_broker(broker: &Broker, response: &mut metadata::Response) 
 pub fn redirect<R>(broker: &Broker, context: &RequestContext, response: R) -> MaybeLast<R> {
     let age = context.received.saturating_duration_since(context.connection.opened);
     if broker.connectivity().is_isolated() && age >= CONNECTION_GRACE {
-        MaybeLast(Ending::Last(response))
+        MaybeLast(SaslReply::Close(response))
     } else {
-        MaybeLast(Ending::Open(response))
+        MaybeLast(SaslReply::KeepOpen(response))
     }
 }

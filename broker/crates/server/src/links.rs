@@ -11,35 +11,35 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::node::NodeContext;
 
 /// A topic name and a partition index.
-pub type Place = (StrBytes, i32);
+pub type TopicPartitionKey = (StrBytes, i32);
 
 /// Sends a request to the leader of `partitions`, and waits for as long as it leads all of them.
 ///
 /// # Errors
 /// The leader is unknown, unreachable or has changed. The request may still be delivered at any later time, so the
 /// receiver must be able to reject it: docs/PROOFS.md lists the fence of each request.
-pub async fn ask_leader<R: Request>(
+pub async fn send_to_leader<R: Request>(
     node: &NodeContext,
     leader: i32,
-    places: &[Place],
+    partitions: &[TopicPartitionKey],
     version: i16,
     request: &R,
 ) -> Result<R::Response, ErrorCode> {
-    let client = link(node, leader).ok_or(ErrorCode::LeaderNotAvailable)?;
-    let answer = tokio::select! {
-        answer = client.call(version, request) => answer,
+    let client = client_for(node, leader).ok_or(ErrorCode::LeaderNotAvailable)?;
+    let response = tokio::select! {
+        response = client.call(version, request) => response,
         // A frozen broker may keep its connections open.
-        () = deposed(node, leader, places) => return Err(ErrorCode::NotLeaderOrFollower),
+        () = leader_changed(node, leader, partitions) => return Err(ErrorCode::NotLeaderOrFollower),
         () = node.connectivity.until_unreachable(leader) => return Err(ErrorCode::NetworkException),
     };
-    answer.map_err(|error| {
+    response.map_err(|error| {
         tracing::debug!(leader, api = %R::KEY, %error, "Failed to reach a partition leader");
         ErrorCode::NetworkException
     })
 }
 
 /// Returns the connection to another broker's registered address. Returns `None` for this broker.
-pub(crate) fn link(node: &NodeContext, id: i32) -> Option<Client> {
+pub(crate) fn client_for(node: &NodeContext, id: i32) -> Option<Client> {
     if id == node.node_id {
         return None;
     }
@@ -47,27 +47,27 @@ pub(crate) fn link(node: &NodeContext, id: i32) -> Option<Client> {
     let image = node.image();
     let endpoint = image.brokers.get(id)?.endpoint(&listener)?;
     let address = Address { host: endpoint.host.clone(), port: endpoint.port };
-    let mut links = node.links.0.lock();
-    if links.get(&id).is_none_or(|client| *client.address() != address) {
+    let mut clients = node.links.0.lock();
+    if clients.get(&id).is_none_or(|client| *client.address() != address) {
         let client_id = format!("broker-{}-coordinators", node.node_id).into();
         let config = ClientConfig::for_peer(&node.config().peers, node.to_brokers.clone());
-        links.insert(id, Client::connect(address, ClientConfig { client_id, ..config }));
+        clients.insert(id, Client::connect(address, ClientConfig { client_id, ..config }));
     }
-    links.get(&id).cloned()
+    clients.get(&id).cloned()
 }
 
 /// Waits until `leader` no longer leads all of these partitions.
-async fn deposed(node: &NodeContext, leader: i32, places: &[Place]) {
+async fn leader_changed(node: &NodeContext, leader: i32, partitions: &[TopicPartitionKey]) {
     loop {
         let image = node.image();
-        let leads = |(topic, index): &Place| {
+        let leads = |(topic, index): &TopicPartitionKey| {
             let partition = image.topics.by_name(topic).and_then(|topic| topic.partition(*index));
             partition.is_some_and(|partition| partition.leader == leader)
         };
-        if !places.iter().all(leads) {
+        if !partitions.iter().all(leads) {
             return;
         }
-        if node.controller.applied(image.last_applied.index + 1).await.is_err() {
+        if node.controller.wait_for_applied(image.last_applied.index + 1).await.is_err() {
             // This node is shutting down, so the metadata will not change again.
             return;
         }
@@ -84,9 +84,9 @@ mod tests {
     use crate::run::testing::TestNode;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn nobody_waits_for_who_leads_no_more() {
+    async fn wait_ends_when_the_leader_changes() {
         let node = TestNode::start(&[]).await;
-        let (broker, places) = (node.broker(), [("t".into(), 0)]);
+        let (broker, partitions) = (node.broker(), [("t".into(), 0)]);
         let client = Client::connect(
             Address::new("127.0.0.1", node.address().port()),
             ClientConfig::default(),
@@ -100,8 +100,8 @@ mod tests {
         let create = create_topics::Request { topics: vec![topic], ..Default::default() };
         assert_eq!(client.call(5, &create).await.unwrap().topics[0].error_code, 0);
 
-        deposed(broker.node(), broker.node_id() + 1, &places).await;
-        let mut waiting = Box::pin(deposed(broker.node(), broker.node_id(), &places));
+        leader_changed(broker.node(), broker.node_id() + 1, &partitions).await;
+        let mut waiting = Box::pin(leader_changed(broker.node(), broker.node_id(), &partitions));
         assert!(tokio::time::timeout(Duration::ZERO, &mut waiting).await.is_err());
         let delete = delete_topics::Request { topic_names: vec!["t".into()], ..Default::default() };
         assert_eq!(client.call(5, &delete).await.unwrap().responses[0].error_code, 0);

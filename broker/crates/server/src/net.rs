@@ -30,7 +30,7 @@ pub struct NetSettings {
     /// `socket.request.max.bytes`.
     pub frame_bytes_max: usize,
     /// `sasl.server.max.receive.size`, the frame size limit before authentication.
-    pub stranger_bytes_max: usize,
+    pub unauth_frame_bytes_max: usize,
     /// `connections.max.idle.ms`.
     pub idle_max: Duration,
     /// `socket.send.buffer.bytes`; `None` leaves it to the kernel.
@@ -45,13 +45,13 @@ pub struct NetContext {
     pub pool: Arc<BufferPool>,
     pub budget: MemoryBudget,
     /// A separate budget for requests from unauthenticated connections, so that they cannot block other clients.
-    pub strangers: MemoryBudget,
+    pub unauth_budget: MemoryBudget,
     /// The budget for unsent responses. Its capacity equals that for large requests.
-    pub answers: MemoryBudget,
+    pub response_budget: MemoryBudget,
     /// The budget for decoding and processing requests. Its capacity equals that for large requests.
     pub processing: ProcessingBudget,
     pub open_connections: Arc<OpenConnections>,
-    pub refusals: Refusals,
+    pub rejections: RejectionLog,
     /// The number of started requests that are waiting to complete.
     pub waiting: AtomicUsize,
     /// Each client connection holds a receiver, so `closed()` completes when no client is connected.
@@ -75,26 +75,26 @@ pub enum TooManyConnections {
     #[error(
         "this address has {0} unauthenticated connections, and few file descriptors are left (ulimit -n)"
     )]
-    Strangers(usize),
+    Unauthenticated(usize),
 }
 
 /// Counts rejected connections and logs a sample of them.
 #[derive(Debug, Default)]
-pub struct Refusals {
+pub struct RejectionLog {
     count: AtomicU64,
 }
 
 /// Unauthenticated connections get an additional budget of this fraction of the request memory.
-const STRANGERS_DIVISOR: u64 = 8;
+const UNAUTH_BUDGET_DIVISOR: u64 = 8;
 
 /// One in this many rejections is logged.
-const REFUSALS_A_LINE: u64 = 1000;
+const REJECTIONS_PER_LOG_LINE: u64 = 1000;
 
 impl Default for NetSettings {
     fn default() -> Self {
         Self {
             frame_bytes_max: 100 << 20,
-            stranger_bytes_max: 512 << 10,
+            unauth_frame_bytes_max: 512 << 10,
             idle_max: Duration::from_secs(600),
             send_buffer_bytes: None,
             receive_buffer_bytes: None,
@@ -111,12 +111,14 @@ impl NetContext {
     ) -> Self {
         Self {
             pool: Arc::default(),
-            strangers: MemoryBudget::new(2 * budget.room_bytes() as u64 / STRANGERS_DIVISOR),
-            answers: MemoryBudget::new(2 * budget.room_bytes() as u64),
-            processing: ProcessingBudget::new(budget.room_bytes()),
+            unauth_budget: MemoryBudget::new(
+                2 * budget.capacity_bytes() as u64 / UNAUTH_BUDGET_DIVISOR,
+            ),
+            response_budget: MemoryBudget::new(2 * budget.capacity_bytes() as u64),
+            processing: ProcessingBudget::new(budget.capacity_bytes()),
             budget,
             open_connections,
-            refusals: Refusals::default(),
+            rejections: RejectionLog::default(),
             waiting: AtomicUsize::new(0),
             clients: watch::Sender::new(()),
             settings: ArcSwap::from_pointee(settings),
@@ -151,11 +153,11 @@ impl NetContext {
     }
 }
 
-impl Refusals {
+impl RejectionLog {
     /// Records a rejected connection.
     pub fn report(&self, peer: SocketAddr, reason: &TooManyConnections) {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
-        if count.is_multiple_of(REFUSALS_A_LINE) {
+        if count.is_multiple_of(REJECTIONS_PER_LOG_LINE) {
             tracing::warn!(%peer, refused = count + 1, "Connection refused: {reason}");
         }
     }

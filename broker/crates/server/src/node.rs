@@ -27,7 +27,7 @@ pub struct NodeContext {
     pub(crate) net: Arc<NetContext>,
     /// The TLS and SASL credentials for the inter-broker listener.
     pub(crate) to_brokers: Security,
-    pub(crate) links: Links,
+    pub(crate) links: InterBrokerClients,
 }
 
 impl NodeContext {
@@ -44,4 +44,4 @@ impl NodeContext {
 
 /// Connections to the other brokers, by id.
 #[derive(Debug, Default)]
-pub struct Links(pub(crate) Mutex<HashMap<i32, Client>>);
+pub struct InterBrokerClients(pub(crate) Mutex<HashMap<i32, Client>>);

@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use broker_common::broker_epoch::BrokerEpoch;
-use controller::command::{Command, Outcome, ProducerIdsBlock};
+use controller::command::{Command, CommandOutcome, ProducerIdsBlock};
 use controller::{ApiError, ControllerError, ControllerHandle};
 use tokio::sync::{Mutex, Notify};
 
 /// Hands out producer ids that are unique in the cluster.
 #[derive(Debug)]
-pub struct ProducerIds {
+pub struct ProducerIdManager {
     broker_id: i32,
     controller: ControllerHandle,
     blocks: Mutex<Blocks>,
@@ -27,18 +27,18 @@ struct Blocks {
 }
 
 /// The backoff between attempts to allocate a block.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The reason that no producer id could be allocated.
 #[derive(Debug, thiserror::Error)]
-pub enum NoProducerId {
+pub enum ProducerIdError {
     #[error(transparent)]
     Controller(#[from] ControllerError),
     #[error(transparent)]
     Refused(ApiError),
 }
 
-impl ProducerIds {
+impl ProducerIdManager {
     /// Creates a manager without any block.
     pub fn new(broker_id: i32, controller: ControllerHandle, epoch: BrokerEpoch) -> Self {
         let current = ProducerIdsBlock { first: 0, len: 0 };
@@ -50,7 +50,7 @@ impl ProducerIds {
     ///
     /// # Errors
     /// The controller is unavailable or rejected the allocation.
-    pub async fn next(&self) -> Result<i64, NoProducerId> {
+    pub async fn next(&self) -> Result<i64, ProducerIdError> {
         let mut blocks = self.blocks.lock().await;
         if blocks.current.len == 0 {
             blocks.current = match blocks.reserve.take() {
@@ -71,9 +71,9 @@ impl ProducerIds {
             if self.blocks.lock().await.reserve.is_none() {
                 match self.allocate().await {
                     Ok(block) => self.blocks.lock().await.reserve = Some(block),
-                    Err(NoProducerId::Controller(ControllerError::Stopped(_))) => return,
+                    Err(ProducerIdError::Controller(ControllerError::Stopped(_))) => return,
                     Err(_) => {
-                        tokio::time::sleep(RETRY).await;
+                        tokio::time::sleep(RETRY_BACKOFF).await;
                         continue;
                     }
                 }
@@ -82,14 +82,14 @@ impl ProducerIds {
         }
     }
 
-    async fn allocate(&self) -> Result<ProducerIdsBlock, NoProducerId> {
+    async fn allocate(&self) -> Result<ProducerIdsBlock, ProducerIdError> {
         let (broker_id, broker_epoch) = (self.broker_id, self.epoch.get());
         let command = Command::AllocateProducerIds { broker_id, broker_epoch };
         match self.controller.submit(command).await? {
-            Outcome::AllocateProducerIds(block) => block.map_err(NoProducerId::Refused),
+            CommandOutcome::AllocateProducerIds(block) => block.map_err(ProducerIdError::Refused),
             other => {
-                let why = format!("the outcome does not match the command: {other:?}");
-                Err(ControllerError::Internal(why).into())
+                let reason = format!("the outcome does not match the command: {other:?}");
+                Err(ControllerError::Internal(reason).into())
             }
         }
     }

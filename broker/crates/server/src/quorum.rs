@@ -12,33 +12,33 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwapOption;
 use broker_common::address::Address;
 use controller::MetadataImage;
-use controller::formation::{Greeting, Membership};
+use controller::formation::{ClusterMembership, PeerInfo};
 use controller::image::voters::Voter;
 use parking_lot::Mutex;
 
 /// The maximum number of controller addresses learned from peers. Every handshake includes them and must stay small.
-const HEARD_OF_MAX: usize = 64;
+const LEARNED_ADDRESSES_MAX: usize = 64;
 
 /// The identity and cluster state that this node presents to its peers.
 #[derive(Debug)]
-pub struct Identity {
-    me: Voter,
+pub struct QuorumIdentity {
+    local: Voter,
     /// The cluster ID from the directories or the configuration, used until the cluster is found.
     expected: Option<Arc<str>>,
     /// Whether the log directories held partitions at startup.
     has_logs: bool,
     cluster_id: OnceLock<Arc<str>>,
     /// The cluster membership according to this node's metadata.
-    membership: ArcSwapOption<Membership>,
+    membership: ArcSwapOption<ClusterMembership>,
     /// The advertised controller addresses, used for controllers that the configuration does not list.
     addresses: Mutex<BTreeMap<i32, Address>>,
 }
 
-impl Identity {
+impl QuorumIdentity {
     /// Creates an identity with no cluster yet. `expected` is the cluster ID from the directories or the configuration.
-    pub fn new(me: Voter, expected: Option<Arc<str>>) -> Self {
+    pub fn new(local: Voter, expected: Option<Arc<str>>) -> Self {
         Self {
-            me,
+            local,
             expected,
             has_logs: false,
             cluster_id: OnceLock::new(),
@@ -54,8 +54,8 @@ impl Identity {
     }
 
     /// Returns this node's ID and metadata directory ID.
-    pub fn me(&self) -> Voter {
-        self.me
+    pub fn local_voter(&self) -> Voter {
+        self.local
     }
 
     /// Returns the ID of this node's cluster, once it is known.
@@ -64,17 +64,17 @@ impl Identity {
     }
 
     /// Sets the cluster ID. Only the first call has an effect.
-    pub fn belong_to(&self, cluster_id: Arc<str>) {
+    pub fn set_cluster_id(&self, cluster_id: Arc<str>) {
         let _first = self.cluster_id.set(cluster_id);
     }
 
     /// Sets the membership that this node reports in handshakes.
-    pub fn set_membership(&self, membership: Membership) {
+    pub fn set_membership(&self, membership: ClusterMembership) {
         self.membership.store(Some(Arc::new(membership)));
     }
 
     /// Updates the controller addresses and the membership from a new image.
-    pub fn follow(&self, image: &MetadataImage) {
+    pub fn apply_image(&self, image: &MetadataImage) {
         let registered = image.controllers.iter().filter_map(|controller| {
             let at = controller.endpoint.as_ref()?;
             Some((controller.id, Address { host: at.host.clone(), port: at.port }))
@@ -85,7 +85,7 @@ impl Identity {
         let is_known = known.as_ref().is_some_and(|known| known.voters == image.voters.voters);
         if !is_known && !image.voters.is_empty() {
             let voters = image.voters.voters.clone();
-            self.set_membership(Membership { cluster_id: cluster_id.clone(), voters });
+            self.set_membership(ClusterMembership { cluster_id: cluster_id.clone(), voters });
         }
     }
 
@@ -101,16 +101,20 @@ impl Identity {
 
     /// Merges the controller addresses from a peer's handshake. The peer's own address replaces a known one, unless a
     /// different voter has its node ID. For other nodes, known addresses take precedence.
-    pub fn hear_of(&self, from: Voter, addresses: impl IntoIterator<Item = (i32, Address)>) {
+    pub fn merge_addresses(
+        &self,
+        from: Voter,
+        addresses: impl IntoIterator<Item = (i32, Address)>,
+    ) {
         let members = self.membership.load();
         let mut voters = members.iter().flat_map(|known| &known.voters);
-        let is_twin = voters.any(|voter| voter.node_id == from.node_id && *voter != from);
+        let is_duplicate = voters.any(|voter| voter.node_id == from.node_id && *voter != from);
         let mut known = self.addresses.lock();
         for (node_id, address) in addresses {
-            if known.len() >= HEARD_OF_MAX && !known.contains_key(&node_id) {
+            if known.len() >= LEARNED_ADDRESSES_MAX && !known.contains_key(&node_id) {
                 continue;
             }
-            if node_id == from.node_id && !is_twin {
+            if node_id == from.node_id && !is_duplicate {
                 known.insert(node_id, address);
             } else {
                 known.entry(node_id).or_insert(address);
@@ -119,9 +123,9 @@ impl Identity {
     }
 
     /// Returns the current information for a handshake.
-    pub fn greeting(&self) -> Greeting {
-        let member_of = self.membership.load_full().map(|known| Membership::clone(&known));
-        let belongs_to = self.cluster_id().or(self.expected.as_ref()).cloned();
-        Greeting { from: self.me, belongs_to, member_of, has_logs: self.has_logs }
+    pub fn peer_info(&self) -> PeerInfo {
+        let membership = self.membership.load_full().map(|known| ClusterMembership::clone(&known));
+        let cluster_id = self.cluster_id().or(self.expected.as_ref()).cloned();
+        PeerInfo { from: self.local, cluster_id, membership, has_logs: self.has_logs }
     }
 }

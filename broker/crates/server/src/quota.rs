@@ -32,8 +32,8 @@ use broker_security::context::ConnectionInfo;
 use controller::image::client_quotas::ClientQuotasImage;
 use protocol_codec::ApiKey;
 
-pub use clients::{Account, ClientQuotas};
-pub use connections::{Arrival, ConnectionRates};
+pub use clients::{ClientQuotas, ConnectionQuotaState};
+pub use connections::{ConnectionRates, RateDecision};
 
 /// The client and connection quotas of this broker.
 #[derive(Debug)]
@@ -53,9 +53,9 @@ impl Quotas {
     }
 
     /// Applies the quotas from the metadata.
-    pub fn follow(&self, image: &ClientQuotasImage) {
-        self.clients.follow(image);
-        self.connections.follow(image);
+    pub fn update(&self, image: &ClientQuotasImage) {
+        self.clients.update(image);
+        self.connections.update(image);
     }
 }
 
@@ -71,9 +71,9 @@ pub struct Usage<'a> {
     /// The record bytes that a share consumer acquired. They are already locked for it, so it is throttled afterwards.
     pub acquired_bytes: usize,
     /// False for a produce with acks=0.
-    pub is_answered: bool,
+    pub has_response: bool,
     /// Inter-broker requests are never throttled, because that would delay clients too.
-    pub is_between_brokers: bool,
+    pub is_inter_broker: bool,
 }
 
 /// Decides whether to throttle a client. It runs on the request path and must not block.

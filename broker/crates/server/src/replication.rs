@@ -43,4 +43,4 @@ pub mod throttle;
 pub mod waiters;
 
 pub use partition::{Leadership, Partition};
-pub use replica_manager::{Lookup, ReplicaManager};
+pub use replica_manager::{HostedPartition, ReplicaManager};

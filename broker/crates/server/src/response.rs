@@ -3,9 +3,9 @@
 use std::io;
 use std::time::Duration;
 
-use broker_security::authenticator::answers::Ending;
+use broker_security::authenticator::answers::SaslReply;
 use broker_security::context::RequestContext;
-use broker_security::sasl::Unexpected;
+use broker_security::sasl::SaslViolation;
 use broker_transport::output::Output;
 use broker_transport::processing::Charge;
 use bytes::{BufMut, BytesMut};
@@ -29,7 +29,7 @@ pub enum Reply {
 
 /// A completed request: its reply, and how long to throttle the connection afterwards.
 #[derive(Debug)]
-pub struct Answered {
+pub struct CompletedRequest {
     pub reply: Reply,
     pub throttle: Duration,
     /// The request's part of the processing budget, if it was charged.
@@ -38,7 +38,7 @@ pub struct Answered {
     pub is_for_node: bool,
 }
 
-impl From<Reply> for Answered {
+impl From<Reply> for CompletedRequest {
     fn from(reply: Reply) -> Self {
         Self { reply, throttle: Duration::ZERO, charge: None, is_for_node: false }
     }
@@ -53,12 +53,12 @@ pub struct Response {
 }
 
 /// A handler's return value: a response, or a wrapper that adds information to one.
-pub trait Answer {
+pub trait IntoReply {
     /// Returns the response's throttle time field, if it has one. The handler may already have set it.
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
 
     /// Returns whether the client expects a response.
-    fn is_told(&self) -> bool {
+    fn is_expected(&self) -> bool {
         true
     }
 
@@ -81,13 +81,13 @@ pub trait Answer {
 
 /// A response of an inter-broker API.
 #[derive(Debug)]
-pub struct ToBroker<R> {
+pub struct InterBrokerResponse<R> {
     pub response: R,
     /// Whether the sender has broker permissions. Otherwise it is throttled like any client.
     pub is_allowed: bool,
 }
 
-impl<R: messages::Response> Answer for ToBroker<R> {
+impl<R: messages::Response> IntoReply for InterBrokerResponse<R> {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         self.response.throttle_time_ms()
     }
@@ -103,19 +103,21 @@ impl<R: messages::Response> Answer for ToBroker<R> {
 
 /// A response after which the broker may close the connection.
 #[derive(Debug)]
-pub struct MaybeLast<R>(pub Ending<R>);
+pub struct MaybeLast<R>(pub SaslReply<R>);
 
-impl<R: messages::Response> Answer for MaybeLast<R> {
+impl<R: messages::Response> IntoReply for MaybeLast<R> {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         match &mut self.0 {
-            Ending::Open(response) | Ending::Last(response) => response.throttle_time_ms(),
+            SaslReply::KeepOpen(response) | SaslReply::Close(response) => {
+                response.throttle_time_ms()
+            }
         }
     }
 
     fn encode(self, context: &RequestContext) -> Result<Reply, Fault> {
         match self.0 {
-            Ending::Open(response) => response.encode(context),
-            Ending::Last(response) => {
+            SaslReply::KeepOpen(response) => response.encode(context),
+            SaslReply::Close(response) => {
                 let last = Response::encode(context, &response, Vec::new())?;
                 Err(Fault::Refused(Some(last)))
             }
@@ -123,7 +125,7 @@ impl<R: messages::Response> Answer for MaybeLast<R> {
     }
 }
 
-impl<R: messages::Response> Answer for R {
+impl<R: messages::Response> IntoReply for R {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         messages::Response::throttle_time_ms(self)
     }
@@ -159,7 +161,7 @@ impl Response {
         let api = context.api_key;
         let fault = |error| Fault::Encode { api, version, error };
         let writer = Writer::new(BytesMut::with_capacity(RESPONSE_BYTES));
-        let mut writer = writer.with_limit(context.answer_bytes_max);
+        let mut writer = writer.with_limit(context.response_bytes_max);
         writer.begin_frame();
         let header = ResponseHeader { correlation_id: context.correlation_id };
         header.encode(&mut writer, api, version);
@@ -242,9 +244,9 @@ pub enum Fault {
     Overloaded { api: ApiKey },
     /// A Produce with acks=0 failed. Closing the connection is the only way to signal that.
     #[error("a Produce request with acks=0 failed")]
-    NothingToSay,
+    UnackedProduceFailed,
     #[error(transparent)]
-    Unexpected(#[from] Unexpected),
+    Unexpected(#[from] SaslViolation),
     /// The client failed to authenticate or is being redirected. The response, if any, is sent before closing.
     #[error("the client was rejected")]
     Refused(Option<Response>),

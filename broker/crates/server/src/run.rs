@@ -29,7 +29,7 @@ use broker_config::BrokerConfig;
 use controller::BoxFuture;
 
 use crate::broker::Broker;
-use crate::broker::Guards;
+use crate::broker::RequestGuards;
 
 pub use startup::StartError;
 
@@ -48,14 +48,14 @@ pub fn run(
     http: HttpServer,
 ) -> Result<(), StartError> {
     crate::net::rlimit::raise_open_files();
-    broker_security::core_dumps::leave_none();
+    broker_security::core_dumps::disable();
     let runtime = broker_common::blocking::runtime().map_err(StartError::Runtime)?;
-    let guards = Guards::of(&config);
+    let guards = RequestGuards::from_config(&config);
     let result = runtime.block_on(async {
         let signals = shutdown::Signals::new().map_err(StartError::Signals)?;
         let mut node = tokio::select! {
             biased;
-            begun = startup::start(config, log_levels, guards, http) => begun?,
+            result = startup::start(config, log_levels, guards, http) => result?,
             // The node is still finding its cluster or recovering its logs, which the next startup repeats.
             () = signals.stop() => return Ok(()),
         };

@@ -27,4 +27,4 @@ pub mod session;
 #[cfg(test)]
 mod tests;
 
-pub use leaders::Shares;
+pub use leaders::ShareManager;

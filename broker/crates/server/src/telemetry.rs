@@ -27,7 +27,7 @@ use self::instances::Instances;
 use self::subscription::Subscription;
 
 /// The decompressed size may exceed the message size limit by this factor, because metric names repeat.
-const UNPACKED_FACTOR: usize = 8;
+const DECOMPRESSED_FACTOR: usize = 8;
 
 /// The length limit for client-supplied names. They can be 32,767 bytes long and are repeated as labels on every
 /// sample.
@@ -35,7 +35,7 @@ const NAME_CHARS_MAX: usize = 256;
 
 /// The identity of a client that pushes metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Client {
+pub struct TelemetryClient {
     pub principal: Principal,
     /// Assigned by the first broker that the client contacts, and kept by the client.
     pub instance_id: Uuid,
@@ -46,14 +46,14 @@ pub struct Client {
     pub port: u16,
 }
 
-impl Client {
+impl TelemetryClient {
     /// Creates the identity of the client that sent a request.
     pub fn new(instance_id: Uuid, context: &RequestContext) -> Self {
         let (software_name, software_version) =
             context.connection.client_software().cloned().unwrap_or_default();
         // Copy the names, because the client id is a slice of the request buffer.
         let name =
-            |said: &str| StrBytes::from(said.chars().take(NAME_CHARS_MAX).collect::<String>());
+            |text: &str| StrBytes::from(text.chars().take(NAME_CHARS_MAX).collect::<String>());
         let (software_name, software_version) = (name(&software_name), name(&software_version));
         let id = name(&context.client_id());
         let peer = context.connection.peer;
@@ -80,7 +80,7 @@ impl Telemetry {
     /// instance ID belongs to another principal.
     pub fn subscribe(
         &self,
-        client: &Client,
+        client: &TelemetryClient,
         subscription: &Subscription,
         now_ms: i64,
     ) -> Result<(), ErrorCode> {
@@ -94,7 +94,7 @@ impl Telemetry {
     /// `INVALID_RECORD` if the payload is not OTLP.
     pub fn push(
         &self,
-        client: &Client,
+        client: &TelemetryClient,
         subscription: &Subscription,
         request: &push_telemetry::Request,
         bytes_max: usize,
@@ -112,12 +112,13 @@ impl Telemetry {
             return Ok(());
         }
         let samples = blocking::allow_heavy(|| {
-            let unpacked = unpack(compression, &request.metrics, bytes_max * UNPACKED_FACTOR)?;
-            otlp::read(&unpacked).ok()
+            let decompressed =
+                decompress(compression, &request.metrics, bytes_max * DECOMPRESSED_FACTOR)?;
+            otlp::read(&decompressed).ok()
         });
         let samples = samples.ok_or(ErrorCode::InvalidRecord)?;
         let bytes = samples.size() + samples.len() * client.size();
-        self.0.lock().keep(client, samples, bytes, now_ms);
+        self.0.lock().store(client, samples, bytes, now_ms);
         Ok(())
     }
 
@@ -127,8 +128,8 @@ impl Telemetry {
     }
 }
 
-fn unpack(compression: Compression, packed: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
-    let mut decompressor = Decompressor::new(compression, packed, bytes_max).ok()?;
+fn decompress(compression: Compression, compressed: &[u8], bytes_max: usize) -> Option<Vec<u8>> {
+    let mut decompressor = Decompressor::new(compression, compressed, bytes_max).ok()?;
     let mut bytes = Vec::new();
     loop {
         let window = decompressor.window().ok()?;

@@ -25,20 +25,20 @@ const BUDGET_BYTES_MIN: u64 = 16 << 20;
 
 /// A large frame can reserve this fraction of the free capacity above one half before its bytes arrive. Most frames
 /// then get their whole buffer at once, but frames that only announce a size cannot exhaust the capacity.
-const FREE_ROOM_DIVISOR: usize = 64;
+const FREE_CAPACITY_DIVISOR: usize = 64;
 
 /// The number of frames, from different principals, that may exceed the capacity at the same time.
-const FRAMES_BEYOND_ROOM: usize = 2;
+const OVERCOMMITTED_FRAMES_MAX: usize = 2;
 
 /// Memory for requests, shared by all connections.
 #[derive(Clone, Debug)]
 pub struct MemoryBudget {
     buffers: Arc<Semaphore>,
     buffers_max: usize,
-    room: Arc<Semaphore>,
-    room_units: u32,
+    capacity: Arc<Semaphore>,
+    capacity_units: u32,
     /// One permit for each frame that may exceed the capacity.
-    beyond: Arc<Semaphore>,
+    overcommit: Arc<Semaphore>,
     /// The number of connections that are waiting for memory.
     waiting: Arc<AtomicUsize>,
     /// The part of the capacity that this handle may use.
@@ -50,19 +50,19 @@ pub struct MemoryBudget {
 /// frames queue behind each other and not in front of other principals' frames.
 #[derive(Debug)]
 struct Share {
-    room: Arc<Semaphore>,
-    beyond: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
+    overcommit: Arc<Semaphore>,
 }
 
 impl Share {
-    fn new(room_units: u32) -> Self {
-        let room = Arc::new(Semaphore::new(room_units as usize));
-        Self { room, beyond: Arc::new(Semaphore::new(1)) }
+    fn new(capacity_units: u32) -> Self {
+        let capacity = Arc::new(Semaphore::new(capacity_units as usize));
+        Self { capacity, overcommit: Arc::new(Semaphore::new(1)) }
     }
 }
 
 /// Counts a waiter until it is dropped.
-pub(super) struct Waiting<'a>(&'a AtomicUsize);
+pub(super) struct WaiterGuard<'a>(&'a AtomicUsize);
 
 /// Memory reserved for all or part of a large frame. It is released on drop.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ pub struct Reservation {
     /// Keeps the share in use, so that a principal does not get a new one by reconnecting.
     _share: Arc<Share>,
     /// Whether the frame may exceed the capacity, and so needs no further reservations.
-    pub is_beyond: bool,
+    pub is_overcommitted: bool,
 }
 
 impl MemoryBudget {
@@ -79,16 +79,16 @@ impl MemoryBudget {
     pub fn new(bytes: u64) -> Self {
         let half = bytes.max(BUDGET_BYTES_MIN) / 2;
         let units = (half / UNIT_BYTES as u64).min(u64::from(u32::MAX >> 3));
-        let room_units = u32::try_from(units).unwrap_or(u32::MAX >> 3);
-        let buffers_max = room_units as usize / (SMALL_BUFFER_BYTES / UNIT_BYTES);
+        let capacity_units = u32::try_from(units).unwrap_or(u32::MAX >> 3);
+        let buffers_max = capacity_units as usize / (SMALL_BUFFER_BYTES / UNIT_BYTES);
         Self {
             buffers: Arc::new(Semaphore::new(buffers_max)),
             buffers_max,
-            room: Arc::new(Semaphore::new(room_units as usize)),
-            room_units,
-            beyond: Arc::new(Semaphore::new(FRAMES_BEYOND_ROOM)),
+            capacity: Arc::new(Semaphore::new(capacity_units as usize)),
+            capacity_units,
+            overcommit: Arc::new(Semaphore::new(OVERCOMMITTED_FRAMES_MAX)),
             waiting: Arc::default(),
-            share: Arc::new(Share::new(room_units)),
+            share: Arc::new(Share::new(capacity_units)),
             shares: Arc::new(PerPrincipal::new()),
         }
     }
@@ -96,40 +96,40 @@ impl MemoryBudget {
     /// Returns a handle to this budget that is limited to the share of the connection's current principal.
     #[must_use]
     pub fn share_of(&self, connection: &ConnectionInfo) -> Self {
-        let share = self.shares.get(connection, || Share::new(self.room_units / 4 * 3));
+        let share = self.shares.get(connection, || Share::new(self.capacity_units / 4 * 3));
         Self { share, ..self.clone() }
     }
 
     /// Creates a budget of a quarter of this process's memory limit.
-    pub fn of_machine() -> Self {
+    pub fn from_system_memory() -> Self {
         Self::new(memory_limit() / 4)
     }
 
     /// Returns the bytes in use.
     pub fn used_bytes(&self) -> usize {
         let buffers = self.buffers_max - self.buffers.available_permits();
-        let units = self.room_units as usize - self.room.available_permits();
+        let units = self.capacity_units as usize - self.capacity.available_permits();
         buffers * SMALL_BUFFER_BYTES + units * UNIT_BYTES
     }
 
     /// Returns the total bytes available to large frames.
-    pub fn room_bytes(&self) -> usize {
-        self.room_units as usize * UNIT_BYTES
+    pub fn capacity_bytes(&self) -> usize {
+        self.capacity_units as usize * UNIT_BYTES
     }
 
     /// Returns whether less than half of the capacity is free.
-    pub fn is_short_of_room(&self) -> bool {
-        self.room.available_permits() < self.room_units as usize / 2
+    pub fn is_low_on_capacity(&self) -> bool {
+        self.capacity.available_permits() < self.capacity_units as usize / 2
     }
 
     /// Returns whether any connection is waiting for memory.
-    pub fn is_wanted(&self) -> bool {
+    pub fn has_waiters(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
     /// Waits for a permit for one small buffer. It is released on drop.
     pub async fn buffer(&self) -> OwnedSemaphorePermit {
-        let _waiting = Waiting::new(&self.waiting);
+        let _waiting = WaiterGuard::new(&self.waiting);
         match self.buffers.clone().acquire_owned().await {
             Ok(permit) => permit,
             // The semaphore is never closed.
@@ -144,26 +144,26 @@ impl MemoryBudget {
 
     /// Returns whether less than half of the small buffers are free, in which case idle connections should release
     /// theirs.
-    pub fn is_short_of_buffers(&self) -> bool {
+    pub fn is_low_on_buffers(&self) -> bool {
         self.buffers.available_permits() < self.buffers_max / 2
     }
 
     /// Returns how many bytes a frame should reserve next: as many as have arrived, or more if much capacity is free.
     pub fn next_part(&self, arrived: usize, missing: usize) -> usize {
-        let free =
-            (self.room.available_permits() * UNIT_BYTES).saturating_sub(self.room_bytes() / 2);
-        missing.min(arrived.max(free / FREE_ROOM_DIVISOR))
+        let free = (self.capacity.available_permits() * UNIT_BYTES)
+            .saturating_sub(self.capacity_bytes() / 2);
+        missing.min(arrived.max(free / FREE_CAPACITY_DIVISOR))
     }
 
     /// Waits until `bytes` are available or this frame may overcommit.
     pub async fn reserve(&self, bytes: usize) -> Reservation {
-        let _waiting = Waiting::new(&self.waiting);
-        let room = acquire_both(&self.share.room, &self.room, units(bytes));
-        let beyond = acquire_both(&self.share.beyond, &self.beyond, 1);
+        let _waiting = WaiterGuard::new(&self.waiting);
+        let capacity = acquire_both(&self.share.capacity, &self.capacity, units(bytes));
+        let overcommit = acquire_both(&self.share.overcommit, &self.overcommit, 1);
         tokio::select! {
             biased;
-            Some(permits) = room => self.reservation(permits, false),
-            Some(permits) = beyond => self.reservation(permits, true),
+            Some(permits) = capacity => self.reservation(permits, false),
+            Some(permits) = overcommit => self.reservation(permits, true),
             // The semaphores are never closed.
             else => std::future::pending().await,
         }
@@ -171,13 +171,17 @@ impl MemoryBudget {
 
     /// Reserves `bytes` if they are available now.
     pub fn try_reserve(&self, bytes: usize) -> Option<Reservation> {
-        let share = self.share.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
-        let total = self.room.clone().try_acquire_many_owned(units(bytes)).ok()?;
+        let share = self.share.capacity.clone().try_acquire_many_owned(units(bytes)).ok()?;
+        let total = self.capacity.clone().try_acquire_many_owned(units(bytes)).ok()?;
         Some(self.reservation([share, total], false))
     }
 
-    fn reservation(&self, permits: [OwnedSemaphorePermit; 2], is_beyond: bool) -> Reservation {
-        Reservation { _permits: permits, _share: self.share.clone(), is_beyond }
+    fn reservation(
+        &self,
+        permits: [OwnedSemaphorePermit; 2],
+        is_overcommitted: bool,
+    ) -> Reservation {
+        Reservation { _permits: permits, _share: self.share.clone(), is_overcommitted }
     }
 }
 
@@ -192,14 +196,14 @@ async fn acquire_both(
     Some([share, total])
 }
 
-impl<'a> Waiting<'a> {
+impl<'a> WaiterGuard<'a> {
     pub(super) fn new(count: &'a AtomicUsize) -> Self {
         count.fetch_add(1, Ordering::Relaxed);
         Self(count)
     }
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -243,35 +247,35 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_frame_goes_beyond_the_room_and_others_wait() {
+    async fn one_frame_overcommits_and_others_wait() {
         let budget = MemoryBudget::new(BUDGET_BYTES_MIN);
         let all = BUDGET_BYTES_MIN as usize / 2;
         let first = budget.reserve(all).await;
-        assert!(!first.is_beyond && budget.try_reserve(1).is_none());
-        let beyond = budget.reserve(100 * all).await;
-        assert!(beyond.is_beyond);
+        assert!(!first.is_overcommitted && budget.try_reserve(1).is_none());
+        let overcommit = budget.reserve(100 * all).await;
+        assert!(overcommit.is_overcommitted);
         assert!(!is_ready(budget.reserve(1)).await);
         assert!(is_ready(budget.buffer()).await, "small requests have their own budget");
-        assert!(!budget.is_wanted(), "no waiter is left");
+        assert!(!budget.has_waiters(), "no waiter is left");
         let mut waiting = Box::pin(budget.reserve(1));
-        assert!(!is_ready(&mut waiting).await && budget.is_wanted());
+        assert!(!is_ready(&mut waiting).await && budget.has_waiters());
         drop(waiting);
-        drop(beyond);
+        drop(overcommit);
         assert!(is_ready(budget.reserve(1)).await);
         drop(first);
         assert_eq!(budget.used_bytes(), 0);
     }
 
     #[test]
-    fn announced_bytes_leave_room_for_others() {
+    fn announced_sizes_do_not_exhaust_capacity() {
         let budget = MemoryBudget::new(BUDGET_BYTES_MIN);
         let announce = |_| budget.try_reserve(budget.next_part(1, 100 << 20)).unwrap();
-        let _held: Vec<_> = (0..FREE_ROOM_DIVISOR).map(announce).collect();
+        let _held: Vec<_> = (0..FREE_CAPACITY_DIVISOR).map(announce).collect();
         assert!(budget.try_reserve(BUDGET_BYTES_MIN as usize / 8).is_some());
     }
 
     #[test]
-    fn the_machine_has_memory() {
-        assert!(MemoryBudget::of_machine().buffers_max >= 64);
+    fn reads_system_memory() {
+        assert!(MemoryBudget::from_system_memory().buffers_max >= 64);
     }
 }

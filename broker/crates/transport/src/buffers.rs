@@ -54,7 +54,7 @@ impl BufferPool {
     }
 
     /// Returns a small buffer to the pool, unless slices of it are still in use or the pool is full.
-    pub fn give_small(&self, mut buffer: BytesMut) {
+    pub fn release_small(&self, mut buffer: BytesMut) {
         buffer.clear();
         if !buffer.try_reclaim(SMALL_BUFFER_BYTES) {
             return;
@@ -85,7 +85,7 @@ impl LargePool {
         Some(buffer)
     }
 
-    fn give(&mut self, mut buffer: BytesMut) {
+    fn release(&mut self, mut buffer: BytesMut) {
         buffer.clear();
         let capacity = buffer.capacity();
         if capacity > LARGE_POOLED_EACH_MAX {
@@ -116,7 +116,7 @@ impl AsRef<[u8]> for FrameBuffer {
 impl Drop for FrameBuffer {
     fn drop(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
-        self.pool.large.lock().give(bytes);
+        self.pool.large.lock().release(bytes);
     }
 }
 
@@ -148,7 +148,7 @@ mod tests {
         let address = buffer.as_ptr();
         buffer.extend_from_slice(b"request");
         let slice = buffer.split_to(7).freeze();
-        pool.give_small(buffer);
+        pool.release_small(buffer);
         assert_ne!(pool.take_small().as_ptr(), address);
         assert_eq!(&slice[..], b"request");
 
@@ -156,7 +156,7 @@ mod tests {
         let address = buffer.as_ptr();
         buffer.extend_from_slice(b"request");
         drop(buffer.split_to(7).freeze());
-        pool.give_small(buffer);
+        pool.release_small(buffer);
         let again = pool.take_small();
         assert_eq!((again.as_ptr(), again.capacity()), (address, SMALL_BUFFER_BYTES));
     }

@@ -49,7 +49,7 @@ enum Held {
     },
     /// A reservation for exactly the buffered bytes.
     Bytes {
-        _room: Reservation,
+        _reservation: Reservation,
     },
     /// The connection is waiting for memory for a large frame, or has switched to another budget.
     Nothing,
@@ -60,7 +60,7 @@ enum Held {
 enum Missing {
     Buffer,
     /// This many bytes for a large frame.
-    Room(usize),
+    Capacity(usize),
 }
 
 #[derive(Debug)]
@@ -68,7 +68,7 @@ struct LargeFrame {
     buffer: FrameBuffer,
     len: usize,
     /// The number of bytes reserved so far.
-    room: usize,
+    reserved: usize,
 }
 
 impl Input {
@@ -88,15 +88,15 @@ impl Input {
     }
 
     /// Returns whether any connection is waiting for memory from this connection's budget.
-    pub fn is_memory_wanted(&self) -> bool {
-        self.budget.is_wanted()
+    pub fn has_memory_waiters(&self) -> bool {
+        self.budget.has_waiters()
     }
 
     /// Returns the next frame without its length prefix, if it is complete.
     ///
     /// # Errors
     /// The frame length is negative or too large.
-    pub fn arrived(&self) -> Result<Option<&[u8]>, FrameError> {
+    pub fn peek_frame(&self) -> Result<Option<&[u8]>, FrameError> {
         if let Some(large) = &self.large {
             return Ok((large.buffer.bytes.len() == large.len).then_some(&large.buffer.bytes));
         }
@@ -110,7 +110,7 @@ impl Input {
     /// # Errors
     /// The frame length is negative or too large.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
-        let Some(len) = self.arrived()?.map(<[u8]>::len) else { return Ok(None) };
+        let Some(len) = self.peek_frame()?.map(<[u8]>::len) else { return Ok(None) };
         if let Some(large) = self.large.take() {
             return Ok(Some(large.buffer.freeze()));
         }
@@ -130,8 +130,8 @@ impl Input {
     }
 
     /// Returns whether the next read needs memory for a large frame.
-    pub fn needs_room(&self) -> bool {
-        matches!(self.missing(), Ok(Some(Missing::Room(_))))
+    pub fn needs_capacity(&self) -> bool {
+        matches!(self.missing(), Ok(Some(Missing::Capacity(_))))
     }
 
     /// Returns the first four unparsed bytes.
@@ -151,7 +151,7 @@ impl Input {
                     let permit = self.budget.buffer().await;
                     self.hold_buffer(permit);
                 }
-                Missing::Room(bytes) => {
+                Missing::Capacity(bytes) => {
                     // Release the buffer permit, so that this wait does not block small requests.
                     if let Some((_, held)) = &mut self.small {
                         *held = Held::Nothing;
@@ -161,7 +161,7 @@ impl Input {
                 }
             }
         }
-        self.make_room();
+        self.reclaim_space();
         Ok(())
     }
 
@@ -176,21 +176,23 @@ impl Input {
                     let Some(permit) = self.budget.try_buffer() else { return Ok(false) };
                     self.hold_buffer(permit);
                 }
-                Missing::Room(bytes) => {
-                    let Some(room) = self.budget.try_reserve(bytes) else { return Ok(false) };
-                    self.grow(bytes, room);
+                Missing::Capacity(bytes) => {
+                    let Some(reservation) = self.budget.try_reserve(bytes) else {
+                        return Ok(false);
+                    };
+                    self.grow(bytes, reservation);
                 }
             }
         }
-        self.make_room();
+        self.reclaim_space();
         Ok(true)
     }
 
     fn missing(&self) -> Result<Option<Missing>, FrameError> {
-        if let Some(LargeFrame { buffer, len, room }) = &self.large {
+        if let Some(LargeFrame { buffer, len, reserved }) = &self.large {
             let arrived = buffer.bytes.len();
-            let is_full = arrived == *room && arrived < *len;
-            let next = || Missing::Room(self.budget.next_part(arrived, len - arrived));
+            let is_full = arrived == *reserved && arrived < *len;
+            let next = || Missing::Capacity(self.budget.next_part(arrived, len - arrived));
             return Ok(is_full.then(next));
         }
         let Some((small, held)) = &self.small else { return Ok(Some(Missing::Buffer)) };
@@ -199,7 +201,7 @@ impl Input {
             && small.len() >= SMALL_FRAME_BYTES_MAX
         {
             // Reserve space for the bytes received so far, and as many again.
-            return Ok(Some(Missing::Room(self.budget.next_part(2 * small.len(), len))));
+            return Ok(Some(Missing::Capacity(self.budget.next_part(2 * small.len(), len))));
         }
         Ok((!matches!(held, Held::Buffer { .. })).then_some(Missing::Buffer))
     }
@@ -214,35 +216,35 @@ impl Input {
 
     /// Grows the buffer of the current large frame by `bytes`, or creates it.
     fn grow(&mut self, bytes: usize, reservation: Reservation) {
-        let is_beyond = reservation.is_beyond;
-        if let Some(LargeFrame { buffer, len, room }) = &mut self.large {
-            *room = if is_beyond { *len } else { *room + bytes };
-            buffer.bytes.reserve(*room - buffer.bytes.len());
+        let is_overcommitted = reservation.is_overcommitted;
+        if let Some(LargeFrame { buffer, len, reserved }) = &mut self.large {
+            *reserved = if is_overcommitted { *len } else { *reserved + bytes };
+            buffer.bytes.reserve(*reserved - buffer.bytes.len());
             buffer.reservations.push(reservation);
             return;
         }
         let Some(len) = self.announced().ok().flatten() else { return };
         let Some((small, _)) = &mut self.small else { return };
-        let room = if is_beyond { len } else { bytes };
-        let mut buffer = self.pool.take_large(room);
+        let reserved = if is_overcommitted { len } else { bytes };
+        let mut buffer = self.pool.take_large(reserved);
         buffer.reservations.push(reservation);
         // Bytes after this frame stay in the small buffer.
         small.advance(LENGTH_BYTES);
-        let beginning = small.split_to(small.len().min(len));
-        buffer.bytes.extend_from_slice(&beginning);
-        drop(beginning);
-        self.large = Some(LargeFrame { buffer, len, room });
+        let head = small.split_to(small.len().min(len));
+        buffer.bytes.extend_from_slice(&head);
+        drop(head);
+        self.large = Some(LargeFrame { buffer, len, reserved });
         self.release_if_empty();
     }
 
-    fn make_room(&mut self) {
+    fn reclaim_space(&mut self) {
         if self.large.is_some() {
             return;
         }
         let needed = self.announced().ok().flatten().unwrap_or(0) + LENGTH_BYTES;
         let Some((small, _)) = &mut self.small else { return };
         if needed > SMALL_FRAME_BYTES_MAX || small.capacity() < needed.max(SMALL_BUFFER_BYTES / 2) {
-            make_room(small, SMALL_BUFFER_BYTES, &self.pool);
+            ensure_capacity(small, SMALL_BUFFER_BYTES, &self.pool);
         }
     }
 
@@ -251,8 +253,8 @@ impl Input {
     /// # Errors
     /// The read fails.
     pub async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
-        if let Some(LargeFrame { buffer, room, .. }) = &mut self.large {
-            let missing = *room - buffer.bytes.len();
+        if let Some(LargeFrame { buffer, reserved, .. }) = &mut self.large {
+            let missing = *reserved - buffer.bytes.len();
             return stream.read_buf(&mut (&mut buffer.bytes).limit(missing)).await;
         }
         let Some((small, _)) = &mut self.small else {
@@ -260,8 +262,8 @@ impl Input {
             return std::future::pending().await;
         };
         // Do not grow the small buffer. The rest of a large frame is read directly into its own buffer.
-        let room = small.capacity() - small.len();
-        stream.read_buf(&mut small.limit(room)).await
+        let free = small.capacity() - small.len();
+        stream.read_buf(&mut small.limit(free)).await
     }
 
     /// Releases an empty buffer before a wait. If buffers are scarce, remaining bytes move to an allocation of their
@@ -269,18 +271,18 @@ impl Input {
     pub fn release(&mut self) {
         self.release_if_empty();
         let Some((small, held @ Held::Buffer { .. })) = &mut self.small else { return };
-        if self.budget.is_short_of_buffers()
-            && let Some(room) = self.budget.try_reserve(small.len())
+        if self.budget.is_low_on_buffers()
+            && let Some(reservation) = self.budget.try_reserve(small.len())
         {
             let bytes = BytesMut::from(&small[..]);
-            *held = Held::Bytes { _room: room };
-            self.pool.give_small(std::mem::replace(small, bytes));
+            *held = Held::Bytes { _reservation: reservation };
+            self.pool.release_small(std::mem::replace(small, bytes));
         }
     }
 
     fn release_if_empty(&mut self) {
         if let Some((small, _held)) = self.small.take_if(|(small, _)| small.is_empty()) {
-            self.pool.give_small(small);
+            self.pool.release_small(small);
         }
     }
 
@@ -288,7 +290,7 @@ impl Input {
     pub fn abandon(&mut self) {
         self.large = None;
         if let Some((small, _held)) = self.small.take() {
-            self.pool.give_small(small);
+            self.pool.release_small(small);
         }
     }
 
@@ -305,13 +307,13 @@ impl Input {
 }
 
 /// Ensures that `buffer` has `capacity` bytes. If slices of it are still in use, its contents move to another buffer.
-fn make_room(buffer: &mut BytesMut, capacity: usize, pool: &BufferPool) {
+fn ensure_capacity(buffer: &mut BytesMut, capacity: usize, pool: &BufferPool) {
     if buffer.capacity() >= capacity || buffer.try_reclaim(capacity - buffer.len()) {
         return;
     }
     let mut fresh = pool.take_small();
     fresh.extend_from_slice(buffer);
-    pool.give_small(std::mem::replace(buffer, fresh));
+    pool.release_small(std::mem::replace(buffer, fresh));
 }
 
 #[cfg(test)]
@@ -343,7 +345,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_of_all_sizes_come_out_as_they_went_in() {
+    async fn reads_frames_of_all_sizes() {
         let (mut client, mut server) = pair().await;
         let sizes = [0, 1, 5, 70_000, 79_000, 81_919, 81_920, 200_000, 3, 3_000_000, 9, 100_000];
         let frames: Vec<Vec<u8>> = (0_u8..)
@@ -402,7 +404,7 @@ mod tests {
     }
 
     /// Returns a connection whose client has sent only `bytes`.
-    async fn begin(budget: &MemoryBudget, bytes: &[u8]) -> (TcpStream, Input) {
+    async fn send_partial(budget: &MemoryBudget, bytes: &[u8]) -> (TcpStream, Input) {
         let (mut client, mut server) = pair().await;
         client.write_all(bytes).await.unwrap();
         let mut input = Input::new(Arc::default(), budget.clone(), 100 << 20);
@@ -417,16 +419,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_that_only_begin_leave_memory_for_others() {
+    async fn partial_frames_leave_memory_for_others() {
         let budget = MemoryBudget::new(16 << 20);
         let mut announced = (100_u32 << 20).to_be_bytes().to_vec();
         announced.resize(90_000, 0);
         let mut held = Vec::new();
         for _ in 0..30 {
-            held.push(begin(&budget, &announced).await);
+            held.push(send_partial(&budget, &announced).await);
         }
         for _ in 0..300 {
-            held.push(begin(&budget, &[0, 0, 1]).await);
+            held.push(send_partial(&budget, &[0, 0, 1]).await);
         }
         assert!(budget.try_buffer().is_some());
         drop(held);
@@ -434,19 +436,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_authenticated_holds_nothing_of_strangers() {
-        let (strangers, budget) = (MemoryBudget::new(16 << 20), MemoryBudget::new(16 << 20));
-        let (mut client, mut input) = begin(&strangers, &[0, 0, 0]).await;
-        assert_ne!(strangers.used_bytes(), 0);
+    async fn authentication_releases_unauthenticated_budget() {
+        let (unauth, budget) = (MemoryBudget::new(16 << 20), MemoryBudget::new(16 << 20));
+        let (mut client, mut input) = send_partial(&unauth, &[0, 0, 0]).await;
+        assert_ne!(unauth.used_bytes(), 0);
         input.set_limits(budget.clone(), 1 << 20);
-        assert_eq!(strangers.used_bytes(), 0);
+        assert_eq!(unauth.used_bytes(), 0);
         assert!(input.try_prepare().unwrap());
         assert_ne!(budget.used_bytes(), 0);
         client.shutdown().await.unwrap();
     }
 
     #[tokio::test]
-    async fn absurd_lengths_are_refused_before_anything_is_kept() {
+    async fn rejects_invalid_lengths_before_allocating() {
         for (length, error) in [
             (-1, FrameError::Negative(-1)),
             (i32::MIN, FrameError::Negative(i32::MIN)),

@@ -174,7 +174,7 @@ impl Output {
     ///
     /// # Errors
     /// A socket write or a file read fails.
-    pub fn try_write(&mut self, transport: &mut Transport) -> io::Result<Written> {
+    pub fn try_write(&mut self, transport: &mut Transport) -> io::Result<WriteStatus> {
         self.close_tail();
         match transport {
             Transport::Plain(socket) => self.try_send(socket),
@@ -189,27 +189,27 @@ impl Output {
     pub async fn write_all(&mut self, transport: &mut Transport) -> io::Result<()> {
         loop {
             match self.try_write(transport)? {
-                Written::All => return Ok(()),
-                Written::TakeTurns => tokio::task::yield_now().await,
-                Written::Full => transport.writable().await?,
+                WriteStatus::All => return Ok(()),
+                WriteStatus::Yield => tokio::task::yield_now().await,
+                WriteStatus::Full => transport.writable().await?,
             }
         }
     }
 
-    fn try_encrypt(&mut self, tls: &mut TlsStream) -> io::Result<Written> {
+    fn try_encrypt(&mut self, tls: &mut TlsStream) -> io::Result<WriteStatus> {
         let mut bytes = 0;
         loop {
-            let has_left = tls.flush()?;
+            let is_flushed = tls.flush()?;
             self.encrypted = tls.waiting_bytes();
-            if !has_left {
-                return Ok(Written::Full);
+            if !is_flushed {
+                return Ok(WriteStatus::Full);
             }
             if self.pieces.is_empty() {
                 self.all_written();
-                return Ok(Written::All);
+                return Ok(WriteStatus::All);
             }
             if bytes >= ENCRYPTED_BYTES_MAX {
-                return Ok(Written::TakeTurns);
+                return Ok(WriteStatus::Yield);
             }
             bytes += tls.send(|buffer| self.fill(buffer))?;
         }
@@ -240,17 +240,17 @@ impl Output {
         self.release_idle_memory();
     }
 
-    fn try_send(&mut self, stream: &TcpStream) -> io::Result<Written> {
+    fn try_send(&mut self, stream: &TcpStream) -> io::Result<WriteStatus> {
         let mut file_bytes = 0;
         loop {
             let written = match self.pieces.front() {
                 None => {
                     self.all_written();
-                    return Ok(Written::All);
+                    return Ok(WriteStatus::All);
                 }
                 Some(Piece::Memory(_)) => self.try_write_memory(stream),
                 Some(Piece::Region(_)) if file_bytes >= SENDFILE_BYTES_MAX => {
-                    return Ok(Written::TakeTurns);
+                    return Ok(WriteStatus::Yield);
                 }
                 Some(Piece::Region(region)) => {
                     let sent = send_region(stream, region);
@@ -262,7 +262,7 @@ impl Output {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => self.advance(written),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Ok(Written::Full);
+                    return Ok(WriteStatus::Full);
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
@@ -325,12 +325,12 @@ impl Output {
 
 /// The result of [`Output::try_write`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Written {
+pub enum WriteStatus {
     All,
     /// The socket's send buffer is full.
     Full,
     /// The task has written enough for now and should yield.
-    TakeTurns,
+    Yield,
 }
 
 fn send_region(stream: &TcpStream, region: &FileRegion) -> io::Result<usize> {
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn memory_and_files_leave_in_order() {
+    async fn writes_memory_and_files_in_order() {
         let dir = tempfile::tempdir().unwrap();
         check(&RealFs, &dir.path().join("log")).await;
         let memory = MemFs::default();
@@ -420,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_nobody_reads_are_charged_however_small() {
+    fn charges_small_unread_responses() {
         let budget = MemoryBudget::new(16 << 20);
         let mut clients: Vec<Output> = (0..100).map(|_| Output::default()).collect();
         let mut taken = 0;
@@ -434,7 +434,7 @@ mod tests {
             }
         }
         let uncharged = clients.len() * UNCHARGED_BYTES_MAX;
-        assert!(taken <= budget.room_bytes() + uncharged, "{taken} bytes");
+        assert!(taken <= budget.capacity_bytes() + uncharged, "{taken} bytes");
         assert!(
             Output::default().charge(1 << 20, &budget),
             "a client without unread responses must get the next one"

@@ -11,23 +11,23 @@ use tokio::time::Instant;
 const BYTES_PER_SECOND_MIN: u32 = 64 << 10;
 
 /// The maximum lag of a frame.
-const BEHIND_MAX: Duration = Duration::from_secs(30);
+const LAG_MAX: Duration = Duration::from_secs(30);
 
 /// The maximum lag while others wait for memory. It allows TCP to recover from three losses of the same packet.
-const BEHIND_MAX_IN_THE_WAY: Duration = Duration::from_secs(2);
+const CONTENDED_LAG_MAX: Duration = Duration::from_secs(2);
 
 /// How often a lagging frame is rechecked, because memory can become contended at any time.
-const JUDGED_EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason why a partial request closes its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Late {
+pub enum SlowRequest {
     #[error("a partial request was not completed in time")]
     Overdue,
     #[error(
         "a partial request stalled while other connections wait for memory (queued.max.request.bytes)"
     )]
-    InTheWay,
+    BlocksOthers,
 }
 
 /// Advances `before`, the time up to which a frame was on schedule, after `bytes` more have arrived. The result does
@@ -38,27 +38,27 @@ pub fn on_time_until(before: Instant, bytes: usize, now: Instant) -> Instant {
 
 /// Returns how long a frame with `arrived` bytes may wait for more memory while it holds some. Frames with fewer bytes
 /// time out first.
-pub fn patience(arrived: usize) -> Duration {
-    BEHIND_MAX + time_for(arrived)
+pub fn memory_timeout(arrived: usize) -> Duration {
+    LAG_MAX + time_for(arrived)
 }
 
 /// Returns the time of the first check of a frame that is on schedule until `on_time`.
-pub fn first_judged_at(on_time: Instant) -> Instant {
-    on_time + BEHIND_MAX_IN_THE_WAY
+pub fn first_check_at(on_time: Instant) -> Instant {
+    on_time + CONTENDED_LAG_MAX
 }
 
 /// Checks the lag of a frame and returns the time until the next check.
 ///
 /// # Errors
 /// The lag exceeds the limit.
-pub fn judge(behind: Duration, is_memory_wanted: bool) -> Result<Duration, Late> {
-    if behind >= BEHIND_MAX {
-        return Err(Late::Overdue);
+pub fn check(lag: Duration, is_contended: bool) -> Result<Duration, SlowRequest> {
+    if lag >= LAG_MAX {
+        return Err(SlowRequest::Overdue);
     }
-    if behind >= BEHIND_MAX_IN_THE_WAY && is_memory_wanted {
-        return Err(Late::InTheWay);
+    if lag >= CONTENDED_LAG_MAX && is_contended {
+        return Err(SlowRequest::BlocksOthers);
     }
-    Ok(JUDGED_EVERY.max(BEHIND_MAX_IN_THE_WAY.saturating_sub(behind)).min(BEHIND_MAX - behind))
+    Ok(CHECK_INTERVAL.max(CONTENDED_LAG_MAX.saturating_sub(lag)).min(LAG_MAX - lag))
 }
 
 fn time_for(bytes: usize) -> Duration {
@@ -70,13 +70,13 @@ mod tests {
     use super::*;
 
     /// Simulates a frame that receives `bytes` after every `interval`.
-    fn send(bytes: usize, pause: Duration, is_memory_wanted: bool) -> Option<Late> {
+    fn send(bytes: usize, interval: Duration, is_contended: bool) -> Option<SlowRequest> {
         let mut now = Instant::now();
         let mut on_time = now;
         for _ in 0..1000 {
-            now += pause;
-            if let Err(late) = judge(now - on_time, is_memory_wanted) {
-                return Some(late);
+            now += interval;
+            if let Err(error) = check(now - on_time, is_contended) {
+                return Some(error);
             }
             on_time = on_time_until(on_time, bytes, now);
         }
@@ -84,31 +84,31 @@ mod tests {
     }
 
     #[test]
-    fn who_stands_still_gives_way_and_who_is_slow_and_steady_does_not() {
+    fn stalled_frame_times_out_but_steady_one_does_not() {
         let second = Duration::from_secs(1);
         for bytes in [0, 1] {
-            assert_eq!(send(bytes, second, true), Some(Late::InTheWay));
-            assert_eq!(send(bytes, second, false), Some(Late::Overdue));
+            assert_eq!(send(bytes, second, true), Some(SlowRequest::BlocksOthers));
+            assert_eq!(send(bytes, second, false), Some(SlowRequest::Overdue));
         }
-        for is_memory_wanted in [false, true] {
-            assert_eq!(send(64 << 10, second, is_memory_wanted), None);
-            assert_eq!(send(96 << 10, 3 * second / 2, is_memory_wanted), None);
+        for is_contended in [false, true] {
+            assert_eq!(send(64 << 10, second, is_contended), None);
+            assert_eq!(send(96 << 10, 3 * second / 2, is_contended), None);
         }
     }
 
     #[test]
-    fn haste_is_no_credit_for_a_stop() {
-        let begin = Instant::now();
-        assert_eq!(on_time_until(begin, 100 << 20, begin), begin);
+    fn fast_start_earns_no_credit() {
+        let start = Instant::now();
+        assert_eq!(on_time_until(start, 100 << 20, start), start);
     }
 
     #[test]
-    fn a_frame_is_judged_again_before_it_can_be_long_in_the_way() {
-        let mut behind = Duration::ZERO;
-        while let Ok(next) = judge(behind, false) {
-            assert!(!next.is_zero() && next <= BEHIND_MAX_IN_THE_WAY);
-            behind += next;
+    fn rechecks_within_contended_lag_limit() {
+        let mut lag = Duration::ZERO;
+        while let Ok(next) = check(lag, false) {
+            assert!(!next.is_zero() && next <= CONTENDED_LAG_MAX);
+            lag += next;
         }
-        assert_eq!(behind, BEHIND_MAX);
+        assert_eq!(lag, LAG_MAX);
     }
 }

@@ -19,7 +19,7 @@ use broker_security::context::{ConnectionInfo, RequestContext};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-use super::budget::{UNIT_BYTES, Waiting, units};
+use super::budget::{UNIT_BYTES, WaiterGuard, units};
 use super::per_principal::PerPrincipal;
 
 /// The number of listings (see [`Demand::is_listing`]) that one principal may run at a time.
@@ -121,7 +121,7 @@ impl ProcessingBudget {
             if permit.is_none() {
                 self.delayed.fetch_add(u64::from(!is_delayed), Relaxed);
                 is_delayed = true;
-                let _waiting = Waiting::new(waiting);
+                let _waiting = WaiterGuard::new(waiting);
                 // The semaphores are never closed.
                 permit = semaphore.clone().acquire_many_owned(count).await.ok();
             }

@@ -8,44 +8,44 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// The total time that the node waits for a client until it is authenticated, including the TLS handshake.
-pub const PATIENCE: Duration = Duration::from_secs(10);
+pub const AUTH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time that a client has left to authenticate.
 #[derive(Clone, Copy, Debug)]
-pub struct Patience {
-    left: Duration,
-    waits_since: Option<Instant>,
+pub struct AuthDeadline {
+    remaining: Duration,
+    running_since: Option<Instant>,
 }
 
-impl Default for Patience {
+impl Default for AuthDeadline {
     fn default() -> Self {
-        Self { left: PATIENCE, waits_since: None }
+        Self { remaining: AUTH_TIMEOUT, running_since: None }
     }
 }
 
-impl Patience {
+impl AuthDeadline {
     /// Starts the clock, because the node now waits for the client.
-    pub fn begin(&mut self, now: Instant) {
-        self.waits_since = Some(now);
+    pub fn resume(&mut self, now: Instant) {
+        self.running_since = Some(now);
     }
 
     /// Returns the deadline, or `None` while the clock is paused.
     pub fn ends_at(&self) -> Option<Instant> {
-        self.waits_since.map(|since| since + self.left)
+        self.running_since.map(|since| since + self.remaining)
     }
 
     /// Runs the clock while waiting for the client. Returns `None` if the time runs out.
-    pub async fn wait_for<T>(&mut self, deed: impl Future<Output = T>) -> Option<T> {
-        self.begin(Instant::now());
-        let done = timeout(self.left, deed).await;
+    pub async fn wait_for<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
+        self.resume(Instant::now());
+        let done = timeout(self.remaining, future).await;
         self.pause(Instant::now());
         done.ok()
     }
 
     /// Stops the clock and deducts the elapsed time.
     pub fn pause(&mut self, now: Instant) {
-        if let Some(since) = self.waits_since.take() {
-            self.left = self.left.saturating_sub(now.saturating_duration_since(since));
+        if let Some(since) = self.running_since.take() {
+            self.remaining = self.remaining.saturating_sub(now.saturating_duration_since(since));
         }
     }
 }
@@ -55,16 +55,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_his_own_delays_count_and_all_of_them() {
-        let (mut patience, begin) = (Patience::default(), Instant::now());
-        let at = |seconds| begin + Duration::from_secs(seconds);
-        assert_eq!(patience.ends_at(), None);
-        patience.begin(begin);
-        assert_eq!(patience.ends_at(), Some(at(10)));
-        patience.pause(at(4));
+    fn counts_only_time_spent_waiting_for_client() {
+        let (mut deadline, start) = (AuthDeadline::default(), Instant::now());
+        let at = |seconds| start + Duration::from_secs(seconds);
+        assert_eq!(deadline.ends_at(), None);
+        deadline.resume(start);
+        assert_eq!(deadline.ends_at(), Some(at(10)));
+        deadline.pause(at(4));
         // This node was busy for an hour.
-        assert_eq!(patience.ends_at(), None);
-        patience.begin(at(3604));
-        assert_eq!(patience.ends_at(), Some(at(3610)));
+        assert_eq!(deadline.ends_at(), None);
+        deadline.resume(at(3604));
+        assert_eq!(deadline.ends_at(), Some(at(3610)));
     }
 }

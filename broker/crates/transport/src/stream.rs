@@ -60,9 +60,9 @@ impl Transport {
     }
 
     /// Sends `close_notify` if the connection uses TLS.
-    pub fn say_goodbye(&mut self) {
+    pub fn send_close_notify(&mut self) {
         if let Self::Tls(tls) = self {
-            tls.say_goodbye();
+            tls.send_close_notify();
         }
     }
 }

@@ -18,7 +18,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::TcpStream;
 
-use self::session::{Did, Opened, Outgoing, Session};
+use self::session::{Outgoing, PlaintextSink, Session, TlsAction};
 
 /// The plaintext that is encrypted per socket write: four full records.
 const PLAIN_BYTES: usize = 64 << 10;
@@ -52,10 +52,10 @@ pub struct TlsStream {
     /// Whether `received` may contain complete records, left over because the reader's buffer was full.
     has_records: bool,
     /// Plaintext that did not fit into the reader's buffer.
-    opened: BytesMut,
+    decrypted: BytesMut,
     /// Ciphertext that the socket has not accepted yet.
-    sealed: BytesMut,
-    peer_has_ended: bool,
+    unsent: BytesMut,
+    peer_has_closed: bool,
 }
 
 impl fmt::Debug for TlsStream {
@@ -71,9 +71,9 @@ impl TlsStream {
             session,
             received: BytesMut::new(),
             has_records: false,
-            opened: BytesMut::new(),
-            sealed: BytesMut::new(),
-            peer_has_ended: false,
+            decrypted: BytesMut::new(),
+            unsent: BytesMut::new(),
+            peer_has_closed: false,
         }
     }
 
@@ -84,12 +84,12 @@ impl TlsStream {
 
     /// Returns whether a read can make progress without the socket becoming readable.
     pub fn holds_input(&self) -> bool {
-        self.has_records || self.peer_has_ended || !self.opened.is_empty()
+        self.has_records || self.peer_has_closed || !self.decrypted.is_empty()
     }
 
     /// Returns the number of encrypted bytes that are not written yet.
     pub fn waiting_bytes(&self) -> usize {
-        self.sealed.len()
+        self.unsent.len()
     }
 
     /// Reads decrypted bytes into `into`, like `AsyncRead::poll_read`.
@@ -98,12 +98,12 @@ impl TlsStream {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let fitting = self.opened.len().min(into.remaining());
-        into.put_slice(&self.opened.split_to(fitting));
+        let fitting = self.decrypted.len().min(into.remaining());
+        into.put_slice(&self.decrypted.split_to(fitting));
         if fitting > 0 || into.remaining() == 0 {
             return Poll::Ready(Ok(()));
         }
-        self.opened = BytesMut::new();
+        self.decrypted = BytesMut::new();
         SCRATCH.with_borrow_mut(|scratch| self.poll_records(cx, into, &mut scratch.wire))
     }
 
@@ -115,7 +115,7 @@ impl TlsStream {
         wire: &mut [u8],
     ) -> Poll<io::Result<()>> {
         let before = into.filled().len();
-        while into.filled().len() == before && !self.peer_has_ended {
+        while into.filled().len() == before && !self.peer_has_closed {
             let held = self.received.len();
             let mut end = held;
             if !self.has_records {
@@ -130,39 +130,48 @@ impl TlsStream {
                 end += more.filled().len();
             }
             wire[..held].copy_from_slice(&self.received);
-            self.open(&mut wire[..end], into)?;
+            self.decrypt(&mut wire[..end], into)?;
         }
         Poll::Ready(Ok(()))
     }
 
     /// Decrypts records while they fit, and handles protocol messages. The rest of `wire` is kept even after an error,
     /// because the session refers to it.
-    fn open(&mut self, wire: &mut [u8], into: &mut ReadBuf<'_>) -> io::Result<()> {
-        let (used, opened) = self.open_records(wire, into);
+    fn decrypt(&mut self, wire: &mut [u8], into: &mut ReadBuf<'_>) -> io::Result<()> {
+        let (used, result) = self.decrypt_records(wire, into);
         let rest = wire.get(used..).unwrap_or_default();
         self.received = if rest.is_empty() { BytesMut::new() } else { BytesMut::from(rest) };
-        opened
+        result
     }
 
     /// Returns the number of bytes consumed from `wire`.
-    fn open_records(&mut self, wire: &mut [u8], into: &mut ReadBuf<'_>) -> (usize, io::Result<()>) {
+    fn decrypt_records(
+        &mut self,
+        wire: &mut [u8],
+        into: &mut ReadBuf<'_>,
+    ) -> (usize, io::Result<()>) {
         let mut used = 0;
         self.has_records = false;
         loop {
-            let mut opened = Opened { into, rest: &mut self.opened };
+            let mut plaintext = PlaintextSink { into, rest: &mut self.decrypted };
             let rest = wire.get_mut(used..).unwrap_or_default();
-            let step =
-                self.session.step(rest, &mut opened, &mut self.sealed, Outgoing::Nothing, &mut []);
+            let step = self.session.step(
+                rest,
+                &mut plaintext,
+                &mut self.unsent,
+                Outgoing::Nothing,
+                &mut [],
+            );
             used += step.used;
-            match step.did {
-                Ok(Did::Open) if into.remaining() == 0 || !self.opened.is_empty() => {
+            match step.action {
+                Ok(TlsAction::Decrypted) if into.remaining() == 0 || !self.decrypted.is_empty() => {
                     self.has_records = used < wire.len();
                     return (used, Ok(()));
                 }
-                Ok(Did::Open | Did::Queue | Did::Seal(_)) => {}
-                Ok(Did::Nothing) => return (used, Ok(())),
-                Ok(Did::End) => {
-                    self.peer_has_ended = true;
+                Ok(TlsAction::Decrypted | TlsAction::Queued | TlsAction::Encrypted(_)) => {}
+                Ok(TlsAction::Blocked) => return (used, Ok(())),
+                Ok(TlsAction::PeerClosed) => {
+                    self.peer_has_closed = true;
                     return (used, Ok(()));
                 }
                 Err(error) => return (used, Err(error)),
@@ -180,23 +189,27 @@ impl TlsStream {
             let len = fill(plain)?;
             let data = plain.get(..len).unwrap_or_default();
             if !data.is_empty() {
-                self.seal(Outgoing::Data(data), wire)?;
+                self.encrypt(Outgoing::Data(data), wire)?;
             }
             Ok(len)
         })
     }
 
-    fn seal(&mut self, outgoing: Outgoing<'_>, wire: &mut [u8]) -> io::Result<()> {
+    fn encrypt(&mut self, outgoing: Outgoing<'_>, wire: &mut [u8]) -> io::Result<()> {
         loop {
-            let mut nowhere = ReadBuf::new(&mut []);
-            let mut opened = Opened { into: &mut nowhere, rest: &mut self.opened };
-            let Self { session, received, sealed, .. } = self;
-            let step = session.step(received, &mut opened, sealed, outgoing, wire);
+            let mut empty = ReadBuf::new(&mut []);
+            let mut plaintext = PlaintextSink { into: &mut empty, rest: &mut self.decrypted };
+            let Self { session, received, unsent: sealed, .. } = self;
+            let step = session.step(received, &mut plaintext, sealed, outgoing, wire);
             self.received.advance(step.used);
-            match step.did? {
-                Did::Seal(len) => return self.write(wire.get(..len).unwrap_or_default()),
-                Did::Open | Did::Queue => {}
-                Did::Nothing | Did::End => return Err(io::ErrorKind::BrokenPipe.into()),
+            match step.action? {
+                TlsAction::Encrypted(len) => {
+                    return self.write(wire.get(..len).unwrap_or_default());
+                }
+                TlsAction::Decrypted | TlsAction::Queued => {}
+                TlsAction::Blocked | TlsAction::PeerClosed => {
+                    return Err(io::ErrorKind::BrokenPipe.into());
+                }
             }
         }
     }
@@ -204,7 +217,7 @@ impl TlsStream {
     /// Writes encrypted bytes to the socket and buffers the rest.
     fn write(&mut self, wire: &[u8]) -> io::Result<()> {
         let mut taken = 0;
-        while self.sealed.is_empty() && taken < wire.len() {
+        while self.unsent.is_empty() && taken < wire.len() {
             match self.socket.try_write(&wire[taken..]) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(written) => taken += written,
@@ -213,7 +226,7 @@ impl TlsStream {
                 Err(error) => return Err(error),
             }
         }
-        self.sealed.extend_from_slice(&wire[taken..]);
+        self.unsent.extend_from_slice(&wire[taken..]);
         Ok(())
     }
 
@@ -222,26 +235,26 @@ impl TlsStream {
     /// # Errors
     /// The write fails.
     pub fn flush(&mut self) -> io::Result<bool> {
-        while !self.sealed.is_empty() {
-            match self.socket.try_write(&self.sealed) {
+        while !self.unsent.is_empty() {
+            match self.socket.try_write(&self.unsent) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => self.sealed.advance(written),
+                Ok(written) => self.unsent.advance(written),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }
         }
-        if self.sealed.capacity() > 0 {
-            self.sealed = BytesMut::new();
+        if self.unsent.capacity() > 0 {
+            self.unsent = BytesMut::new();
         }
         Ok(true)
     }
 
     /// Sends `close_notify` or a pending fatal alert, without waiting for the socket.
-    pub fn say_goodbye(&mut self) {
-        let said =
-            SCRATCH.with_borrow_mut(|scratch| self.seal(Outgoing::Goodbye, &mut scratch.wire));
-        if let Err(error) = said.and(self.flush()) {
+    pub fn send_close_notify(&mut self) {
+        let result = SCRATCH
+            .with_borrow_mut(|scratch| self.encrypt(Outgoing::CloseNotify, &mut scratch.wire));
+        if let Err(error) = result.and(self.flush()) {
             tracing::trace!("Failed to send TLS close_notify: {error}");
         }
     }

@@ -11,40 +11,40 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::{LoginModules, SaslIdentity, truststore};
 use broker_security::http_client::agent;
-use broker_security::oauth::jws::Jws;
+use broker_security::oauth::jws::Jwt;
 use serde::Deserialize;
 
-use crate::cli::output::complain;
+use crate::cli::output::print_stderr;
 use crate::cli::zone::now_ms;
 
 /// The timeout for a request to the identity provider.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The size limit for a token response, far above any real token.
-const ANSWER_BYTES_MAX: u64 = 1 << 20;
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
 /// The fraction of a token's lifetime after which it is refreshed. Connections reauthenticate slightly later.
-const RENEWED_AFTER: f64 = 0.7;
+const REFRESH_FRACTION: f64 = 0.7;
 
 /// The retry backoff, and the minimum interval between refreshes.
-const PAUSE_MIN: Duration = Duration::from_secs(5);
+const REFRESH_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Fetches OAuth tokens.
 #[derive(Debug)]
-pub(super) struct Tokens {
-    source: Source,
+pub(super) struct TokenRetriever {
+    source: TokenSource,
     /// The SASL extensions, encoded to follow the token (RFC 7628).
     extensions: String,
 }
 
 #[derive(Debug)]
-enum Source {
+enum TokenSource {
     /// A file that another process keeps up to date.
     File(PathBuf),
-    Provider(Provider),
+    Provider(TokenEndpoint),
 }
 
-struct Provider {
+struct TokenEndpoint {
     url: String,
     agent: ureq::Agent,
     /// `Basic ...`
@@ -54,7 +54,7 @@ struct Provider {
 
 /// The token endpoint's response.
 #[derive(Deserialize)]
-struct Answer {
+struct TokenResponse {
     access_token: String,
     /// In seconds.
     expires_in: Option<u64>,
@@ -65,12 +65,12 @@ struct Answer {
 pub(super) struct Token {
     pub(super) identity: SaslIdentity,
     /// `None` if the lifetime is unknown.
-    pub(super) lives: Option<Duration>,
+    pub(super) lifetime: Option<Duration>,
 }
 
-impl Tokens {
+impl TokenRetriever {
     /// Builds a retriever from client properties.
-    pub(super) fn of<'a>(
+    pub(super) fn from_properties<'a>(
         value: impl Fn(&str) -> Option<&'a str>,
         jaas: &LoginModules,
     ) -> Result<Self, String> {
@@ -85,7 +85,7 @@ impl Tokens {
         let extensions = jaas.option_names().filter_map(extension).collect();
         if let Some(path) = url.strip_prefix("file:") {
             let path = path.strip_prefix("//").unwrap_or(path).into();
-            return Ok(Self { source: Source::File(path), extensions });
+            return Ok(Self { source: TokenSource::File(path), extensions });
         }
         let either = |key: &str, option: &str| {
             value(key).map(str::to_owned).or(jaas.option(option).map(str::to_owned))
@@ -95,94 +95,96 @@ impl Tokens {
         };
         let id = needed("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
         let secret = needed("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
-        let provider = Provider {
+        let provider = TokenEndpoint {
             url: url.to_owned(),
-            agent: agent(url, truststore(jaas).as_ref(), ANSWER_MAX)?,
+            agent: agent(url, truststore(jaas).as_ref(), REQUEST_TIMEOUT)?,
             authorization: format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))),
             scope: either("sasl.oauthbearer.scope", "scope"),
         };
-        Ok(Self { source: Source::Provider(provider), extensions })
+        Ok(Self { source: TokenSource::Provider(provider), extensions })
     }
 
     /// Fetches a token. This call blocks.
     pub(super) fn fetch(&self) -> Result<Token, String> {
         let (token, expires_in) = match &self.source {
-            Source::File(path) => {
+            TokenSource::File(path) => {
                 let read = std::fs::read_to_string(path);
-                let why = |error| format!("cannot read a token from {}: {error}", path.display());
-                (read.map_err(why)?.trim().to_owned(), None)
+                let to_message =
+                    |error| format!("cannot read a token from {}: {error}", path.display());
+                (read.map_err(to_message)?.trim().to_owned(), None)
             }
-            Source::Provider(provider) => {
-                let answer = provider.ask()?;
-                (answer.access_token, answer.expires_in.map(Duration::from_secs))
+            TokenSource::Provider(provider) => {
+                let response = provider.request_token()?;
+                (response.access_token, response.expires_in.map(Duration::from_secs))
             }
         };
-        let lives = expires_in.or_else(|| Jws::parse(&token).ok()?.life(now_ms()));
+        let lifetime = expires_in.or_else(|| Jwt::parse(&token).ok()?.remaining_lifetime(now_ms()));
         let identity = SaslIdentity {
             mechanism: SaslMechanism::OauthBearer,
             user: "the owner of this token".to_owned(),
             password: token + &self.extensions,
-            is_by_token: false,
+            is_delegation_token: false,
         };
-        Ok(Token { identity, lives })
+        Ok(Token { identity, lifetime })
     }
 
     /// Starts a thread that refreshes the token before it expires, until `login` is dropped.
-    pub(super) fn keep_fresh(
+    pub(super) fn spawn_refresh(
         self: Arc<Self>,
-        lives: Duration,
+        lifetime: Duration,
         login: &Arc<ArcSwapOption<SaslIdentity>>,
     ) {
         let login = Arc::downgrade(login);
         let renew = move || {
-            let mut pause = lives.mul_f64(RENEWED_AFTER);
+            let mut delay = lifetime.mul_f64(REFRESH_FRACTION);
             loop {
                 // Polling commands create a client each time, so this thread must exit soon after its client.
-                let mut left = pause.max(PAUSE_MIN);
+                let mut left = delay.max(REFRESH_BACKOFF);
                 while !left.is_zero() && login.strong_count() > 0 {
-                    let nap = left.min(PAUSE_MIN);
-                    std::thread::sleep(nap);
-                    left -= nap;
+                    let step = left.min(REFRESH_BACKOFF);
+                    std::thread::sleep(step);
+                    left -= step;
                 }
                 let Some(login) = login.upgrade() else { return };
-                pause = match self.fetch() {
-                    Ok(Token { identity, lives }) => {
+                delay = match self.fetch() {
+                    Ok(Token { identity, lifetime }) => {
                         login.store(Some(Arc::new(identity)));
-                        let Some(lives) = lives else { return };
-                        lives.mul_f64(RENEWED_AFTER)
+                        let Some(lifetime) = lifetime else { return };
+                        lifetime.mul_f64(REFRESH_FRACTION)
                     }
-                    Err(why) => {
-                        complain(&why);
-                        PAUSE_MIN
+                    Err(error) => {
+                        print_stderr(&error);
+                        REFRESH_BACKOFF
                     }
                 };
             }
         };
         if let Err(error) = std::thread::Builder::new().spawn(renew) {
-            complain(&format!(
+            print_stderr(&format!(
                 "cannot start the token refresh, so this command will fail when its token expires: {error}"
             ));
         }
     }
 }
 
-impl Provider {
-    fn ask(&self) -> Result<Answer, String> {
-        let why = |error: &dyn std::fmt::Display| {
+impl TokenEndpoint {
+    fn request_token(&self) -> Result<TokenResponse, String> {
+        let to_message = |error: &dyn std::fmt::Display| {
             format!("cannot fetch a token from {}: {error}", self.url)
         };
         let grant = ("grant_type", "client_credentials");
         let scope = self.scope.as_deref().map(|scope| ("scope", scope));
         let request = self.agent.post(&self.url).header("Authorization", &self.authorization);
-        let answer = request.header("Accept", "application/json");
-        let answer = answer.send_form([grant].into_iter().chain(scope)).map_err(|e| why(&e))?;
-        let body = answer.into_body().into_reader().take(ANSWER_BYTES_MAX);
-        serde_json::from_reader(body).map_err(|error| why(&error))
+        let builder = request.header("Accept", "application/json");
+        let response =
+            builder.send_form([grant].into_iter().chain(scope)).map_err(|e| to_message(&e))?;
+        let body = response.into_body().into_reader().take(RESPONSE_BYTES_MAX);
+        serde_json::from_reader(body).map_err(|error| to_message(&error))
     }
 }
 
 /// Omits the client secret.
-impl std::fmt::Debug for Provider {
+impl std::fmt::Debug for TokenEndpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("TokenEndpoint").field("url", &self.url).finish_non_exhaustive()
     }
@@ -194,29 +196,32 @@ mod tests {
 
     use super::*;
 
-    fn tokens(properties: &[(&str, &str)], jaas: &str) -> Result<Tokens, String> {
-        let value = |key: &str| properties.iter().find(|one| one.0 == key).map(|one| one.1);
+    fn tokens(properties: &[(&str, &str)], jaas: &str) -> Result<TokenRetriever, String> {
+        let value = |key: &str| properties.iter().find(|pair| pair.0 == key).map(|pair| pair.1);
         let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
-        Tokens::of(value, &LoginModules::parse(&format!("{module} {jaas};")).unwrap())
+        TokenRetriever::from_properties(
+            value,
+            &LoginModules::parse(&format!("{module} {jaas};")).unwrap(),
+        )
     }
 
     #[test]
-    fn a_token_in_a_file_is_shown_with_what_belongs_to_it() {
+    fn reads_token_file_and_appends_extensions() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let claims = BASE64_URL_SAFE_NO_PAD.encode(r#"{"exp":1700000100}"#);
         let token = format!("e30.{claims}.AA");
         std::fs::write(file.path(), format!("{token}\n")).unwrap();
         let url = format!("file://{}", file.path().display());
         let url = [("sasl.oauthbearer.token.endpoint.url", &*url)];
-        let shown = tokens(&url, "extension_logicalCluster=\"lkc-1\"").unwrap().fetch().unwrap();
-        assert_eq!(shown.identity.password, format!("{token}\u{1}logicalCluster=lkc-1"));
-        assert_eq!(shown.lives, Some(Duration::ZERO), "it has expired");
-        let life = Jws::parse(&token).unwrap().life(1_700_000_000_000);
+        let fetched = tokens(&url, "extension_logicalCluster=\"lkc-1\"").unwrap().fetch().unwrap();
+        assert_eq!(fetched.identity.password, format!("{token}\u{1}logicalCluster=lkc-1"));
+        assert_eq!(fetched.lifetime, Some(Duration::ZERO), "it has expired");
+        let life = Jwt::parse(&token).unwrap().remaining_lifetime(1_700_000_000_000);
         assert_eq!(life, Some(Duration::from_secs(100)));
     }
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn error_names_the_missing_config() {
         let missing = tokens(&[], "").unwrap_err();
         assert!(missing.contains("sasl.oauthbearer.token.endpoint.url"), "{missing}");
         let url = [("sasl.oauthbearer.token.endpoint.url", "http://localhost:1/token")];

@@ -4,33 +4,37 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use broker_client::admin::acls;
-use broker_client::cluster::{Cluster, ClusterError, To};
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_common::java_text;
 use broker_config::listed_principals;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
 
-use super::explain::Known;
+use super::explain::AuthorizerState;
 use crate::cli::failure::Failure;
-use crate::cli::session::ReachArgs;
+use crate::cli::session::ConnectArgs;
 
 const KEYS: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
 
 /// Queries the first node that responds. Also returns the arguments with which Kafka's tools can reach that node.
-pub(super) async fn ask(reach: &ReachArgs, patience: Duration) -> Result<(Known, String), Failure> {
-    let asked = reach.nodes().find().map_err(Failure::new)?;
-    let cluster = reach.connect(&asked, patience).await?;
-    let known = look(&cluster).await?;
-    let answered = asked.iter().find(|one| one.address.parse().as_ref() == Ok(cluster.seed()));
-    Ok((known, answered.map(|one| one.tools.clone()).unwrap_or_default()))
+pub(super) async fn fetch(
+    reach: &ConnectArgs,
+    timeout: Duration,
+) -> Result<(AuthorizerState, String), Failure> {
+    let targets = reach.nodes().find().map_err(Failure::new)?;
+    let cluster = reach.connect(&targets, timeout).await?;
+    let state = authorizer_state(&cluster).await?;
+    let responder =
+        targets.iter().find(|entry| entry.address.parse().as_ref() == Ok(cluster.seed()));
+    Ok((state, responder.map(|entry| entry.tool_args.clone()).unwrap_or_default()))
 }
 
-async fn look(cluster: &Cluster) -> Result<Known, Failure> {
+async fn authorizer_state(cluster: &Cluster) -> Result<AuthorizerState, Failure> {
     let acls = match acls::find(cluster, &acls::any()).await {
         Ok(acls) => acls,
         Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
-            return Ok(Known::NoAuthorizer);
+            return Ok(AuthorizerState::NoAuthorizer);
         }
         // Explaining this denial would itself require the missing permission.
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
@@ -44,7 +48,7 @@ async fn look(cluster: &Cluster) -> Result<Known, Failure> {
     // An unset config is absent from the response. A set one may have a hidden value.
     let value = |key: &str| settings.get(key).map_or(Some(""), Option::as_deref);
     let is_true = |text: &str| java_text::trim(text).eq_ignore_ascii_case("true");
-    Ok(Known::Acls {
+    Ok(AuthorizerState::Acls {
         acls,
         super_users: value(KEYS[0]).map(|users| listed_principals(users).flatten().collect()),
         everyone_if_no_acl_found: value(KEYS[1]).map(is_true),
@@ -61,9 +65,9 @@ async fn settings(cluster: &Cluster) -> Result<HashMap<String, Option<String>>, 
     };
     let resources = cluster.brokers().into_iter().map(resource).collect();
     let request = describe_configs::Request { resources, ..Default::default() };
-    let answer = cluster.ask(To::Any, &request).await?;
+    let response = cluster.send(SendTo::Any, &request).await?;
     let text = |config: describe_configs::DescribeConfigsResourceResult| {
         (config.name.to_string(), config.value.map(|value| value.to_string()))
     };
-    Ok(answer.results.into_iter().flat_map(|one| one.configs).map(text).collect())
+    Ok(response.results.into_iter().flat_map(|entry| entry.configs).map(text).collect())
 }

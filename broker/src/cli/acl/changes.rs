@@ -9,10 +9,10 @@ use broker_common::principal::Principal;
 use clap::{ArgGroup, Args};
 use controller::acl::{AclBinding, AclBindingFilter, DENY};
 
-use super::entries::{self, Entries, PatternType, Resources};
-use crate::cli::consent::ConsentArgs;
+use super::entries::{self, AclEntries, AclResources, PatternType};
+use crate::cli::consent::ConfirmArgs;
 use crate::cli::failure::Failure;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
 /// The resources that ACLs apply to.
@@ -102,7 +102,7 @@ pub(in crate::cli) struct RemoveArgs {
     #[arg(long)]
     deny: bool,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -115,14 +115,14 @@ fn principal(user: &str) -> String {
 }
 
 impl ResourceArgs {
-    fn resources(&self, otherwise: PatternType) -> Resources {
-        Resources {
+    fn resources(&self, default: PatternType) -> AclResources {
+        AclResources {
             topic: self.topic.clone(),
             group: self.group.clone(),
             transactional_id: self.transactional_id.clone(),
             cluster: self.cluster,
-            resource_pattern_type: if self.prefixed { PatternType::Prefixed } else { otherwise },
-            ..Resources::default()
+            resource_pattern_type: if self.prefixed { PatternType::Prefixed } else { default },
+            ..AclResources::default()
         }
     }
 }
@@ -133,16 +133,16 @@ async fn find(
     filters: &[AclBindingFilter],
     users: &[String],
 ) -> Result<Vec<AclBinding>, ClusterError> {
-    let principals: BTreeSet<String> = users.iter().map(|one| principal(one)).collect();
+    let principals: BTreeSet<String> = users.iter().map(|entry| principal(entry)).collect();
     let mut found = BTreeSet::new();
     for filter in filters {
         found.extend(acls::find(cluster, filter).await?);
     }
-    found.retain(|one| principals.is_empty() || principals.contains(&*one.principal));
+    found.retain(|entry| principals.is_empty() || principals.contains(&*entry.principal));
     Ok(found.into_iter().collect())
 }
 
-fn shown(acls: &[AclBinding]) -> Vec<Acl> {
+fn to_output(acls: &[AclBinding]) -> Vec<Acl> {
     acls.iter().map(Acl::from).collect()
 }
 
@@ -151,32 +151,32 @@ impl ListArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let filters = self.resources.resources(PatternType::Match).filters();
         let find = async |cluster| Ok(find(&cluster, &filters, &self.user).await?);
-        self.output.show(&shown(&self.cluster.run(find)?))
+        self.output.show(&to_output(&self.cluster.run(find)?))
     }
 }
 
 impl AddArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let (users, hosts) =
-            (self.user.iter().map(|one| principal(one)).collect(), self.host.clone());
-        let common = Entries {
+            (self.user.iter().map(|entry| principal(entry)).collect(), self.host.clone());
+        let common = AclEntries {
             operation: self.operation.clone(),
             producer: self.produce,
             consumer: self.consume,
-            ..Entries::default()
+            ..AclEntries::default()
         };
         let entries = if self.deny {
-            Entries { deny_principal: users, deny_host: hosts, ..common }
+            AclEntries { deny_principal: users, deny_host: hosts, ..common }
         } else {
-            Entries { allow_principal: users, allow_host: hosts, ..common }
+            AclEntries { allow_principal: users, allow_host: hosts, ..common }
         };
-        let wanted = entries.of(&self.resources.resources(PatternType::Literal));
-        let wanted: Vec<AclBinding> = wanted.map_err(Failure::usage)?.into_iter().collect();
+        let bindings = entries.bindings(&self.resources.resources(PatternType::Literal));
+        let bindings: Vec<AclBinding> = bindings.map_err(Failure::usage)?.into_iter().collect();
         self.cluster.run(async |cluster| {
             if !self.dry_run {
-                acls::add(&cluster, &wanted).await?;
+                acls::add(&cluster, &bindings).await?;
             }
-            self.output.show(&shown(&wanted))
+            self.output.show(&to_output(&bindings))
         })
     }
 }
@@ -187,19 +187,19 @@ impl RemoveArgs {
         let operations: Vec<i8> = operations.collect::<Result<_, _>>().map_err(Failure::usage)?;
         let filters = self.resources.resources(PatternType::Literal).filters();
         self.cluster.run(async |cluster| {
-            let mut doomed = find(&cluster, &filters, &self.user).await?;
-            doomed.retain(|one| {
-                (operations.is_empty() || operations.contains(&one.operation))
-                    && (self.host.is_empty() || self.host.iter().any(|host| **host == *one.host))
-                    && (!self.deny || one.permission_type == DENY)
+            let mut matching = find(&cluster, &filters, &self.user).await?;
+            matching.retain(|entry| {
+                (operations.is_empty() || operations.contains(&entry.operation))
+                    && (self.host.is_empty() || self.host.iter().any(|host| **host == *entry.host))
+                    && (!self.deny || entry.permission_type == DENY)
             });
-            if doomed.is_empty() {
+            if matching.is_empty() {
                 return Err(Failure::new(
                     "no matching ACLs; run barnabas acl list to see the existing ones",
                 ));
             }
-            if self.consent.ask(&shown(&doomed), &self.output, "Remove these ACLs?")? {
-                let exactly: Vec<_> = doomed.iter().map(acls::exactly).collect();
+            if self.consent.confirm(&to_output(&matching), &self.output, "Remove these ACLs?")? {
+                let exactly: Vec<_> = matching.iter().map(acls::exactly).collect();
                 acls::remove(&cluster, &exactly).await?;
             }
             Ok(())
@@ -207,14 +207,22 @@ impl RemoveArgs {
     }
 }
 
-impl Shown for Vec<Acl> {
+impl Printable for Vec<Acl> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["PRINCIPAL", "MAY", "OPERATION", "ON", "NAME", "FROM"])];
-        rows.extend(self.iter().map(|one| {
-            let name = if one.is_prefixed { format!("{}...", one.name) } else { one.name.clone() };
-            let may = if one.allows { "yes" } else { "no" };
-            let (principal, operation) = (one.principal.clone(), one.operation.clone());
-            vec![principal, may.to_owned(), operation, one.resource.clone(), name, one.host.clone()]
+        rows.extend(self.iter().map(|entry| {
+            let name =
+                if entry.is_prefixed { format!("{}...", entry.name) } else { entry.name.clone() };
+            let allowed = if entry.allows { "yes" } else { "no" };
+            let (principal, operation) = (entry.principal.clone(), entry.operation.clone());
+            vec![
+                principal,
+                allowed.to_owned(),
+                operation,
+                entry.resource.clone(),
+                name,
+                entry.host.clone(),
+            ]
         }));
         let mut out = String::new();
         table(&mut out, &rows);

@@ -14,7 +14,7 @@ use controller::acl::{
 
 /// The resource options.
 #[derive(Debug, Default, Args)]
-pub(in crate::cli) struct Resources {
+pub(in crate::cli) struct AclResources {
     #[arg(long)]
     pub(in crate::cli) topic: Vec<String>,
     #[arg(long)]
@@ -44,7 +44,7 @@ pub(in crate::cli) enum PatternType {
 
 /// The principal, host and operation options.
 #[derive(Debug, Default, Args)]
-pub(in crate::cli) struct Entries {
+pub(in crate::cli) struct AclEntries {
     #[arg(long, value_name = "User:NAME")]
     pub(in crate::cli) allow_principal: Vec<String>,
     #[arg(long, value_name = "User:NAME")]
@@ -73,8 +73,8 @@ type Resource = (i8, Arc<str>);
 /// Returns the index of a name in `words`, ignoring case and underscores. The index is Kafka's code.
 fn code(words: &[&str], text: &str) -> Option<i8> {
     let plain = |text: &str| text.replace('_', "").to_lowercase();
-    let at = words.iter().position(|word| plain(word) == plain(text.trim()))?;
-    i8::try_from(at).ok()
+    let index = words.iter().position(|word| plain(word) == plain(text.trim()))?;
+    i8::try_from(index).ok()
 }
 
 /// Returns Kafka's code for an operation name.
@@ -82,7 +82,7 @@ pub(in crate::cli) fn operation(name: &str) -> Result<i8, String> {
     code(OPERATIONS, name).ok_or_else(|| format!("unknown operation {name}"))
 }
 
-impl Resources {
+impl AclResources {
     fn named(&self) -> Vec<Resource> {
         let of = |kind: &str, names: &[String]| {
             let kind = code(RESOURCE_TYPES, kind).unwrap_or_default();
@@ -113,12 +113,15 @@ impl Resources {
     }
 }
 
-impl Entries {
+impl AclEntries {
     /// Returns the ACL bindings that the options describe. The set is empty if no principal is given.
     ///
     /// # Errors
     /// No resource is given, or an operation is unknown.
-    pub(in crate::cli) fn of(&self, resources: &Resources) -> Result<BTreeSet<AclBinding>, String> {
+    pub(in crate::cli) fn bindings(
+        &self,
+        resources: &AclResources,
+    ) -> Result<BTreeSet<AclBinding>, String> {
         let pattern_type = resources.resource_pattern_type as i8;
         let mut all = BTreeSet::new();
         for ((resource_type, resource_name), operation) in self.operations(resources)? {
@@ -129,7 +132,7 @@ impl Entries {
                 let everywhere = [WILDCARD.to_owned()];
                 let hosts = if hosts.is_empty() { &everywhere[..] } else { hosts };
                 for (principal, host) in
-                    principals.iter().flat_map(|one| hosts.iter().map(move |host| (one, host)))
+                    principals.iter().flat_map(|item| hosts.iter().map(move |host| (item, host)))
                 {
                     all.insert(AclBinding {
                         resource_type,
@@ -147,7 +150,7 @@ impl Entries {
     }
 
     /// Pairs each resource with its operations.
-    fn operations(&self, resources: &Resources) -> Result<Vec<(Resource, i8)>, String> {
+    fn operations(&self, resources: &AclResources) -> Result<Vec<(Resource, i8)>, String> {
         let mut named = resources.named();
         if self.idempotent && !resources.cluster {
             named.extend(code(RESOURCE_TYPES, "CLUSTER").map(|kind| (kind, CLUSTER_NAME.into())));
@@ -158,7 +161,8 @@ impl Entries {
         let is_role = self.producer || self.consumer;
         let mut all = Vec::new();
         for resource in named {
-            let of_role: Vec<&str> = match RESOURCE_TYPES.get(resource.0 as usize).copied() {
+            let role_operations: Vec<&str> = match RESOURCE_TYPES.get(resource.0 as usize).copied()
+            {
                 Some("TOPIC") => {
                     let producer = ["Write", "Describe", "Create"].iter().filter(|_| self.producer);
                     let consumer = ["Read", "Describe"].iter().filter(|_| self.consumer);
@@ -170,7 +174,7 @@ impl Entries {
                 _ => Vec::new(),
             };
             let operations: Vec<&str> = match &self.operation[..] {
-                _ if is_role => of_role,
+                _ if is_role => role_operations,
                 [] => vec!["All"],
                 some => some.iter().map(String::as_str).collect(),
             };
@@ -184,24 +188,24 @@ impl Entries {
 
 /// Formats an ACL's resource pattern like `kafka-acls`.
 pub(in crate::cli) fn pattern(acl: &AclBinding) -> String {
-    use controller::acl::{PATTERN_TYPES, word};
+    use controller::acl::{PATTERN_TYPES, code_name};
     format!(
         "ResourcePattern(resourceType={}, name={}, patternType={})",
-        word(RESOURCE_TYPES, acl.resource_type),
+        code_name(RESOURCE_TYPES, acl.resource_type),
         acl.resource_name,
-        word(PATTERN_TYPES, acl.pattern_type)
+        code_name(PATTERN_TYPES, acl.pattern_type)
     )
 }
 
 /// Formats an ACL's access control entry like `kafka-acls`.
 pub(in crate::cli) fn entry(acl: &AclBinding) -> String {
-    use controller::acl::word;
+    use controller::acl::code_name;
     format!(
         "(principal={}, host={}, operation={}, permissionType={})",
         acl.principal,
         acl.host,
-        word(OPERATIONS, acl.operation),
-        word(PERMISSION_TYPES, acl.permission_type)
+        code_name(OPERATIONS, acl.operation),
+        code_name(PERMISSION_TYPES, acl.permission_type)
     )
 }
 
@@ -214,22 +218,22 @@ mod tests {
     #[derive(Parser)]
     struct Line {
         #[command(flatten)]
-        resources: Resources,
+        resources: AclResources,
         #[command(flatten)]
-        entries: Entries,
+        entries: AclEntries,
     }
 
-    fn asked(line: &str) -> Vec<String> {
+    fn parse_acls(line: &str) -> Vec<String> {
         let line = Line::parse_from(["x"].into_iter().chain(line.split(' ')));
-        let all = line.entries.of(&line.resources).unwrap();
+        let all = line.entries.bindings(&line.resources).unwrap();
         all.iter().map(|acl| format!("{}{}", acl.resource_name, entry(acl))).collect()
     }
 
     #[test]
-    fn roles_stand_for_what_they_need() {
-        let all = asked("--topic t --group g --consumer --producer --allow-principal User:a");
-        let operations = all.iter().map(|one| {
-            let (name, rest) = one.split_once("(principal=User:a, host=*, operation=").unwrap();
+    fn producer_and_consumer_expand_to_their_operations() {
+        let all = parse_acls("--topic t --group g --consumer --producer --allow-principal User:a");
+        let operations = all.iter().map(|item| {
+            let (name, rest) = item.split_once("(principal=User:a, host=*, operation=").unwrap();
             format!("{name} {}", rest.strip_suffix(", permissionType=ALLOW)").unwrap())
         });
         let operations: Vec<String> = operations.collect();
@@ -240,9 +244,9 @@ mod tests {
     fn each_principal_gets_each_operation_from_each_host() {
         let line = "--cluster --operation Alter --operation describe_configs --allow-principal User:a \
                     --allow-host 1.1.1.1 --allow-host 2.2.2.2 --deny-principal User:b";
-        assert_eq!(asked(line).len(), 6);
+        assert_eq!(parse_acls(line).len(), 6);
         assert_eq!(
-            asked("--topic t --deny-principal User:b"),
+            parse_acls("--topic t --deny-principal User:b"),
             ["t(principal=User:b, host=*, operation=ALL, permissionType=DENY)"]
         );
     }

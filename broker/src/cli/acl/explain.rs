@@ -6,10 +6,10 @@ use std::net::IpAddr;
 
 use broker_client::admin::acls::operation_name;
 use broker_common::principal::Principal;
-use broker_config::Exceptions;
-use broker_security::audit::Rule;
+use broker_config::AuthorizerConfig;
+use broker_security::audit::MatchingRule;
 use broker_security::standard;
-use broker_security::standard::{AclIndex, Client, Found};
+use broker_security::standard::{AclIndex, AclMatch, Requester};
 use broker_security::{Decision, Operation, ResourceType};
 use controller::acl::{ALLOW, AclBinding, LITERAL, PREFIXED, WILDCARD};
 use controller::image::security::AclsImage;
@@ -19,7 +19,7 @@ const HINTS_MAX: usize = 5;
 
 /// The ACLs and authorizer configs that a broker reported.
 #[derive(Debug)]
-pub(super) enum Known {
+pub(super) enum AuthorizerState {
     NoAuthorizer,
     Acls {
         acls: Vec<AclBinding>,
@@ -30,7 +30,7 @@ pub(super) enum Known {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Question {
+pub(super) struct AccessCheck {
     pub(super) principal: Principal,
     pub(super) address: IpAddr,
     pub(super) operation: Operation,
@@ -39,100 +39,109 @@ pub(super) struct Question {
 }
 
 /// Returns whether the operation is allowed, and an explanation. `broker` is the `-b` option for suggested commands.
-pub(super) fn explain(known: &Known, question: &Question, broker: &str) -> (bool, String) {
-    let (acls, super_users, everyone) = match known {
-        Known::NoAuthorizer => {
-            let said = "Yes: authorizer.class.name is not set, so all operations are allowed.\n";
-            return (true, said.to_owned());
+pub(super) fn explain(
+    state: &AuthorizerState,
+    check: &AccessCheck,
+    broker: &str,
+) -> (bool, String) {
+    let (acls, super_users, allow_if_no_acl) = match state {
+        AuthorizerState::NoAuthorizer => {
+            let output = "Yes: authorizer.class.name is not set, so all operations are allowed.\n";
+            return (true, output.to_owned());
         }
-        Known::Acls { acls, super_users, everyone_if_no_acl_found } => {
+        AuthorizerState::Acls { acls, super_users, everyone_if_no_acl_found } => {
             (acls, super_users, *everyone_if_no_acl_found)
         }
     };
-    let is_super = super_users.as_ref().is_some_and(|users| users.contains(&question.principal));
-    let exceptions = Exceptions {
+    let is_super = super_users.as_ref().is_some_and(|users| users.contains(&check.principal));
+    let exceptions = AuthorizerConfig {
         super_users: HashSet::new(),
-        everyone_if_no_acl_found: everyone.unwrap_or(false),
+        everyone_if_no_acl_found: allow_if_no_acl.unwrap_or(false),
     };
     let index = index(acls);
-    let found = index.find(question.client(), question.operation, question.kind, &question.name);
-    let rule = if is_super { Rule::SuperUser } else { standard::judge(&exceptions, found) };
-    let may = rule.decision() == Decision::Allowed;
-    if !may && question.is_of_writers(&exceptions, &index) {
-        let who = &question.principal;
-        let said = format!("Yes: {who} may write to a topic, which implies IdempotentWrite.\n");
-        return (true, said);
+    let found = index.find(check.client(), check.operation, check.kind, &check.name);
+    let rule = if is_super {
+        MatchingRule::SuperUser
+    } else {
+        standard::matching_rule(&exceptions, found)
+    };
+    let is_allowed = rule.decision() == Decision::Allowed;
+    if !is_allowed && check.is_implied_by_write(&exceptions, &index) {
+        let principal = &check.principal;
+        let output =
+            format!("Yes: {principal} may write to a topic, which implies IdempotentWrite.\n");
+        return (true, output);
     }
-    let mut said = answer(question, rule);
-    if may {
+    let mut output = describe_decision(check, rule);
+    if is_allowed {
         if !is_super {
-            said.push_str(&question.group_forgotten(&exceptions, &index, broker));
+            output.push_str(&check.missing_group_hint(&exceptions, &index, broker));
         }
-        return (may, said);
+        return (is_allowed, output);
     }
-    if let Rule::Acl(acl) = rule {
-        let _ = write!(said, "To remove that ACL:\n  {}\n", command(acl, "remove", broker));
-        return (may, said);
+    if let MatchingRule::Acl(acl) = rule {
+        let _ = write!(output, "To remove that ACL:\n  {}\n", command(acl, "remove", broker));
+        return (is_allowed, output);
     }
-    let him = question.principal.to_string();
-    let is_known = acls.iter().any(|acl| *acl.principal == *him);
+    let principal_name = check.principal.to_string();
+    let is_known = acls.iter().any(|acl| *acl.principal == *principal_name);
     acls.iter()
         // If the principal has no ACLs, its name may be misspelled, so consider other principals' ACLs too.
-        .filter(|acl| !is_known || *acl.principal == *him)
-        .filter_map(|acl| question.nearly(acl))
+        .filter(|acl| !is_known || *acl.principal == *principal_name)
+        .filter_map(|acl| check.near_miss(acl))
         .take(HINTS_MAX)
-        .for_each(|hint| said.push_str(&hint));
-    let _ = write!(said, "To allow it:\n  {}\n", command(&question.wanted(), "add", broker));
+        .for_each(|hint| output.push_str(&hint));
+    let _ = write!(output, "To allow it:\n  {}\n", command(&check.allowing_acl(), "add", broker));
     if super_users.is_none() {
-        said.push_str(
+        output.push_str(
             "It is allowed if the user is in super.users, which this broker does not reveal.\n",
         );
     }
-    if everyone.is_none() && found == Found::NoAcl {
-        said.push_str(
+    if allow_if_no_acl.is_none() && found == AclMatch::NoAcl {
+        output.push_str(
             "It is also allowed if allow.everyone.if.no.acl.found is true, which this broker does not reveal.\n",
         );
     }
-    (may, said)
+    (is_allowed, output)
 }
 
-fn answer(question: &Question, rule: Rule<'_>) -> String {
-    let Question { principal, operation, kind, name, .. } = question;
-    let what = match kind {
+fn describe_decision(check: &AccessCheck, rule: MatchingRule<'_>) -> String {
+    let AccessCheck { principal, operation, kind, name, .. } = check;
+    let resource = match kind {
         ResourceType::Cluster => "the cluster".to_owned(),
         kind => format!("{} {name}", option(*kind).trim_start_matches('-')),
     };
-    let what = format!("{} {what}", operation_name(operation.code()));
+    let action = format!("{} {action}", operation_name(operation.code()));
     match rule {
-        Rule::SuperUser => format!("Yes: {principal} is one of super.users.\n"),
-        Rule::DefaultAllow => format!(
-            "Yes: {principal} may {what} because the resource has no ACLs and \
+        MatchingRule::SuperUser => format!("Yes: {principal} is one of super.users.\n"),
+        MatchingRule::DefaultAllow => format!(
+            "Yes: {principal} may {action} because the resource has no ACLs and \
              allow.everyone.if.no.acl.found is true.\n"
         ),
-        Rule::Acl(acl) if acl.permission_type == ALLOW => {
-            format!("Yes: {principal} may {what} because of this ACL:\n  {}\n", arguments(acl))
+        MatchingRule::Acl(acl) if acl.permission_type == ALLOW => {
+            format!("Yes: {principal} may {action} because of this ACL:\n  {}\n", arguments(acl))
         }
-        Rule::Acl(acl) => {
+        MatchingRule::Acl(acl) => {
             format!(
-                "No: {principal} may not {what} because this deny ACL overrides any allow ACL:\n  {}\n",
+                "No: {principal} may not {action} because this deny ACL overrides any allow ACL:\n  {}\n",
                 arguments(acl)
             )
         }
-        Rule::DefaultDeny | Rule::NotReady => {
-            format!("No: {principal} may not {what}: no ACL allows it.\n")
+        MatchingRule::DefaultDeny | MatchingRule::NotReady => {
+            format!("No: {principal} may not {action}: no ACL allows it.\n")
         }
     }
 }
 
-impl Question {
-    fn client(&self) -> Client<'_> {
-        Client { principal: &self.principal, address: self.address }
+impl AccessCheck {
+    fn client(&self) -> Requester<'_> {
+        Requester { principal: &self.principal, address: self.address }
     }
 
     /// Returns whether this checks IdempotentWrite and the user may write to some topic, which implies it (KIP-679).
-    fn is_of_writers(&self, exceptions: &Exceptions, index: &AclIndex) -> bool {
-        let asked = (self.operation, self.kind);
-        asked == (Operation::IdempotentWrite, ResourceType::Cluster)
+    fn is_implied_by_write(&self, exceptions: &AuthorizerConfig, index: &AclIndex) -> bool {
+        let action = (self.operation, self.kind);
+        action == (Operation::IdempotentWrite, ResourceType::Cluster)
             && standard::allow_any(
                 exceptions,
                 index,
@@ -143,7 +152,7 @@ impl Question {
     }
 
     /// Returns an ACL that would allow the operation.
-    fn wanted(&self) -> AclBinding {
+    fn allowing_acl(&self) -> AclBinding {
         AclBinding {
             resource_type: self.kind.code(),
             resource_name: self.name.as_str().into(),
@@ -158,19 +167,19 @@ impl Question {
     fn is_allowed_by(&self, acl: AclBinding) -> bool {
         let index = index(&[acl]);
         let found = index.find(self.client(), self.operation, self.kind, &self.name);
-        standard::judge(&Exceptions::default(), found).decision() == Decision::Allowed
+        standard::matching_rule(&AuthorizerConfig::default(), found).decision() == Decision::Allowed
     }
 
     /// Returns a hint if changing one field of `acl` would allow the operation.
-    fn nearly(&self, acl: &AclBinding) -> Option<String> {
-        let wanted = self.wanted();
+    fn near_miss(&self, acl: &AclBinding) -> Option<String> {
+        let wanted = self.allowing_acl();
         let with = |change: &dyn Fn(&mut AclBinding)| {
             let mut changed = acl.clone();
             change(&mut changed);
             self.is_allowed_by(changed)
         };
         let prefix = &*acl.resource_name;
-        let why = if with(&|acl| acl.principal = wanted.principal.clone()) {
+        let reason = if with(&|acl| acl.principal = wanted.principal.clone()) {
             format!("is for {}", acl.principal)
         } else if with(&|acl| acl.host = wanted.host.clone()) {
             format!("only applies to host {}", acl.host)
@@ -185,11 +194,16 @@ impl Question {
         } else {
             return None;
         };
-        Some(format!("This ACL nearly allows it, but it {why}:\n  {}\n", arguments(acl)))
+        Some(format!("This ACL nearly allows it, but it {reason}:\n  {}\n", arguments(acl)))
     }
 
     /// Returns a hint if the user may read the topic but no group, which most consumers also need.
-    fn group_forgotten(&self, exceptions: &Exceptions, index: &AclIndex, broker: &str) -> String {
+    fn missing_group_hint(
+        &self,
+        exceptions: &AuthorizerConfig,
+        index: &AclIndex,
+        broker: &str,
+    ) -> String {
         let reads = (self.operation, self.kind) == (Operation::Read, ResourceType::Topic);
         let (read, group) = (Operation::Read, ResourceType::Group);
         if !reads || standard::allow_any(exceptions, index, self.client(), read, group) {
@@ -198,7 +212,7 @@ impl Question {
         let any = AclBinding {
             resource_type: group.code(),
             resource_name: WILDCARD.into(),
-            ..self.wanted()
+            ..self.allowing_acl()
         };
         format!(
             "To consume in a group, the user also needs Read on the group, but has it on no group:\n  {}\n",
@@ -209,7 +223,7 @@ impl Question {
 
 fn index(acls: &[AclBinding]) -> AclIndex {
     let acls: AclsImage = acls.iter().cloned().collect();
-    AclIndex::default().following(&AclsImage::default(), &acls)
+    AclIndex::default().updated(&AclsImage::default(), &acls)
 }
 
 fn command(acl: &AclBinding, action: &str, broker: &str) -> String {
@@ -221,23 +235,24 @@ fn arguments(acl: &AclBinding) -> String {
     // A bare name that contains a colon would be parsed as a full principal.
     let name = acl.principal.strip_prefix("User:").filter(|name| !name.contains(':'));
     let name = name.unwrap_or(&acl.principal);
-    let mut said = format!("--user {} --operation {}", quoted(name), operation_name(acl.operation));
+    let mut output =
+        format!("--user {} --operation {}", quoted(name), operation_name(acl.operation));
     let kind = ResourceType::ALL.into_iter().find(|kind| kind.code() == acl.resource_type);
     // Writing to a string cannot fail.
     let _ = match kind {
-        None | Some(ResourceType::Cluster) => write!(said, " --cluster"),
-        Some(kind) => write!(said, " {} {}", option(kind), quoted(&acl.resource_name)),
+        None | Some(ResourceType::Cluster) => write!(output, " --cluster"),
+        Some(kind) => write!(output, " {} {}", option(kind), quoted(&acl.resource_name)),
     };
     if acl.pattern_type == PREFIXED {
-        said.push_str(" --prefixed");
+        output.push_str(" --prefixed");
     }
     if &*acl.host != WILDCARD {
-        let _ = write!(said, " --host {}", quoted(&acl.host));
+        let _ = write!(output, " --host {}", quoted(&acl.host));
     }
     if acl.permission_type != ALLOW {
-        said.push_str(" --deny");
+        output.push_str(" --deny");
     }
-    said
+    output
 }
 
 /// The option for a kind of resource.

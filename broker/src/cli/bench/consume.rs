@@ -1,16 +1,16 @@
 //! `barnabas bench consume`: measures consume throughput.
 
 use broker_client::cluster::Cluster;
-use broker_client::consumer::offsets::{Place, find};
-use broker_client::consumer::{Consumer, Section};
+use broker_client::consumer::offsets::{SeekPosition, find};
+use broker_client::consumer::{Consumer, FetchRange};
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use clap::Args;
 use tokio::time::Instant;
 
-use super::figures::Figures;
-use super::produce::Load;
-use super::{PlaceArgs, Progress};
+use super::figures::BenchResults;
+use super::produce::Workload;
+use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
 
@@ -30,50 +30,50 @@ pub(in crate::cli) struct ConsumeArgs {
     #[command(flatten)]
     batches: BatchArgs,
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
 }
 
 impl ConsumeArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         const RECORDS: u64 = 500_000;
-        let PlaceArgs { cluster, output, .. } = &self.place;
-        let figures = cluster.run_beside(async |cluster| {
+        let TargetArgs { cluster, output, .. } = &self.target;
+        let figures = cluster.run_threaded(async |cluster| {
             let work = async |topic: &str| {
-                if self.place.topic.is_none() {
+                if self.target.topic.is_none() {
                     let records = self.records.unwrap_or(RECORDS);
-                    let load = Load { records, size: self.size, rate: None };
-                    let config = self.batches.config(self.place.cluster.patience());
+                    let load = Workload { records, size: self.size, rate: None };
+                    let config = self.batches.config(self.target.cluster.timeout());
                     let _written = load.write(&cluster, topic, config).await?;
                 }
                 self.read(&cluster, topic).await
             };
-            self.place.on_topic(&cluster, work).await
+            self.target.on_topic(&cluster, work).await
         })?;
         output.show(&figures)
     }
 
-    async fn read(&self, cluster: &Cluster, topic: &str) -> Result<Figures, Failure> {
+    async fn read(&self, cluster: &Cluster, topic: &str) -> Result<BenchResults, Failure> {
         const ISOLATION: Isolation = Isolation::ReadCommitted;
         let topic = Topic::find(cluster, topic).await?;
-        let places = |place| topic.leaders.keys().map(|id| (*id, place)).collect::<Vec<_>>();
-        let from = find(cluster, &topic, &places(Place::Start), ISOLATION).await?;
-        let until = find(cluster, &topic, &places(Place::End), ISOLATION).await?;
+        let specs = |spec| topic.leaders.keys().map(|id| (*id, spec)).collect::<Vec<_>>();
+        let from = find(cluster, &topic, &specs(SeekPosition::Start), ISOLATION).await?;
+        let until = find(cluster, &topic, &specs(SeekPosition::End), ISOLATION).await?;
         let section = |(id, from): (&i32, &i64)| {
-            (*id, Section { from: *from, until: until.get(id).copied() })
+            (*id, FetchRange { from: *from, until: until.get(id).copied() })
         };
         let sections: Vec<_> = from.iter().map(section).collect();
-        let patience = self.place.cluster.patience();
+        let timeout = self.target.cluster.timeout();
         let progress = Progress::new(self.records);
-        let began = Instant::now();
-        let mut consumer = Consumer::new(cluster, topic, sections, ISOLATION, patience);
-        let wanted = self.records.unwrap_or(u64::MAX);
+        let started = Instant::now();
+        let mut consumer = Consumer::new(cluster, topic, sections, ISOLATION, timeout);
+        let limit = self.records.unwrap_or(u64::MAX);
         let work = async {
             let (mut records, mut bytes) = (0_u64, 0_u64);
-            while records < wanted
+            while records < limit
                 && let Some(fetched) = consumer.next().await?
             {
                 let before = records;
-                for mut reader in fetched.iter().map(|one| one.records()) {
+                for mut reader in fetched.iter().map(|partition| partition.records()) {
                     while let Some(record) =
                         reader.next_record().map_err(|error| Failure::new(error.to_string()))?
                     {
@@ -88,6 +88,6 @@ impl ConsumeArgs {
             Ok((records, bytes))
         };
         let read = progress.watch(work).await?;
-        Ok(Figures::new(read, began.elapsed(), None))
+        Ok(BenchResults::new(read, started.elapsed(), None))
     }
 }

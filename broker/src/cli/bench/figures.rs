@@ -5,12 +5,12 @@ use std::time::Duration;
 use broker_client::producer::Latencies;
 use serde::Serialize;
 
-use crate::cli::session::Shown;
+use crate::cli::session::Printable;
 use crate::cli::table::{heading, table};
 
 /// The results of one run. A megabyte is 10^6 bytes, counting only keys and values.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct Figures {
+pub(super) struct BenchResults {
     records: u64,
     bytes: u64,
     seconds: f64,
@@ -29,7 +29,7 @@ struct LatencyMs {
     max: f64,
 }
 
-impl Figures {
+impl BenchResults {
     pub(super) fn new(
         (records, bytes): (u64, u64),
         took: Duration,
@@ -38,7 +38,7 @@ impl Figures {
         // Avoid dividing by zero, which would print "inf".
         let seconds = took.as_secs_f64().max(1e-6);
         let latency_ms = latencies.and_then(|latencies| {
-            let ms = |share| latencies.of_thousand(share).map(|took| took.as_secs_f64() * 1e3);
+            let ms = |share| latencies.quantile(share).map(|took| took.as_secs_f64() * 1e3);
             Some(LatencyMs { p50: ms(500)?, p99: ms(990)?, p999: ms(999)?, max: ms(1000)? })
         });
         Self {
@@ -52,7 +52,7 @@ impl Figures {
     }
 }
 
-impl Shown for Figures {
+impl Printable for BenchResults {
     fn text(&self) -> String {
         let mut names = vec!["RECORDS", "MB", "SECONDS", "RECORDS/S", "MB/S"];
         let mut row = vec![
@@ -77,8 +77,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_not_measured_is_not_shown() {
-        let figures = Figures::new((2000, 500_000), Duration::from_millis(500), None);
+    fn omits_unmeasured_latency() {
+        let figures = BenchResults::new((2000, 500_000), Duration::from_millis(500), None);
         let shown =
             "RECORDS  MB   SECONDS  RECORDS/S  MB/S\n2000     0.5  0.50     4000       1.0\n";
         assert_eq!(figures.text(), shown);

@@ -1,8 +1,8 @@
 //! `barnabas bench latency`: measures end-to-end latency from producer to consumer.
 
 use broker_client::cluster::Cluster;
-use broker_client::consumer::offsets::{Place, find};
-use broker_client::consumer::{Consumer, Section};
+use broker_client::consumer::offsets::{SeekPosition, find};
+use broker_client::consumer::{Consumer, FetchRange};
 use broker_client::list_offsets::Isolation;
 use broker_client::producer::{Latencies, Producer, ProducerRecord};
 use broker_client::topic::Topic;
@@ -10,12 +10,12 @@ use clap::Args;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::figures::Figures;
+use super::figures::BenchResults;
 use super::payload::Payload;
-use super::{PlaceArgs, Progress};
+use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::cli::produce::pace::Pace;
+use crate::cli::produce::pace::RateLimiter;
 use crate::cli::zone::now_ms;
 
 const EXAMPLES: &str = "Examples:\n  barnabas bench latency\n      Send 2,000 records at 500 per second with \
@@ -43,11 +43,11 @@ pub(in crate::cli) struct LatencyArgs {
     #[command(flatten)]
     batches: BatchArgs,
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
 }
 
 /// One benchmark run. Its ID distinguishes its records from others in the topic.
-struct Run {
+struct LatencyRun {
     id: [u8; 8],
     /// The send time of each record, by sequence number.
     sent: Mutex<Vec<Instant>>,
@@ -56,42 +56,42 @@ struct Run {
 
 impl LatencyArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let figures = self.place.cluster.run_beside(async |cluster| {
+        let results = self.target.cluster.run_threaded(async |cluster| {
             let work = async |topic: &str| self.measure(&cluster, topic).await;
-            self.place.on_topic(&cluster, work).await
+            self.target.on_topic(&cluster, work).await
         })?;
-        self.place.output.show(&figures)
+        self.target.output.show(&results)
     }
 
-    async fn measure(&self, cluster: &Cluster, name: &str) -> Result<Figures, Failure> {
+    async fn measure(&self, cluster: &Cluster, name: &str) -> Result<BenchResults, Failure> {
         const ISOLATION: Isolation = Isolation::ReadCommitted;
-        let patience = self.place.cluster.patience();
-        let producer = Producer::open(cluster, name, self.batches.config(patience)).await?;
+        let timeout = self.target.cluster.timeout();
+        let producer = Producer::open(cluster, name, self.batches.config(timeout)).await?;
         let topic = Topic::find(cluster, name).await?;
-        let ends: Vec<_> = topic.leaders.keys().map(|id| (*id, Place::End)).collect();
+        let ends: Vec<_> = topic.leaders.keys().map(|id| (*id, SeekPosition::End)).collect();
         let ends = find(cluster, &topic, &ends, ISOLATION).await?;
-        let sections = ends.iter().map(|(id, end)| (*id, Section { from: *end, until: None }));
+        let sections = ends.iter().map(|(id, end)| (*id, FetchRange { from: *end, until: None }));
         // Use separate connections. Responses are in order, so a waiting fetch would delay the produce it waits for.
-        let reader = self.place.cluster.connect().await?;
-        let consumer = Consumer::new(&reader, topic, sections, ISOLATION, patience);
-        let run = Run {
+        let reader = self.target.cluster.connect().await?;
+        let consumer = Consumer::new(&reader, topic, sections, ISOLATION, timeout);
+        let run = LatencyRun {
             id: now_ms().to_be_bytes(),
             sent: Mutex::default(),
             latencies: Latencies::default(),
         };
         let progress = Progress::new(Some(self.records.into()));
-        let began = Instant::now();
+        let started = Instant::now();
         let work = async {
             tokio::try_join!(self.write(producer, &run), self.read(consumer, &run, &progress))
         };
         progress.watch(work).await?;
         let written = (self.records.into(), u64::from(self.records) * u64::from(self.size));
-        Ok(Figures::new(written, began.elapsed(), Some(&run.latencies)))
+        Ok(BenchResults::new(written, started.elapsed(), Some(&run.latencies)))
     }
 
-    async fn write(&self, mut producer: Producer, run: &Run) -> Result<(), Failure> {
+    async fn write(&self, mut producer: Producer, run: &LatencyRun) -> Result<(), Failure> {
         let mut payload = Payload::new((self.size - MARK_BYTES) as usize);
-        let mut pace = Pace::new(self.rate);
+        let mut pace = RateLimiter::new(self.rate);
         for number in 0..u64::from(self.records) {
             pace.wait().await;
             let value = [&run.id[..], &number.to_be_bytes(), payload.next()].concat();
@@ -112,7 +112,7 @@ impl LatencyArgs {
     async fn read(
         &self,
         mut consumer: Consumer,
-        run: &Run,
+        run: &LatencyRun,
         progress: &Progress,
     ) -> Result<(), Failure> {
         let mut left = self.records;
@@ -120,17 +120,17 @@ impl LatencyArgs {
         while left > 0 {
             let fetched = consumer.next().await?.unwrap_or_default();
             let now = Instant::now();
-            if now - last > self.place.cluster.patience() {
+            if now - last > self.target.cluster.timeout() {
                 return Err(Failure::new(format!(
                     "timed out waiting to consume the remaining {left} records"
                 )));
             }
-            for mut reader in fetched.iter().map(|one| one.records()) {
+            for mut reader in fetched.iter().map(|partition| partition.records()) {
                 while let Some(record) =
                     reader.next_record().map_err(|error| Failure::new(error.to_string()))?
                 {
                     if let Some(sent) = run.sent(record.value.unwrap_or_default()) {
-                        run.latencies.end(&[sent], now);
+                        run.latencies.record(&[sent], now);
                         progress.add(1);
                         left = left.saturating_sub(1);
                         last = now;
@@ -142,7 +142,7 @@ impl LatencyArgs {
     }
 }
 
-impl Run {
+impl LatencyRun {
     /// Returns the send time of a record, if it belongs to this run.
     fn sent(&self, value: &[u8]) -> Option<Instant> {
         let (number, _) = value.strip_prefix(&self.id)?.split_first_chunk()?;

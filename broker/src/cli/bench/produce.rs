@@ -6,12 +6,12 @@ use clap::Args;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
-use super::figures::Figures;
+use super::figures::BenchResults;
 use super::payload::Payload;
-use super::{PlaceArgs, Progress};
+use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::cli::produce::pace::Pace;
+use crate::cli::produce::pace::RateLimiter;
 use crate::cli::zone::now_ms;
 
 const EXAMPLES: &str = "Examples:\n  barnabas bench produce\n      Write 500,000 records of 1,000 bytes to one \
@@ -33,44 +33,44 @@ pub(in crate::cli) struct ProduceArgs {
     #[command(flatten)]
     batches: BatchArgs,
     #[command(flatten)]
-    place: PlaceArgs,
+    target: TargetArgs,
 }
 
 impl ProduceArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let PlaceArgs { cluster, output, .. } = &self.place;
-        let load = Load { records: self.records, size: self.size, rate: self.rate };
-        let config = self.batches.config(cluster.patience());
-        let figures = cluster.run_beside(async |cluster| {
+        let TargetArgs { cluster, output, .. } = &self.target;
+        let load = Workload { records: self.records, size: self.size, rate: self.rate };
+        let config = self.batches.config(cluster.timeout());
+        let results = cluster.run_threaded(async |cluster| {
             let work = async |topic: &str| load.write(&cluster, topic, config).await;
-            self.place.on_topic(&cluster, work).await
+            self.target.on_topic(&cluster, work).await
         })?;
-        output.show(&figures)
+        output.show(&results)
     }
 }
 
 /// The records to produce.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Load {
+pub(super) struct Workload {
     pub(super) records: u64,
     pub(super) size: u32,
     pub(super) rate: Option<u32>,
 }
 
-impl Load {
+impl Workload {
     pub(super) async fn write(
         self,
         cluster: &Cluster,
         topic: &str,
         config: ProducerConfig,
-    ) -> Result<Figures, Failure> {
+    ) -> Result<BenchResults, Failure> {
         let mut producer = Producer::open(cluster, topic, config).await?;
         // With acks=0 there is no acknowledgement to measure.
-        let latencies = (config.acks != Acks::Nobody).then(|| producer.measure());
+        let latencies = (config.acks != Acks::Zero).then(|| producer.measure());
         let mut payload = Payload::new(self.size as usize);
-        let mut pace = self.rate.map(Pace::new);
+        let mut pace = self.rate.map(RateLimiter::new);
         let progress = Progress::new(Some(self.records));
-        let began = Instant::now();
+        let started = Instant::now();
         let work = async {
             for _ in 0..self.records {
                 if let Some(pace) = &mut pace {
@@ -93,6 +93,6 @@ impl Load {
         };
         progress.watch(work).await?;
         let written = (self.records, self.records * u64::from(self.size));
-        Ok(Figures::new(written, began.elapsed(), latencies.as_deref()))
+        Ok(BenchResults::new(written, started.elapsed(), latencies.as_deref()))
     }
 }

@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 
 use broker_client::admin::placement;
-use broker_client::admin::placement::{Goal, Placement};
+use broker_client::admin::placement::{Placement, PlanGoal};
 use broker_client::cluster::Cluster;
 use clap::Args;
 use storage::TopicPartition;
 use tokio::time::{Instant, sleep};
 
-use super::away::Away;
+use super::away::OfflineTracker;
 use super::moving::RackArgs;
-use super::stopping::Stopping;
+use super::stopping::StopCheck;
 use super::text::ids;
 use super::throttling::ThrottleArgs;
 use super::{WAIT_INTERVAL, asking, moving};
-use crate::cli::consent::ConsentArgs;
+use crate::cli::consent::ConfirmArgs;
 use crate::cli::failure::Failure;
-use crate::cli::output::complain;
-use crate::cli::session::{ClusterArgs, OutputArgs, run_apart};
+use crate::cli::output::print_stderr;
+use crate::cli::session::{ClusterArgs, OutputArgs, block_on};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DrainArgs {
@@ -33,7 +33,7 @@ pub(in crate::cli) struct DrainArgs {
     #[command(flatten)]
     throttle: ThrottleArgs,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub(in crate::cli) struct DrainArgs {
 
 /// The partitions of the drained broker, grouped by how they are handled.
 #[derive(Debug, Default)]
-struct Leaving {
+struct DrainPlan {
     /// There are enough other brokers to keep the replication factor.
     moving: BTreeSet<TopicPartition>,
     /// All other brokers already have a replica, so the replication factor drops.
@@ -52,88 +52,98 @@ struct Leaving {
 }
 
 /// The outcome of a drain.
-enum Drained {
+enum DrainOutcome {
     /// Only the plan was shown.
     Planned,
     /// The broker is empty except for these partitions, which stay while it runs.
     Except(BTreeSet<TopicPartition>),
 }
 
-impl Leaving {
-    fn of(broker: i32, now: &Placement) -> Self {
-        let is_running = now.brokers.iter().any(|one| one.id == broker);
-        let others = now.brokers.len() - usize::from(is_running);
-        let mut leaving = Self::default();
-        for (partition, replicas) in &now.replicas {
+impl DrainPlan {
+    fn of(broker: i32, current: &Placement) -> Self {
+        let is_running = current.brokers.iter().any(|entry| entry.id == broker);
+        let others = current.brokers.len() - usize::from(is_running);
+        let mut drain_plan = Self::default();
+        for (partition, replicas) in &current.replicas {
             let list = if !replicas.contains(&broker) {
                 continue;
             } else if replicas.len() <= others {
-                &mut leaving.moving
-            } else if is_running && now.internal.contains(&*partition.topic) {
-                &mut leaving.staying
+                &mut drain_plan.moving
+            } else if is_running && current.internal.contains(&*partition.topic) {
+                &mut drain_plan.staying
             } else {
-                &mut leaving.shrinking
+                &mut drain_plan.shrinking
             };
             list.insert(partition.clone());
         }
-        leaving
+        drain_plan
     }
 }
 
 impl DrainArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        match self.cluster.run(async |cluster| self.empty(&cluster).await)? {
-            Drained::Planned => Ok(()),
-            Drained::Except(staying) => run_apart(async || self.wait_until_spare(&staying).await),
+        match self.cluster.run(async |cluster| self.drain(&cluster).await)? {
+            DrainOutcome::Planned => Ok(()),
+            DrainOutcome::Except(staying) => {
+                block_on(async || self.wait_until_stoppable(&staying).await)
+            }
         }
     }
 
-    async fn empty(&self, cluster: &Cluster) -> Result<Drained, Failure> {
-        let goal = Goal::Leave([self.broker].into());
-        let mut is_agreed = false;
+    async fn drain(&self, cluster: &Cluster) -> Result<DrainOutcome, Failure> {
+        let goal = PlanGoal::Drain([self.broker].into());
+        let mut is_confirmed = false;
         let mut moved = BTreeSet::new();
         // Repeat, because new topics can be assigned to the broker in the meantime.
         loop {
-            let now = placement::look(cluster).await?;
-            let others = now.brokers.iter().filter(|one| one.id != self.broker).count();
-            let leaving = Leaving::of(self.broker, &now);
+            let current = placement::describe(cluster).await?;
+            let others = current.brokers.iter().filter(|entry| entry.id != self.broker).count();
+            let drain_plan = DrainPlan::of(self.broker, &current);
             if others == 0 {
                 return Err(Failure::new("no other broker is running to take over the replicas"));
             }
-            if let Some(away) = self.also_away(&leaving, &now) {
+            if let Some(offline) = self.other_offline_broker(&drain_plan, &current) {
                 return Err(Failure::new(format!(
-                    "broker {away} is also offline, and too few replicas would remain without \
+                    "broker {offline} is also offline, and too few replicas would remain without \
                      both; start it first, or drain it first if it is permanently gone"
                 )));
             }
-            self.check_replication_factor(&leaving, &now, others)?;
+            self.check_replication_factor(&drain_plan, &current, others)?;
             let (mut planned, mut shown) =
-                moving::plan(cluster, &now, &leaving.moving, &goal, None, &self.racks).await?;
-            let fewer =
-                moving::plan(cluster, &now, &leaving.shrinking, &goal, Some(others), &self.racks)
+                moving::plan(cluster, &current, &drain_plan.moving, &goal, None, &self.racks)
                     .await?;
+            let fewer = moving::plan(
+                cluster,
+                &current,
+                &drain_plan.shrinking,
+                &goal,
+                Some(others),
+                &self.racks,
+            )
+            .await?;
             planned.extend(fewer.0);
             shown.extend(fewer.1);
-            let is_going = |one: &placement::Move| one.removing.contains(&self.broker);
-            let going = now.moves.iter().filter(|(_, one)| is_going(one));
-            let mut moving: BTreeSet<_> = going.map(|(partition, _)| partition.clone()).collect();
+            let is_going = |entry: &placement::Reassignment| entry.removing.contains(&self.broker);
+            let leaving_moves = current.reassignments.iter().filter(|(_, entry)| is_going(entry));
+            let mut moving: BTreeSet<_> =
+                leaving_moves.map(|(partition, _)| partition.clone()).collect();
             if planned.is_empty() && moving.is_empty() {
                 self.throttle.lift(cluster, &moved).await?;
-                return Ok(Drained::Except(leaving.staying));
+                return Ok(DrainOutcome::Except(drain_plan.staying));
             }
-            let question = format!("Move these replicas off broker {}?", self.broker);
-            if !is_agreed && !self.consent.ask(&shown, &self.output, &question)? {
-                return Ok(Drained::Planned);
+            let prompt = format!("Move these replicas off broker {}?", self.broker);
+            if !is_confirmed && !self.consent.confirm(&shown, &self.output, &prompt)? {
+                return Ok(DrainOutcome::Planned);
             }
-            is_agreed = true;
+            is_confirmed = true;
             // Also throttle ongoing reassignments, in case the command is being rerun.
             let mut limited = planned.clone();
-            let underway = moving.iter().filter_map(|one| now.replicas.get_key_value(one));
-            limited.extend(underway.map(|(one, ids)| (one.clone(), ids.clone())));
-            self.throttle.apply(cluster, &now, &limited).await?;
-            moving::begin(cluster, &planned).await?;
+            let underway = moving.iter().filter_map(|entry| current.replicas.get_key_value(entry));
+            limited.extend(underway.map(|(entry, ids)| (entry.clone(), ids.clone())));
+            self.throttle.apply(cluster, &current, &limited).await?;
+            moving::start(cluster, &planned).await?;
             moving.extend(planned.into_keys());
-            let waited = moving::wait(cluster, &moving, self.cluster.patience()).await;
+            let waited = moving::wait(cluster, &moving, self.cluster.timeout()).await;
             waited.inspect_err(|_| self.throttle.remind())?;
             moved.extend(moving);
         }
@@ -142,17 +152,17 @@ impl DrainArgs {
     /// Fails if `others` brokers are too few for a partition and the operator has not allowed fewer replicas.
     fn check_replication_factor(
         &self,
-        leaving: &Leaving,
-        now: &Placement,
+        drain_plan: &DrainPlan,
+        current: &Placement,
         others: usize,
     ) -> Result<(), Failure> {
-        match leaving.shrinking.first().and_then(|one| now.replicas.get_key_value(one)) {
+        match drain_plan.shrinking.first().and_then(|entry| current.replicas.get_key_value(entry)) {
             Some((partition, replicas)) if !self.allow_fewer_replicas => {
                 Err(Failure::new(format!(
                     "draining broker {} would lower the replication factor of {} partition(s), for example of \
                      {partition} from {} to {others}; start or add another broker, or pass --allow-fewer-replicas",
                     self.broker,
-                    leaving.shrinking.len(),
+                    drain_plan.shrinking.len(),
                     replicas.len()
                 )))
             }
@@ -161,19 +171,26 @@ impl DrainArgs {
     }
 
     /// Returns another offline broker that has a replica of a shrinking partition. The operator should handle it first.
-    fn also_away(&self, leaving: &Leaving, now: &Placement) -> Option<i32> {
-        let runs = |id: &i32| now.brokers.iter().any(|one| one.id == *id);
-        let mut holders =
-            leaving.shrinking.iter().filter_map(|one| now.replicas.get(one)).flatten().copied();
-        holders.find(|id| *id != self.broker && !runs(id))
+    fn other_offline_broker(&self, drain_plan: &DrainPlan, current: &Placement) -> Option<i32> {
+        let runs = |id: &i32| current.brokers.iter().any(|entry| entry.id == *id);
+        let mut replicas = drain_plan
+            .shrinking
+            .iter()
+            .filter_map(|entry| current.replicas.get(entry))
+            .flatten()
+            .copied();
+        replicas.find(|id| *id != self.broker && !runs(id))
     }
 
     /// Waits until the broker can be stopped. The metadata quorum may still need it for a while.
-    async fn wait_until_spare(&self, staying: &BTreeSet<TopicPartition>) -> Result<(), Failure> {
+    async fn wait_until_stoppable(
+        &self,
+        staying: &BTreeSet<TopicPartition>,
+    ) -> Result<(), Failure> {
         let broker = self.broker;
-        let topics: BTreeSet<&str> = staying.iter().map(|one| &*one.topic).collect();
+        let topics: BTreeSet<&str> = staying.iter().map(|entry| &*entry.topic).collect();
         let topics = Vec::from_iter(topics).join(" and ");
-        complain(&if topics.is_empty() {
+        print_stderr(&if topics.is_empty() {
             format!("broker {broker} has no partitions left")
         } else {
             format!(
@@ -181,29 +198,29 @@ impl DrainArgs {
                  {broker} --allow-fewer-replicas again to remove them"
             )
         });
-        let mut said = String::new();
-        let mut away = Away::default();
+        let mut last_text = String::new();
+        let mut offline = OfflineTracker::default();
         loop {
-            let patience = self.cluster.patience();
-            let view = asking::ask(self.cluster.reach(), patience).await?;
-            let judged = Stopping::judge(&view, broker).map_err(Failure::new)?;
-            let text = judged.text();
-            if text != said {
-                complain(text.trim_end());
-                said = text;
+            let timeout = self.cluster.timeout();
+            let view = asking::fetch_view(self.cluster.reach(), timeout).await?;
+            let check = StopCheck::evaluate(&view, broker).map_err(Failure::new)?;
+            let text = check.text();
+            if text != last_text {
+                print_stderr(text.trim_end());
+                last_text = text;
             }
-            if judged.is_fine() {
+            if check.is_safe() {
                 return Ok(());
             }
-            let mut missed = view.missed();
-            missed.remove(&broker);
-            let gone = away.look(&missed, patience, Instant::now());
-            if !gone.is_empty() {
+            let mut fenced = view.offline_nodes();
+            fenced.remove(&broker);
+            let timed_out = offline.update(&fenced, timeout, Instant::now());
+            if !timed_out.is_empty() {
                 return Err(Failure::new(format!(
                     "broker {broker} is still needed because node {} is offline; start that node, \
                      then run barnabas cluster status --can-stop {broker} to check when broker \
                      {broker} can be stopped",
-                    ids(&gone)
+                    ids(&timed_out)
                 )));
             }
             sleep(WAIT_INTERVAL).await;

@@ -3,22 +3,22 @@
 use std::collections::BTreeSet;
 
 use broker_client::admin::placement;
-use broker_client::admin::placement::{Election, Placement};
+use broker_client::admin::placement::{ElectionType, Placement};
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;
 
-use crate::cli::chosen::{self, Chosen};
-use crate::cli::consent::ConsentArgs;
-use crate::cli::failure::{Failure, settle};
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::chosen::{self, PartitionSelector};
+use crate::cli::consent::ConfirmArgs;
+use crate::cli::failure::{Failure, collect_results};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct ElectArgs {
     /// Topics or partitions to run the election for [default: all].
     #[arg(value_name = "TOPIC[:N,N]")]
-    topics: Vec<Chosen>,
+    topics: Vec<PartitionSelector>,
     /// Elect the first replica of each partition if it is in sync. This is the default and loses no data.
     #[arg(long)]
     preferred: bool,
@@ -26,7 +26,7 @@ pub(in crate::cli) struct ElectArgs {
     #[arg(long, conflicts_with = "preferred")]
     unclean: bool,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -35,7 +35,7 @@ pub(in crate::cli) struct ElectArgs {
 
 /// A planned leader change.
 #[derive(Debug, Serialize)]
-struct Elected {
+struct LeaderChange {
     topic: String,
     partition: i32,
     /// `None` if the partition has no leader.
@@ -47,38 +47,41 @@ struct Elected {
 impl ElectArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
-            let now = placement::look(&cluster).await?;
+            let current = placement::describe(&cluster).await?;
             let partitions: BTreeSet<TopicPartition> = if self.topics.is_empty() {
-                now.replicas.keys().cloned().collect()
+                current.replicas.keys().cloned().collect()
             } else {
                 chosen::partitions(&cluster, &self.topics).await?.into_iter().collect()
             };
-            let elected: Vec<Elected> =
-                partitions.iter().filter_map(|one| self.change(&now, one)).collect();
-            let is_wanted = if self.unclean && !elected.is_empty() {
-                let question = "Elect out-of-sync replicas and lose the records that they lack?";
-                self.consent.ask(&elected, &self.output, question)?
+            let elected: Vec<LeaderChange> =
+                partitions.iter().filter_map(|item| self.change(&current, item)).collect();
+            let is_confirmed = if self.unclean && !elected.is_empty() {
+                let prompt = "Elect out-of-sync replicas and lose the records that they lack?";
+                self.consent.confirm(&elected, &self.output, prompt)?
             } else {
-                self.consent.tell(&elected, &self.output)?
+                self.consent.announce(&elected, &self.output)?
             };
-            if !is_wanted || elected.is_empty() {
+            if !is_confirmed || elected.is_empty() {
                 return Ok(());
             }
-            let election = if self.unclean { Election::Unclean } else { Election::Preferred };
-            let partition = |one: &Elected| TopicPartition::new(&*one.topic, one.partition);
+            let election =
+                if self.unclean { ElectionType::Unclean } else { ElectionType::Preferred };
+            let partition = |item: &LeaderChange| TopicPartition::new(&*item.topic, item.partition);
             let partitions = elected.iter().map(partition).collect();
             let results = placement::elect(&cluster, election, &partitions).await?;
-            settle(results.into_values().map(|one| one.map_err(Failure::from)).collect()).1
+            collect_results(results.into_values().map(|item| item.map_err(Failure::from)).collect())
+                .1
         })
     }
 
     /// Returns the leader change for a partition, if it needs one.
-    fn change(&self, now: &Placement, partition: &TopicPartition) -> Option<Elected> {
-        let leader = now.leaders.get(partition).copied();
-        let new_leader = now.replicas.get(partition).and_then(|replicas| replicas.first()).copied();
+    fn change(&self, current: &Placement, partition: &TopicPartition) -> Option<LeaderChange> {
+        let leader = current.leaders.get(partition).copied();
+        let new_leader =
+            current.replicas.get(partition).and_then(|replicas| replicas.first()).copied();
         let new_leader = new_leader.filter(|_| !self.unclean);
         let is_due = if self.unclean { leader.is_none() } else { leader != new_leader };
-        is_due.then(|| Elected {
+        is_due.then(|| LeaderChange {
             topic: partition.topic.to_string(),
             partition: partition.partition,
             leader,
@@ -87,13 +90,13 @@ impl ElectArgs {
     }
 }
 
-impl Shown for Vec<Elected> {
+impl Printable for Vec<LeaderChange> {
     fn text(&self) -> String {
         let id = |id: Option<i32>, none: &str| id.map_or(none.to_owned(), |id| id.to_string());
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "LEADER", "NEW"])];
-        rows.extend(self.iter().map(|one| {
-            let (old, new) = (id(one.leader, "none"), id(one.new_leader, "any"));
-            vec![one.topic.clone(), one.partition.to_string(), old, new]
+        rows.extend(self.iter().map(|item| {
+            let (old, new) = (id(item.leader, "none"), id(item.new_leader, "any"));
+            vec![item.topic.clone(), item.partition.to_string(), old, new]
         }));
         let mut out = String::new();
         table(&mut out, &rows);

@@ -1,6 +1,6 @@
 //! Formats the cluster status as one JSON object, including every offline or under-replicated partition.
 
-use broker_client::admin::quorum::Member;
+use broker_client::admin::quorum::QuorumMember;
 use protocol_codec::json::JsonWriter;
 
 use super::view::{BrokerView, ClusterView, PartitionView};
@@ -14,14 +14,14 @@ pub(super) fn status(view: &ClusterView) -> String {
     array(&mut w, "brokers", &view.brokers, broker);
     array(&mut w, "voters", &view.quorum.voters, member);
     array(&mut w, "observers", &view.quorum.observers, member);
-    let of = |is: fn(&PartitionView) -> bool| view.partitions.iter().filter(move |one| is(one));
+    let of = |is: fn(&PartitionView) -> bool| view.partitions.iter().filter(move |entry| is(entry));
     let count = |is| i64::try_from(of(is).count()).unwrap_or(i64::MAX);
     int(&mut w, "partitions", count(|_| true));
-    int(&mut w, "offlinePartitions", count(|one| one.leader.is_none()));
+    int(&mut w, "offlinePartitions", count(|entry| entry.leader.is_none()));
     int(&mut w, "underMinIsrPartitions", count(PartitionView::is_under_min_isr));
     int(&mut w, "underReplicatedPartitions", count(PartitionView::is_under_replicated));
-    let lacking = of(|one| one.leader.is_none() || one.is_under_replicated());
-    array(&mut w, "lacking", lacking, partition);
+    let unhealthy = of(|entry| entry.leader.is_none() || entry.is_under_replicated());
+    array(&mut w, "lacking", unhealthy, partition);
     array(&mut w, "advice", &view.advice(), |w, sentence| w.string(sentence));
     w.end_object();
     w.finish()
@@ -40,7 +40,7 @@ fn broker(w: &mut JsonWriter, broker: &BrokerView) {
     w.end_object();
 }
 
-fn member(w: &mut JsonWriter, member: &Member) {
+fn member(w: &mut JsonWriter, member: &QuorumMember) {
     w.begin_object();
     int(w, "id", member.id);
     int(w, "behind", member.behind);
@@ -56,7 +56,7 @@ fn partition(w: &mut JsonWriter, partition: &PartitionView) {
     array(w, "replicas", &partition.replicas, |w, id| w.int(i64::from(*id)));
     array(w, "addingReplicas", &partition.adding, |w, id| w.int(i64::from(*id)));
     array(w, "isr", &partition.isr, |w, id| w.int(i64::from(*id)));
-    int(w, "neededInSync", i64::try_from(partition.needed()).unwrap_or(i64::MAX));
+    int(w, "neededInSync", i64::try_from(partition.min_isr()).unwrap_or(i64::MAX));
     array(w, "behind", &partition.behind, |w, (broker, records)| {
         w.begin_object();
         int(w, "broker", *broker);
@@ -92,6 +92,6 @@ fn array<T>(
 ) {
     w.key(key);
     w.begin_array();
-    items.into_iter().for_each(|one| item(w, one));
+    items.into_iter().for_each(|entry| item(w, entry));
     w.end_array();
 }

@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use broker_client::admin::placement;
-use broker_client::admin::placement::{Broker, Goal, Placement, PlanError, Replicas};
+use broker_client::admin::placement::{BrokerInfo, Placement, PlanError, PlanGoal, Replicas};
 use broker_client::admin::topics;
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
@@ -14,16 +14,16 @@ use storage::TopicPartition;
 use tokio::time::{Instant, sleep};
 
 use super::WAIT_INTERVAL;
-use super::away::Away;
+use super::away::OfflineTracker;
 use super::text::ids;
 use crate::cli::failure::Failure;
 use crate::cli::output::size;
-use crate::cli::session::Shown;
+use crate::cli::session::Printable;
 use crate::cli::table::{heading, table};
 
 /// A planned reassignment of one partition.
 #[derive(Debug, Serialize)]
-pub(super) struct Planned {
+pub(super) struct PlannedReassignment {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
@@ -42,9 +42,14 @@ pub(super) struct RackArgs {
 
 impl RackArgs {
     /// Fails if the plan puts a partition in fewer racks and the operator has not allowed that.
-    fn check(&self, brokers: &[Broker], now: &Replicas, planned: &Replicas) -> Result<(), Failure> {
+    fn check(
+        &self,
+        brokers: &[BrokerInfo],
+        current: &Replicas,
+        planned: &Replicas,
+    ) -> Result<(), Failure> {
         let mut affected = planned.iter().filter_map(|(partition, new)| {
-            Some((partition, placement::lost_racks(brokers, now.get(partition)?, new)?))
+            Some((partition, placement::lost_racks(brokers, current.get(partition)?, new)?))
         });
         match affected.next() {
             Some((partition, (before, after))) if !self.allow_fewer_racks => {
@@ -62,27 +67,27 @@ impl RackArgs {
 /// Computes a plan, and table rows with the amount of data to copy.
 pub(super) async fn plan(
     cluster: &Cluster,
-    now: &Placement,
+    current: &Placement,
     chosen: &BTreeSet<TopicPartition>,
-    goal: &Goal,
+    goal: &PlanGoal,
     replicas: Option<usize>,
     racks: &RackArgs,
-) -> Result<(Replicas, Vec<Planned>), Failure> {
-    let mut brokers = now.brokers.clone();
-    let is_live = |id: &i32| now.brokers.iter().any(|one| one.id == *id);
-    if !now.replicas.values().flatten().all(is_live) {
+) -> Result<(Replicas, Vec<PlannedReassignment>), Failure> {
+    let mut brokers = current.brokers.clone();
+    let is_live = |id: &i32| current.brokers.iter().any(|entry| entry.id == *id);
+    if !current.replicas.values().flatten().all(is_live) {
         let fenced = placement::fenced_brokers(cluster).await?;
-        brokers.extend(fenced.into_iter().filter(|one| !is_live(&one.id)));
+        brokers.extend(fenced.into_iter().filter(|entry| !is_live(&entry.id)));
     }
-    let planned = placement::plan(&brokers, &now.replicas, chosen, goal, replicas)?;
-    racks.check(&brokers, &now.replicas, &planned)?;
+    let planned = placement::plan(&brokers, &current.replicas, chosen, goal, replicas)?;
+    racks.check(&brokers, &current.replicas, &planned)?;
     let partitions: Vec<TopicPartition> = planned.keys().cloned().collect();
     let sizes = topics::sizes(cluster, &partitions).await?;
     let shown = planned.iter().map(|(partition, new)| {
-        let old = now.replicas.get(partition).cloned().unwrap_or_default();
+        let old = current.replicas.get(partition).cloned().unwrap_or_default();
         let copies = new.iter().filter(|id| !old.contains(id)).count() as u64;
         let bytes = sizes.get(partition).and_then(|bytes| u64::try_from(*bytes).ok());
-        Planned {
+        PlannedReassignment {
             topic: partition.topic.to_string(),
             partition: partition.partition,
             replicas: old,
@@ -95,9 +100,9 @@ pub(super) async fn plan(
 }
 
 /// Starts the planned reassignments.
-pub(super) async fn begin(cluster: &Cluster, planned: &Replicas) -> Result<(), ClusterError> {
-    let wanted = planned.iter().map(|(partition, new)| (partition.clone(), Some(new.clone())));
-    placement::reassign(cluster, &wanted.collect()).await
+pub(super) async fn start(cluster: &Cluster, planned: &Replicas) -> Result<(), ClusterError> {
+    let targets = planned.iter().map(|(partition, new)| (partition.clone(), Some(new.clone())));
+    placement::reassign(cluster, &targets.collect()).await
 }
 
 /// Waits for the reassignments of these partitions to complete, showing progress on a terminal.
@@ -107,32 +112,32 @@ pub(super) async fn begin(cluster: &Cluster, planned: &Replicas) -> Result<(), C
 pub(super) async fn wait(
     cluster: &Cluster,
     partitions: &BTreeSet<TopicPartition>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<(), Failure> {
     let is_shown = io::stderr().is_terminal();
-    let mut away = Away::default();
+    let mut tracker = OfflineTracker::default();
     loop {
-        let mut moves = placement::moves(cluster).await?;
-        moves.retain(|partition, _| partitions.contains(partition));
-        let (left, all) = (moves.len(), partitions.len());
-        let missed = placement::missed(cluster, &moves).await?;
-        let draw = |picture: &str| {
+        let mut ongoing = placement::list_reassignments(cluster).await?;
+        ongoing.retain(|partition, _| partitions.contains(partition));
+        let (left, all) = (ongoing.len(), partitions.len());
+        let offline = placement::blocking_brokers(cluster, &ongoing).await?;
+        let draw = |line: &str| {
             if is_shown {
                 // Failing to print progress is not a reason to stop.
-                let _ = write!(io::stderr(), "\r\x1b[K{picture}");
+                let _ = write!(io::stderr(), "\r\x1b[K{line}");
             }
         };
         draw("");
         if left == 0 {
             return Ok(());
         }
-        let gone = away.look(&missed, patience, Instant::now());
-        if !gone.is_empty() {
+        let timed_out = tracker.update(&offline, timeout, Instant::now());
+        if !timed_out.is_empty() {
             return Err(Failure::new(format!(
                 "{left} of {all} partitions are still being reassigned because broker {} is \
                  offline; start it to let them finish, or undo them with barnabas cluster \
                  reassign --cancel",
-                ids(&gone)
+                ids(&timed_out)
             )));
         }
         draw(&format!("{} of {all} partitions reassigned", all - left));
@@ -156,16 +161,16 @@ impl From<PlanError> for Failure {
     }
 }
 
-impl Shown for Vec<Planned> {
+impl Printable for Vec<PlannedReassignment> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "REPLICAS", "NEW", "COPIED"])];
-        rows.extend(self.iter().map(|one| {
+        rows.extend(self.iter().map(|entry| {
             vec![
-                one.topic.clone(),
-                one.partition.to_string(),
-                ids(&one.replicas),
-                ids(&one.new_replicas),
-                one.copied_bytes.map_or("-".to_owned(), size),
+                entry.topic.clone(),
+                entry.partition.to_string(),
+                ids(&entry.replicas),
+                ids(&entry.new_replicas),
+                entry.copied_bytes.map_or("-".to_owned(), size),
             ]
         }));
         let mut out = String::new();
@@ -174,17 +179,17 @@ impl Shown for Vec<Planned> {
     }
 }
 
-impl Shown for Vec<placement::Move> {
+impl Printable for Vec<placement::Reassignment> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "REPLICAS", "ADDING", "REMOVING"])];
         let or_none = |some: &[i32]| if some.is_empty() { "-".to_owned() } else { ids(some) };
-        rows.extend(self.iter().map(|one| {
+        rows.extend(self.iter().map(|entry| {
             vec![
-                one.topic.clone(),
-                one.partition.to_string(),
-                ids(&one.replicas),
-                or_none(&one.adding),
-                or_none(&one.removing),
+                entry.topic.clone(),
+                entry.partition.to_string(),
+                ids(&entry.replicas),
+                or_none(&entry.adding),
+                or_none(&entry.removing),
             ]
         }));
         let mut out = String::new();

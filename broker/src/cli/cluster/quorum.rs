@@ -6,9 +6,9 @@ use broker_client::admin::quorum;
 use broker_client::admin::quorum::Quorum;
 use clap::Args;
 
-use super::text::standing;
+use super::text::voter_state;
 use crate::cli::failure::Failure;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
@@ -26,7 +26,7 @@ impl QuorumArgs {
     }
 }
 
-impl Shown for Quorum {
+impl Printable for Quorum {
     fn text(&self) -> String {
         let mut out = String::new();
         let leader = self.leader.map_or("none".to_owned(), |id| format!("node {id}"));
@@ -36,16 +36,23 @@ impl Shown for Quorum {
             "Leader: {leader}, epoch {}, {} metadata entries\n",
             self.leader_epoch, self.high_watermark
         );
-        let voters = self.voters.iter().map(|one| (one, standing(self.leader, one)));
-        let observers = self.observers.iter().map(|one| {
-            let state = if one.is_heard() { "observer".to_owned() } else { standing(None, one) };
-            (one, state)
+        let voters = self.voters.iter().map(|member| (member, voter_state(self.leader, member)));
+        let observers = self.observers.iter().map(|member| {
+            let state =
+                if member.is_online() { "observer".to_owned() } else { voter_state(None, member) };
+            (member, state)
         });
         let mut rows = vec![heading(&["NODE", "VOTER", "STATE", "LAG", "LAST CONTACT"])];
-        rows.extend(voters.chain(observers).enumerate().map(|(at, (one, state))| {
-            let votes = if at < self.voters.len() { "yes" } else { "no" };
-            let heard = one.silent_ms.map_or("-".to_owned(), |ms| format!("{ms} ms ago"));
-            vec![one.id.to_string(), votes.to_owned(), state, one.behind.to_string(), heard]
+        rows.extend(voters.chain(observers).enumerate().map(|(index, (member, state))| {
+            let votes = if index < self.voters.len() { "yes" } else { "no" };
+            let last_contact = member.silent_ms.map_or("-".to_owned(), |ms| format!("{ms} ms ago"));
+            vec![
+                member.id.to_string(),
+                votes.to_owned(),
+                state,
+                member.behind.to_string(),
+                last_contact,
+            ]
         }));
         table(&mut out, &rows);
         out

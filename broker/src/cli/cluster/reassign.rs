@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use broker_client::admin::placement;
-use broker_client::admin::placement::{Goal, Move, Placement};
+use broker_client::admin::placement::{Placement, PlanGoal, Reassignment};
 use broker_client::admin::throttle;
 use broker_client::cluster::Cluster;
 use clap::{ArgGroup, Args};
@@ -12,10 +12,10 @@ use storage::TopicPartition;
 
 use super::moving::{self, RackArgs};
 use super::throttling::{ThrottleArgs, topics};
-use crate::cli::chosen::{self, Chosen};
-use crate::cli::consent::ConsentArgs;
+use crate::cli::chosen::{self, PartitionSelector};
+use crate::cli::consent::ConfirmArgs;
 use crate::cli::failure::Failure;
-use crate::cli::output::complain;
+use crate::cli::output::print_stderr;
 use crate::cli::session::{ClusterArgs, OutputArgs};
 
 #[derive(Debug, Args)]
@@ -23,10 +23,10 @@ use crate::cli::session::{ClusterArgs, OutputArgs};
 pub(in crate::cli) struct ReassignArgs {
     /// Topics or partitions to reassign [default: all].
     #[arg(value_name = "TOPIC[:N,N]")]
-    topics: Vec<Chosen>,
+    topics: Vec<PartitionSelector>,
     /// Balance the replicas across exactly these brokers; "all" selects every online broker.
     #[arg(long, value_name = "ID,ID", group = "goal")]
-    brokers: Option<Brokers>,
+    brokers: Option<BrokerSelection>,
     /// Move the replicas off this broker and leave the other replicas unchanged. May be repeated.
     #[arg(long, value_name = "ID", group = "goal", conflicts_with = "brokers")]
     drain: Vec<i32>,
@@ -44,7 +44,7 @@ pub(in crate::cli) struct ReassignArgs {
     #[command(flatten)]
     throttle: ThrottleArgs,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -52,12 +52,12 @@ pub(in crate::cli) struct ReassignArgs {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Brokers {
+enum BrokerSelection {
     All,
     These(BTreeSet<i32>),
 }
 
-impl FromStr for Brokers {
+impl FromStr for BrokerSelection {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -80,23 +80,23 @@ fn at_least_one(text: &str) -> Result<usize, String> {
 impl ReassignArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
-            let now = placement::look(&cluster).await?;
+            let current = placement::describe(&cluster).await?;
             let partitions = if self.topics.is_empty() {
-                now.replicas.keys().cloned().collect()
+                current.replicas.keys().cloned().collect()
             } else {
                 chosen::partitions(&cluster, &self.topics).await?.into_iter().collect()
             };
             let has_goal = self.brokers.is_some() || !self.drain.is_empty();
-            let goes_on = if has_goal || self.replicas.is_some() {
-                self.begin(&cluster, &now, &partitions).await?
+            let is_applied = if has_goal || self.replicas.is_some() {
+                self.start(&cluster, &current, &partitions).await?
             } else {
-                self.go_on(&cluster, now, &partitions).await?
+                self.manage_ongoing(&cluster, current, &partitions).await?
             };
             if self.wait {
-                let waited = moving::wait(&cluster, &partitions, self.cluster.patience()).await;
+                let waited = moving::wait(&cluster, &partitions, self.cluster.timeout()).await;
                 waited.inspect_err(|_| self.throttle.remind())?;
                 self.throttle.lift(&cluster, &partitions).await?;
-            } else if goes_on {
+            } else if is_applied {
                 self.throttle.remind();
             }
             Ok(())
@@ -104,73 +104,76 @@ impl ReassignArgs {
     }
 
     /// Plans and starts the reassignments. Returns whether any were started.
-    async fn begin(
+    async fn start(
         &self,
         cluster: &Cluster,
-        now: &Placement,
+        current: &Placement,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<bool, Failure> {
         let goal = match &self.brokers {
-            Some(Brokers::All) => Goal::Spread(self.all(now, partitions)?),
-            Some(Brokers::These(ids)) => Goal::Spread(ids.clone()),
-            None => Goal::Leave(self.drain.iter().copied().collect()),
+            Some(BrokerSelection::All) => PlanGoal::Spread(self.all_brokers(current, partitions)?),
+            Some(BrokerSelection::These(ids)) => PlanGoal::Spread(ids.clone()),
+            None => PlanGoal::Drain(self.drain.iter().copied().collect()),
         };
         let (planned, shown) =
-            moving::plan(cluster, now, partitions, &goal, self.replicas, &self.racks).await?;
+            moving::plan(cluster, current, partitions, &goal, self.replicas, &self.racks).await?;
         if planned.is_empty() {
-            complain("no partitions need to be reassigned");
+            print_stderr("no partitions need to be reassigned");
             self.output.show(&shown)?;
             return Ok(false);
         }
-        let goes_on = self.consent.ask(&shown, &self.output, "Start these reassignments?")?;
-        if goes_on {
-            self.throttle.apply(cluster, now, &planned).await?;
-            moving::begin(cluster, &planned).await?;
+        let is_applied =
+            self.consent.confirm(&shown, &self.output, "Start these reassignments?")?;
+        if is_applied {
+            self.throttle.apply(cluster, current, &planned).await?;
+            moving::start(cluster, &planned).await?;
         }
-        Ok(goes_on)
+        Ok(is_applied)
     }
 
     /// Returns all online brokers. Fails if an offline broker has replicas, because it would be drained by accident.
-    fn all(
+    fn all_brokers(
         &self,
-        now: &Placement,
+        current: &Placement,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<BTreeSet<i32>, Failure> {
-        let ids: BTreeSet<i32> = now.brokers.iter().map(|one| one.id).collect();
-        let mut holders = partitions.iter().filter_map(|one| now.replicas.get(one)).flatten();
-        match holders.find(|id| !ids.contains(id)) {
-            Some(away) => Err(Failure::new(format!(
-                "broker {away} is offline; start it first, or list the target brokers explicitly \
-                 to copy its replicas to them"
+        let ids: BTreeSet<i32> = current.brokers.iter().map(|item| item.id).collect();
+        let mut replicas =
+            partitions.iter().filter_map(|item| current.replicas.get(item)).flatten();
+        match replicas.find(|id| !ids.contains(id)) {
+            Some(offline) => Err(Failure::new(format!(
+                "broker {offline} is offline; start it first, or list the target brokers \
+                 explicitly to copy its replicas to them"
             ))),
             None => Ok(ids),
         }
     }
 
     /// Lists the ongoing reassignments, then throttles or cancels them. Returns false for a dry run.
-    async fn go_on(
+    async fn manage_ongoing(
         &self,
         cluster: &Cluster,
-        mut now: Placement,
+        mut current: Placement,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<bool, Failure> {
-        now.moves.retain(|partition, _| partitions.contains(partition));
-        now.replicas.retain(|partition, _| partitions.contains(partition));
-        let shown: Vec<Move> = now.moves.values().cloned().collect();
-        let goes_on = self.consent.tell(&shown, &self.output)?;
-        if !goes_on {
+        current.reassignments.retain(|partition, _| partitions.contains(partition));
+        current.replicas.retain(|partition, _| partitions.contains(partition));
+        let shown: Vec<Reassignment> = current.reassignments.values().cloned().collect();
+        let is_applied = self.consent.announce(&shown, &self.output)?;
+        if !is_applied {
             return Ok(false);
         }
-        if self.cancel && !now.moves.is_empty() {
-            let back = now.moves.keys().map(|partition| (partition.clone(), None)).collect();
-            placement::reassign(cluster, &back).await?;
-            let topics = topics(now.moves.keys());
-            if !throttle::limited(cluster, &topics).await?.is_empty() {
-                throttle::lift(cluster, &topics).await?;
+        if self.cancel && !current.reassignments.is_empty() {
+            let cancellations =
+                current.reassignments.keys().map(|partition| (partition.clone(), None)).collect();
+            placement::reassign(cluster, &cancellations).await?;
+            let topics = topics(current.reassignments.keys());
+            if !throttle::throttled_topics(cluster, &topics).await?.is_empty() {
+                throttle::remove(cluster, &topics).await?;
             }
             return Ok(true);
         }
-        self.throttle.apply(cluster, &now, &now.replicas).await?;
+        self.throttle.apply(cluster, &current, &current.replicas).await?;
         Ok(true)
     }
 }

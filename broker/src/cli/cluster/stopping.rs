@@ -10,7 +10,7 @@ use super::view::{ClusterView, PartitionView};
 
 /// The result of the check for one node.
 #[derive(Debug, Default)]
-pub(super) struct Stopping {
+pub(super) struct StopCheck {
     node: i32,
     /// The reasons why the node must keep running for now.
     reasons: Vec<String>,
@@ -18,24 +18,24 @@ pub(super) struct Stopping {
     losses: Vec<String>,
 }
 
-impl Stopping {
+impl StopCheck {
     /// Runs the check. Fails if the cluster has no such node.
-    pub(super) fn judge(view: &ClusterView, node: i32) -> Result<Self, String> {
+    pub(super) fn evaluate(view: &ClusterView, node: i32) -> Result<Self, String> {
         let is_voter = view.quorum.voters.iter().any(|voter| voter.id == node);
         if view.broker(node).is_none() && !is_voter {
             return Err(format!("the cluster has no node {node}"));
         }
-        let mut stopping = Self { node, ..Self::default() };
-        stopping.look_at_quorum(view, is_voter);
-        stopping.look_at_partitions(view);
-        Ok(stopping)
+        let mut check = Self { node, ..Self::default() };
+        check.check_quorum(view, is_voter);
+        check.check_partitions(view);
+        Ok(check)
     }
 
-    pub(super) fn is_fine(&self) -> bool {
+    pub(super) fn is_safe(&self) -> bool {
         self.reasons.is_empty()
     }
 
-    fn look_at_quorum(&mut self, view: &ClusterView, is_voter: bool) {
+    fn check_quorum(&mut self, view: &ClusterView, is_voter: bool) {
         let voters = &view.quorum.voters;
         if view.quorum.leader.is_none() {
             self.reasons.push("there is no active controller".to_owned());
@@ -59,13 +59,23 @@ impl Stopping {
         ));
     }
 
-    fn look_at_partitions(&mut self, view: &ClusterView) {
-        let here = || view.partitions.iter().filter(|one| one.replicas.contains(&self.node));
-        let short = listed(here().filter(|one| self.is_short(one)).map(|one| {
-            format!("{} (ISR: {}, min ISR: {})", one.name(), ids(&one.isr), one.needed())
-        }));
-        let lost =
-            listed(here().filter(|one| self.others(one) < one.needed()).map(|one| one.name()));
+    fn check_partitions(&mut self, view: &ClusterView) {
+        let hosted =
+            || view.partitions.iter().filter(|partition| partition.replicas.contains(&self.node));
+        let short =
+            listed(hosted().filter(|partition| self.needs_catch_up(partition)).map(|partition| {
+                format!(
+                    "{} (ISR: {}, min ISR: {})",
+                    partition.name(),
+                    ids(&partition.isr),
+                    partition.min_isr()
+                )
+            }));
+        let lost = listed(
+            hosted()
+                .filter(|partition| self.others(partition) < partition.min_isr())
+                .map(|partition| partition.name()),
+        );
         if let Some(short) = short {
             self.reasons.push(format!("too few in-sync replicas would remain for {short}"));
         } else if let Some(lost) = lost {
@@ -74,9 +84,9 @@ impl Stopping {
     }
 
     /// Returns whether the partition needs more in-sync replicas, and other replicas could still catch up.
-    fn is_short(&self, partition: &PartitionView) -> bool {
+    fn needs_catch_up(&self, partition: &PartitionView) -> bool {
         let others_in_sync = partition.isr.iter().filter(|id| **id != self.node).count();
-        others_in_sync < partition.needed().min(self.others(partition))
+        others_in_sync < partition.min_isr().min(self.others(partition))
     }
 
     /// Counts the replicas on other brokers.
@@ -86,7 +96,7 @@ impl Stopping {
 
     pub(super) fn text(&self) -> String {
         let Self { node, reasons, losses } = self;
-        let mut text = if self.is_fine() {
+        let mut text = if self.is_safe() {
             format!("Node {node} can be stopped.\n")
         } else {
             format!("Node {node} must not be stopped now: {}.\n", reasons.join("; "))
@@ -104,7 +114,7 @@ impl Stopping {
         w.key("node");
         w.int(i64::from(self.node));
         w.key("canStop");
-        w.bool(self.is_fine());
+        w.bool(self.is_safe());
         for (key, sentences) in [("reasons", &self.reasons), ("losses", &self.losses)] {
             w.key(key);
             w.begin_array();

@@ -3,17 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use broker_client::admin::quorum::Member;
+use broker_client::admin::quorum::QuorumMember;
 
 use super::view::{ClusterView, PartitionView};
 use crate::cli::table::{Row, table};
 
 /// The maximum number of partitions to list individually.
-const NAMED_MAX: usize = 10;
+const LISTED_MAX: usize = 10;
 
 /// Formats a list as `a, b, c and 7 more`. Returns `None` if it is empty.
 pub(super) fn listed(mut names: impl Iterator<Item = String>) -> Option<String> {
-    let named: Vec<String> = names.by_ref().take(NAMED_MAX).collect();
+    let named: Vec<String> = names.by_ref().take(LISTED_MAX).collect();
     let more = names.count();
     let rest = if more > 0 { format!(" and {more} more") } else { String::new() };
     (!named.is_empty()).then(|| named.join(", ") + &rest)
@@ -22,13 +22,13 @@ pub(super) fn listed(mut names: impl Iterator<Item = String>) -> Option<String> 
 pub(super) fn status(view: &ClusterView) -> String {
     let mut out = String::new();
     // Writing to a string cannot fail.
-    let _ = write!(out, "Cluster {}: {}\n\n", view.cluster_id, verdict(view));
+    let _ = write!(out, "Cluster {}: {}\n\n", view.cluster_id, summary(view));
     table(&mut out, &nodes(view));
-    let lacking: Vec<&PartitionView> =
-        view.partitions.iter().filter(|one| is_lacking(one)).collect();
-    if !lacking.is_empty() {
+    let unhealthy: Vec<&PartitionView> =
+        view.partitions.iter().filter(|entry| is_unhealthy(entry)).collect();
+    if !unhealthy.is_empty() {
         out.push('\n');
-        table(&mut out, &partitions(&lacking));
+        table(&mut out, &partitions(&unhealthy));
     }
     for sentence in view.advice() {
         let _ = write!(out, "\n{sentence}\n");
@@ -36,28 +36,28 @@ pub(super) fn status(view: &ClusterView) -> String {
     out
 }
 
-fn is_lacking(partition: &PartitionView) -> bool {
+fn is_unhealthy(partition: &PartitionView) -> bool {
     partition.leader.is_none() || partition.is_under_replicated()
 }
 
 /// Summarizes the cluster's health in one line, worst problem first.
-fn verdict(view: &ClusterView) -> String {
+fn summary(view: &ClusterView) -> String {
     let count =
-        |is: fn(&PartitionView) -> bool| view.partitions.iter().filter(|one| is(one)).count();
+        |is: fn(&PartitionView) -> bool| view.partitions.iter().filter(|entry| is(entry)).count();
     let total = view.partitions.len();
     let counts = [
-        (count(|one| one.leader.is_none()), "without a leader"),
+        (count(|entry| entry.leader.is_none()), "without a leader"),
         (count(PartitionView::is_under_min_isr), "under min ISR"),
         (count(PartitionView::is_under_replicated), "under-replicated"),
     ];
-    let mut said: Vec<String> = Vec::new();
+    let mut problems: Vec<String> = Vec::new();
     if view.quorum.leader.is_none() {
-        said.push("no active controller".to_owned());
+        problems.push("no active controller".to_owned());
     }
     let bad = counts.iter().filter(|(count, _)| *count > 0);
-    said.extend(bad.map(|(count, what)| format!("{count} of {total} partitions {what}")));
-    match (said.is_empty(), total) {
-        (false, _) => said.join(", "),
+    problems.extend(bad.map(|(count, problem)| format!("{count} of {total} partitions {problem}")));
+    match (problems.is_empty(), total) {
+        (false, _) => problems.join(", "),
         (true, 0) => "no partitions yet".to_owned(),
         (true, 1) => "its partition has a leader and all replicas in sync".to_owned(),
         (true, _) => format!("all {total} partitions have a leader and all replicas in sync"),
@@ -66,93 +66,93 @@ fn verdict(view: &ClusterView) -> String {
 
 /// Returns a row for each broker and voter.
 fn nodes(view: &ClusterView) -> Vec<Row> {
-    let heads =
+    let headings =
         ["NODE", "ADDRESS", "RACK", "BROKER", "CONTROLLER", "LEADERS", "REPLICAS", "IN SYNC"];
-    let mut rows = vec![heads.map(str::to_owned).to_vec()];
+    let mut rows = vec![headings.map(str::to_owned).to_vec()];
     let mut members: BTreeMap<i32, Option<String>> =
         view.brokers.iter().map(|broker| (broker.id, None)).collect();
     for voter in &view.quorum.voters {
-        members.insert(voter.id, Some(standing(view.quorum.leader, voter)));
+        members.insert(voter.id, Some(voter_state(view.quorum.leader, voter)));
     }
     for (id, controller) in members {
         let broker = view.broker(id);
         let count = |is: &dyn Fn(&PartitionView) -> bool| {
-            let count = view.partitions.iter().filter(|one| is(one)).count();
+            let count = view.partitions.iter().filter(|entry| is(entry)).count();
             broker.map_or("-".to_owned(), |_| count.to_string())
         };
         let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
         rows.push(vec![
             id.to_string(),
-            or_none(broker.map(|one| one.address.clone())),
-            or_none(broker.and_then(|one| one.rack.clone())),
-            or_none(broker.map(|one| match (one.is_fenced, view.quorum.leader) {
+            or_none(broker.map(|entry| entry.address.clone())),
+            or_none(broker.and_then(|entry| entry.rack.clone())),
+            or_none(broker.map(|entry| match (entry.is_fenced, view.quorum.leader) {
                 (true, _) => "fenced".to_owned(),
                 // Without an active controller, a stopped broker is not fenced.
                 (false, None) => "unknown".to_owned(),
                 (false, Some(_)) => "online".to_owned(),
             })),
             or_none(controller),
-            count(&|one| one.leader == Some(id)),
-            count(&|one| one.replicas.contains(&id)),
-            count(&|one| one.isr.contains(&id)),
+            count(&|entry| entry.leader == Some(id)),
+            count(&|entry| entry.replicas.contains(&id)),
+            count(&|entry| entry.isr.contains(&id)),
         ]);
     }
     rows
 }
 
 /// Describes a voter's state in a quorum with this leader.
-pub(super) fn standing(leader: Option<i32>, voter: &Member) -> String {
+pub(super) fn voter_state(leader: Option<i32>, voter: &QuorumMember) -> String {
     if leader == Some(voter.id) {
         return "active".to_owned();
     }
     match (leader, voter.silent_ms) {
         (None, _) => "unknown".to_owned(),
-        (Some(_), Some(_)) if voter.is_heard() && voter.is_current() => "follower".to_owned(),
-        (Some(_), Some(_)) if voter.is_heard() => format!("{} entries behind", voter.behind),
+        (Some(_), Some(_)) if voter.is_online() && voter.is_caught_up() => "follower".to_owned(),
+        (Some(_), Some(_)) if voter.is_online() => format!("{} entries behind", voter.behind),
         (Some(_), Some(silent_ms)) => format!("no contact for {} s", silent_ms / 1000),
         (Some(_), None) => "no contact".to_owned(),
     }
 }
 
-fn partitions(lacking: &[&PartitionView]) -> Vec<Row> {
-    let heads = ["PARTITION", "LEADER", "REPLICAS", "ISR", "MIN ISR", "OUT OF SYNC"];
-    let mut rows = vec![heads.map(str::to_owned).to_vec()];
+fn partitions(unhealthy: &[&PartitionView]) -> Vec<Row> {
+    let headings = ["PARTITION", "LEADER", "REPLICAS", "ISR", "MIN ISR", "OUT OF SYNC"];
+    let mut rows = vec![headings.map(str::to_owned).to_vec()];
     let (internal, own): (Vec<_>, Vec<_>) =
-        lacking.iter().copied().partition(|one| one.is_internal);
-    rows.extend(own.iter().take(NAMED_MAX).map(|one| partition(one)));
-    if own.len() > NAMED_MAX {
-        rows.push(vec![format!("and {} more", own.len() - NAMED_MAX)]);
+        unhealthy.iter().copied().partition(|entry| entry.is_internal);
+    rows.extend(own.iter().take(LISTED_MAX).map(|entry| partition(entry)));
+    if own.len() > LISTED_MAX {
+        rows.push(vec![format!("and {} more", own.len() - LISTED_MAX)]);
     }
     let mut by_topic: BTreeMap<&str, Vec<&PartitionView>> = BTreeMap::new();
-    internal.iter().for_each(|one| by_topic.entry(&one.topic).or_default().push(one));
-    rows.extend(by_topic.iter().map(|(topic, lacking)| match lacking[..] {
-        [one] => partition(one),
-        _ => together(topic, lacking),
+    internal.iter().for_each(|entry| by_topic.entry(&entry.topic).or_default().push(entry));
+    rows.extend(by_topic.iter().map(|(topic, unhealthy)| match unhealthy[..] {
+        [entry] => partition(entry),
+        _ => topic_row(topic, unhealthy),
     }));
     rows
 }
 
-fn partition(one: &PartitionView) -> Row {
-    let missing = one.missing().map(|id| match one.behind.get(&id) {
+fn partition(entry: &PartitionView) -> Row {
+    let missing = entry.missing().map(|id| match entry.behind.get(&id) {
         Some(records) => format!("{id} ({records} records behind)"),
         None => id.to_string(),
     });
     vec![
-        one.name(),
-        one.leader.map_or("none".to_owned(), |leader| leader.to_string()),
-        ids(&one.replicas),
-        ids(&one.isr),
-        one.needed().to_string(),
+        entry.name(),
+        entry.leader.map_or("none".to_owned(), |leader| leader.to_string()),
+        ids(&entry.replicas),
+        ids(&entry.isr),
+        entry.min_isr().to_string(),
         missing.collect::<Vec<_>>().join(", "),
     ]
 }
 
 /// Summarizes the unhealthy partitions of an internal topic in one row.
-fn together(topic: &str, lacking: &[&PartitionView]) -> Row {
-    let is_led = lacking.iter().all(|one| one.leader.is_some());
+fn topic_row(topic: &str, unhealthy: &[&PartitionView]) -> Row {
+    let is_led = unhealthy.iter().all(|entry| entry.leader.is_some());
     let leader = if is_led { "-" } else { "some offline" };
-    let missing: BTreeSet<i32> = lacking.iter().flat_map(|one| one.missing()).collect();
-    let name = format!("{topic} ({})", lacking.len());
+    let missing: BTreeSet<i32> = unhealthy.iter().flat_map(|entry| entry.missing()).collect();
+    let name = format!("{topic} ({})", unhealthy.len());
     let same = || "-".to_owned();
     vec![name, leader.to_owned(), same(), same(), same(), ids(&missing)]
 }

@@ -9,7 +9,7 @@ use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use storage::TopicPartition;
 
-use crate::cli::output::complain;
+use crate::cli::output::print_stderr;
 use crate::cli::quota;
 
 #[derive(Debug, Args)]
@@ -44,14 +44,14 @@ impl FromStr for Throttle {
 }
 
 impl ThrottleArgs {
-    fn limits(&self) -> bool {
+    fn is_set(&self) -> bool {
         matches!(self.throttle, Some(Throttle::BytesPerSecond(_)))
     }
 
     /// Reminds the user that the throttle remains in effect, if one was set.
     pub(super) fn remind(&self) {
-        if self.limits() {
-            complain(
+        if self.is_set() {
+            print_stderr(
                 "the throttle remains in effect; remove it with barnabas cluster reassign --throttle none",
             );
         }
@@ -61,14 +61,14 @@ impl ThrottleArgs {
     pub(super) async fn apply(
         &self,
         cluster: &Cluster,
-        now: &Placement,
+        current: &Placement,
         planned: &Replicas,
     ) -> Result<(), ClusterError> {
         match self.throttle {
             Some(Throttle::BytesPerSecond(rate)) => {
-                throttle::limit(cluster, now, planned, rate).await
+                throttle::apply(cluster, current, planned, rate).await
             }
-            Some(Throttle::None) => throttle::lift(cluster, &topics(planned.keys())).await,
+            Some(Throttle::None) => throttle::remove(cluster, &topics(planned.keys())).await,
             None => Ok(()),
         }
     }
@@ -79,13 +79,14 @@ impl ThrottleArgs {
         cluster: &Cluster,
         partitions: &BTreeSet<TopicPartition>,
     ) -> Result<(), ClusterError> {
-        if self.limits() { throttle::lift(cluster, &topics(partitions)).await } else { Ok(()) }
+        if self.is_set() { throttle::remove(cluster, &topics(partitions)).await } else { Ok(()) }
     }
 }
 
 /// Returns the distinct topics of these partitions.
 pub(super) fn topics<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>) -> Vec<&'a str> {
-    let topics: BTreeSet<&str> = partitions.into_iter().map(|one| &*one.topic).collect();
+    let topics: BTreeSet<&str> =
+        partitions.into_iter().map(|partition| &*partition.topic).collect();
     topics.into_iter().collect()
 }
 
@@ -94,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_has_a_unit_or_is_none() {
+    fn parses_rate_or_none() {
         assert_eq!("50M".parse(), Ok(Throttle::BytesPerSecond(50 << 20)));
         assert_eq!("none".parse(), Ok(Throttle::None));
         for wrong in ["0", "-1", "fast", ""] {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_client::admin::quorum::{Member, Quorum};
+use broker_client::admin::quorum::{Quorum, QuorumMember};
 use broker_client::admin::replicas;
 use broker_common::internal_topics::replication_warnings;
 use protocol_codec::StrBytes;
@@ -49,25 +49,26 @@ impl ClusterView {
     }
 
     /// Returns the fenced brokers and the voters without recent contact.
-    pub(in crate::cli) fn missed(&self) -> BTreeSet<i32> {
-        let brokers = self.brokers.iter().filter(|one| one.is_fenced).map(|one| one.id);
-        let voters = self.quorum.voters.iter().filter(|one| !one.is_heard()).map(|one| one.id);
+    pub(in crate::cli) fn offline_nodes(&self) -> BTreeSet<i32> {
+        let brokers = self.brokers.iter().filter(|entry| entry.is_fenced).map(|entry| entry.id);
+        let voters =
+            self.quorum.voters.iter().filter(|entry| !entry.is_online()).map(|entry| entry.id);
         brokers.chain(voters).collect()
     }
 
     /// Returns whether a voter can currently count towards a majority.
-    pub(in crate::cli) fn is_present(&self, voter: &Member) -> bool {
+    pub(in crate::cli) fn is_present(&self, voter: &QuorumMember) -> bool {
         // Fencing detects a stopped broker sooner than the quorum does.
         let is_fenced = self.broker(voter.id).is_some_and(|broker| broker.is_fenced);
-        !is_fenced && voter.is_heard() && voter.is_current()
+        !is_fenced && voter.is_online() && voter.is_caught_up()
     }
 
     /// Returns warnings about latent problems, each with its fix.
     pub(in crate::cli) fn advice(&self) -> Vec<String> {
         let live_brokers = self.brokers.iter().filter(|broker| !broker.is_fenced).count();
         let mut advice = replication_warnings(live_brokers, |topic| {
-            let partitions = self.partitions.iter().filter(|one| &*one.topic == topic);
-            partitions.map(|one| one.replicas.len() + one.adding.len()).min()
+            let partitions = self.partitions.iter().filter(|entry| &*entry.topic == topic);
+            partitions.map(|entry| entry.replicas.len() + entry.adding.len()).min()
         });
         let mut by_address: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
         for broker in &self.brokers {
@@ -99,11 +100,11 @@ impl PartitionView {
     }
 
     /// Returns the ISR size that `acks=all` requires, capped at the replication factor.
-    pub(in crate::cli) fn needed(&self) -> usize {
+    pub(in crate::cli) fn min_isr(&self) -> usize {
         self.min_insync_replicas.min(self.replicas.len()).max(1)
     }
 
     pub(in crate::cli) fn is_under_min_isr(&self) -> bool {
-        self.isr.len() < self.needed()
+        self.isr.len() < self.min_isr()
     }
 }

@@ -7,7 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;
-use crate::cli::session::{OutputArgs, Shown};
+use crate::cli::session::{OutputArgs, Printable};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CheckArgs {
@@ -18,7 +18,7 @@ pub(in crate::cli) struct CheckArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Said {
+struct CheckReport {
     errors: Vec<String>,
     warnings: Vec<String>,
 }
@@ -26,21 +26,21 @@ struct Said {
 impl CheckArgs {
     pub(super) fn run(self, environment: Vec<(String, String)>) -> Result<(), Failure> {
         let sources = Sources { file: self.file, environment, ..Sources::default() };
-        let judged = judge(&sources);
-        let errors: Vec<String> = judged.errors.iter().map(ToString::to_string).collect();
-        let said = Said { errors, warnings: judged.warnings };
-        self.output.show(&said)?;
-        if said.errors.is_empty() {
+        let validation = validate_sources(&sources);
+        let errors: Vec<String> = validation.errors.iter().map(ToString::to_string).collect();
+        let report = CheckReport { errors, warnings: validation.warnings };
+        self.output.show(&report)?;
+        if report.errors.is_empty() {
             return Ok(());
         }
         Err(Failure::new("a node would not start with this configuration; fix the errors above"))
     }
 }
 
-impl Shown for Said {
+impl Printable for CheckReport {
     fn text(&self) -> String {
-        let errors = self.errors.iter().map(|said| format!("error: {said}\n"));
-        let warnings = self.warnings.iter().map(|said| format!("warning: {said}\n"));
+        let errors = self.errors.iter().map(|message| format!("error: {message}\n"));
+        let warnings = self.warnings.iter().map(|message| format!("warning: {message}\n"));
         let text: String = errors.chain(warnings).collect();
         if text.is_empty() { "No problems found.\n".to_owned() } else { text }
     }

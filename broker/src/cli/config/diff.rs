@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use broker_client::admin::configs;
-use broker_client::admin::configs::Resource;
+use broker_client::admin::configs::ConfigTarget;
 use broker_config::{BrokerConfig, Sources, describe};
 use clap::Args;
 use serde::Serialize;
 
 use crate::cli::away;
 use crate::cli::failure::Failure;
-use crate::cli::output::complain;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::output::print_stderr;
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::table;
 
 #[derive(Debug, Args)]
@@ -42,22 +42,23 @@ struct Differences(BTreeMap<String, BTreeMap<String, Option<String>>>);
 impl DiffArgs {
     pub(super) fn run(&self, environment: Vec<(String, String)>) -> Result<(), Failure> {
         let mut compared = self.cluster.run(async |cluster| {
-            let topics = self.topic.iter().cloned().map(Resource::Topic);
-            let mut resources: Vec<Resource> = topics.collect();
+            let topics = self.topic.iter().cloned().map(ConfigTarget::Topic);
+            let mut resources: Vec<ConfigTarget> = topics.collect();
             if resources.is_empty() {
                 let ids =
                     if self.broker.is_empty() { cluster.brokers() } else { self.broker.clone() };
                 if self.broker.is_empty() {
-                    for id in away::missed(&cluster).await? {
-                        complain(&format!("skipping broker {id}, which is offline"));
+                    for id in away::fenced_ids(&cluster).await? {
+                        print_stderr(&format!("skipping broker {id}, which is offline"));
                     }
                 }
-                resources.extend(ids.into_iter().map(Resource::Broker));
+                resources.extend(ids.into_iter().map(ConfigTarget::Broker));
             }
             let mut compared = BTreeMap::new();
             for resource in resources {
                 let configs = configs::describe(&cluster, &resource).await?;
-                let values: Values = configs.into_iter().map(|one| (one.name, one.value)).collect();
+                let values: Values =
+                    configs.into_iter().map(|entry| (entry.name, entry.value)).collect();
                 compared.insert(resource.to_string(), values);
             }
             Ok(compared)
@@ -68,7 +69,7 @@ impl DiffArgs {
                 Failure::new(format!("{error}; run barnabas config check to see all errors"))
             })?;
             let configs = describe::broker(&loaded.config).into_iter();
-            let values = configs.map(|one| (one.name, one.value)).collect();
+            let values = configs.map(|entry| (entry.name, entry.value)).collect();
             compared.insert(file.display().to_string(), values);
         }
         if compared.len() < 2 {
@@ -82,24 +83,25 @@ impl DiffArgs {
 
 fn differences(compared: &BTreeMap<String, Values>) -> Differences {
     let keys: BTreeSet<&String> = compared.values().flat_map(BTreeMap::keys).collect();
-    let of_key = |key: &String| {
+    let difference = |key: &String| {
         let value = |values: &Values| values.get(key).cloned().flatten();
         let all: BTreeMap<String, Option<String>> =
             compared.iter().map(|(name, values)| (name.clone(), value(values))).collect();
         let distinct: BTreeSet<&Option<String>> = all.values().collect();
         (distinct.len() > 1).then_some((key.clone(), all))
     };
-    Differences(keys.into_iter().filter_map(of_key).collect())
+    Differences(keys.into_iter().filter_map(difference).collect())
 }
 
-impl Shown for Differences {
+impl Printable for Differences {
     fn text(&self) -> String {
         let Some(first) = self.0.values().next() else { return "No differences.\n".to_owned() };
         // Do not uppercase the headings, because one may be a file name.
-        let heads = first.keys().cloned();
-        let mut rows = vec![["KEY".to_owned()].into_iter().chain(heads).collect::<Vec<_>>()];
+        let headings = first.keys().cloned();
+        let mut rows = vec![["KEY".to_owned()].into_iter().chain(headings).collect::<Vec<_>>()];
         rows.extend(self.0.iter().map(|(key, values)| {
-            let values = values.values().map(|one| one.clone().unwrap_or_else(|| "-".to_owned()));
+            let values =
+                values.values().map(|entry| entry.clone().unwrap_or_else(|| "-".to_owned()));
             [key.clone()].into_iter().chain(values).collect()
         }));
         let mut out = String::new();
@@ -113,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_not_the_same_everywhere_is_shown() {
+    fn shows_only_differing_keys() {
         let values = |pairs: &[(&str, &str)]| -> Values {
             pairs
                 .iter()

@@ -5,13 +5,13 @@ use std::fmt::Write as _;
 
 use broker_config::hint::nearest;
 use broker_config::table;
-use broker_config::table::{ConfigKey, Scope, Treatment, UpdateMode};
+use broker_config::table::{ConfigKey, Scope, Support, UpdateMode};
 use broker_config::value::allowed;
 use clap::Args;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;
-use crate::cli::session::{OutputArgs, Shown};
+use crate::cli::session::{OutputArgs, Printable};
 use crate::cli::table::{Row, heading, table as write_table};
 
 const SCOPES: [Scope; 4] = [Scope::Topic, Scope::Broker, Scope::Group, Scope::ClientMetrics];
@@ -26,7 +26,7 @@ pub(in crate::cli) struct ExplainArgs {
 
 /// The documentation of a key in one scope. The same key can exist for both topics and brokers.
 #[derive(Debug, Serialize)]
-struct Explained {
+struct KeyDocumentation {
     key: &'static str,
     of: &'static str,
     documentation: &'static str,
@@ -50,13 +50,13 @@ struct Explained {
 impl ExplainArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let of = |scope: Scope| Some(explain(scope, find(scope, &self.key)?));
-        let explained: Vec<Explained> = SCOPES.into_iter().filter_map(of).collect();
+        let explained: Vec<KeyDocumentation> = SCOPES.into_iter().filter_map(of).collect();
         if !explained.is_empty() {
             return self.output.show(&explained);
         }
-        match &with(&self.key)[..] {
-            [] => Err(Failure::new(meant(&self.key))),
-            named => self.output.show(&named.to_vec()),
+        match &search(&self.key)[..] {
+            [] => Err(Failure::new(unknown_key_message(&self.key))),
+            keys => self.output.show(&keys.to_vec()),
         }
     }
 }
@@ -67,7 +67,7 @@ fn find(scope: Scope, key: &str) -> Option<&'static ConfigKey> {
     table::find(scope, key).or_else(without_listener)
 }
 
-fn explain(scope: Scope, key: &'static ConfigKey) -> Explained {
+fn explain(scope: Scope, key: &'static ConfigKey) -> KeyDocumentation {
     let is_overriding =
         |topic: &&ConfigKey| scope == Scope::Broker && topic.broker_defaults.contains(&key.name);
     let change = match (scope, key.update) {
@@ -76,7 +76,7 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> Explained {
         (Scope::Broker, UpdateMode::ClusterWide) => "dynamic, per broker or cluster-wide",
         (Scope::Topic | Scope::Group | Scope::ClientMetrics, _) => "dynamic",
     };
-    Explained {
+    KeyDocumentation {
         key: key.name,
         of: scope.noun(),
         documentation: key.doc,
@@ -96,36 +96,36 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> Explained {
         },
         overridden_by: table::keys(Scope::Topic)
             .filter(is_overriding)
-            .map(|one| one.name)
+            .map(|entry| entry.name)
             .collect(),
         change,
-        has_effect: key.treatment == Treatment::Acted,
-        ignored: key.treatment.ignored_label().map(|label| format!("{label}: {}", key.reason)),
+        has_effect: key.support == Support::Implemented,
+        ignored: key.support.ignored_label().map(|label| format!("{label}: {}", key.reason)),
     }
 }
 
 /// A key in a search result.
 #[derive(Clone, Debug, Serialize)]
-struct Named {
+struct KeySummary {
     key: &'static str,
     documentation: &'static str,
 }
 
 /// Returns the documentation of all public keys, by name.
-fn named() -> BTreeMap<&'static str, &'static str> {
-    let keys = SCOPES.into_iter().flat_map(table::keys).filter(|key| !key.internal);
-    keys.map(|key| (key.name, key.doc)).collect()
+fn public_keys() -> BTreeMap<&'static str, &'static str> {
+    let public = SCOPES.into_iter().flat_map(table::keys).filter(|key| !key.internal);
+    public.map(|key| (key.name, key.doc)).collect()
 }
 
 /// Returns the keys whose names contain `part`.
-fn with(part: &str) -> Vec<Named> {
-    let named = named().into_iter().filter(|(key, _)| key.contains(part));
-    named.map(|(key, documentation)| Named { key, documentation }).collect()
+fn search(part: &str) -> Vec<KeySummary> {
+    let keys = public_keys().into_iter().filter(|(key, _)| key.contains(part));
+    keys.map(|(key, documentation)| KeySummary { key, documentation }).collect()
 }
 
 /// Returns the error for an unknown key, with a similar key or word if there is one.
-fn meant(typed: &str) -> String {
-    let names = named();
+fn unknown_key_message(typed: &str) -> String {
+    let names = public_keys();
     let words: BTreeSet<&str> = names.keys().flat_map(|name| name.split('.')).collect();
     let near = nearest(typed, names.keys().copied()).or_else(|| nearest(typed, words.into_iter()));
     match near {
@@ -136,13 +136,13 @@ fn meant(typed: &str) -> String {
     }
 }
 
-impl Shown for Vec<Named> {
+impl Printable for Vec<KeySummary> {
     fn text(&self) -> String {
-        let summary = |one: &Named| {
-            let sentence = one.documentation.split(". ").next().unwrap_or_default();
+        let summary = |entry: &KeySummary| {
+            let sentence = entry.documentation.split(". ").next().unwrap_or_default();
             sentence.split("; ").next().unwrap_or_default().trim_end_matches('.')
         };
-        let row = |one: &Named| vec![one.key.to_owned(), summary(one).to_owned()];
+        let row = |entry: &KeySummary| vec![entry.key.to_owned(), summary(entry).to_owned()];
         let rows: Vec<Row> =
             [heading(&["KEY", "DESCRIPTION"])].into_iter().chain(self.iter().map(row)).collect();
         let mut out = String::new();
@@ -151,20 +151,20 @@ impl Shown for Vec<Named> {
     }
 }
 
-impl Shown for Vec<Explained> {
+impl Printable for Vec<KeyDocumentation> {
     fn text(&self) -> String {
         let mut out = String::new();
-        for (at, one) in self.iter().enumerate() {
-            if at > 0 {
+        for (index, entry) in self.iter().enumerate() {
+            if index > 0 {
                 out.push('\n');
             }
-            one.write(&mut out);
+            entry.write(&mut out);
         }
         out
     }
 }
 
-impl Explained {
+impl KeyDocumentation {
     fn write(&self, out: &mut String) {
         // Writing to a string cannot fail.
         let _ = writeln!(out, "{} ({})\n  {}\n", self.key, self.of, self.documentation);
@@ -199,16 +199,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_that_is_not_there_leads_to_those_that_are() {
-        assert!(meant("retention.mss").contains("did you mean retention.ms?"));
-        assert!(meant("retenton").contains("did you mean retention?"));
-        let zstd = with("zstd").text();
+    fn unknown_key_suggests_similar_keys() {
+        assert!(unknown_key_message("retention.mss").contains("did you mean retention.ms?"));
+        assert!(unknown_key_message("retenton").contains("did you mean retention?"));
+        let zstd = search("zstd").text();
         assert!(zstd.starts_with("KEY") && zstd.contains("compression.zstd.level"), "{zstd}");
-        assert!(meant("nothing-of-the-kind").contains("no config matches"));
+        assert!(unknown_key_message("nothing-of-the-kind").contains("no config matches"));
     }
 
     #[test]
-    fn a_groups_key_names_what_bounds_it() {
+    fn group_key_lists_its_bounds() {
         let within = |name| explain(Scope::Group, find(Scope::Group, name).unwrap()).within;
         let bounds =
             ["group.share.min.delivery.count.limit", "group.share.max.delivery.count.limit"];

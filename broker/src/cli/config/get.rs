@@ -1,15 +1,15 @@
 //! `barnabas config get`: shows the configs of a resource.
 
 use broker_client::admin::configs;
-use broker_client::admin::configs::{Config, Source};
+use broker_client::admin::configs::{Config, ConfigValueSource};
 use broker_client::admin::groups;
 use broker_client::cluster::Cluster;
 use clap::Args;
 
 use super::TargetArgs;
 use crate::cli::failure::Failure;
-use crate::cli::output::complain;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::output::print_stderr;
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
@@ -35,18 +35,18 @@ impl GetArgs {
             let configs = configs::describe(&cluster, &resource).await?;
             Ok((configs, self.missing_group(&cluster).await))
         })?;
-        let is_there = |key: &&String| configs.iter().any(|one| one.name == **key);
-        if let Some(unknown) = self.keys.iter().find(|key| !is_there(key)) {
+        let exists = |key: &&String| configs.iter().any(|entry| entry.name == **key);
+        if let Some(unknown) = self.keys.iter().find(|key| !exists(key)) {
             return Err(Failure::new(format!(
                 "{resource} has no config {unknown}; run barnabas config explain {unknown} to find similar keys"
             )));
         }
-        configs.retain(|one| match &self.keys[..] {
-            [] => self.all || one.source != Source::Default,
-            keys => keys.contains(&one.name),
+        configs.retain(|entry| match &self.keys[..] {
+            [] => self.all || entry.source != ConfigValueSource::Default,
+            keys => keys.contains(&entry.name),
         });
         if let Some(group) = missing.filter(|_| configs.is_empty()) {
-            complain(&format!("group {group} does not exist and has no configs"));
+            print_stderr(&format!("group {group} does not exist and has no configs"));
         }
         self.output.show(&configs)
     }
@@ -55,19 +55,17 @@ impl GetArgs {
     async fn missing_group(&self, cluster: &Cluster) -> Option<&str> {
         let group = self.target.group.as_ref()?;
         // A user may be allowed to describe a group's configs but not the group.
-        let is_there = groups::describe(cluster, group).await.map_or(true, |one| one.is_there());
-        (!is_there).then_some(group)
+        let exists = groups::describe(cluster, group).await.map_or(true, |entry| entry.exists());
+        (!exists).then_some(group)
     }
 }
 
-impl Shown for Vec<Config> {
+impl Printable for Vec<Config> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["KEY", "VALUE", "SOURCE"])];
-        rows.extend(
-            self.iter().map(|one| {
-                vec![one.name.clone(), value(one).to_owned(), from(one.source).to_owned()]
-            }),
-        );
+        rows.extend(self.iter().map(|entry| {
+            vec![entry.name.clone(), value(entry).to_owned(), source_name(entry.source).to_owned()]
+        }));
         let mut out = String::new();
         table(&mut out, &rows);
         out
@@ -82,14 +80,14 @@ fn value(config: &Config) -> &str {
     }
 }
 
-fn from(source: Source) -> &'static str {
+fn source_name(source: ConfigValueSource) -> &'static str {
     match source {
-        Source::Topic => "topic",
-        Source::Broker => "dynamic broker",
-        Source::AllBrokers => "dynamic cluster default",
-        Source::File => "static broker",
-        Source::Default => "default",
-        Source::Group => "group",
-        Source::Other => "-",
+        ConfigValueSource::Topic => "topic",
+        ConfigValueSource::Broker => "dynamic broker",
+        ConfigValueSource::AllBrokers => "dynamic cluster default",
+        ConfigValueSource::File => "static broker",
+        ConfigValueSource::Default => "default",
+        ConfigValueSource::Group => "group",
+        ConfigValueSource::Other => "-",
     }
 }

@@ -1,7 +1,7 @@
 //! `barnabas config set`: changes the dynamic configs of a resource.
 
 use broker_client::admin::configs;
-use broker_client::admin::configs::{Change, Resource};
+use broker_client::admin::configs::{AlterConfigOp, ConfigTarget};
 use broker_client::admin::dead_letters;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_config::table;
@@ -11,13 +11,13 @@ use clap::Args;
 use super::TargetArgs;
 use crate::cli::advice;
 use crate::cli::failure::Failure;
-use crate::cli::output::complain;
-use crate::cli::session::{ClusterArgs, setting};
+use crate::cli::output::print_stderr;
+use crate::cli::session::{ClusterArgs, parse_config};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct SetArgs {
     /// Configs to set; all changes are applied atomically. Durations can be written as 7d, 12h, 30m or 10s.
-    #[arg(value_name = "KEY=VALUE", value_parser = setting, required_unless_present = "unset")]
+    #[arg(value_name = "KEY=VALUE", value_parser = parse_config, required_unless_present = "unset")]
     set: Vec<(String, String)>,
     /// Reset a config to its default. May be repeated.
     #[arg(long, value_name = "KEY")]
@@ -33,20 +33,21 @@ pub(in crate::cli) struct SetArgs {
 
 impl SetArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let set = self.set.iter().map(|(key, value)| Change::Set(key.clone(), value.clone()));
-        let unset = self.unset.iter().map(|key| Change::Unset(key.clone()));
-        let changes: Vec<Change> = set.chain(unset).collect();
+        let set =
+            self.set.iter().map(|(key, value)| AlterConfigOp::Set(key.clone(), value.clone()));
+        let unset = self.unset.iter().map(|key| AlterConfigOp::Unset(key.clone()));
+        let changes: Vec<AlterConfigOp> = set.chain(unset).collect();
         let resource = self.target.resource();
         self.cluster.run(async |cluster| {
             let altered = configs::alter(&cluster, &resource, &changes, self.dry_run).await;
             altered.map_err(|error| match is_read_only(&error) {
-                true => Failure { advice: Some(BY_RESTART.to_owned()), ..error.into() },
+                true => Failure { advice: Some(RESTART_ADVICE.to_owned()), ..error.into() },
                 false => error.into(),
             })?;
-            if matches!(resource, Resource::Broker(_) | Resource::AllBrokers) {
+            if matches!(resource, ConfigTarget::Broker(_) | ConfigTarget::AllBrokers) {
                 self.warn_of_unknown_keys();
             }
-            self.warn_of_lost_records(&cluster).await;
+            self.warn_of_unusable_dlq(&cluster).await;
             Ok(())
         })
     }
@@ -59,31 +60,30 @@ impl SetArgs {
             .map(|(key, _)| key)
             .filter(|key| table::strip_listener_prefix(key).is_none());
         for key in keys.filter(|key| table::find(Scope::Broker, key).is_none()) {
-            let meant = advice::meant(Scope::Broker, key)
-                .map(|meant| format!("; {meant}"))
+            let hint = advice::key_hint(Scope::Broker, key)
+                .map(|hint| format!("; {hint}"))
                 .unwrap_or_default();
-            complain(&format!(
+            print_stderr(&format!(
                 "{key} is not a Kafka broker config; it is stored but has no effect (remove it \
-                 with --unset){meant}"
+                 with --unset){hint}"
             ));
         }
     }
 
-    async fn warn_of_lost_records(&self, cluster: &Cluster) {
-        let dead_letters =
-            |(key, _): &&(String, String)| key == "errors.deadletterqueue.topic.name";
-        let Some((_, topic)) = self.set.iter().find(dead_letters) else { return };
+    async fn warn_of_unusable_dlq(&self, cluster: &Cluster) {
+        let is_dlq_key = |(key, _): &&(String, String)| key == "errors.deadletterqueue.topic.name";
+        let Some((_, topic)) = self.set.iter().find(is_dlq_key) else { return };
         if topic.is_empty() {
             return;
         }
         // The config is already set, so ignore errors. The user may not be allowed to describe the topic or brokers.
-        if let Ok(Some(why)) = dead_letters::obstacle(cluster, topic).await {
-            complain(&format!("topic {topic} will not receive DLQ records: {why}"));
+        if let Ok(Some(reason)) = dead_letters::check_dlq_topic(cluster, topic).await {
+            print_stderr(&format!("topic {topic} will not receive DLQ records: {reason}"));
         }
     }
 }
 
-const BY_RESTART: &str = "set it in the node's server.properties or with barnabas server --override KEY=VALUE, then \
+const RESTART_ADVICE: &str = "set it in the node's server.properties or with barnabas server --override KEY=VALUE, then \
      restart the node";
 
 /// Returns whether the error is about a read-only config. Kafka has no error code for that.

@@ -16,44 +16,44 @@ use tokio::io::Interest;
 use tokio::net::unix::pipe;
 use tokio::time::{sleep, timeout};
 
-use self::queue::Queue;
+use self::queue::OutputQueue;
 
 /// How long to wait for a slow reader before a rebalance or exit.
-pub(super) const LAST_TIME: Duration = Duration::from_secs(2);
+pub(super) const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `head` reads more than it prints, and exits within this time.
-const GONE_WITHIN: Duration = Duration::from_millis(200);
+const READER_EXIT_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The interval for polling whether the pipe is empty. There is no event for that.
-const LOOK_PAUSE: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-pub(in crate::cli) struct Delivery {
+pub(in crate::cli) struct StdoutWriter {
     /// Stdout, if it is a pipe and writes must not block.
     pipe: Option<pipe::Sender>,
-    queue: RefCell<Queue>,
+    queue: RefCell<OutputQueue>,
 }
 
-impl Delivery {
+impl StdoutWriter {
     /// Creates a writer that blocks on a full pipe. The default signal handlers still end the process.
     pub(in crate::cli) fn blocking() -> Self {
         Self { pipe: None, queue: RefCell::default() }
     }
 
     /// Creates a writer for commands that handle signals. It still blocks unless stdout is a pipe. Needs a runtime.
-    pub(in crate::cli) fn patient() -> Self {
+    pub(in crate::cli) fn non_blocking() -> Self {
         // Reopen the pipe, because other processes may share the descriptor and expect it to block.
         let pipe = pipe::OpenOptions::new().open_sender("/proc/self/fd/1");
         Self { pipe: pipe.ok(), ..Self::blocking() }
     }
 
     /// Queues a record. `position` is its partition and the next offset.
-    pub(super) fn print(&self, place: (i32, i64), write: impl FnOnce(&mut Vec<u8>)) {
-        self.queue.borrow_mut().print(place, write);
+    pub(super) fn print(&self, position: (i32, i64), write: impl FnOnce(&mut Vec<u8>)) {
+        self.queue.borrow_mut().print(position, write);
     }
 
     /// Advances a partition's position without printing anything.
-    pub(super) fn pass(&self, place: (i32, i64)) {
-        self.queue.borrow_mut().pass(place);
+    pub(super) fn skip(&self, position: (i32, i64)) {
+        self.queue.borrow_mut().skip(position);
     }
 
     /// Returns the number of bytes that are queued but not written.
@@ -73,7 +73,7 @@ impl Delivery {
             }
         }
         // Discard the bookkeeping for consumed records.
-        self.taken();
+        self.consumed();
         Ok(())
     }
 
@@ -89,13 +89,13 @@ impl Delivery {
     }
 
     /// Resets the position of each partition.
-    pub(super) fn begin(&self, places: BTreeMap<i32, i64>) {
-        self.queue.borrow_mut().begin(places);
+    pub(super) fn reset(&self, positions: BTreeMap<i32, i64>) {
+        self.queue.borrow_mut().reset(positions);
     }
 
     /// Discards the unwritten records and returns their number. A partially written record is still completed.
-    pub(super) fn withdraw(&self) -> u64 {
-        self.queue.borrow_mut().withdraw()
+    pub(super) fn discard_unwritten(&self) -> u64 {
+        self.queue.borrow_mut().discard_unwritten()
     }
 
     /// Returns the positions after all queued records that were not discarded.
@@ -104,14 +104,14 @@ impl Delivery {
     }
 
     /// Returns the positions after the records that the reader has consumed.
-    pub(super) fn taken(&self) -> BTreeMap<i32, i64> {
-        self.queue.borrow_mut().taken(self.unread())
+    pub(super) fn consumed(&self) -> BTreeMap<i32, i64> {
+        self.queue.borrow_mut().consumed(self.unread())
     }
 
     /// Waits until the pipe is empty.
-    pub(super) async fn all_taken(&self) {
+    pub(super) async fn wait_until_drained(&self) {
         while self.unread() > 0 {
-            sleep(LOOK_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -119,19 +119,19 @@ impl Delivery {
     pub(super) async fn finish(&self) {
         let last = async {
             self.write().await?;
-            self.all_taken().await;
+            self.wait_until_drained().await;
             io::Result::Ok(())
         };
         // Errors can be ignored, because the unread bytes show what was consumed.
         tokio::select! {
             () = self.closed() => {}
-            _ = timeout(LAST_TIME, last) => {}
+            _ = timeout(DRAIN_TIMEOUT, last) => {}
         }
     }
 
     /// Returns whether the reader closes the pipe shortly after all output was written.
-    pub(super) async fn is_left(&self) -> bool {
-        self.pipe.is_some() && timeout(GONE_WITHIN, self.closed()).await.is_ok()
+    pub(super) async fn is_reader_gone(&self) -> bool {
+        self.pipe.is_some() && timeout(READER_EXIT_TIMEOUT, self.closed()).await.is_ok()
     }
 
     async fn closed(&self) {

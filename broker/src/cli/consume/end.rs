@@ -13,13 +13,13 @@ use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-pub(in crate::cli) struct Stop(Pin<Box<dyn Future<Output = ()>>>);
+pub(in crate::cli) struct StopSignal(Pin<Box<dyn Future<Output = ()>>>);
 
-impl Stop {
+impl StopSignal {
     /// Must be called within the runtime.
     pub(in crate::cli) fn new(by_signals: bool) -> io::Result<Self> {
         if !by_signals {
-            return Ok(Self(Box::pin(nobody_reads())));
+            return Ok(Self(Box::pin(stdout_closed())));
         }
         let mut interrupt = signal(SignalKind::interrupt())?;
         let mut terminate = signal(SignalKind::terminate())?;
@@ -27,18 +27,18 @@ impl Stop {
             tokio::select! {
                 _ = interrupt.recv() => {}
                 _ = terminate.recv() => {}
-                () = nobody_reads() => {}
+                () = stdout_closed() => {}
             }
         })))
     }
 
     /// Also stops when the idle timer expires.
-    pub(in crate::cli) fn or_silence(self, silence: Silence) -> Self {
+    pub(in crate::cli) fn or_idle(self, timer: IdleTimer) -> Self {
         let Self(other) = self;
         Self(Box::pin(async move {
             tokio::select! {
                 () = other => {}
-                () = silence.lasts() => {}
+                () = timer.expired() => {}
             }
         }))
     }
@@ -51,31 +51,31 @@ impl Stop {
 
 /// Tracks how long no record has arrived. Clones share the timer.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct Silence {
+pub(in crate::cli) struct IdleTimer {
     /// `None` while a record is being written, so that a slow reader does not count as idle time.
     since: Arc<Mutex<Option<Instant>>>,
     limit: Duration,
 }
 
-impl Silence {
+impl IdleTimer {
     pub(in crate::cli) fn new(limit: Duration) -> Self {
         Self { since: Arc::new(Mutex::new(Some(Instant::now()))), limit }
     }
 
-    pub(super) fn is_broken(&self) {
+    pub(super) fn pause(&self) {
         *self.since.lock() = None;
     }
 
     /// Restarts the timer once all received records are written.
-    pub(super) fn falls(&self) {
+    pub(super) fn resume(&self) {
         self.since.lock().get_or_insert_with(Instant::now);
     }
 
-    async fn lasts(self) {
+    async fn expired(self) {
         loop {
             let since = *self.since.lock();
-            let silent = since.map_or(Duration::ZERO, |since| since.elapsed());
-            let left = self.limit.saturating_sub(silent);
+            let idle = since.map_or(Duration::ZERO, |since| since.elapsed());
+            let left = self.limit.saturating_sub(idle);
             if left.is_zero() {
                 return;
             }
@@ -85,7 +85,7 @@ impl Silence {
 }
 
 /// Waits until the reader closes the pipe. Otherwise `consume --follow | head -1` would run until the next record.
-async fn nobody_reads() {
+async fn stdout_closed() {
     // Reopen the pipe, so that only this descriptor is non-blocking.
     match pipe::OpenOptions::new().open_sender("/proc/self/fd/1") {
         Ok(stdout) if stdout.ready(Interest::ERROR).await.is_ok() => {}

@@ -3,24 +3,24 @@
 use std::io::{self, Write as _};
 
 use broker_client::admin::records;
-use broker_client::admin::records::Shown;
+use broker_client::admin::records::FieldView;
 use broker_client::consumer::ConsumerRecord;
 
-use super::kafka_form::KafkaForm;
+use super::kafka_form::KafkaFormat;
 use crate::cli::zone::ZoneArgs;
 
 /// The output format for records.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum RecordFormat {
     Json,
-    Pattern(Vec<Piece>),
+    Pattern(Vec<FormatItem>),
     /// The format of `kafka-console-consumer`.
-    Kafka(KafkaForm),
+    Kafka(KafkaFormat),
 }
 
 /// A literal or placeholder in a format string.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Piece {
+pub(super) enum FormatItem {
     Text(Vec<u8>),
     Topic,
     Partition,
@@ -38,17 +38,17 @@ pub(super) enum Piece {
 
 /// How the bytes of keys, values and headers are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Bytes {
-    AsTheyAre,
+pub(super) enum ByteEncoding {
+    Raw,
     /// For terminals: control characters are escaped, such as `\x1b`.
-    Harmless,
+    Escaped,
     Hex,
 }
 
-impl Form {
+impl RecordFormat {
     /// Returns the default format: the value and a newline.
     pub(super) fn lines() -> Self {
-        Self::Pattern(vec![Piece::Value, Piece::Text(b"\n".to_vec())])
+        Self::Pattern(vec![FormatItem::Value, FormatItem::Text(b"\n".to_vec())])
     }
 
     /// Parses a format string. It supports kcat's placeholders and a few more.
@@ -72,16 +72,16 @@ impl Form {
                         plain.push(b'%');
                         continue;
                     }
-                    Some('t') => Piece::Topic,
-                    Some('p') => Piece::Partition,
-                    Some('o') => Piece::Offset,
-                    Some('k') => Piece::Key,
-                    Some('K') => Piece::KeyLength,
-                    Some('s' | 'v') => Piece::Value,
-                    Some('S' | 'V') => Piece::ValueLength,
-                    Some('h') => Piece::Headers,
-                    Some('T') => Piece::Timestamp,
-                    Some('D') => Piece::Time,
+                    Some('t') => FormatItem::Topic,
+                    Some('p') => FormatItem::Partition,
+                    Some('o') => FormatItem::Offset,
+                    Some('k') => FormatItem::Key,
+                    Some('K') => FormatItem::KeyLength,
+                    Some('s' | 'v') => FormatItem::Value,
+                    Some('S' | 'V') => FormatItem::ValueLength,
+                    Some('h') => FormatItem::Headers,
+                    Some('T') => FormatItem::Timestamp,
+                    Some('D') => FormatItem::Time,
                     other => {
                         let other = other.map(String::from).unwrap_or_default();
                         return Err(format!("unknown placeholder %{other}; see --help"));
@@ -93,12 +93,12 @@ impl Form {
                 }
             };
             if !plain.is_empty() {
-                pieces.push(Piece::Text(std::mem::take(&mut plain)));
+                pieces.push(FormatItem::Text(std::mem::take(&mut plain)));
             }
             pieces.push(piece);
         }
         if !plain.is_empty() {
-            pieces.push(Piece::Text(plain));
+            pieces.push(FormatItem::Text(plain));
         }
         Ok(Self::Pattern(pieces))
     }
@@ -108,52 +108,52 @@ impl Form {
         out: &mut Vec<u8>,
         topic: &str,
         record: &ConsumerRecord<'_>,
-        (key, value): (Shown<'_>, Shown<'_>),
-        (bytes, zone): (Bytes, &ZoneArgs),
+        (key, value): (FieldView<'_>, FieldView<'_>),
+        (bytes, zone): (ByteEncoding, &ZoneArgs),
     ) {
         let pieces = match self {
             Self::Json => {
                 records::write(out, topic, record, (key, value));
                 return out.push(b'\n');
             }
-            Self::Kafka(form) => return form.write(out, record),
+            Self::Kafka(format) => return format.write(out, record),
             Self::Pattern(pieces) => pieces,
         };
         let length = |field: Option<&[u8]>| field.map_or(-1, |field| field.len().cast_signed());
         for piece in pieces {
             // Writing to memory cannot fail.
             let _ = match piece {
-                Piece::Text(text) => out.write_all(text),
-                Piece::Topic => out.write_all(topic.as_bytes()),
-                Piece::Partition => write!(out, "{}", record.partition),
-                Piece::Offset => write!(out, "{}", record.offset),
-                Piece::Key => bytes.shown(out, key),
-                Piece::KeyLength => write!(out, "{}", length(record.key)),
-                Piece::Value => bytes.shown(out, value),
-                Piece::ValueLength => write!(out, "{}", length(record.value)),
-                Piece::Headers => headers(out, record, bytes),
-                Piece::Timestamp => write!(out, "{}", record.timestamp_ms),
-                Piece::Time => write!(out, "{}", zone.show(record.timestamp_ms)),
+                FormatItem::Text(text) => out.write_all(text),
+                FormatItem::Topic => out.write_all(topic.as_bytes()),
+                FormatItem::Partition => write!(out, "{}", record.partition),
+                FormatItem::Offset => write!(out, "{}", record.offset),
+                FormatItem::Key => bytes.write_field(out, key),
+                FormatItem::KeyLength => write!(out, "{}", length(record.key)),
+                FormatItem::Value => bytes.write_field(out, value),
+                FormatItem::ValueLength => write!(out, "{}", length(record.value)),
+                FormatItem::Headers => headers(out, record, bytes),
+                FormatItem::Timestamp => write!(out, "{}", record.timestamp_ms),
+                FormatItem::Time => write!(out, "{}", zone.show(record.timestamp_ms)),
             };
         }
     }
 }
 
-impl Bytes {
-    fn shown(self, out: &mut Vec<u8>, field: Shown<'_>) -> io::Result<()> {
+impl ByteEncoding {
+    fn write_field(self, out: &mut Vec<u8>, field: FieldView<'_>) -> io::Result<()> {
         match field {
-            Shown::AsItIs(field) => self.write(out, field.unwrap_or_default()),
-            Shown::Json(json) => self.write(out, json.as_bytes()),
+            FieldView::Raw(field) => self.write(out, field.unwrap_or_default()),
+            FieldView::Json(json) => self.write(out, json.as_bytes()),
         }
     }
 
     fn write(self, out: &mut Vec<u8>, bytes: &[u8]) -> io::Result<()> {
-        let is_harmful = |byte: &u8| byte.is_ascii_control() && !matches!(byte, b'\n' | b'\t');
+        let needs_escape = |byte: &u8| byte.is_ascii_control() && !matches!(byte, b'\n' | b'\t');
         match self {
-            Self::AsTheyAre => out.write_all(bytes)?,
-            Self::Harmless => {
+            Self::Raw => out.write_all(bytes)?,
+            Self::Escaped => {
                 for byte in bytes {
-                    if is_harmful(byte) {
+                    if needs_escape(byte) {
                         write!(out, "\\x{byte:02x}")?;
                     } else {
                         out.push(*byte);
@@ -171,9 +171,9 @@ impl Bytes {
 }
 
 /// Writes headers as `name=value,name=value`.
-fn headers(out: &mut Vec<u8>, record: &ConsumerRecord<'_>, bytes: Bytes) -> io::Result<()> {
-    for (at, header) in record.headers.enumerate() {
-        if at > 0 {
+fn headers(out: &mut Vec<u8>, record: &ConsumerRecord<'_>, bytes: ByteEncoding) -> io::Result<()> {
+    for (index, header) in record.headers.enumerate() {
+        if index > 0 {
             out.push(b',');
         }
         bytes.write(out, header.key)?;
@@ -218,7 +218,7 @@ mod tests {
         zone: ZoneArgs,
     }
 
-    fn shown(pattern: &str, bytes: Bytes) -> String {
+    fn render(pattern: &str, bytes: ByteEncoding) -> String {
         let record = ConsumerRecord {
             partition: 1,
             offset: 7,
@@ -229,24 +229,30 @@ mod tests {
         };
         let mut out = Vec::new();
         let zone = Line::parse_from(["x"]).zone;
-        let shown = (Shown::AsItIs(record.key), Shown::AsItIs(record.value));
-        Form::pattern(pattern).unwrap().write(&mut out, "t", &record, shown, (bytes, &zone));
+        let shown = (FieldView::Raw(record.key), FieldView::Raw(record.value));
+        RecordFormat::pattern(pattern).unwrap().write(
+            &mut out,
+            "t",
+            &record,
+            shown,
+            (bytes, &zone),
+        );
         String::from_utf8(out).unwrap()
     }
 
     #[test]
-    fn patterns_are_kcats() {
+    fn supports_kcat_placeholders() {
         let pattern = r"%t-%p@%o %k(%K)=%s(%S) %T %D %h%%\x41\n";
         let expected = "t-1@7 k(1)=\u{1b}!(2) 5 1970-01-01T00:00:00.005Z %A\n";
-        assert_eq!(shown(pattern, Bytes::AsTheyAre), expected);
+        assert_eq!(render(pattern, ByteEncoding::Raw), expected);
         for wrong in ["json", "%", "%x", "\\", "\\q", "\\xg1"] {
-            assert!(Form::pattern(wrong).is_err(), "{wrong}");
+            assert!(RecordFormat::pattern(wrong).is_err(), "{wrong}");
         }
     }
 
     #[test]
-    fn records_do_nothing_to_a_terminal() {
-        assert_eq!(shown("%v", Bytes::Harmless), r"\x1b!");
-        assert_eq!(shown("%k %v", Bytes::Hex), "6b 1b21");
+    fn escapes_control_characters_and_prints_hex() {
+        assert_eq!(render("%v", ByteEncoding::Escaped), r"\x1b!");
+        assert_eq!(render("%k %v", ByteEncoding::Hex), "6b 1b21");
     }
 }

@@ -9,107 +9,107 @@ use std::time::Duration;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::consumer::Consumer;
 use broker_client::consumer::group::Member;
-use broker_client::consumer::offsets::Place;
+use broker_client::consumer::offsets::SeekPosition;
 use broker_client::topic::Topic;
 use protocol_codec::ErrorCode;
 use tokio::time::{sleep, timeout};
 
-use super::delivery::{Delivery, LAST_TIME};
-use super::end::Stop;
+use super::delivery::{DRAIN_TIMEOUT, StdoutWriter};
+use super::end::StopSignal;
 use super::printer::Printer;
-use super::reading::{Reading, Until};
-use super::{Range, not_begun};
-use crate::cli::failure::{Failure, Kind};
+use super::reading::{FetchLoop, Until};
+use super::{ReadRange, startup_failure};
+use crate::cli::failure::{Failure, FailureKind};
 use crate::cli::zone::now_ms;
 
-const COMMIT_PAUSE: Duration = Duration::from_secs(1);
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason why a member stopped reading its assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum End {
+enum ReadOutcome {
     /// The end of the requested range was reached.
     Done,
     Stopped,
     /// The group is rebalancing.
-    Shared,
+    Rebalance,
 }
 
 pub(super) async fn consume(
     cluster: &Cluster,
     (group, topic): (&str, &str),
-    range: Range,
-    (printer, delivery): (&mut Printer, &Delivery),
-    mut stop: Stop,
+    range: ReadRange,
+    (printer, delivery): (&mut Printer, &StdoutWriter),
+    mut stop: StopSignal,
 ) -> Result<(), Failure> {
-    let known = match cluster.persist(|| Topic::find(cluster, topic)).await {
+    let initial_partitions = match cluster.retry(|| Topic::find(cluster, topic)).await {
         Ok(topic) => topic.leaders.len(),
-        Err(error) => return Err(not_begun(cluster, topic, error).await),
+        Err(error) => return Err(startup_failure(cluster, topic, error).await),
     };
     let mut member = tokio::select! {
         member = Member::join(cluster, group, topic) => member?,
         () = stop.reached() => return Ok(()),
     };
     loop {
-        let topic = (topic, known);
-        let ended = read(cluster, topic, &member, range, (printer, delivery), &mut stop).await;
-        if let Ok(End::Shared) = ended {
+        let topic = (topic, initial_partitions);
+        let result = read(cluster, topic, &member, range, (printer, delivery), &mut stop).await;
+        if let Ok(ReadOutcome::Rebalance) = result {
             member = tokio::select! {
-                joined = range.outlast(|| member.rejoin()) => joined?,
+                joined = range.retry(|| member.rejoin()) => joined?,
                 () = stop.reached() => return Ok(()),
             };
             continue;
         }
         // Leaving is only an optimization, because the session would expire anyway.
-        let _ = timeout(LAST_TIME, member.leave()).await;
-        return ended.map(|_| ());
+        let _ = timeout(DRAIN_TIMEOUT, member.leave()).await;
+        return result.map(|_| ());
     }
 }
 
 /// Reads the current assignment. `initial_partitions` is the topic's partition count when the command started.
 async fn read(
     cluster: &Cluster,
-    (topic, known): (&str, usize),
+    (topic, initial_partitions): (&str, usize),
     member: &Member,
-    range: Range,
-    (printer, delivery): (&mut Printer, &Delivery),
-    stop: &mut Stop,
-) -> Result<End, Failure> {
-    if member.partitions().is_empty() && range.until.is_to_come() {
+    range: ReadRange,
+    (printer, delivery): (&mut Printer, &StdoutWriter),
+    stop: &mut StopSignal,
+) -> Result<ReadOutcome, Failure> {
+    if member.partitions().is_empty() && range.until.is_following() {
         return Ok(wait(member, range.until, stop).await);
     }
     let (topic, consumer) = tokio::select! {
-        begun = range.outlast(|| begin(cluster, (topic, known), member, range, delivery)) => begun?,
-        () = stop.reached() => return Ok(End::Stopped),
+        begun = range.retry(|| open_consumer(cluster, (topic, initial_partitions), member, range, delivery)) => begun?,
+        () = stop.reached() => return Ok(ReadOutcome::Stopped),
     };
-    let reading = Reading::new(consumer, (&mut *printer, delivery), range.until);
+    let reading = FetchLoop::new(consumer, (&mut *printer, delivery), range.until);
     let printed = async {
         reading.print().await?;
-        delivery.all_taken().await;
+        delivery.wait_until_drained().await;
         Ok(())
     };
     let end = tokio::select! {
         biased;
-        () = stop.reached() => End::Stopped,
-        () = member.over() => End::Shared,
+        () = stop.reached() => ReadOutcome::Stopped,
+        () = member.wait_for_rebalance() => ReadOutcome::Rebalance,
         lost = keep_committing(member, &topic, delivery) => lost?,
         printed = printed => match printed {
-            Ok(()) => End::Done,
-            Err(Failure { kind: Kind::Closed, .. }) => End::Stopped,
+            Ok(()) => ReadOutcome::Done,
+            Err(Failure { kind: FailureKind::Closed, .. }) => ReadOutcome::Stopped,
             Err(failure) => return Err(failure),
         }
     };
     printer.pause(delivery);
     delivery.finish().await;
-    let Some(places) = done_with(end, printer, delivery).await else { return Ok(end) };
-    let commit = range.outlast(|| member.commit(&topic, &places));
-    let limit = if end == End::Stopped { LAST_TIME } else { range.patience };
+    let Some(offsets) = final_offsets(end, printer, delivery).await else { return Ok(end) };
+    let commit = range.retry(|| member.commit(&topic, &offsets));
+    let limit = if end == ReadOutcome::Stopped { DRAIN_TIMEOUT } else { range.timeout };
     let committed = tokio::select! {
         committed = timeout(limit, commit) => committed,
-        () = stop.reached(), if end != End::Stopped => return Ok(End::Stopped),
+        () = stop.reached(), if end != ReadOutcome::Stopped => return Ok(ReadOutcome::Stopped),
     };
     match committed {
-        Ok(Err(error)) if !is_of_another_generation(&error) => Err(error.into()),
-        Err(_late) if end != End::Shared => Err(Failure::new(
+        Ok(Err(error)) if !is_stale_generation(&error) => Err(error.into()),
+        Err(_late) if end != ReadOutcome::Rebalance => Err(Failure::new(
             "timed out committing offsets; the group will read the last records again",
         )),
         _ => Ok(end),
@@ -117,62 +117,66 @@ async fn read(
 }
 
 /// Returns the offsets to commit after output has stopped, or `None` to keep the committed offsets.
-async fn done_with(end: End, printer: &Printer, delivery: &Delivery) -> Option<BTreeMap<i32, i64>> {
+async fn final_offsets(
+    end: ReadOutcome,
+    printer: &Printer,
+    delivery: &StdoutWriter,
+) -> Option<BTreeMap<i32, i64>> {
     // The requested count was reached, so `-n 1 | head -1` commits exactly one record.
     if printer.is_full() {
-        return Some(delivery.taken());
+        return Some(delivery.consumed());
     }
     // The reader has exited, and may have discarded part of its last read.
-    if delivery.is_left().await {
+    if delivery.is_reader_gone().await {
         return None;
     }
     Some(match end {
         // The records still in the pipe will be read here, so the next owner must not print them again.
-        End::Shared => delivery.printed(),
-        End::Done | End::Stopped => delivery.taken(),
+        ReadOutcome::Rebalance => delivery.printed(),
+        ReadOutcome::Done | ReadOutcome::Stopped => delivery.consumed(),
     })
 }
 
 /// Waits for an assignment while the group has more members than partitions.
-async fn wait(member: &Member, until: Until, stop: &mut Stop) -> End {
+async fn wait(member: &Member, until: Until, stop: &mut StopSignal) -> ReadOutcome {
     let left = match until {
         Until::Later(time) => Duration::from_millis(u64::try_from(time - now_ms()).unwrap_or(0)),
-        Until::Never | Until::Place(_) => Duration::MAX,
+        Until::Never | Until::Position(_) => Duration::MAX,
     };
     tokio::select! {
-        () = sleep(left) => End::Done,
-        () = member.over() => End::Shared,
-        () = stop.reached() => End::Stopped,
+        () = sleep(left) => ReadOutcome::Done,
+        () = member.wait_for_rebalance() => ReadOutcome::Rebalance,
+        () = stop.reached() => ReadOutcome::Stopped,
     }
 }
 
 /// Creates a consumer at the committed offsets. A partition without one gets its start position committed even if no
 /// record arrives, so that later records are not skipped. Newly added partitions are read from their start.
-async fn begin(
+async fn open_consumer(
     cluster: &Cluster,
-    (topic, known): (&str, usize),
+    (topic, initial_partitions): (&str, usize),
     member: &Member,
-    range: Range,
-    delivery: &Delivery,
+    range: ReadRange,
+    delivery: &StdoutWriter,
 ) -> Result<(Topic, Consumer), ClusterError> {
     let committed = member.committed().await?;
-    let place = |partition: &i32| match committed.get(partition) {
-        Some(offset) => (*partition, Place::Offset(*offset)),
-        None if usize::try_from(*partition).is_ok_and(|number| number >= known) => {
-            (*partition, Place::Start)
+    let start_position = |partition: &i32| match committed.get(partition) {
+        Some(offset) => (*partition, SeekPosition::Offset(*offset)),
+        None if usize::try_from(*partition).is_ok_and(|number| number >= initial_partitions) => {
+            (*partition, SeekPosition::Start)
         }
         None => (*partition, range.from),
     };
-    let from: Vec<(i32, Place)> = member.partitions().iter().map(place).collect();
+    let from: Vec<(i32, SeekPosition)> = member.partitions().iter().map(start_position).collect();
     let find = || async {
         let topic = Topic::find(cluster, topic).await?;
         let sections = range.sections(cluster, &topic, &from).await?;
         Ok((topic, sections))
     };
-    let (topic, sections) = cluster.persist(find).await?;
+    let (topic, sections) = cluster.retry(find).await?;
     let new = sections.iter().filter(|(partition, _)| !committed.contains_key(partition));
-    delivery.begin(new.map(|(partition, section)| (*partition, section.from)).collect());
-    let consumer = Consumer::new(cluster, topic.clone(), sections, range.isolation, range.patience);
+    delivery.reset(new.map(|(partition, section)| (*partition, section.from)).collect());
+    let consumer = Consumer::new(cluster, topic.clone(), sections, range.isolation, range.timeout);
     Ok((topic, consumer))
 }
 
@@ -181,28 +185,28 @@ async fn begin(
 async fn keep_committing(
     member: &Member,
     topic: &Topic,
-    delivery: &Delivery,
-) -> Result<End, Failure> {
+    delivery: &StdoutWriter,
+) -> Result<ReadOutcome, Failure> {
     let mut committed = BTreeMap::new();
-    let mut taken = delivery.taken();
+    let mut consumed = delivery.consumed();
     loop {
-        if taken != committed {
-            match member.commit(topic, &taken).await {
-                Ok(()) => committed = taken,
+        if consumed != committed {
+            match member.commit(topic, &consumed).await {
+                Ok(()) => committed = consumed,
                 // Other members now own these partitions and will repeat the uncommitted records.
-                Err(error) if is_of_another_generation(&error) => return Ok(End::Shared),
+                Err(error) if is_stale_generation(&error) => return Ok(ReadOutcome::Rebalance),
                 // Retry with the next offsets. If the topic was deleted, the fetch loop reports it.
-                Err(error) if error.may_pass_later() => {}
+                Err(error) if error.is_transient_or_unknown_topic() => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        let later = delivery.taken();
-        sleep(COMMIT_PAUSE).await;
-        taken = later;
+        let later = delivery.consumed();
+        sleep(COMMIT_INTERVAL).await;
+        consumed = later;
     }
 }
 
-fn is_of_another_generation(error: &ClusterError) -> bool {
+fn is_stale_generation(error: &ClusterError) -> bool {
     let code = error.code();
     matches!(
         code,

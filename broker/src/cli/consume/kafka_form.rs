@@ -5,7 +5,7 @@ use std::io::Write as _;
 use broker_client::consumer::ConsumerRecord;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct KafkaForm {
+pub(in crate::cli) struct KafkaFormat {
     /// The label before the timestamp, or `None` to omit the timestamp.
     pub(in crate::cli) timestamp: Option<&'static str>,
     pub(in crate::cli) has_partition: bool,
@@ -53,12 +53,12 @@ impl Deserializer {
     }
 }
 
-impl KafkaForm {
+impl KafkaFormat {
     pub(super) fn write(&self, out: &mut Vec<u8>, record: &ConsumerRecord<'_>) {
         // Writing to memory cannot fail.
         let start = out.len();
-        if let Some(word) = self.timestamp {
-            let _ = write!(out, "{word}:{}", record.timestamp_ms);
+        if let Some(label) = self.timestamp {
+            let _ = write!(out, "{label}:{}", record.timestamp_ms);
             out.extend_from_slice(&self.separator);
         }
         if self.has_partition {
@@ -91,8 +91,8 @@ impl KafkaForm {
 
     fn write_headers(&self, out: &mut Vec<u8>, record: &ConsumerRecord<'_>) {
         let start = out.len();
-        for (at, header) in record.headers.enumerate() {
-            if at > 0 {
+        for (index, header) in record.headers.enumerate() {
+            if index > 0 {
                 out.extend_from_slice(&self.headers_separator);
             }
             out.extend_from_slice(header.key);
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_kafkas() {
+    fn matches_kafka_columns() {
         let record = ConsumerRecord {
             partition: 1,
             offset: 7,
@@ -121,7 +121,7 @@ mod tests {
             value: Some(&[0, 0, 0, 0, 0, 0, 1, 0]),
             headers: Headers::default(),
         };
-        let all = KafkaForm {
+        let all = KafkaFormat {
             timestamp: Some("CreateTime"),
             has_partition: true,
             has_offset: true,
@@ -133,13 +133,13 @@ mod tests {
             headers_separator: b",".to_vec(),
             null: b"null".to_vec(),
         };
-        let shown = |form: &KafkaForm| {
+        let shown = |form: &KafkaFormat| {
             let mut out = Vec::new();
             form.write(&mut out, &record);
             String::from_utf8(out).unwrap()
         };
         assert_eq!(shown(&all), "CreateTime:5|Partition:1|Offset:7|NO_HEADERS|null|256\n");
-        let key = KafkaForm { timestamp: None, has_partition: false, value: None, ..all };
+        let key = KafkaFormat { timestamp: None, has_partition: false, value: None, ..all };
         assert_eq!(shown(&key), "Offset:7|NO_HEADERS|null\n");
     }
 }

@@ -1,24 +1,24 @@
 //! Parses the `--from` and `--until` positions.
 
-use broker_client::admin::offsets::{At, Position};
-use broker_client::consumer::offsets::Place;
+use broker_client::admin::offsets::{OffsetSpec, Position};
+use broker_client::consumer::offsets::SeekPosition;
 
 use crate::cli::position;
 use crate::cli::zone::ZoneArgs;
 
 /// Parses a position like other commands. There is no current offset, so `-N` means the last N records.
-pub(super) fn place(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Place, String> {
+pub(super) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<SeekPosition, String> {
     let position = position::parse(text, zone, now_ms);
     let position = position.map_err(|failure| {
         format!("{}; or -10 for the last ten records of each partition", failure.message)
     })?;
     Ok(match position {
-        Position::At(At::Start) => Place::Start,
-        Position::At(At::End | At::CommittedEnd) => Place::End,
-        Position::At(At::Time(time)) => Place::Time(time),
-        Position::Offset(offset) => Place::Offset(offset),
-        Position::Shift(on) if on > 0 => Place::Offset(on),
-        Position::Shift(back) => Place::Last(back.unsigned_abs()),
+        Position::At(OffsetSpec::Start) => SeekPosition::Start,
+        Position::At(OffsetSpec::End | OffsetSpec::CommittedEnd) => SeekPosition::End,
+        Position::At(OffsetSpec::Time(time)) => SeekPosition::Time(time),
+        Position::Offset(offset) => SeekPosition::Offset(offset),
+        Position::Shift(on) if on > 0 => SeekPosition::Offset(on),
+        Position::Shift(back) => SeekPosition::Last(back.unsigned_abs()),
     })
 }
 
@@ -35,18 +35,18 @@ mod tests {
     }
 
     #[test]
-    fn places_are_words_numbers_and_times() {
+    fn parses_keywords_offsets_and_times() {
         let zone = Line::parse_from(["x"]).zone;
         for (text, expected) in [
-            ("start", Place::Start),
-            ("latest", Place::End),
-            ("42", Place::Offset(42)),
-            ("-42", Place::Last(42)),
-            ("-1m", Place::Time(40_000)),
-            ("@7", Place::Time(7)),
+            ("start", SeekPosition::Start),
+            ("latest", SeekPosition::End),
+            ("42", SeekPosition::Offset(42)),
+            ("-42", SeekPosition::Last(42)),
+            ("-1m", SeekPosition::Time(40_000)),
+            ("@7", SeekPosition::Time(7)),
         ] {
-            assert_eq!(place(text, &zone, 100_000), Ok(expected), "{text}");
+            assert_eq!(parse(text, &zone, 100_000), Ok(expected), "{text}");
         }
-        assert!(place("never", &zone, 0).is_err());
+        assert!(parse("never", &zone, 0).is_err());
     }
 }

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
 use broker_client::admin::records;
-use broker_client::admin::records::Shown;
+use broker_client::admin::records::FieldView;
 use broker_client::consumer::{ConsumerRecord, Fetched};
 use broker_client::registry::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
 use regex::bytes::Regex;
 
-use super::delivery::Delivery;
-use super::end::Silence;
-use super::form::{Bytes, Form};
-use super::kafka_form::KafkaForm;
+use super::delivery::StdoutWriter;
+use super::end::IdleTimer;
+use super::form::{ByteEncoding, RecordFormat};
+use super::kafka_form::KafkaFormat;
 use super::{ConsumeArgs, Output};
 use crate::cli::failure::Failure;
-use crate::cli::output::complain;
+use crate::cli::output::print_stderr;
 use crate::cli::zone::ZoneArgs;
 
 /// The output is flushed once it exceeds this size.
@@ -26,8 +26,8 @@ const BUFFER_RECORDS: u64 = 64 << 10;
 
 pub(in crate::cli) struct Printer {
     topic: String,
-    form: Form,
-    bytes: Bytes,
+    format: RecordFormat,
+    bytes: ByteEncoding,
     zone: ZoneArgs,
     grep: Option<Regex>,
     registry: Option<Registry>,
@@ -36,52 +36,52 @@ pub(in crate::cli) struct Printer {
     /// Records at or after this time are not printed.
     pub(super) before_ms: Option<i64>,
     /// The first such record in each partition. The committed offset never passes it, even if later ones are printed.
-    left_out: BTreeMap<i32, i64>,
+    first_excluded: BTreeMap<i32, i64>,
     printed: u64,
     /// Paused for each printed record.
-    pub(super) silence: Option<Silence>,
+    pub(super) idle_timer: Option<IdleTimer>,
 }
 
 impl Printer {
     /// Creates a printer that prints at most `count` records like `kafka-console-consumer`.
     pub(in crate::cli) fn as_kafka(
         topic: &str,
-        form: KafkaForm,
+        format: KafkaFormat,
         count: Option<u64>,
-        silence: Option<Silence>,
+        idle_timer: Option<IdleTimer>,
     ) -> Self {
         Self {
             topic: topic.to_owned(),
-            form: Form::Kafka(form),
-            bytes: Bytes::AsTheyAre,
+            format: RecordFormat::Kafka(format),
+            bytes: ByteEncoding::Raw,
             zone: ZoneArgs::default(),
             grep: None,
             registry: None,
             left: count,
             before_ms: None,
-            left_out: BTreeMap::new(),
+            first_excluded: BTreeMap::new(),
             printed: 0,
-            silence,
+            idle_timer,
         }
     }
 
     pub(super) fn new(args: &ConsumeArgs) -> Result<Self, Failure> {
-        let form = match (&args.format, args.output) {
+        let format = match (&args.format, args.output) {
             (Some(_), Output::Json) => {
                 return Err(Failure::usage("--format cannot be combined with -o json"));
             }
-            (Some(form), _) => form.clone(),
-            (None, Output::Json) => Form::Json,
-            (None, Output::Text | Output::Hex) => Form::lines(),
+            (Some(format), _) => format.clone(),
+            (None, Output::Json) => RecordFormat::Json,
+            (None, Output::Text | Output::Hex) => RecordFormat::lines(),
         };
         let bytes = match args.output {
-            Output::Hex => Bytes::Hex,
-            _ if io::stdout().is_terminal() => Bytes::Harmless,
-            _ => Bytes::AsTheyAre,
+            Output::Hex => ByteEncoding::Hex,
+            _ if io::stdout().is_terminal() => ByteEncoding::Escaped,
+            _ => ByteEncoding::Raw,
         };
         Ok(Self {
             topic: args.topic.clone(),
-            form,
+            format,
             bytes,
             zone: args.zone.clone(),
             grep: args.grep.clone(),
@@ -91,9 +91,9 @@ impl Printer {
                 .map(|url| Registry::new(url, COMMAND_VALUE_BYTES_MAX)),
             left: args.count,
             before_ms: None,
-            left_out: BTreeMap::new(),
+            first_excluded: BTreeMap::new(),
             printed: 0,
-            silence: None,
+            idle_timer: None,
         })
     }
 
@@ -101,12 +101,12 @@ impl Printer {
     pub(super) async fn print(
         &mut self,
         fetched: &Fetched,
-        delivery: &Delivery,
+        delivery: &StdoutWriter,
     ) -> Result<(), Failure> {
         let partition = fetched.partition;
         if fetched.deleted > 0 {
             let deleted = fetched.deleted;
-            complain(&format!(
+            print_stderr(&format!(
                 "partition {partition}: {deleted} offsets were deleted before they were read"
             ));
         }
@@ -114,60 +114,61 @@ impl Printer {
         let mut records = fetched.records();
         while let Some(record) = records.next_record().map_err(unreadable)? {
             if self.before_ms.is_some_and(|before| record.timestamp_ms >= before) {
-                self.left_out.entry(partition).or_insert(record.offset);
+                self.first_excluded.entry(partition).or_insert(record.offset);
             }
-            let (key, key_schema) = self.read(record.key).unzip();
-            let (value, value_schema) = self.read(record.value).unzip();
-            let shown = (shown(record.key, key.as_ref()), shown(record.value, value.as_ref()));
-            if !self.wants(&record, shown) {
+            let (key, key_schema) = self.decode(record.key).unzip();
+            let (value, value_schema) = self.decode(record.value).unzip();
+            let shown =
+                (field_view(record.key, key.as_ref()), field_view(record.value, value.as_ref()));
+            if !self.passes_filters(&record, shown) {
                 continue;
             }
             if self.is_full() {
-                delivery.pass(self.place(partition, record.offset));
+                delivery.skip(self.commit_position(partition, record.offset));
                 return Ok(());
             }
             self.left = self.left.map(|left| left - 1);
             self.printed += 1;
-            if let Some(silence) = &self.silence {
-                silence.is_broken();
+            if let Some(idle_timer) = &self.idle_timer {
+                idle_timer.pause();
             }
-            let place = self.place(partition, record.offset + 1);
+            let position = self.commit_position(partition, record.offset + 1);
             delivery
-                .print(place, |out| self.write(out, &record, shown, (key_schema, value_schema)));
+                .print(position, |out| self.write(out, &record, shown, (key_schema, value_schema)));
             if delivery.waiting() > BUFFER_BYTES || self.printed.is_multiple_of(BUFFER_RECORDS) {
                 delivery.write().await?;
             }
         }
-        delivery.pass(self.place(partition, fetched.next_offset));
+        delivery.skip(self.commit_position(partition, fetched.next_offset));
         Ok(())
     }
 
     /// Returns the position to commit once all records before `offset` are consumed.
-    fn place(&self, partition: i32, offset: i64) -> (i32, i64) {
-        let left_out = self.left_out.get(&partition);
-        (partition, left_out.map_or(offset, |left_out| offset.min(*left_out)))
+    fn commit_position(&self, partition: i32, offset: i64) -> (i32, i64) {
+        let excluded = self.first_excluded.get(&partition);
+        (partition, excluded.map_or(offset, |excluded| offset.min(*excluded)))
     }
 
     fn write(
         &self,
         out: &mut Vec<u8>,
         record: &ConsumerRecord<'_>,
-        (key, value): (Shown<'_>, Shown<'_>),
+        (key, value): (FieldView<'_>, FieldView<'_>),
         schemas: (Option<SchemaRef>, Option<SchemaRef>),
     ) {
-        let (Form::Json, Some(_)) = (&self.form, &self.registry) else {
-            let how = (self.bytes, &self.zone);
-            return self.form.write(out, &self.topic, record, (key, value), how);
+        let (RecordFormat::Json, Some(_)) = (&self.format, &self.registry) else {
+            let options = (self.bytes, &self.zone);
+            return self.format.write(out, &self.topic, record, (key, value), options);
         };
         records::write_with_schemas(out, &self.topic, record, (key, value), schemas);
         out.push(b'\n');
     }
 
     /// Discards the records that have not been written yet.
-    pub(super) fn pause(&mut self, delivery: &Delivery) {
-        let withdrawn = delivery.withdraw();
+    pub(super) fn pause(&mut self, delivery: &StdoutWriter) {
+        let withdrawn = delivery.discard_unwritten();
         // Other members may advance this partition before it is assigned here again.
-        self.left_out.clear();
+        self.first_excluded.clear();
         self.printed -= withdrawn;
         self.left = self.left.map(|left| left + withdrawn);
     }
@@ -178,9 +179,9 @@ impl Printer {
     }
 
     /// Enables timestamps in the Kafka format, with the given label.
-    pub(in crate::cli) fn name_times(&mut self, word: &'static str) {
-        if let Form::Kafka(form) = &mut self.form {
-            form.timestamp = Some(word);
+    pub(in crate::cli) fn set_timestamp_label(&mut self, word: &'static str) {
+        if let RecordFormat::Kafka(format) = &mut self.format {
+            format.timestamp = Some(word);
         }
     }
 
@@ -190,12 +191,12 @@ impl Printer {
     }
 
     /// Decodes a key or value with its schema, if it has one.
-    fn read(&mut self, field: Option<&[u8]>) -> Option<(String, SchemaRef)> {
+    fn decode(&mut self, field: Option<&[u8]>) -> Option<(String, SchemaRef)> {
         match self.registry.as_mut()?.decode(field?) {
             Decoded::Json(json, schema) => Some((json, schema)),
             Decoded::Plain | Decoded::Unreadable { is_first: false, .. } => None,
             Decoded::Unreadable { reason, is_first: true } => {
-                complain(&format!(
+                print_stderr(&format!(
                     "{reason}; records that cannot be decoded are printed unchanged"
                 ));
                 None
@@ -203,11 +204,15 @@ impl Printer {
         }
     }
 
-    fn wants(&self, record: &ConsumerRecord<'_>, (key, value): (Shown<'_>, Shown<'_>)) -> bool {
+    fn passes_filters(
+        &self,
+        record: &ConsumerRecord<'_>,
+        (key, value): (FieldView<'_>, FieldView<'_>),
+    ) -> bool {
         let matches = |regex: &Regex| {
             [key, value].into_iter().any(|field| match field {
-                Shown::AsItIs(field) => field.is_some_and(|bytes| regex.is_match(bytes)),
-                Shown::Json(json) => regex.is_match(json.as_bytes()),
+                FieldView::Raw(field) => field.is_some_and(|bytes| regex.is_match(bytes)),
+                FieldView::Json(json) => regex.is_match(json.as_bytes()),
             })
         };
         self.before_ms.is_none_or(|before| record.timestamp_ms < before)
@@ -215,9 +220,9 @@ impl Printer {
     }
 }
 
-fn shown<'a>(field: Option<&'a [u8]>, read: Option<&'a String>) -> Shown<'a> {
+fn field_view<'a>(field: Option<&'a [u8]>, read: Option<&'a String>) -> FieldView<'a> {
     match read {
-        Some(json) => Shown::Json(json),
-        None => Shown::AsItIs(field),
+        Some(json) => FieldView::Json(json),
+        None => FieldView::Raw(field),
     }
 }

@@ -4,109 +4,109 @@ use std::time::Duration;
 
 use broker_client::cluster::ClusterError;
 use broker_client::consumer::Consumer;
-use broker_client::consumer::offsets::Place;
+use broker_client::consumer::offsets::SeekPosition;
 
-use super::delivery::Delivery;
+use super::delivery::StdoutWriter;
 use super::printer::Printer;
 use crate::cli::failure::Failure;
-use crate::cli::output::complain;
+use crate::cli::output::print_stderr;
 use crate::cli::zone::now_ms;
 
 /// Where reading ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Until {
     Never,
-    Place(Place),
+    Position(SeekPosition),
     /// At a timestamp in ms that was in the future when the command started.
     Later(i64),
 }
 
 impl Until {
     /// Returns whether the consumer waits for records that have not been produced yet.
-    pub(super) fn is_to_come(self) -> bool {
-        !matches!(self, Self::Place(_))
+    pub(super) fn is_following(self) -> bool {
+        !matches!(self, Self::Position(_))
     }
 }
 
 /// Shorter outages are normal leader changes and are not reported.
-const ABSENCE_SAID_AFTER: Duration = Duration::from_secs(1);
+const REPORT_OUTAGE_AFTER: Duration = Duration::from_secs(1);
 
 /// Whether the current outage has been reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Absence {
-    Unsaid,
-    Said,
+pub(super) enum OutageReport {
+    Pending,
+    Printed,
 }
 
-impl Absence {
+impl OutageReport {
     /// Reports each outage once. `outage` holds its error and duration so far.
-    pub(super) fn tell(self, trouble: Option<(&ClusterError, Duration)>) -> Self {
-        match (self, trouble) {
-            (_, None) => Self::Unsaid,
-            (Self::Unsaid, Some((error, lasted))) if lasted >= ABSENCE_SAID_AFTER => {
-                complain(&format!("{error}; retrying until the cluster recovers"));
-                Self::Said
+    pub(super) fn update(self, outage: Option<(&ClusterError, Duration)>) -> Self {
+        match (self, outage) {
+            (_, None) => Self::Pending,
+            (Self::Pending, Some((error, lasted))) if lasted >= REPORT_OUTAGE_AFTER => {
+                print_stderr(&format!("{error}; retrying until the cluster recovers"));
+                Self::Printed
             }
-            (said, Some(_)) => said,
+            (state, Some(_)) => state,
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum LoopState {
     More,
     Ended,
 }
 
-pub(super) struct Reading<'a> {
+pub(super) struct FetchLoop<'a> {
     consumer: Consumer,
     printer: &'a mut Printer,
-    delivery: &'a Delivery,
+    delivery: &'a StdoutWriter,
     /// The time at which to resolve the end offsets.
     ends_at: Option<i64>,
-    absence: Absence,
+    outage_report: OutageReport,
 }
 
-impl<'a> Reading<'a> {
+impl<'a> FetchLoop<'a> {
     pub(super) fn new(
         consumer: Consumer,
-        (printer, delivery): (&'a mut Printer, &'a Delivery),
+        (printer, delivery): (&'a mut Printer, &'a StdoutWriter),
         until: Until,
     ) -> Self {
         let ends_at = match until {
             Until::Later(time) => Some(time),
-            Until::Never | Until::Place(_) => None,
+            Until::Never | Until::Position(_) => None,
         };
         printer.before_ms = ends_at;
-        let consumer = if until.is_to_come() { consumer.following() } else { consumer };
-        Self { consumer, printer, delivery, ends_at, absence: Absence::Unsaid }
+        let consumer = if until.is_following() { consumer.following() } else { consumer };
+        Self { consumer, printer, delivery, ends_at, outage_report: OutageReport::Pending }
     }
 
     /// Prints records until the end. If the future is dropped early, a new loop is needed to continue.
     pub(super) async fn print(mut self) -> Result<(), Failure> {
-        while self.step().await? == Step::More {}
+        while self.step().await? == LoopState::More {}
         Ok(())
     }
 
     /// Prints the next fetched records. Returns after half a second if there are none.
-    async fn step(&mut self) -> Result<Step, Failure> {
-        let Some(fetched) = self.consumer.next().await? else { return Ok(Step::Ended) };
-        let trouble = self.consumer.trouble();
-        let trouble = trouble.map(|trouble| (&trouble.error, trouble.since.elapsed()));
-        self.absence = self.absence.tell(trouble);
-        for one in &fetched {
-            self.printer.print(one, self.delivery).await?;
+    async fn step(&mut self) -> Result<LoopState, Failure> {
+        let Some(fetched) = self.consumer.next().await? else { return Ok(LoopState::Ended) };
+        let outage = self.consumer.stall();
+        let outage = outage.map(|outage| (&outage.error, outage.since.elapsed()));
+        self.outage_report = self.outage_report.update(outage);
+        for partition in &fetched {
+            self.printer.print(partition, self.delivery).await?;
         }
         self.delivery.write().await?;
-        if let Some(silence) = &self.printer.silence {
-            silence.falls();
+        if let Some(idle_timer) = &self.printer.idle_timer {
+            idle_timer.resume();
         }
         if self.printer.is_full() {
-            return Ok(Step::Ended);
+            return Ok(LoopState::Ended);
         }
         if let Some(time) = self.ends_at.take_if(|time| *time <= now_ms()) {
-            self.consumer.end_at(Place::Time(time)).await?;
+            self.consumer.end_at(SeekPosition::Time(time)).await?;
         }
-        Ok(Step::More)
+        Ok(LoopState::More)
     }
 }

@@ -13,72 +13,78 @@ use tokio::time::timeout;
 
 use super::finding::{Check, Finding};
 use crate::cli::cluster::view::ClusterView;
-use crate::cli::session::{CLIENT_ID, client};
+use crate::cli::session::{CLIENT_ID, client_config};
 
 /// The timeout for DNS resolution and for the TCP connection.
-const CONNECT_TIME: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Longer than the connect timeout, because it includes TLS and SASL.
-const ANSWER_TIME: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The ApiVersions version in which a broker checks the expected node ID (KIP-1242).
 const VERSION_WITH_NODE: i16 = 5;
 
 /// The reason why a broker is unreachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Unreached {
+enum ProbeError {
     Unresolved,
     Refused,
-    Silent,
+    TimedOut,
     /// The port is open, but the handshake or authentication failed.
-    NotLetIn(String),
+    Handshake(String),
     OtherNode,
     Other(String),
 }
 
 /// Probes the advertised address of each unfenced broker.
-pub(super) async fn look(view: &ClusterView, security: &Security) -> Vec<Finding> {
+pub(super) async fn check(view: &ClusterView, security: &Security) -> Vec<Finding> {
     let mut attempts = JoinSet::new();
     for broker in view.brokers.iter().filter(|broker| !broker.is_fenced) {
-        let (id, told, security) = (broker.id, broker.address.clone(), security.clone());
-        attempts.spawn(async move { (id, reach(&told, id, security).await.err(), told) });
+        let (id, advertised, security) = (broker.id, broker.address.clone(), security.clone());
+        attempts
+            .spawn(async move { (id, probe(&advertised, id, security).await.err(), advertised) });
     }
-    let mut ended = attempts.join_all().await;
-    ended.sort_by_key(|(id, ..)| *id);
-    ended.iter().filter_map(|(id, why, told)| Some(judge(*id, told, why.as_ref()?))).collect()
+    let mut results = attempts.join_all().await;
+    results.sort_by_key(|(id, ..)| *id);
+    results
+        .iter()
+        .filter_map(|(id, reason, advertised)| Some(to_finding(*id, advertised, reason.as_ref()?)))
+        .collect()
 }
 
-async fn reach(told: &str, id: i32, security: Security) -> Result<(), Unreached> {
-    let address: Address = told.parse().map_err(Unreached::Other)?;
-    let resolved = timeout(CONNECT_TIME, lookup_host((&*address.host, address.port))).await;
-    let Ok(Ok(resolved)) = resolved else { return Err(Unreached::Unresolved) };
-    let mut why = Unreached::Unresolved;
+async fn probe(advertised: &str, id: i32, security: Security) -> Result<(), ProbeError> {
+    let address: Address = advertised.parse().map_err(ProbeError::Other)?;
+    let resolved = timeout(CONNECT_TIMEOUT, lookup_host((&*address.host, address.port))).await;
+    let Ok(Ok(resolved)) = resolved else { return Err(ProbeError::Unresolved) };
+    let mut reason = ProbeError::Unresolved;
     for candidate in resolved {
-        why = match timeout(CONNECT_TIME, TcpStream::connect(candidate)).await {
-            Ok(Ok(_)) => return get_in(address.clone(), id, security).await,
+        reason = match timeout(CONNECT_TIMEOUT, TcpStream::connect(candidate)).await {
+            Ok(Ok(_)) => return handshake(address.clone(), id, security).await,
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                Unreached::Refused
+                ProbeError::Refused
             }
-            Ok(Err(error)) => Unreached::Other(error.to_string()),
-            Err(_) => Unreached::Silent,
+            Ok(Err(error)) => ProbeError::Other(error.to_string()),
+            Err(_) => ProbeError::TimedOut,
         };
     }
-    Err(why)
+    Err(reason)
 }
 
 /// Connects like a client and checks that the expected node responds.
-async fn get_in(address: Address, id: i32, security: Security) -> Result<(), Unreached> {
-    let config = ClientConfig { security, ..client(ANSWER_TIME) };
+async fn handshake(address: Address, id: i32, security: Security) -> Result<(), ProbeError> {
+    let config = ClientConfig { security, ..client_config(REQUEST_TIMEOUT) };
     let client = Client::connect(address, config);
-    let not_let_in = |error| match error {
-        ClientError::Unreachable { why, .. } | ClientError::Disconnected { why, .. } => {
-            Unreached::NotLetIn(why.to_string())
+    let handshake_error = |error| match error {
+        ClientError::Unreachable { reason, .. } | ClientError::Disconnected { reason, .. } => {
+            ProbeError::Handshake(reason.to_string())
         }
-        other => Unreached::NotLetIn(other.to_string()),
+        other => ProbeError::Handshake(other.to_string()),
     };
-    let said = client.call(0, &api_versions::Request::default()).await.map_err(not_let_in)?;
-    let of_this = said.api_keys.iter().find(|one| one.api_key == api_versions::Request::KEY.code());
-    if of_this.is_none_or(|one| one.max_version < VERSION_WITH_NODE) {
+    let response =
+        client.call(0, &api_versions::Request::default()).await.map_err(handshake_error)?;
+    let supported =
+        response.api_keys.iter().find(|api| api.api_key == api_versions::Request::KEY.code());
+    if supported.is_none_or(|api| api.max_version < VERSION_WITH_NODE) {
         return Ok(());
     }
     let request = api_versions::Request {
@@ -87,61 +93,61 @@ async fn get_in(address: Address, id: i32, security: Security) -> Result<(), Unr
         node_id: id,
         ..Default::default()
     };
-    let said = client.call(VERSION_WITH_NODE, &request).await.map_err(not_let_in)?;
-    match ErrorCode::from_code(said.error_code) {
-        Some(ErrorCode::RebootstrapRequired) => Err(Unreached::OtherNode),
+    let response = client.call(VERSION_WITH_NODE, &request).await.map_err(handshake_error)?;
+    match ErrorCode::from_code(response.error_code) {
+        Some(ErrorCode::RebootstrapRequired) => Err(ProbeError::OtherNode),
         _ => Ok(()),
     }
 }
 
-fn judge(id: i32, told: &str, why: &Unreached) -> Finding {
-    let host = told.rsplit_once(':').map_or(told, |(host, _)| host);
+fn to_finding(id: i32, advertised: &str, reason: &ProbeError) -> Finding {
+    let host = advertised.rsplit_once(':').map_or(advertised, |(host, _)| host);
     let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]" | "::1");
-    let (why, mend) = match why {
-        Unreached::Unresolved => (
+    let (reason, fix) = match reason {
+        ProbeError::Unresolved => (
             "that name does not resolve on this machine".to_owned(),
             format!(
                 "set advertised.listeners on broker {id} to a name that clients can resolve, or \
                  add {host} to DNS or /etc/hosts"
             ),
         ),
-        Unreached::Refused | Unreached::Silent if is_local => (
+        ProbeError::Refused | ProbeError::TimedOut if is_local => (
             "nothing responds at that address on this machine".to_owned(),
             format!(
                 "start broker {id} if it is stopped, or set its advertised.listeners to the name \
                  at which other machines and containers reach it"
             ),
         ),
-        Unreached::Refused => (
+        ProbeError::Refused => (
             "the connection was refused".to_owned(),
             format!(
                 "start broker {id} if it is stopped, or set the port in its advertised.listeners \
                  to the one that clients can reach"
             ),
         ),
-        Unreached::Silent => (
+        ProbeError::TimedOut => (
             "the connection timed out".to_owned(),
             format!(
                 "open the port in the firewall, or set advertised.listeners on broker {id} to an \
                  address that clients can reach"
             ),
         ),
-        Unreached::NotLetIn(why) => (
-            format!("the handshake failed: {why}"),
+        ProbeError::Handshake(reason) => (
+            format!("the handshake failed: {reason}"),
             format!(
                 "fix the certificate or credentials, or pass the client settings for broker {id} \
                  with --command-config"
             ),
         ),
-        Unreached::OtherNode => (
+        ProbeError::OtherNode => (
             "a different node responds at that address".to_owned(),
             format!("give broker {id} a unique address in advertised.listeners"),
         ),
-        Unreached::Other(why) => {
-            (why.clone(), format!("check advertised.listeners on broker {id}"))
+        ProbeError::Other(reason) => {
+            (reason.clone(), format!("check advertised.listeners on broker {id}"))
         }
     };
-    let message = format!("broker {id} advertises {told}, but {why}; {mend}");
+    let message = format!("broker {id} advertises {advertised}, but {reason}; {fix}");
     Finding::problem(Check::Addresses, message)
 }
 
@@ -150,18 +156,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_mends_it_fits_the_way_it_fails() {
-        let said = |told, why| judge(2, told, &why).message;
-        for (told, why, expected) in [
-            ("kafka:9092", Unreached::Unresolved, "add kafka to DNS"),
-            ("kafka:9092", Unreached::Refused, "start broker 2 if it is stopped, or set the port"),
-            ("localhost:9092", Unreached::Refused, "at which other machines and containers"),
-            ("kafka:9092", Unreached::Silent, "firewall"),
-            ("kafka:9092", Unreached::NotLetIn("expired".to_owned()), "failed: expired; fix the"),
-            ("kafka:9092", Unreached::OtherNode, "a unique address"),
+    fn suggests_a_fix_for_each_failure() {
+        let message_for = |advertised, reason| to_finding(2, advertised, &reason).message;
+        for (advertised, reason, expected) in [
+            ("kafka:9092", ProbeError::Unresolved, "add kafka to DNS"),
+            ("kafka:9092", ProbeError::Refused, "start broker 2 if it is stopped, or set the port"),
+            ("localhost:9092", ProbeError::Refused, "at which other machines and containers"),
+            ("kafka:9092", ProbeError::TimedOut, "firewall"),
+            ("kafka:9092", ProbeError::Handshake("expired".to_owned()), "failed: expired; fix the"),
+            ("kafka:9092", ProbeError::OtherNode, "a unique address"),
         ] {
-            let said = said(told, why);
-            assert!(said.contains(expected) && said.contains(told), "{said}");
+            let message = message_for(advertised, reason);
+            assert!(message.contains(expected) && message.contains(advertised), "{message}");
         }
     }
 }

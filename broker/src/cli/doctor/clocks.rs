@@ -4,11 +4,11 @@
 use super::finding::{Check, Finding};
 
 /// Certificates and tokens tolerate more skew, but record timestamps get out of order with even less.
-const APART_MS_MAX: i64 = 2_000;
+const SKEW_MS_MAX: i64 = 2_000;
 
 /// `ahead_ms` is how far the active controller's clock is ahead of the local one, if known.
-pub(super) fn judge(ahead_ms: Option<i64>) -> Option<Finding> {
-    let ahead_ms = ahead_ms.filter(|ms| ms.abs() > APART_MS_MAX)?;
+pub(super) fn evaluate(ahead_ms: Option<i64>) -> Option<Finding> {
+    let ahead_ms = ahead_ms.filter(|ms| ms.abs() > SKEW_MS_MAX)?;
     let (seconds, side) = (ahead_ms.abs() / 1000, if ahead_ms > 0 { "ahead of" } else { "behind" });
     let message = format!(
         "the active controller's clock is {seconds} s {side} this machine's, which affects record \
@@ -23,10 +23,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_may_be_a_little_off() {
+    fn tolerates_small_skew() {
         let fine = [None, Some(0), Some(-2_000), Some(2_000)];
-        assert!(fine.map(judge).iter().all(Option::is_none));
-        assert!(judge(Some(42_000)).unwrap().message.contains("42 s ahead of"));
-        assert!(judge(Some(-3_000)).unwrap().message.contains("3 s behind"));
+        assert!(fine.map(evaluate).iter().all(Option::is_none));
+        assert!(evaluate(Some(42_000)).unwrap().message.contains("42 s ahead of"));
+        assert!(evaluate(Some(-3_000)).unwrap().message.contains("3 s behind"));
     }
 }

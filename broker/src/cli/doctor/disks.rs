@@ -13,7 +13,7 @@ use super::finding::{Check, Finding};
 use crate::cli::output::size;
 
 /// With less free space, one busy hour can fill the disk.
-const LEFT_PERCENT_MIN: i64 = 5;
+const FREE_PERCENT_MIN: i64 = 5;
 
 /// Even a hard disk is faster than this.
 const SYNC_TIME_MAX: Duration = Duration::from_millis(50);
@@ -21,12 +21,12 @@ const SYNC_TIME_MAX: Duration = Duration::from_millis(50);
 /// The number of fsyncs to time, because a single one may be delayed by other I/O.
 const SYNCS: usize = 5;
 
-pub(super) fn judge(disks: &BTreeMap<i32, Vec<Disk>>) -> Vec<Finding> {
+pub(super) fn evaluate(disks: &BTreeMap<i32, Vec<Disk>>) -> Vec<Finding> {
     let each = disks.iter().flat_map(|(broker, disks)| disks.iter().map(|disk| (*broker, disk)));
-    each.filter_map(|(broker, disk)| one(broker, disk)).collect()
+    each.filter_map(|(broker, disk)| evaluate_disk(broker, disk)).collect()
 }
 
-fn one(broker: i32, disk: &Disk) -> Option<Finding> {
+fn evaluate_disk(broker: i32, disk: &Disk) -> Option<Finding> {
     let Disk { directory: path, total_bytes, usable_bytes, is_offline, is_hung } = disk;
     if *is_hung {
         let message = format!(
@@ -43,7 +43,7 @@ fn one(broker: i32, disk: &Disk) -> Option<Finding> {
         return Some(Finding::problem(Check::Disks, message));
     }
     let (total, usable) = (*total_bytes.as_ref()?, *usable_bytes.as_ref()?);
-    (usable < total / 100 * LEFT_PERCENT_MIN).then(|| {
+    (usable < total / 100 * FREE_PERCENT_MIN).then(|| {
         let left = size(u64::try_from(usable).unwrap_or(0));
         let message = format!(
             "only {left} is free on the disk of {path} on broker {broker}; add space, or lower \
@@ -54,11 +54,11 @@ fn one(broker: i32, disk: &Disk) -> Option<Finding> {
 }
 
 /// Measures the fsync latency of a local log directory. The error explains why it could not be measured.
-pub(super) fn look_here(path: &Path) -> Result<Option<Finding>, String> {
+pub(super) fn check_local(path: &Path) -> Result<Option<Finding>, String> {
     let time = sync_time(path).map_err(|error| {
         format!("cannot measure the fsync latency of {}: {error}", path.display())
     })?;
-    Ok(judge_sync(path, time))
+    Ok(evaluate_sync(path, time))
 }
 
 /// Returns the median fsync latency.
@@ -69,16 +69,16 @@ fn sync_time(path: &Path) -> io::Result<Duration> {
     let mut file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
     let mut times = [Duration::ZERO; SYNCS];
     for time in &mut times {
-        let begun = Instant::now();
+        let started = Instant::now();
         file.write_all(&PAGE)?;
         file.sync_data()?;
-        *time = begun.elapsed();
+        *time = started.elapsed();
     }
     times.sort();
     Ok(times.get(SYNCS / 2).copied().unwrap_or_default())
 }
 
-fn judge_sync(path: &Path, time: Duration) -> Option<Finding> {
+fn evaluate_sync(path: &Path, time: Duration) -> Option<Finding> {
     (time > SYNC_TIME_MAX).then(|| {
         let message = format!(
             "fsync on the disk of {} takes {} ms, which slows everything that waits for it \
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_is_full_before_it_is() {
+    fn reports_nearly_full_and_offline_disks() {
         let disk = |usable_bytes, is_offline| Disk {
             directory: "/srv".to_owned(),
             total_bytes: Some(100 << 30),
@@ -104,20 +104,21 @@ mod tests {
             is_offline,
             is_hung: false,
         };
-        let said = |disk| one(1, &disk).map(|found| found.message).unwrap_or_default();
-        assert_eq!(said(disk(Some(5 << 30), false)), "");
-        assert_eq!(said(disk(None, false)), "");
-        assert!(said(disk(Some(4 << 30), false)).starts_with("only 4.0 GiB is free"));
-        assert!(said(disk(None, true)).contains("/srv on broker 1 is offline"));
+        let message_for =
+            |disk| evaluate_disk(1, &disk).map(|found| found.message).unwrap_or_default();
+        assert_eq!(message_for(disk(Some(5 << 30), false)), "");
+        assert_eq!(message_for(disk(None, false)), "");
+        assert!(message_for(disk(Some(4 << 30), false)).starts_with("only 4.0 GiB is free"));
+        assert!(message_for(disk(None, true)).contains("/srv on broker 1 is offline"));
     }
 
     #[test]
-    fn a_slow_disk_is_named_and_measuring_leaves_nothing() {
+    fn reports_slow_fsync_and_leaves_no_files() {
         let directory = tempfile::tempdir().unwrap();
-        assert!(judge_sync(directory.path(), SYNC_TIME_MAX).is_none());
-        assert!(judge_sync(directory.path(), 2 * SYNC_TIME_MAX).is_some());
+        assert!(evaluate_sync(directory.path(), SYNC_TIME_MAX).is_none());
+        assert!(evaluate_sync(directory.path(), 2 * SYNC_TIME_MAX).is_some());
         // This fails on file systems without `O_TMPFILE`.
-        let _ = look_here(directory.path());
+        let _ = check_local(directory.path());
         assert_eq!(directory.path().read_dir().unwrap().count(), 0);
     }
 }

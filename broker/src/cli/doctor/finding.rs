@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use crate::cli::session::Shown;
+use crate::cli::session::Printable;
 
 /// A problem or piece of advice, with its fix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -62,33 +62,33 @@ impl Finding {
 
 impl Report {
     /// Records a check's finding, or the reason why it was skipped.
-    pub(super) fn add(&mut self, check: Check, looked: Result<Option<Finding>, String>) {
-        match looked {
+    pub(super) fn add(&mut self, check: Check, result: Result<Option<Finding>, String>) {
+        match result {
             Ok(found) => self.findings.extend(found),
-            Err(why) => self.leave_out(check, why),
+            Err(reason) => self.skip(check, reason),
         }
     }
 
-    pub(super) fn leave_out(&mut self, check: Check, why: impl Into<String>) {
-        self.not_checked.push(NotChecked { check, why: why.into() });
+    pub(super) fn skip(&mut self, check: Check, reason: impl Into<String>) {
+        self.not_checked.push(NotChecked { check, why: reason.into() });
     }
 
     pub(super) fn problems(&self) -> usize {
-        self.findings.iter().filter(|one| one.level == Level::Problem).count()
+        self.findings.iter().filter(|finding| finding.level == Level::Problem).count()
     }
 }
 
-impl Shown for Report {
+impl Printable for Report {
     fn text(&self) -> String {
         let mut out = String::new();
         for level in [Level::Problem, Level::Advice] {
-            for one in self.findings.iter().filter(|one| one.level == level) {
+            for finding in self.findings.iter().filter(|finding| finding.level == level) {
                 // Writing to a string cannot fail.
-                let _ = writeln!(out, "{}: {}", <&str>::from(level), one.message);
+                let _ = writeln!(out, "{}: {}", <&str>::from(level), finding.message);
             }
         }
-        for NotChecked { check, why } in &self.not_checked {
-            let _ = writeln!(out, "not checked: {}: {why}", <&str>::from(*check));
+        for NotChecked { check, why: reason } in &self.not_checked {
+            let _ = writeln!(out, "not checked: {}: {reason}", <&str>::from(*check));
         }
         if out.is_empty() { "No problems found.\n".to_owned() } else { out }
     }
@@ -120,7 +120,7 @@ impl From<Check> for &'static str {
 }
 
 /// Lists the first few names and counts the rest.
-pub(super) fn some(names: &[String]) -> String {
+pub(super) fn abbreviate(names: &[String]) -> String {
     const SHOWN_MAX: usize = 3;
     let shown = names.iter().take(SHOWN_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
     match names.len().saturating_sub(SHOWN_MAX) {
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_wrong_comes_first_and_silence_is_health() {
+    fn lists_problems_first_and_reports_skipped_checks() {
         let mut report = Report::default();
         assert_eq!(report.text(), "No problems found.\n");
         report.findings.push(Finding::advice(Check::Machine, "swap"));
@@ -142,15 +142,18 @@ mod tests {
         assert_eq!(report.problems(), 0);
         report.findings.push(Finding::problem(Check::Groups, "lag"));
         assert_eq!(report.problems(), 1);
-        let said = "problem: lag\nadvice: swap\nnot checked: disks: no right\n";
-        assert_eq!(report.text(), said);
+        let expected = "problem: lag\nadvice: swap\nnot checked: disks: no right\n";
+        assert_eq!(report.text(), expected);
         let json = serde_json::to_string(&report).unwrap();
         assert!(json.contains(r#"{"level":"problem","check":"groups","message":"lag"}"#), "{json}");
     }
 
     #[test]
-    fn long_lists_are_cut() {
+    fn abbreviates_long_lists() {
         let names = ["a", "b", "c", "d", "e"].map(str::to_owned);
-        assert_eq!([some(&names[..3]), some(&names)], ["a, b, c", "a, b, c and 2 more"]);
+        assert_eq!(
+            [abbreviate(&names[..3]), abbreviate(&names)],
+            ["a, b, c", "a, b, c and 2 more"]
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_client::admin::configs;
-use broker_client::admin::configs::Resource;
+use broker_client::admin::configs::ConfigTarget;
 use broker_client::admin::dead_letters;
 use broker_client::admin::groups;
 use broker_client::admin::groups::{GroupLag, GroupListing};
@@ -12,49 +12,53 @@ use broker_client::cluster::{Cluster, ClusterError};
 use super::finding::{Check, Finding};
 
 /// Longer than the default `auto.commit.interval.ms` of 5 s.
-const BETWEEN_LOOKS: Duration = Duration::from_secs(6);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(6);
 
 /// A larger lag that is not shrinking is a problem.
-const BEHIND_MAX: i64 = 10_000;
+const LAG_MAX: i64 = 10_000;
 
 /// The state of a group that has offsets and no members.
 const EMPTY: &str = "Empty";
 
-pub(super) async fn look(cluster: &Cluster) -> Result<Vec<Finding>, ClusterError> {
+pub(super) async fn check(cluster: &Cluster) -> Result<Vec<Finding>, ClusterError> {
     let all = groups::list(cluster).await?;
-    let mut found = Vec::new();
-    for queue in all.iter().filter(|one| one.protocol == "share") {
-        found.extend(lost_letters(cluster, &queue.group).await);
+    let mut findings = Vec::new();
+    for share_group in all.iter().filter(|entry| entry.protocol == "share") {
+        findings.extend(check_dlq(cluster, &share_group.group).await);
     }
     let read = all.into_iter().filter(GroupListing::reads_partitions);
-    let names: Vec<String> = read.map(|one| one.group).collect();
+    let names: Vec<String> = read.map(|entry| entry.group).collect();
     let before = groups::lag(cluster, &names).await?;
-    let (idle, active): (Vec<GroupLag>, Vec<GroupLag>) =
-        before.into_iter().filter(|one| one.lag > Some(0)).partition(|one| one.state == EMPTY);
-    found.extend(idle.iter().map(left));
+    let (idle, active): (Vec<GroupLag>, Vec<GroupLag>) = before
+        .into_iter()
+        .filter(|entry| entry.lag > Some(0))
+        .partition(|entry| entry.state == EMPTY);
+    findings.extend(idle.iter().map(inactive_group));
     if !active.is_empty() {
-        tokio::time::sleep(BETWEEN_LOOKS).await;
-        let names: Vec<String> = active.iter().map(|one| one.group.clone()).collect();
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        let names: Vec<String> = active.iter().map(|entry| entry.group.clone()).collect();
         let after = groups::lag(cluster, &names).await?;
-        found.extend(active.iter().zip(&after).filter_map(|(before, after)| judge(before, after)));
+        findings.extend(
+            active.iter().zip(&after).filter_map(|(before, after)| evaluate(before, after)),
+        );
     }
-    Ok(found)
+    Ok(findings)
 }
 
 /// Reports a share group whose DLQ topic cannot accept records.
-async fn lost_letters(cluster: &Cluster, group: &str) -> Option<Finding> {
-    let resource = Resource::Group(group.to_owned());
+async fn check_dlq(cluster: &Cluster, group: &str) -> Option<Finding> {
+    let resource = ConfigTarget::Group(group.to_owned());
     let topic = configs::value(cluster, &resource, "errors.deadletterqueue.topic.name").await;
     let topic = topic.filter(|topic| !topic.is_empty())?;
-    let why = dead_letters::obstacle(cluster, &topic).await.ok()??;
+    let reason = dead_letters::check_dlq_topic(cluster, &topic).await.ok()??;
     Some(Finding::problem(
         Check::Groups,
-        format!("topic {topic} cannot receive the DLQ records of group {group}: {why}"),
+        format!("topic {topic} cannot receive the DLQ records of group {group}: {reason}"),
     ))
 }
 
 /// Reports a group that has lag but no members.
-fn left(group: &GroupLag) -> Finding {
+fn inactive_group(group: &GroupLag) -> Finding {
     let (name, lag) = (&group.group, group.lag.unwrap_or_default());
     let message = format!(
         "group {name} has no members and a lag of {lag} records; start its consumers, or delete \
@@ -64,11 +68,11 @@ fn left(group: &GroupLag) -> Finding {
 }
 
 /// Compares two lag samples of an active group.
-fn judge(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
-    let (name, seconds) = (&after.group, BETWEEN_LOOKS.as_secs());
+fn evaluate(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
+    let (name, seconds) = (&after.group, SAMPLE_INTERVAL.as_secs());
     let (lag_before, lag) = (before.lag?, after.lag?);
-    let is_far = lag > BEHIND_MAX;
-    let message = if lag > 0 && read(before) == read(after) {
+    let is_far = lag > LAG_MAX;
+    let message = if lag > 0 && committed_total(before) == committed_total(after) {
         format!(
             "group {name} has committed no progress in {seconds} s and has a lag of {lag} \
              records; check its consumers (barnabas group describe {name}), unless they commit \
@@ -90,9 +94,9 @@ fn judge(before: &GroupLag, after: &GroupLag) -> Option<Finding> {
 }
 
 /// Sums the committed offsets of all partitions.
-fn read(group: &GroupLag) -> i64 {
+fn committed_total(group: &GroupLag) -> i64 {
     let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
-    partitions.filter_map(|one| one.committed_offset).sum()
+    partitions.filter_map(|entry| entry.committed_offset).sum()
 }
 
 #[cfg(test)]
@@ -116,11 +120,11 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_well_that_moves_and_catches_up() {
+    fn reports_stalled_and_lagging_groups() {
         use super::super::finding::Level::{Advice, Problem};
         let level = |before: (i64, i64), after: (i64, i64)| {
-            let found = judge(&group(before.0, before.1), &group(after.0, after.1));
-            found.map(|one| one.level)
+            let finding = evaluate(&group(before.0, before.1), &group(after.0, after.1));
+            finding.map(|entry| entry.level)
         };
         // There is no lag.
         assert_eq!(level((5, 5), (5, 5)), None);

@@ -16,44 +16,44 @@ const SWAPPED_KB_MAX: u64 = 16 << 10;
 
 /// A process's resource usage from `/proc`. A field is `None` if it is unreadable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Process {
+struct ProcessUsage {
     descriptors: Option<u64>,
     descriptors_max: Option<u64>,
     swapped_kb: Option<u64>,
 }
 
-pub(super) fn look(process: &Path) -> Vec<Finding> {
+pub(super) fn check(process: &Path) -> Vec<Finding> {
     let text = |file| fs::read_to_string(process.join(file)).unwrap_or_default();
     let descriptors = fs::read_dir(process.join("fd")).ok().map(|open| open.count() as u64);
-    judge(Process { descriptors, ..read(&text("limits"), &text("status")) })
+    evaluate(ProcessUsage { descriptors, ..parse(&text("limits"), &text("status")) })
 }
 
-fn read(limits: &str, status: &str) -> Process {
+fn parse(limits: &str, status: &str) -> ProcessUsage {
     let number = |text: &str, name: &str| {
         let line = text.lines().find_map(|line| line.strip_prefix(name))?;
         line.split_whitespace().next()?.parse().ok()
     };
-    Process {
+    ProcessUsage {
         descriptors: None,
         descriptors_max: number(limits, "Max open files"),
         swapped_kb: number(status, "VmSwap:"),
     }
 }
 
-fn judge(process: Process) -> Vec<Finding> {
-    const MEND: &str = "raise the limit with LimitNOFILE= for a service, --ulimit nofile= for a container, or ulimit -n";
-    let Process { descriptors, descriptors_max, swapped_kb } = process;
-    let mut found = Vec::new();
-    if let (Some(used), Some(most)) = (descriptors, descriptors_max) {
-        if used * 100 > most * DESCRIPTORS_PERCENT_MAX {
+fn evaluate(process: ProcessUsage) -> Vec<Finding> {
+    const FIX: &str = "raise the limit with LimitNOFILE= for a service, --ulimit nofile= for a container, or ulimit -n";
+    let ProcessUsage { descriptors, descriptors_max, swapped_kb } = process;
+    let mut findings = Vec::new();
+    if let (Some(used), Some(limit)) = (descriptors, descriptors_max) {
+        if used * 100 > limit * DESCRIPTORS_PERCENT_MAX {
             let message = format!(
-                "the local node is using {used} of {most} file descriptors and will soon reject \
-                 connections; {MEND}"
+                "the local node is using {used} of {limit} file descriptors and will soon reject \
+                 connections; {FIX}"
             );
-            found.push(Finding::problem(Check::Machine, message));
-        } else if most < DESCRIPTORS_MIN {
-            let message = format!("the local node is limited to {most} file descriptors; {MEND}");
-            found.push(Finding::advice(Check::Machine, message));
+            findings.push(Finding::problem(Check::Machine, message));
+        } else if limit < DESCRIPTORS_MIN {
+            let message = format!("the local node is limited to {limit} file descriptors; {FIX}");
+            findings.push(Finding::advice(Check::Machine, message));
         }
     }
     if let Some(swapped) = swapped_kb.filter(|kb| *kb > SWAPPED_KB_MAX) {
@@ -62,9 +62,9 @@ fn judge(process: Process) -> Vec<Finding> {
              memory, or set vm.swappiness=1",
             swapped >> 10
         );
-        found.push(Finding::advice(Check::Machine, message));
+        findings.push(Finding::advice(Check::Machine, message));
     }
-    found
+    findings
 }
 
 #[cfg(test)]
@@ -72,29 +72,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_is_understood() {
+    fn parses_proc_files() {
         let limits =
             "Limit     Soft Limit  Hard Limit  Units\nMax open files   1024   524288   files\n";
-        let read = read(limits, "Name:\tbarnabas\nVmSwap:\t   20000 kB\n");
-        let expected =
-            Process { descriptors: None, descriptors_max: Some(1024), swapped_kb: Some(20_000) };
+        let read = parse(limits, "Name:\tbarnabas\nVmSwap:\t   20000 kB\n");
+        let expected = ProcessUsage {
+            descriptors: None,
+            descriptors_max: Some(1024),
+            swapped_kb: Some(20_000),
+        };
         assert_eq!(read, expected);
-        assert!(look(Path::new("/nowhere")).is_empty());
+        assert!(check(Path::new("/nowhere")).is_empty());
     }
 
     #[test]
-    fn scarce_descriptors_and_swap_are_named() {
-        let said = |descriptors, most, swapped| {
-            let process = Process {
+    fn reports_low_descriptor_limit_and_swap() {
+        let messages = |descriptors, limit, swapped| {
+            let process = ProcessUsage {
                 descriptors: Some(descriptors),
-                descriptors_max: Some(most),
+                descriptors_max: Some(limit),
                 swapped_kb: Some(swapped),
             };
-            judge(process).into_iter().map(|one| one.message).collect::<String>()
+            evaluate(process).into_iter().map(|finding| finding.message).collect::<String>()
         };
-        assert_eq!(said(100, 10_000, 100), "");
-        assert!(said(100, 1024, 0).contains("limited to 1024 file descriptors"));
-        assert!(said(7_000, 10_000, 0).contains("will soon reject connections"));
-        assert!(said(100, 10_000, 20 << 10).starts_with("20 MiB"));
+        assert_eq!(messages(100, 10_000, 100), "");
+        assert!(messages(100, 1024, 0).contains("limited to 1024 file descriptors"));
+        assert!(messages(7_000, 10_000, 0).contains("will soon reject connections"));
+        assert!(messages(100, 10_000, 20 << 10).starts_with("20 MiB"));
     }
 }

@@ -4,9 +4,9 @@ use broker_client::admin::groups;
 use broker_client::admin::groups::GroupLag;
 use clap::Args;
 
-use super::without_members;
-use crate::cli::consent::ConsentArgs;
-use crate::cli::failure::{Failure, settle};
+use super::require_inactive;
+use crate::cli::consent::ConfirmArgs;
+use crate::cli::failure::{Failure, collect_results};
 use crate::cli::session::{ClusterArgs, OutputArgs};
 
 #[derive(Debug, Args)]
@@ -15,7 +15,7 @@ pub(in crate::cli) struct DeleteArgs {
     #[arg(value_name = "GROUP", required = true)]
     groups: Vec<String>,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -27,21 +27,21 @@ impl DeleteArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
             for group in &self.groups {
-                if !without_members(&cluster, group).await?.is_there() {
+                if !require_inactive(&cluster, group).await?.exists() {
                     return Err(Failure::new(format!(
                         "group {group} does not exist; run barnabas group list to see the existing groups"
                     )));
                 }
             }
             let lag: Vec<GroupLag> = groups::lag(&cluster, &self.groups).await?;
-            if !self.consent.ask(&lag, &self.output, "Delete these groups and their offsets?")? {
+            if !self.consent.confirm(&lag, &self.output, "Delete these groups and their offsets?")? {
                 return Ok(());
             }
             let mut attempts = Vec::new();
             for group in &self.groups {
                 attempts.push(groups::delete(&cluster, group).await.map_err(Failure::from));
             }
-            settle(attempts).1
+            collect_results(attempts).1
         })
     }
 }

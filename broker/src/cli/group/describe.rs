@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use broker_client::admin::configs;
-use broker_client::admin::configs::Resource;
+use broker_client::admin::configs::ConfigTarget;
 use broker_client::admin::groups;
-use broker_client::admin::groups::{GroupDescription, GroupKind, GroupLag, Member};
+use broker_client::admin::groups::{GroupDescription, GroupKind, GroupLag, MemberDescription};
 use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;
@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::lag::{at_least, number};
 use super::no_such_group;
 use crate::cli::failure::Failure;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{Row, heading, table};
 
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub(in crate::cli) struct DescribeArgs {
 
 /// A group's description and lag.
 #[derive(Debug, Serialize)]
-struct Described {
+struct GroupDetails {
     #[serde(flatten)]
     group: GroupDescription,
     lag: Option<i64>,
@@ -45,7 +45,7 @@ async fn auto_offset_reset(cluster: &Cluster, group: &GroupDescription) -> Optio
     if group.kind != Some(GroupKind::Share) {
         return None;
     }
-    configs::value(cluster, &Resource::Group(group.group.clone()), OFFSET_RESET).await
+    configs::value(cluster, &ConfigTarget::Group(group.group.clone()), OFFSET_RESET).await
 }
 
 impl DescribeArgs {
@@ -54,17 +54,17 @@ impl DescribeArgs {
             let group = groups::describe(&cluster, &self.group).await?;
             let lag = groups::lag(&cluster, std::slice::from_ref(&self.group)).await?;
             let GroupLag { lag, topics, .. } = lag.into_iter().next().unwrap_or_default();
-            if !group.is_there() && topics.is_empty() {
+            if !group.exists() && topics.is_empty() {
                 return Err(no_such_group(&self.group));
             }
             let auto_offset_reset = auto_offset_reset(&cluster, &group).await;
-            Ok(Described { group, lag, topics, auto_offset_reset })
+            Ok(GroupDetails { group, lag, topics, auto_offset_reset })
         })?;
         self.output.show(&described)
     }
 }
 
-impl Shown for Described {
+impl Printable for GroupDetails {
     fn text(&self) -> String {
         let mut out = String::new();
         // Writing to a string cannot fail.
@@ -73,7 +73,7 @@ impl Shown for Described {
             "Group {}: {}, lag {}",
             self.group.group,
             self.group.state,
-            at_least(self.lag, self.topics.iter().flat_map(groups::TopicLag::unserved))
+            at_least(self.lag, self.topics.iter().flat_map(groups::TopicLag::leaderless))
         );
         if self.auto_offset_reset.as_deref() == Some("latest") {
             let _ = writeln!(
@@ -96,18 +96,18 @@ impl Shown for Described {
     }
 }
 
-impl Described {
+impl GroupDetails {
     fn partitions(&self) -> Vec<Row> {
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER"])];
         for topic in &self.topics {
-            rows.extend(topic.partitions.iter().map(|one| {
+            rows.extend(topic.partitions.iter().map(|entry| {
                 vec![
                     topic.topic.clone(),
-                    one.partition.to_string(),
-                    number(one.committed_offset),
-                    number(one.end_offset),
-                    number(one.lag),
-                    match (&one.member, one.members) {
+                    entry.partition.to_string(),
+                    number(entry.committed_offset),
+                    number(entry.end_offset),
+                    number(entry.lag),
+                    match (&entry.member, entry.members) {
                         (Some(member), _) => member.clone(),
                         (None, 0) => "-".to_owned(),
                         (None, members) => format!("{members} members"),
@@ -119,12 +119,12 @@ impl Described {
     }
 }
 
-fn member(member: &Member) -> Row {
-    let reads = |(topic, numbers): (&String, &Vec<i32>)| {
+fn member(member: &MemberDescription) -> Row {
+    let assignment = |(topic, numbers): (&String, &Vec<i32>)| {
         let numbers: Vec<String> = numbers.iter().map(ToString::to_string).collect();
         format!("{topic}:{}", numbers.join(","))
     };
-    let reads: Vec<String> = member.assigned.iter().map(reads).collect();
-    let reads = if reads.is_empty() { "-".to_owned() } else { reads.join(" ") };
-    vec![member.member.clone(), member.client_id.clone(), member.host.clone(), reads]
+    let assignment: Vec<String> = member.assigned.iter().map(assignment).collect();
+    let assignment = if assignment.is_empty() { "-".to_owned() } else { assignment.join(" ") };
+    vec![member.member.clone(), member.client_id.clone(), member.host.clone(), assignment]
 }

@@ -8,9 +8,9 @@ use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 
 use super::no_such_group;
-use crate::cli::failure::{Failure, settle};
-use crate::cli::output::complain;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::failure::{Failure, collect_results};
+use crate::cli::output::print_stderr;
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
 /// The refresh interval of `--watch`.
@@ -33,32 +33,34 @@ pub(in crate::cli) struct LagArgs {
 impl LagArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
-            let lag = self.look(&cluster).await?;
+            let lag = self.fetch(&cluster).await?;
             if !self.watch {
-                let (there, missing): (Vec<_>, Vec<_>) =
-                    lag.into_iter().partition(GroupLag::is_there);
-                self.output.show(&there)?;
+                let (existing, missing): (Vec<_>, Vec<_>) =
+                    lag.into_iter().partition(GroupLag::exists);
+                self.output.show(&existing)?;
                 // Fail for unknown groups and leaderless partitions, so that monitoring does not mistake them for no
                 // lag.
-                let missing = missing.iter().map(|one| Err(no_such_group(&one.group)));
-                let unserved = there.iter().filter_map(|one| Some(Err(not_served(one)?)));
-                return settle(missing.chain(unserved).collect::<Vec<Result<(), _>>>()).1;
+                let missing = missing.iter().map(|entry| Err(no_such_group(&entry.group)));
+                let leaderless =
+                    existing.iter().filter_map(|entry| Some(Err(incomplete_lag(entry)?)));
+                return collect_results(missing.chain(leaderless).collect::<Vec<Result<(), _>>>())
+                    .1;
             }
-            self.output.show_anew(&lag)?;
-            let mut said = String::new();
+            self.output.show_update(&lag)?;
+            let mut last_error = String::new();
             loop {
                 tokio::time::sleep(WATCH_INTERVAL).await;
-                match self.look(&cluster).await {
+                match self.fetch(&cluster).await {
                     Ok(lag) => {
-                        self.output.show_anew(&lag)?;
-                        said.clear();
+                        self.output.show_update(&lag)?;
+                        last_error.clear();
                     }
                     // Keep watching through transient errors.
-                    Err(error) if error.is_for_a_moment() => {
-                        let why = error.to_string();
-                        if why != said {
-                            complain(&format!("waiting: {why}"));
-                            said = why;
+                    Err(error) if error.is_transient() => {
+                        let message = error.to_string();
+                        if message != last_error {
+                            print_stderr(&format!("waiting: {message}"));
+                            last_error = message;
                         }
                     }
                     Err(error) => return Err(error.into()),
@@ -67,20 +69,20 @@ impl LagArgs {
         })
     }
 
-    async fn look(&self, cluster: &Cluster) -> Result<Vec<GroupLag>, ClusterError> {
+    async fn fetch(&self, cluster: &Cluster) -> Result<Vec<GroupLag>, ClusterError> {
         if !self.groups.is_empty() {
             return groups::lag(cluster, &self.groups).await;
         }
         let all = groups::list(cluster).await?;
         let read = all.into_iter().filter(GroupListing::reads_partitions);
-        groups::lag(cluster, &read.map(|one| one.group).collect::<Vec<_>>()).await
+        groups::lag(cluster, &read.map(|entry| entry.group).collect::<Vec<_>>()).await
     }
 }
 
 /// Returns a failure if leaderless partitions make the group's lag incomplete.
-fn not_served(group: &GroupLag) -> Option<Failure> {
-    let partition = group.unserved().next()?;
-    let others = match group.unserved().count() - 1 {
+fn incomplete_lag(group: &GroupLag) -> Option<Failure> {
+    let partition = group.leaderless().next()?;
+    let others = match group.leaderless().count() - 1 {
         0 => String::new(),
         others => format!(" and {others} more"),
     };
@@ -91,16 +93,20 @@ fn not_served(group: &GroupLag) -> Option<Failure> {
     )))
 }
 
-impl Shown for Vec<GroupLag> {
+impl Printable for Vec<GroupLag> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["GROUP", "TOPIC", "LAG"])];
         for group in self {
             if group.topics.len() != 1 {
-                let lag = at_least(group.lag, group.unserved());
+                let lag = at_least(group.lag, group.leaderless());
                 rows.push(vec![group.group.clone(), "(all)".to_owned(), lag]);
             }
-            rows.extend(group.topics.iter().map(|one| {
-                vec![group.group.clone(), one.topic.clone(), at_least(one.lag, one.unserved())]
+            rows.extend(group.topics.iter().map(|entry| {
+                vec![
+                    group.group.clone(),
+                    entry.topic.clone(),
+                    at_least(entry.lag, entry.leaderless()),
+                ]
             }));
         }
         let mut out = String::new();
@@ -110,8 +116,8 @@ impl Shown for Vec<GroupLag> {
 }
 
 /// Formats a sum, with a suffix as in `205+` if it omits partitions.
-pub(super) fn at_least(sum: Option<i64>, mut left_out: impl Iterator) -> String {
-    let more = if sum.is_some() && left_out.next().is_some() { "+" } else { "" };
+pub(super) fn at_least(sum: Option<i64>, mut omitted: impl Iterator) -> String {
+    let more = if sum.is_some() && omitted.next().is_some() { "+" } else { "" };
     number(sum) + more
 }
 

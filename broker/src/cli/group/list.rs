@@ -5,7 +5,7 @@ use broker_client::admin::groups::GroupListing;
 use clap::Args;
 
 use crate::cli::failure::Failure;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
@@ -23,13 +23,13 @@ impl ListArgs {
     }
 }
 
-impl Shown for Vec<GroupListing> {
+impl Printable for Vec<GroupListing> {
     fn text(&self) -> String {
         let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
         let mut rows = vec![heading(&["GROUP", "TYPE", "STATE"])];
-        rows.extend(
-            self.iter().map(|one| vec![one.group.clone(), or_none(&one.kind), or_none(&one.state)]),
-        );
+        rows.extend(self.iter().map(|listing| {
+            vec![listing.group.clone(), or_none(&listing.kind), or_none(&listing.state)]
+        }));
         let mut out = String::new();
         table(&mut out, &rows);
         out

@@ -2,19 +2,19 @@
 
 use broker_client::admin::groups;
 use broker_client::admin::offsets;
-use broker_client::admin::offsets::{At, Offsets, Position};
+use broker_client::admin::offsets::{OffsetSpec, Offsets, Position};
 use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;
 
 use super::lag::number;
-use super::without_members;
-use crate::cli::chosen::{self, Chosen};
-use crate::cli::consent::ConsentArgs;
+use super::require_inactive;
+use crate::cli::chosen::{self, PartitionSelector};
+use crate::cli::consent::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::position;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 use crate::cli::zone::{ZoneArgs, now_ms};
 
@@ -29,11 +29,11 @@ pub(in crate::cli) struct SeekArgs {
     to: String,
     /// Only reset this topic or these partitions. May be repeated [default: all with committed offsets].
     #[arg(long, value_name = "TOPIC[:N,N]")]
-    topic: Vec<Chosen>,
+    topic: Vec<PartitionSelector>,
     #[command(flatten)]
     zone: ZoneArgs,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -42,7 +42,7 @@ pub(in crate::cli) struct SeekArgs {
 
 /// A planned offset reset for one partition.
 #[derive(Debug, Serialize)]
-struct Move {
+struct OffsetChange {
     topic: String,
     partition: i32,
     committed_offset: Option<i64>,
@@ -52,15 +52,15 @@ struct Move {
 
 impl SeekArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let to = position::of_the_past(&self.to, &self.zone, now_ms())?;
+        let to = position::parse_past(&self.to, &self.zone, now_ms())?;
         self.cluster.run(async |cluster| {
-            let group = without_members(&cluster, &self.group).await?;
+            let group = require_inactive(&cluster, &self.group).await?;
             let committed = groups::committed(&cluster, &group).await?;
             let partitions = self.partitions(&cluster, &committed).await?;
             let offsets = to.find(&cluster, &partitions, &committed).await?;
-            let ends = offsets::find(&cluster, &partitions, At::End).await?;
-            let moves = moves(&committed, &offsets, &ends);
-            if self.consent.ask(&moves, &self.output, "Reset these offsets?")? {
+            let ends = offsets::find(&cluster, &partitions, OffsetSpec::End).await?;
+            let changes = offset_changes(&committed, &offsets, &ends);
+            if self.consent.confirm(&changes, &self.output, "Reset these offsets?")? {
                 groups::commit(&cluster, &group, &offsets).await?;
             }
             Ok(())
@@ -85,27 +85,27 @@ impl SeekArgs {
     }
 }
 
-fn moves(committed: &Offsets, offsets: &Offsets, ends: &Offsets) -> Vec<Move> {
-    let one = |(partition, new_offset): (&TopicPartition, &i64)| Move {
+fn offset_changes(committed: &Offsets, offsets: &Offsets, ends: &Offsets) -> Vec<OffsetChange> {
+    let change = |(partition, new_offset): (&TopicPartition, &i64)| OffsetChange {
         topic: partition.topic.to_string(),
         partition: partition.partition,
         committed_offset: committed.get(partition).copied(),
         new_offset: *new_offset,
         end_offset: ends.get(partition).copied(),
     };
-    offsets.iter().map(one).collect()
+    offsets.iter().map(change).collect()
 }
 
-impl Shown for Vec<Move> {
+impl Printable for Vec<OffsetChange> {
     fn text(&self) -> String {
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "COMMITTED", "NEW", "END"])];
-        rows.extend(self.iter().map(|one| {
+        rows.extend(self.iter().map(|change| {
             vec![
-                one.topic.clone(),
-                one.partition.to_string(),
-                number(one.committed_offset),
-                one.new_offset.to_string(),
-                number(one.end_offset),
+                change.topic.clone(),
+                change.partition.to_string(),
+                number(change.committed_offset),
+                change.new_offset.to_string(),
+                number(change.end_offset),
             ]
         }));
         let mut out = String::new();

@@ -11,47 +11,47 @@ use protocol_codec::messages::describe_cluster::DescribeClusterBroker;
 
 use super::*;
 
-fn check(question: Question, address: &str) -> HealthArgs {
-    let ready = question == Question::Ready;
+fn check(probe: HealthProbe, address: &str) -> HealthArgs {
+    let ready = probe == HealthProbe::Ready;
     HealthArgs { ready, bootstrap: Some(address.to_owned()), timeout: 10_000 }
 }
 
 /// Starts a node that replies to the requests of one connection with these bytes, in order.
-fn node(question: Question, answers: Vec<Bytes>) -> (HealthArgs, JoinHandle<()>) {
+fn node(probe: HealthProbe, responses: Vec<Bytes>) -> (HealthArgs, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let serving = thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
-        for answer in answers {
+        for response in responses {
             let mut size = [0; 4];
             stream.read_exact(&mut size).unwrap();
             let mut request = vec![0; u32::from_be_bytes(size) as usize];
             stream.read_exact(&mut request).unwrap();
-            stream.write_all(&answer).unwrap();
+            stream.write_all(&response).unwrap();
         }
     });
-    (check(question, &address), serving)
+    (check(probe, &address), serving)
 }
 
-fn answer<R: Request>(version: i16, correlation_id: i32, response: &R::Response) -> Bytes {
+fn encode<R: Request>(version: i16, correlation_id: i32, response: &R::Response) -> Bytes {
     encode_response::<R>(BytesMut::new(), version, correlation_id, response).unwrap().buf.freeze()
 }
 
 #[test]
-fn who_answers_is_alive() {
-    let said = b"\x00\x00\x00\x0a\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00";
-    let (check, node) = node(Question::Alive, vec![Bytes::from_static(said)]);
+fn responding_node_is_alive() {
+    let bytes = b"\x00\x00\x00\x0a\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00";
+    let (check, node) = node(HealthProbe::Alive, vec![Bytes::from_static(bytes)]);
     check.run().unwrap();
     node.join().unwrap();
 }
 
 #[test]
-fn something_else_is_neither_alive_nor_ready() {
-    for question in [Question::Alive, Question::Ready] {
-        for said in
+fn non_kafka_server_is_neither_alive_nor_ready() {
+    for probe in [HealthProbe::Alive, HealthProbe::Ready] {
+        for bytes in
             [&b"HTTP/1.1 400 Bad Request\r\n"[..], b"\x00\x00\x00\x0a\x00\x00\x00\x01\x00\x23", b""]
         {
-            let (check, node) = node(question, vec![Bytes::from_static(said)]);
+            let (check, node) = node(probe, vec![Bytes::from_static(bytes)]);
             let error = check.run().unwrap_err().to_string();
             assert!(error.ends_with("did not respond like a Kafka broker"), "{error}");
             node.join().unwrap();
@@ -60,33 +60,33 @@ fn something_else_is_neither_alive_nor_ready() {
 }
 
 #[test]
-fn nobody_there_is_not_alive() {
+fn closed_port_is_not_alive() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
-    let error = check(Question::Alive, &free).run().unwrap_err().to_string();
+    let error = check(HealthProbe::Alive, &free).run().unwrap_err().to_string();
     assert!(error.starts_with(&format!("no response from a broker at {free}")), "{error}");
-    assert!(check(Question::Alive, "nonsense").run().is_err());
+    assert!(check(HealthProbe::Alive, "nonsense").run().is_err());
 }
 
 /// Checks the readiness of node 2.
-fn ready(controller_id: i32, unfenced: &[i32]) -> Result<(), Unhealthy> {
+fn ready(controller_id: i32, unfenced: &[i32]) -> Result<(), HealthError> {
     let broker = |id: &i32| DescribeClusterBroker { broker_id: *id, ..Default::default() };
     let brokers = unfenced.iter().map(broker).collect();
     let cluster = describe_cluster::Response { controller_id, brokers, ..Default::default() };
-    let mut answers = vec![answer::<describe_cluster::Request>(0, 1, &cluster)];
-    let asked = if controller_id < 0 { &[] } else { unfenced };
-    for (id, correlation_id) in asked.iter().zip(2..) {
+    let mut responses = vec![encode::<describe_cluster::Request>(0, 1, &cluster)];
+    let probed = if controller_id < 0 { &[] } else { unfenced };
+    for (id, correlation_id) in probed.iter().zip(2..) {
         let error = if *id == 2 { ErrorCode::None } else { ErrorCode::RebootstrapRequired };
         let versions = api_versions::Response { error_code: error.into(), ..Default::default() };
-        answers.push(answer::<api_versions::Request>(5, correlation_id, &versions));
+        responses.push(encode::<api_versions::Request>(5, correlation_id, &versions));
     }
-    let (check, node) = node(Question::Ready, answers);
-    let said = check.run();
+    let (check, node) = node(HealthProbe::Ready, responses);
+    let result = check.run();
     node.join().unwrap();
-    said
+    result
 }
 
 #[test]
-fn a_controller_is_ready_in_a_quorum_that_has_a_leader() {
+fn controller_is_ready_if_quorum_has_leader() {
     for (leader, is_ready) in [(1, true), (-1, false)] {
         let other = ErrorCode::MismatchedEndpointType.into();
         let refusal = describe_cluster::Response { error_code: other, ..Default::default() };
@@ -97,22 +97,26 @@ fn a_controller_is_ready_in_a_quorum_that_has_a_leader() {
             brokers: vec![member],
             ..Default::default()
         };
-        let mut answers = vec![
-            answer::<describe_cluster::Request>(0, 1, &refusal),
-            answer::<describe_cluster::Request>(1, 2, &quorum),
+        let mut responses = vec![
+            encode::<describe_cluster::Request>(0, 1, &refusal),
+            encode::<describe_cluster::Request>(1, 2, &quorum),
         ];
         if is_ready {
-            answers.push(answer::<api_versions::Request>(5, 3, &api_versions::Response::default()));
+            responses.push(encode::<api_versions::Request>(
+                5,
+                3,
+                &api_versions::Response::default(),
+            ));
         }
-        let (check, node) = node(Question::Ready, answers);
+        let (check, node) = node(HealthProbe::Ready, responses);
         assert_eq!(check.run().is_ok(), is_ready);
         node.join().unwrap();
     }
 }
 
 #[test]
-fn ready_is_who_is_not_fenced_by_a_controller_that_is_there() {
+fn broker_is_ready_if_unfenced_with_active_controller() {
     ready(3, &[1, 2]).unwrap();
-    assert!(matches!(ready(3, &[1, 3]), Err(Unhealthy::Fenced { .. })));
-    assert!(matches!(ready(-1, &[1, 2]), Err(Unhealthy::NoController { .. })));
+    assert!(matches!(ready(3, &[1, 3]), Err(HealthError::Fenced { .. })));
+    assert!(matches!(ready(-1, &[1, 2]), Err(HealthError::NoController { .. })));
 }

@@ -9,9 +9,9 @@ use broker_client::cluster::{Cluster, ClusterError};
 use clap::{ArgGroup, Parser};
 use controller::acl::AclBinding;
 
-use super::nodes::Nodes;
-use super::{Options, say};
-use crate::cli::acl::entries::{Entries, Resources, entry, pattern};
+use super::nodes::ConnectionArgs;
+use super::{ToolOptions, print};
+use crate::cli::acl::entries::{AclEntries, AclResources, entry, pattern};
 use crate::cli::failure::Failure;
 
 /// Manage ACLs (compatible with kafka-acls.sh).
@@ -19,7 +19,7 @@ use crate::cli::failure::Failure;
 #[command(group = ArgGroup::new("action").required(true).args(["add", "remove", "list"]))]
 pub(super) struct Acls {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: ConnectionArgs,
     #[arg(long)]
     add: bool,
     #[arg(long)]
@@ -27,9 +27,9 @@ pub(super) struct Acls {
     #[arg(long)]
     list: bool,
     #[command(flatten)]
-    resources: Resources,
+    resources: AclResources,
     #[command(flatten)]
-    entries: Entries,
+    entries: AclEntries,
     /// With --list, only list ACLs for this principal.
     #[arg(long, requires = "list", value_name = "User:NAME")]
     principal: Vec<String>,
@@ -38,48 +38,48 @@ pub(super) struct Acls {
     force: bool,
 }
 
-impl Options for Acls {
+impl ToolOptions for Acls {
     fn run(self) -> Result<(), Failure> {
-        let mut asked = BTreeSet::new();
+        let mut bindings = BTreeSet::new();
         if !self.list {
-            asked = self.entries.of(&self.resources).map_err(Failure::new)?;
-            if self.add && asked.is_empty() {
+            bindings = self.entries.bindings(&self.resources).map_err(Failure::new)?;
+            if self.add && bindings.is_empty() {
                 return Err(Failure::new(
                     "You must specify one of: --allow-principal, --deny-principal when trying to add ACLs.",
                 ));
             }
         }
-        if self.remove && !self.force && !is_confirmed(&asked)? {
+        if self.remove && !self.force && !is_confirmed(&bindings)? {
             return Ok(());
         }
         self.nodes.run(async |cluster| {
             let done = if self.list {
                 self.show(&cluster).await
             } else if self.add {
-                add(&cluster, &asked).await
+                add(&cluster, &bindings).await
             } else {
-                let filters = match asked.is_empty() {
+                let filters = match bindings.is_empty() {
                     true => self.resources.filters(),
-                    false => asked.iter().map(acls::exactly).collect(),
+                    false => bindings.iter().map(acls::exactly).collect(),
                 };
                 acls::remove(&cluster, &filters).await.map(|()| String::new())
             };
             if let Err(error) = &done {
-                say(&format!("Error while executing ACL command: {error}\n"))?;
+                print(&format!("Error while executing ACL command: {error}\n"))?;
             }
-            say(&done?)
+            print(&done?)
         })
     }
 }
 
 fn is_confirmed(acls: &BTreeSet<AclBinding>) -> Result<bool, Failure> {
     let lines: String =
-        acls.iter().map(|one| format!("\t{} {}\n", pattern(one), entry(one))).collect();
-    let what = if acls.is_empty() { "all ACLs of these resources" } else { "these ACLs" };
-    say(&format!("{lines}Are you sure you want to delete {what}? (y/n)\n"))?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(answer.trim().eq_ignore_ascii_case("y"))
+        acls.iter().map(|acl| format!("\t{} {}\n", pattern(acl), entry(acl))).collect();
+    let subject = if acls.is_empty() { "all ACLs of these resources" } else { "these ACLs" };
+    print(&format!("{lines}Are you sure you want to delete {subject}? (y/n)\n"))?;
+    let mut reply = String::new();
+    io::stdin().read_line(&mut reply)?;
+    Ok(reply.trim().eq_ignore_ascii_case("y"))
 }
 
 impl Acls {
@@ -93,10 +93,10 @@ impl Acls {
         }
         let mut text = String::new();
         for principal in &self.principal {
-            let theirs = all.iter().filter(|one| *one.principal == **principal).cloned();
-            let theirs: Vec<_> = theirs.collect();
+            let matching = all.iter().filter(|acl| *acl.principal == **principal).cloned();
+            let matching: Vec<_> = matching.collect();
             text += &format!("ACLs for principal `{principal}`\n");
-            text += &by_resource("Current ACLs for resource", "", &theirs);
+            text += &by_resource("Current ACLs for resource", "", &matching);
         }
         Ok(text)
     }
@@ -123,10 +123,10 @@ fn by_resource(title: &str, first: &str, acls: &[AclBinding]) -> String {
     text
 }
 
-async fn add(cluster: &Cluster, asked: &BTreeSet<AclBinding>) -> Result<String, ClusterError> {
+async fn add(cluster: &Cluster, bindings: &BTreeSet<AclBinding>) -> Result<String, ClusterError> {
     let mut text = String::new();
     let mut new = Vec::new();
-    for acl in asked {
+    for acl in bindings {
         if acls::find(cluster, &acls::exactly(acl)).await?.is_empty() {
             new.push(acl.clone());
         } else {

@@ -4,40 +4,41 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use broker_client::cluster::{Cluster, ClusterError, To, check};
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use clap::Parser;
 use protocol_codec::ApiKey;
 use protocol_codec::messages::api_versions::{self, ApiVersion};
 use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};
 
-use super::nodes::Nodes;
-use super::{Options, say};
+use super::nodes::ConnectionArgs;
+use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
 
 /// List the API versions that brokers support (compatible with kafka-broker-api-versions.sh).
 #[derive(Debug, Parser)]
 pub(super) struct ApiVersions {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: ConnectionArgs,
 }
 
 /// A short timeout, because health checks poll this tool and need a fast failure.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-impl Options for ApiVersions {
+impl ToolOptions for ApiVersions {
     fn run(self) -> Result<(), Failure> {
-        self.nodes.run_within(PATIENCE, async |cluster| say(&all(&cluster).await?))
+        self.nodes
+            .run_within(CONNECT_TIMEOUT, async |cluster| print(&describe_brokers(&cluster).await?))
     }
 }
 
-async fn all(cluster: &Cluster) -> Result<String, ClusterError> {
+async fn describe_brokers(cluster: &Cluster) -> Result<String, ClusterError> {
     /// The last version without fenced brokers.
     const VERSION: i16 = 1;
     let request = describe_cluster::Request { endpoint_type: 1, ..Default::default() };
-    let answer = cluster.persist(|| cluster.ask_up_to(VERSION, To::Any, &request)).await?;
-    check(answer.error_code, answer.error_message.as_deref())?;
+    let response = cluster.retry(|| cluster.send_up_to(VERSION, SendTo::Any, &request)).await?;
+    check(response.error_code, response.error_message.as_deref())?;
     let mut text = String::new();
-    for broker in &answer.brokers {
+    for broker in &response.brokers {
         let DescribeClusterBroker { broker_id, host, port, rack, .. } = broker;
         let rack = rack.as_deref().unwrap_or("null");
         // Writing to a string cannot fail.
@@ -55,19 +56,19 @@ async fn all(cluster: &Cluster) -> Result<String, ClusterError> {
 async fn versions(cluster: &Cluster, broker: i32) -> Result<Vec<ApiVersion>, ClusterError> {
     let request = api_versions::Request::default();
     // Version 0 has all the fields needed here, and every broker supports it.
-    let answer = cluster.ask_up_to(0, To::Broker(broker), &request).await?;
-    check(answer.error_code, None)?;
-    Ok(answer.api_keys)
+    let response = cluster.send_up_to(0, SendTo::Broker(broker), &request).await?;
+    check(response.error_code, None)?;
+    Ok(response.api_keys)
 }
 
 fn table(versions: &[ApiVersion]) -> String {
     let lines: BTreeMap<i16, String> =
-        versions.iter().map(|one| (one.api_key, line(one))).collect();
+        versions.iter().map(|api| (api.api_key, line(api))).collect();
     format!("(\n\t{}\n)\n", lines.into_values().collect::<Vec<_>>().join(",\n\t"))
 }
 
-fn line(theirs: &ApiVersion) -> String {
-    let ApiVersion { api_key, min_version: min, max_version: max } = theirs;
+fn line(version: &ApiVersion) -> String {
+    let ApiVersion { api_key, min_version: min, max_version: max } = version;
     let known = ApiKey::from_code(*api_key);
     let name = known.map_or("UNKNOWN", ApiKey::name);
     let range = if min == max { min.to_string() } else { format!("{min} to {max}") };
@@ -85,10 +86,10 @@ mod tests {
 
     #[test]
     fn versions_are_listed_by_number() {
-        let one =
+        let api =
             |api_key, min_version, max_version| ApiVersion { api_key, min_version, max_version };
         assert_eq!(
-            table(&[one(46, 0, 0), one(0, 0, 99), one(29999, 1, 2), one(1, 30, 31)]),
+            table(&[api(46, 0, 0), api(0, 0, 99), api(29999, 1, 2), api(1, 30, 31)]),
             "(\n\tProduce(0): 0 to 99 [usable: 13],\n\tFetch(1): 30 to 31 [unusable: node too new],\
              \n\tListPartitionReassignments(46): 0 [usable: 0],\n\tUNKNOWN(29999): 1 to 2\n)\n"
         );

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand};
 
-use super::nodes::{Bootstrap, Properties};
-use super::{Options, say};
+use super::nodes::{BootstrapArgs, ClientProperties};
+use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
 
 /// Show the cluster ID (compatible with kafka-cluster.sh).
@@ -18,24 +18,24 @@ pub(super) struct ClusterTool {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Print the cluster ID.
-    ClusterId(Asked),
+    ClusterId(ClusterIdArgs),
 }
 
 #[derive(Debug, Args)]
-struct Asked {
+struct ClusterIdArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// Client properties file.
     #[arg(short, long, alias = "command-config", value_name = "FILE")]
     config: Option<PathBuf>,
 }
 
-impl Options for ClusterTool {
+impl ToolOptions for ClusterTool {
     fn run(self) -> Result<(), Failure> {
-        let Action::ClusterId(Asked { bootstrap, config }) = self.action;
-        let properties = Properties::read(config.as_deref(), &[])?;
+        let Action::ClusterId(ClusterIdArgs { bootstrap, config }) = self.action;
+        let properties = ClientProperties::read(config.as_deref(), &[])?;
         let id = bootstrap.run(&properties, async |cluster| Ok(cluster.id()))?;
-        say(&match id {
+        print(&match id {
             Some(id) => format!("Cluster ID: {id}\n"),
             None => "No cluster ID found. The Kafka version is probably too old.\n".to_owned(),
         })

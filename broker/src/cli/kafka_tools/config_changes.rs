@@ -2,27 +2,27 @@
 
 use std::path::Path;
 
-use broker_client::admin::configs::Change;
+use broker_client::admin::configs::AlterConfigOp;
 use broker_common::java_text;
 
 use super::configs::EntityType;
-use crate::cli::access::Access;
+use crate::cli::access::ClientAccess;
 use crate::cli::failure::Failure;
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Changes {
+pub(super) struct ConfigChanges {
     pub(super) set: Vec<(String, String)>,
     pub(super) unset: Vec<String>,
 }
 
-impl Changes {
+impl ConfigChanges {
     pub(super) fn read(
         added: Option<&str>,
         file: Option<&Path>,
         deleted: &[String],
     ) -> Result<Self, Failure> {
         let mut set = match file {
-            Some(file) => Access::properties(file).map_err(Failure::new)?,
+            Some(file) => ClientAccess::properties(file).map_err(Failure::new)?,
             None => Vec::new(),
         };
         set.extend(added.map(settings).transpose().map_err(Failure::new)?.unwrap_or_default());
@@ -33,9 +33,10 @@ impl Changes {
         self.set.is_empty() && self.unset.is_empty()
     }
 
-    pub(super) fn as_configs(&self) -> Vec<Change> {
-        let set = self.set.iter().map(|(key, value)| Change::Set(key.clone(), value.clone()));
-        set.chain(self.unset.iter().map(|key| Change::Unset(key.clone()))).collect()
+    pub(super) fn as_configs(&self) -> Vec<AlterConfigOp> {
+        let set =
+            self.set.iter().map(|(key, value)| AlterConfigOp::Set(key.clone(), value.clone()));
+        set.chain(self.unset.iter().map(|key| AlterConfigOp::Unset(key.clone()))).collect()
     }
 }
 
@@ -79,6 +80,6 @@ mod tests {
         let read: Vec<_> = read.iter().map(|(key, value)| (&**key, &**value)).collect();
         let scram = ("SCRAM-SHA-256", "iterations=8192,password=x=y");
         assert_eq!(read, [("a", "1"), ("cleanup.policy", "compact,delete"), ("c", ""), scram]);
-        assert!(settings("a=1,secret").is_err_and(|why| !why.contains("secret")));
+        assert!(settings("a=1,secret").is_err_and(|message| !message.contains("secret")));
     }
 }

@@ -3,17 +3,17 @@
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
-use broker_client::admin::configs::Resource;
+use broker_client::admin::configs::ConfigTarget;
 use broker_client::admin::{configs, groups, topics};
-use broker_client::cluster::{Cluster, ClusterError, To, check};
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use clap::{ArgGroup, Parser};
 use protocol_codec::messages::describe_configs::{
     self, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
 };
 
-use super::config_changes::{self, Changes};
-use super::nodes::Nodes;
-use super::{Options, plain, quotas, say};
+use super::config_changes::{self, ConfigChanges};
+use super::nodes::ConnectionArgs;
+use super::{ToolOptions, print, quotas, without_subject};
 use crate::cli::failure::Failure;
 
 /// Describe and alter configs (compatible with kafka-configs.sh).
@@ -21,7 +21,7 @@ use crate::cli::failure::Failure;
 #[command(group = ArgGroup::new("action").required(true).args(["alter", "describe"]))]
 pub(super) struct Configs {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: ConnectionArgs,
     #[arg(long)]
     alter: bool,
     #[arg(long)]
@@ -104,19 +104,19 @@ impl EntityType {
         }
     }
 
-    fn resource(self, name: &str) -> Result<Resource, Failure> {
+    fn resource(self, name: &str) -> Result<ConfigTarget, Failure> {
         Ok(match self {
-            Self::Broker if name.is_empty() => Resource::AllBrokers,
-            Self::Broker => Resource::Broker(name.parse().map_err(|_| {
+            Self::Broker if name.is_empty() => ConfigTarget::AllBrokers,
+            Self::Broker => ConfigTarget::Broker(name.parse().map_err(|_| {
                 Failure::new(format!("invalid broker ID {name}; expected an integer"))
             })?),
-            Self::Group => Resource::Group(name.to_owned()),
-            _ => Resource::Topic(name.to_owned()),
+            Self::Group => ConfigTarget::Group(name.to_owned()),
+            _ => ConfigTarget::Topic(name.to_owned()),
         })
     }
 }
 
-impl Options for Configs {
+impl ToolOptions for Configs {
     /// Expands shorthands and defaults to `--entity-type` and `--entity-name`, which are paired by their order.
     fn prepare(arguments: Vec<OsString>) -> Vec<OsString> {
         let mut prepared: Vec<OsString> = Vec::new();
@@ -146,7 +146,7 @@ impl Options for Configs {
         let Some(first) = types.first().copied() else {
             return Err(Failure::new("--entity-type is required"));
         };
-        let changes = Changes::read(
+        let changes = ConfigChanges::read(
             self.add_config.as_deref(),
             self.add_config_file.as_deref(),
             &self.delete_config,
@@ -176,12 +176,12 @@ impl Options for Configs {
                     let resource = first.resource(name)?;
                     configs::alter(&cluster, &resource, &changes.as_configs(), false)
                         .await
-                        .map_err(|error| plain(error, &resource.to_string()))?;
+                        .map_err(|error| without_subject(error, &resource.to_string()))?;
                     config_changes::completed(first, name)
                 }
                 _ => self.describe(&cluster, first, name).await?,
             };
-            say(&done)
+            print(&done)
         })
     }
 }
@@ -201,7 +201,7 @@ impl Configs {
                 ));
             }
             Some(name) => vec![name.to_owned()],
-            None => all_of(cluster, kind).await?,
+            None => list_entities(cluster, kind).await?,
         };
         let mut text = String::new();
         for name in names {
@@ -212,16 +212,16 @@ impl Configs {
                 (_, false) => writeln!(text, "Dynamic configs for {} {name} are:", kind.noun()),
             };
             let (to, code, own) = match kind.resource(&name)? {
-                Resource::Broker(id) => (To::Broker(id), 4, 2),
-                Resource::AllBrokers => (To::Any, 4, 3),
-                Resource::Group(_) => (To::Any, 32, 8),
-                Resource::Topic(_) => (To::Any, 2, 1),
+                ConfigTarget::Broker(id) => (SendTo::Broker(id), 4, 2),
+                ConfigTarget::AllBrokers => (SendTo::Any, 4, 3),
+                ConfigTarget::Group(_) => (SendTo::Any, 32, 8),
+                ConfigTarget::Topic(_) => (SendTo::Any, 2, 1),
             };
             let results = described(cluster, to, code, &[name]).await?;
-            let mut all: Vec<_> = results.into_iter().flat_map(|one| one.configs).collect();
-            all.sort_by(|one, other| one.name.cmp(&other.name));
-            for one in all.iter().filter(|one| self.all || one.config_source == own) {
-                write_config(&mut text, one);
+            let mut all: Vec<_> = results.into_iter().flat_map(|entry| entry.configs).collect();
+            all.sort_by(|a, b| a.name.cmp(&b.name));
+            for entry in all.iter().filter(|entry| self.all || entry.config_source == own) {
+                write_config(&mut text, entry);
             }
         }
         Ok(text)
@@ -233,30 +233,30 @@ impl Configs {
 async fn is_missing(cluster: &Cluster, kind: EntityType, name: &str) -> Result<bool, ClusterError> {
     Ok(match kind {
         EntityType::Topic | EntityType::Broker => {
-            !all_of(cluster, kind).await?.iter().any(|known| known == name)
+            !list_entities(cluster, kind).await?.iter().any(|known| known == name)
         }
         _ => false,
     })
 }
 
 /// Lists all entities of a type. The empty name stands for the cluster-wide broker defaults.
-async fn all_of(cluster: &Cluster, kind: EntityType) -> Result<Vec<String>, ClusterError> {
+async fn list_entities(cluster: &Cluster, kind: EntityType) -> Result<Vec<String>, ClusterError> {
     Ok(match kind {
         EntityType::Broker => {
             let ids = cluster.brokers().into_iter().map(|id| id.to_string());
             ids.chain([String::new()]).collect()
         }
         EntityType::Group => {
-            groups::list(cluster).await?.into_iter().map(|one| one.group).collect()
+            groups::list(cluster).await?.into_iter().map(|entry| entry.group).collect()
         }
-        _ => topics::list(cluster).await?.into_iter().map(|one| one.name).collect(),
+        _ => topics::list(cluster).await?.into_iter().map(|entry| entry.name).collect(),
     })
 }
 
 /// Describes the configs of resources of one type, including synonyms.
 pub(super) async fn described(
     cluster: &Cluster,
-    to: To<'_>,
+    to: SendTo<'_>,
     resource_type: i8,
     names: &[String],
 ) -> Result<Vec<DescribeConfigsResult>, ClusterError> {
@@ -270,19 +270,19 @@ pub(super) async fn described(
         include_synonyms: true,
         include_documentation: false,
     };
-    let ask = || async {
-        let answer = cluster.ask(to, &request).await?;
-        let mut all = answer.results.iter();
-        all.try_for_each(|one| check(one.error_code, one.error_message.as_deref()))?;
-        Ok(answer.results)
+    let attempt = || async {
+        let response = cluster.send(to, &request).await?;
+        let mut all = response.results.iter();
+        all.try_for_each(|entry| check(entry.error_code, entry.error_message.as_deref()))?;
+        Ok(response.results)
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 fn write_config(text: &mut String, config: &DescribeConfigsResourceResult) {
     let value = |value: Option<&str>| value.unwrap_or("null").to_owned();
-    let synonym = |one: &describe_configs::DescribeConfigsSynonym| {
-        format!("{}:{}={}", source(one.source), one.name, value(one.value.as_deref()))
+    let synonym = |entry: &describe_configs::DescribeConfigsSynonym| {
+        format!("{}:{}={}", source(entry.source), entry.name, value(entry.value.as_deref()))
     };
     let synonyms: Vec<String> = config.synonyms.iter().map(synonym).collect();
     let _ = writeln!(
@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_belong_to_types_in_their_order() {
+    fn expands_shorthands_in_order() {
         let prepared = |line: &str| {
             let words = Configs::prepare(line.split(' ').map(OsString::from).collect());
             words.iter().map(|word| word.to_str().unwrap()).collect::<Vec<_>>().join(" ")

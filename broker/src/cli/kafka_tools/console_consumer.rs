@@ -5,35 +5,35 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use broker_client::admin::configs;
-use broker_client::admin::configs::Resource;
+use broker_client::admin::configs::ConfigTarget;
 use broker_client::cluster::Cluster;
-use broker_client::consumer::offsets::Place;
+use broker_client::consumer::offsets::SeekPosition;
 use broker_client::list_offsets::Isolation;
 use broker_client::topic::Topic;
 use clap::{Parser, ValueEnum};
 
-use super::Options;
-use super::nodes::{Bootstrap, PATIENCE, Properties};
-use crate::cli::consume::delivery::Delivery;
-use crate::cli::consume::end::{Silence, Stop};
-use crate::cli::consume::kafka_form::{Deserializer, KafkaForm};
+use super::ToolOptions;
+use super::nodes::{BootstrapArgs, ClientProperties, DEFAULT_TIMEOUT};
+use crate::cli::consume::delivery::StdoutWriter;
+use crate::cli::consume::end::{IdleTimer, StopSignal};
+use crate::cli::consume::kafka_form::{Deserializer, KafkaFormat};
 use crate::cli::consume::printer::Printer;
 use crate::cli::consume::reading::Until;
-use crate::cli::consume::{Range, Reader};
+use crate::cli::consume::{ReadRange, TopicReader};
 use crate::cli::failure::Failure;
 
 /// Consume records from a topic (compatible with kafka-console-consumer.sh).
 #[derive(Debug, Parser)]
 pub(super) struct ConsoleConsumer {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     #[arg(long)]
     topic: String,
     #[arg(long, conflicts_with = "group")]
     partition: Option<i32>,
     /// earliest, latest or a number.
-    #[arg(long, requires = "partition", value_parser = place)]
-    offset: Option<Place>,
+    #[arg(long, requires = "partition", value_parser = parse_offset)]
+    offset: Option<SeekPosition>,
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
     /// Exit after this many records; -1 means no limit.
@@ -69,65 +69,65 @@ enum IsolationLevel {
     ReadUncommitted,
 }
 
-fn place(text: &str) -> Result<Place, String> {
+fn parse_offset(text: &str) -> Result<SeekPosition, String> {
     match text {
-        "earliest" => Ok(Place::Start),
-        "latest" => Ok(Place::End),
+        "earliest" => Ok(SeekPosition::Start),
+        "latest" => Ok(SeekPosition::End),
         _ => match text.parse() {
-            Ok(offset) if offset >= 0 => Ok(Place::Offset(offset)),
+            Ok(offset) if offset >= 0 => Ok(SeekPosition::Offset(offset)),
             _ => Err("Valid values are 'earliest', 'latest', or a non-negative long.".to_owned()),
         },
     }
 }
 
-impl Options for ConsoleConsumer {
+impl ToolOptions for ConsoleConsumer {
     fn run(self) -> Result<(), Failure> {
         let properties =
-            Properties::read(self.consumer_config.as_deref(), &self.consumer_property)?;
-        let formatter = Properties::read(self.formatter_config.as_deref(), &self.property)?;
-        let form = self.form(&formatter)?;
+            ClientProperties::read(self.consumer_config.as_deref(), &self.consumer_property)?;
+        let formatter = ClientProperties::read(self.formatter_config.as_deref(), &self.property)?;
+        let format = self.record_format(&formatter)?;
         let group = self.group.as_deref().or(properties.get("group.id"));
         let limit = self.timeout_ms.and_then(|ms| u64::try_from(ms).ok());
-        let silence = limit.map(|ms| Silence::new(Duration::from_millis(ms)));
+        let idle_timer = limit.map(|ms| IdleTimer::new(Duration::from_millis(ms)));
         let count = self.max_messages.and_then(|count| u64::try_from(count).ok());
-        let mut printer = Printer::as_kafka(&self.topic, form, count, silence.clone());
+        let mut printer = Printer::as_kafka(&self.topic, format, count, idle_timer.clone());
         let range = self.range(&properties)?;
         if count == Some(0) {
-            return tell_count(0);
+            return print_count(0);
         }
         self.bootstrap.run(&properties, async |cluster| {
             // Like Kafka's consumer, create the topic if the cluster allows auto-creation.
             Topic::find_or_create(&cluster, &self.topic).await?;
             if formatter.is_true("print.timestamp") {
-                printer.name_times(time_type(&cluster, &self.topic).await);
+                printer.set_timestamp_label(timestamp_type(&cluster, &self.topic).await);
             }
-            let stop = Stop::new(true)?;
-            let stop = match silence {
-                Some(silence) => stop.or_silence(silence),
+            let stop = StopSignal::new(true)?;
+            let stop = match idle_timer {
+                Some(idle_timer) => stop.or_idle(idle_timer),
                 None => stop,
             };
             let partitions = self.partition.as_slice();
-            let reader = Reader { topic: &self.topic, partitions, group, range };
-            let delivery = Delivery::patient();
+            let reader = TopicReader { topic: &self.topic, partitions, group, range };
+            let delivery = StdoutWriter::non_blocking();
             let read = reader.read(&cluster, (&mut printer, &delivery), stop).await;
-            tell_count(printer.printed())?;
+            print_count(printer.printed())?;
             read
         })
     }
 }
 
 /// Prints Kafka's final line, which scripts depend on.
-fn tell_count(count: u64) -> Result<(), Failure> {
+fn print_count(count: u64) -> Result<(), Failure> {
     Ok(writeln!(io::stderr(), "Processed a total of {count} messages")?)
 }
 
 impl ConsoleConsumer {
-    fn range(&self, properties: &Properties) -> Result<Range, Failure> {
+    fn range(&self, properties: &ClientProperties) -> Result<ReadRange, Failure> {
         let from = match (self.offset, properties.get("auto.offset.reset")) {
-            (Some(place), _) => place,
-            _ if self.from_beginning => Place::Start,
-            (None, Some("earliest")) => Place::Start,
-            (None, None | Some("latest")) => Place::End,
+            (Some(offset), _) => offset,
+            _ if self.from_beginning => SeekPosition::Start,
+            (None, Some("earliest")) => SeekPosition::Start,
+            (None, None | Some("latest")) => SeekPosition::End,
             (None, Some(other)) => {
                 return Err(Failure::new(format!(
                     "auto.offset.reset={other} is not supported; use earliest or latest"
@@ -145,10 +145,10 @@ impl ConsoleConsumer {
             IsolationLevel::ReadCommitted => Isolation::ReadCommitted,
             IsolationLevel::ReadUncommitted => Isolation::ReadUncommitted,
         };
-        Ok(Range { from, until: Until::Never, isolation, patience: PATIENCE })
+        Ok(ReadRange { from, until: Until::Never, isolation, timeout: DEFAULT_TIMEOUT })
     }
 
-    fn form(&self, properties: &Properties) -> Result<KafkaForm, Failure> {
+    fn record_format(&self, properties: &ClientProperties) -> Result<KafkaFormat, Failure> {
         let text =
             |key, missing: &str| properties.exact(key).unwrap_or(missing).as_bytes().to_vec();
         let deserializer = |class: &Option<String>, key: &str| {
@@ -162,7 +162,7 @@ impl ConsoleConsumer {
         let value = deserializer(&self.value_deserializer, "value.deserializer")?;
         let has_value =
             properties.get("print.value").is_none() || properties.is_true("print.value");
-        Ok(KafkaForm {
+        Ok(KafkaFormat {
             timestamp: None,
             has_partition: properties.is_true("print.partition"),
             has_offset: properties.is_true("print.offset"),
@@ -178,10 +178,10 @@ impl ConsoleConsumer {
 }
 
 /// Returns the topic's timestamp type, which defaults to `CreateTime`.
-async fn time_type(cluster: &Cluster, topic: &str) -> &'static str {
-    let configs = configs::describe(cluster, &Resource::Topic(topic.to_owned())).await;
-    let is_the_brokers = configs.into_iter().flatten().any(|config| {
+async fn timestamp_type(cluster: &Cluster, topic: &str) -> &'static str {
+    let configs = configs::describe(cluster, &ConfigTarget::Topic(topic.to_owned())).await;
+    let is_log_append_time = configs.into_iter().flatten().any(|config| {
         config.name == "message.timestamp.type" && config.value.as_deref() == Some("LogAppendTime")
     });
-    if is_the_brokers { "LogAppendTime" } else { "CreateTime" }
+    if is_log_append_time { "LogAppendTime" } else { "CreateTime" }
 }

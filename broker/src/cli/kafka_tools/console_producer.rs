@@ -9,9 +9,9 @@ use broker_client::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use clap::Parser;
 use protocol_codec::records::Compression;
 
-use super::lines::LineForm;
-use super::nodes::{Bootstrap, PATIENCE, Properties};
-use super::{Options, say};
+use super::lines::LineFormat;
+use super::nodes::{BootstrapArgs, ClientProperties, DEFAULT_TIMEOUT};
+use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
 use crate::cli::produce::input::Input;
 use crate::cli::zone::now_ms;
@@ -20,7 +20,7 @@ use crate::cli::zone::now_ms;
 #[derive(Debug, Parser)]
 pub(super) struct ConsoleProducer {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     #[arg(long)]
     topic: String,
     /// A reader property, such as parse.key, key.separator, parse.headers or null.marker.
@@ -50,20 +50,20 @@ pub(super) struct ConsoleProducer {
     timeout: Option<u64>,
 }
 
-impl Options for ConsoleProducer {
+impl ToolOptions for ConsoleProducer {
     fn run(self) -> Result<(), Failure> {
         let properties =
-            Properties::read(self.producer_config.as_deref(), &self.producer_property)?;
-        let form = Properties::read(self.reader_config.as_deref(), &self.property)?;
+            ClientProperties::read(self.producer_config.as_deref(), &self.producer_property)?;
+        let format = ClientProperties::read(self.reader_config.as_deref(), &self.property)?;
         let config = self.config(&properties)?;
         self.bootstrap.run(&properties, async |cluster| {
-            self.produce(&cluster, &LineForm::new(&form), config).await
+            self.produce(&cluster, &LineFormat::new(&format), config).await
         })
     }
 }
 
 impl ConsoleProducer {
-    fn config(&self, properties: &Properties) -> Result<ProducerConfig, Failure> {
+    fn config(&self, properties: &ClientProperties) -> Result<ProducerConfig, Failure> {
         let codec = self.compression_codec.as_deref();
         let compression = match codec.or(properties.get("compression.type")).unwrap_or("none") {
             "none" => Compression::None,
@@ -84,17 +84,22 @@ impl ConsoleProducer {
                 )));
             }
         };
-        Ok(ProducerConfig { acks, compression, compression_level: None, patience: PATIENCE })
+        Ok(ProducerConfig {
+            acks,
+            compression,
+            compression_level: None,
+            delivery_timeout: DEFAULT_TIMEOUT,
+        })
     }
 
     async fn produce(
         &self,
         cluster: &Cluster,
-        form: &LineForm,
+        format: &LineFormat,
         config: ProducerConfig,
     ) -> Result<(), Failure> {
         let mut producer = Producer::open(cluster, &self.topic, config).await?;
-        let sent = send_all(&mut producer, form).await;
+        let sent = send_all(&mut producer, format).await;
         // Flush even after an error, so that earlier lines and other partitions are still written.
         let finished = producer.finish().await;
         sent?;
@@ -103,13 +108,13 @@ impl ConsoleProducer {
     }
 }
 
-async fn send_all(producer: &mut Producer, form: &LineForm) -> Result<(), Failure> {
-    let is_dialogue = io::stdin().is_terminal() && io::stdout().is_terminal();
+async fn send_all(producer: &mut Producer, format: &LineFormat) -> Result<(), Failure> {
+    let is_interactive = io::stdin().is_terminal() && io::stdout().is_terminal();
     let mut input = Input::open(Vec::new(), false);
     let mut line_number = 0_u64;
     loop {
-        if is_dialogue {
-            say(">")?;
+        if is_interactive {
+            print(">")?;
         }
         let block = tokio::select! {
             block = input.next() => block,
@@ -119,8 +124,8 @@ async fn send_all(producer: &mut Producer, form: &LineForm) -> Result<(), Failur
         let bytes = block?.bytes;
         for text in bytes.strip_suffix(b"\n").unwrap_or(&bytes).split(|byte| *byte == b'\n') {
             line_number += 1;
-            let wrong = |why| Failure::new(format!("line {line_number}: {why}"));
-            let line = form.read(text).map_err(wrong)?;
+            let invalid = |reason| Failure::new(format!("line {line_number}: {reason}"));
+            let line = format.read(text).map_err(invalid)?;
             let record = ProducerRecord {
                 partition: None,
                 timestamp_ms: now_ms(),

@@ -1,21 +1,21 @@
 //! Emulates `kafka-get-offsets`.
 
-use broker_client::admin::offsets::{At, find};
+use broker_client::admin::offsets::{OffsetSpec, find};
 use broker_client::admin::topics;
 use broker_common::pattern::Pattern;
 use clap::Parser;
 use storage::TopicPartition;
 
-use super::nodes::Nodes;
+use super::nodes::ConnectionArgs;
 use super::topics::include_list;
-use super::{Options, say};
+use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
 
 /// Print the offsets of partitions (compatible with kafka-get-offsets.sh).
 #[derive(Debug, Parser)]
 pub(super) struct GetOffsets {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: ConnectionArgs,
     /// A regular expression for the topic names.
     #[arg(long)]
     topic: Option<String>,
@@ -25,19 +25,19 @@ pub(super) struct GetOffsets {
     #[arg(long, value_delimiter = ',', conflicts_with_all = ["topic", "partitions"])]
     topic_partitions: Vec<String>,
     /// latest (-1), earliest (-2), or a timestamp in ms since the Unix epoch.
-    #[arg(long, default_value = "latest", allow_hyphen_values = true, value_parser = at)]
-    time: At,
+    #[arg(long, default_value = "latest", allow_hyphen_values = true, value_parser = parse_time)]
+    time: OffsetSpec,
     #[arg(long)]
     exclude_internal_topics: bool,
 }
 
-fn at(text: &str) -> Result<At, String> {
+fn parse_time(text: &str) -> Result<OffsetSpec, String> {
     match text {
-        "latest" | "-1" => Ok(At::End),
-        "earliest" | "-2" => Ok(At::Start),
+        "latest" | "-1" => Ok(OffsetSpec::End),
+        "earliest" | "-2" => Ok(OffsetSpec::Start),
         _ => {
             match text.parse() {
-                Ok(time) if time >= 0 => Ok(At::Time(time)),
+                Ok(time) if time >= 0 => Ok(OffsetSpec::Time(time)),
                 _ => Err("expected latest, earliest, or a timestamp in ms since the Unix epoch"
                     .to_owned()),
             }
@@ -46,14 +46,14 @@ fn at(text: &str) -> Result<At, String> {
 }
 
 /// Selects a range of partitions in the matching topics.
-struct Rule {
+struct PartitionFilter {
     topic: Pattern,
     /// `from` is inclusive and `to` is exclusive.
     from: i32,
     to: i32,
 }
 
-impl Rule {
+impl PartitionFilter {
     fn read(text: &str) -> Result<Self, String> {
         let (topic, numbers) = text.split_once(':').unwrap_or((text, ""));
         let topic = include_list(if topic.is_empty() { ".*" } else { topic })?;
@@ -65,8 +65,8 @@ impl Rule {
             Some((from, to)) => (number(from, 0)?, number(to, i32::MAX)?),
             None if numbers.is_empty() => (0, i32::MAX),
             None => {
-                let one = number(numbers, 0)?;
-                (one, one.saturating_add(1))
+                let item = number(numbers, 0)?;
+                (item, item.saturating_add(1))
             }
         };
         Ok(Self { topic, from, to })
@@ -78,46 +78,46 @@ impl Rule {
 }
 
 impl GetOffsets {
-    fn rules(&self) -> Result<Vec<Rule>, Failure> {
+    fn rules(&self) -> Result<Vec<PartitionFilter>, Failure> {
         let rules = match &self.topic_partitions[..] {
             [] => {
                 let topic = include_list(self.topic.as_deref().unwrap_or(".*"));
-                topic.map(|topic| vec![Rule { topic, from: 0, to: i32::MAX }])
+                topic.map(|topic| vec![PartitionFilter { topic, from: 0, to: i32::MAX }])
             }
-            some => some.iter().map(|text| Rule::read(text)).collect(),
+            some => some.iter().map(|text| PartitionFilter::read(text)).collect(),
         };
         rules.map_err(Failure::new)
     }
 }
 
-impl Options for GetOffsets {
+impl ToolOptions for GetOffsets {
     fn run(self) -> Result<(), Failure> {
         let rules = self.rules()?;
         self.nodes.run(async |cluster| {
             let all = topics::list(&cluster).await?;
-            let all = all.iter().filter(|one| !(self.exclude_internal_topics && one.is_internal));
-            let names: Vec<&str> = all.map(|one| &*one.name).collect();
+            let all = all.iter().filter(|item| !(self.exclude_internal_topics && item.is_internal));
+            let names: Vec<&str> = all.map(|item| &*item.name).collect();
             let mut partitions = match names.is_empty() {
                 true => Vec::new(),
                 false => topics::partitions(&cluster, &names).await?,
             };
-            partitions.retain(|one| {
+            partitions.retain(|item| {
                 let is_named =
-                    self.partitions.is_empty() || self.partitions.contains(&one.partition);
-                is_named && rules.iter().any(|rule| rule.has(one))
+                    self.partitions.is_empty() || self.partitions.contains(&item.partition);
+                is_named && rules.iter().any(|rule| rule.has(item))
             });
             if partitions.is_empty() {
-                let said = "Could not match any topic-partitions with the specified filters";
-                return Err(Failure::new(said));
+                let message = "Could not match any topic-partitions with the specified filters";
+                return Err(Failure::new(message));
             }
             let offsets = find(&cluster, &partitions, self.time).await?;
             let mut lines: Vec<_> = offsets.into_iter().collect();
             // Sort as strings like Kafka, so that 10 comes before 2.
             lines.sort_by_cached_key(|(partition, _)| partition.to_string());
-            let line = |(one, offset): (TopicPartition, i64)| {
-                format!("{}:{}:{offset}\n", one.topic, one.partition)
+            let line = |(item, offset): (TopicPartition, i64)| {
+                format!("{}:{}:{offset}\n", item.topic, item.partition)
             };
-            say(&lines.into_iter().map(line).collect::<String>())
+            print(&lines.into_iter().map(line).collect::<String>())
         })
     }
 }
@@ -127,13 +127,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partitions_are_named_alone_by_range_or_all() {
+    fn selects_single_partitions_ranges_or_all() {
         let has = |rule: &str, topic: &str, partition| {
-            Rule::read(rule).unwrap().has(&TopicPartition::new(topic, partition))
+            PartitionFilter::read(rule).unwrap().has(&TopicPartition::new(topic, partition))
         };
         assert!(has("a:1", "a", 1) && !has("a:1", "a", 2) && !has("a:1", "b", 1));
         assert!(has("a.*:1-3", "ab", 2) && !has("a:1-3", "a", 3) && has("a:5-", "a", 9));
         assert!(has(":-2", "x", 1) && !has(":-2", "x", 2) && has("x", "x", 7));
-        assert!(Rule::read("a:b").is_err());
+        assert!(PartitionFilter::read("a:b").is_err());
     }
 }

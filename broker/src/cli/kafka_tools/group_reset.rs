@@ -1,6 +1,6 @@
 //! Emulates `kafka-consumer-groups --reset-offsets`.
 
-use broker_client::admin::offsets::{At, Offsets, find};
+use broker_client::admin::offsets::{OffsetSpec, Offsets, find};
 use broker_client::admin::{groups, topics};
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
@@ -16,7 +16,7 @@ use crate::cli::zone::now_ms;
 /// The position to reset to.
 #[derive(Debug, Args)]
 #[group(multiple = false)]
-pub(super) struct Target {
+pub(super) struct ResetTarget {
     #[arg(long)]
     to_earliest: bool,
     #[arg(long)]
@@ -41,8 +41,8 @@ fn time(text: &str) -> Result<i64, String> {
     if let Ok(time) = text.parse::<Timestamp>() {
         return Ok(time.as_millisecond());
     }
-    let here = text.parse::<DateTime>().and_then(|time| time.to_zoned(TimeZone::UTC));
-    here.map(|time| time.timestamp().as_millisecond())
+    let utc = text.parse::<DateTime>().and_then(|time| time.to_zoned(TimeZone::UTC));
+    utc.map(|time| time.timestamp().as_millisecond())
         .map_err(|_| "expected a time such as 2026-12-17T10:00:00.000".to_owned())
 }
 
@@ -61,7 +61,7 @@ pub(super) async fn reset(
     cluster: &Cluster,
     names: &[String],
     topics: &[String],
-    target: &Target,
+    target: &ResetTarget,
     execute: bool,
 ) -> Result<String, ClusterError> {
     let mut text = String::new();
@@ -106,8 +106,9 @@ async fn partitions(
         };
         for number in numbers.split(',') {
             let number = number.trim().parse().map_err(|_| {
-                let said = format!("Invalid partition '{number}' specified in topic arg '{text}'");
-                refused(said)
+                let message =
+                    format!("Invalid partition '{number}' specified in topic arg '{text}'");
+                refused(message)
             })?;
             all.push(TopicPartition::new(topic, number));
         }
@@ -119,7 +120,7 @@ fn refused(message: String) -> ClusterError {
     ClusterError::Refused { code: ErrorCode::InvalidRequest, message: Some(message) }
 }
 
-impl Target {
+impl ResetTarget {
     async fn offsets(
         &self,
         cluster: &Cluster,
@@ -127,23 +128,23 @@ impl Target {
         committed: &Offsets,
     ) -> Result<Offsets, ClusterError> {
         if self.to_earliest {
-            return find(cluster, partitions, At::Start).await;
+            return find(cluster, partitions, OffsetSpec::Start).await;
         }
         if let Some(time) = self.to_datetime {
-            return find(cluster, partitions, At::Time(time)).await;
+            return find(cluster, partitions, OffsetSpec::Time(time)).await;
         }
         if let Some(ago) = self.by_duration {
-            return find(cluster, partitions, At::Time(now_ms().saturating_sub(ago))).await;
+            return find(cluster, partitions, OffsetSpec::Time(now_ms().saturating_sub(ago))).await;
         }
-        let ends = find(cluster, partitions, At::End).await?;
+        let ends = find(cluster, partitions, OffsetSpec::End).await?;
         if self.to_latest {
             return Ok(ends);
         }
-        let starts = find(cluster, partitions, At::Start).await?;
+        let starts = find(cluster, partitions, OffsetSpec::Start).await?;
         let mut offsets = Offsets::new();
         for (partition, end) in ends {
             let current = committed.get(&partition).copied();
-            let wanted = match (self.to_offset, self.shift_by) {
+            let target = match (self.to_offset, self.shift_by) {
                 (Some(offset), _) => offset,
                 (_, Some(by)) => {
                     let current = current.ok_or_else(|| {
@@ -157,7 +158,7 @@ impl Target {
                 _ => current.unwrap_or(end),
             };
             let start = starts.get(&partition).copied().unwrap_or(0);
-            offsets.insert(partition, wanted.min(end).max(start));
+            offsets.insert(partition, target.min(end).max(start));
         }
         Ok(offsets)
     }
@@ -168,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_and_durations_are_isos() {
+    fn parses_iso_8601_times_and_durations() {
         assert_eq!(time("1970-01-01T00:00:01.500"), Ok(1500));
         assert_eq!(time("1970-01-01T01:00:00.000+01:00"), Ok(0));
         assert_eq!(duration("P1DT1H1.5S"), Ok(90_001_500));

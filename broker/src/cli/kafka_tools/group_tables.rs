@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use broker_client::admin::groups::{GroupDescription, GroupLag, GroupListing, Member};
+use broker_client::admin::groups::{GroupDescription, GroupLag, GroupListing, MemberDescription};
 
-use crate::cli::output::complain;
+use crate::cli::output::print_stderr;
 
 /// The minimum width of variable-width columns.
 const COLUMN_MIN: usize = 15;
@@ -15,8 +15,8 @@ fn table<const N: usize>(rows: &[[String; N]], widths: [usize; N]) -> String {
     let mut text = String::new();
     for row in rows {
         text.push('\n');
-        for (at, (cell, width)) in row.iter().zip(widths).enumerate() {
-            if at > 0 {
+        for (index, (cell, width)) in row.iter().zip(widths).enumerate() {
+            if index > 0 {
                 text.push(' ');
             }
             // Writing to a string cannot fail.
@@ -36,54 +36,56 @@ fn width<const N: usize>(rows: &[[String; N]], column: usize) -> usize {
 pub(super) fn list(groups: &[GroupListing], states: Option<&[String]>) -> String {
     const MORE: usize = 10;
     let Some(states) = states else {
-        return groups.iter().map(|one| one.group.clone() + "\n").collect();
+        return groups.iter().map(|entry| entry.group.clone() + "\n").collect();
     };
     let all = states.iter().all(String::is_empty);
-    let state = |one: &GroupListing| one.state.clone().unwrap_or_else(|| "Unknown".to_owned());
-    let is_wanted = |one: &&GroupListing| {
-        all || states.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(&state(one)))
+    let state = |entry: &GroupListing| entry.state.clone().unwrap_or_else(|| "Unknown".to_owned());
+    let is_selected = |entry: &&GroupListing| {
+        all || states.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(&state(entry)))
     };
     let mut rows = vec![["GROUP".to_owned(), "STATE".to_owned()]];
-    rows.extend(groups.iter().filter(is_wanted).map(|one| [one.group.clone(), state(one)]));
+    rows.extend(groups.iter().filter(is_selected).map(|entry| [entry.group.clone(), state(entry)]));
     let widths = [width(&rows, 0) + MORE, 20];
     // This table has no leading newline.
     table(&rows, widths).split_off(1)
 }
 
 /// Prints the tool's warning for an empty or rebalancing group to stderr.
-pub(super) fn tell_state(group: &GroupDescription) {
+pub(super) fn warn_about_state(group: &GroupDescription) {
     let name = &group.group;
     match &*group.state {
-        "Empty" => complain(&format!("Consumer group '{name}' has no active members.")),
+        "Empty" => print_stderr(&format!("Consumer group '{name}' has no active members.")),
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
-            complain(&format!("Warning: Consumer group '{name}' is rebalancing."));
+            print_stderr(&format!("Warning: Consumer group '{name}' is rebalancing."));
         }
         _ => {}
     }
 }
 
 /// Adds the leading slash that Java puts before an address.
-fn host(member: &Member) -> String {
+fn host(member: &MemberDescription) -> String {
     format!("/{}", member.host)
 }
 
 pub(super) fn offsets(group: &GroupDescription, lag: &[GroupLag]) -> String {
     let missing = || "-".to_owned();
     let number = |number: Option<i64>| number.map_or_else(missing, |number| number.to_string());
-    let members: BTreeMap<&str, &Member> =
+    let members: BTreeMap<&str, &MemberDescription> =
         group.members.iter().map(|member| (&*member.member, member)).collect();
     let mut rows = Vec::new();
     for topic in lag.iter().flat_map(|group| &group.topics) {
-        for one in &topic.partitions {
-            let member = one.member.as_deref().and_then(|id| members.get(id));
-            let of = |text: fn(&Member) -> String| member.map_or_else(missing, |one| text(one));
+        for entry in &topic.partitions {
+            let member = entry.member.as_deref().and_then(|id| members.get(id));
+            let of = |text: fn(&MemberDescription) -> String| {
+                member.map_or_else(missing, |entry| text(entry))
+            };
             rows.push([
                 group.group.clone(),
                 topic.topic.clone(),
-                one.partition.to_string(),
-                number(one.committed_offset),
-                number(one.end_offset),
-                number(one.lag),
+                entry.partition.to_string(),
+                number(entry.committed_offset),
+                number(entry.end_offset),
+                number(entry.lag),
                 of(|member| member.member.clone()),
                 of(host),
                 of(|member| member.client_id.clone()),
@@ -94,11 +96,11 @@ pub(super) fn offsets(group: &GroupDescription, lag: &[GroupLag]) -> String {
         return String::new();
     }
     // Members with the most partitions come first, and unassigned partitions last.
-    let reads = |id: &str| {
+    let partition_count = |id: &str| {
         let member = members.get(id);
         member.map_or(0, |member| member.assigned.values().map(Vec::len).sum::<usize>())
     };
-    rows.sort_by_cached_key(|row| (std::cmp::Reverse(reads(&row[6])), row[6].clone()));
+    rows.sort_by_cached_key(|row| (std::cmp::Reverse(partition_count(&row[6])), row[6].clone()));
     let head = [
         "GROUP",
         "TOPIC",
@@ -118,7 +120,7 @@ pub(super) fn offsets(group: &GroupDescription, lag: &[GroupLag]) -> String {
 
 pub(super) fn members(group: &GroupDescription) -> String {
     let has_instances = group.members.iter().any(|member| member.instance.is_some());
-    let row = |member: &Member| {
+    let row = |member: &MemberDescription| {
         let partitions: usize = member.assigned.values().map(Vec::len).sum();
         [
             group.group.clone(),

@@ -1,14 +1,14 @@
 //! Emulates `kafka-consumer-groups`. Like Kafka's tool, it prints failures to stdout and still exits with 0.
 
 use broker_client::admin::groups;
-use broker_client::cluster::{Cluster, ClusterError, To, check};
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use clap::{ArgGroup, Parser};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::find_coordinator;
 
-use super::group_reset::{self, Target};
-use super::nodes::Nodes;
-use super::{Options, group_tables as tables, plain, say};
+use super::group_reset::{self, ResetTarget};
+use super::nodes::ConnectionArgs;
+use super::{ToolOptions, group_tables as tables, print, without_subject};
 use crate::cli::failure::Failure;
 
 /// Manage consumer groups (compatible with kafka-consumer-groups.sh).
@@ -16,7 +16,7 @@ use crate::cli::failure::Failure;
 #[command(group = ArgGroup::new("action").required(true).args(["list", "describe", "reset_offsets", "delete"]))]
 pub(super) struct Groups {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: ConnectionArgs,
     #[arg(long)]
     list: bool,
     #[arg(long)]
@@ -42,7 +42,7 @@ pub(super) struct Groups {
     #[arg(long, conflicts_with = "topic")]
     all_topics: bool,
     #[command(flatten)]
-    target: Target,
+    target: ResetTarget,
     #[arg(long)]
     execute: bool,
     #[arg(long, conflicts_with = "execute")]
@@ -52,7 +52,7 @@ pub(super) struct Groups {
     timeout: Option<u64>,
 }
 
-impl Options for Groups {
+impl ToolOptions for Groups {
     fn run(self) -> Result<(), Failure> {
         if !self.list && self.group.is_empty() && !self.all_groups {
             return Err(Failure::new("--group or --all-groups is required"));
@@ -60,7 +60,7 @@ impl Options for Groups {
         if self.reset_offsets && self.topic.is_empty() && !self.all_topics {
             return Err(Failure::new("--reset-offsets requires --topic or --all-topics"));
         }
-        let said = self.nodes.run(async |cluster| {
+        let output = self.nodes.run(async |cluster| {
             let groups = if self.all_groups || self.list {
                 let all = groups::list(&cluster).await?;
                 all.into_iter().filter(groups::GroupListing::reads_partitions).collect()
@@ -71,7 +71,7 @@ impl Options for Groups {
                 return Ok(tables::list(&groups, self.state.as_deref()));
             }
             let names = if self.all_groups {
-                groups.into_iter().map(|one| one.group).collect()
+                groups.into_iter().map(|listing| listing.group).collect()
             } else {
                 self.group.clone()
             };
@@ -86,7 +86,7 @@ impl Options for Groups {
                 format!("\nError: Executing consumer group command failed due to {error}\n")
             }))
         });
-        say(&said?)
+        print(&output?)
     }
 }
 
@@ -95,13 +95,13 @@ impl Groups {
         let mut text = String::new();
         for name in names {
             let group = groups::describe_consumers(cluster, name).await?;
-            if !group.is_there() {
+            if !group.exists() {
                 return Ok(format!(
                     "\nError: Executing consumer group command failed due to \
                      {NOT_FOUND}: Group {name} not found.\n"
                 ));
             }
-            tables::tell_state(&group);
+            tables::warn_about_state(&group);
             text += &if self.members {
                 tables::members(&group)
             } else if self.state.is_some() {
@@ -120,14 +120,14 @@ const NOT_FOUND: &str = "org.apache.kafka.common.errors.GroupIdNotFoundException
 /// Formats the address and ID of a group's coordinator.
 async fn coordinator(cluster: &Cluster, group: &str) -> Result<String, ClusterError> {
     /// The last version that takes a single key.
-    const VERSION_OF_ONE_KEY: i16 = 3;
+    const SINGLE_KEY_VERSION: i16 = 3;
     let request = find_coordinator::Request { key: group.into(), ..Default::default() };
-    let ask = || async {
-        let answer = cluster.ask_up_to(VERSION_OF_ONE_KEY, To::Any, &request).await?;
-        check(answer.error_code, answer.error_message.as_deref())?;
-        Ok(format!("{}:{}  ({})", answer.host, answer.port, answer.node_id))
+    let attempt = || async {
+        let response = cluster.send_up_to(SINGLE_KEY_VERSION, SendTo::Any, &request).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        Ok(format!("{}:{}  ({})", response.host, response.port, response.node_id))
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 async fn delete(cluster: &Cluster, names: &[String]) -> String {
@@ -137,8 +137,8 @@ async fn delete(cluster: &Cluster, names: &[String]) -> String {
         match groups::delete(cluster, name).await {
             Ok(()) => deleted.push(format!("'{name}'")),
             Err(error) => {
-                let why = exception(&plain(error, &format!("group {name}")));
-                failed.push(format!("\n* Group '{name}' could not be deleted due to: {why}"));
+                let reason = exception(&without_subject(error, &format!("group {name}")));
+                failed.push(format!("\n* Group '{name}' could not be deleted due to: {reason}"));
             }
         }
     }

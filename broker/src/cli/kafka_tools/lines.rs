@@ -2,11 +2,11 @@
 
 use protocol_codec::records::Header;
 
-use super::nodes::Properties;
+use super::nodes::ClientProperties;
 
 /// The line format that the reader properties define.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct LineForm {
+pub(super) struct LineFormat {
     has_key: bool,
     key_separator: String,
     has_headers: bool,
@@ -22,7 +22,7 @@ pub(super) struct LineForm {
 
 /// A record parsed from a line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Line<'a> {
+pub(super) struct ParsedLine<'a> {
     pub(super) key: Option<&'a [u8]>,
     pub(super) value: Option<&'a [u8]>,
     pub(super) headers: Vec<Header<'a>>,
@@ -31,8 +31,8 @@ pub(super) struct Line<'a> {
 /// The bytes before and after a separator.
 type Halves<'a> = (&'a [u8], &'a [u8]);
 
-impl LineForm {
-    pub(super) fn new(properties: &Properties) -> Self {
+impl LineFormat {
+    pub(super) fn new(properties: &ClientProperties) -> Self {
         let text = |key, missing: &str| properties.exact(key).unwrap_or(missing).to_owned();
         Self {
             has_key: properties.is_true("parse.key"),
@@ -47,40 +47,40 @@ impl LineForm {
     }
 
     /// Parses a line. The error names the missing separator.
-    pub(super) fn read<'a>(&self, line: &'a [u8]) -> Result<Line<'a>, String> {
+    pub(super) fn read<'a>(&self, line: &'a [u8]) -> Result<ParsedLine<'a>, String> {
         let mut rest = line.strip_suffix(b"\r").unwrap_or(line);
         let mut headers = Vec::new();
         if self.has_headers
-            && let Some((said, after)) =
+            && let Some((field, after)) =
                 self.split(rest, &self.headers_delimiter, "headers delimiter")?
         {
             rest = after;
-            if !self.is_null(said) {
-                headers = self.headers(said)?;
+            if !self.is_null(field) {
+                headers = self.headers(field)?;
             }
         }
         let mut key = None;
         if self.has_key
-            && let Some((said, after)) = self.split(rest, &self.key_separator, "key separator")?
+            && let Some((field, after)) = self.split(rest, &self.key_separator, "key separator")?
         {
             rest = after;
-            key = self.some(said);
+            key = self.non_null(field);
         }
-        Ok(Line { key, value: self.some(rest), headers })
+        Ok(ParsedLine { key, value: self.non_null(rest), headers })
     }
 
-    fn headers<'a>(&self, said: &'a [u8]) -> Result<Vec<Header<'a>>, String> {
+    fn headers<'a>(&self, field: &'a [u8]) -> Result<Vec<Header<'a>>, String> {
         let mut headers = Vec::new();
-        let mut rest = Some(said);
+        let mut rest = Some(field);
         while let Some(text) = rest {
-            let (pair, after) = match cut(text, &self.headers_separator) {
+            let (pair, after) = match split_once(text, &self.headers_separator) {
                 Some((pair, after)) => (pair, Some(after)),
                 None => (text, None),
             };
             rest = after;
             let split = self.split(pair, &self.headers_key_separator, "header key separator")?;
             headers.push(match split {
-                Some((key, value)) => Header { key, value: self.some(value) },
+                Some((key, value)) => Header { key, value: self.non_null(value) },
                 None => Header { key: pair, value: None },
             });
         }
@@ -93,7 +93,7 @@ impl LineForm {
         separator: &str,
         name: &str,
     ) -> Result<Option<Halves<'a>>, String> {
-        match cut(text, separator) {
+        match split_once(text, separator) {
             None if !self.ignores_errors => {
                 Err(format!("No {name} found: '{}'", String::from_utf8_lossy(text)))
             }
@@ -105,40 +105,41 @@ impl LineForm {
         self.null.as_ref().is_some_and(|null| null.as_bytes() == text)
     }
 
-    fn some<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
+    fn non_null<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
         Some(text).filter(|text| !self.is_null(text))
     }
 }
 
 /// Splits at the first separator.
-fn cut<'a>(text: &'a [u8], separator: &str) -> Option<Halves<'a>> {
+fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<Halves<'a>> {
     let separator = separator.as_bytes();
-    let at = match separator {
+    let index = match separator {
         [] => 0,
         _ => text.windows(separator.len()).position(|part| part == separator)?,
     };
-    Some((text.get(..at)?, text.get(at + separator.len()..)?))
+    Some((text.get(..index)?, text.get(index + separator.len()..)?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn form(properties: &[&str]) -> LineForm {
-        let properties: Vec<String> = properties.iter().map(|one| (*one).to_owned()).collect();
-        LineForm::new(&Properties::read(None, &properties).unwrap())
+    fn form(properties: &[&str]) -> LineFormat {
+        let properties: Vec<String> =
+            properties.iter().map(|property| (*property).to_owned()).collect();
+        LineFormat::new(&ClientProperties::read(None, &properties).unwrap())
     }
 
     #[test]
-    fn headers_and_a_key_come_before_the_value() {
+    fn parses_headers_key_and_value() {
         let plain = form(&[]);
-        let value = |value: &'static [u8]| Line { value: Some(value), ..Default::default() };
+        let value = |value: &'static [u8]| ParsedLine { value: Some(value), ..Default::default() };
         assert_eq!(plain.read(b"a\tb\r"), Ok(value(b"a\tb")));
         let all =
             form(&["parse.key=true", "key.separator=::", "parse.headers=true", "null.marker=-"]);
         let headers =
             vec![Header { key: b"h", value: Some(b"1:2") }, Header { key: b"g", value: None }];
-        let line = Line { key: Some(b"k"), value: None, headers };
+        let line = ParsedLine { key: Some(b"k"), value: None, headers };
         assert_eq!(all.read(b"h:1:2,g:-\tk::-"), Ok(line));
         assert_eq!(all.read(b"-\t-::v"), Ok(value(b"v")));
         assert!(all.read(b"h:1\tv").unwrap_err().contains("No key separator found"));

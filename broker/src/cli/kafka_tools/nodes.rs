@@ -10,28 +10,28 @@ use clap::Args;
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 
-use crate::cli::access::Access;
+use crate::cli::access::ClientAccess;
 use crate::cli::failure::Failure;
-use crate::cli::session::client;
+use crate::cli::session::client_config;
 
 /// How long Kafka's tools wait for a broker and for a response. Compose services that create topics rely on it, because
 /// they start at the same time as the broker.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The backoff between connection attempts.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
-pub(super) struct Nodes {
+pub(super) struct ConnectionArgs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapArgs,
     /// Client properties file with security.protocol, sasl.* and ssl.*.
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct Bootstrap {
+pub(super) struct BootstrapArgs {
     /// Brokers to connect to; the first that responds is used.
     #[arg(
         long,
@@ -43,40 +43,40 @@ pub(super) struct Bootstrap {
     bootstrap_server: Vec<String>,
 }
 
-impl Nodes {
+impl ConnectionArgs {
     /// Waits for a broker and then runs `work`.
     pub(super) fn run<T>(
         &self,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        self.run_within(PATIENCE, work)
+        self.run_within(DEFAULT_TIMEOUT, work)
     }
 
     /// Like `run`, with a custom timeout.
     pub(super) fn run_within<T>(
         &self,
-        patience: Duration,
+        timeout: Duration,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        let properties = Properties::read(self.command_config.as_deref(), &[])?;
-        self.bootstrap.run_within(patience, &properties, work)
+        let properties = ClientProperties::read(self.command_config.as_deref(), &[])?;
+        self.bootstrap.run_within(timeout, &properties, work)
     }
 }
 
-impl Bootstrap {
+impl BootstrapArgs {
     /// Waits for a broker and then runs `work` with these client properties.
     pub(super) fn run<T>(
         &self,
-        properties: &Properties,
+        properties: &ClientProperties,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
-        self.run_within(PATIENCE, properties, work)
+        self.run_within(DEFAULT_TIMEOUT, properties, work)
     }
 
     fn run_within<T>(
         &self,
-        patience: Duration,
-        properties: &Properties,
+        timeout: Duration,
+        properties: &ClientProperties,
         work: impl AsyncFnOnce(Cluster) -> Result<T, Failure>,
     ) -> Result<T, Failure> {
         let access = properties.access()?;
@@ -88,31 +88,31 @@ impl Bootstrap {
         // Use worker threads so that connections stay alive while stdin or stdout blocks.
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        runtime.block_on(async { work(connect(&seeds, patience).await?).await })
+        runtime.block_on(async { work(connect(&seeds, timeout).await?).await })
     }
 }
 
-async fn connect(seeds: &[Seed], patience: Duration) -> Result<Cluster, ClusterError> {
-    let config = client(patience);
-    let deadline = Instant::now() + patience;
-    let mut is_there = false;
+async fn connect(seeds: &[Seed], timeout: Duration) -> Result<Cluster, ClusterError> {
+    let config = client_config(timeout);
+    let deadline = Instant::now() + timeout;
+    let mut is_listening = false;
     loop {
         let failures = match Cluster::connect(seeds, Route::Advertised, config.clone()).await {
-            Err(ClusterError::NobodyAnswers(failures)) if Instant::now() < deadline => failures,
+            Err(ClusterError::NoBrokerReachable(failures)) if Instant::now() < deadline => failures,
             connected => return connected,
         };
         let is_refused =
             |(_, error): &(_, ClientError)| matches!(error, ClientError::Unreachable { .. });
-        if is_there && failures.iter().all(is_refused) {
+        if is_listening && failures.iter().all(is_refused) {
             // The port is open but the handshake fails, so retrying will not help.
-            return Err(ClusterError::NobodyAnswers(failures));
+            return Err(ClusterError::NoBrokerReachable(failures));
         }
-        sleep(PAUSE).await;
-        is_there = is_anybody_there(seeds).await;
+        sleep(RETRY_BACKOFF).await;
+        is_listening = is_any_port_open(seeds).await;
     }
 }
 
-async fn is_anybody_there(seeds: &[Seed]) -> bool {
+async fn is_any_port_open(seeds: &[Seed]) -> bool {
     for Seed { address, .. } in seeds {
         if TcpStream::connect((&*address.host, address.port)).await.is_ok() {
             return true;
@@ -123,13 +123,13 @@ async fn is_anybody_there(seeds: &[Seed]) -> bool {
 
 /// Client properties from a file and the command line.
 #[derive(Debug, Default)]
-pub(super) struct Properties(Vec<(String, String)>);
+pub(super) struct ClientProperties(Vec<(String, String)>);
 
-impl Properties {
+impl ClientProperties {
     /// Reads a properties file, followed by `key=value` overrides.
     pub(super) fn read(file: Option<&Path>, more: &[String]) -> Result<Self, Failure> {
         let mut all = match file {
-            Some(file) => Access::properties(file).map_err(Failure::new)?,
+            Some(file) => ClientAccess::properties(file).map_err(Failure::new)?,
             None => Vec::new(),
         };
         for text in more {
@@ -140,19 +140,19 @@ impl Properties {
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {
-        self.0.iter().rev().find(|(one, _)| one == key).map(|(_, value)| value.trim())
+        self.0.iter().rev().find(|(name, _)| name == key).map(|(_, value)| value.trim())
     }
 
     /// Like `get`, without trimming whitespace.
     pub(super) fn exact(&self, key: &str) -> Option<&str> {
-        self.0.iter().rev().find(|(one, _)| one == key).map(|(_, value)| &**value)
+        self.0.iter().rev().find(|(name, _)| name == key).map(|(_, value)| &**value)
     }
 
     pub(super) fn is_true(&self, key: &str) -> bool {
         self.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    fn access(&self) -> Result<Access, Failure> {
-        Access::of_properties(&self.0).map_err(Failure::new)
+    fn access(&self) -> Result<ClientAccess, Failure> {
+        ClientAccess::from_properties(&self.0).map_err(Failure::new)
     }
 }

@@ -4,12 +4,12 @@ use std::fmt::Write as _;
 use std::num::NonZeroU32;
 
 use broker_client::admin::quotas;
-use broker_client::admin::quotas::{Match, Quota};
+use broker_client::admin::quotas::{EntityFilter, Quota};
 use broker_client::admin::users;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::scram::ScramMechanism;
 
-use super::config_changes::Changes;
+use super::config_changes::ConfigChanges;
 use super::configs::EntityType;
 use crate::cli::failure::Failure;
 
@@ -26,7 +26,7 @@ pub(super) fn entity(types: &[EntityType], names: &[String]) -> Result<Entity, F
 }
 
 /// Returns an entity type's name in requests and in the tool's output.
-fn words(kind: EntityType) -> (&'static str, &'static str) {
+fn type_names(kind: EntityType) -> (&'static str, &'static str) {
     match kind {
         EntityType::Client => ("client-id", "client-id"),
         EntityType::Ip => ("ip", "ip"),
@@ -37,7 +37,7 @@ fn words(kind: EntityType) -> (&'static str, &'static str) {
 pub(super) async fn alter(
     cluster: &Cluster,
     entity: &Entity,
-    changes: &Changes,
+    changes: &ConfigChanges,
 ) -> Result<(), Failure> {
     let is_password = |key: &str| ScramMechanism::from_name(key).is_some();
     let passwords = changes.set.iter().any(|(key, _)| is_password(key))
@@ -54,7 +54,7 @@ pub(super) async fn alter(
 async fn alter_quotas(
     cluster: &Cluster,
     entity: &Entity,
-    changes: &Changes,
+    changes: &ConfigChanges,
 ) -> Result<(), Failure> {
     let mut all = Vec::new();
     for (key, value) in &changes.set {
@@ -67,12 +67,16 @@ async fn alter_quotas(
     all.extend(changes.unset.iter().map(|key| (key.clone(), None)));
     let named = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
     let part =
-        |(kind, name): &(EntityType, Option<String>)| (words(*kind).0.to_owned(), named(name));
+        |(kind, name): &(EntityType, Option<String>)| (type_names(*kind).0.to_owned(), named(name));
     Ok(quotas::alter(cluster, &entity.iter().map(part).collect(), &all).await?)
 }
 
 /// Validates all credentials before changing any.
-async fn alter_passwords(cluster: &Cluster, user: &str, changes: &Changes) -> Result<(), Failure> {
+async fn alter_passwords(
+    cluster: &Cluster,
+    user: &str,
+    changes: &ConfigChanges,
+) -> Result<(), Failure> {
     let set = changes.set.iter().map(|(key, value)| credential(key, value));
     let set = set.collect::<Result<Vec<_>, _>>()?;
     let unset = changes.unset.iter().map(|key| mechanism(key)).collect::<Result<Vec<_>, _>>()?;
@@ -97,31 +101,31 @@ fn credential<'a>(
     value: &'a str,
 ) -> Result<(ScramMechanism, NonZeroU32, &'a str), Failure> {
     let mechanism = mechanism(key)?;
-    let wrong = || {
+    let invalid = || {
         Failure::new(format!("invalid value for {key}; expected [iterations=8192,password=...]"))
     };
     let (iterations, password) = match value.strip_prefix("iterations=") {
         Some(rest) => {
-            let (iterations, rest) = rest.split_once(',').ok_or_else(wrong)?;
-            (iterations.trim().parse().map_err(|_| wrong())?, rest.trim_start())
+            let (iterations, rest) = rest.split_once(',').ok_or_else(invalid)?;
+            (iterations.trim().parse().map_err(|_| invalid())?, rest.trim_start())
         }
         None => (ScramMechanism::ITERATIONS_MIN, value),
     };
     let password = password.strip_prefix("password=").filter(|password| !password.is_empty());
-    let iterations = NonZeroU32::new(iterations).ok_or_else(wrong)?;
-    Ok((mechanism, iterations, password.ok_or_else(wrong)?))
+    let iterations = NonZeroU32::new(iterations).ok_or_else(invalid)?;
+    Ok((mechanism, iterations, password.ok_or_else(invalid)?))
 }
 
 pub(super) async fn describe(cluster: &Cluster, entity: &Entity) -> Result<String, ClusterError> {
     let named = |name: Option<&str>| match name {
-        Some("") => Match::Default,
-        Some(name) => Match::Named(name.to_owned()),
-        None => Match::Any,
+        Some("") => EntityFilter::Default,
+        Some(name) => EntityFilter::Named(name.to_owned()),
+        None => EntityFilter::Any,
     };
-    let of: Vec<_> =
-        entity.iter().map(|(kind, name)| (words(*kind).0, named(name.as_deref()))).collect();
+    let filters: Vec<_> =
+        entity.iter().map(|(kind, name)| (type_names(*kind).0, named(name.as_deref()))).collect();
     let mut text = String::new();
-    for quota in &quotas::find(cluster, &of, true).await? {
+    for quota in &quotas::find(cluster, &filters, true).await? {
         write_quotas(&mut text, quota);
     }
     // SCRAM credentials are also shown if the entity is just a user, other than the default one.
@@ -136,7 +140,7 @@ pub(super) async fn describe(cluster: &Cluster, entity: &Entity) -> Result<Strin
 fn write_quotas(text: &mut String, quota: &Quota) {
     let mut named = Vec::new();
     for kind in [EntityType::User, EntityType::Client, EntityType::Ip] {
-        let (word, shown) = words(kind);
+        let (word, shown) = type_names(kind);
         named.extend(quota.entity.get(word).map(|name| match name {
             Some(name) => format!("{shown} '{name}'"),
             None => format!("the default {shown}"),
@@ -168,7 +172,9 @@ async fn describe_passwords(
     for user in users::list(cluster, user).await? {
         let credentials = user.credentials.iter();
         let credentials: Vec<String> = credentials
-            .map(|one| format!("{}=iterations={}", one.mechanism, one.iterations))
+            .map(|credential| {
+                format!("{}=iterations={}", credential.mechanism, credential.iterations)
+            })
             .collect();
         let (user, credentials) = (&user.name, credentials.join(", "));
         let _ = writeln!(
@@ -190,13 +196,14 @@ mod tests {
     }
 
     #[test]
-    fn passwords_are_read_and_never_told() {
+    fn parses_passwords_without_leaking_them_in_errors() {
         let read = |value| credential("SCRAM-SHA-256", value);
         let (_, iterations, password) = read("iterations=8192,password=a,b=c").unwrap();
         assert_eq!((iterations.get(), password), (8192, "a,b=c"));
         assert_eq!(read("password=a").unwrap().1.get(), 4096);
-        for wrong in ["hunter2", "iterations=x,password=hunter2", "iterations=0,password=hunter2"] {
-            assert!(!read(wrong).unwrap_err().message.contains("hunter2"), "{wrong}");
+        for invalid in ["hunter2", "iterations=x,password=hunter2", "iterations=0,password=hunter2"]
+        {
+            assert!(!read(invalid).unwrap_err().message.contains("hunter2"), "{invalid}");
         }
     }
 }

@@ -9,9 +9,9 @@ use clap::{Args, Parser, Subcommand};
 use storage::files::meta_properties::MetaProperties;
 use storage::fs::RealFs;
 use storage::random_id::random_uuid;
-use storage::{LockedDirs, MetadataHome};
+use storage::{LockedDirs, MetadataLocation};
 
-use super::{Options, say};
+use super::{ToolOptions, print};
 use crate::cli::failure::Failure;
 
 /// Format and inspect log directories (compatible with kafka-storage.sh).
@@ -56,10 +56,10 @@ struct Format {
     add_scram: Vec<String>,
 }
 
-impl Options for Storage {
+impl ToolOptions for Storage {
     fn run(self) -> Result<(), Failure> {
         match self.action {
-            Action::RandomUuid => say(&format!("{}\n", random_uuid()?)),
+            Action::RandomUuid => print(&format!("{}\n", random_uuid()?)),
             Action::Format(format) => format.run(),
             Action::Info { config } => info(config),
         }
@@ -81,7 +81,7 @@ fn directories(config: &BrokerConfig) -> Vec<PathBuf> {
     all
 }
 
-fn look(dir: &std::path::Path) -> Result<Option<MetaProperties>, Failure> {
+fn read_meta_properties(dir: &std::path::Path) -> Result<Option<MetaProperties>, Failure> {
     let failed = |error| Failure::new(format!("{}: {error}", dir.display()));
     MetaProperties::read(&RealFs, dir).map_err(failed)
 }
@@ -98,7 +98,7 @@ impl Format {
         let dirs = directories(&config);
         let mut new = Vec::new();
         for dir in &dirs {
-            match look(dir)? {
+            match read_meta_properties(dir)? {
                 Some(_) if !self.ignore_formatted => {
                     return Err(Failure::new(format!(
                         "Log directory {} is already formatted. Use --ignore-formatted to ignore this \
@@ -111,15 +111,15 @@ impl Format {
             }
         }
         if new.is_empty() {
-            return say("All of the log directories are already formatted.\n");
+            return print("All of the log directories are already formatted.\n");
         }
         let failed = |error: storage::DataDirsError| Failure::new(error.to_string());
         // No topics exist yet, so there is no metadata to locate.
         let locked =
-            LockedDirs::lock(&settings::data_dirs(&config), MetadataHome::Elsewhere, &RealFs);
+            LockedDirs::lock(&settings::data_dirs(&config), MetadataLocation::Remote, &RealFs);
         drop(locked.map_err(failed)?.format(Some(self.cluster_id), &RealFs).map_err(failed)?);
         let lines = new.iter().map(|dir| format!("Formatting {}.\n", dir.display()));
-        say(&lines.collect::<String>())
+        print(&lines.collect::<String>())
     }
 }
 
@@ -127,7 +127,7 @@ fn info(file: PathBuf) -> Result<(), Failure> {
     let (mut found, mut problems, mut metadata) = (Vec::new(), Vec::new(), None);
     for dir in directories(&load(file)?) {
         let path = dir.display();
-        match look(&dir)? {
+        match read_meta_properties(&dir)? {
             Some(meta) => {
                 found.push(format!("  {path}\n"));
                 metadata = metadata.or(Some(meta));
@@ -152,9 +152,9 @@ fn info(file: PathBuf) -> Result<(), Failure> {
         );
     }
     if problems.is_empty() {
-        return say(&text);
+        return print(&text);
     }
     let noun = if problems.len() == 1 { "problem" } else { "problems" };
-    say(&format!("{text}Found {noun}:\n{}\n", problems.concat()))?;
+    print(&format!("{text}Found {noun}:\n{}\n", problems.concat()))?;
     Err(Failure::new("barnabas server formats the missing directories at startup"))
 }

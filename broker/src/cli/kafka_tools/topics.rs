@@ -9,10 +9,10 @@ use broker_common::pattern::Pattern;
 use clap::{ArgGroup, Parser};
 use protocol_codec::ErrorCode;
 
-use super::nodes::Nodes;
-use super::topics_described::Wanted;
-use super::{Options, plain, say, topics_described};
-use crate::cli::failure::{Failure, Kind};
+use super::nodes::ConnectionArgs;
+use super::topics_described::DescribeFilter;
+use super::{ToolOptions, print, topics_described, without_subject};
+use crate::cli::failure::{Failure, FailureKind};
 
 const COLLISION: &str = "\
 WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could collide. To avoid \
@@ -24,7 +24,7 @@ issues it is best to use either, but not both.
 #[command(group = ArgGroup::new("action").required(true).args(["create", "alter", "list", "describe", "delete"]))]
 pub(super) struct Topics {
     #[command(flatten)]
-    nodes: Nodes,
+    nodes: ConnectionArgs,
     #[arg(long)]
     create: bool,
     /// Add partitions.
@@ -52,95 +52,97 @@ pub(super) struct Topics {
     #[arg(long)]
     exclude_internal: bool,
     #[command(flatten)]
-    wanted: Wanted,
+    filter: DescribeFilter,
 }
 
 /// An error of the tool.
 #[derive(Debug)]
-enum Trouble {
-    Said(String),
+enum TopicsError {
+    Message(String),
     Cluster(ClusterError),
 }
 
-impl Options for Topics {
+impl ToolOptions for Topics {
     fn run(self) -> Result<(), Failure> {
-        let ended = self.nodes.run(async |cluster| Ok(self.work(&cluster).await));
-        let failure = match ended {
+        let result = self.nodes.run(async |cluster| Ok(self.execute(&cluster).await));
+        let failure = match result {
             Ok(Ok(())) => return Ok(()),
-            Ok(Err(Trouble::Said(said))) => Failure::new(said),
-            Ok(Err(Trouble::Cluster(error))) => error.into(),
+            Ok(Err(TopicsError::Message(message))) => Failure::new(message),
+            Ok(Err(TopicsError::Cluster(error))) => error.into(),
             Err(failure) => failure,
         };
-        say(&format!("Error while executing topic command : {}\n", failure.message))?;
-        Err(Failure { kind: Kind::Failed, ..failure })
+        print(&format!("Error while executing topic command : {}\n", failure.message))?;
+        Err(Failure { kind: FailureKind::Failed, ..failure })
     }
 }
 
 impl Topics {
-    async fn work(&self, cluster: &Cluster) -> Result<(), Trouble> {
+    async fn execute(&self, cluster: &Cluster) -> Result<(), TopicsError> {
         if self.create {
             return self.create(cluster).await;
         }
         let names = self.names(cluster).await?;
         if self.list {
-            return tell(&(names.join("\n") + "\n"));
+            return write_output(&(names.join("\n") + "\n"));
         }
         match &self.topic {
             Some(topic) if names.is_empty() && !self.if_exists => {
-                let said = format!("Topic '{topic}' does not exist as expected");
-                return Err(Trouble::Said(said));
+                let message = format!("Topic '{topic}' does not exist as expected");
+                return Err(TopicsError::Message(message));
             }
             None if !self.describe => {
-                return Err(Trouble::Said("--topic is required".to_owned()));
+                return Err(TopicsError::Message("--topic is required".to_owned()));
             }
             _ => {}
         }
         if self.describe {
-            return tell(&topics_described::describe(cluster, &names, &self.wanted).await?);
+            return write_output(&topics_described::describe(cluster, &names, &self.filter).await?);
         }
         for name in &names {
             let done = if self.delete {
                 topics::delete(cluster, name).await
             } else {
                 let count = self.partitions;
-                let count = count
-                    .ok_or_else(|| Trouble::Said("--alter requires --partitions".to_owned()))?;
+                let count = count.ok_or_else(|| {
+                    TopicsError::Message("--alter requires --partitions".to_owned())
+                })?;
                 topics::set_partitions(cluster, name, count, false).await
             };
-            done.map_err(|error| plain(error, &format!("topic {name}")))?;
+            done.map_err(|error| without_subject(error, &format!("topic {name}")))?;
         }
         Ok(())
     }
 
     /// Returns the names of the existing topics that the options select.
-    async fn names(&self, cluster: &Cluster) -> Result<Vec<String>, Trouble> {
-        let wanted = match &self.topic {
-            Some(topic) => Some(include_list(topic).map_err(Trouble::Said)?),
+    async fn names(&self, cluster: &Cluster) -> Result<Vec<String>, TopicsError> {
+        let pattern = match &self.topic {
+            Some(topic) => Some(include_list(topic).map_err(TopicsError::Message)?),
             None => None,
         };
         let all = topics::list(cluster).await?;
-        let is_meant = |topic: &topics::TopicListing| {
+        let is_selected = |topic: &topics::TopicListing| {
             !(self.exclude_internal && topic.is_internal)
-                && wanted.as_ref().is_none_or(|wanted| wanted.matches(&topic.name))
+                && pattern.as_ref().is_none_or(|pattern| pattern.matches(&topic.name))
         };
-        Ok(all.into_iter().filter(is_meant).map(|topic| topic.name).collect())
+        Ok(all.into_iter().filter(is_selected).map(|topic| topic.name).collect())
     }
 
-    async fn create(&self, cluster: &Cluster) -> Result<(), Trouble> {
+    async fn create(&self, cluster: &Cluster) -> Result<(), TopicsError> {
         let name = self.topic.clone();
-        let name = name.ok_or_else(|| Trouble::Said("--create requires --topic".to_owned()))?;
+        let name =
+            name.ok_or_else(|| TopicsError::Message("--create requires --topic".to_owned()))?;
         if name.contains(['.', '_']) {
-            tell(COLLISION)?;
+            write_output(COLLISION)?;
         }
-        let topic = self.new_topic(name.clone()).map_err(Trouble::Said)?;
+        let topic = self.new_topic(name.clone()).map_err(TopicsError::Message)?;
         match topics::create(cluster, &topic, false).await {
-            Ok(_) => tell(&format!("Created topic {name}.\n")),
+            Ok(_) => write_output(&format!("Created topic {name}.\n")),
             Err(error)
                 if self.if_not_exists && error.code() == Some(ErrorCode::TopicAlreadyExists) =>
             {
                 Ok(())
             }
-            Err(error) => Err(plain(error, &format!("topic {name}")).into()),
+            Err(error) => Err(without_subject(error, &format!("topic {name}")).into()),
         }
     }
 
@@ -173,11 +175,11 @@ pub(super) fn include_list(text: &str) -> Result<Pattern, String> {
     Pattern::new(expression).map_err(|error| format!("invalid regular expression {text}: {error}"))
 }
 
-fn tell(text: &str) -> Result<(), Trouble> {
-    say(text).map_err(|failure| Trouble::Said(failure.message))
+fn write_output(text: &str) -> Result<(), TopicsError> {
+    print(text).map_err(|failure| TopicsError::Message(failure.message))
 }
 
-impl From<ClusterError> for Trouble {
+impl From<ClusterError> for TopicsError {
     fn from(error: ClusterError) -> Self {
         Self::Cluster(error)
     }

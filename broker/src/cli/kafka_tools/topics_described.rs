@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use broker_client::cluster::{Cluster, ClusterError, To, check};
+use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
 use clap::Args;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::messages::describe_configs::DescribeConfigsResult;
@@ -22,7 +22,7 @@ const DEFAULT_CONFIG: i8 = 5;
 
 /// Filters for the topics and partitions to describe.
 #[derive(Debug, Args)]
-pub(super) struct Wanted {
+pub(super) struct DescribeFilter {
     /// Only show topics with config overrides, without their partitions.
     #[arg(long)]
     topics_with_overrides: bool,
@@ -36,7 +36,7 @@ pub(super) struct Wanted {
     at_min_isr_partitions: bool,
 }
 
-impl Wanted {
+impl DescribeFilter {
     fn has_all(&self) -> bool {
         !(self.under_replicated_partitions
             || self.unavailable_partitions
@@ -44,12 +44,12 @@ impl Wanted {
             || self.at_min_isr_partitions)
     }
 
-    fn has(&self, one: &Partition, min_isr: usize, brokers: &[i32]) -> bool {
-        let in_sync = one.isr_nodes.len();
+    fn has(&self, entry: &Partition, min_isr: usize, brokers: &[i32]) -> bool {
+        let in_sync = entry.isr_nodes.len();
         self.has_all()
-            || self.under_replicated_partitions && in_sync < one.replica_nodes.len()
-            || self.unavailable_partitions && !brokers.contains(&one.leader_id)
-            || self.under_min_isr_partitions && (one.leader_id < 0 || in_sync < min_isr)
+            || self.under_replicated_partitions && in_sync < entry.replica_nodes.len()
+            || self.unavailable_partitions && !brokers.contains(&entry.leader_id)
+            || self.under_min_isr_partitions && (entry.leader_id < 0 || in_sync < min_isr)
             || self.at_min_isr_partitions && in_sync == min_isr
     }
 }
@@ -57,31 +57,31 @@ impl Wanted {
 pub(super) async fn describe(
     cluster: &Cluster,
     names: &[String],
-    wanted: &Wanted,
+    filter: &DescribeFilter,
 ) -> Result<String, ClusterError> {
     let topics = topics(cluster, names).await?;
-    let configs = described(cluster, To::Any, TOPIC, names).await?;
+    let configs = described(cluster, SendTo::Any, TOPIC, names).await?;
     let brokers = cluster.brokers();
     let mut text = String::new();
     for topic in &topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        let configs = configs.iter().find(|one| *one.resource_name == *name);
-        write_topic(&mut text, topic, configs, (wanted, &brokers));
+        let configs = configs.iter().find(|entry| *entry.resource_name == *name);
+        write_topic(&mut text, topic, configs, (filter, &brokers));
     }
     Ok(text)
 }
 
 async fn topics(cluster: &Cluster, names: &[String]) -> Result<Vec<Topic>, ClusterError> {
-    let asked = |name: &String| TopicRequest { name: name.as_str().into() };
+    let topic_request = |name: &String| TopicRequest { name: name.as_str().into() };
     let mut request = describe_topic_partitions::Request {
-        topics: names.iter().map(asked).collect(),
+        topics: names.iter().map(topic_request).collect(),
         response_partition_limit: PARTITIONS_MAX,
         cursor: None,
     };
     let mut topics: Vec<Topic> = Vec::new();
     while !names.is_empty() {
-        let answer = cluster.persist(|| cluster.ask(To::Any, &request)).await?;
-        for topic in answer.topics {
+        let response = cluster.retry(|| cluster.send(SendTo::Any, &request)).await?;
+        for topic in response.topics {
             check(topic.error_code, None)?;
             match topics.last_mut() {
                 // This topic continues from the previous page.
@@ -89,7 +89,7 @@ async fn topics(cluster: &Cluster, names: &[String]) -> Result<Vec<Topic>, Clust
                 _ => topics.push(topic),
             }
         }
-        let Some(next) = answer.next_cursor else { break };
+        let Some(next) = response.next_cursor else { break };
         request.topics.retain(|topic| *topic.name >= *next.topic_name);
         request.cursor = Some(next);
     }
@@ -100,12 +100,12 @@ fn write_topic(
     text: &mut String,
     topic: &Topic,
     configs: Option<&DescribeConfigsResult>,
-    (wanted, brokers): (&Wanted, &[i32]),
+    (filter, brokers): (&DescribeFilter, &[i32]),
 ) {
     let name = topic.name.as_deref().unwrap_or_default();
     let mut own = Vec::new();
     let mut min_isr = 1;
-    for config in configs.into_iter().flat_map(|one| &one.configs) {
+    for config in configs.into_iter().flat_map(|entry| &entry.configs) {
         let value = config.value.as_deref().unwrap_or("null");
         if &*config.name == "min.insync.replicas" {
             min_isr = value.parse().unwrap_or(min_isr);
@@ -115,8 +115,8 @@ fn write_topic(
         }
     }
     own.sort();
-    if wanted.has_all() && !(wanted.topics_with_overrides && own.is_empty()) {
-        let replicas = topic.partitions.first().map_or(0, |one| one.replica_nodes.len());
+    if filter.has_all() && !(filter.topics_with_overrides && own.is_empty()) {
+        let replicas = topic.partitions.first().map_or(0, |entry| entry.replica_nodes.len());
         // Writing to a string cannot fail.
         let _ = writeln!(
             text,
@@ -126,20 +126,21 @@ fn write_topic(
             own.join(",")
         );
     }
-    if wanted.topics_with_overrides {
+    if filter.topics_with_overrides {
         return;
     }
     let ids = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
-    for one in topic.partitions.iter().filter(|one| wanted.has(one, min_isr, brokers)) {
-        let leader = if one.leader_id < 0 { "none".to_owned() } else { one.leader_id.to_string() };
+    for entry in topic.partitions.iter().filter(|entry| filter.has(entry, min_isr, brokers)) {
+        let leader =
+            if entry.leader_id < 0 { "none".to_owned() } else { entry.leader_id.to_string() };
         let _ = writeln!(
             text,
             "\tTopic: {name}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}\tElr: {}\tLastKnownElr: {}",
-            one.partition_index,
-            ids(&one.replica_nodes),
-            ids(&one.isr_nodes),
-            one.eligible_leader_replicas.as_deref().map_or_else(String::new, ids),
-            one.last_known_elr.as_deref().map_or_else(String::new, ids),
+            entry.partition_index,
+            ids(&entry.replica_nodes),
+            ids(&entry.isr_nodes),
+            entry.eligible_leader_replicas.as_deref().map_or_else(String::new, ids),
+            entry.last_known_elr.as_deref().map_or_else(String::new, ids),
         );
     }
 }

@@ -20,11 +20,11 @@ use controller::raft::snapshot::MAGIC;
 use storage::TopicPartition;
 use storage::fs::RealFs;
 use storage::inspect::FileKind;
-use storage::inspect::rows::RowKind;
+use storage::inspect::rows::IndexKind;
 
-use self::ahead::Journals;
-use self::batches::Source;
-use crate::cli::output::{self, Fields, Format, Value, complain, exit, json_line, text_line};
+use self::ahead::JournalCache;
+use self::batches::BatchSource;
+use crate::cli::output::{self, Fields, Format, Value, exit, json_line, print_stderr, text_line};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DumpArgs {
@@ -76,33 +76,33 @@ impl Decoder {
 
 /// The reason why a file was not dumped completely.
 #[derive(Debug)]
-enum Failed {
+enum DumpError {
     /// The output cannot be written.
     Output(io::Error),
     /// The file is unreadable or corrupt: the position, if known, and a description.
     File(Option<u64>, String),
 }
 
-impl From<io::Error> for Failed {
+impl From<io::Error> for DumpError {
     fn from(error: io::Error) -> Self {
         Self::Output(error)
     }
 }
 
-impl Failed {
+impl DumpError {
     fn file(error: impl ToString) -> Self {
         Self::File(None, error.to_string())
     }
 }
 
 /// Writes the output lines for one file.
-struct Dump<'a, W> {
+struct DumpWriter<'a, W> {
     out: W,
     format: Format,
     file: &'a Path,
 }
 
-impl<W: Write> Dump<'_, W> {
+impl<W: Write> DumpWriter<'_, W> {
     /// Writes a line. Only the JSON format includes `kind`.
     fn line(&mut self, kind: &str, fields: &Fields<'_>) -> io::Result<()> {
         match self.format {
@@ -141,18 +141,19 @@ impl DumpArgs {
     /// Dumps all files and returns whether all are intact.
     fn dump(&self, out: &mut impl Write) -> io::Result<bool> {
         let mut all_good = true;
-        let mut journals = Journals::default();
+        let mut journals = JournalCache::default();
         for file in &self.files {
             let format = Format::new(self.json);
-            let mut dump = Dump { out: &mut *out, format, file };
+            let mut dump = DumpWriter { out: &mut *out, format, file };
             let dumped = self.dump_file(&mut dump, &mut journals);
             out.flush()?;
             match dumped {
                 Ok(()) => {}
-                Err(Failed::Output(error)) => return Err(error),
-                Err(Failed::File(position, what)) => {
-                    let place = position.map_or(String::new(), |at| format!(" at position {at}"));
-                    complain(&format!("{}{place}: {what}", file.display()));
+                Err(DumpError::Output(error)) => return Err(error),
+                Err(DumpError::File(position, message)) => {
+                    let location =
+                        position.map_or(String::new(), |offset| format!(" at position {offset}"));
+                    print_stderr(&format!("{}{location}: {message}", file.display()));
                     all_good = false;
                 }
             }
@@ -162,13 +163,13 @@ impl DumpArgs {
 
     fn dump_file<W: Write>(
         &self,
-        dump: &mut Dump<'_, W>,
-        journals: &mut Journals,
-    ) -> Result<(), Failed> {
+        dump: &mut DumpWriter<'_, W>,
+        journals: &mut JournalCache,
+    ) -> Result<(), DumpError> {
         let file = dump.file;
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         let kind = kind_of(&name).ok_or_else(|| {
-            Failed::file("unrecognized file name; this is not a file of a log directory")
+            DumpError::file("unrecognized file name; this is not a file of a log directory")
         })?;
         dump.remark(&format!("Dumping {}", file.display()))?;
         match kind {
@@ -177,24 +178,24 @@ impl DumpArgs {
                 let records = self.decoder(|| Decoder::of(&absolute(file)));
                 journals.dump_segment(dump, records)
             }
-            FileKind::MetadataSnapshot if is_own_snapshot(file) => Err(Failed::file(
+            FileKind::MetadataSnapshot if is_own_snapshot(file) => Err(DumpError::file(
                 "this is a Barnabas metadata snapshot, not a Kafka one; run `barnabas storage \
                  info` on the log directory to read it",
             )),
             FileKind::MetadataSnapshot => {
-                let source = Source { fs: &RealFs, path: file, restored: None };
+                let source = BatchSource { fs: &RealFs, path: file, restored: None };
                 batches::dump(&source, dump, self.decoder(|| Decoder::Metadata))
             }
-            FileKind::OffsetIndex(base) => files::rows(&RealFs, dump, RowKind::Offset, base),
-            FileKind::TimeIndex(base) => files::rows(&RealFs, dump, RowKind::Time, base),
-            FileKind::TxnIndex(base) => files::rows(&RealFs, dump, RowKind::Txn, base),
+            FileKind::OffsetIndex(base) => files::rows(&RealFs, dump, IndexKind::Offset, base),
+            FileKind::TimeIndex(base) => files::rows(&RealFs, dump, IndexKind::Time, base),
+            FileKind::TxnIndex(base) => files::rows(&RealFs, dump, IndexKind::Txn, base),
             FileKind::ProducerSnapshot(_) => files::producers(&RealFs, dump),
             FileKind::LeaderEpochs => files::epochs(&RealFs, dump),
             FileKind::OffsetCheckpoint => files::offsets(&RealFs, dump),
             FileKind::PartitionMetadata => files::partition_metadata(&RealFs, dump),
             FileKind::MetaProperties => files::meta_properties(&RealFs, dump),
             FileKind::CleanShutdown => files::clean_shutdown(&RealFs, dump),
-            FileKind::SealedSums => files::sealed_sums(&RealFs, dump),
+            FileKind::SealedChecksums => files::sealed_sums(&RealFs, dump),
             FileKind::Journal => journal::dump(&RealFs, dump),
         }
     }

@@ -8,16 +8,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use controller::raft::look::{LookError, look};
+use controller::raft::look::{InspectError, read_image};
 use storage::data_dirs::METADATA_FOLDER;
 use storage::files::dir_lock;
 use storage::fs::{Fs, RealFs};
-use storage::inspect::verify::{Damage, Options, Progress, Remedy, Report, log_dir_of, verify};
+use storage::inspect::verify::{
+    Corruption, Remedy, VerifyOptions, VerifyProgress, VerifyReport, log_dir_of, verify,
+};
 
-use crate::cli::output::{self, Value, complain, exit, json_line, size};
+use crate::cli::output::{self, Value, exit, json_line, print_stderr, size};
 
 /// The interval between redraws of the progress bar.
-const PICTURE_INTERVAL: Duration = Duration::from_millis(100);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 const BAR_WIDTH: u64 = 30;
 
 #[derive(Debug, Args)]
@@ -36,26 +38,26 @@ impl VerifyArgs {
         let dir = match dir {
             Ok(dir) => dir,
             Err(error) => {
-                complain(&format!("{}: {error}", self.dir.display()));
+                print_stderr(&format!("{}: {error}", self.dir.display()));
                 return ExitCode::FAILURE;
             }
         };
         let used_by = dir_lock::holder(&RealFs, &log_dir_of(&RealFs, &dir)).unwrap_or_default();
-        let options = Options { is_live: used_by.is_some() };
-        let mut bar = Bar::new();
+        let options = VerifyOptions { is_live: used_by.is_some() };
+        let mut bar = ProgressBar::new();
         let fs: Arc<dyn Fs> = Arc::new(RealFs);
         let verified = verify(&fs, &dir, options, &mut |progress| bar.show(progress));
         bar.clear();
         let mut report = match verified {
             Ok(report) => report,
             Err(error) => {
-                complain(&format!("{}: {error}", dir.display()));
+                print_stderr(&format!("{}: {error}", dir.display()));
                 return ExitCode::FAILURE;
             }
         };
         let metadata = verify_metadata(&dir, &mut report);
         if let Err(error) = &metadata {
-            complain(&format!("cannot verify the Barnabas metadata: {error}"));
+            print_stderr(&format!("cannot verify the Barnabas metadata: {error}"));
         }
         let mut out = output::stdout();
         let written = if self.json {
@@ -63,35 +65,45 @@ impl VerifyArgs {
         } else {
             text(&mut out, &dir, &report, used_by)
         };
-        exit(written.and_then(|()| out.flush()).map(|()| report.is_fine() && metadata.is_ok()))
+        exit(written.and_then(|()| out.flush()).map(|()| report.is_ok() && metadata.is_ok()))
     }
 }
 
 /// Verifies the Barnabas metadata, if it is in this directory and no broker is using it.
-fn verify_metadata(log_dir: &Path, report: &mut Report) -> Result<(), LookError> {
+fn verify_metadata(log_dir: &Path, report: &mut VerifyReport) -> Result<(), InspectError> {
     let folder = log_dir.join(METADATA_FOLDER);
     if !folder.is_dir() {
         return Ok(());
     }
     let is_used = || dir_lock::holder(&RealFs, log_dir).unwrap_or_default().is_some();
-    let looked = if is_used() { None } else { Some(look(log_dir)) };
+    let result = if is_used() { None } else { Some(read_image(log_dir)) };
     // Check again, because a broker may have started in the meantime.
-    let Some(looked) = looked.filter(|_| !is_used()) else {
+    let Some(result) = result.filter(|_| !is_used()) else {
         let note = "the Barnabas metadata is not verified while the directory is in use";
         report.notes.push(note.to_owned());
         return Ok(());
     };
-    match looked {
-        Err(LookError::Node(error)) if error.is_damage() => {
+    match result {
+        Err(InspectError::Node(error)) if error.is_corruption() => {
             let (what, remedy) = (error.to_string(), Remedy::RestoreMetadata);
-            report.damages.push(Damage { file: folder, position: None, what, remedy });
+            report.corruptions.push(Corruption {
+                file: folder,
+                position: None,
+                description: what,
+                remedy,
+            });
             Ok(())
         }
-        looked => looked.map(|_image| ()),
+        result => result.map(|_image| ()),
     }
 }
 
-fn text(out: &mut impl Write, dir: &Path, report: &Report, used_by: Option<i32>) -> io::Result<()> {
+fn text(
+    out: &mut impl Write,
+    dir: &Path,
+    report: &VerifyReport,
+    used_by: Option<i32>,
+) -> io::Result<()> {
     if let Some(process) = used_by {
         writeln!(
             out,
@@ -109,12 +121,12 @@ fn text(out: &mut impl Write, dir: &Path, report: &Report, used_by: Option<i32>)
         report.batches,
         report.records,
         size(report.bytes),
-        report.sums_compared,
+        report.checksums_compared,
     )?;
     for note in &report.notes {
         writeln!(out, "Note: {note}")?;
     }
-    for Damage { file, position, what, remedy } in &report.damages {
+    for Corruption { file, position, description: what, remedy } in &report.corruptions {
         writeln!(out, "Corrupt: {}", file.display())?;
         match position {
             Some(position) => writeln!(out, "  at position {position}: {what}")?,
@@ -122,15 +134,15 @@ fn text(out: &mut impl Write, dir: &Path, report: &Report, used_by: Option<i32>)
         }
         writeln!(out, "  remedy: {remedy}")?;
     }
-    match report.damages.len() {
+    match report.corruptions.len() {
         0 => writeln!(out, "No corruption found."),
         1 => writeln!(out, "Found 1 problem."),
         count => writeln!(out, "Found {count} problems."),
     }
 }
 
-fn json(out: &mut impl Write, report: &Report, used_by: Option<i32>) -> io::Result<()> {
-    for Damage { file, position, what, remedy } in &report.damages {
+fn json(out: &mut impl Write, report: &VerifyReport, used_by: Option<i32>) -> io::Result<()> {
+    for Corruption { file, position, description: what, remedy } in &report.corruptions {
         let fields = [
             ("kind", Value::from("damage")),
             ("file", Value::from(file.display().to_string())),
@@ -153,29 +165,29 @@ fn json(out: &mut impl Write, report: &Report, used_by: Option<i32>) -> io::Resu
         ("batches", Value::from(report.batches)),
         ("records", Value::from(report.records)),
         ("bytes", Value::from(report.bytes)),
-        ("sumsCompared", Value::from(report.sums_compared)),
-        ("damages", Value::from(report.damages.len())),
+        ("sumsCompared", Value::from(report.checksums_compared)),
+        ("damages", Value::from(report.corruptions.len())),
     ];
     writeln!(out, "{}", json_line(&fields))
 }
 
 /// A progress bar on stderr, shown only on a terminal.
-struct Bar {
+struct ProgressBar {
     is_shown: bool,
     last: Option<Instant>,
 }
 
-impl Bar {
+impl ProgressBar {
     fn new() -> Self {
         Self { is_shown: io::stderr().is_terminal(), last: None }
     }
 
-    fn show(&mut self, progress: Progress<'_>) {
-        let is_due = self.last.is_none_or(|last| last.elapsed() >= PICTURE_INTERVAL);
+    fn show(&mut self, progress: VerifyProgress<'_>) {
+        let is_due = self.last.is_none_or(|last| last.elapsed() >= REDRAW_INTERVAL);
         if self.is_shown && is_due {
             self.last = Some(Instant::now());
             // Failing to print progress is not a reason to stop.
-            let _ = write!(io::stderr(), "\r\x1b[K{}", picture(progress));
+            let _ = write!(io::stderr(), "\r\x1b[K{}", render_bar(progress));
         }
     }
 
@@ -186,8 +198,8 @@ impl Bar {
     }
 }
 
-fn picture(progress: Progress<'_>) -> String {
-    let Progress { partition, bytes_done, bytes_total } = progress;
+fn render_bar(progress: VerifyProgress<'_>) -> String {
+    let VerifyProgress { partition, bytes_done, bytes_total } = progress;
     let part =
         |of: u64| (u128::from(bytes_done) * u128::from(of) / u128::from(bytes_total.max(1))) as u64;
     let done = part(BAR_WIDTH) as usize;
@@ -209,9 +221,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_picture_of_the_progress() {
+    fn renders_progress_bar() {
         let partition = Path::new("/data/orders-3");
-        let at = |bytes_done| picture(Progress { partition, bytes_done, bytes_total: 2048 });
+        let at =
+            |bytes_done| render_bar(VerifyProgress { partition, bytes_done, bytes_total: 2048 });
         assert_eq!(at(0), "[..............................]   0 %  0 B of 2.0 KiB  orders-3");
         assert_eq!(
             at(1024),
@@ -220,19 +233,23 @@ mod tests {
         assert!(at(2048).starts_with("[##############################] 100 %"));
     }
     #[test]
-    fn damaged_metadata_is_found_in_a_log_directory() {
+    fn detects_corrupt_metadata() {
         let dir = tempfile::tempdir().unwrap();
         drop(SledStore::open(dir.path()).unwrap());
-        let mut report = Report::default();
+        let mut report = VerifyReport::default();
         verify_metadata(dir.path(), &mut report).unwrap();
-        assert_eq!(report, Report::default());
+        assert_eq!(report, VerifyReport::default());
 
         let folder = dir.path().join(METADATA_FOLDER);
         let snapshot = folder.join("00000000000000000007-0000000001.checkpoint");
         std::fs::write(&snapshot, "no snapshot").unwrap();
         verify_metadata(dir.path(), &mut report).unwrap();
-        let [damage] = &report.damages[..] else { panic!("{report:?}") };
+        let [damage] = &report.corruptions[..] else { panic!("{report:?}") };
         assert_eq!((&damage.file, damage.remedy), (&folder, Remedy::RestoreMetadata));
-        assert!(damage.what.contains(&snapshot.display().to_string()), "{}", damage.what);
+        assert!(
+            damage.description.contains(&snapshot.display().to_string()),
+            "{}",
+            damage.description
+        );
     }
 }

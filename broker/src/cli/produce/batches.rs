@@ -36,16 +36,16 @@ enum AcksArg {
     #[value(name = "1", alias = "leader")]
     Leader,
     #[value(name = "0", alias = "none")]
-    Nobody,
+    Zero,
 }
 
 impl BatchArgs {
-    pub(in crate::cli) fn config(self, patience: Duration) -> ProducerConfig {
+    pub(in crate::cli) fn config(self, timeout: Duration) -> ProducerConfig {
         ProducerConfig {
             acks: match self.acks {
                 AcksArg::All => Acks::All,
                 AcksArg::Leader => Acks::Leader,
-                AcksArg::Nobody => Acks::Nobody,
+                AcksArg::Zero => Acks::Zero,
             },
             compression: match self.compression {
                 Codec::None => Compression::None,
@@ -55,7 +55,7 @@ impl BatchArgs {
                 Codec::Zstd => Compression::Zstd,
             },
             compression_level: self.compression_level,
-            patience,
+            delivery_timeout: timeout,
         }
     }
 }

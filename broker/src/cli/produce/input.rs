@@ -21,7 +21,7 @@ const RECORD_BYTES_MAX: usize = 1 << 30;
 
 /// Whole lines, or a whole file.
 #[derive(Debug)]
-pub(in crate::cli) struct Block {
+pub(in crate::cli) struct InputBlock {
     /// `None` for stdin.
     pub(in crate::cli) file: Option<Arc<Path>>,
     /// Whether this is the first block of its file.
@@ -30,7 +30,7 @@ pub(in crate::cli) struct Block {
 }
 
 #[derive(Debug)]
-pub(in crate::cli) struct Input(mpsc::Receiver<Result<Block, Failure>>);
+pub(in crate::cli) struct Input(mpsc::Receiver<Result<InputBlock, Failure>>);
 
 impl Input {
     /// Starts reading. The thread is never joined, because a read from stdin cannot be interrupted.
@@ -62,7 +62,7 @@ impl Input {
     }
 
     /// Returns the next block, or `None` at the end of the input.
-    pub(in crate::cli) async fn next(&mut self) -> Option<Result<Block, Failure>> {
+    pub(in crate::cli) async fn next(&mut self) -> Option<Result<InputBlock, Failure>> {
         self.0.recv().await
     }
 }
@@ -72,16 +72,16 @@ fn read(
     file: Option<Arc<Path>>,
     input: impl Read,
     whole: bool,
-    blocks: &mpsc::Sender<Result<Block, Failure>>,
+    blocks: &mpsc::Sender<Result<InputBlock, Failure>>,
 ) -> bool {
     let mut is_first = true;
     let send = |bytes: Vec<u8>| {
         let is_first = std::mem::replace(&mut is_first, false);
-        blocks.blocking_send(Ok(Block { file: file.clone(), is_first, bytes })).is_ok()
+        blocks.blocking_send(Ok(InputBlock { file: file.clone(), is_first, bytes })).is_ok()
     };
-    let ended = if whole { read_whole(input, send) } else { read_lines(input, send) };
-    match ended {
-        Ok(goes_on) => goes_on,
+    let result = if whole { read_whole(input, send) } else { read_lines(input, send) };
+    match result {
+        Ok(should_continue) => should_continue,
         Err(error) => {
             let _ = blocks.blocking_send(Err(unreadable(file.as_deref(), &error)));
             false
@@ -101,22 +101,22 @@ fn read_lines(mut input: impl Read, mut send: impl FnMut(Vec<u8>) -> bool) -> io
     let mut rest: Vec<u8> = Vec::new();
     loop {
         let mut block = std::mem::take(&mut rest);
-        let known = block.len();
-        block.resize(known + BLOCK_BYTES, 0);
-        let (_, room) = block.split_at_mut(known);
-        let read = match input.read(room) {
+        let carried = block.len();
+        block.resize(carried + BLOCK_BYTES, 0);
+        let (_, free) = block.split_at_mut(carried);
+        let read = match input.read(free) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => 0,
             Ok(0) => {
-                block.truncate(known);
+                block.truncate(carried);
                 return Ok(block.is_empty() || send(block));
             }
             read => read?,
         };
-        block.truncate(known + read);
-        let (_, new) = block.split_at(known);
+        block.truncate(carried + read);
+        let (_, new) = block.split_at(carried);
         match new.iter().rposition(|byte| *byte == b'\n') {
             Some(last) => {
-                rest = block.split_off(known + last + 1);
+                rest = block.split_off(carried + last + 1);
                 if !send(block) {
                     return Ok(false);
                 }
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_leave_when_they_are_whole() {
+    fn sends_only_complete_lines() {
         let mut blocks = Vec::new();
         let pieces = ["a\nb", "c", "c\n", "d\ne\n", "f"];
         let send = |block| {

@@ -5,17 +5,17 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// The maximum backlog to catch up on, so that a pause is not followed by a burst.
-const BEHIND_MAX: Duration = Duration::from_millis(100);
+const BACKLOG_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(in crate::cli) struct Pace {
-    between: Duration,
+pub(in crate::cli) struct RateLimiter {
+    interval: Duration,
     next: Instant,
 }
 
-impl Pace {
+impl RateLimiter {
     pub(in crate::cli) fn new(per_second: u32) -> Self {
-        Self { between: Duration::from_secs(1) / per_second.max(1), next: Instant::now() }
+        Self { interval: Duration::from_secs(1) / per_second.max(1), next: Instant::now() }
     }
 
     /// Waits until the next record may be sent.
@@ -25,9 +25,9 @@ impl Pace {
     }
 
     fn due(&mut self, now: Instant) -> Instant {
-        let earliest = now.checked_sub(BEHIND_MAX).unwrap_or(now);
+        let earliest = now.checked_sub(BACKLOG_MAX).unwrap_or(now);
         let due = self.next.max(earliest);
-        self.next = due + self.between;
+        self.next = due + self.interval;
         due
     }
 }
@@ -37,12 +37,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_are_spread_over_the_second_and_a_pause_is_not_made_good() {
+    fn spaces_records_evenly_without_burst_after_pause() {
         let start = Instant::now();
-        let mut pace = Pace { between: Duration::from_millis(10), next: start };
+        let mut pace = RateLimiter { interval: Duration::from_millis(10), next: start };
         let due: Vec<u128> = (0..3).map(|_| (pace.due(start) - start).as_millis()).collect();
         assert_eq!(due, [0, 10, 20]);
         let later = start + Duration::from_secs(5);
-        assert_eq!(later - pace.due(later), BEHIND_MAX);
+        assert_eq!(later - pace.due(later), BACKLOG_MAX);
     }
 }

@@ -13,8 +13,8 @@ use super::ProduceArgs;
 
 /// Parses lines according to the command's options.
 #[derive(Debug)]
-pub(super) struct Parser {
-    form: Form,
+pub(super) struct LineParser {
+    format: InputFormat,
     /// Added to every record.
     headers: Vec<(String, String)>,
     empty_as_null: bool,
@@ -24,7 +24,7 @@ pub(super) struct Parser {
 }
 
 #[derive(Debug)]
-enum Form {
+enum InputFormat {
     /// The whole line is the value.
     Value {
         key: Option<String>,
@@ -37,7 +37,7 @@ enum Form {
 
 /// A parsed record, before schema encoding.
 #[derive(Debug)]
-pub(super) struct Said<'a> {
+pub(super) struct ParsedRecord<'a> {
     pub(super) partition: Option<i32>,
     pub(super) timestamp_ms: Option<i64>,
     pub(super) key: Option<Field<'a>>,
@@ -81,28 +81,28 @@ struct SchemaRecord<'a> {
 /// A record's schema field: `None` if absent, `Some(None)` if null (no schema), or a schema.
 type Schema = Option<Option<SchemaRef>>;
 
-fn said<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Schema, D::Error> {
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Schema, D::Error> {
     Deserialize::deserialize(deserializer).map(Some)
 }
 
 #[derive(Debug)]
 enum Headers<'a> {
-    OfAll(&'a [(String, String)]),
+    Shared(&'a [(String, String)]),
     Json(Vec<JsonHeader<'a>>),
 }
 
-impl Parser {
+impl LineParser {
     pub(super) fn new(args: &ProduceArgs) -> Result<Self, String> {
-        let form = match &args.key_separator {
+        let format = match &args.key_separator {
             Some(separator) if separator.is_empty() => {
                 return Err("--key-separator must not be empty".to_owned());
             }
-            Some(separator) => Form::Keyed { separator: separator.clone() },
-            None if args.from_json => Form::Json,
-            None => Form::Value { key: args.key.clone() },
+            Some(separator) => InputFormat::Keyed { separator: separator.clone() },
+            None if args.from_json => InputFormat::Json,
+            None => InputFormat::Value { key: args.key.clone() },
         };
         Ok(Self {
-            form,
+            format,
             headers: args.header.clone(),
             empty_as_null: args.empty_as_null,
             same_partitions: args.same_partitions,
@@ -115,50 +115,50 @@ impl Parser {
         &'a self,
         block: &'a [u8],
         whole: bool,
-    ) -> impl Iterator<Item = Result<Said<'a>, String>> {
+    ) -> impl Iterator<Item = Result<ParsedRecord<'a>, String>> {
         let lines = if whole { block } else { block.strip_suffix(b"\n").unwrap_or(block) };
         lines.split(move |byte| !whole && *byte == b'\n').map(move |line| self.record(line))
     }
 
-    fn record<'a>(&'a self, line: &'a [u8]) -> Result<Said<'a>, String> {
-        let (key, value) = match &self.form {
-            Form::Json if self.has_schemas => return self.json_by_schemas(line),
-            Form::Json => return self.json(line),
-            Form::Value { key } => (key.as_ref().map(String::as_bytes), line),
-            Form::Keyed { separator } => {
-                let mut places = line.windows(separator.len());
-                let at = places.position(|place| place == separator.as_bytes());
-                let at = at.ok_or_else(|| format!("missing key separator {separator}"))?;
-                let (key, rest) = line.split_at(at);
+    fn record<'a>(&'a self, line: &'a [u8]) -> Result<ParsedRecord<'a>, String> {
+        let (key, value) = match &self.format {
+            InputFormat::Json if self.has_schemas => return self.json_with_schemas(line),
+            InputFormat::Json => return self.json(line),
+            InputFormat::Value { key } => (key.as_ref().map(String::as_bytes), line),
+            InputFormat::Keyed { separator } => {
+                let mut windows = line.windows(separator.len());
+                let index = windows.position(|window| window == separator.as_bytes());
+                let index = index.ok_or_else(|| format!("missing key separator {separator}"))?;
+                let (key, rest) = line.split_at(index);
                 (Some(key), rest.get(separator.len()..).unwrap_or_default())
             }
         };
-        let is_there = |bytes: &&[u8]| !(self.empty_as_null && bytes.is_empty());
+        let is_present = |bytes: &&[u8]| !(self.empty_as_null && bytes.is_empty());
         let field = |bytes| match self.has_schemas {
             true => Field::Text(bytes),
             false => Field::Bytes(Cow::Borrowed(bytes)),
         };
-        Ok(Said {
+        Ok(ParsedRecord {
             partition: None,
             timestamp_ms: None,
-            key: key.filter(is_there).map(field),
-            value: Some(value).filter(is_there).map(field),
-            headers: Headers::OfAll(&self.headers),
+            key: key.filter(is_present).map(field),
+            value: Some(value).filter(is_present).map(field),
+            headers: Headers::Shared(&self.headers),
         })
     }
 
-    fn json<'a>(&self, line: &'a [u8]) -> Result<Said<'a>, String> {
+    fn json<'a>(&self, line: &'a [u8]) -> Result<ParsedRecord<'a>, String> {
         const HAS_SCHEMA: &str = "the record has a schema; pass --registry URL to encode it";
         let record: JsonRecord<'a> = serde_json::from_slice(line).map_err(|error| {
             // A schema field explains why the key or value is not a string.
             let is_marked = line.windows(9).any(|word| word == b"_schema\":");
-            if is_marked { HAS_SCHEMA.to_owned() } else { why(error) }
+            if is_marked { HAS_SCHEMA.to_owned() } else { describe_error(error) }
         })?;
         if record.key_schema.is_some() || record.value_schema.is_some() {
             return Err(HAS_SCHEMA.to_owned());
         }
         let bytes = |field: JsonBytes<'a>| Field::Bytes(field.0);
-        Ok(Said {
+        Ok(ParsedRecord {
             partition: record.partition.filter(|_| self.same_partitions),
             timestamp_ms: record.timestamp,
             key: record.key.map(bytes),
@@ -167,17 +167,17 @@ impl Parser {
         })
     }
 
-    fn json_by_schemas<'a>(&self, line: &'a [u8]) -> Result<Said<'a>, String> {
-        let record: SchemaRecord<'a> = serde_json::from_slice(line).map_err(why)?;
-        let field = |said: &'a RawValue, schema: Schema| match schema {
-            Some(None) => Ok(plain(said.get())?.map(Field::Bytes)),
-            Some(schema) => Ok(Some(Field::Json(said.get(), schema))),
+    fn json_with_schemas<'a>(&self, line: &'a [u8]) -> Result<ParsedRecord<'a>, String> {
+        let record: SchemaRecord<'a> = serde_json::from_slice(line).map_err(describe_error)?;
+        let field = |raw: &'a RawValue, schema: Schema| match schema {
+            Some(None) => Ok(plain(raw.get())?.map(Field::Bytes)),
+            Some(schema) => Ok(Some(Field::Json(raw.get(), schema))),
             // Null is a tombstone, regardless of how the schema would encode it.
-            None if said.get() == "null" => Ok::<_, String>(None),
-            None => Ok(Some(Field::Json(said.get(), None))),
+            None if raw.get() == "null" => Ok::<_, String>(None),
+            None => Ok(Some(Field::Json(raw.get(), None))),
         };
         let key = record.key.map(|key| field(key, record.key_schema)).transpose()?.flatten();
-        Ok(Said {
+        Ok(ParsedRecord {
             partition: record.partition.filter(|_| self.same_partitions),
             timestamp_ms: record.timestamp,
             key,
@@ -189,33 +189,35 @@ impl Parser {
 
 /// Parses a key or value that has no schema.
 pub(super) fn plain(json: &str) -> Result<Option<Cow<'_, [u8]>>, String> {
-    let bytes: Option<JsonBytes<'_>> = serde_json::from_str(json).map_err(why)?;
+    let bytes: Option<JsonBytes<'_>> = serde_json::from_str(json).map_err(describe_error)?;
     Ok(bytes.map(|bytes| bytes.0))
 }
 
 /// Describes a JSON error with a hint about the expected format.
 #[allow(clippy::needless_pass_by_value, reason = "it is passed to map_err")]
-fn why(error: serde_json::Error) -> String {
+fn describe_error(error: serde_json::Error) -> String {
     const EXAMPLE: &str =
         r#"{"key":"k","value":"v","headers":[{"key":"h","value":"v"}],"timestamp":1766448000000}"#;
-    let said = error.to_string();
+    let message = error.to_string();
     // Drop serde's line number, which is always 1.
-    let what = said.split(" at line ").next().unwrap_or_default();
-    let what = format!("{what} (column {})", error.column());
+    let summary = message.split(" at line ").next().unwrap_or_default();
+    let summary = format!("{summary} (column {})", error.column());
     match error.classify() {
         Category::Eof => {
-            format!("{what}; each line must be a complete JSON object, as jq -c prints them")
+            format!("{summary}; each line must be a complete JSON object, as jq -c prints them")
         }
         // The message already lists the valid fields.
-        Category::Data if what.starts_with("unknown field") => what,
-        _ => format!("{what}; the format of a record is {EXAMPLE}, where only value is required"),
+        Category::Data if summary.starts_with("unknown field") => summary,
+        _ => {
+            format!("{summary}; the format of a record is {EXAMPLE}, where only value is required")
+        }
     }
 }
 
-impl Said<'_> {
+impl ParsedRecord<'_> {
     pub(super) fn headers(&self) -> Vec<Header<'_>> {
         match &self.headers {
-            Headers::OfAll(headers) => {
+            Headers::Shared(headers) => {
                 let headers = headers.iter();
                 headers
                     .map(|(name, value)| Header {
@@ -231,12 +233,12 @@ impl Said<'_> {
 
 /// Parses `NAME=VALUE` or the curl-style `NAME: VALUE`. The first `=` or `:` is the separator.
 pub(super) fn header(text: &str) -> Result<(String, String), String> {
-    let of_curl =
+    let curl_style =
         |(name, value): (&str, &str)| (name.trim_end().to_owned(), value.trim().to_owned());
     let plain = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
     let header = match text.find(['=', ':']) {
-        Some(at) if text.get(at..).is_some_and(|rest| rest.starts_with(':')) => {
-            text.split_once(':').map(of_curl)
+        Some(index) if text.get(index..).is_some_and(|rest| rest.starts_with(':')) => {
+            text.split_once(':').map(curl_style)
         }
         _ => text.split_once('=').map(plain),
     };
@@ -260,7 +262,7 @@ mod tests {
     fn parsed(arguments: &[&str], block: &str) -> Vec<String> {
         let arguments = [&["produce", "topic"], arguments].concat();
         let args = Line::try_parse_from(arguments).unwrap().args;
-        let parser = Parser::new(&args).unwrap();
+        let parser = LineParser::new(&args).unwrap();
         let text = |field: &Option<Field<'_>>| match field {
             None => "-".to_owned(),
             Some(Field::Bytes(bytes)) => String::from_utf8_lossy(bytes).into(),
@@ -269,16 +271,21 @@ mod tests {
         let records = parser.records(block.as_bytes(), args.whole);
         records
             .map(|record| match record {
-                Ok(said) => {
-                    format!("{}={} {}", text(&said.key), text(&said.value), said.headers().len())
+                Ok(record) => {
+                    format!(
+                        "{}={} {}",
+                        text(&record.key),
+                        text(&record.value),
+                        record.headers().len()
+                    )
                 }
-                Err(why) => why,
+                Err(message) => message,
             })
             .collect()
     }
 
     #[test]
-    fn a_line_is_a_record() {
+    fn parses_one_record_per_line() {
         assert_eq!(parsed(&[], "a\n\nb\n"), ["-=a 0", "-= 0", "-=b 0"]);
         assert_eq!(parsed(&["-k", "k", "-H", "h=v", "-H", "i: w"], "a"), ["k=a 2"]);
         assert_eq!(parsed(&["--whole"], "a\nb\n"), ["-=a\nb\n 0"]);
@@ -288,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_are_written_in_two_ways() {
+    fn parses_both_header_styles() {
         let read = |text| header(text).map(|(name, value)| format!("{name}|{value}"));
         for (text, expected) in [
             ("from=me", "from|me"),
@@ -303,22 +310,22 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_record_is_told_what_one_is() {
+    fn invalid_json_error_shows_expected_format() {
         for (line, expected) in [
             (r#"{"value":"v","Key":"typo"}"#, "unknown field `Key`, expected one of"),
             ("not json", r#"a record is {"key":"k","value":"v""#),
             (r#"{"value":"v","headers":{"a":"b"}}"#, r#""headers":[{"key":"h""#),
             ("{", "jq -c"),
         ] {
-            let said = parsed(&["--from-json"], line).concat();
-            assert!(said.contains(expected), "{line}: {said}");
-            let said = parsed(&["--from-json", "--registry", "http://h"], line).concat();
-            assert!(said.contains(expected), "{line}: {said}");
+            let output = parsed(&["--from-json"], line).concat();
+            assert!(output.contains(expected), "{line}: {output}");
+            let output = parsed(&["--from-json", "--registry", "http://h"], line).concat();
+            assert!(output.contains(expected), "{line}: {output}");
         }
     }
 
     #[test]
-    fn json_says_it_all() {
+    fn parses_key_value_and_headers_from_json() {
         let line = r#"{"key":"k","value":null,"headers":[{"key":"h","value":null}]}"#;
         assert_eq!(parsed(&["--from-json"], line), ["k=- 1"]);
     }

@@ -9,13 +9,13 @@ use super::parse::{Field, plain};
 
 /// Selects the key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum RecordPart {
     Key,
     Value,
 }
 
 #[derive(Debug)]
-pub(super) struct Schemas {
+pub(super) struct SchemaEncoder {
     registry: Option<Registry>,
     key: Subject,
     value: Subject,
@@ -29,7 +29,7 @@ struct Subject {
     newest: Option<Option<SchemaRef>>,
 }
 
-impl Schemas {
+impl SchemaEncoder {
     pub(super) fn new(registry: Option<&str>, topic: &str) -> Self {
         let subject = |part| Subject { name: format!("{topic}-{part}"), newest: None };
         let registry = registry.map(|url| Registry::new(url, COMMAND_VALUE_BYTES_MAX));
@@ -42,7 +42,7 @@ impl Schemas {
     /// The schema is missing, or the data does not match it.
     pub(super) fn write<'a>(
         &mut self,
-        part: Part,
+        part: RecordPart,
         field: Option<Field<'a>>,
     ) -> Result<Option<Cow<'a, [u8]>>, String> {
         let Some(field) = field else { return Ok(None) };
@@ -80,15 +80,15 @@ impl Schemas {
     }
 
     /// Returns the subject's latest schema. It is optional for keys and required for values.
-    fn newest(&mut self, part: Part) -> Result<Option<SchemaRef>, String> {
+    fn newest(&mut self, part: RecordPart) -> Result<Option<SchemaRef>, String> {
         let Some(registry) = &self.registry else { return Ok(None) };
         let subject = match part {
-            Part::Key => &mut self.key,
-            Part::Value => &mut self.value,
+            RecordPart::Key => &mut self.key,
+            RecordPart::Value => &mut self.value,
         };
         if subject.newest.is_none() {
-            let found = registry.newest(&subject.name)?;
-            if found.is_none() && part == Part::Value {
+            let found = registry.latest(&subject.name)?;
+            if found.is_none() && part == RecordPart::Value {
                 let name = &subject.name;
                 return Err(format!(
                     "no schema is registered for subject {name}; omit --registry to send the data unchanged"

@@ -10,13 +10,13 @@ use broker_client::topic::Topic;
 use protocol_codec::ErrorCode;
 
 use crate::cli::failure::Failure;
-use crate::cli::output::complain;
+use crate::cli::output::print_stderr;
 
 const NOT_CREATED: &str = "the broker did not create it automatically. Either auto.create.topics.enable is false, or \
      the broker log states the cause, such as the limit barnabas.metadata.max.partitions.per.broker. \
      barnabas topic create creates the topic or reports the error";
 
-pub(super) struct Target<'a> {
+pub(super) struct TargetTopic<'a> {
     cluster: &'a Cluster,
     topic: &'a str,
     config: ProducerConfig,
@@ -24,15 +24,15 @@ pub(super) struct Target<'a> {
     producer: Option<Producer>,
 }
 
-impl<'a> Target<'a> {
+impl<'a> TargetTopic<'a> {
     /// Looks up the topic. A missing topic is not an error, but a lack of permission is.
     pub(super) async fn find(
         cluster: &'a Cluster,
         topic: &'a str,
         config: ProducerConfig,
     ) -> Result<Self, Failure> {
-        let producer = match cluster.persist(|| Topic::find(cluster, topic)).await {
-            Ok(topic) => Some(Producer::to(cluster, topic, config).await?),
+        let producer = match cluster.retry(|| Topic::find(cluster, topic)).await {
+            Ok(topic) => Some(Producer::for_topic(cluster, topic, config).await?),
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
             Err(error) => return Err(error.into()),
         };
@@ -62,7 +62,7 @@ impl<'a> Target<'a> {
         })?;
         let similar =
             similar.map(|name| format!(" (a similar topic exists: {name})")).unwrap_or_default();
-        complain(&format!("created topic {topic}{similar}"));
+        print_stderr(&format!("created topic {topic}{similar}"));
         Ok(producer)
     }
 

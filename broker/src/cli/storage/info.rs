@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use clap::Args;
 use controller::image::features::{FeaturesImage, METADATA_VERSION};
-use controller::raft::look::look;
+use controller::raft::look::read_image;
 use protocol_codec::json::JsonWriter;
 use storage::files::dir_lock;
 use storage::fs::{Fs, RealFs};
 use storage::inspect::info::{DirInfo, PartitionInfo, describe};
 
-use crate::cli::output::{self, Value, complain, exit, json_line, size};
+use crate::cli::output::{self, Value, exit, json_line, print_stderr, size};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct InfoArgs {
@@ -26,7 +26,7 @@ pub(in crate::cli) struct InfoArgs {
 
 /// The finalized features, or the reason why they are unavailable.
 #[derive(Debug)]
-enum Features {
+enum FeatureInfo {
     /// The directory holds no Barnabas metadata.
     NotHere,
     /// A running broker is writing to the metadata.
@@ -36,22 +36,22 @@ enum Features {
     Known(FeaturesImage),
 }
 
-impl Features {
+impl FeatureInfo {
     /// Reads the features. Call this last, so that it also detects a broker that started in the meantime.
     fn of(fs: &dyn Fs, info: &mut DirInfo) -> Self {
         if !info.has_metadata {
             return Self::NotHere;
         }
         let holder = || dir_lock::holder(fs, &info.path).unwrap_or_default();
-        let looked = match info.used_by {
+        let result = match info.used_by {
             Some(_) => return Self::InUse,
-            None => look(&info.path),
+            None => read_image(&info.path),
         };
         if let Some(process) = holder() {
             info.used_by = Some(process);
             return Self::InUse;
         }
-        match looked {
+        match result {
             Ok(image) => Self::Known(image.features),
             Err(error) => {
                 info.problems.push(error.to_string());
@@ -98,11 +98,11 @@ impl InfoArgs {
         let mut info = match describe(&fs, &self.dir) {
             Ok(info) => info,
             Err(error) => {
-                complain(&format!("{}: {error}", self.dir.display()));
+                print_stderr(&format!("{}: {error}", self.dir.display()));
                 return ExitCode::FAILURE;
             }
         };
-        let features = Features::of(&*fs, &mut info);
+        let features = FeatureInfo::of(&*fs, &mut info);
         let mut out = output::stdout();
         let write = if self.json { json } else { text };
         let written = write(&mut out, &info, &features);
@@ -112,7 +112,7 @@ impl InfoArgs {
 
 type Out = BufWriter<StdoutLock<'static>>;
 
-fn text(out: &mut Out, info: &DirInfo, features: &Features) -> io::Result<()> {
+fn text(out: &mut Out, info: &DirInfo, features: &FeatureInfo) -> io::Result<()> {
     writeln!(out, "{}", info.path.display())?;
     for (name, value) in head(info, features) {
         writeln!(out, "  {name:14} {value}")?;
@@ -126,14 +126,16 @@ fn text(out: &mut Out, info: &DirInfo, features: &Features) -> io::Result<()> {
     let mut rows = vec![COLUMNS.map(str::to_owned)];
     rows.extend(info.partitions.iter().map(row));
     let widths: Vec<usize> = (0..COLUMNS.len())
-        .map(|at| rows.iter().filter_map(|row| row.get(at)).map(String::len).max().unwrap_or(0))
+        .map(|index| {
+            rows.iter().filter_map(|row| row.get(index)).map(String::len).max().unwrap_or(0)
+        })
         .collect();
     writeln!(out)?;
     for row in rows {
         let mut line = String::new();
-        for (at, (cell, width)) in row.iter().zip(&widths).enumerate() {
+        for (index, (cell, width)) in row.iter().zip(&widths).enumerate() {
             // Left-align names and right-align numbers.
-            let cell = if at < 2 { format!("{cell:width$}") } else { format!("{cell:>width$}") };
+            let cell = if index < 2 { format!("{cell:width$}") } else { format!("{cell:>width$}") };
             line.push_str(&cell);
             line.push_str("  ");
         }
@@ -169,7 +171,7 @@ fn row(partition: &PartitionInfo) -> [String; 9] {
     ]
 }
 
-fn head(info: &DirInfo, features: &Features) -> Vec<(&'static str, String)> {
+fn head(info: &DirInfo, features: &FeatureInfo) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
     if let Some(meta) = &info.meta {
         lines.push(("cluster id", meta.cluster_id.clone()));
@@ -179,7 +181,7 @@ fn head(info: &DirInfo, features: &Features) -> Vec<(&'static str, String)> {
     } else {
         lines.push(("cluster id", "none (no meta.properties)".to_owned()));
     }
-    lines.push(("last shutdown", last_stop(info)));
+    lines.push(("last shutdown", last_shutdown(info)));
     let journal = match info.journal {
         None => "none".to_owned(),
         Some(journal) => {
@@ -205,7 +207,7 @@ fn head(info: &DirInfo, features: &Features) -> Vec<(&'static str, String)> {
     lines
 }
 
-fn last_stop(info: &DirInfo) -> String {
+fn last_shutdown(info: &DirInfo) -> String {
     match (info.used_by, info.clean) {
         (Some(process), _) => format!("in use by process {process}"),
         (None, Some(clean)) => match clean.broker_epoch {
@@ -217,7 +219,7 @@ fn last_stop(info: &DirInfo) -> String {
     }
 }
 
-fn json(out: &mut Out, info: &DirInfo, features: &Features) -> io::Result<()> {
+fn json(out: &mut Out, info: &DirInfo, features: &FeatureInfo) -> io::Result<()> {
     let meta = info.meta.as_ref();
     let fields = [
         ("kind", Value::from("directory")),

@@ -8,12 +8,12 @@ use broker_server::run::settings;
 use clap::Args;
 use controller::Voter;
 use controller::raft::sled_store::SledStore;
-use controller::raft::survivor::{Loss, Survivor, SurvivorError};
+use controller::raft::survivor::{DataLoss, UnsafeRecovery, UnsafeRecoveryError};
 use storage::fs::RealFs;
-use storage::{LockedDirs, MetadataHome};
+use storage::{LockedDirs, MetadataLocation};
 
 /// The maximum number of partitions to list by name.
-const NAMED_MAX: usize = 10;
+const LISTED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct OnlyVoterArgs {
@@ -46,7 +46,7 @@ impl OnlyVoter {
     pub(in crate::cli) fn run(self) -> Result<String, String> {
         let loaded = BrokerConfig::load(&self.sources).map_err(|error| error.to_string())?;
         let (config, fs) = (loaded.config, RealFs);
-        let dirs = LockedDirs::lock(&settings::data_dirs(&config), MetadataHome::Here, &fs);
+        let dirs = LockedDirs::lock(&settings::data_dirs(&config), MetadataLocation::Local, &fs);
         let dirs = dirs.map_err(|error| error.to_string())?;
         let dir = &config.controller.metadata_log_dir;
         if !dirs.has_metadata() {
@@ -54,21 +54,21 @@ impl OnlyVoter {
         }
         let directory_id = dirs.metadata_directory_id(&fs).map_err(|error| error.to_string())?;
         let me = Voter { node_id: config.node_id, directory_id };
-        let failed = |error: SurvivorError| format!("node {}: {error}", me.node_id);
+        let failed = |error: UnsafeRecoveryError| format!("node {}: {error}", me.node_id);
         let mut store = SledStore::open(dir).map_err(|error| error.to_string())?;
-        let survivor = Survivor::look(&store, me).map_err(failed)?;
+        let survivor = UnsafeRecovery::prepare(&store, me).map_err(failed)?;
         let report = report(&survivor, me.node_id, self.dry_run);
         if !self.dry_run {
-            survivor.decide_alone(&mut store).map_err(failed)?;
+            survivor.execute(&mut store).map_err(failed)?;
         }
         Ok(report)
     }
 }
 
 /// Describes the change and the data that is lost.
-fn report(survivor: &Survivor, id: i32, dry_run: bool) -> String {
-    let gone: Vec<String> = survivor.gone().iter().map(i32::to_string).collect();
-    let (verb, known) = (if dry_run { "would be" } else { "is" }, survivor.known());
+fn report(survivor: &UnsafeRecovery, id: i32, dry_run: bool) -> String {
+    let gone: Vec<String> = survivor.lost_voters().iter().map(i32::to_string).collect();
+    let (verb, known) = (if dry_run { "would be" } else { "is" }, survivor.image());
     let mut text = format!(
         "Node {id} {verb} the only voter. The former voters {} must never be started with their \
          old directories again. Brokers that were not voters must be restarted: stop them before \
@@ -81,24 +81,28 @@ fn report(survivor: &Survivor, id: i32, dry_run: bool) -> String {
     for topic in known.topics.iter() {
         for (number, partition) in topic.numbered_partitions() {
             let losing = match survivor.loss(partition) {
-                Loss::Nothing => continue,
-                Loss::Newest => &mut behind,
-                Loss::Everything => &mut lost,
+                DataLoss::Nothing => continue,
+                DataLoss::Newest => &mut behind,
+                DataLoss::Everything => &mut lost,
             };
             losing.push(format!("{}-{number}", topic.name));
         }
     }
-    say(&mut text, &lost, "have replicas only on the former voters and are lost");
-    say(&mut text, &behind, "have no in-sync replica left, so their newest records are lost");
+    append_partitions(&mut text, &lost, "have replicas only on the former voters and are lost");
+    append_partitions(
+        &mut text,
+        &behind,
+        "have no in-sync replica left, so their newest records are lost",
+    );
     text
 }
 
-fn say(text: &mut String, partitions: &[String], what: &str) {
+fn append_partitions(text: &mut String, partitions: &[String], description: &str) {
     if partitions.is_empty() {
         return;
     }
-    let named = partitions.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ");
-    let more = if partitions.len() > NAMED_MAX { ", ..." } else { "" };
+    let named = partitions.iter().take(LISTED_MAX).cloned().collect::<Vec<_>>().join(", ");
+    let more = if partitions.len() > LISTED_MAX { ", ..." } else { "" };
     // Writing to a string cannot fail.
-    let _ = writeln!(text, "{} partitions {what}: {named}{more}", partitions.len());
+    let _ = writeln!(text, "{} partitions {description}: {named}{more}", partitions.len());
 }

@@ -1,12 +1,12 @@
 //! `barnabas topic alter`: adds partitions and changes configs.
 
 use broker_client::admin::configs;
-use broker_client::admin::configs::{Change, Resource};
+use broker_client::admin::configs::{AlterConfigOp, ConfigTarget};
 use broker_client::admin::topics;
 use clap::Args;
 
 use crate::cli::failure::Failure;
-use crate::cli::session::{ClusterArgs, setting};
+use crate::cli::session::{ClusterArgs, parse_config};
 
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
@@ -22,7 +22,7 @@ pub(in crate::cli) struct AlterArgs {
         visible_alias = "config",
         group = "change",
         value_name = "KEY=VALUE",
-        value_parser = setting
+        value_parser = parse_config
     )]
     set: Vec<(String, String)>,
     /// Reset a config to the cluster's default. May be repeated.
@@ -38,10 +38,11 @@ pub(in crate::cli) struct AlterArgs {
 impl AlterArgs {
     /// Validates all changes first, so that one invalid change leaves the topic untouched.
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let set = self.set.iter().map(|(key, value)| Change::Set(key.clone(), value.clone()));
-        let unset = self.unset.iter().map(|key| Change::Unset(key.clone()));
-        let changes: Vec<Change> = set.chain(unset).collect();
-        let topic = Resource::Topic(self.topic.clone());
+        let set =
+            self.set.iter().map(|(key, value)| AlterConfigOp::Set(key.clone(), value.clone()));
+        let unset = self.unset.iter().map(|key| AlterConfigOp::Unset(key.clone()));
+        let changes: Vec<AlterConfigOp> = set.chain(unset).collect();
+        let topic = ConfigTarget::Topic(self.topic.clone());
         self.cluster.run(async |cluster| {
             let passes: &[bool] = if self.dry_run { &[true] } else { &[true, false] };
             for is_dry_run in passes {

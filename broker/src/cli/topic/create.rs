@@ -7,8 +7,8 @@ use clap::Args;
 use protocol_codec::ErrorCode;
 
 use super::counted;
-use crate::cli::failure::{Failure, settle};
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown, setting};
+use crate::cli::failure::{Failure, collect_results};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable, parse_config};
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct CreateArgs {
@@ -22,7 +22,7 @@ pub(in crate::cli) struct CreateArgs {
     #[arg(short, long, alias = "replication-factor", value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// Set a topic config. May be repeated.
-    #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = setting)]
+    #[arg(long, visible_alias = "config", value_name = "KEY=VALUE", value_parser = parse_config)]
     set: Vec<(String, String)>,
     /// Skip topics that already exist instead of failing.
     #[arg(long)]
@@ -42,11 +42,11 @@ impl CreateArgs {
             let mut attempts = Vec::new();
             for name in &self.topics {
                 let created = topics::create(&cluster, &self.topic(name), self.dry_run).await;
-                if !(self.if_not_exists && created.as_ref().is_err_and(is_there)) {
+                if !(self.if_not_exists && created.as_ref().is_err_and(already_exists)) {
                     attempts.push(created.map_err(Failure::from));
                 }
             }
-            let (created, failed) = settle(attempts);
+            let (created, failed) = collect_results(attempts);
             self.output.show(&created)?;
             failed
         })
@@ -62,11 +62,11 @@ impl CreateArgs {
     }
 }
 
-fn is_there(error: &ClusterError) -> bool {
+fn already_exists(error: &ClusterError) -> bool {
     error.code() == Some(ErrorCode::TopicAlreadyExists)
 }
 
-impl Shown for Vec<CreatedTopic> {
+impl Printable for Vec<CreatedTopic> {
     fn text(&self) -> String {
         self.iter().map(|topic| format!("{}\n", line(topic))).collect()
     }

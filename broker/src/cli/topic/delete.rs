@@ -8,10 +8,10 @@ use protocol_codec::ErrorCode;
 use serde::Serialize;
 
 use super::sum_of_sizes;
-use crate::cli::consent::ConsentArgs;
-use crate::cli::failure::{Failure, settle};
+use crate::cli::consent::ConfirmArgs;
+use crate::cli::failure::{Failure, collect_results};
 use crate::cli::output::size;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
@@ -23,7 +23,7 @@ pub(in crate::cli) struct DeleteArgs {
     #[arg(long)]
     if_exists: bool,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub(in crate::cli) struct DeleteArgs {
 
 /// A row of the deletion plan.
 #[derive(Debug, Serialize)]
-struct Doomed {
+struct TopicToDelete {
     name: String,
     partitions: usize,
     size_bytes: Option<u64>,
@@ -41,10 +41,10 @@ struct Doomed {
 impl DeleteArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.cluster.run(async |cluster| {
-            let doomed = self.find(&cluster).await?;
-            if doomed.is_empty()
-                || !self.consent.ask(
-                    &doomed,
+            let to_delete = self.find(&cluster).await?;
+            if to_delete.is_empty()
+                || !self.consent.confirm(
+                    &to_delete,
                     &self.output,
                     "Delete these topics and all their records?",
                 )?
@@ -52,19 +52,19 @@ impl DeleteArgs {
                 return Ok(());
             }
             let mut attempts = Vec::new();
-            for topic in &doomed {
+            for topic in &to_delete {
                 attempts.push(topics::delete(&cluster, &topic.name).await.map_err(Failure::from));
             }
-            settle(attempts).1
+            collect_results(attempts).1
         })
     }
 
     /// Looks up all topics first, so that nothing is deleted if one does not exist.
-    async fn find(&self, cluster: &Cluster) -> Result<Vec<Doomed>, Failure> {
+    async fn find(&self, cluster: &Cluster) -> Result<Vec<TopicToDelete>, Failure> {
         let mut found = Vec::new();
         for name in &self.topics {
             match topics::describe(cluster, &[name]).await {
-                Ok(described) => found.extend(described.iter().map(doomed)),
+                Ok(described) => found.extend(described.iter().map(summarize)),
                 Err(error)
                     if self.if_exists
                         && error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
@@ -75,15 +75,15 @@ impl DeleteArgs {
     }
 }
 
-fn doomed(topic: &TopicDescription) -> Doomed {
-    Doomed {
+fn summarize(topic: &TopicDescription) -> TopicToDelete {
+    TopicToDelete {
         name: topic.name.clone(),
         partitions: topic.partitions.len(),
         size_bytes: sum_of_sizes(topic),
     }
 }
 
-impl Shown for Vec<Doomed> {
+impl Printable for Vec<TopicToDelete> {
     fn text(&self) -> String {
         let mut out = String::new();
         let mut rows = vec![heading(&["TOPIC", "PARTITIONS", "SIZE"])];

@@ -9,7 +9,7 @@ use clap::Args;
 use super::{counted, sum_of_sizes};
 use crate::cli::failure::Failure;
 use crate::cli::output::size;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{Row, heading, table};
 
 #[derive(Debug, Args)]
@@ -32,11 +32,11 @@ impl DescribeArgs {
     }
 }
 
-impl Shown for Vec<TopicDescription> {
+impl Printable for Vec<TopicDescription> {
     fn text(&self) -> String {
         let mut out = String::new();
-        for (at, topic) in self.iter().enumerate() {
-            if at > 0 {
+        for (index, topic) in self.iter().enumerate() {
+            if index > 0 {
                 out.push('\n');
             }
             describe(topic, &mut out);

@@ -5,7 +5,7 @@ use broker_client::admin::topics::TopicListing;
 use clap::Args;
 
 use crate::cli::failure::Failure;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
 #[derive(Debug, Args)]
@@ -27,7 +27,7 @@ impl ListArgs {
     }
 }
 
-impl Shown for Vec<TopicListing> {
+impl Printable for Vec<TopicListing> {
     fn text(&self) -> String {
         let mut out = String::new();
         let mut rows = vec![heading(&["TOPIC", "PARTITIONS", "REPLICAS"])];

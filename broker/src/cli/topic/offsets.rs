@@ -1,13 +1,13 @@
 //! `barnabas topic offsets`: shows start offsets, end offsets and the offsets for a time.
 
 use broker_client::admin::offsets;
-use broker_client::admin::offsets::At;
+use broker_client::admin::offsets::OffsetSpec;
 use broker_client::admin::topics;
 use clap::Args;
 use serde::Serialize;
 
 use crate::cli::failure::Failure;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 use crate::cli::zone::{ZoneArgs, now_ms};
 
@@ -46,40 +46,40 @@ impl OffsetsArgs {
         let time = time.transpose().map_err(Failure::usage)?;
         let found = self.cluster.run(async |cluster| {
             let partitions = topics::partitions(&cluster, &names).await?;
-            let starts = offsets::find(&cluster, &partitions, At::Start).await?;
-            let ends = offsets::find(&cluster, &partitions, At::End).await?;
+            let starts = offsets::find(&cluster, &partitions, OffsetSpec::Start).await?;
+            let ends = offsets::find(&cluster, &partitions, OffsetSpec::End).await?;
             let at = match time {
-                Some(time) => offsets::find(&cluster, &partitions, At::Time(time)).await?,
+                Some(time) => offsets::find(&cluster, &partitions, OffsetSpec::Time(time)).await?,
                 None => offsets::Offsets::new(),
             };
-            let of = partitions.iter().map(|one| PartitionOffsets {
-                topic: one.topic.to_string(),
-                partition: one.partition,
-                start_offset: starts.get(one).copied(),
-                end_offset: ends.get(one).copied(),
-                offset_at: at.get(one).copied(),
+            let rows = partitions.iter().map(|entry| PartitionOffsets {
+                topic: entry.topic.to_string(),
+                partition: entry.partition,
+                start_offset: starts.get(entry).copied(),
+                end_offset: ends.get(entry).copied(),
+                offset_at: at.get(entry).copied(),
             });
-            Ok(of.collect::<Vec<_>>())
+            Ok(rows.collect::<Vec<_>>())
         })?;
         self.output.show(&found)
     }
 }
 
-impl Shown for Vec<PartitionOffsets> {
+impl Printable for Vec<PartitionOffsets> {
     fn text(&self) -> String {
         let or_none =
             |offset: Option<i64>| offset.map_or("-".to_owned(), |offset| offset.to_string());
-        let has_at = self.iter().any(|one| one.offset_at.is_some());
+        let has_at = self.iter().any(|entry| entry.offset_at.is_some());
         let names = ["TOPIC", "PARTITION", "START", "END", "AT"];
         let columns = if has_at { names.len() } else { names.len() - 1 };
         let mut rows = vec![heading(&names)];
-        rows.extend(self.iter().map(|one| {
+        rows.extend(self.iter().map(|entry| {
             vec![
-                one.topic.clone(),
-                one.partition.to_string(),
-                or_none(one.start_offset),
-                or_none(one.end_offset),
-                or_none(one.offset_at),
+                entry.topic.clone(),
+                entry.partition.to_string(),
+                or_none(entry.start_offset),
+                or_none(entry.end_offset),
+                or_none(entry.offset_at),
             ]
         }));
         rows.iter_mut().for_each(|row| row.truncate(columns));

@@ -1,7 +1,7 @@
 //! `barnabas topic trim`: deletes records from the start of partitions (DeleteRecords).
 
 use broker_client::admin::offsets;
-use broker_client::admin::offsets::{At, Offsets, Position};
+use broker_client::admin::offsets::{OffsetSpec, Offsets, Position};
 use broker_client::admin::topics;
 use broker_client::cluster::ClusterError;
 use clap::Args;
@@ -9,10 +9,10 @@ use protocol_codec::ErrorCode;
 use serde::Serialize;
 use storage::TopicPartition;
 
-use crate::cli::consent::ConsentArgs;
+use crate::cli::consent::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::position;
-use crate::cli::session::{ClusterArgs, OutputArgs, Shown};
+use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 use crate::cli::zone::{ZoneArgs, now_ms};
 
@@ -30,7 +30,7 @@ pub(in crate::cli) struct TrimArgs {
     #[command(flatten)]
     zone: ZoneArgs,
     #[command(flatten)]
-    consent: ConsentArgs,
+    consent: ConfirmArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -39,7 +39,7 @@ pub(in crate::cli) struct TrimArgs {
 
 /// The planned change to one partition.
 #[derive(Debug, Serialize)]
-struct Trimmed {
+struct PlannedTrim {
     topic: String,
     partition: i32,
     start_offset: i64,
@@ -50,7 +50,7 @@ struct Trimmed {
 
 impl TrimArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let first_kept = position::of_the_past(&self.before, &self.zone, now_ms())?;
+        let first_kept = position::parse_past(&self.before, &self.zone, now_ms())?;
         if matches!(first_kept, Position::Shift(1..)) {
             return Err(Failure::usage(
                 "--before does not accept +N; use -N to keep the last N records",
@@ -59,11 +59,11 @@ impl TrimArgs {
         self.cluster.run(async |cluster| {
             let partitions = topics::partitions(&cluster, &[&self.topic]).await?;
             let partitions = self.chosen(partitions)?;
-            let starts = offsets::find(&cluster, &partitions, At::Start).await?;
-            let ends = offsets::find(&cluster, &partitions, At::End).await?;
+            let starts = offsets::find(&cluster, &partitions, OffsetSpec::Start).await?;
+            let ends = offsets::find(&cluster, &partitions, OffsetSpec::End).await?;
             let before = first_kept.find(&cluster, &partitions, &ends).await?;
             let plan = plan(&starts, &before, &ends);
-            if self.consent.ask(
+            if self.consent.confirm(
                 &plan,
                 &self.output,
                 "Delete the records before the new start offsets?",
@@ -86,40 +86,40 @@ impl TrimArgs {
     }
 
     fn chosen(&self, all: Vec<TopicPartition>) -> Result<Vec<TopicPartition>, Failure> {
-        let is_there = |number: &&i32| all.iter().any(|one| one.partition == **number);
-        if let Some(stranger) = self.partition.iter().find(|number| !is_there(number)) {
+        let exists = |number: &&i32| all.iter().any(|entry| entry.partition == **number);
+        if let Some(unknown) = self.partition.iter().find(|number| !exists(number)) {
             let topic = &self.topic;
-            return Err(Failure::usage(format!("topic {topic} has no partition {stranger}")));
+            return Err(Failure::usage(format!("topic {topic} has no partition {unknown}")));
         }
-        let is_chosen = |one: &TopicPartition| {
-            self.partition.is_empty() || self.partition.contains(&one.partition)
+        let is_chosen = |entry: &TopicPartition| {
+            self.partition.is_empty() || self.partition.contains(&entry.partition)
         };
         Ok(all.into_iter().filter(is_chosen).collect())
     }
 }
 
-fn plan(starts: &Offsets, before: &Offsets, ends: &Offsets) -> Vec<Trimmed> {
-    let trimmed = |(one, new_start_offset): (&TopicPartition, &i64)| Trimmed {
-        topic: one.topic.to_string(),
-        partition: one.partition,
-        start_offset: starts.get(one).copied().unwrap_or_default(),
+fn plan(starts: &Offsets, before: &Offsets, ends: &Offsets) -> Vec<PlannedTrim> {
+    let trimmed = |(entry, new_start_offset): (&TopicPartition, &i64)| PlannedTrim {
+        topic: entry.topic.to_string(),
+        partition: entry.partition,
+        start_offset: starts.get(entry).copied().unwrap_or_default(),
         new_start_offset: *new_start_offset,
-        end_offset: ends.get(one).copied().unwrap_or_default(),
+        end_offset: ends.get(entry).copied().unwrap_or_default(),
     };
     before.iter().map(trimmed).collect()
 }
 
-impl Shown for Vec<Trimmed> {
+impl Printable for Vec<PlannedTrim> {
     fn text(&self) -> String {
         let mut out = String::new();
         let mut rows = vec![heading(&["TOPIC", "PARTITION", "START", "NEW START", "END"])];
-        rows.extend(self.iter().map(|one| {
+        rows.extend(self.iter().map(|entry| {
             vec![
-                one.topic.clone(),
-                one.partition.to_string(),
-                one.start_offset.to_string(),
-                one.new_start_offset.to_string(),
-                one.end_offset.to_string(),
+                entry.topic.clone(),
+                entry.partition.to_string(),
+                entry.start_offset.to_string(),
+                entry.new_start_offset.to_string(),
+                entry.end_offset.to_string(),
             ]
         }));
         table(&mut out, &rows);

@@ -24,7 +24,7 @@ impl PasswordArgs {
                 })?;
                 text.lines().next().unwrap_or_default().to_owned()
             }
-            None if io::stdin().is_terminal() => ask_twice(user)?,
+            None if io::stdin().is_terminal() => prompt_twice(user)?,
             None => line()?,
         };
         if password.is_empty() {
@@ -41,34 +41,34 @@ fn line() -> io::Result<String> {
     Ok(line)
 }
 
-fn ask_twice(user: &str) -> Result<String, Failure> {
-    let _hidden = Hidden::new()?;
-    let ask = |question: &str| {
-        write!(io::stderr(), "{question}: ")?;
-        let said = line();
+fn prompt_twice(user: &str) -> Result<String, Failure> {
+    let _hidden = EchoGuard::new()?;
+    let prompt = |label: &str| {
+        write!(io::stderr(), "{label}: ")?;
+        let input = line();
         // With echo off, the terminal did not print the newline either.
         writeln!(io::stderr())?;
-        said
+        input
     };
-    let password = ask(&format!("Password for {user}"))?;
-    if ask("Repeat the password")? != password {
+    let password = prompt(&format!("Password for {user}"))?;
+    if prompt("Repeat the password")? != password {
         return Err(Failure::new("the passwords do not match; nothing was changed"));
     }
     Ok(password)
 }
 
 /// Disables terminal echo until it is dropped.
-struct Hidden;
+struct EchoGuard;
 
-impl Hidden {
+impl EchoGuard {
     fn new() -> Result<Self, Failure> {
-        let is_hidden = stty("-echo").is_ok_and(|ended| ended.success());
-        let shown = "cannot hide the password because stty is unavailable; pass it on stdin or with --password-file";
-        if is_hidden { Ok(Self) } else { Err(Failure::new(shown)) }
+        let is_hidden = stty("-echo").is_ok_and(|status| status.success());
+        let message = "cannot hide the password because stty is unavailable; pass it on stdin or with --password-file";
+        if is_hidden { Ok(Self) } else { Err(Failure::new(message)) }
     }
 }
 
-impl Drop for Hidden {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         // There is no way to recover if this fails, and the user will notice.
         let _ = stty("echo");

@@ -59,7 +59,7 @@ impl SnapshotFiles {
         let Some(at) = self.newest() else { return Ok(None) };
         let path = self.path(at);
         let bytes = fs::read(&path).map_err(io("read", &path))?;
-        let corrupt = |what: String| StoreError::Corrupt { path: path.clone(), what };
+        let corrupt = |reason: String| StoreError::Corrupt { path: path.clone(), reason };
         match snapshot::check(&bytes) {
             Ok(position) if position == at => Ok(Some((at, bytes))),
             Ok(position) => Err(corrupt(format!(
@@ -217,9 +217,9 @@ pub(crate) fn is_read_at_start(name: &OsStr) -> bool {
 }
 
 /// Releases the reserve if less than `needed` bytes are free.
-pub(super) fn make_room(dir: &Path, needed: u64) {
+pub(super) fn release_reserve_if_low(dir: &Path, needed: u64) {
     if free_bytes(dir).is_some_and(|free| free < needed) {
-        give_up_reserve(dir);
+        release_reserve(dir);
     }
 }
 
@@ -233,7 +233,7 @@ pub(super) fn create_private(path: &Path) -> io::Result<()> {
     }
 }
 
-pub(super) fn give_up_reserve(dir: &Path) {
+pub(super) fn release_reserve(dir: &Path) {
     if fs::remove_file(dir.join(RESERVE)).is_ok() {
         tracing::warn!(dir = %dir.display(), "The disk is full, so the metadata reserve file was released");
     }
@@ -250,12 +250,12 @@ pub(super) fn can_allocate(dir: &Path, bytes: u64) -> bool {
 
 fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
     let file = File::create(path)?;
-    allocated(&file, bytes, fallocate(&file, FallocateFlags::empty(), 0, bytes))
+    finish_allocation(&file, bytes, fallocate(&file, FallocateFlags::empty(), 0, bytes))
 }
 
 /// Falls back to writing the bytes if the file system does not support `fallocate` (NFS, ext3, some FUSE file systems),
 /// which does not mean that it is full.
-fn allocated(file: &File, bytes: u64, reserved: rustix::io::Result<()>) -> io::Result<()> {
+fn finish_allocation(file: &File, bytes: u64, reserved: rustix::io::Result<()>) -> io::Result<()> {
     if reserved != Err(Errno::OPNOTSUPP) {
         return Ok(reserved?);
     }
@@ -318,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn credentials_are_nobody_elses() {
+    fn new_metadata_directory_is_private() {
         let dir = tempfile::tempdir().unwrap();
         let metadata = dir.path().join("new/metadata");
         let mode = || fs::metadata(&metadata).unwrap().mode() & 0o777;
@@ -331,13 +331,13 @@ mod tests {
     }
 
     #[test]
-    fn room_is_found_where_the_file_system_cannot_reserve_it() {
+    fn allocation_falls_back_to_writing_without_fallocate() {
         const BYTES: u64 = 1 << 20;
         let dir = tempfile::tempdir().unwrap();
         let file = File::create(dir.path().join(PROBE)).unwrap();
-        assert!(allocated(&file, BYTES, Err(Errno::NOSPC)).is_err());
+        assert!(finish_allocation(&file, BYTES, Err(Errno::NOSPC)).is_err());
         assert_eq!(file.metadata().unwrap().len(), 0, "ENOSPC needs no fallback");
-        allocated(&file, BYTES, Err(Errno::OPNOTSUPP)).unwrap();
+        finish_allocation(&file, BYTES, Err(Errno::OPNOTSUPP)).unwrap();
         let taken = file.metadata().unwrap();
         assert_eq!(taken.len(), BYTES);
         assert!(taken.blocks() * 512 >= BYTES);

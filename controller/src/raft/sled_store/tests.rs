@@ -13,7 +13,7 @@ use crate::image::MetadataImage;
 /// Returns an entry filled with its index. The content of entry 2 decodes as a voter change.
 fn entry(index: u64, term: u64, size: usize) -> Entry {
     let fill = u8::try_from(index % 251).unwrap();
-    store::entry_of(LogPosition { index, term }, vec![fill; size])
+    store::entry_from_content(LogPosition { index, term }, vec![fill; size])
 }
 
 /// Returns `long` if `BARNABAS_LONG` is set, and otherwise `short`.
@@ -54,33 +54,33 @@ fn copy_dir(from: &Path, to: &Path) {
 const RESERVE_NAME: &str = "reserve";
 
 #[test]
-fn what_was_appended_is_there_after_a_kill() {
+fn appended_entries_survive_a_kill() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     let entries = [entry(1, 1, 0), entry(2, 1, 300_000), entry(3, 2, 17)];
     store.append(&entries[..2], Some(&vote(1))).unwrap();
     store.append(&entries[2..], Some(&vote(2))).unwrap();
 
-    let (_copy, again) = open_copy(dir.path());
-    let again = again.unwrap();
-    assert_eq!(all_entries(&again), entries);
-    assert_eq!(again.hard_state(), vote(2));
-    assert_eq!(again.last(), LogPosition { index: 3, term: 2 });
-    assert_eq!((again.term(2), again.term(3), again.term(4)), (Some(1), Some(2), None));
+    let (_copy, reopened) = open_copy(dir.path());
+    let reopened = reopened.unwrap();
+    assert_eq!(all_entries(&reopened), entries);
+    assert_eq!(reopened.hard_state(), vote(2));
+    assert_eq!(reopened.last(), LogPosition { index: 3, term: 2 });
+    assert_eq!((reopened.term(2), reopened.term(3), reopened.term(4)), (Some(1), Some(2), None));
 }
 
 #[test]
-fn entries_of_a_new_leader_replace_those_of_the_old() {
+fn new_leader_entries_replace_conflicting_ones() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     store.append(&[entry(1, 1, 5), entry(2, 1, 200_000), entry(3, 1, 5)], None).unwrap();
     store.append(&[entry(2, 2, 7)], None).unwrap();
-    let (_copy, again) = open_copy(dir.path());
-    assert_eq!(all_entries(&again.unwrap()), [entry(1, 1, 5), entry(2, 2, 7)]);
+    let (_copy, reopened) = open_copy(dir.path());
+    assert_eq!(all_entries(&reopened.unwrap()), [entry(1, 1, 5), entry(2, 2, 7)]);
 }
 
 #[test]
-fn reading_stops_at_the_size_that_is_asked_for() {
+fn reads_respect_the_size_limit() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     let entries: Vec<Entry> = (1..=4).map(|index| entry(index, 1, 100)).collect();
@@ -90,7 +90,7 @@ fn reading_stops_at_the_size_that_is_asked_for() {
 }
 
 #[test]
-fn a_gap_is_refused() {
+fn rejects_append_that_leaves_a_gap() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     store.append(&[entry(1, 1, 5)], None).unwrap();
@@ -105,7 +105,7 @@ fn image_at(index: u64, term: u64) -> (LogPosition, Vec<u8>) {
 }
 
 #[test]
-fn a_snapshot_lets_the_log_begin_after_it() {
+fn compaction_removes_entries_covered_by_a_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     let entries: Vec<Entry> = (1..=10).map(|index| entry(index, 1, 100_000)).collect();
@@ -117,37 +117,37 @@ fn a_snapshot_lets_the_log_begin_after_it() {
     }
     store.append(&[entry(11, 1, 1)], None).unwrap();
 
-    let (copy, again) = open_copy(dir.path());
-    let again = again.unwrap();
-    assert_eq!(again.truncated(), LogPosition { index: 6, term: 1 });
-    assert_eq!(all_entries(&again), [&entries[6..], &[entry(11, 1, 1)]].concat());
-    assert_eq!(again.read_snapshot().unwrap(), Some(image_at(8, 1)));
+    let (copy, reopened) = open_copy(dir.path());
+    let reopened = reopened.unwrap();
+    assert_eq!(reopened.truncated(), LogPosition { index: 6, term: 1 });
+    assert_eq!(all_entries(&reopened), [&entries[6..], &[entry(11, 1, 1)]].concat());
+    assert_eq!(reopened.read_snapshot().unwrap(), Some(image_at(8, 1)));
     let files = fs::read_dir(copy.path().join(METADATA_DIR)).unwrap().flatten();
     let snapshots = files.filter(|file| file.path().extension().is_some_and(|e| e == "checkpoint"));
     assert_eq!(snapshots.count(), 1, "older snapshots are removed");
 }
 
 #[test]
-fn the_leaders_snapshot_replaces_the_log_even_when_the_installation_was_cut_off() {
+fn interrupted_snapshot_installation_is_completed() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     store.append(&[entry(1, 1, 5), entry(2, 1, 5)], None).unwrap();
     let (at, bytes) = image_at(9, 3);
     store.snapshot_writer().write(at, &bytes).unwrap();
-    let (_copy, cut_off) = open_copy(dir.path());
+    let (_copy, interrupted) = open_copy(dir.path());
     store.install_snapshot(at, &bytes).unwrap();
-    let (_copy, whole) = open_copy(dir.path());
-    for mut again in [cut_off.unwrap(), whole.unwrap()] {
-        assert_eq!((again.truncated(), again.last()), (at, at));
-        again.append(&[entry(10, 3, 5)], None).unwrap();
-        assert_eq!(all_entries(&again), [entry(10, 3, 5)]);
+    let (_copy, completed) = open_copy(dir.path());
+    for mut reopened in [interrupted.unwrap(), completed.unwrap()] {
+        assert_eq!((reopened.truncated(), reopened.last()), (at, at));
+        reopened.append(&[entry(10, 3, 5)], None).unwrap();
+        assert_eq!(all_entries(&reopened), [entry(10, 3, 5)]);
     }
 }
 
 /// A power failure keeps fsynced data and an arbitrary subset of the pages written since. The resulting file is a
 /// mixture of its state at the last fsync and its state during the next append.
 #[test]
-fn a_power_cut_takes_nothing_that_was_synced() {
+fn power_failure_keeps_fsynced_entries() {
     let seed = *b"a fixed seed for the power cuts.";
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
     let mut below = |bound: u64| rand_below(&mut random, bound);
@@ -164,11 +164,11 @@ fn a_power_cut_takes_nothing_that_was_synced() {
                 .collect();
             store.append(&added, Some(&vote(index))).unwrap();
             let after = files_of(dir.path());
-            let cut = tempfile::tempdir().unwrap();
-            write_mixture(cut.path(), &synced, &after, &mut below);
-            let again = SledStore::open(cut.path())
+            let crashed = tempfile::tempdir().unwrap();
+            write_mixture(crashed.path(), &synced, &after, &mut below);
+            let reopened = SledStore::open(crashed.path())
                 .unwrap_or_else(|error| panic!("round {round}, entry {index}: {error}"));
-            let found = all_entries(&again);
+            let found = all_entries(&reopened);
             let added_too: Vec<Entry> = entries.iter().chain(&added).cloned().collect();
             assert!(
                 found == entries || found == added_too,
@@ -183,28 +183,28 @@ fn a_power_cut_takes_nothing_that_was_synced() {
 }
 
 #[test]
-fn a_power_cut_while_the_store_is_made_leaves_one_that_can_be_made() {
+fn power_failure_during_creation_is_recoverable() {
     let seed = *b"a fixed seed for the first cuts.";
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
     let dir = tempfile::tempdir().unwrap();
     let store = SledStore::open(dir.path()).unwrap();
-    let made = files_of(dir.path());
-    let mark = made.keys().find(|name| name.ends_with("durable")).unwrap();
-    let mut before_mark = made.clone();
+    let created = files_of(dir.path());
+    let mark = created.keys().find(|name| name.ends_with("durable")).unwrap();
+    let mut before_mark = created.clone();
     before_mark.remove(mark);
     for _ in 0..rounds(40, 600) {
-        let cut = tempfile::tempdir().unwrap();
+        let crashed = tempfile::tempdir().unwrap();
         let mut kept = before_mark.clone();
         kept.retain(|_, _| rand_below(&mut random, 3) > 0);
-        write_mixture(cut.path(), &Files::new(), &kept, &mut |n| rand_below(&mut random, n));
-        let mut again = SledStore::open(cut.path()).unwrap();
-        again.append(&[entry(1, 1, 5)], None).unwrap();
+        write_mixture(crashed.path(), &Files::new(), &kept, &mut |n| rand_below(&mut random, n));
+        let mut reopened = SledStore::open(crashed.path()).unwrap();
+        reopened.append(&[entry(1, 1, 5)], None).unwrap();
     }
     drop(store);
 }
 
 #[test]
-fn a_store_without_its_mark_is_still_read() {
+fn store_without_durable_mark_is_readable() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     store.append(&[entry(1, 1, 5)], None).unwrap();
@@ -264,11 +264,11 @@ fn write_mixture(dir: &Path, synced: &Files, after: &Files, below: &mut impl FnM
 }
 
 #[test]
-fn a_changed_value_is_an_error_that_names_the_entry() {
+fn corrupt_value_error_names_the_entry() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     store.append(&[entry(1, 1, 5), entry(2, 1, 5), entry(3, 1, 5)], None).unwrap();
-    let key = Key::Entry { index: 2, part: 0 }.bytes();
+    let key = StoreKey::Entry { index: 2, part: 0 }.bytes();
     let mut value = store.tree.get(&key).unwrap().unwrap().to_vec();
     value[11] ^= 1;
     store.tree.insert(&key, value).unwrap();
@@ -280,18 +280,18 @@ fn a_changed_value_is_an_error_that_names_the_entry() {
 }
 
 #[test]
-fn a_missing_entry_is_an_error_that_names_it() {
+fn missing_piece_error_names_the_entry() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     store.append(&[entry(1, 1, 5), entry(2, 1, 200_000), entry(3, 1, 5)], None).unwrap();
-    store.tree.remove(Key::Entry { index: 2, part: 1 }.bytes()).unwrap();
+    store.tree.remove(StoreKey::Entry { index: 2, part: 1 }.bytes()).unwrap();
     drop(store);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
     assert!(error.ends_with("found entry 2 part 2, but expected entry 2 part 1"), "{error}");
 }
 
 #[test]
-fn a_flipped_bit_is_harmless_or_refused_but_takes_no_entry() {
+fn flipped_bit_never_silently_loses_entries() {
     let dir = tempfile::tempdir().unwrap();
     let mut store = SledStore::open(dir.path()).unwrap();
     let entries: Vec<Entry> = (1..=40).map(|index| entry(index, 1, 3000)).collect();
@@ -302,28 +302,28 @@ fn a_flipped_bit_is_harmless_or_refused_but_takes_no_entry() {
     let db = Path::new(METADATA_DIR).join("raft").join("db");
     let seed = *b"a fixed seed for the bits to flip";
     let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed[..32]);
-    let mut refused = 0;
+    let mut rejected = 0;
     for _ in 0..rounds(40, 1_000) {
-        let mut damaged = files.clone();
-        let bytes = damaged.get_mut(&db).unwrap();
+        let mut corrupt = files.clone();
+        let bytes = corrupt.get_mut(&db).unwrap();
         let at = usize::try_from(rand_below(&mut random, bytes.len() as u64)).unwrap();
         bytes[at] ^= 1 << rand_below(&mut random, 8);
         let copy = tempfile::tempdir().unwrap();
-        write_mixture(copy.path(), &damaged, &damaged, &mut |_| 0);
+        write_mixture(copy.path(), &corrupt, &corrupt, &mut |_| 0);
         match SledStore::open(copy.path()) {
             Ok(store) => assert_eq!(all_entries(&store), entries),
-            Err(_) => refused += 1,
+            Err(_) => rejected += 1,
         }
     }
-    assert!(refused > 0, "no flipped bit was detected");
+    assert!(rejected > 0, "no flipped bit was detected");
 }
 
 #[test]
-fn a_newer_format_is_refused_in_one_sentence() {
+fn rejects_newer_format() {
     let dir = tempfile::tempdir().unwrap();
     let store = SledStore::open(dir.path()).unwrap();
     let mut batch = sled::Batch::default();
-    values::put(&mut batch, &Key::Format, &2_u32.to_le_bytes());
+    values::put(&mut batch, &StoreKey::Format, &2_u32.to_le_bytes());
     store.write(batch).unwrap();
     drop(store);
     let error = SledStore::open(dir.path()).unwrap_err().to_string();
@@ -339,7 +339,7 @@ fn a_newer_format_is_refused_in_one_sentence() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused() {
+fn rejects_corrupt_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let store = SledStore::open(dir.path()).unwrap();
     let (at, mut bytes) = image_at(1, 1);
@@ -355,27 +355,28 @@ fn a_damaged_snapshot_is_refused() {
 }
 
 #[test]
-fn a_file_that_an_interrupted_snapshot_left_is_removed() {
+fn removes_temporary_file_of_interrupted_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     drop(SledStore::open(dir.path()).unwrap());
-    let left = dir.path().join(METADATA_DIR).join("00000000000000000001-0000000001.checkpoint.tmp");
-    fs::write(&left, b"half").unwrap();
+    let leftover =
+        dir.path().join(METADATA_DIR).join("00000000000000000001-0000000001.checkpoint.tmp");
+    fs::write(&leftover, b"half").unwrap();
     let store = SledStore::open(dir.path()).unwrap();
-    assert!(!left.exists());
+    assert!(!leftover.exists());
     assert_eq!(store.read_snapshot().unwrap(), None);
 }
 
 #[test]
-fn the_reserve_is_given_up_on_a_full_disk_and_made_again() {
+fn reserve_is_released_on_full_disk_and_recreated() {
     let dir = tempfile::tempdir().unwrap();
     drop(SledStore::open(dir.path()).unwrap());
     let metadata = dir.path().join(METADATA_DIR);
     let reserve = metadata.join(RESERVE_NAME);
     let size = || fs::metadata(&reserve).map(|file| file.len()).ok();
     assert_eq!(size(), Some(4 * 1024 * 1024));
-    files::make_room(&metadata, 0);
+    files::release_reserve_if_low(&metadata, 0);
     assert_eq!(size(), Some(4 * 1024 * 1024), "there is enough free space");
-    files::make_room(&metadata, u64::MAX);
+    files::release_reserve_if_low(&metadata, u64::MAX);
     assert_eq!(size(), None);
     files::fill_reserve(&metadata);
     assert_eq!(size(), Some(4 * 1024 * 1024));

@@ -14,20 +14,20 @@ pub(super) const ENTRY_PREFIX: u8 = b'E';
 const CRC_SIZE: usize = 4;
 
 #[derive(Debug)]
-pub(super) enum Key {
+pub(super) enum StoreKey {
     Format,
     HardState,
     Truncated,
     Entry { index: u64, part: u16 },
 }
 
-impl Key {
+impl StoreKey {
     pub(super) fn bytes(&self) -> Vec<u8> {
         match self {
-            Key::Format => vec![b'F'],
-            Key::HardState => vec![b'H'],
-            Key::Truncated => vec![b'T'],
-            Key::Entry { index, part } => {
+            StoreKey::Format => vec![b'F'],
+            StoreKey::HardState => vec![b'H'],
+            StoreKey::Truncated => vec![b'T'],
+            StoreKey::Entry { index, part } => {
                 let mut bytes = vec![ENTRY_PREFIX];
                 bytes.extend_from_slice(&index.to_be_bytes());
                 bytes.extend_from_slice(&part.to_be_bytes());
@@ -44,7 +44,7 @@ pub(super) fn entry_key(key: &[u8]) -> Option<(u64, u16)> {
 }
 
 /// Adds a value, with its checksum, to a batch.
-pub(super) fn put(batch: &mut sled::Batch, key: &Key, value: &[u8]) {
+pub(super) fn put(batch: &mut sled::Batch, key: &StoreKey, value: &[u8]) {
     let key = key.bytes();
     let mut bytes = Vec::with_capacity(value.len() + CRC_SIZE);
     bytes.extend_from_slice(value);
@@ -92,14 +92,14 @@ pub(super) fn put_entry(batch: &mut sled::Batch, entry: &Entry) -> Option<u16> {
         value.extend_from_slice(&pieces.to_le_bytes());
         value.extend_from_slice(&entry.term.to_le_bytes());
         value.extend_from_slice(&content[start..end]);
-        put(batch, &Key::Entry { index: entry.index, part }, &value);
+        put(batch, &StoreKey::Entry { index: entry.index, part }, &value);
     }
     Some(pieces)
 }
 
 pub(super) fn remove_entry(batch: &mut sled::Batch, index: u64, pieces: u16) {
     for part in 0..pieces {
-        batch.remove(Key::Entry { index, part }.bytes());
+        batch.remove(StoreKey::Entry { index, part }.bytes());
     }
 }
 

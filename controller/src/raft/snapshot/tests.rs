@@ -17,7 +17,7 @@ fn image(records: &[crate::image::record::MetadataRecord]) -> MetadataImage {
 
 proptest! {
     #[test]
-    fn an_image_comes_back_whole(records in vec(related_record(), 0..60)) {
+    fn image_round_trips(records in vec(related_record(), 0..60)) {
         let image = image(&records);
         let bytes = encode(&image);
         prop_assert_eq!(check(&bytes), Ok(image.last_applied));
@@ -25,7 +25,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_bit_is_noticed(
+    fn detects_flipped_bit(
         records in vec(related_record(), 0..20), at in any::<prop::sample::Index>(), bit in 0..8_u8
     ) {
         let mut bytes = encode(&image(&records));
@@ -35,14 +35,14 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_is_noticed(records in vec(related_record(), 0..20), at in any::<prop::sample::Index>()) {
+    fn detects_truncation(records in vec(related_record(), 0..20), at in any::<prop::sample::Index>()) {
         let bytes = encode(&image(&records));
         prop_assert!(decode(&bytes[..at.index(bytes.len())]).is_err());
     }
 }
 
 #[test]
-fn a_newer_format_is_refused() {
+fn rejects_newer_format() {
     let mut bytes = encode(&MetadataImage::default());
     bytes[6] = 2;
     let body = bytes.len() - 4;

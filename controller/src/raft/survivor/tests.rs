@@ -21,11 +21,11 @@ fn partition(replicas: &[i32], isr: &[i32], elr: &[i32], leader: i32) -> Partiti
 }
 
 /// Runs the recovery and returns the partition's data loss, leader, ISR and ELR.
-fn after(before: PartitionRegistration) -> (Loss, i32, Vec<i32>, Vec<i32>) {
+fn recover(before: PartitionRegistration) -> (DataLoss, i32, Vec<i32>, Vec<i32>) {
     let topic_id = Uuid::from_bytes([9; 16]);
     let mut image = MetadataImage {
         cluster_id: Some("cluster".into()),
-        voters: Arc::new(VoterSet::of((1..=3).map(voter).collect())),
+        voters: Arc::new(VoterSet::new((1..=3).map(voter).collect())),
         ..MetadataImage::default()
     };
     image.replay(&MetadataRecord::Topic { name: "t".into(), topic_id }).unwrap();
@@ -34,10 +34,10 @@ fn after(before: PartitionRegistration) -> (Loss, i32, Vec<i32>, Vec<i32>) {
     let mut store = MemStore::new();
     start::install(&mut store, image, LogPosition { index: 7, term: 2 }).unwrap();
 
-    let survivor = Survivor::look(&store, voter(3)).unwrap();
-    assert_eq!(survivor.gone(), [1, 2]);
+    let survivor = UnsafeRecovery::prepare(&store, voter(3)).unwrap();
+    assert_eq!(survivor.lost_voters(), [1, 2]);
     let loss = survivor.loss(&before);
-    survivor.decide_alone(&mut store).unwrap();
+    survivor.execute(&mut store).unwrap();
     let image = start::replay_all(&store).unwrap();
     assert_eq!((image.last_applied.history(), store.hard_state().term), (1, store.last().term));
     assert!(image.voters.is_sole_voter(&voter(3)));
@@ -49,33 +49,33 @@ fn after(before: PartitionRegistration) -> (Loss, i32, Vec<i32>, Vec<i32>) {
 }
 
 #[test]
-fn brokers_that_did_not_vote_keep_what_they_have() {
+fn broker_only_nodes_keep_their_replicas() {
     let led_by_4 = partition(&[4, 3, 5], &[4, 5], &[], 4);
-    assert_eq!(after(led_by_4), (Loss::Nothing, 4, vec![4, 5], vec![]));
+    assert_eq!(recover(led_by_4), (DataLoss::Nothing, 4, vec![4, 5], vec![]));
     let led_by_1 = partition(&[1, 3, 5], &[1, 5], &[], 1);
-    assert_eq!(after(led_by_1), (Loss::Nothing, 5, vec![5], vec![]));
+    assert_eq!(recover(led_by_1), (DataLoss::Nothing, 5, vec![5], vec![]));
     let eligible = partition(&[1, 3, 5], &[1], &[2, 5], 1);
-    assert_eq!(after(eligible), (Loss::Nothing, 5, vec![5], vec![]));
+    assert_eq!(recover(eligible), (DataLoss::Nothing, 5, vec![5], vec![]));
     let last_led = PartitionRegistration {
         last_known_elr: vec![4],
         ..partition(&[3, 4], &[], &[], NO_LEADER)
     };
-    assert_eq!(after(last_led), (Loss::Newest, 4, vec![4], vec![]));
+    assert_eq!(recover(last_led), (DataLoss::Newest, 4, vec![4], vec![]));
 }
 
 #[test]
-fn who_is_left_takes_over_from_the_former_voters() {
+fn remaining_replica_becomes_leader() {
     let in_sync = partition(&[1, 2, 3], &[1, 2, 3], &[], 2);
-    assert_eq!(after(in_sync), (Loss::Nothing, 3, vec![3], vec![]));
+    assert_eq!(recover(in_sync), (DataLoss::Nothing, 3, vec![3], vec![]));
     let behind = partition(&[1, 4, 3], &[1], &[2], 1);
-    assert_eq!(after(behind), (Loss::Newest, 3, vec![3], vec![]));
+    assert_eq!(recover(behind), (DataLoss::Newest, 3, vec![3], vec![]));
     let elsewhere = partition(&[1, 4], &[1], &[], 1);
-    assert_eq!(after(elsewhere), (Loss::Newest, 4, vec![4], vec![]));
+    assert_eq!(recover(elsewhere), (DataLoss::Newest, 4, vec![4], vec![]));
 }
 
 /// The partition is unchanged, and gets a new log when its broker returns.
 #[test]
-fn what_only_the_former_voters_had_is_lost() {
+fn partition_only_on_former_voters_is_lost() {
     let lost = partition(&[1, 2], &[1, 2], &[], 1);
-    assert_eq!(after(lost), (Loss::Everything, 1, vec![1, 2], vec![]));
+    assert_eq!(recover(lost), (DataLoss::Everything, 1, vec![1, 2], vec![]));
 }

@@ -10,16 +10,16 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::time::Instant;
 
 use super::member;
-use crate::command::{Command, CreateTopics, Outcome};
+use crate::command::{Command, CommandOutcome, CreateTopics};
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
 use crate::handle::{ControllerHandle, ControllerNode};
 use crate::image::voters::Voter;
 use crate::peers::{BoxFuture, ForwardError, Peers};
 use crate::raft::mem_store::MemStore;
-use crate::raft::survivor::Survivor;
+use crate::raft::survivor::UnsafeRecovery;
 use crate::status::ControllerState;
-use crate::testing::{AnyConfig, block_on, new_topic, register_and_unfence};
+use crate::testing::{TestConfigRules, block_on, new_topic, register_and_unfence};
 
 /// A broker that is not a quorum node, so node failures do not fence it.
 const BROKER: i32 = 7;
@@ -28,25 +28,25 @@ const BROKER: i32 = 7;
 struct Network {
     running: Mutex<BTreeMap<i32, ControllerHandle>>,
     /// The blocked links, as `(from, to)` pairs.
-    cut: Mutex<BTreeSet<(i32, i32)>>,
+    blocked: Mutex<BTreeSet<(i32, i32)>>,
 }
 
 /// One node's [`Peers`]. The reference is weak, so that it keeps no node alive.
 #[derive(Debug)]
-struct Way {
+struct InMemoryPeers {
     from: i32,
     network: Weak<Network>,
 }
 
-impl Way {
+impl InMemoryPeers {
     fn to(&self, node_id: i32) -> Option<ControllerHandle> {
         let network = self.network.upgrade()?;
-        let is_cut = network.cut.lock().contains(&(self.from, node_id));
-        if is_cut { None } else { network.running.lock().get(&node_id).cloned() }
+        let is_blocked = network.blocked.lock().contains(&(self.from, node_id));
+        if is_blocked { None } else { network.running.lock().get(&node_id).cloned() }
     }
 }
 
-impl Peers for Way {
+impl Peers for InMemoryPeers {
     fn send(&self, node_id: i32, messages: Vec<RaftMessage>) {
         if let Some(node) = self.to(node_id) {
             node.receive(self.from, messages);
@@ -57,7 +57,7 @@ impl Peers for Way {
         let node = self.to(node_id);
         Box::pin(async move {
             let node = node.ok_or(ForwardError::NotSent)?;
-            node.decide_forwarded(command).await.map_err(|_| ForwardError::NoAnswer)
+            node.execute_forwarded(command).await.map_err(|_| ForwardError::NoResponse)
         })
     }
 
@@ -90,30 +90,37 @@ impl Cluster {
         self.start_as(member(node_id), (1..=3).map(member).collect());
     }
 
-    fn start_as(&self, me: Voter, voters: Vec<Voter>) {
-        let node_id = me.node_id;
+    fn start_as(&self, local: Voter, voters: Vec<Voter>) {
+        let node_id = local.node_id;
         let config = ControllerConfig {
-            me,
+            local,
             voters,
-            listed: vec![1, 2, 3],
+            configured_voters: vec![1, 2, 3],
             ..ControllerConfig::sole_voter(node_id, "cluster")
         };
         let store = Box::new(self.stores[&node_id].clone());
-        let way = Arc::new(Way { from: node_id, network: Arc::downgrade(&self.network) });
+        let peers =
+            Arc::new(InMemoryPeers { from: node_id, network: Arc::downgrade(&self.network) });
         let listener = Box::new(|_: &_, _: &_| {});
-        let node =
-            ControllerNode::start(config, store, Arc::new(AnyConfig::default()), listener, way);
+        let node = ControllerNode::start(
+            config,
+            store,
+            Arc::new(TestConfigRules::default()),
+            listener,
+            peers,
+        );
         self.network.running.lock().insert(node_id, node.unwrap());
     }
 
     fn start_observer(&self, node_id: i32, listed: &[i32]) -> ControllerHandle {
         let config = ControllerConfig {
-            me: member(node_id),
-            listed: listed.to_vec(),
+            local: member(node_id),
+            configured_voters: listed.to_vec(),
             ..ControllerConfig::sole_voter(node_id, "cluster")
         };
-        let way = Arc::new(Way { from: node_id, network: Arc::downgrade(&self.network) });
-        ControllerNode::observe(config, Box::new(|_, _| {}), way).unwrap()
+        let peers =
+            Arc::new(InMemoryPeers { from: node_id, network: Arc::downgrade(&self.network) });
+        ControllerNode::observe(config, Box::new(|_, _| {}), peers).unwrap()
     }
 
     fn node(&self, node_id: i32) -> ControllerHandle {
@@ -133,7 +140,8 @@ impl Cluster {
 
 async fn create(node: &ControllerHandle, name: &str) {
     let create = CreateTopics { topics: vec![new_topic(name, 1, 1)], ..CreateTopics::default() };
-    let Ok(Outcome::CreateTopics(created)) = node.submit(Command::CreateTopics(create)).await
+    let Ok(CommandOutcome::CreateTopics(created)) =
+        node.submit(Command::CreateTopics(create)).await
     else {
         panic!("{name}: expected a CreateTopics outcome");
     };
@@ -145,7 +153,7 @@ async fn create(node: &ControllerHandle, name: &str) {
 }
 
 #[test]
-fn every_node_takes_commands_and_sees_their_effect() {
+fn every_node_accepts_commands_and_sees_their_effect() {
     block_on(async {
         let cluster = Cluster::start();
         for node_id in 1..=3 {
@@ -161,15 +169,15 @@ fn every_node_takes_commands_and_sees_their_effect() {
 
 /// Broker heartbeats would queue behind an oversized command.
 #[test]
-fn what_is_too_large_is_not_sent_to_the_leader() {
+fn oversized_command_is_not_forwarded() {
     block_on(async {
         let cluster = Cluster::start();
         let node = cluster.node(1);
         node.ready().await.unwrap();
         let topics = vec![new_topic(&"a".repeat(33 << 20), 1, 1)];
         let create = Command::CreateTopics(CreateTopics { topics, ..CreateTopics::default() });
-        let refused = node.submit(create).await;
-        assert!(matches!(refused, Err(ControllerError::TooLarge { max, .. }) if max == 32 << 20));
+        let rejected = node.submit(create).await;
+        assert!(matches!(rejected, Err(ControllerError::TooLarge { max, .. }) if max == 32 << 20));
     });
 }
 
@@ -189,7 +197,7 @@ fn every_node_describes_the_quorum_as_its_leader_sees_it() {
 }
 
 #[test]
-fn the_death_of_any_node_stops_nothing() {
+fn quorum_survives_the_loss_of_any_node() {
     block_on(async {
         let cluster = Cluster::start();
         register_and_unfence(&cluster.node(1), BROKER).await;
@@ -209,14 +217,14 @@ fn the_death_of_any_node_stops_nothing() {
 
 /// The observer is unaffected when the voter that it fetches from stops.
 #[test]
-fn a_node_that_does_not_vote_follows_and_takes_commands() {
+fn observer_follows_and_forwards_commands() {
     block_on(async {
         let cluster = Cluster::start();
         register_and_unfence(&cluster.node(1), BROKER).await;
         create(&cluster.node(1), "before").await;
         let observer = cluster.start_observer(9, &[1, 2, 3]);
         let image = observer.ready().await.unwrap();
-        while observer.describe_quorum().await.observers.iter().all(|one| one.node_id != 9) {
+        while observer.describe_quorum().await.observers.iter().all(|status| status.node_id != 9) {
             // The observer fetches from the leader as soon as it learns of it.
             tokio::task::yield_now().await;
         }
@@ -233,17 +241,17 @@ fn a_node_that_does_not_vote_follows_and_takes_commands() {
         // The observer may still consider one of them the leader.
         assert_eq!(observer.describe_quorum().await.leader, None, "all voters are stopped");
         let delete = Command::DeleteTopics { topics: Vec::new() };
-        let refused = observer.submit_until(Instant::now(), delete).await.unwrap_err();
-        assert_eq!(refused.to_string(), "no active controller is available");
+        let rejected = observer.submit_until(Instant::now(), delete).await.unwrap_err();
+        assert_eq!(rejected.to_string(), "no active controller is available");
         observer.shutdown().await;
-        let refused = observer.submit(Command::DeleteTopics { topics: Vec::new() }).await;
-        assert_eq!(refused, Err(ControllerError::Stopped("it was shut down".into())));
+        let rejected = observer.submit(Command::DeleteTopics { topics: Vec::new() }).await;
+        assert_eq!(rejected, Err(ControllerError::Stopped("it was shut down".into())));
     });
 }
 
 /// The observer can still reach the isolated node, which keeps reporting that it knows no leader.
 #[test]
-fn a_leader_that_is_cut_off_from_the_others_holds_up_no_broker() {
+fn isolated_leader_does_not_block_an_observer() {
     block_on(async {
         let cluster = Cluster::start();
         register_and_unfence(&cluster.node(1), BROKER).await;
@@ -251,17 +259,17 @@ fn a_leader_that_is_cut_off_from_the_others_holds_up_no_broker() {
         observer.ready().await.unwrap();
         let before = observer.watch_leader().wait_for(Option::is_some).await.unwrap().unwrap();
         let others = (1..=3).filter(|id| *id != before);
-        *cluster.network.cut.lock() =
+        *cluster.network.blocked.lock() =
             others.flat_map(|other| [(before, other), (other, before)]).collect();
-        let of_the_old = cluster.node(before);
-        of_the_old.watch_leader().wait_for(Option::is_none).await.unwrap();
+        let old_leader = cluster.node(before);
+        old_leader.watch_leader().wait_for(Option::is_none).await.unwrap();
         create(&observer, "through-the-new-leader").await;
     });
 }
 
 /// `controller.quorum.bootstrap.servers` need not list all controllers.
 #[test]
-fn a_node_that_does_not_vote_finds_the_controllers_that_it_does_not_list() {
+fn observer_discovers_unlisted_controllers() {
     block_on(async {
         let cluster = Cluster::start();
         register_and_unfence(&cluster.node(1), BROKER).await;
@@ -269,18 +277,18 @@ fn a_node_that_does_not_vote_finds_the_controllers_that_it_does_not_list() {
         observer.ready().await.unwrap();
         cluster.stop(1).await;
         let mut leader = cluster.node(2).watch_leader();
-        let leads = leader.wait_for(|leader| leader.is_some_and(|id| id != 1)).await;
-        let leads = leads.unwrap().unwrap();
+        let new_leader = leader.wait_for(|leader| leader.is_some_and(|id| id != 1)).await;
+        let new_leader = new_leader.unwrap().unwrap();
         // Also restart the leader that the observer follows.
-        cluster.stop(leads).await;
-        cluster.start_node(leads);
+        cluster.stop(new_leader).await;
+        cluster.start_node(new_leader);
         create(&observer, "without-the-listed").await;
     });
 }
 
 /// Otherwise the broker would delete the topics that the cluster no longer knows, with all their records.
 #[test]
-fn a_node_that_does_not_vote_stops_when_the_cluster_goes_on_without_what_it_knows() {
+fn observer_stops_when_the_log_diverges() {
     block_on(async {
         let cluster = Cluster::start();
         register_and_unfence(&cluster.node(1), BROKER).await;
@@ -290,7 +298,7 @@ fn a_node_that_does_not_vote_stops_when_the_cluster_goes_on_without_what_it_know
         create(&observer, "only-here").await;
         cluster.network.running.lock().clear();
         let mut store = cluster.stores[&1].clone();
-        Survivor::look(&store, member(1)).unwrap().decide_alone(&mut store).unwrap();
+        UnsafeRecovery::prepare(&store, member(1)).unwrap().execute(&mut store).unwrap();
         cluster.start_node(1);
         let survivor = cluster.node(1);
         survivor.ready().await.unwrap();
@@ -299,18 +307,18 @@ fn a_node_that_does_not_vote_stops_when_the_cluster_goes_on_without_what_it_know
             let next = survivor.image().last_applied.index;
             create(&survivor, &format!("new-{next}")).await;
         }
-        let other_history = observer.applied(survivor.image().last_applied.index).await;
+        let other_history = observer.wait_for_applied(survivor.image().last_applied.index).await;
         assert!(other_history.is_err(), "the observer must not follow the new history");
         assert!(observer.image().topics.by_name("only-here").is_some());
         let state = observer.state().borrow().clone();
-        let ControllerState::Failed(why) = state else { panic!("{state:?}") };
-        assert!(why.contains("Restart this node"), "{why}");
+        let ControllerState::Failed(reason) = state else { panic!("{state:?}") };
+        assert!(reason.contains("Restart this node"), "{reason}");
     });
 }
 
 /// The node first requests to join while its previous incarnation still counts as alive, and must retry quickly.
 #[test]
-fn a_node_that_lost_its_disk_is_back_before_commands_lose_patience() {
+fn wiped_node_rejoins_within_the_forward_timeout() {
     block_on(async {
         let mut cluster = Cluster::start();
         register_and_unfence(&cluster.node(1), BROKER).await;
@@ -328,7 +336,7 @@ fn a_node_that_lost_its_disk_is_back_before_commands_lose_patience() {
 
 /// The node starts once without its volume and then with it again, so its stored metadata still lists it as a voter.
 #[test]
-fn a_node_that_was_replaced_while_it_was_away_is_taken_in_again() {
+fn replaced_node_rejoins_with_its_old_volume() {
     block_on(async {
         let mut cluster = Cluster::start();
         register_and_unfence(&cluster.node(1), BROKER).await;

@@ -1,17 +1,17 @@
 //! Tests that the leader fences unresponsive brokers.
 
-use super::world::World;
-use crate::command::{BrokerWish, Command, LinkReport};
+use super::world::QuorumSimulation;
+use crate::command::{BrokerIntent, Command, LinkReport};
 use crate::testing::broker_registration;
 
 /// Returns a cluster of three voters whose brokers are unfenced.
-fn serving() -> World {
-    let mut world = World::new(1);
+fn serving() -> QuorumSimulation {
+    let mut world = QuorumSimulation::new(1);
     let voters = (1..=3).map(|node_id| world.add(node_id)).collect();
     world.start(1, voters);
     world.start(2, Vec::new());
     world.start(3, Vec::new());
-    world.run_until("three voters", World::is_whole);
+    world.run_until("three voters", QuorumSimulation::has_converged);
     for broker_id in 1..=3 {
         submit(&mut world, Command::RegisterBroker(broker_registration(broker_id)));
     }
@@ -21,26 +21,26 @@ fn serving() -> World {
     world
 }
 
-fn submit(world: &mut World, command: Command) {
+fn submit(world: &mut QuorumSimulation, command: Command) {
     world.run_until("a leader", |world| world.leader().is_some());
     let leader = world.leader().unwrap();
     world.node(leader).submit(0, 0, command, Box::new(|_| {}));
 }
 
-fn heartbeats(world: &mut World, brokers: &[i32]) {
+fn heartbeats(world: &mut QuorumSimulation, brokers: &[i32]) {
     for broker_id in brokers {
         heartbeat(world, *broker_id, u64::MAX);
     }
 }
 
 /// Sends a heartbeat from a broker that has applied the metadata up to `applied`.
-fn heartbeat(world: &mut World, broker_id: i32, applied: u64) {
+fn heartbeat(world: &mut QuorumSimulation, broker_id: i32, applied: u64) {
     let broker_epoch = world.newest().brokers.get(broker_id).unwrap().epoch;
     let heartbeat = Command::BrokerHeartbeat {
         broker_id,
         broker_epoch,
         applied,
-        wish: BrokerWish::Serve,
+        wish: BrokerIntent::Serve,
         offline_dirs: Vec::new(),
         full_dirs: Vec::new(),
         hung_dirs: Vec::new(),
@@ -49,12 +49,12 @@ fn heartbeat(world: &mut World, broker_id: i32, applied: u64) {
     submit(world, heartbeat);
 }
 
-fn unfenced(world: &World) -> Vec<i32> {
+fn unfenced(world: &QuorumSimulation) -> Vec<i32> {
     world.newest().brokers.unfenced().map(|broker| broker.id).collect()
 }
 
 /// Runs for `ticks` ticks while these brokers send heartbeats.
-fn live(world: &mut World, ticks: u64, brokers: &[i32]) {
+fn run_with_heartbeats(world: &mut QuorumSimulation, ticks: u64, brokers: &[i32]) {
     for tick in 0..ticks {
         if tick.is_multiple_of(20) {
             heartbeats(world, brokers);
@@ -64,17 +64,17 @@ fn live(world: &mut World, ticks: u64, brokers: &[i32]) {
 }
 
 #[test]
-fn a_silent_broker_is_fenced_after_its_session() {
+fn broker_is_fenced_after_its_session_timeout() {
     let mut world = serving();
-    live(&mut world, 80, &[1, 3]);
+    run_with_heartbeats(&mut world, 80, &[1, 3]);
     assert_eq!(unfenced(&world), [1, 2, 3]);
-    live(&mut world, 20, &[1, 3]);
+    run_with_heartbeats(&mut world, 20, &[1, 3]);
     assert_eq!(unfenced(&world), [1, 3]);
 }
 
 /// The lost node is the leader, so the new leader must not grant it a full session.
 #[test]
-fn a_node_whose_connections_ended_is_fenced_at_once() {
+fn disconnected_node_is_fenced_immediately() {
     let mut world = serving();
     for _ in 0..3 {
         let victim = world.leader().unwrap();
@@ -85,10 +85,10 @@ fn a_node_whose_connections_ended_is_fenced_at_once() {
         for survivor in &survivors {
             world.node(*survivor).peer_lost(0, victim).unwrap();
         }
-        live(&mut world, 15, &survivors);
+        run_with_heartbeats(&mut world, 15, &survivors);
         assert_eq!(unfenced(&world), survivors);
         world.start(victim, Vec::new());
-        world.run_until("three voters", World::is_whole);
+        world.run_until("three voters", QuorumSimulation::has_converged);
         heartbeats(&mut world, &[1, 2, 3]);
         world.run_until("all serve", |world| unfenced(world) == [1, 2, 3]);
     }
@@ -96,7 +96,7 @@ fn a_node_whose_connections_ended_is_fenced_at_once() {
 
 /// After a lost connection, a new heartbeat proves that the broker is alive. One sent before the fencing does not.
 #[test]
-fn a_lost_broker_serves_again_when_it_has_heard_that_it_is_fenced() {
+fn only_a_heartbeat_after_fencing_unfences() {
     let mut world = serving();
     let leader = world.leader().unwrap();
     let other = leader % 3 + 1;
@@ -105,7 +105,7 @@ fn a_lost_broker_serves_again_when_it_has_heard_that_it_is_fenced() {
     heartbeat(&mut world, other, before);
     (0..20).for_each(|_| world.step());
     assert!(!unfenced(&world).contains(&other));
-    live(&mut world, 100, &[1, 2, 3]);
+    run_with_heartbeats(&mut world, 100, &[1, 2, 3]);
     assert_eq!(unfenced(&world), [1, 2, 3]);
 }
 
@@ -115,37 +115,37 @@ fn a_lost_broker_serves_again_when_it_has_heard_that_it_is_fenced() {
 fn a_new_leader_does_not_fence_a_node_that_restarted_long_ago() {
     let mut world = serving();
     let leader = world.leader().unwrap();
-    let (one, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
-    world.cut = [(one, other), (other, one)].into();
-    for (from, to) in [(one, other), (other, one)] {
+    let (first, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    world.blocked = [(first, other), (other, first)].into();
+    for (from, to) in [(first, other), (other, first)] {
         world.node(from).peer_lost(0, to).unwrap();
-        world.node(from).peer_found(to);
+        world.node(from).peer_reconnected(to);
     }
-    live(&mut world, 20, &[1, 2, 3]);
-    assert!(world.node(leader).hand_over());
+    run_with_heartbeats(&mut world, 20, &[1, 2, 3]);
+    assert!(world.node(leader).transfer_leadership());
     world.run_until("a new leader", |world| world.leader().is_some_and(|new| new != leader));
     (0..12).for_each(|_| world.step());
     assert_eq!(unfenced(&world), [1, 2, 3]);
 }
 
 #[test]
-fn a_leader_that_stops_hands_over_in_a_few_messages() {
+fn leadership_transfer_takes_a_few_messages() {
     let mut world = serving();
     let old = world.leader().unwrap();
-    assert!(world.node(old).hand_over());
+    assert!(world.node(old).transfer_leadership());
     (0..12).for_each(|_| world.step());
     assert!(world.leader().is_some_and(|leader| leader != old));
 }
 
 /// The node restarts with an empty disk so quickly that no disconnect is noticed.
 #[test]
-fn the_broker_of_a_node_that_lost_its_disk_is_fenced_when_it_returns() {
+fn broker_is_fenced_when_its_node_returns_wiped() {
     let mut world = serving();
     let wiped = world.leader().unwrap() % 3 + 1;
     let others: Vec<i32> = (1..=3).filter(|id| *id != wiped).collect();
     world.kill(wiped);
     world.add(wiped);
     world.start(wiped, Vec::new());
-    live(&mut world, 25, &others);
+    run_with_heartbeats(&mut world, 25, &others);
     assert_eq!(unfenced(&world), others);
 }

@@ -8,22 +8,22 @@ use std::time::SystemTime;
 
 use protocol_codec::Uuid;
 
-use crate::command::{Command, CreateTopics, Outcome};
+use crate::command::{Command, CommandOutcome, CreateTopics};
 use crate::config::ControllerConfig;
 use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::voters::Voter;
-use crate::raft::look::look;
+use crate::raft::look::read_image;
 use crate::raft::mem_store::MemStore;
 use crate::raft::sled_store::{METADATA_DIR, SledStore};
 use crate::raft::store::RaftStore;
-use crate::testing::{block_on, new_topic, register_and_unfence, start_alone};
+use crate::testing::{block_on, new_topic, register_and_unfence, start_without_peers};
 
 fn start(store: impl RaftStore + 'static, snapshot_bytes: u64) -> ControllerHandle {
     let config = ControllerConfig { snapshot_bytes, ..ControllerConfig::sole_voter(1, "c") };
     let listener = Box::new(|_: &_, _: &_| {});
-    let handle = start_alone(config, Box::new(store), listener).unwrap();
+    let handle = start_without_peers(config, Box::new(store), listener).unwrap();
     block_on(handle.ready()).unwrap();
     handle
 }
@@ -33,18 +33,18 @@ fn create(handle: &ControllerHandle, name: &str, partitions: i32) {
         topics: vec![new_topic(name, partitions, 1)],
         ..CreateTopics::default()
     });
-    let Outcome::CreateTopics(results) = block_on(handle.submit(command)).unwrap() else {
+    let CommandOutcome::CreateTopics(results) = block_on(handle.submit(command)).unwrap() else {
         panic!("expected a CreateTopics outcome")
     };
     assert!(results[0].result.is_ok(), "{results:?}");
 }
 
 /// The modification time and contents of every path in a directory. Directories have no contents.
-type State = BTreeMap<PathBuf, (SystemTime, Option<Vec<u8>>)>;
+type DirState = BTreeMap<PathBuf, (SystemTime, Option<Vec<u8>>)>;
 
-fn read_all(folder: &Path) -> io::Result<State> {
-    let mut all = State::new();
-    let mut paths = vec![folder.to_owned()];
+fn read_all(dir: &Path) -> io::Result<DirState> {
+    let mut all = DirState::new();
+    let mut paths = vec![dir.to_owned()];
     while let Some(path) = paths.pop() {
         let metadata = path.metadata()?;
         if metadata.is_dir() {
@@ -60,8 +60,8 @@ fn read_all(folder: &Path) -> io::Result<State> {
 
 /// Returns a consistent view of a directory. A running node writes and removes snapshots in the background, so a single
 /// walk may be inconsistent. This repeats until two walks agree.
-fn state_of(folder: &Path) -> State {
-    let agreed = (0..1000).find_map(|_| match (read_all(folder), read_all(folder)) {
+fn state_of(dir: &Path) -> DirState {
+    let agreed = (0..1000).find_map(|_| match (read_all(dir), read_all(dir)) {
         (Ok(first), Ok(second)) => (first == second).then_some(first),
         (Err(error), _) | (_, Err(error)) => {
             assert_eq!(error.kind(), io::ErrorKind::NotFound, "{error}");
@@ -86,41 +86,41 @@ fn copy(from: &Path) -> tempfile::TempDir {
 }
 
 #[test]
-fn a_kill_takes_nothing_that_was_answered() {
+fn acknowledged_changes_survive_a_kill() {
     let mut dir = tempfile::tempdir().unwrap();
     let mut expected = Vec::new();
-    for life in 0..5 {
+    for run in 0..5 {
         let handle = start(SledStore::open(dir.path()).unwrap(), u64::MAX);
         let image = handle.image();
         let found: Vec<String> = image.topics.iter().map(|topic| topic.name.to_string()).collect();
-        assert_eq!(found, expected, "run {life}");
+        assert_eq!(found, expected, "run {run}");
         block_on(register_and_unfence(&handle, 1));
         for topic in 0..4 {
-            let name = format!("t-{life}-{topic}");
+            let name = format!("t-{run}-{topic}");
             create(&handle, &name, 400);
             expected.push(name);
         }
         let before = handle.image();
         dir = copy(dir.path());
-        let again = start(SledStore::open(dir.path()).unwrap(), u64::MAX);
-        assert_eq!(again.image().topics, before.topics);
-        assert_eq!(again.image().brokers, before.brokers);
-        block_on(again.shutdown());
+        let restarted = start(SledStore::open(dir.path()).unwrap(), u64::MAX);
+        assert_eq!(restarted.image().topics, before.topics);
+        assert_eq!(restarted.image().brokers, before.brokers);
+        block_on(restarted.shutdown());
     }
 }
 
 /// With a tiny threshold, every command triggers a snapshot and log compaction. A restart must find everything, whether
 /// the shutdown came before or after the compaction.
 #[test]
-fn snapshots_take_the_place_of_the_log() {
+fn snapshots_replace_the_log() {
     let dir = tempfile::tempdir().unwrap();
-    for life in 0..3 {
+    for run in 0..3 {
         let handle = start(SledStore::open(dir.path()).unwrap(), 1);
         block_on(register_and_unfence(&handle, 1));
         for topic in 0..30 {
-            create(&handle, &format!("t-{life}-{topic}"), 20);
+            create(&handle, &format!("t-{run}-{topic}"), 20);
         }
-        assert_eq!(handle.image().topics.len(), (life + 1) * 30);
+        assert_eq!(handle.image().topics.len(), (run + 1) * 30);
         block_on(handle.shutdown());
     }
     let store = SledStore::open(dir.path()).unwrap();
@@ -131,7 +131,7 @@ fn snapshots_take_the_place_of_the_log() {
 
 /// Listeners treat the first image as the state from before startup.
 #[test]
-fn the_first_image_that_is_told_has_everything() {
+fn first_published_image_is_complete() {
     let store = MemStore::new();
     let handle = start(store.clone(), 20_000);
     block_on(register_and_unfence(&handle, 1));
@@ -140,13 +140,13 @@ fn the_first_image_that_is_told_has_everything() {
     let (snapshot, _) = store.read_snapshot().unwrap().unwrap();
     assert!(snapshot < store.last(), "the log has entries after the snapshot");
 
-    let (sender, told) = std::sync::mpsc::channel();
+    let (sender, published) = std::sync::mpsc::channel();
     let listener = Box::new(move |_: &_, image: &Arc<MetadataImage>| {
         sender.send(image.topics.len()).unwrap();
     });
     let config = ControllerConfig::sole_voter(1, "c");
-    let _handle = start_alone(config, Box::new(store), listener).unwrap();
-    assert_eq!(told.recv(), Ok(30));
+    let _handle = start_without_peers(config, Box::new(store), listener).unwrap();
+    assert_eq!(published.recv(), Ok(30));
 }
 
 /// The commit index is not written with every commit, so a snapshot can be ahead of it.
@@ -165,7 +165,7 @@ fn a_snapshot_may_be_ahead_of_the_written_commit_index() {
 }
 
 #[test]
-fn a_damaged_store_stops_the_start_with_one_sentence() {
+fn corrupt_store_fails_startup_with_advice() {
     let dir = tempfile::tempdir().unwrap();
     let handle = start(SledStore::open(dir.path()).unwrap(), 1);
     block_on(register_and_unfence(&handle, 1));
@@ -187,7 +187,7 @@ fn a_damaged_store_stops_the_start_with_one_sentence() {
     let store = SledStore::open(dir.path()).unwrap();
     let config = ControllerConfig::sole_voter(1, "c");
     let listener = Box::new(|_: &_, _: &_| {});
-    let error = start_alone(config, Box::new(store), listener).unwrap_err().to_string();
+    let error = start_without_peers(config, Box::new(store), listener).unwrap_err().to_string();
     let start = format!("the metadata in {} is corrupt: its checksum is", newest.display());
     assert!(error.starts_with(&start), "{error}");
     let remedy =
@@ -197,7 +197,7 @@ fn a_damaged_store_stops_the_start_with_one_sentence() {
 
 /// Covers a killed node with and without snapshots. Errors must name the original path, not the copy.
 #[test]
-fn a_stopped_node_is_looked_at_without_a_change() {
+fn inspection_does_not_modify_the_store() {
     for snapshot_bytes in [1, u64::MAX] {
         let dir = tempfile::tempdir().unwrap();
         let handle = start(SledStore::open(dir.path()).unwrap(), snapshot_bytes);
@@ -207,7 +207,7 @@ fn a_stopped_node_is_looked_at_without_a_change() {
         }
         let killed = copy(dir.path());
         let before = state_of(killed.path());
-        assert_eq!(look(killed.path()).unwrap(), *handle.image());
+        assert_eq!(read_image(killed.path()).unwrap(), *handle.image());
         assert!(state_of(killed.path()) == before, "nothing was changed");
         block_on(handle.shutdown());
 
@@ -217,39 +217,40 @@ fn a_stopped_node_is_looked_at_without_a_change() {
         let crc = crc_fast::crc32_iscsi(&mark);
         mark.extend(crc.to_le_bytes());
         std::fs::write(durable, mark).unwrap();
-        let said = look(killed.path()).unwrap_err().to_string();
+        let message = read_image(killed.path()).unwrap_err().to_string();
         let name = killed.path().join(METADATA_DIR).display().to_string();
-        assert!(said.starts_with(&format!("the metadata in {name} is corrupt: ")), "{said}");
+        assert!(message.starts_with(&format!("the metadata in {name} is corrupt: ")), "{message}");
     }
 }
 
 #[test]
-fn a_store_that_is_too_large_is_not_copied() {
+fn oversized_store_is_not_copied() {
     let dir = tempfile::tempdir().unwrap();
     let raft = dir.path().join(METADATA_DIR).join("raft");
     std::fs::create_dir_all(&raft).unwrap();
     let db = std::fs::File::create(raft.join("db")).unwrap();
     db.set_len(1 << 30).unwrap();
-    let said = look(dir.path()).unwrap_err().to_string();
-    assert!(said.contains("raft/db has 1073741824 bytes"), "{said}");
+    let message = read_image(dir.path()).unwrap_err().to_string();
+    assert!(message.contains("raft/db has 1073741824 bytes"), "{message}");
 }
 
 /// Opens a directory from the first release: a snapshot, followed by entries in sled. That release had neither voter
 /// sets nor directory IDs. The node then gets a directory ID, and later two more configured voters.
 #[test]
-fn a_directory_of_format_1_opens() {
+fn opens_a_format_1_directory() {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/raft/tests/fixtures/format-1");
     let dir = copy(&fixture);
     let alone = ControllerConfig::sole_voter(1, "c3VwZXItc2VjcmV0LWlk");
-    let me = Voter { node_id: 1, directory_id: Uuid::ONE };
-    let with_id = ControllerConfig { me, voters: vec![me], ..alone.clone() };
-    let growing = ControllerConfig { voters: vec![], listed: vec![1, 2, 3], ..with_id.clone() };
+    let local = Voter { node_id: 1, directory_id: Uuid::ONE };
+    let with_id = ControllerConfig { local, voters: vec![local], ..alone.clone() };
+    let growing =
+        ControllerConfig { voters: vec![], configured_voters: vec![1, 2, 3], ..with_id.clone() };
     for config in [alone, with_id.clone(), growing, with_id] {
-        let me = config.me;
+        let local = config.local;
         let store = Box::new(SledStore::open(dir.path()).unwrap());
-        let handle = start_alone(config, store, Box::new(|_, _| {})).unwrap();
+        let handle = start_without_peers(config, store, Box::new(|_, _| {})).unwrap();
         let image = block_on(handle.ready()).unwrap();
-        assert_eq!(image.voters.voters, [me]);
+        assert_eq!(image.voters.voters, [local]);
         check_format_1(&image);
         block_on(handle.shutdown());
     }

@@ -1,45 +1,45 @@
 //! A voter that is restored from a backup rejoins, and the quorum loses nothing that was committed.
 
-use super::members::{ready_leader, three};
-use super::world::World;
+use super::members::{ready_leader, three_voters};
+use super::world::QuorumSimulation;
 
 /// Commits one entry on the leader.
-fn commit(world: &mut World) {
-    let (leader, before) = (ready_leader(world), world.answered.lock().len());
+fn commit(world: &mut QuorumSimulation) {
+    let (leader, before) = (ready_leader(world), world.acknowledged.lock().len());
     world.command(leader);
-    world.run_until("a commit", |world| world.answered.lock().len() > before);
+    world.run_until("a commit", |world| world.acknowledged.lock().len() > before);
 }
 
 #[test]
 fn the_leader_detects_a_restored_volume_snapshot() {
-    let mut world = three();
+    let mut world = three_voters();
     let leader = ready_leader(&mut world);
     let follower = leader % 3 + 1;
     world.back_up(follower);
     (0..20).for_each(|_| commit(&mut world));
-    world.run_until("equal logs", World::is_whole);
+    world.run_until("equal logs", QuorumSimulation::has_converged);
     let term = world.node(leader).raw.raft.term;
     world.restore(follower, false);
-    world.run_until("the follower has caught up", World::is_whole);
+    world.run_until("the follower has caught up", QuorumSimulation::has_converged);
     assert!(world.node(follower).was_restored());
     assert_eq!(world.node(leader).raw.raft.term, term, "recovery causes no election");
 }
 
 #[test]
 fn a_voter_with_an_empty_store_and_its_old_directory_id_rejoins() {
-    let mut world = three();
+    let mut world = three_voters();
     let follower = ready_leader(&mut world) % 3 + 1;
     world.kill(follower);
-    world.forget(follower);
+    world.erase_store(follower);
     world.start(follower, Vec::new());
-    world.run_until("the follower has caught up", World::is_whole);
+    world.run_until("the follower has caught up", QuorumSimulation::has_converged);
     assert!(world.node(follower).was_restored());
 }
 
 /// Only the stopped leader has the last entry. The other two would form a majority without it.
 #[test]
 fn a_restored_voter_does_not_elect_a_leader_that_lacks_a_committed_entry() {
-    let mut world = three();
+    let mut world = three_voters();
     let leader = ready_leader(&mut world);
     let (restored, lagging) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     world.back_up(restored);
@@ -53,15 +53,15 @@ fn a_restored_voter_does_not_elect_a_leader_that_lacks_a_committed_entry() {
         assert_eq!(world.leader(), None);
     }
     world.start(leader, Vec::new());
-    world.run_until("equal logs", World::is_whole);
+    world.run_until("equal logs", QuorumSimulation::has_converged);
     assert_eq!(world.newest().configs.iter().count(), 1);
 }
 
 #[test]
 fn all_voters_can_be_restored_at_once() {
-    let mut world = three();
+    let mut world = three_voters();
     commit(&mut world);
-    world.run_until("equal logs", World::is_whole);
+    world.run_until("equal logs", QuorumSimulation::has_converged);
     (1..=3).for_each(|node_id| world.back_up(node_id));
     (1..=3).for_each(|node_id| world.restore(node_id, true));
     commit(&mut world);
@@ -69,7 +69,7 @@ fn all_voters_can_be_restored_at_once() {
 
 #[test]
 fn a_backup_of_the_only_voter_does_not_split_the_grown_cluster() {
-    let mut world = World::new(1);
+    let mut world = QuorumSimulation::new(1);
     let first = world.add(1);
     world.start(1, vec![first]);
     commit(&mut world);
@@ -77,9 +77,9 @@ fn a_backup_of_the_only_voter_does_not_split_the_grown_cluster() {
     world.kill(1);
     (2..=3).for_each(|node_id| _ = world.add(node_id));
     (1..=3).for_each(|node_id| world.start(node_id, Vec::new()));
-    world.run_until("three voters", World::is_whole);
+    world.run_until("three voters", QuorumSimulation::has_converged);
     commit(&mut world);
     world.restore(1, true);
-    world.run_until("equal logs", World::is_whole);
+    world.run_until("equal logs", QuorumSimulation::has_converged);
     commit(&mut world);
 }

@@ -9,8 +9,8 @@ use raft::eraftpb::Entry;
 
 use crate::acl::AclBinding;
 use crate::command::{
-    AlterConfigs, Command, ConfigChange, ConfigOperation, ConfigOperations, CreateTopics, Outcome,
-    TopicRef,
+    AlterConfigs, Command, CommandOutcome, ConfigChange, ConfigOperation, ConfigOperations,
+    CreateTopics, TopicRef,
 };
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
@@ -24,11 +24,11 @@ use crate::raft::propose::RECORDS_PER_ENTRY_MAX;
 use crate::raft::sled_store::SledStore;
 use crate::raft::store::RaftStore;
 use crate::record::encoding::encode_entry;
-use crate::testing::{block_on, new_topic, register_and_unfence, start_alone};
+use crate::testing::{block_on, new_topic, register_and_unfence, start_without_peers};
 
 fn start(store: impl RaftStore + 'static) -> ControllerHandle {
     let config = ControllerConfig::sole_voter(1, "cluster");
-    start_alone(config, Box::new(store), Box::new(|_, _| {})).unwrap()
+    start_without_peers(config, Box::new(store), Box::new(|_, _| {})).unwrap()
 }
 
 fn create(name: &str, partitions: i32) -> Command {
@@ -50,15 +50,15 @@ fn configure(topic: &str, name: &str) -> Command {
     })
 }
 
-fn created(outcome: &Outcome) -> Result<(), ErrorCode> {
-    let Outcome::CreateTopics(results) = outcome else {
+fn created(outcome: &CommandOutcome) -> Result<(), ErrorCode> {
+    let CommandOutcome::CreateTopics(results) = outcome else {
         panic!("expected a CreateTopics outcome: {outcome:?}")
     };
     results[0].result.clone().map(|_| ()).map_err(|error| error.code)
 }
 
 #[test]
-fn a_new_cluster_gets_its_id_and_features_and_keeps_them() {
+fn cluster_id_and_features_survive_a_restart() {
     let store = MemStore::new();
     let first = start(store.clone());
     let image = block_on(first.ready()).unwrap();
@@ -66,8 +66,8 @@ fn a_new_cluster_gets_its_id_and_features_and_keeps_them() {
     assert_eq!(image.features.level("metadata.version"), 33);
     block_on(first.shutdown());
 
-    let again = start(store);
-    let after = block_on(again.ready()).unwrap();
+    let restarted = start(store);
+    let after = block_on(restarted.ready()).unwrap();
     assert_eq!(after.cluster_id, image.cluster_id);
     assert_eq!(
         after.last_applied.term,
@@ -77,10 +77,10 @@ fn a_new_cluster_gets_its_id_and_features_and_keeps_them() {
 }
 
 /// Starts a node on this store and returns the reason that it fails.
-fn reason_to_stop(store: MemStore, cluster_id: &str) -> String {
+fn startup_error(store: MemStore, cluster_id: &str) -> String {
     let config = ControllerConfig::sole_voter(1, cluster_id);
     let listener = Box::new(|_: &_, _: &_| {});
-    let handle = match start_alone(config, Box::new(store), listener) {
+    let handle = match start_without_peers(config, Box::new(store), listener) {
         Ok(handle) => handle,
         Err(error) => return error.to_string(),
     };
@@ -91,13 +91,13 @@ fn reason_to_stop(store: MemStore, cluster_id: &str) -> String {
 }
 
 #[test]
-fn a_directory_of_another_cluster_is_refused() {
+fn rejects_directory_of_another_cluster() {
     let store = MemStore::new();
     let first = start(store.clone());
     block_on(first.ready()).unwrap();
     block_on(first.shutdown());
     assert_eq!(
-        reason_to_stop(store, "other"),
+        startup_error(store, "other"),
         "the metadata belongs to the cluster cluster, but this node is configured for other"
     );
 }
@@ -110,34 +110,34 @@ fn store_with_entry(data: Vec<u8>) -> MemStore {
 }
 
 #[test]
-fn metadata_of_a_newer_release_is_refused() {
+fn rejects_metadata_of_a_newer_release() {
     let level = MetadataRecord::FeatureLevel { name: "metadata.version".into(), level: 34 };
     assert_eq!(
-        reason_to_stop(store_with_entry(encode_entry(&[level])), "cluster"),
+        startup_error(store_with_entry(encode_entry(&[level])), "cluster"),
         "the cluster has finalized metadata.version at level 34, but this release supports it up \
          to level 33"
     );
     assert_eq!(
-        reason_to_stop(store_with_entry(vec![7]), "cluster"),
+        startup_error(store_with_entry(vec![7]), "cluster"),
         "entry 1 of the metadata log cannot be read: the entry has format 7, a newer release \
          wrote it; this one reads format 1"
     );
 }
 
 #[test]
-fn a_log_that_contradicts_itself_is_refused() {
-    let gone = MetadataRecord::UnregisterBroker { broker_id: 3, broker_epoch: 4 };
-    let reason = reason_to_stop(store_with_entry(encode_entry(&[gone])), "cluster");
+fn rejects_inconsistent_log() {
+    let unregister = MetadataRecord::UnregisterBroker { broker_id: 3, broker_epoch: 4 };
+    let reason = startup_error(store_with_entry(encode_entry(&[unregister])), "cluster");
     let expected = "entry 1 of the metadata log contradicts the preceding entries: no broker 3 with epoch 4 \
          is registered. To recover: ";
     assert!(reason.starts_with(expected), "{reason}");
 }
 
 #[test]
-fn the_listener_hears_of_a_topic_before_the_answer_and_the_image_are_seen() {
+fn listener_runs_before_the_reply_and_the_image() {
     let seen: Arc<Mutex<Vec<Arc<MetadataImage>>>> = Arc::default();
     let listener_seen = seen.clone();
-    let handle = start_alone(
+    let handle = start_without_peers(
         ControllerConfig::sole_voter(1, "cluster"),
         Box::new(MemStore::new()),
         Box::new(move |delta, image| {
@@ -157,9 +157,9 @@ fn the_listener_hears_of_a_topic_before_the_answer_and_the_image_are_seen() {
 
 /// A listener may block on a disk or a resolver, and must not block the quorum.
 #[test]
-fn a_listener_that_waits_does_not_hold_up_the_node() {
-    let (go_on, wait) = std::sync::mpsc::channel::<()>();
-    let handle = start_alone(
+fn blocked_listener_does_not_block_the_node() {
+    let (release, wait) = std::sync::mpsc::channel::<()>();
+    let handle = start_without_peers(
         ControllerConfig::sole_voter(1, "cluster"),
         Box::new(MemStore::new()),
         Box::new(move |_, image| {
@@ -183,7 +183,7 @@ fn a_listener_that_waits_does_not_hold_up_the_node() {
                 "the image is hidden until the listener returns"
             );
             let next = handle.submit(create("next", 1));
-            drop(go_on);
+            drop(release);
             next.await
         };
         let (slow, next) = tokio::join!(slow, next);
@@ -193,7 +193,7 @@ fn a_listener_that_waits_does_not_hold_up_the_node() {
 }
 
 #[test]
-fn commands_at_the_same_time_see_each_other() {
+fn concurrent_commands_see_each_other() {
     let handle = start(MemStore::new());
     block_on(handle.ready()).unwrap();
     block_on(register_and_unfence(&handle, 1));
@@ -208,7 +208,7 @@ fn commands_at_the_same_time_see_each_other() {
 }
 
 #[test]
-fn commands_that_queue_up_share_writes() {
+fn queued_commands_share_writes() {
     let store = MemStore::new();
     let handle = start(store.clone());
     block_on(handle.ready()).unwrap();
@@ -226,7 +226,7 @@ fn commands_that_queue_up_share_writes() {
 }
 
 #[test]
-fn a_full_disk_refuses_changes_until_it_has_room() {
+fn full_disk_rejects_changes_until_space_is_freed() {
     let store = MemStore::new();
     let handle = start(store.clone());
     block_on(handle.ready()).unwrap();
@@ -237,19 +237,19 @@ fn a_full_disk_refuses_changes_until_it_has_room() {
     assert_eq!(created(&block_on(handle.submit(create("a", 1))).unwrap()), Ok(()));
     store.set_full(true);
     // Only commands that free space or that consumers need are allowed.
-    let refused = block_on(handle.submit(configure("a", "max.message.bytes")));
-    assert_eq!(refused, Err(ControllerError::NoSpace));
+    let rejected = block_on(handle.submit(configure("a", "max.message.bytes")));
+    assert_eq!(rejected, Err(ControllerError::NoSpace));
     let delete = TopicRef { name: Some("a".into()), ..TopicRef::default() };
     let delete = Command::DeleteTopics { topics: vec![delete] };
-    for helps in [create("__consumer_offsets", 1), configure("a", "retention.ms"), delete] {
-        block_on(handle.submit(helps)).unwrap();
+    for allowed in [create("__consumer_offsets", 1), configure("a", "retention.ms"), delete] {
+        block_on(handle.submit(allowed)).unwrap();
     }
     assert!(handle.image().topics.by_name("a").is_none());
 }
 
 /// A broker with tens of thousands of partitions must not produce an entry that stalls the quorum.
 #[test]
-fn what_happens_to_a_broker_is_cut_into_entries() {
+fn broker_fencing_is_split_into_entries() {
     let handle = start(MemStore::new());
     block_on(handle.ready()).unwrap();
     let broker_epoch = block_on(register_and_unfence(&handle, 1));
@@ -257,7 +257,7 @@ fn what_happens_to_a_broker_is_cut_into_entries() {
     assert_eq!(created(&block_on(handle.submit(create("wide", partitions))).unwrap()), Ok(()));
     let before = handle.image().last_applied.index;
     let fence = Command::FenceBroker { broker_id: 1, broker_epoch };
-    assert_eq!(block_on(handle.submit(fence)), Ok(Outcome::FenceBroker(Ok(()))));
+    assert_eq!(block_on(handle.submit(fence)), Ok(CommandOutcome::FenceBroker(Ok(()))));
     let image = handle.image();
     assert_eq!(image.last_applied.index - before, 2);
     let topic = image.topics.by_name("wide").unwrap();
@@ -266,12 +266,12 @@ fn what_happens_to_a_broker_is_cut_into_entries() {
 }
 
 #[test]
-fn after_a_shutdown_commands_are_refused() {
+fn rejects_commands_after_shutdown() {
     let handle = start(MemStore::new());
     block_on(handle.ready()).unwrap();
     block_on(handle.shutdown());
-    let refused = block_on(handle.submit(create("a", 1)));
-    assert_eq!(refused, Err(ControllerError::Stopped("it was shut down".into())));
+    let rejected = block_on(handle.submit(create("a", 1)));
+    assert_eq!(rejected, Err(ControllerError::Stopped("it was shut down".into())));
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn an_idle_node_writes_nothing() {
 }
 
 #[test]
-fn the_quorum_status_names_the_leader_and_the_end_of_its_log() {
+fn quorum_status_reports_leader_and_log_end() {
     let handle = start(MemStore::new());
     let image = block_on(handle.ready()).unwrap();
     let status = handle.quorum_status();
@@ -298,7 +298,7 @@ fn the_quorum_status_names_the_leader_and_the_end_of_its_log() {
 }
 
 #[test]
-fn the_disk_store_brings_everything_back() {
+fn disk_store_restores_the_image() {
     let dir = tempfile::tempdir().unwrap();
     let open = || SledStore::open(dir.path()).unwrap();
     let started = Instant::now();
@@ -314,8 +314,8 @@ fn the_disk_store_brings_everything_back() {
     block_on(first.shutdown());
 
     let started = Instant::now();
-    let again = start(open());
-    let after = block_on(again.ready()).unwrap();
+    let restarted = start(open());
+    let after = block_on(restarted.ready()).unwrap();
     println!("restart: {:?}", started.elapsed());
     assert_eq!(after.topics, before.topics);
     assert_eq!(after.brokers, before.brokers);
@@ -323,7 +323,7 @@ fn the_disk_store_brings_everything_back() {
 
 /// The test config rules panic on a `min.insync.replicas` that is not a number.
 #[test]
-fn a_decision_that_panics_ends_nothing() {
+fn panicking_command_does_not_stop_the_controller() {
     let node = start(MemStore::new());
     block_on(node.ready()).unwrap();
     block_on(register_and_unfence(&node, 1));
@@ -337,14 +337,14 @@ fn a_decision_that_panics_ends_nothing() {
     block_on(node.submit(Command::AlterConfigs(alter))).unwrap();
     let (broker_id, broker_epoch) = (1, node.image().brokers.get(1).unwrap().epoch);
     let fence = Command::FenceBroker { broker_id, broker_epoch };
-    let refused = block_on(node.submit(fence));
-    assert!(matches!(refused, Err(ControllerError::Internal(_))), "{refused:?}");
+    let rejected = block_on(node.submit(fence));
+    assert!(matches!(rejected, Err(ControllerError::Internal(_))), "{rejected:?}");
     assert_eq!(created(&block_on(node.submit(create("u", 1))).unwrap()), Ok(()));
 }
 
 /// A larger entry would not reach the followers before their election timeout.
 #[test]
-fn what_a_client_asks_for_has_a_limit_in_bytes() {
+fn client_command_size_is_limited() {
     let handle = start(MemStore::new());
     block_on(handle.ready()).unwrap();
     let create = |bytes| {
@@ -361,5 +361,5 @@ fn what_a_client_asks_for_has_a_limit_in_bytes() {
     };
     assert!(matches!(create(8 << 20), Err(ControllerError::TooLarge { .. })));
     assert_eq!(handle.image().acls.iter().count(), 0);
-    assert_eq!(create(8_000_000), Ok(Outcome::CreateAcls(vec![Ok(())])));
+    assert_eq!(create(8_000_000), Ok(CommandOutcome::CreateAcls(vec![Ok(())])));
 }

@@ -7,27 +7,27 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::member;
-use crate::command::{Command, CreateTopics, Outcome, RegisterBroker};
+use crate::command::{Command, CommandOutcome, CreateTopics, RegisterBroker};
 use crate::config::ControllerConfig;
 use crate::error::ControllerError;
 use crate::image::MetadataImage;
 use crate::raft::mem_store::MemStore;
-use crate::raft::node::Node;
+use crate::raft::node::RaftNode;
 use crate::raft::store::RaftStore;
-use crate::testing::{AnyConfig, broker_registration, new_topic};
+use crate::testing::{TestConfigRules, broker_registration, new_topic};
 
 const IDS: [i32; 3] = [1, 2, 3];
 
 /// The timeout of every wait, in ticks. An election takes about 20.
 const TICKS_MAX: usize = 2000;
 
-type Answer = Arc<Mutex<Option<Result<Outcome, ControllerError>>>>;
+type ResultSlot = Arc<Mutex<Option<Result<CommandOutcome, ControllerError>>>>;
 
 struct Cluster {
-    nodes: Vec<Option<Node>>,
+    nodes: Vec<Option<RaftNode>>,
     stores: Vec<MemStore>,
     /// The nodes whose messages are dropped in both directions.
-    cut_off: BTreeSet<i32>,
+    isolated: BTreeSet<i32>,
     published: Vec<Arc<MetadataImage>>,
     /// The nodes that have reported that they caught up.
     current: BTreeSet<i32>,
@@ -36,9 +36,9 @@ struct Cluster {
 
 fn config(node_id: i32, snapshot_bytes: u64) -> ControllerConfig {
     ControllerConfig {
-        me: member(node_id),
+        local: member(node_id),
         voters: IDS.map(member).to_vec(),
-        listed: IDS.to_vec(),
+        configured_voters: IDS.to_vec(),
         snapshot_bytes,
         ..ControllerConfig::sole_voter(node_id, "cluster")
     }
@@ -54,7 +54,7 @@ impl Cluster {
         let mut cluster = Cluster {
             nodes: vec![None, None, None],
             stores,
-            cut_off: BTreeSet::new(),
+            isolated: BTreeSet::new(),
             published: vec![Arc::default(); 3],
             current: BTreeSet::new(),
             seeds: 0,
@@ -67,7 +67,8 @@ impl Cluster {
 
     fn start(&mut self, id: i32) {
         let store = Box::new(self.stores[index(id)].clone());
-        let node = Node::new(config(id, u64::MAX), store, Arc::new(AnyConfig::default())).unwrap();
+        let node = RaftNode::new(config(id, u64::MAX), store, Arc::new(TestConfigRules::default()))
+            .unwrap();
         self.nodes[index(id)] = Some(node);
         self.published[index(id)] = Arc::default();
         self.current.remove(&id);
@@ -77,12 +78,12 @@ impl Cluster {
         self.nodes[index(id)] = None;
     }
 
-    fn node(&mut self, id: i32) -> &mut Node {
+    fn node(&mut self, id: i32) -> &mut RaftNode {
         self.nodes[index(id)].as_mut().unwrap()
     }
 
     /// Processes and delivers messages until none are left.
-    fn settle(&mut self) {
+    fn deliver_all(&mut self) {
         loop {
             let mut messages = Vec::new();
             for id in IDS {
@@ -97,9 +98,9 @@ impl Cluster {
                 if publication.is_current {
                     assert!(self.current.insert(id), "a node reports catching up only once");
                 }
-                publication.answer();
+                publication.send_replies();
                 let sent = node.take_messages();
-                if !self.cut_off.contains(&id) {
+                if !self.isolated.contains(&id) {
                     messages.extend(sent.into_iter().map(|(to, message)| (id, to, message)));
                 }
             }
@@ -108,7 +109,7 @@ impl Cluster {
             }
             for (from, to, message) in messages {
                 if let Some(node) = &mut self.nodes[index(to)]
-                    && !self.cut_off.contains(&to)
+                    && !self.isolated.contains(&to)
                 {
                     node.step(from, message).unwrap();
                 }
@@ -124,9 +125,9 @@ impl Cluster {
         }
     }
 
-    fn tick_until(&mut self, what: &str, mut done: impl FnMut(&Cluster) -> bool) {
+    fn tick_until(&mut self, condition: &str, mut done: impl FnMut(&Cluster) -> bool) {
         for _ in 0..TICKS_MAX {
-            self.settle();
+            self.deliver_all();
             if done(self) {
                 return;
             }
@@ -134,14 +135,14 @@ impl Cluster {
                 node.tick(0);
             }
         }
-        panic!("timed out after {TICKS_MAX} ticks waiting for {what}");
+        panic!("timed out after {TICKS_MAX} ticks waiting for {condition}");
     }
 
     /// Returns a ready leader that is not isolated.
     fn find_leader(&self) -> Option<i32> {
         let leads = |id: &i32| {
             let node = self.nodes[index(*id)].as_ref();
-            !self.cut_off.contains(id) && node.is_some_and(Node::is_ready)
+            !self.isolated.contains(id) && node.is_some_and(RaftNode::is_ready)
         };
         IDS.into_iter().find(leads)
     }
@@ -151,28 +152,28 @@ impl Cluster {
         self.find_leader().unwrap()
     }
 
-    fn submit(&mut self, id: i32, command: Command) -> Answer {
+    fn submit(&mut self, id: i32, command: Command) -> ResultSlot {
         self.seeds += 1;
         let seed = self.seeds;
-        let answer = Answer::default();
-        let reply = answer.clone();
+        let slot = ResultSlot::default();
+        let reply = slot.clone();
         let reply = Box::new(move |result| *reply.lock() = Some(result));
         self.node(id).submit(0, seed, command, reply);
-        answer
+        slot
     }
 
     /// Submits a command to the leader and waits for the outcome.
-    fn run(&mut self, command: Command) -> Outcome {
+    fn run(&mut self, command: Command) -> CommandOutcome {
         let leader = self.leader();
-        let answer = self.submit(leader, command);
-        self.tick_until("a reply", |_| answer.lock().is_some());
-        answer.lock().take().unwrap().unwrap()
+        let slot = self.submit(leader, command);
+        self.tick_until("a reply", |_| slot.lock().is_some());
+        slot.lock().take().unwrap().unwrap()
     }
 
     fn with_broker() -> Self {
         let mut cluster = Cluster::new();
         let register = RegisterBroker { broker_id: 1, ..broker_registration(1) };
-        let Outcome::RegisterBroker(Ok(broker_epoch)) =
+        let CommandOutcome::RegisterBroker(Ok(broker_epoch)) =
             cluster.run(Command::RegisterBroker(register))
         else {
             panic!("not registered");
@@ -182,7 +183,7 @@ impl Cluster {
     }
 
     fn create(&mut self, name: &str) {
-        let Outcome::CreateTopics(results) = self.run(create(name)) else {
+        let CommandOutcome::CreateTopics(results) = self.run(create(name)) else {
             panic!("expected a CreateTopics outcome")
         };
         assert!(results[0].result.is_ok(), "{results:?}");
@@ -216,7 +217,7 @@ fn create(name: &str) -> Command {
 }
 
 #[test]
-fn three_nodes_elect_one_and_replay_the_same() {
+fn three_nodes_elect_a_leader_and_converge() {
     let mut cluster = Cluster::with_broker();
     cluster.create("a");
     cluster.create("b");
@@ -228,13 +229,13 @@ fn three_nodes_elect_one_and_replay_the_same() {
 }
 
 #[test]
-fn a_follower_names_the_leader() {
+fn follower_redirects_to_the_leader() {
     let mut cluster = Cluster::with_broker();
     let leader = cluster.leader();
     let follower = IDS.into_iter().find(|id| *id != leader).unwrap();
-    let answer = cluster.submit(follower, create("a"));
-    let refused = ControllerError::NotController { leader: Some(leader) };
-    assert_eq!(answer.lock().take(), Some(Err(refused)));
+    let slot = cluster.submit(follower, create("a"));
+    let rejected = ControllerError::NotController { leader: Some(leader) };
+    assert_eq!(slot.lock().take(), Some(Err(rejected)));
     let status = cluster.node(follower).quorum_status();
     assert_eq!(status.leader, Some(leader));
     assert_eq!(status.voters.len(), 3);
@@ -243,22 +244,22 @@ fn a_follower_names_the_leader() {
 /// The leader is isolated with a proposal that no other node has. The others continue, and the proposal is dropped with
 /// the speculative image when the old leader returns.
 #[test]
-fn what_only_a_lost_leader_knew_is_dropped() {
+fn uncommitted_proposal_of_isolated_leader_is_dropped() {
     let mut cluster = Cluster::with_broker();
     cluster.create("before");
     cluster.wait_until_equal();
     let old = cluster.leader();
-    cluster.cut_off.insert(old);
+    cluster.isolated.insert(old);
     let lost = cluster.submit(old, create("lost"));
     let after_lost = cluster.submit(old, create("lost"));
-    cluster.settle();
+    cluster.deliver_all();
     assert_eq!(*lost.lock(), None, "no majority has it");
     assert_eq!(*after_lost.lock(), None, "the outcome depends on an uncommitted entry");
 
     let new = cluster.leader();
     assert_ne!(new, old);
     cluster.create("after");
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     cluster.wait_until_equal();
     assert_eq!(cluster.topics(old), ["after", "before"]);
     assert_eq!(lost.lock().take(), Some(Err(ControllerError::OutcomeUnknown)));
@@ -268,7 +269,7 @@ fn what_only_a_lost_leader_knew_is_dropped() {
 }
 
 #[test]
-fn each_node_can_die_and_come_back() {
+fn each_node_can_fail_and_rejoin() {
     let mut cluster = Cluster::with_broker();
     for round in 0..6 {
         let victim = IDS[round % 3];
@@ -282,7 +283,7 @@ fn each_node_can_die_and_come_back() {
 }
 
 #[test]
-fn without_a_majority_nothing_is_answered() {
+fn no_reply_without_a_majority() {
     let mut cluster = Cluster::with_broker();
     let leader = cluster.leader();
     for id in IDS {
@@ -290,16 +291,16 @@ fn without_a_majority_nothing_is_answered() {
             cluster.kill(id);
         }
     }
-    let answer = cluster.submit(leader, create("a"));
+    let slot = cluster.submit(leader, create("a"));
     for _ in 0..5 {
         cluster.node(leader).tick(0);
-        cluster.settle();
+        cluster.deliver_all();
     }
-    assert_eq!(*answer.lock(), None);
+    assert_eq!(*slot.lock(), None);
 }
 
 #[test]
-fn a_node_that_missed_what_the_log_no_longer_has_gets_the_whole_state() {
+fn lagging_node_catches_up_from_a_snapshot() {
     let mut cluster = Cluster::with_broker();
     cluster.create("a");
     cluster.wait_until_equal();
@@ -324,7 +325,7 @@ fn a_node_that_missed_what_the_log_no_longer_has_gets_the_whole_state() {
 
 /// A node's stored metadata may be stale, so it waits for a leader before it publishes an image.
 #[test]
-fn a_node_is_current_when_it_has_what_was_committed_before_its_start() {
+fn node_is_current_after_applying_the_read_index() {
     let mut cluster = Cluster::with_broker();
     cluster.create("a");
     cluster.wait_until_equal();
@@ -335,13 +336,13 @@ fn a_node_is_current_when_it_has_what_was_committed_before_its_start() {
     cluster.create("b");
 
     cluster.start(late);
-    cluster.cut_off.insert(late);
+    cluster.isolated.insert(late);
     for _ in 0..50 {
-        cluster.settle();
+        cluster.deliver_all();
         cluster.node(late).tick(0);
     }
     assert!(!cluster.current.contains(&late), "the node has not reached a leader");
-    cluster.cut_off.clear();
+    cluster.isolated.clear();
     cluster.tick_until("the node catches up", |cluster| cluster.current.contains(&late));
     assert_eq!(cluster.topics(late), ["a", "b"]);
 }
@@ -351,7 +352,8 @@ fn the_election_timeout_is_configurable_above_a_minimum() {
     for (election_timeout_ms, ticks) in [(9_000, 90), (0, 5)] {
         let config = ControllerConfig { election_timeout_ms, ..config(1, u64::MAX) };
         let node =
-            Node::new(config, Box::new(MemStore::new()), Arc::new(AnyConfig::default())).unwrap();
+            RaftNode::new(config, Box::new(MemStore::new()), Arc::new(TestConfigRules::default()))
+                .unwrap();
         assert_eq!(node.raw.raft.election_timeout(), ticks);
     }
 }

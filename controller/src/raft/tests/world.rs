@@ -18,11 +18,11 @@ use crate::image::voters::Voter;
 use crate::image::{LogPosition, MetadataImage};
 use crate::membership::VoterChange;
 use crate::raft::mem_store::MemStore;
-use crate::raft::node::{Node, NodeError};
+use crate::raft::node::{RaftNode, RaftNodeError};
 use crate::raft::snapshot;
 use crate::raft::store::RaftStore;
-use crate::raft::survivor::Survivor;
-use crate::testing::AnyConfig;
+use crate::raft::survivor::UnsafeRecovery;
+use crate::testing::TestConfigRules;
 
 const STEPS_PER_TICK: u64 = 4;
 
@@ -31,9 +31,9 @@ const ENTRIES_KEPT: u64 = 3;
 
 /// A splitmix64 random number generator.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Fate(pub(super) u64);
+pub(super) struct SplitMix64(pub(super) u64);
 
-impl Fate {
+impl SplitMix64 {
     pub(super) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut z = self.0;
@@ -52,81 +52,81 @@ impl Fate {
     }
 }
 
-pub(super) struct Machine {
-    pub(super) me: Voter,
+pub(super) struct SimulatedNode {
+    pub(super) voter: Voter,
     store: MemStore,
     backup: Option<MemStore>,
-    pub(super) node: Option<Node>,
+    pub(super) node: Option<RaftNode>,
     /// The last position at which the image was compared with those of other nodes.
     checked: LogPosition,
 }
 
-pub(super) struct World {
-    pub(super) fate: Fate,
+pub(super) struct QuorumSimulation {
+    pub(super) rng: SplitMix64,
     /// The nodes that stopped with an error.
-    pub(super) ended: BTreeMap<i32, NodeError>,
+    pub(super) failed: BTreeMap<i32, RaftNodeError>,
     pub(super) now: u64,
-    pub(super) machines: BTreeMap<i32, Machine>,
+    pub(super) machines: BTreeMap<i32, SimulatedNode>,
     /// The nodes that have had input since they were last processed.
     awake: BTreeSet<i32>,
     /// Messages by arrival time. The second number orders messages with the same time.
-    on_the_way: BTreeMap<(u64, u64), (i32, i32, RaftMessage)>,
+    in_flight: BTreeMap<(u64, u64), (i32, i32, RaftMessage)>,
     /// The blocked links, as `(sender, receiver)` pairs.
-    pub(super) cut: BTreeSet<(i32, i32)>,
+    pub(super) blocked: BTreeSet<(i32, i32)>,
     /// One in this many messages is lost. 0 disables message loss.
     pub(super) loss: u64,
     pub(super) delay_max: u64,
     pub(super) snapshot_bytes: u64,
     /// The number of snapshots still to drop.
     pub(super) lost_snapshots: u64,
-    lives: u8,
+    directories: u8,
     /// The image at every index that any node has applied.
     history: BTreeMap<u64, MetadataImage>,
     leaders: BTreeMap<u64, u64>,
     votes: BTreeMap<(u64, u64), u64>,
     /// The names of the configs whose change was acknowledged.
-    pub(super) answered: Arc<Mutex<BTreeSet<String>>>,
+    pub(super) acknowledged: Arc<Mutex<BTreeSet<String>>>,
     commands: u64,
 }
 
-impl World {
+impl QuorumSimulation {
     pub(super) fn new(seed: u64) -> Self {
-        World {
-            fate: Fate(seed),
-            ended: BTreeMap::new(),
+        QuorumSimulation {
+            rng: SplitMix64(seed),
+            failed: BTreeMap::new(),
             now: 0,
             machines: BTreeMap::new(),
             awake: BTreeSet::new(),
-            on_the_way: BTreeMap::new(),
-            cut: BTreeSet::new(),
+            in_flight: BTreeMap::new(),
+            blocked: BTreeSet::new(),
             loss: 0,
             delay_max: 1,
             snapshot_bytes: 700,
             lost_snapshots: 0,
-            lives: 0,
+            directories: 0,
             history: BTreeMap::new(),
             leaders: BTreeMap::new(),
             votes: BTreeMap::new(),
-            answered: Arc::default(),
+            acknowledged: Arc::default(),
             commands: 0,
         }
     }
 
     /// Adds a machine with an empty disk, or replaces the disk of an existing one.
     pub(super) fn add(&mut self, node_id: i32) -> Voter {
-        self.lives += 1;
-        let me = Voter { node_id, directory_id: Uuid::from_bytes([self.lives; 16]) };
+        self.directories += 1;
+        let local = Voter { node_id, directory_id: Uuid::from_bytes([self.directories; 16]) };
         self.machines.insert(
             node_id,
-            Machine {
-                me,
+            SimulatedNode {
+                voter: local,
                 store: MemStore::new(),
                 backup: None,
                 node: None,
                 checked: LogPosition::default(),
             },
         );
-        me
+        local
     }
 
     pub(super) fn set_full(&self, node_id: i32, full: bool) {
@@ -134,7 +134,7 @@ impl World {
     }
 
     /// Erases the metadata of a machine but keeps its directory ID.
-    pub(super) fn forget(&mut self, node_id: i32) {
+    pub(super) fn erase_store(&mut self, node_id: i32) {
         self.machines.get_mut(&node_id).unwrap().store = MemStore::new();
     }
 
@@ -162,28 +162,28 @@ impl World {
     }
 
     /// Runs unsafe recovery on a stopped machine and discards the recorded history.
-    pub(super) fn decide_alone(&mut self, node_id: i32) {
+    pub(super) fn recover_unsafely(&mut self, node_id: i32) {
         let machine = self.machines.get_mut(&node_id).unwrap();
-        let survivor = Survivor::look(&machine.store, machine.me).unwrap();
-        survivor.decide_alone(&mut machine.store).unwrap();
+        let recovery = UnsafeRecovery::prepare(&machine.store, machine.voter).unwrap();
+        recovery.execute(&mut machine.store).unwrap();
         self.history.clear();
     }
 
     /// Starts a machine. `voters` is needed only for the node that bootstraps a cluster.
     pub(super) fn start(&mut self, node_id: i32, voters: Vec<Voter>) {
-        let listed = self.machines.keys().copied().collect();
+        let configured_voters = self.machines.keys().copied().collect();
         let machine = self.machines.get_mut(&node_id).unwrap();
         let config = ControllerConfig {
-            me: machine.me,
+            local: machine.voter,
             voters,
-            listed,
+            configured_voters,
             snapshot_bytes: self.snapshot_bytes,
             ..ControllerConfig::sole_voter(node_id, "cluster")
         };
         let store = Box::new(machine.store.clone());
-        let mut node = Node::new(config, store, Arc::new(AnyConfig::default())).unwrap();
+        let mut node = RaftNode::new(config, store, Arc::new(TestConfigRules::default())).unwrap();
         node.process(0).unwrap();
-        if node.is_alone() {
+        if node.is_only_member() {
             node.campaign().unwrap();
         }
         machine.node = Some(node);
@@ -199,13 +199,13 @@ impl World {
         running.map(|(node_id, _)| *node_id).collect()
     }
 
-    pub(super) fn node(&mut self, node_id: i32) -> &mut Node {
+    pub(super) fn node(&mut self, node_id: i32) -> &mut RaftNode {
         self.awake.insert(node_id);
         self.machines.get_mut(&node_id).unwrap().node.as_mut().unwrap()
     }
 
     pub(super) fn leader(&self) -> Option<i32> {
-        let leads = |machine: &Machine| machine.node.as_ref().is_some_and(Node::is_ready);
+        let leads = |machine: &SimulatedNode| machine.node.as_ref().is_some_and(RaftNode::is_ready);
         let leaders = self.machines.iter().filter(|(_, machine)| leads(machine));
         leaders.map(|(node_id, _)| *node_id).last()
     }
@@ -227,10 +227,10 @@ impl World {
             }],
             validate_only: false,
         });
-        let answered = self.answered.clone();
+        let acknowledged = self.acknowledged.clone();
         let reply = Box::new(move |result: Result<_, ControllerError>| {
             if result.is_ok() {
-                answered.lock().insert(name);
+                acknowledged.lock().insert(name);
             }
         });
         let seed = u128::from(self.commands);
@@ -240,21 +240,24 @@ impl World {
     /// Advances the simulation by one step.
     pub(super) fn step(&mut self) {
         self.now += 1;
-        while let Some(next) = self.on_the_way.first_entry().filter(|next| next.key().0 <= self.now)
+        while let Some(next) = self.in_flight.first_entry().filter(|next| next.key().0 <= self.now)
         {
             let (from, to, message) = next.remove();
             let machine = self.machines.get_mut(&to).unwrap();
-            if let Some(node) = machine.node.as_mut().filter(|_| !self.cut.contains(&(from, to))) {
+            if let Some(node) =
+                machine.node.as_mut().filter(|_| !self.blocked.contains(&(from, to)))
+            {
                 if let Err(error) = node.step(from, message) {
                     machine.node = None;
-                    self.ended.insert(to, error);
+                    self.failed.insert(to, error);
                 }
                 self.awake.insert(to);
             }
         }
         if self.now.is_multiple_of(STEPS_PER_TICK) {
             for node_id in self.running() {
-                let timeout = 10 + Fate(self.fate.0 ^ (self.now / 97) ^ (node_id as u64)).below(10);
+                let timeout =
+                    10 + SplitMix64(self.rng.0 ^ (self.now / 97) ^ (node_id as u64)).below(10);
                 let node = self.node(node_id);
                 // Raft draws the timeout from the system's randomness, but here it must depend only on the seed.
                 node.raw.raft.set_randomized_election_timeout(timeout as usize);
@@ -262,7 +265,7 @@ impl World {
             }
         }
         if self.now.is_multiple_of(STEPS_PER_TICK * 10) {
-            self.ask_to_join();
+            self.send_join_requests();
         }
         for node_id in std::mem::take(&mut self.awake) {
             if self.machines[&node_id].node.is_some() {
@@ -274,9 +277,9 @@ impl World {
     /// Does the work of a node's driver and checks the invariants.
     fn process(&mut self, node_id: i32) {
         let machine = self.machines.get_mut(&node_id).unwrap();
-        let (me, node) = (machine.me.raft_id(), machine.node.as_mut().unwrap());
+        let (local, node) = (machine.voter.raft_id(), machine.node.as_mut().unwrap());
         node.process(0).unwrap();
-        node.take_publication().answer();
+        node.take_publication().send_replies();
         if let Some((image, writer)) = node.snapshot_due() {
             let bytes = snapshot::encode(&image);
             writer.write(image.last_applied, &bytes).unwrap();
@@ -292,56 +295,61 @@ impl World {
         let sent = node.take_messages();
         let raft = &node.raw.raft;
         if raft.state == StateRole::Leader {
-            let leader = *self.leaders.entry(raft.term).or_insert(me);
-            assert_eq!(leader, me, "two leaders in term {}", raft.term);
+            let leader = *self.leaders.entry(raft.term).or_insert(local);
+            assert_eq!(leader, local, "two leaders in term {}", raft.term);
         }
         for (to, message) in sent {
-            self.check_vote(me, &message);
+            self.check_vote(local, &message);
             self.send(node_id, to, message);
         }
     }
 
-    fn check_vote(&mut self, me: u64, message: &RaftMessage) {
-        assert_eq!(message.from.cast_unsigned(), me, "a node sends only its own messages");
+    fn check_vote(&mut self, local: u64, message: &RaftMessage) {
+        assert_eq!(message.from.cast_unsigned(), local, "a node sends only its own messages");
         if message.kind == MessageType::MsgRequestVoteResponse as i8 && !message.reject {
             let candidate = message.to.cast_unsigned();
-            let first = *self.votes.entry((me, message.term.cast_unsigned())).or_insert(candidate);
+            let first =
+                *self.votes.entry((local, message.term.cast_unsigned())).or_insert(candidate);
             assert_eq!(first, candidate, "two votes in term {}", message.term);
         }
     }
 
     fn send(&mut self, from: i32, to: i32, message: RaftMessage) {
-        if self.loss > 0 && self.fate.one_in(self.loss) {
+        if self.loss > 0 && self.rng.one_in(self.loss) {
             return;
         }
         if message.snapshot.is_some() && self.lost_snapshots > 0 {
             self.lost_snapshots -= 1;
             return;
         }
-        let arrival = self.now + 1 + self.fate.below(self.delay_max);
+        let arrival = self.now + 1 + self.rng.below(self.delay_max);
         // Messages with the same arrival time are delivered in random order.
-        let order = self.fate.next();
-        self.on_the_way.insert((arrival, order), (from, to, message));
+        let tie_breaker = self.rng.next();
+        self.in_flight.insert((arrival, tie_breaker), (from, to, message));
     }
 
     /// Sends join requests from non-members to all other nodes, as their handles would.
-    fn ask_to_join(&mut self) {
+    fn send_join_requests(&mut self) {
         for node_id in self.running() {
-            let me = self.machines[&node_id].me;
-            if self.node(node_id).image().voters.is_member(&me) {
+            let local = self.machines[&node_id].voter;
+            if self.node(node_id).image().voters.is_member(&local) {
                 continue;
             }
             for other in self.running().into_iter().filter(|other| *other != node_id) {
-                if !self.cut.contains(&(node_id, other)) {
+                if !self.blocked.contains(&(node_id, other)) {
                     let join =
-                        Command::ChangeVoters(VoterChange::Join { voter: me, endpoint: None });
+                        Command::ChangeVoters(VoterChange::Join { voter: local, endpoint: None });
                     self.node(other).submit(0, 0, join, Box::new(|_| {}));
                 }
             }
         }
     }
 
-    pub(super) fn run_until(&mut self, what: &str, mut done: impl FnMut(&mut World) -> bool) {
+    pub(super) fn run_until(
+        &mut self,
+        condition: &str,
+        mut done: impl FnMut(&mut QuorumSimulation) -> bool,
+    ) {
         /// One minute at ten ticks per second.
         const STEPS_MAX: u64 = 600 * STEPS_PER_TICK;
         for _ in 0..STEPS_MAX {
@@ -350,12 +358,12 @@ impl World {
                 return;
             }
         }
-        let state = |(id, machine): (&i32, &Machine)| {
+        let state = |(id, machine): (&i32, &SimulatedNode)| {
             let node = machine.node.as_ref()?;
             let raft = &node.raw.raft;
             Some(format!(
                 "\n{id} {:x}: {:?} term {} last {} {:?} {:?}",
-                machine.me.raft_id(),
+                machine.voter.raft_id(),
                 raft.state,
                 raft.term,
                 raft.raft_log.last_index(),
@@ -364,21 +372,22 @@ impl World {
             ))
         };
         let states: String = self.machines.iter().filter_map(state).collect();
-        panic!("timed out after one minute waiting for {what}{states}");
+        panic!("timed out after one minute waiting for {condition}{states}");
     }
 
     /// Returns whether the voters are exactly the machines, and all of them are running with the same image.
-    pub(super) fn is_whole(&mut self) -> bool {
+    pub(super) fn has_converged(&mut self) -> bool {
         let newest = self.newest();
-        let mut expected: Vec<Voter> = self.machines.values().map(|machine| machine.me).collect();
+        let mut expected: Vec<Voter> =
+            self.machines.values().map(|machine| machine.voter).collect();
         let mut voters = newest.voters.voters.clone();
         expected.sort_unstable();
         voters.sort_unstable();
         let others = newest.voters.outgoing.len() + newest.voters.learners.len();
-        let is_even = |machine: &Machine| {
+        let is_caught_up = |machine: &SimulatedNode| {
             let node = machine.node.as_ref();
             node.is_some_and(|node| node.image().last_applied == newest.last_applied)
         };
-        voters == expected && others == 0 && self.machines.values().all(is_even)
+        voters == expected && others == 0 && self.machines.values().all(is_caught_up)
     }
 }

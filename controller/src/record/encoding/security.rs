@@ -3,9 +3,9 @@
 use crate::acl::AclBinding;
 use crate::image::client_quotas::QuotaEntity;
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
-use crate::record::wire::{Reader, WireError, Writer};
+use crate::record::wire::{FieldReader, FieldWriter, WireError};
 
-pub(super) fn encode_acl(entry: &AccessControlEntry, w: &mut Writer<'_>) {
+pub(super) fn encode_acl(entry: &AccessControlEntry, w: &mut FieldWriter<'_>) {
     let AccessControlEntry { id, binding } = entry;
     w.uuid(id);
     w.i8(binding.resource_type);
@@ -17,7 +17,7 @@ pub(super) fn encode_acl(entry: &AccessControlEntry, w: &mut Writer<'_>) {
     w.i8(binding.permission_type);
 }
 
-pub(super) fn decode_acl(r: &mut Reader<'_>) -> Result<AccessControlEntry, WireError> {
+pub(super) fn decode_acl(r: &mut FieldReader<'_>) -> Result<AccessControlEntry, WireError> {
     let id = r.uuid()?;
     let binding = AclBinding {
         resource_type: r.i8()?,
@@ -31,7 +31,7 @@ pub(super) fn decode_acl(r: &mut Reader<'_>) -> Result<AccessControlEntry, WireE
     Ok(AccessControlEntry { id, binding })
 }
 
-pub(super) fn encode_scram(credential: &ScramCredential, w: &mut Writer<'_>) {
+pub(super) fn encode_scram(credential: &ScramCredential, w: &mut FieldWriter<'_>) {
     w.string(&credential.user);
     w.i8(credential.mechanism);
     w.bytes(&credential.salt);
@@ -40,7 +40,7 @@ pub(super) fn encode_scram(credential: &ScramCredential, w: &mut Writer<'_>) {
     w.i32(credential.iterations);
 }
 
-pub(super) fn decode_scram(r: &mut Reader<'_>) -> Result<ScramCredential, WireError> {
+pub(super) fn decode_scram(r: &mut FieldReader<'_>) -> Result<ScramCredential, WireError> {
     Ok(ScramCredential {
         user: r.string()?,
         mechanism: r.i8()?,
@@ -51,7 +51,7 @@ pub(super) fn decode_scram(r: &mut Reader<'_>) -> Result<ScramCredential, WireEr
     })
 }
 
-pub(super) fn encode_token(token: &DelegationToken, w: &mut Writer<'_>) {
+pub(super) fn encode_token(token: &DelegationToken, w: &mut FieldWriter<'_>) {
     w.string(&token.token_id);
     w.string(&token.owner);
     w.string(&token.requester);
@@ -61,25 +61,25 @@ pub(super) fn encode_token(token: &DelegationToken, w: &mut Writer<'_>) {
     w.i64(token.expiration_timestamp_ms);
 }
 
-pub(super) fn decode_token(r: &mut Reader<'_>) -> Result<DelegationToken, WireError> {
+pub(super) fn decode_token(r: &mut FieldReader<'_>) -> Result<DelegationToken, WireError> {
     Ok(DelegationToken {
         token_id: r.string()?,
         owner: r.string()?,
         requester: r.string()?,
-        renewers: r.array(4, Reader::string)?,
+        renewers: r.array(4, FieldReader::string)?,
         issue_timestamp_ms: r.i64()?,
         max_timestamp_ms: r.i64()?,
         expiration_timestamp_ms: r.i64()?,
     })
 }
 
-pub(super) fn encode_quota_entity(entity: &QuotaEntity, w: &mut Writer<'_>) {
+pub(super) fn encode_quota_entity(entity: &QuotaEntity, w: &mut FieldWriter<'_>) {
     w.array(entity, |w, (kind, name)| {
         w.string(kind);
         w.option(name.as_ref(), |w, name| w.string(name));
     });
 }
 
-pub(super) fn decode_quota_entity(r: &mut Reader<'_>) -> Result<QuotaEntity, WireError> {
-    r.array(5, |r| Ok((r.string()?, r.option(Reader::string)?)))
+pub(super) fn decode_quota_entity(r: &mut FieldReader<'_>) -> Result<QuotaEntity, WireError> {
+    r.array(5, |r| Ok((r.string()?, r.option(FieldReader::string)?)))
 }

@@ -11,13 +11,13 @@ use crate::testing::arbitrary;
 
 proptest! {
     #[test]
-    fn what_is_encoded_is_decoded(records in vec(arbitrary::record(), 0..20)) {
+    fn records_round_trip(records in vec(arbitrary::record(), 0..20)) {
         let bytes = encode_entry(&records);
         prop_assert_eq!(decode_entry(&bytes), Ok(records));
     }
 
     #[test]
-    fn a_cut_entry_is_an_error_or_ends_between_records(
+    fn truncated_entry_fails_or_ends_between_records(
         records in vec(arbitrary::record(), 1..5), cut in any::<prop::sample::Index>()
     ) {
         let bytes = encode_entry(&records);
@@ -132,7 +132,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
 }
 
 /// Returns one record of each security and quota kind.
-fn one_of_each_about_access() -> Vec<MetadataRecord> {
+fn one_of_each_security_kind() -> Vec<MetadataRecord> {
     let id = Uuid::from_bytes([0xAB; 16]);
     vec![
         MetadataRecord::AccessControlEntry(AccessControlEntry {
@@ -188,15 +188,16 @@ fn controller() -> MetadataRecord {
     MetadataRecord::RegisterController(ControllerRegistration {
         id: 3,
         endpoint: Some(ControllerEndpoint { host: "h".into(), port: 9093 }),
-        standing: Standing::Removed(Uuid::from_bytes([0xAB; 16])),
+        voter_override: VoterOverride::Removed(Uuid::from_bytes([0xAB; 16])),
     })
 }
 
 #[test]
-fn the_bytes_of_each_kind_stay_as_they_are() {
+fn encoding_matches_the_golden_file() {
     let deleted = MetadataRecord::DeletedTopic { topic_id: Uuid::from_bytes([0xAB; 16]) };
     let records =
-        [one_of_each(), one_of_each_about_access(), vec![voters(), controller(), deleted]].concat();
+        [one_of_each(), one_of_each_security_kind(), vec![voters(), controller(), deleted]]
+            .concat();
     let mut actual = String::new();
     for record in &records {
         let mut bytes = Vec::new();
@@ -225,7 +226,7 @@ fn a_newer_version_is_read_if_its_writer_allows_it() {
 }
 
 #[test]
-fn an_unknown_kind_is_left_out_if_its_writer_allows_it() {
+fn unknown_kind_is_skipped_if_its_writer_allows_it() {
     let mut bytes = entry_of(200, 1, 0, b"whatever");
     bytes.extend_from_slice(&entry_of(CLUSTER_ID, 1, 1, &cluster_id_body())[1..]);
     assert_eq!(decode_entry(&bytes), Ok(vec![cluster_id()]));
@@ -237,7 +238,7 @@ fn an_unknown_kind_is_left_out_if_its_writer_allows_it() {
 }
 
 #[test]
-fn bytes_after_the_fields_of_a_known_version_are_refused() {
+fn rejects_trailing_bytes_in_a_known_version() {
     let body = [cluster_id_body(), vec![0]].concat();
     assert_eq!(
         decode_entry(&entry_of(CLUSTER_ID, 1, 1, &body)),
@@ -246,7 +247,7 @@ fn bytes_after_the_fields_of_a_known_version_are_refused() {
 }
 
 #[test]
-fn a_newer_format_and_an_unknown_resource_are_refused() {
+fn rejects_newer_format_and_unknown_resource_type() {
     assert_eq!(decode_entry(&[2]), Err(RecordError::NewerEntry(2)));
     let body = [&[99][..], &[0; 9]].concat();
     assert_eq!(
@@ -257,11 +258,11 @@ fn a_newer_format_and_an_unknown_resource_are_refused() {
 
 /// A count is checked against the remaining bytes before anything is allocated.
 #[test]
-fn a_count_of_four_billion_costs_nothing() {
+fn huge_count_does_not_allocate() {
     let mut body = vec![0; 16 + 4];
     body.extend_from_slice(&u32::MAX.to_le_bytes());
     assert!(matches!(
         decode_entry(&entry_of(PARTITION, 1, 1, &body)),
-        Err(RecordError::Damaged(WireError::Truncated { needed, .. })) if needed > 1 << 33
+        Err(RecordError::Corrupt(WireError::Truncated { needed, .. })) if needed > 1 << 33
     ));
 }

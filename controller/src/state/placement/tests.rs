@@ -31,18 +31,18 @@ proptest! {
         brokers in brokers(), partitions in 1..30_usize, factor in 1..6_i16, seed in any::<u128>()
     ) {
         let mut random = SeededRandom::new(seed);
-        let placed = place(&image(&brokers), partitions, factor, &mut random);
+        let assignments = assign_replicas(&image(&brokers), partitions, factor, &mut random);
         let unfenced: BTreeSet<i32> =
             brokers.iter().filter(|(_, (_, fenced))| !fenced).map(|(id, _)| *id).collect();
         let factor = usize::try_from(factor).unwrap();
         if unfenced.is_empty() || factor > brokers.len() {
-            prop_assert!(placed.is_err());
+            prop_assert!(assignments.is_err());
             return Ok(());
         }
         let racks: BTreeSet<Option<u8>> = brokers.values().map(|(rack, _)| *rack).collect();
-        let placed = placed.unwrap();
-        prop_assert_eq!(placed.len(), partitions);
-        for replicas in placed {
+        let assignments = assignments.unwrap();
+        prop_assert_eq!(assignments.len(), partitions);
+        for replicas in assignments {
             let distinct: BTreeSet<i32> = replicas.iter().copied().collect();
             prop_assert_eq!((replicas.len(), distinct.len()), (factor, factor));
             prop_assert!(unfenced.contains(&replicas[0]));
@@ -52,21 +52,21 @@ proptest! {
     }
 
     #[test]
-    fn leaders_are_as_even_as_can_be_without_racks(
+    fn leaders_are_balanced_without_racks(
         count in 1..8_i32, rounds in 1..5_usize, seed in any::<u128>()
     ) {
         let brokers = (0..count).map(|id| (id, (None, false))).collect();
         let partitions = rounds * usize::try_from(count).unwrap();
-        let placed =
-            place(&image(&brokers), partitions, 1, &mut SeededRandom::new(seed)).unwrap();
+        let assignments =
+            assign_replicas(&image(&brokers), partitions, 1, &mut SeededRandom::new(seed)).unwrap();
         for id in 0..count {
-            let led = placed.iter().filter(|replicas| replicas[0] == id).count();
+            let led = assignments.iter().filter(|replicas| replicas[0] == id).count();
             prop_assert_eq!(led, rounds);
         }
     }
 
     #[test]
-    fn topic_ids_are_of_version_4_and_no_option(seed in any::<u128>()) {
+    fn topic_ids_are_version_4_without_leading_dash(seed in any::<u128>()) {
         let mut random = SeededRandom::new(seed);
         let ids: BTreeSet<_> = (0..50).map(|_| random.topic_id()).collect();
         prop_assert_eq!(ids.len(), 50);

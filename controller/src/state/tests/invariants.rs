@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::Cluster;
+use super::ScenarioCluster;
 use super::parse::directory;
 use crate::image::MetadataImage;
 use crate::image::topics::{
@@ -19,11 +19,11 @@ const BROKERS: i32 = 4;
 const PARTITIONS: [&str; 3] = ["a-0", "a-1", "b-0"];
 
 /// The number of the disk that is never replaced.
-const STAYS: i32 = 49;
+const PERMANENT_DISK: i32 = 49;
 
 /// One action of a history. The numbers select among the current partitions and brokers.
 #[derive(Clone, Debug)]
-enum Step {
+enum ClusterAction {
     /// A scenario command.
     Command(String),
     /// A follower has caught up, and the leader expands the ISR.
@@ -43,7 +43,7 @@ enum Step {
     Report { partition: usize },
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ClusterAction> {
     let broker = 1..=BROKERS;
     let partition = 0..PARTITIONS.len();
     let moved = (partition.clone(), proptest::sample::subsequence(vec![1, 2, 3, 4], 1..=3))
@@ -68,41 +68,45 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (1..=3).prop_map(|min| format!("file min.insync.replicas={min}")),
     ];
     prop_oneof![
-        6 => command.prop_map(Step::Command),
+        6 => command.prop_map(ClusterAction::Command),
         4 => (partition.clone(), broker.clone())
-            .prop_map(|(partition, broker)| Step::CatchUp { partition, broker }),
+            .prop_map(|(partition, broker)| ClusterAction::CatchUp { partition, broker }),
         2 => (partition.clone(), broker.clone())
-            .prop_map(|(partition, broker)| Step::FallBehind { partition, broker }),
+            .prop_map(|(partition, broker)| ClusterAction::FallBehind { partition, broker }),
         4 => (partition.clone(), 1..=3_usize)
-            .prop_map(|(partition, min)| Step::Commit { partition, min }),
-        3 => partition.clone().prop_map(|partition| Step::Flush { partition }),
-        3 => partition.clone().prop_map(|partition| Step::Report { partition }),
-        1 => broker.clone().prop_map(|broker| Step::ReplaceDisk { broker }),
-        3 => (partition, broker).prop_map(|(partition, broker)| Step::Open { partition, broker }),
+            .prop_map(|(partition, min)| ClusterAction::Commit { partition, min }),
+        3 => partition.clone().prop_map(|partition| ClusterAction::Flush { partition }),
+        3 => partition.clone().prop_map(|partition| ClusterAction::Report { partition }),
+        1 => broker.clone().prop_map(|broker| ClusterAction::ReplaceDisk { broker }),
+        3 => (partition, broker).prop_map(|(partition, broker)| ClusterAction::Open { partition, broker }),
     ]
 }
 
 /// The cluster, and a model of which replicas really have all committed records.
-struct World {
-    cluster: Cluster,
+struct ReplicationModel {
+    cluster: ScenarioCluster,
     complete: BTreeMap<&'static str, BTreeSet<i32>>,
     leaders: BTreeMap<(&'static str, i32), i32>,
     /// The number of times that each broker's disk was replaced.
     replaced: BTreeMap<i32, i32>,
 }
 
-impl World {
+impl ReplicationModel {
     fn new() -> Self {
-        let mut cluster = Cluster::default();
+        let mut cluster = ScenarioCluster::default();
         for id in 1..=BROKERS {
-            let _ = cluster.run(&format!("register {id} dirs={},{}", disk(id, STAYS), disk(id, 0)));
+            let _ = cluster.run(&format!(
+                "register {id} dirs={},{}",
+                disk(id, PERMANENT_DISK),
+                disk(id, 0)
+            ));
             let _ = cluster.run(&format!("heartbeat {id}"));
         }
         let _ =
             cluster.run("create a assign=0:1,2,3;1:2,3,4 min.insync.replicas=2 | b assign=0:3,1");
         let complete = PARTITIONS
             .map(|name| (name, partition(&cluster.image, name).isr.iter().copied().collect()));
-        let mut world = World {
+        let mut world = ReplicationModel {
             cluster,
             complete: complete.into(),
             leaders: BTreeMap::new(),
@@ -114,27 +118,29 @@ impl World {
         world
     }
 
-    fn take(&mut self, step: &Step) {
+    fn apply(&mut self, step: &ClusterAction) {
         let before = self.cluster.image.clone();
         match step {
-            Step::Command(line) => self.command(line),
-            Step::CatchUp { partition, broker } => self.catch_up(PARTITIONS[*partition], *broker),
-            Step::FallBehind { partition: index, broker } => {
+            ClusterAction::Command(line) => self.command(line),
+            ClusterAction::CatchUp { partition, broker } => {
+                self.catch_up(PARTITIONS[*partition], *broker)
+            }
+            ClusterAction::FallBehind { partition: index, broker } => {
                 let name = PARTITIONS[*index];
                 let mut isr = partition(&before, name).isr.clone();
                 isr.retain(|id| id != broker);
                 self.propose(name, &isr);
             }
-            Step::Commit { partition, min } => self.commit(PARTITIONS[*partition], *min),
-            Step::Flush { partition: index } => {
+            ClusterAction::Commit { partition, min } => self.commit(PARTITIONS[*partition], *min),
+            ClusterAction::Flush { partition: index } => {
                 let name = PARTITIONS[*index];
                 if let [leader] = partition(&before, name).isr[..] {
                     let _ = self.cluster.run(&format!("isr {leader} {name} {leader} flushed"));
                 }
             }
-            Step::Report { partition } => self.report(PARTITIONS[*partition]),
-            Step::ReplaceDisk { broker } => self.replace_disk(*broker),
-            Step::Open { partition, broker } => self.open(PARTITIONS[*partition], *broker),
+            ClusterAction::Report { partition } => self.report(PARTITIONS[*partition]),
+            ClusterAction::ReplaceDisk { broker } => self.replace_disk(*broker),
+            ClusterAction::Open { partition, broker } => self.open(PARTITIONS[*partition], *broker),
         }
         for name in PARTITIONS {
             self.check(name, partition(&before, name));
@@ -169,14 +175,14 @@ impl World {
     /// Returns the `dirs=` argument for a broker: its permanent disk and the disk with its replicas.
     fn disks(&self, id: i32) -> String {
         let replaced = self.replaced.get(&id).copied().unwrap_or(0);
-        format!("dirs={},{}", disk(id, STAYS), disk(id, replaced))
+        format!("dirs={},{}", disk(id, PERMANENT_DISK), disk(id, replaced))
     }
 
     fn replace_disk(&mut self, id: i32) {
-        let has_said_where =
+        let is_assigned =
             |name| partition(&self.cluster.image, name).directory(id) != Some(UNASSIGNED_DIRECTORY);
         let replaced = self.replaced.get(&id).copied().unwrap_or(0) + 1;
-        if replaced < STAYS && PARTITIONS.into_iter().all(has_said_where) {
+        if replaced < PERMANENT_DISK && PARTITIONS.into_iter().all(is_assigned) {
             self.replaced.insert(id, replaced);
             self.command(&format!("register {id} DISKS stopped=whole"));
             self.lose(id);
@@ -187,9 +193,9 @@ impl World {
         let current = partition(&self.cluster.image, name);
         let Some(assigned) = current.directory(id) else { return };
         let number = disk(id, self.replaced.get(&id).copied().unwrap_or(0));
-        let is_there = assigned == directory(number.try_into().unwrap());
+        let is_present = assigned == directory(number.try_into().unwrap());
         let is_refilled = !current.isr.is_empty() && !current.isr.contains(&id);
-        if !is_there && (assigned == UNASSIGNED_DIRECTORY || is_refilled) {
+        if !is_present && (assigned == UNASSIGNED_DIRECTORY || is_refilled) {
             let _ = self.cluster.run(&format!("assign-dir {id} {name} {number}"));
         }
     }
@@ -215,8 +221,8 @@ impl World {
     fn catch_up(&mut self, name: &'static str, broker: i32) {
         let image = &self.cluster.image;
         let current = partition(image, name);
-        let may = leadership::may_lead(image, current, broker, None);
-        if !may || current.leader == NO_LEADER || current.isr.contains(&broker) {
+        let is_available = leadership::may_lead(image, current, broker, None);
+        if !is_available || current.leader == NO_LEADER || current.isr.contains(&broker) {
             return;
         }
         let isr = [&current.isr[..], &[broker]].concat();
@@ -239,7 +245,7 @@ impl World {
     /// nothing while the partition has an ELR, regardless of its own config.
     fn commit(&mut self, name: &'static str, min: usize) {
         let current = partition(&self.cluster.image, name);
-        let is_enough = !current.has_elr() && current.isr.len() >= current.in_sync_min(min);
+        let is_enough = !current.has_elr() && current.isr.len() >= current.effective_min_isr(min);
         if current.leader != NO_LEADER && is_enough {
             let is_in_sync = |id: &i32| current.isr.contains(id);
             self.complete.get_mut(name).unwrap().retain(is_in_sync);
@@ -258,8 +264,9 @@ impl World {
         let leader = self.leaders.entry((name, now.leader_epoch)).or_insert(now.leader);
         assert_eq!(*leader, now.leader, "{name} has two leaders in one epoch: {now:?}");
         let complete = self.complete.get_mut(name).unwrap();
-        if before.leader == NO_LEADER && !before.is_safe(now.leader) {
-            let is_holder = |id: &i32| before.is_safe(*id) || before.last_known_elr.contains(id);
+        if before.leader == NO_LEADER && !before.is_in_isr_or_elr(now.leader) {
+            let is_holder =
+                |id: &i32| before.is_in_isr_or_elr(*id) || before.last_known_elr.contains(id);
             let is_unclean = now.leader_recovery_state == LEADER_RECOVERING;
             if is_unclean || !complete.iter().any(is_holder) {
                 // Every holder lost data, so the new leader's log defines the partition from now on.
@@ -299,9 +306,9 @@ proptest! {
 
     #[test]
     fn nothing_committed_is_lost(steps in vec(step(), 1..160)) {
-        let mut world = World::new();
+        let mut world = ReplicationModel::new();
         for step in &steps {
-            world.take(step);
+            world.apply(step);
         }
         world.cluster.check_replay();
     }

@@ -7,7 +7,7 @@ use crate::acl::{
 };
 use crate::command::{
     AlterClientQuotas, AlterConfigs, AlterPartitionReassignments, AlterUserScramCredentials,
-    BrokenLink, BrokerWish, BypassLinks, ChangeDelegationToken, Command, ConfigChange,
+    BrokenLink, BrokerIntent, BypassLinks, ChangeDelegationToken, Command, ConfigChange,
     ConfigOperation, ConfigOperations, CreateDelegationToken, CreateTopics, ElectionType,
     FeatureUpdate, InSyncReplica, IsrChange, LinkReport, LogEnd, LogReport, LogState,
     NewPartitions, NewTopic, PartitionRef, QuotaAlteration, Reassignment, RegisterBroker,
@@ -32,7 +32,7 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
         "register" => Command::RegisterBroker(register(&words, image)),
         "unregister" => Command::UnregisterBroker { broker_id: number(words[0]) },
         "fence" | "unfence" | "heartbeat" | "isr" | "report" | "allocate" => {
-            of_broker(verb, &words, image)
+            broker_command(verb, &words, image)
         }
         "elect" => elect(&words),
         "reassign" => reassign(&words),
@@ -65,7 +65,7 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
             changes: vec![ConfigChange {
                 resource: resource(words[0]),
                 operations: ConfigOperations::Replace(
-                    words[1..].iter().map(|word| setting(word)).collect(),
+                    words[1..].iter().map(|word| config_entry(word)).collect(),
                 ),
             }],
             validate_only: false,
@@ -254,7 +254,7 @@ fn partition(word: &str) -> PartitionRef {
 }
 
 /// `VERB BROKER [stale] ...`
-fn of_broker(verb: &str, words: &[&str], image: &MetadataImage) -> Command {
+fn broker_command(verb: &str, words: &[&str], image: &MetadataImage) -> Command {
     let broker_id = number(words[0]);
     let broker_epoch = epoch(broker_id, image) - i64::from(words.contains(&"stale"));
     match verb {
@@ -357,7 +357,7 @@ fn bypass(words: &[&str]) -> Command {
 /// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14]`. Without `applied`, the broker has
 /// applied all metadata.
 fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
-    let (mut applied, mut wish) = (u64::MAX, BrokerWish::Serve);
+    let (mut applied, mut intent) = (u64::MAX, BrokerIntent::Serve);
     let (mut offline_dirs, mut full_dirs, mut hung_dirs) = (Vec::new(), Vec::new(), Vec::new());
     let directories = |dirs: &str| dirs.split(',').map(|dir| directory(number(dir))).collect();
     for word in words {
@@ -366,8 +366,8 @@ fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
             Some(("offline", dirs)) => offline_dirs = directories(dirs),
             Some(("hung", dirs)) => hung_dirs = directories(dirs),
             Some(("full", dirs)) => full_dirs = directories(dirs),
-            None if *word == "shut-down" => wish = BrokerWish::ShutDown,
-            None if *word == "hand-over" => wish = BrokerWish::HandOver,
+            None if *word == "shut-down" => intent = BrokerIntent::ShutDown,
+            None if *word == "hand-over" => intent = BrokerIntent::HandOver,
             None if *word == "stale" => {}
             _ => panic!("unknown {word}"),
         }
@@ -376,7 +376,7 @@ fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
         broker_id,
         broker_epoch,
         applied,
-        wish,
+        wish: intent,
         offline_dirs,
         full_dirs,
         hung_dirs,
@@ -447,7 +447,7 @@ fn new_topic(words: &[&str]) -> NewTopic {
                     })
                     .collect();
             }
-            _ => topic.configs.push(setting(word)),
+            _ => topic.configs.push(config_entry(word)),
         }
     }
     topic
@@ -500,7 +500,7 @@ fn incremental(words: &[&str]) -> ConfigChange {
         if let Some(name) = word.strip_prefix('-') {
             return (name.into(), ConfigOperation::Delete);
         }
-        let (name, value) = setting(word);
+        let (name, value) = config_entry(word);
         match (name.strip_suffix('+'), name.strip_suffix('-')) {
             (Some(name), _) => (name.into(), ConfigOperation::Append(value)),
             (_, Some(name)) => (name.into(), ConfigOperation::Subtract(value)),
@@ -512,7 +512,7 @@ fn incremental(words: &[&str]) -> ConfigChange {
 }
 
 /// `key=value`, or `key` without a value.
-fn setting(word: &str) -> (std::sync::Arc<str>, Option<std::sync::Arc<str>>) {
+fn config_entry(word: &str) -> (std::sync::Arc<str>, Option<std::sync::Arc<str>>) {
     match word.split_once('=') {
         Some((name, value)) => {
             (name.into(), Some(value.replace("(long)", &"x".repeat(32768)).into()))

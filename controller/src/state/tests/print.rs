@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::acl::{AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, word};
-use crate::command::{HeartbeatState, Outcome};
+use crate::acl::{
+    AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, code_name,
+};
+use crate::command::{CommandOutcome, HeartbeatState};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::client_quotas::QuotaEntity;
@@ -12,47 +14,50 @@ use crate::image::record::MetadataRecord;
 use crate::image::topics::LEADER_RECOVERING;
 
 #[expect(clippy::too_many_lines, reason = "a table with a row for each outcome")]
-pub(super) fn outcome(outcome: &Outcome) -> String {
+pub(super) fn outcome(outcome: &CommandOutcome) -> String {
     let mut out = String::new();
     match outcome {
-        Outcome::Bootstrap | Outcome::DescribeQuorum(_) => {}
-        Outcome::RegisterBroker(result) => {
+        CommandOutcome::Bootstrap | CommandOutcome::DescribeQuorum(_) => {}
+        CommandOutcome::RegisterBroker(result) => {
             line(&mut out, "broker", result, |e| format!("epoch {e}"))
         }
-        Outcome::UnregisterBroker(result)
-        | Outcome::FenceBroker(result)
-        | Outcome::UnfenceBroker(result)
-        | Outcome::ReportLogs(result)
-        | Outcome::ChangeVoters(result)
-        | Outcome::AssignReplicasToDirs(result) => line(&mut out, "broker", result, |()| ok()),
-        Outcome::BrokerHeartbeat(result) => line(&mut out, "broker", result, heartbeat),
-        Outcome::UpdateFeatures(result) => line(&mut out, "features", result, |()| ok()),
-        Outcome::AlterPartition(Ok(results)) => {
+        CommandOutcome::UnregisterBroker(result)
+        | CommandOutcome::FenceBroker(result)
+        | CommandOutcome::UnfenceBroker(result)
+        | CommandOutcome::ReportLogs(result)
+        | CommandOutcome::ChangeVoters(result)
+        | CommandOutcome::AssignReplicasToDirs(result) => {
+            line(&mut out, "broker", result, |()| ok())
+        }
+        CommandOutcome::BrokerHeartbeat(result) => line(&mut out, "broker", result, heartbeat),
+        CommandOutcome::UpdateFeatures(result) => line(&mut out, "features", result, |()| ok()),
+        CommandOutcome::AlterPartition(Ok(results)) => {
             for changed in results {
                 let name = format!("partition {}", changed.partition_id);
                 line(&mut out, &name, &changed.result, |()| ok());
             }
         }
-        Outcome::AlterPartition(error) => line(&mut out, "broker", error, |_| ok()),
-        Outcome::ElectLeaders(results) | Outcome::AlterPartitionReassignments(results) => {
+        CommandOutcome::AlterPartition(error) => line(&mut out, "broker", error, |_| ok()),
+        CommandOutcome::ElectLeaders(results)
+        | CommandOutcome::AlterPartitionReassignments(results) => {
             for changed in results {
                 let name =
                     format!("{}-{}", changed.partition.topic, changed.partition.partition_id);
                 line(&mut out, &name, &changed.result, |()| ok());
             }
         }
-        Outcome::CreateAcls(results) => {
+        CommandOutcome::CreateAcls(results) => {
             results.iter().for_each(|result| line(&mut out, "acl", result, |()| ok()));
         }
-        Outcome::DeleteAcls(results) => {
+        CommandOutcome::DeleteAcls(results) => {
             let removed =
                 |acls: &Vec<AclBinding>| acls.iter().map(acl).collect::<Vec<_>>().join("; ");
             results.iter().for_each(|result| line(&mut out, "filter", result, removed));
         }
-        Outcome::TendPartitions(count) | Outcome::BypassLinks(count) => {
+        CommandOutcome::TendPartitions(count) | CommandOutcome::BypassLinks(count) => {
             writeln!(out, "partitions: {count}").unwrap()
         }
-        Outcome::CreateTopics(results) => {
+        CommandOutcome::CreateTopics(results) => {
             for topic in results {
                 line(&mut out, &topic.name, &topic.result, |created| {
                     let mut text = format!(
@@ -66,47 +71,47 @@ pub(super) fn outcome(outcome: &Outcome) -> String {
                 });
             }
         }
-        Outcome::DeleteTopics(results) => {
+        CommandOutcome::DeleteTopics(results) => {
             for topic in results {
                 let name = topic.name.as_deref().unwrap_or("(no name)");
                 line(&mut out, name, &topic.result, |()| ok());
             }
         }
-        Outcome::CreatePartitions(results) => {
+        CommandOutcome::CreatePartitions(results) => {
             for topic in results {
                 line(&mut out, &topic.name, &topic.result, |()| ok());
             }
         }
-        Outcome::AlterConfigs(results) => {
+        CommandOutcome::AlterConfigs(results) => {
             for altered in results {
                 let resource = &altered.resource;
                 let name = format!("{:?} '{}'", resource.kind, resource.name);
                 line(&mut out, &name, &altered.result, |()| ok());
             }
         }
-        Outcome::CreateDelegationToken(token) => {
+        CommandOutcome::CreateDelegationToken(token) => {
             let (expires, max) = (token.expiration_timestamp_ms, token.max_timestamp_ms);
             writeln!(out, "token of {}: until {expires}, at most {max}", token.owner).unwrap();
         }
-        Outcome::DelegationTokenRejected(error) => {
+        CommandOutcome::DelegationTokenRejected(error) => {
             line(&mut out, "token", &Err::<(), _>(error.clone()), |()| ok());
         }
-        Outcome::ChangeDelegationToken(result) => {
+        CommandOutcome::ChangeDelegationToken(result) => {
             line(&mut out, "token", result, |expires| format!("until {expires}"));
         }
-        Outcome::RemoveExpiredTokens(count) => writeln!(out, "tokens: {count}").unwrap(),
-        Outcome::AlterUserScramCredentials(results) => {
+        CommandOutcome::RemoveExpiredTokens(count) => writeln!(out, "tokens: {count}").unwrap(),
+        CommandOutcome::AlterUserScramCredentials(results) => {
             for changed in results {
                 line(&mut out, &changed.user, &changed.result, |()| ok());
             }
         }
-        Outcome::Throttled { outcome, .. } => return self::outcome(outcome),
-        Outcome::AlterClientQuotas(results) => {
+        CommandOutcome::Throttled { outcome, .. } => return self::outcome(outcome),
+        CommandOutcome::AlterClientQuotas(results) => {
             for altered in results {
                 line(&mut out, &entity(&altered.entity), &altered.result, |()| ok());
             }
         }
-        Outcome::AllocateProducerIds(result) => {
+        CommandOutcome::AllocateProducerIds(result) => {
             line(&mut out, "block", result, |block| format!("{} from {}", block.len, block.first));
         }
     }
@@ -116,8 +121,8 @@ pub(super) fn outcome(outcome: &Outcome) -> String {
 fn heartbeat(state: &HeartbeatState) -> String {
     let caught_up = if state.caught_up { "caught up" } else { "behind" };
     let fenced = if state.fenced { "fenced" } else { "active" };
-    let may_go = if state.may_shut_down { ", may shut down" } else { "" };
-    format!("{caught_up}, {fenced}{may_go}")
+    let may_shut_down = if state.may_shut_down { ", may shut down" } else { "" };
+    format!("{caught_up}, {fenced}{may_shut_down}")
 }
 
 fn ok() -> String {
@@ -142,10 +147,10 @@ fn line<T>(
 /// Formats an ACL in the syntax of the scenarios.
 fn acl(acl: &AclBinding) -> String {
     let AclBinding { resource_type, resource_name, pattern_type, .. } = acl;
-    let name = format!("{}:{resource_name}", word(RESOURCE_TYPES, *resource_type));
-    let name = format!("{name}:{}", word(PATTERN_TYPES, *pattern_type));
-    let operation = word(OPERATIONS, acl.operation);
-    let permission = word(PERMISSION_TYPES, acl.permission_type);
+    let name = format!("{}:{resource_name}", code_name(RESOURCE_TYPES, *resource_type));
+    let name = format!("{name}:{}", code_name(PATTERN_TYPES, *pattern_type));
+    let operation = code_name(OPERATIONS, acl.operation);
+    let permission = code_name(PERMISSION_TYPES, acl.permission_type);
     format!("{permission} {operation} {name} {} {}", acl.principal, acl.host)
 }
 
@@ -170,9 +175,9 @@ pub(super) fn records(records: &[MetadataRecord]) -> String {
 }
 
 /// `show brokers`, `show configs`, `show features`, `show acls`, `show users`, or `show TOPIC`.
-pub(super) fn show(image: &MetadataImage, what: &str) -> String {
+pub(super) fn show(image: &MetadataImage, subject: &str) -> String {
     let mut out = String::new();
-    match what {
+    match subject {
         "brokers" => {
             for broker in image.brokers.iter() {
                 let state = match (broker.fenced, broker.in_controlled_shutdown) {

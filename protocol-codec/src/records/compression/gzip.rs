@@ -23,12 +23,12 @@ pub(super) struct Stream<'a> {
     input: &'a [u8],
     // The running checksum of the current member, or `None` between members.
     member: Option<Digest>,
-    any: bool,
+    has_member: bool,
 }
 
 impl<'a> Stream<'a> {
     pub(super) fn new(input: &'a [u8]) -> Self {
-        Self { input, member: None, any: false }
+        Self { input, member: None, has_member: false }
     }
 
     pub(super) const fn unread_bytes(&self) -> usize {
@@ -44,11 +44,11 @@ impl<'a> Stream<'a> {
                 self.input = match after_header(self.input) {
                     Ok(rest) => rest,
                     // As in Java, the stream ends where no further member begins.
-                    Err(_) if self.any => return Ok(0),
+                    Err(_) if self.has_member => return Ok(0),
                     Err(error) => return Err(error),
                 };
                 inflate.reset(false);
-                self.any = true;
+                self.has_member = true;
                 self.member = Some(Digest::new(CrcAlgorithm::Crc32IsoHdlc));
                 continue;
             };

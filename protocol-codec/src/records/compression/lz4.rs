@@ -109,8 +109,8 @@ impl<'a> Stream<'a> {
             data.len()
         } else {
             // Size the window by the input, so that a small block cannot force a large allocation.
-            let most = self.max_block.min(data.len() * MAX_RATIO + RATIO_SLACK);
-            let window = Scratch::window_of(&mut scratch.window, most);
+            let max_len = self.max_block.min(data.len() * MAX_RATIO + RATIO_SLACK);
+            let window = Scratch::window_of(&mut scratch.window, max_len);
             lz4_flex::block::decompress_into(data, window).map_err(|_| corrupt("invalid block"))?
         };
         if let Some(checksum) = &mut self.content_checksum {

@@ -13,9 +13,9 @@ use flate2::Decompress;
 use zstd::zstd_safe::{CCtx, DCtx};
 
 /// The largest window that is cached. It fits a batch of raw snappy or an lz4 block of 1 MiB.
-pub(super) const KEPT_WINDOW: usize = 1024 * 1024;
+pub(super) const CACHED_WINDOW_MAX: usize = 1024 * 1024;
 /// The largest zstd context that is cached. Java's default level needs 2.3 MiB.
-const KEPT_ZSTD: usize = 4 * 1024 * 1024;
+const CACHED_ZSTD_MAX: usize = 4 * 1024 * 1024;
 
 /// The total size of the windows above [`CACHED_ZSTD_MAX`]. A single larger window is allowed while no other is in use.
 const LARGE_WINDOWS_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -55,7 +55,7 @@ pub(super) struct Scratch {
 impl Scratch {
     /// Blocks until a window of `bytes` may be used. This may discard the contents of `window`.
     pub(super) fn reserve(&mut self, bytes: usize) {
-        if bytes > self.reservation.as_ref().map_or(KEPT_ZSTD, |held| held.0) {
+        if bytes > self.reservation.as_ref().map_or(CACHED_ZSTD_MAX, |held| held.0) {
             // A waiting thread holds nothing, so threads cannot deadlock.
             self.window = Vec::new();
             self.reservation = None;
@@ -73,26 +73,26 @@ impl Scratch {
 }
 
 thread_local! {
-    static KEPT: Cell<Option<Scratch>> = const { Cell::new(None) };
+    static CACHED: Cell<Option<Scratch>> = const { Cell::new(None) };
 }
 
 /// Takes this thread's cached scratch space, or creates a new one if it is in use.
 pub(super) fn take() -> Scratch {
-    KEPT.try_with(Cell::take).ok().flatten().unwrap_or_default()
+    CACHED.try_with(Cell::take).ok().flatten().unwrap_or_default()
 }
 
 /// Caches `scratch` for the next batch on this thread.
-pub(super) fn give_back(mut scratch: Scratch) {
-    if scratch.window.len() > KEPT_WINDOW {
+pub(super) fn release(mut scratch: Scratch) {
+    if scratch.window.len() > CACHED_WINDOW_MAX {
         scratch.window = Vec::new();
     }
-    if scratch.zstd.as_ref().is_some_and(|context| context.sizeof() > KEPT_ZSTD) {
+    if scratch.zstd.as_ref().is_some_and(|context| context.sizeof() > CACHED_ZSTD_MAX) {
         scratch.zstd = None;
     }
-    if scratch.zstd_compress.as_ref().is_some_and(|context| context.sizeof() > KEPT_ZSTD) {
+    if scratch.zstd_compress.as_ref().is_some_and(|context| context.sizeof() > CACHED_ZSTD_MAX) {
         scratch.zstd_compress = None;
     }
     scratch.reservation = None;
     // The thread-local is unavailable while the thread exits.
-    let _ = KEPT.try_with(|kept| kept.set(Some(scratch)));
+    let _ = CACHED.try_with(|kept| kept.set(Some(scratch)));
 }

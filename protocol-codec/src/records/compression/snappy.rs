@@ -42,11 +42,11 @@ impl<'a> Stream<'a> {
     pub(super) fn fill(
         &mut self,
         scratch: &mut Scratch,
-        room: usize,
+        remaining: usize,
     ) -> Result<usize, DecompressError> {
         while let Some(frame) = self.next_frame()? {
             let declared = declared_len(frame)?;
-            if declared > room {
+            if declared > remaining {
                 // The caller reports a size above the limit as `TooLarge`.
                 return Ok(declared);
             }

@@ -31,17 +31,17 @@ fn every_codec_round_trips_at_every_size() {
 }
 
 #[test]
-fn one_byte_over_the_budget_is_refused() {
+fn rejects_one_byte_over_the_limit() {
     for kind in Compression::ALL {
         let input = sample(100_000);
         let packed = compressed(kind, &input);
-        let refused = Err(DecompressError::TooLarge { limit: 99_999 });
-        assert_eq!(decompress(kind, &packed, 99_999), refused, "{kind:?}");
+        let expected = Err(DecompressError::TooLarge { limit: 99_999 });
+        assert_eq!(decompress(kind, &packed, 99_999), expected, "{kind:?}");
     }
 }
 
 #[test]
-fn every_truncation_is_refused() {
+fn rejects_every_truncation() {
     for kind in [Compression::Gzip, Compression::Lz4, Compression::Snappy, Compression::Zstd] {
         let packed = compressed(kind, &sample(1000));
         for len in 0..packed.len() {
@@ -76,13 +76,13 @@ fn levels() {
         (Compression::Lz4, 18),
         (Compression::Zstd, 23),
     ] {
-        let refused = Err(CompressError::Level { kind, level });
-        assert_eq!(compress(kind, Some(level), &input, &mut Vec::new()), refused);
+        let expected = Err(CompressError::Level { kind, level });
+        assert_eq!(compress(kind, Some(level), &input, &mut Vec::new()), expected);
     }
 }
 
 #[test]
-fn joined_members_and_frames_are_read_through() {
+fn reads_concatenated_members_and_frames() {
     for kind in [Compression::Gzip, Compression::Zstd, Compression::Snappy] {
         let packed = [compressed(kind, b"one "), compressed(kind, b"two")].concat();
         assert_eq!(decompress(kind, &packed, 7).as_deref(), Ok(b"one two".as_slice()), "{kind:?}");
@@ -95,9 +95,9 @@ fn raw_snappy() {
     let packed = snap::raw::Encoder::new().compress_vec(&input).unwrap();
     assert_eq!(decompress(Compression::Snappy, &packed, 200_000).as_deref(), Ok(&*input));
     // A declared length of 4 GiB - 1 in front of one literal.
-    let lie = [0xff, 0xff, 0xff, 0xff, 0x0f, 0x00, b'x'];
+    let bogus = [0xff, 0xff, 0xff, 0xff, 0x0f, 0x00, b'x'];
     assert!(matches!(
-        decompress(Compression::Snappy, &lie, usize::MAX),
+        decompress(Compression::Snappy, &bogus, usize::MAX),
         Err(DecompressError::Corrupt { .. })
     ));
 }
@@ -168,7 +168,7 @@ fn gzip_headers_with_every_optional_field() {
 }
 
 #[test]
-fn windows_are_shown_one_at_a_time() {
+fn streams_one_window_at_a_time() {
     let input = sample(200_000);
     for kind in Compression::ALL {
         let packed = compressed(kind, &input);

@@ -87,7 +87,7 @@ pub(super) fn compress(
             let end = zstd::zstd_safe::zstd_sys::ZSTD_EndDirective::ZSTD_e_end;
             context.compress_stream2(&mut to, &mut from, end)
         });
-    super::scratch::give_back(scratch);
+    super::scratch::release(scratch);
     // A non-zero result would mean that the output exceeded `compress_bound`.
     if done == Ok(0) { Ok(()) } else { Err(CompressError::Failed { kind: Compression::Zstd }) }
 }

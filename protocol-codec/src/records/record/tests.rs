@@ -49,7 +49,7 @@ fn every_truncation_is_an_error() {
 }
 
 #[test]
-fn lengths_that_lie() {
+fn rejects_invalid_lengths() {
     let read = |body: &[u8]| RecordView::read(&mut record(body).as_slice()).unwrap_err();
     let max = [0xfe, 0xff, 0xff, 0xff, 0x0f];
     let with = |before: &[u8], number: &[u8]| [before, number].concat();

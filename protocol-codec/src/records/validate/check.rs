@@ -1,18 +1,18 @@
 //! Checks the offset delta, key and timestamp of each record in a produced batch.
 
-use super::plain::Summary;
-use super::{Found, ProduceRules, RecordError, RefusedReason, RefusedRecord};
+use super::plain::RecordsSummary;
+use super::{ProduceRules, RecordError, RecordScan, RefusedReason, RefusedRecord};
 use crate::records::header::{BatchHeader, Compression, NO_TIMESTAMP, TimestampType};
-use crate::records::stream::Sizes;
+use crate::records::stream::PayloadSizes;
 
 /// Maximum number of rejected records that the response lists. The rest are only counted.
-const MAX_NAMED: usize = 1000;
+const MAX_LISTED: usize = 1000;
 
 /// Accumulates the results of checking each record.
 pub(super) struct RecordCheck {
     index: i32,
     can_renumber: bool,
-    is_counted: bool,
+    is_sequential: bool,
     base_timestamp: i64,
     // The timestamp of all records, if the producer set `LogAppendTime`.
     batch_timestamp: Option<i64>,
@@ -23,11 +23,11 @@ pub(super) struct RecordCheck {
     needs_key: bool,
     max_timestamp: i64,
     max_timestamp_delta: i32,
-    refused: Refused,
+    rejected: RejectedRecords,
 }
 
 #[derive(Default)]
-struct Refused {
+struct RejectedRecords {
     timestamp: bool,
     total: usize,
     records: Vec<RefusedRecord>,
@@ -45,7 +45,7 @@ impl RecordCheck {
         Self {
             index: 0,
             can_renumber: can_renumber(header, rules),
-            is_counted: true,
+            is_sequential: true,
             base_timestamp: header.base_timestamp,
             batch_timestamp: append_time.then_some(header.max_timestamp),
             earliest: now_ms.saturating_sub(before),
@@ -54,27 +54,27 @@ impl RecordCheck {
             needs_key: rules.compacted,
             max_timestamp: NO_TIMESTAMP,
             max_timestamp_delta: header.last_offset_delta,
-            refused: Refused::default(),
+            rejected: RejectedRecords::default(),
         }
     }
 
     /// Accepts all records at once if the summary shows no problem. Returns whether it did.
-    pub(super) fn accept(&mut self, sum: &Summary) -> bool {
+    pub(super) fn accept(&mut self, sum: &RecordsSummary) -> bool {
         let (Some(min), Some(max)) = (
             self.base_timestamp.checked_add(sum.min_timestamp_delta),
             self.base_timestamp.checked_add(sum.max_timestamp_delta),
         ) else {
             return false;
         };
-        let fine = self.batch_timestamp.is_none()
+        let is_valid = self.batch_timestamp.is_none()
             && (sum.all_have_keys || !self.needs_key)
             && min >= self.earliest
             && max <= self.latest
             && max > NO_TIMESTAMP;
-        if fine {
+        if is_valid {
             (self.max_timestamp, self.max_timestamp_delta) = (max, sum.index_of_max);
         }
-        fine
+        is_valid
     }
 
     /// Checks the next record.
@@ -88,7 +88,7 @@ impl RecordCheck {
         let index = self.index;
         self.index += 1;
         if offset_delta != index {
-            self.is_counted = false;
+            self.is_sequential = false;
             if !self.can_renumber {
                 return Err(RecordError::OffsetDelta { index, found: offset_delta });
             }
@@ -97,11 +97,11 @@ impl RecordCheck {
             Some(timestamp) => timestamp,
             None => self.base_timestamp.wrapping_add(timestamp_delta),
         };
-        let fine = (self.earliest..=self.latest).contains(&timestamp)
+        let is_valid = (self.earliest..=self.latest).contains(&timestamp)
             && self.batch_timestamp.is_none()
             && (has_key || !self.needs_key);
-        if !fine {
-            self.look_closer(index, timestamp, has_key);
+        if !is_valid {
+            self.check_slow(index, timestamp, has_key);
         }
         if timestamp > self.max_timestamp {
             self.max_timestamp = timestamp;
@@ -112,32 +112,32 @@ impl RecordCheck {
 
     /// Checks only the header's timestamps, for a batch whose records are not read.
     pub(super) fn header_only(&mut self, header: &BatchHeader) {
-        self.look_closer(0, header.base_timestamp, true);
-        self.look_closer(header.last_offset_delta, header.max_timestamp, true);
+        self.check_slow(0, header.base_timestamp, true);
+        self.check_slow(header.last_offset_delta, header.max_timestamp, true);
         self.max_timestamp = header.max_timestamp;
     }
 
     /// Returns the scan result, or the rejected records.
-    pub(super) fn finish(self, sizes: Sizes) -> Result<Found, RecordError> {
-        if self.refused.total == 0 {
-            let Self { max_timestamp, max_timestamp_delta, is_counted, .. } = self;
-            return Ok(Found { max_timestamp, max_timestamp_delta, is_counted, sizes });
+    pub(super) fn finish(self, sizes: PayloadSizes) -> Result<RecordScan, RecordError> {
+        if self.rejected.total == 0 {
+            let Self { max_timestamp, max_timestamp_delta, is_sequential, .. } = self;
+            return Ok(RecordScan { max_timestamp, max_timestamp_delta, is_sequential, sizes });
         }
-        let Refused { timestamp, total, records } = self.refused;
+        let RejectedRecords { timestamp, total, records } = self.rejected;
         Err(RecordError::Refused { timestamp, total, records })
     }
 
     #[cold]
-    fn look_closer(&mut self, index: i32, timestamp: i64, has_key: bool) {
+    fn check_slow(&mut self, index: i32, timestamp: i64, has_key: bool) {
         let (earliest, latest) = (self.earliest, self.latest);
         if self.needs_key && !has_key {
-            self.refused.add(index, RefusedReason::NoKey);
+            self.rejected.add(index, RefusedReason::NoKey);
         } else if self.create_time && timestamp != NO_TIMESTAMP {
             if !(earliest..=latest).contains(&timestamp) {
-                self.refused.add(index, RefusedReason::Timestamp { timestamp, earliest, latest });
+                self.rejected.add(index, RefusedReason::Timestamp { timestamp, earliest, latest });
             }
         } else if self.batch_timestamp.is_some() {
-            self.refused.add(index, RefusedReason::AppendTime);
+            self.rejected.add(index, RefusedReason::AppendTime);
         }
     }
 }
@@ -149,11 +149,11 @@ fn can_renumber(header: &BatchHeader, rules: &ProduceRules) -> bool {
     from == Ok(Compression::None) || rules.compression.is_some_and(|(to, _)| from != Ok(to))
 }
 
-impl Refused {
+impl RejectedRecords {
     fn add(&mut self, batch_index: i32, reason: RefusedReason) {
         self.timestamp |= reason != RefusedReason::NoKey;
         self.total += 1;
-        if self.records.len() < MAX_NAMED {
+        if self.records.len() < MAX_LISTED {
             self.records.push(RefusedRecord { batch_index, reason });
         }
     }

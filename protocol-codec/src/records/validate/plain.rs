@@ -7,11 +7,11 @@ use super::RecordError;
 use super::check::RecordCheck;
 use crate::records::batch::BatchView;
 use crate::records::record::{MalformedRecord, RecordView};
-use crate::records::stream::{ReadError, RecordShape};
+use crate::records::stream::{ReadError, RecordMeta};
 use crate::records::varint::{read_varint, read_varlong};
 
 /// Aggregates over all records of a batch.
-pub(super) struct Summary {
+pub(super) struct RecordsSummary {
     pub(super) min_timestamp_delta: i64,
     pub(super) max_timestamp_delta: i64,
     /// Index of the first record with the largest timestamp.
@@ -35,8 +35,8 @@ pub(super) fn check(view: &BatchView<'_>, check: &mut RecordCheck) -> Result<(),
 }
 
 /// Returns `None` if a record is malformed or its offset delta is not its index.
-fn summarize(view: &BatchView<'_>) -> Option<Summary> {
-    let mut sum = Summary {
+fn summarize(view: &BatchView<'_>) -> Option<RecordsSummary> {
+    let mut sum = RecordsSummary {
         min_timestamp_delta: i64::MAX,
         max_timestamp_delta: i64::MIN,
         index_of_max: 0,
@@ -60,7 +60,7 @@ fn summarize(view: &BatchView<'_>) -> Option<Summary> {
 
 /// Checks one record like [`RecordView::read`], but returns only the fields that `summarize` needs.
 #[inline(always)]
-fn skim(input: &mut &[u8]) -> Option<RecordShape> {
+fn skim(input: &mut &[u8]) -> Option<RecordMeta> {
     let length = read_varint(input).ok()?;
     let (body, rest) = input.split_at_checked(usize::try_from(length).ok()?)?;
     *input = rest;
@@ -73,7 +73,7 @@ fn skim(input: &mut &[u8]) -> Option<RecordShape> {
     if headers != 0 {
         skip_headers(&mut body, usize::try_from(headers).ok()?)?;
     }
-    body.is_empty().then_some(RecordShape { timestamp_delta, offset_delta, has_key })
+    body.is_empty().then_some(RecordMeta { timestamp_delta, offset_delta, has_key })
 }
 
 #[inline(always)]

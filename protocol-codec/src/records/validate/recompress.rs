@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::repair::renumber;
-use super::{Found, ProduceRules, RecordError};
+use super::{ProduceRules, RecordError, RecordScan};
 use crate::records::ValidatedBatch;
 use crate::records::compression::{DecompressError, compress, decompress};
 use crate::records::header::{BATCH_OVERHEAD, BatchHeader, Compression, LOG_OVERHEAD};
@@ -20,19 +20,21 @@ pub(super) fn recompress(
     mut header: BatchHeader,
     payload: &Bytes,
     (kind, level): (Compression, Option<i32>),
-    found: &Found,
+    scan: &RecordScan,
     rules: &ProduceRules,
 ) -> Result<ValidatedBatch, RecordError> {
     let from = header.attributes.compression().unwrap_or_default();
     // Uncompressed output must itself fit within `max.message.bytes`.
-    let most = if kind == Compression::None { rules.max_message_bytes } else { PLAIN_BYTES_MAX };
-    let plain = match decompress(from, payload, most) {
-        Err(DecompressError::TooLarge { .. }) if kind != Compression::None && found.is_counted => {
-            return Ok(found.batch(header, payload.clone()));
+    let limit = if kind == Compression::None { rules.max_message_bytes } else { PLAIN_BYTES_MAX };
+    let plain = match decompress(from, payload, limit) {
+        Err(DecompressError::TooLarge { .. })
+            if kind != Compression::None && scan.is_sequential =>
+        {
+            return Ok(scan.to_validated(header, payload.clone()));
         }
         plain => plain.map_err(ReadError::from)?,
     };
-    let plain = counted(plain, header.records_count).map_err(ReadError::from)?;
+    let plain = renumber_if_needed(plain, header.records_count).map_err(ReadError::from)?;
     let mut packed = Vec::new();
     compress(kind, level, &plain, &mut packed)
         .map_err(|error| RecordError::Recompress(error.to_string()))?;
@@ -44,11 +46,11 @@ pub(super) fn recompress(
     header.batch_length = length.map_err(|_| RecordError::TooLarge { size, max })?;
     header.attributes = header.attributes.with_compression(kind);
     header.crc = header.checksum(&packed);
-    Ok(found.batch(header, packed.into()))
+    Ok(scan.to_validated(header, packed.into()))
 }
 
 /// Returns the records with the offset deltas 0, 1, 2, ..., renumbering them only if necessary.
-fn counted(plain: Vec<u8>, count: i32) -> Result<Vec<u8>, MalformedRecord> {
+fn renumber_if_needed(plain: Vec<u8>, count: i32) -> Result<Vec<u8>, MalformedRecord> {
     let mut records = RecordIter::new(&plain, count).zip(0..);
     if records.all(|(record, index)| record.is_ok_and(|record| record.offset_delta == index)) {
         return Ok(plain);

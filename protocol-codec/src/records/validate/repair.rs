@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 
-use super::{Found, RecordError};
+use super::{RecordError, RecordScan};
 use crate::records::header::{BATCH_OVERHEAD, BatchHeader, Compression, LOG_OVERHEAD};
 use crate::records::record::MalformedRecord;
 use crate::records::stream::ReadError;
@@ -26,11 +26,11 @@ pub(super) fn repair(
     header: &mut BatchHeader,
     payload: &mut Bytes,
     compression: Compression,
-    found: &Found,
+    scan: &RecordScan,
 ) -> Result<bool, RecordError> {
-    if found.sizes.trailing_bytes > 0 {
-        payload.truncate(payload.len() - found.sizes.trailing_bytes);
-    } else if !found.is_counted && compression == Compression::None {
+    if scan.sizes.trailing_bytes > 0 {
+        payload.truncate(payload.len() - scan.sizes.trailing_bytes);
+    } else if !scan.is_sequential && compression == Compression::None {
         *payload = renumber(payload, header.records_count).map_err(ReadError::from)?.into();
     } else {
         return Ok(false);
@@ -48,16 +48,16 @@ pub(super) fn renumber(plain: &[u8], count: i32) -> Result<Vec<u8>, MalformedRec
     let mut rest = plain;
     for index in 0..count {
         let length = read_varint(&mut rest)?;
-        let cut = MalformedRecord::Length { length, remaining: rest.len() };
-        let size = usize::try_from(length).map_err(|_| cut)?;
-        let (mut body, behind) = rest.split_at_checked(size).ok_or(cut)?;
-        rest = behind;
+        let truncated = MalformedRecord::Length { length, remaining: rest.len() };
+        let size = usize::try_from(length).map_err(|_| truncated)?;
+        let (mut body, after) = rest.split_at_checked(size).ok_or(truncated)?;
+        rest = after;
         // Record attributes are unused, and Kafka writes zero.
-        body = body.get(1..).ok_or(cut)?;
+        body = body.get(1..).ok_or(truncated)?;
         let timestamp_delta = read_varlong(&mut body)?;
         read_varint(&mut body)?;
         let len = 1 + varlong_len(timestamp_delta) + varint_len(index) + body.len();
-        write_varint(&mut out, i32::try_from(len).map_err(|_| cut)?);
+        write_varint(&mut out, i32::try_from(len).map_err(|_| truncated)?);
         out.push(0);
         write_varlong(&mut out, timestamp_delta);
         write_varint(&mut out, index);

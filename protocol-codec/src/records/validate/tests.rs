@@ -31,7 +31,7 @@ fn with_header(bytes: &Bytes, change: impl FnOnce(&mut BatchHeader)) -> Bytes {
 }
 
 // Wraps these records, which may be malformed, in a batch.
-fn around(records: &[u8], count: i32, kind: Compression) -> Bytes {
+fn wrap_records(records: &[u8], count: i32, kind: Compression) -> Bytes {
     let mut payload = Vec::new();
     super::super::compression::compress(kind, None, records, &mut payload).unwrap();
     let empty = BatchBuilder::new().compression(kind, None).build().unwrap();
@@ -43,7 +43,7 @@ fn around(records: &[u8], count: i32, kind: Compression) -> Bytes {
 }
 
 #[test]
-fn a_good_batch_is_passed_on_without_a_copy() {
+fn valid_batch_is_not_copied() {
     for kind in Compression::ALL {
         let bytes = filled(builder(kind), 1000);
         let valid = validate(&bytes).unwrap();
@@ -69,12 +69,12 @@ fn large_records_straddle_windows() {
 }
 
 #[test]
-fn records_that_are_cut_at_every_byte_are_malformed_in_every_codec() {
+fn truncated_records_are_malformed_in_every_codec() {
     let whole = filled(builder(Compression::None), 3);
     let records = &whole[BATCH_OVERHEAD..];
     for kind in Compression::ALL {
         for len in 0..records.len() {
-            let error = validate(&around(&records[..len], 3, kind)).unwrap_err();
+            let error = validate(&wrap_records(&records[..len], 3, kind)).unwrap_err();
             assert!(
                 matches!(error, RecordError::Records(ReadError::Malformed(_))),
                 "{kind:?} {len}: {error}"
@@ -82,7 +82,7 @@ fn records_that_are_cut_at_every_byte_are_malformed_in_every_codec() {
             assert_eq!(error.code(), ErrorCode::InvalidRecord);
         }
         for count in [1, 2, 4, i32::MAX] {
-            let error = validate(&around(records, count, kind)).unwrap_err();
+            let error = validate(&wrap_records(records, count, kind)).unwrap_err();
             assert!(
                 matches!(error, RecordError::Records(ReadError::Malformed(_))),
                 "{kind:?} {count}: {error}"
@@ -92,12 +92,12 @@ fn records_that_are_cut_at_every_byte_are_malformed_in_every_codec() {
 }
 
 #[test]
-fn numbers_at_their_limits_at_every_position_are_errors_in_every_codec() {
+fn rejects_extreme_varints_at_every_position() {
     let max = [0xfe, 0xff, 0xff, 0xff, 0x0f];
     let minus_one = [0x01];
     // One record: length, attributes, deltas, key "k", value "v", one header.
     let record = [0x16, 0, 0, 0, 2, b'k', 2, b'v', 2, 2, b'h', 1];
-    validate(&around(&record, 1, Compression::None)).unwrap();
+    validate(&wrap_records(&record, 1, Compression::None)).unwrap();
     for kind in Compression::ALL {
         for at in [0, 3, 4, 6, 8, 9, 11] {
             for number in [max.as_slice(), &minus_one, &[0xff; 12]] {
@@ -113,8 +113,9 @@ fn numbers_at_their_limits_at_every_position_are_errors_in_every_codec() {
                 }
                 // Any well-formed offset delta is accepted in an uncompressed batch, and replaced.
                 let is_renumbered = kind == Compression::None && at == 3 && number.len() <= 5;
-                let expected = is_renumbered.then(|| around(&record, 1, kind));
-                let stored = validate(&around(&bytes, 1, kind)).map(|valid| valid.to_bytes(0, -1));
+                let expected = is_renumbered.then(|| wrap_records(&record, 1, kind));
+                let stored =
+                    validate(&wrap_records(&bytes, 1, kind)).map(|valid| valid.to_bytes(0, -1));
                 assert_eq!(stored.ok(), expected, "{kind:?} {at} {number:?}");
             }
         }
@@ -122,7 +123,7 @@ fn numbers_at_their_limits_at_every_position_are_errors_in_every_codec() {
 }
 
 #[test]
-fn headers_that_lie() {
+fn rejects_invalid_headers() {
     let good = filled(builder(Compression::None), 3);
     let code = |bytes: &Bytes| validate(bytes).unwrap_err().code();
     let changed = |change: fn(&mut BatchHeader)| validate(&with_header(&good, change)).unwrap_err();
@@ -185,33 +186,33 @@ fn size_and_version_rules() {
 }
 
 /// Builds a batch of records with these offset deltas.
-fn counting(deltas: &[i8], kind: Compression) -> Bytes {
+fn with_deltas(deltas: &[i8], kind: Compression) -> Bytes {
     let record = |delta: &i8| [14, 0, 0, ((delta << 1) ^ (delta >> 7)) as u8, 1, 2, b'v', 0];
     let records: Vec<u8> = deltas.iter().flat_map(record).collect();
-    around(&records, deltas.len() as i32, kind)
+    wrap_records(&records, deltas.len() as i32, kind)
 }
 
 #[test]
-fn compressed_records_count_from_zero() {
+fn compressed_offset_deltas_must_be_sequential() {
     for kind in Compression::ALL.into_iter().filter(|kind| *kind != Compression::None) {
-        validate(&counting(&[0, 1], kind)).unwrap();
-        let error = validate(&counting(&[1], kind)).unwrap_err();
+        validate(&with_deltas(&[0, 1], kind)).unwrap();
+        let error = validate(&with_deltas(&[1], kind)).unwrap_err();
         assert_eq!(error, RecordError::OffsetDelta { index: 0, found: 1 }, "{kind:?}");
     }
 }
 
 #[test]
 fn uncompressed_records_are_renumbered() {
-    let expected = counting(&[0, 1, 2], Compression::None);
+    let expected = with_deltas(&[0, 1, 2], Compression::None);
     for deltas in [[0, 0, 0], [1, 2, 3], [2, 1, 0], [5, 6, 7], [0, 1, -1], [60, 1, 2]] {
-        let valid = validate(&counting(&deltas, Compression::None)).unwrap();
+        let valid = validate(&with_deltas(&deltas, Compression::None)).unwrap();
         assert_eq!(valid.to_bytes(0, -1), expected, "{deltas:?}");
     }
 }
 
 #[test]
 fn renumbering_may_grow_a_batch_beyond_the_size_limit() {
-    let bytes = counting(&[0; 100], Compression::None);
+    let bytes = with_deltas(&[0; 100], Compression::None);
     let rules = ProduceRules { max_message_bytes: bytes.len(), ..ProduceRules::default() };
     let written = validate_produce(&bytes, &rules, NOW).unwrap().to_bytes(0, -1);
     // Offset deltas from 64 on take two bytes.
@@ -262,7 +263,7 @@ fn append_time_rewrites_the_header_and_its_checksum_only() {
 }
 
 #[test]
-fn a_wrong_max_timestamp_is_put_right() {
+fn corrects_wrong_max_timestamp() {
     let bytes = with_header(&filled(builder(Compression::None), 10), |h| {
         h.max_timestamp = 1;
         h.attributes = Attributes::from_bits(0x0100);
@@ -274,7 +275,7 @@ fn a_wrong_max_timestamp_is_put_right() {
 }
 
 #[test]
-fn timestamps_out_of_range_name_their_records() {
+fn lists_records_with_out_of_range_timestamps() {
     let rules = ProduceRules {
         timestamp_before_max_ms: 100,
         timestamp_after_max_ms: 50,
@@ -287,14 +288,14 @@ fn timestamps_out_of_range_name_their_records() {
         }
         let error = validate_produce(&builder.build().unwrap(), &rules, NOW).unwrap_err();
         assert_eq!(error.code(), ErrorCode::InvalidTimestamp);
-        let refused: Vec<_> = error.refused_records().iter().map(|r| r.batch_index).collect();
-        assert_eq!(refused, [2, 4], "{kind:?}");
+        let rejected: Vec<_> = error.refused_records().iter().map(|r| r.batch_index).collect();
+        assert_eq!(rejected, [2, 4], "{kind:?}");
         assert!(error.refused_records()[0].message(&"t-0").contains("should be within"));
     }
 }
 
 #[test]
-fn a_producer_does_not_set_append_time() {
+fn producer_cannot_set_log_append_time() {
     let bytes = filled(BatchBuilder::new().log_append_time(NOW), 2);
     let rules =
         ProduceRules { timestamp_type: TimestampType::LogAppendTime, ..ProduceRules::default() };
@@ -308,7 +309,7 @@ fn a_producer_does_not_set_append_time() {
 }
 
 #[test]
-fn compacted_topics_need_keys_even_where_compressed_batches_are_not_looked_into() {
+fn compacted_topic_needs_keys_even_with_header_check() {
     let rules = ProduceRules {
         compacted: true,
         compressed_check: CompressedCheck::Header,
@@ -329,10 +330,10 @@ fn compacted_topics_need_keys_even_where_compressed_batches_are_not_looked_into(
 }
 
 #[test]
-fn header_checks_only_look_at_the_header() {
+fn header_check_skips_compressed_records() {
     let rules =
         ProduceRules { compressed_check: CompressedCheck::Header, ..ProduceRules::default() };
-    let garbage = with_header(&around(b"not records", 3, Compression::Zstd), |h| {
+    let garbage = with_header(&wrap_records(b"not records", 3, Compression::Zstd), |h| {
         (h.base_timestamp, h.max_timestamp) = (NOW, NOW + 5);
     });
     let valid = validate_produce(&garbage, &rules, NOW).unwrap();
@@ -342,7 +343,7 @@ fn header_checks_only_look_at_the_header() {
         validate_produce(&late, &rules, NOW).unwrap_err().code(),
         ErrorCode::InvalidTimestamp
     );
-    let plain = around(b"not records", 3, Compression::None);
+    let plain = wrap_records(b"not records", 3, Compression::None);
     assert_eq!(validate_produce(&plain, &rules, NOW).unwrap_err().code(), ErrorCode::InvalidRecord);
 }
 
@@ -370,7 +371,7 @@ fn budgets_of_compressed_batches() {
 }
 
 #[test]
-fn a_topic_with_its_own_compression_compresses_again() {
+fn recompresses_with_topic_codec() {
     for from in Compression::ALL {
         for to in Compression::ALL {
             let bytes = filled(builder(from).producer(3, 1, 10), 500);

@@ -70,7 +70,7 @@ impl Reader {
         let mut elements = Vec::new();
         for _ in 0..count {
             if elements.len() == elements.capacity() {
-                self.make_room(&mut elements, count)?;
+                self.grow(&mut elements, count)?;
             }
             elements.push(element(self)?);
         }
@@ -91,7 +91,7 @@ impl Reader {
         Ok(Some(count))
     }
 
-    fn make_room<T>(&mut self, elements: &mut Vec<T>, count: usize) -> Result<(), DecodeError> {
+    fn grow<T>(&mut self, elements: &mut Vec<T>, count: usize) -> Result<(), DecodeError> {
         let held = elements.len();
         let wanted = if held == 0 { MAX_PREALLOCATED } else { held.saturating_mul(2) }.min(count);
         let more = wanted.saturating_sub(held);

@@ -64,15 +64,15 @@ fn with_checksum(bytes: &[u8]) -> Bytes {
 }
 
 #[test]
-fn every_truncation_is_refused() {
+fn rejects_every_truncation() {
     for bytes in small_batches() {
         for len in 0..bytes.len() {
-            let cut = bytes.slice(..len);
-            assert!(validate(&cut).is_err());
-            read_all(&cut);
+            let truncated = bytes.slice(..len);
+            assert!(validate(&truncated).is_err());
+            read_all(&truncated);
             // Repeat with a batch length that matches the truncated size.
             if len >= BATCH_OVERHEAD {
-                let mut shorter = cut.to_vec();
+                let mut shorter = truncated.to_vec();
                 shorter[8..12].copy_from_slice(&(len as i32 - 12).to_be_bytes());
                 let shorter = with_checksum(&shorter);
                 assert!(validate(&shorter).is_err(), "{len}");
@@ -83,7 +83,7 @@ fn every_truncation_is_refused() {
 }
 
 #[test]
-fn every_flipped_bit_is_noticed_by_the_checksum_or_harmless() {
+fn every_flipped_bit_is_detected_or_harmless() {
     for bytes in small_batches() {
         for at in 0..bytes.len() {
             for bit in 0..8 {
@@ -167,9 +167,9 @@ fn bombs_stop_at_the_budget_in_little_memory() {
                     decompressor.consume(seen);
                 }
             });
-            let refused =
+            let expected =
                 protocol_codec::records::compression::DecompressError::TooLarge { limit: budget };
-            assert_eq!(result, Err(refused), "{kind:?}");
+            assert_eq!(result, Err(expected), "{kind:?}");
             assert!(peak < 256 * 1024, "{kind:?} {budget}: {peak} bytes");
         }
     }
@@ -196,13 +196,13 @@ fn bombs_inside_one_record_stop_at_the_budget_too() {
         let code = result.unwrap_err().code();
         assert_eq!(code, protocol_codec::ErrorCode::MessageTooLarge, "{kind:?}");
         // Snappy decodes a frame at once; the frame is 8 MiB here and within the budget.
-        let most = if kind == Compression::Snappy { 9 << 20 } else { 256 * 1024 };
-        assert!(peak < most, "{kind:?}: {peak} bytes");
+        let limit = if kind == Compression::Snappy { 9 << 20 } else { 256 * 1024 };
+        assert!(peak < limit, "{kind:?}: {peak} bytes");
     }
 }
 
 #[test]
-fn counts_that_lie_cost_no_memory() {
+fn huge_counts_allocate_nothing() {
     for kind in Compression::ALL {
         // One record that claims 2^31-1 headers.
         let record = [0x18, 0, 0, 0, 1, 1, 0xfe, 0xff, 0xff, 0xff, 0x0f, 0, 0];
@@ -223,7 +223,7 @@ fn counts_that_lie_cost_no_memory() {
 }
 
 #[test]
-fn a_good_batch_is_checked_without_an_allocation() {
+fn valid_batch_is_checked_without_allocation() {
     for golden in golden() {
         let bytes: Bytes = [[0; 8].as_slice(), &golden.bytes[8..]].concat().into();
         if golden.name.starts_with("marker") || golden.name.starts_with("emptied") {
@@ -249,7 +249,7 @@ fn zstd_windows_are_bounded() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_survived(bytes in vec(any::<u8>(), 0..400)) {
+    fn survives_any_bytes(bytes in vec(any::<u8>(), 0..400)) {
         let bytes = Bytes::from(bytes);
         read_all(&bytes);
         for kind in Compression::ALL {
@@ -258,7 +258,7 @@ proptest! {
     }
 
     #[test]
-    fn any_records_behind_a_good_header_are_survived(
+    fn survives_any_records_after_valid_header(
         records in vec(any::<u8>(), 0..200),
         count in 1..5_i32,
         kind in 0..5_usize,
@@ -275,7 +275,7 @@ proptest! {
     }
 
     #[test]
-    fn any_change_of_compressed_bytes_is_survived(
+    fn survives_any_change_of_compressed_bytes(
         at in any::<prop::sample::Index>(),
         with in any::<u8>(),
         kind in 0..4_usize,
@@ -289,7 +289,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_built_is_read_back(
+    fn built_batches_round_trip(
         records in vec(
             (any::<u32>(), option::of(vec(any::<u8>(), 0..80)), option::of(vec(any::<u8>(), 0..300)),
              vec((vec(any::<u8>(), 0..20), option::of(vec(any::<u8>(), 0..20))), 0..4)),

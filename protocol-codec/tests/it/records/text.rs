@@ -8,7 +8,7 @@ use protocol_codec::records::{TimestampType, crc32c, split_batches};
 const LIMIT: usize = 1 << 20;
 
 /// Formats all batches in `bytes`.
-pub(crate) fn of(bytes: &Bytes) -> String {
+pub(crate) fn format_batches(bytes: &Bytes) -> String {
     let mut text = String::new();
     for batch in split_batches(bytes.clone()) {
         let batch = batch.unwrap();

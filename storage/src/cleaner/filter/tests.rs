@@ -10,17 +10,17 @@ const NOW_MS: i64 = 10_000;
 const RETENTION_MS: i64 = 500;
 
 /// A filter with its inputs.
-struct Bench {
+struct Fixture {
     map: OffsetMap,
     last_records: HashMap<i64, LastRecord>,
     high_watermark: i64,
     replicas_in_sync: bool,
     now_ms: i64,
     transactions: CleanedTransactions,
-    filter: Filter,
+    filter: BatchFilter,
 }
 
-impl Bench {
+impl Fixture {
     /// Maps `keys` to their latest offsets. The mapped range ends at `latest`.
     fn new(keys: &[(&str, i64)], latest: i64) -> Self {
         let mut map = OffsetMap::new(1 << 20, 0.9, 100);
@@ -28,7 +28,7 @@ impl Bench {
             map.put(key.as_bytes(), *offset);
         }
         map.set_latest_offset(latest);
-        map.settle();
+        map.flush();
         Self {
             map,
             last_records: HashMap::new(),
@@ -36,12 +36,12 @@ impl Bench {
             replicas_in_sync: true,
             now_ms: NOW_MS,
             transactions: CleanedTransactions::default(),
-            filter: Filter::default(),
+            filter: BatchFilter::default(),
         }
     }
 
-    fn run(&mut self, batch: &Bytes) -> (Filtered, Bytes) {
-        let rules = Rules {
+    fn run(&mut self, batch: &Bytes) -> (FilterResult, Bytes) {
+        let rules = FilterRules {
             map: &self.map,
             last_records: &self.last_records,
             high_watermark: self.high_watermark,
@@ -53,23 +53,23 @@ impl Bench {
         let batch = BatchView::read(batch).unwrap();
         // Existing output must not be modified.
         let mut out = vec![7];
-        let done = self.filter.filter(&batch, &rules, &mut self.transactions, &mut out).unwrap();
+        let result = self.filter.filter(&batch, &rules, &mut self.transactions, &mut out).unwrap();
         assert_eq!(out[0], 7);
-        if done.left == Left::Whole {
+        if result.retained == Retained::Whole {
             assert_eq!(out.len(), 1);
             out.extend_from_slice(batch.bytes());
         }
-        (done, Bytes::from(out).slice(1..))
+        (result, Bytes::from(out).slice(1..))
     }
 
     /// Returns the offsets, timestamps, keys and values of the retained records.
-    fn left(&mut self, batch: &Bytes) -> Vec<(i64, i64, String, Option<String>)> {
-        let (done, out) = self.run(batch);
+    fn retained(&mut self, batch: &Bytes) -> Vec<(i64, i64, String, Option<String>)> {
+        let (result, out) = self.run(batch);
         let mut left = Vec::new();
         for batch in split_batches(out) {
             let batch = batch.unwrap();
             batch.view().verify_checksum().unwrap();
-            if let Left::New(header) = done.left {
+            if let Retained::Rewritten(header) = result.retained {
                 assert_eq!(*batch.header(), header);
             }
             let records = batch.view().plain_records(1 << 20).unwrap();
@@ -89,8 +89,8 @@ impl Bench {
 }
 
 /// Returns the header of the rewritten batch.
-fn new(done: &Filtered) -> BatchHeader {
-    let Left::New(header) = done.left else { panic!("{done:?}") };
+fn rewritten_header(result: &FilterResult) -> BatchHeader {
+    let Retained::Rewritten(header) = result.retained else { panic!("{result:?}") };
     header
 }
 
@@ -119,18 +119,18 @@ fn record(
 }
 
 #[test]
-fn overtaken_records_go_and_the_rest_keeps_offsets_and_times() {
+fn drops_superseded_records_and_preserves_offsets_and_timestamps() {
     for kind in Compression::ALL {
         let builder = builder().compression(kind, None).producer(9, 3, 70);
         let original = batch(
             builder,
             &[("a", Some("1")), ("b", Some("2")), ("a", Some("3")), ("c", Some("4"))],
         );
-        let mut bench = Bench::new(&[("a", 102), ("b", 101), ("c", 200)], 300);
-        let wanted = [record(101, 1010, "b", Some("2")), record(102, 1020, "a", Some("3"))];
-        assert_eq!(bench.left(&original), wanted, "{kind:?}");
-        let (done, out) = bench.run(&original);
-        assert_eq!((done.records_read, done.records_kept), (4, 2));
+        let mut fixture = Fixture::new(&[("a", 102), ("b", 101), ("c", 200)], 300);
+        let expected = [record(101, 1010, "b", Some("2")), record(102, 1020, "a", Some("3"))];
+        assert_eq!(fixture.retained(&original), expected, "{kind:?}");
+        let (result, out) = fixture.run(&original);
+        assert_eq!((result.records_read, result.records_kept), (4, 2));
         let (old, new) = (Batch::read(&original).unwrap(), Batch::read(&out).unwrap());
         let (old, new) = (old.header(), new.header());
         assert_eq!((new.base_offset, new.last_offset()), (100, 103));
@@ -142,109 +142,109 @@ fn overtaken_records_go_and_the_rest_keeps_offsets_and_times() {
 }
 
 #[test]
-fn a_batch_of_which_all_stays_is_copied_as_it_is() {
+fn copies_fully_retained_batch_unchanged() {
     let original = batch(builder(), &[("a", Some("1")), ("b", Some("2"))]);
-    let mut bench = Bench::new(&[("a", 100)], 300);
-    let (done, out) = bench.run(&original);
-    assert_eq!((out, done.records_kept), (original, 2));
+    let mut fixture = Fixture::new(&[("a", 100)], 300);
+    let (result, out) = fixture.run(&original);
+    assert_eq!((out, result.records_kept), (original, 2));
 }
 
 #[test]
-fn behind_the_map_everything_stays() {
+fn retains_records_after_mapped_range() {
     let original = batch(builder(), &[("a", Some("1")), ("-", Some("2")), ("a", None)]);
-    let mut bench = Bench::new(&[("a", 200)], 99);
-    assert_eq!(bench.left(&original).len(), 3);
-    bench.map.set_latest_offset(100);
-    bench.map.settle();
-    assert_eq!(bench.left(&original).len(), 2);
+    let mut fixture = Fixture::new(&[("a", 200)], 99);
+    assert_eq!(fixture.retained(&original).len(), 3);
+    fixture.map.set_latest_offset(100);
+    fixture.map.flush();
+    assert_eq!(fixture.retained(&original).len(), 2);
 }
 
 #[test]
 fn records_without_a_key_are_dropped_and_counted() {
     let original = batch(builder(), &[("-", Some("1")), ("b", Some("2"))]);
-    let mut bench = Bench::new(&[], 300);
-    let (done, _) = bench.run(&original);
-    assert_eq!((done.keyless, done.records_kept), (1, 1));
+    let mut fixture = Fixture::new(&[], 300);
+    let (result, _) = fixture.run(&original);
+    assert_eq!((result.keyless, result.records_kept), (1, 1));
 }
 
 #[test]
-fn a_tombstone_gets_a_horizon_and_goes_when_it_has_passed() {
+fn deletes_tombstone_after_delete_horizon() {
     for kind in [Compression::None, Compression::Zstd] {
         let builder = builder().compression(kind, None);
         let original = batch(builder, &[("a", Some("1")), ("b", None)]);
-        let mut bench = Bench::new(&[("a", 100), ("b", 101)], 300);
-        let (done, once) = bench.run(&original);
-        let header = new(&done);
+        let mut fixture = Fixture::new(&[("a", 100), ("b", 101)], 300);
+        let (result, once) = fixture.run(&original);
+        let header = rewritten_header(&result);
         assert!(header.attributes.has_delete_horizon());
         assert_eq!((header.base_timestamp, header.max_timestamp), (NOW_MS + RETENTION_MS, 1010));
-        let wanted = [record(100, 1000, "a", Some("1")), record(101, 1010, "b", None)];
-        assert_eq!(bench.left(&original), wanted);
+        let expected = [record(100, 1000, "a", Some("1")), record(101, 1010, "b", None)];
+        assert_eq!(fixture.retained(&original), expected);
 
         // The horizon is set once, and the tombstone is retained until it is reached.
-        bench.now_ms = NOW_MS + RETENTION_MS - 1;
-        assert_eq!(bench.run(&once).1, once);
-        bench.now_ms += 1;
-        let (done, twice) = bench.run(&once);
-        assert_eq!(bench.left(&once), [record(100, 1000, "a", Some("1"))]);
-        let header = new(&done);
+        fixture.now_ms = NOW_MS + RETENTION_MS - 1;
+        assert_eq!(fixture.run(&once).1, once);
+        fixture.now_ms += 1;
+        let (result, twice) = fixture.run(&once);
+        assert_eq!(fixture.retained(&once), [record(100, 1000, "a", Some("1"))]);
+        let header = rewritten_header(&result);
         assert_eq!((header.base_timestamp, header.last_offset()), (NOW_MS + RETENTION_MS, 101));
         assert!(header.attributes.has_delete_horizon(), "a rewritten batch keeps its horizon");
-        assert_eq!(bench.run(&twice).1, twice);
+        assert_eq!(fixture.run(&twice).1, twice);
     }
 }
 
 #[test]
-fn an_endless_retention_keeps_tombstones_without_a_horizon() {
+fn unlimited_retention_sets_no_delete_horizon() {
     let original = batch(builder(), &[("b", None)]);
-    let mut bench = Bench::new(&[("b", 100)], 300);
-    bench.now_ms = i64::MAX;
-    let (done, _) = bench.run(&original);
-    assert!(!new(&done).attributes.has_delete_horizon());
-    assert_eq!(bench.left(&original), [record(100, 1000, "b", None)]);
+    let mut fixture = Fixture::new(&[("b", 100)], 300);
+    fixture.now_ms = i64::MAX;
+    let (result, _) = fixture.run(&original);
+    assert!(!rewritten_header(&result).attributes.has_delete_horizon());
+    assert_eq!(fixture.retained(&original), [record(100, 1000, "b", None)]);
 }
 
 #[test]
-fn log_append_time_stays_that_of_the_batch() {
+fn preserves_log_append_time() {
     let original = batch(builder().log_append_time(7777), &[("a", Some("1")), ("b", None)]);
-    let mut bench = Bench::new(&[("a", 200), ("b", 101)], 300);
-    assert_eq!(bench.left(&original), [record(101, 7777, "b", None)]);
-    let header = new(&bench.run(&original).0);
+    let mut fixture = Fixture::new(&[("a", 200), ("b", 101)], 300);
+    assert_eq!(fixture.retained(&original), [record(101, 7777, "b", None)]);
+    let header = rewritten_header(&fixture.run(&original).0);
     assert_eq!((header.max_timestamp, header.base_timestamp), (7777, NOW_MS + RETENTION_MS));
 }
 
 #[test]
-fn an_emptied_batch_goes_unless_a_restart_needs_its_sequence() {
+fn drops_empty_batch_unless_last_of_producer() {
     let builder = || builder().producer(9, 3, 70).compression(Compression::Gzip, None);
     let original = batch(builder(), &[("a", Some("1")), ("a", Some("2"))]);
-    let mut bench = Bench::new(&[("a", 200)], 300);
+    let mut fixture = Fixture::new(&[("a", 200)], 300);
     assert_eq!(
-        bench.run(&original),
-        (Filtered { records_read: 2, ..Filtered::default() }, Bytes::new())
+        fixture.run(&original),
+        (FilterResult { records_read: 2, ..FilterResult::default() }, Bytes::new())
     );
 
     let last = |offset| LastRecord { last_data_offset: Some(offset), producer_epoch: 3 };
-    bench.last_records.insert(9, last(200));
-    assert!(bench.run(&original).1.is_empty(), "the producer has a later batch");
-    bench.last_records.insert(9, last(101));
-    let (done, out) = bench.run(&original);
-    let header = new(&done);
+    fixture.last_records.insert(9, last(200));
+    assert!(fixture.run(&original).1.is_empty(), "the producer has a later batch");
+    fixture.last_records.insert(9, last(101));
+    let (result, out) = fixture.run(&original);
+    let header = rewritten_header(&result);
     assert_eq!((out.len(), header.records_count), (BATCH_OVERHEAD, 0));
     assert_eq!((header.base_offset, header.last_offset(), header.last_sequence()), (100, 101, 71));
     assert_eq!((header.base_timestamp, header.max_timestamp), (NO_TIMESTAMP, 1010));
     assert_eq!(header.attributes.bits(), 0, "nothing is compressed");
     Batch::read(&out).unwrap().view().verify_checksum().unwrap();
     // The empty batch is unchanged until it is no longer the producer's last batch.
-    assert_eq!(bench.run(&out).0.left, Left::Whole);
-    bench.last_records.clear();
-    assert!(bench.run(&out).1.is_empty());
+    assert_eq!(fixture.run(&out).0.retained, Retained::Whole);
+    fixture.last_records.clear();
+    assert!(fixture.run(&out).1.is_empty());
 }
 
 #[test]
-fn the_last_batch_before_the_high_watermark_stays_even_if_empty() {
+fn retains_empty_batch_at_high_watermark() {
     let original = batch(builder(), &[("a", Some("1"))]);
-    let mut bench = Bench::new(&[("a", 200)], 300);
-    bench.high_watermark = 101;
-    let header = new(&bench.run(&original).0);
+    let mut fixture = Fixture::new(&[("a", 200)], 300);
+    fixture.high_watermark = 101;
+    let header = rewritten_header(&fixture.run(&original).0);
     assert_eq!((header.records_count, header.last_offset()), (0, 100));
 }
 
@@ -256,65 +256,68 @@ fn marker(committed: bool, producer_id: i64, offset: i64) -> Bytes {
 }
 
 #[test]
-fn aborted_data_goes_and_the_marker_waits_for_its_horizon() {
+fn drops_aborted_data_and_retains_marker_until_horizon() {
     let data = batch(builder().producer(9, 0, 0).transactional(true), &[("a", Some("1"))]);
     let abort = marker(false, 9, 101);
-    let mut bench = Bench::new(&[("a", 50)], 300);
+    let mut fixture = Fixture::new(&[("a", 50)], 300);
     let transaction =
         AbortedTxn { first_offset: 100, producer_id: 9, last_offset: 101, last_stable_offset: 102 };
-    bench.transactions.add_aborted([transaction]);
-    assert!(bench.run(&data).1.is_empty(), "aborted, although it is the latest record of its key");
-    let (done, out) = bench.run(&abort);
-    assert_eq!((out, done.aborted), (abort.clone(), Some(transaction)));
+    fixture.transactions.add_aborted([transaction]);
+    assert!(
+        fixture.run(&data).1.is_empty(),
+        "aborted, although it is the latest record of its key"
+    );
+    let (result, out) = fixture.run(&abort);
+    assert_eq!((out, result.aborted), (abort.clone(), Some(transaction)));
 
     // The next cleaning sees only the marker.
-    bench.transactions = CleanedTransactions::default();
-    let (done, once) = bench.run(&abort);
-    assert_eq!(new(&done).base_timestamp, NOW_MS + RETENTION_MS);
-    bench.now_ms = NOW_MS + RETENTION_MS;
-    assert!(bench.run(&once).1.is_empty());
+    fixture.transactions = CleanedTransactions::default();
+    let (result, once) = fixture.run(&abort);
+    assert_eq!(rewritten_header(&result).base_timestamp, NOW_MS + RETENTION_MS);
+    fixture.now_ms = NOW_MS + RETENTION_MS;
+    assert!(fixture.run(&once).1.is_empty());
     // The header is retained if the marker is the producer's only batch.
-    bench.last_records.insert(9, LastRecord { last_data_offset: None, producer_epoch: 0 });
-    let header = new(&bench.run(&once).0);
+    fixture.last_records.insert(9, LastRecord { last_data_offset: None, producer_epoch: 0 });
+    let header = rewritten_header(&fixture.run(&once).0);
     assert!(header.attributes.is_control() && header.attributes.is_transactional());
     assert_eq!((header.records_count, header.max_timestamp), (0, 900));
 }
 
 /// The replica may lack them while still holding the records that they delete or abort.
 #[test]
-fn while_a_replica_is_not_in_sync_tombstones_and_markers_stay() {
+fn retains_tombstones_and_markers_while_replica_is_out_of_sync() {
     let tombstone = batch(builder().base_offset(200), &[("a", None)]);
-    let mut bench = Bench::new(&[("a", 200)], 300);
-    let known = [tombstone, marker(false, 9, 201)].map(|batch| bench.run(&batch).1);
-    bench.now_ms = NOW_MS + RETENTION_MS;
-    bench.replicas_in_sync = false;
-    let left = |bench: &mut Bench| known.clone().map(|batch| bench.run(&batch).0.left);
-    assert_eq!(left(&mut bench), [Left::Whole, Left::Whole]);
-    bench.replicas_in_sync = true;
-    assert_eq!(left(&mut bench), [Left::Nothing, Left::Nothing]);
+    let mut fixture = Fixture::new(&[("a", 200)], 300);
+    let known = [tombstone, marker(false, 9, 201)].map(|batch| fixture.run(&batch).1);
+    fixture.now_ms = NOW_MS + RETENTION_MS;
+    fixture.replicas_in_sync = false;
+    let left = |fixture: &mut Fixture| known.clone().map(|batch| fixture.run(&batch).0.retained);
+    assert_eq!(left(&mut fixture), [Retained::Whole, Retained::Whole]);
+    fixture.replicas_in_sync = true;
+    assert_eq!(left(&mut fixture), [Retained::Nothing, Retained::Nothing]);
 }
 
 #[test]
-fn a_commit_marker_stays_as_long_as_data_of_its_transaction() {
+fn retains_commit_marker_while_its_data_remains() {
     let data = batch(builder().producer(9, 0, 0).transactional(true), &[("a", Some("1"))]);
     let commit = marker(true, 9, 101);
-    let mut bench = Bench::new(&[("a", 100)], 300);
-    assert_eq!(bench.run(&data).1, data);
-    assert_eq!(bench.run(&commit).1, commit);
-    let header = new(&bench.run(&commit).0);
+    let mut fixture = Fixture::new(&[("a", 100)], 300);
+    assert_eq!(fixture.run(&data).1, data);
+    assert_eq!(fixture.run(&commit).1, commit);
+    let header = rewritten_header(&fixture.run(&commit).0);
     assert!(header.attributes.has_delete_horizon());
 }
 
 #[test]
-fn damage_is_an_error_and_not_a_shorter_log() {
+fn corrupt_batch_is_an_error() {
     let original = batch(builder(), &[("a", Some("1")), ("b", Some("2"))]);
     let broken = |change: fn(&mut Vec<u8>)| {
         let mut bytes = original.to_vec();
         change(&mut bytes);
-        let mut bench = Bench::new(&[], 300);
-        let rules = Rules {
-            map: &bench.map,
-            last_records: &bench.last_records,
+        let mut fixture = Fixture::new(&[], 300);
+        let rules = FilterRules {
+            map: &fixture.map,
+            last_records: &fixture.last_records,
             high_watermark: -1,
             replicas_in_sync: true,
             delete_retention_ms: 0,
@@ -322,7 +325,10 @@ fn damage_is_an_error_and_not_a_shorter_log() {
             decompressed_bytes_max: 1 << 20,
         };
         let view = BatchView::read(&bytes).unwrap();
-        bench.filter.filter(&view, &rules, &mut bench.transactions, &mut Vec::new()).unwrap_err()
+        fixture
+            .filter
+            .filter(&view, &rules, &mut fixture.transactions, &mut Vec::new())
+            .unwrap_err()
     };
     // Record count too low, record count too high, unknown codec, record too long.
     assert!(matches!(broken(|b| b[60] = 1), FilterError::Malformed(_)));
@@ -332,15 +338,15 @@ fn damage_is_an_error_and_not_a_shorter_log() {
 }
 
 #[test]
-fn a_batch_that_unpacks_to_too_much_stays_as_it_is() {
+fn retains_batch_that_exceeds_decompression_limit() {
     let value = "v".repeat(2 << 20);
     let original = batch(
         builder().compression(Compression::Zstd, None),
         &[("a", Some("1")), ("b", Some(&value))],
     );
-    let mut bench = Bench::new(&[("a", 200), ("b", 201)], 300);
-    let (done, out) = bench.run(&original);
-    assert_eq!((done.left, out), (Left::Whole, original));
+    let mut fixture = Fixture::new(&[("a", 200), ("b", 201)], 300);
+    let (result, out) = fixture.run(&original);
+    assert_eq!((result.retained, out), (Retained::Whole, original));
 }
 
 #[test]
@@ -348,22 +354,22 @@ fn a_batch_with_too_many_records_is_kept_unchanged() {
     let records = vec![("a", Some("1")); 30_000];
     let original = batch(builder().compression(Compression::Zstd, None), &records);
     assert!(BatchView::read(&original).unwrap().plain_records(1 << 20).is_ok());
-    let mut bench = Bench::new(&[("a", 50_000)], 60_000);
-    let (done, out) = bench.run(&original);
-    assert_eq!((done.left, out), (Left::Whole, original));
+    let mut fixture = Fixture::new(&[("a", 50_000)], 60_000);
+    let (result, out) = fixture.run(&original);
+    assert_eq!((result.retained, out), (Retained::Whole, original));
 }
 
 #[test]
-fn behind_a_batch_that_was_not_looked_into_tombstones_stay() {
+fn retains_tombstones_after_uninspected_batch() {
     let tombstone = batch(builder().base_offset(200), &[("a", None)]);
-    let mut bench = Bench::new(&[("a", 200)], 300);
-    let (_, tombstone) = bench.run(&tombstone);
-    bench.now_ms = NOW_MS + RETENTION_MS;
-    assert_eq!(bench.run(&tombstone).0.left, Left::Nothing);
+    let mut fixture = Fixture::new(&[("a", 200)], 300);
+    let (_, tombstone) = fixture.run(&tombstone);
+    fixture.now_ms = NOW_MS + RETENTION_MS;
+    assert_eq!(fixture.run(&tombstone).0.retained, Retained::Nothing);
 
     let value = "v".repeat(2 << 20);
     let zstd = builder().compression(Compression::Zstd, None);
     let large = batch(zstd, &[("a", Some("1")), ("b", Some(&value))]);
-    assert_eq!(bench.run(&large).0.left, Left::Whole);
-    assert_eq!(bench.left(&tombstone), [record(200, 1000, "a", None)]);
+    assert_eq!(fixture.run(&large).0.retained, Retained::Whole);
+    assert_eq!(fixture.retained(&tombstone), [record(200, 1000, "a", None)]);
 }

@@ -28,7 +28,7 @@ pub enum ReadCheckpointError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error(transparent)]
-    Damaged(#[from] CheckpointError),
+    Corrupt(#[from] CheckpointError),
 }
 
 /// Serializes `offsets` as a checkpoint file.
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn file_has_kafkas_format() {
+    fn matches_kafka_format() {
         let some = offsets(&[("orders", 0, 42), ("__consumer_offsets", 49, i64::MAX)]);
         let text = format!("0\n2\n__consumer_offsets 49 {}\norders 0 42\n", i64::MAX);
         assert_eq!(encode(&some), text.as_bytes());
@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn hostile_files_are_refused_without_believing_their_count() {
+    fn rejects_malformed_files() {
         for bad in [
             "0\n",
             "1\n1\nt 0 0\n",

@@ -14,7 +14,7 @@ pub(super) struct MemDir {
     live: BTreeMap<String, Node>,
     synced: BTreeMap<String, Node>,
     /// The changes that turn `synced` into `live`, oldest first.
-    changes: Vec<Change>,
+    changes: Vec<DirChange>,
 }
 
 #[derive(Debug, Clone)]
@@ -25,10 +25,10 @@ pub(super) enum Node {
 
 /// The creation, removal or atomic rename of an entry.
 #[derive(Debug)]
-struct Change {
+struct DirChange {
     at: u64,
     removed: Option<String>,
-    made: Option<(String, Node)>,
+    added: Option<(String, Node)>,
 }
 
 impl MemDir {
@@ -45,16 +45,16 @@ impl MemDir {
     }
 
     pub(super) fn add(&mut self, at: u64, name: String, node: Node) {
-        self.change(Change { at, removed: None, made: Some((name, node)) });
+        self.change(DirChange { at, removed: None, added: Some((name, node)) });
     }
 
     pub(super) fn remove(&mut self, at: u64, name: &str) {
-        self.change(Change { at, removed: Some(name.to_owned()), made: None });
+        self.change(DirChange { at, removed: Some(name.to_owned()), added: None });
     }
 
     /// Renames an entry atomically: a power failure leaves either the old or the new name.
     pub(super) fn rename(&mut self, at: u64, from: &str, to: String, node: Node) {
-        self.change(Change { at, removed: Some(from.to_owned()), made: Some((to, node)) });
+        self.change(DirChange { at, removed: Some(from.to_owned()), added: Some((to, node)) });
     }
 
     pub(super) fn sync(&mut self) {
@@ -64,12 +64,12 @@ impl MemDir {
     }
 
     /// Returns a copy of the tree as a power failure would leave it. Existing handles keep the old files.
-    pub(super) fn left(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
+    pub(super) fn after_power_failure(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
         let mut names = self.synced.clone();
         if !self.changes.is_empty() {
             let times: Vec<u64> = self.changes.iter().map(|change| change.at).collect();
-            let done = survivors(Unsynced::Names { dir: path }, &times);
-            for change in self.changes.iter().take(done) {
+            let applied = survivors(Unsynced::Names { dir: path }, &times);
+            for change in self.changes.iter().take(applied) {
                 change.apply(&mut names);
             }
         }
@@ -77,27 +77,29 @@ impl MemDir {
             let path = path.join(name);
             *node = match node {
                 Node::Dir(dir) => {
-                    let left = dir.lock().left(&path, survivors);
-                    Node::Dir(Arc::new(Mutex::new(left)))
+                    let surviving = dir.lock().after_power_failure(&path, survivors);
+                    Node::Dir(Arc::new(Mutex::new(surviving)))
                 }
-                Node::File(file) => Node::File(Arc::new(file.left(&path, survivors))),
+                Node::File(file) => {
+                    Node::File(Arc::new(file.after_power_failure(&path, survivors)))
+                }
             };
         }
         Self { live: names.clone(), synced: names, changes: Vec::new() }
     }
 
-    fn change(&mut self, change: Change) {
+    fn change(&mut self, change: DirChange) {
         change.apply(&mut self.live);
         self.changes.push(change);
     }
 }
 
-impl Change {
+impl DirChange {
     fn apply(&self, names: &mut BTreeMap<String, Node>) {
         if let Some(removed) = &self.removed {
             names.remove(removed);
         }
-        if let Some((name, node)) = &self.made {
+        if let Some((name, node)) = &self.added {
             names.insert(name.clone(), node.clone());
         }
     }

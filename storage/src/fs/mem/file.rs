@@ -7,7 +7,7 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
-use super::{Clock, Survivors, Unsynced};
+use super::{LogicalClock, Survivors, Unsynced};
 use crate::fs::File;
 
 /// The unit that a disk writes atomically.
@@ -15,7 +15,7 @@ pub(super) const SECTOR_BYTES: usize = 512;
 
 #[derive(Debug)]
 pub(super) struct MemFile {
-    clock: Clock,
+    clock: LogicalClock,
     content: Mutex<Content>,
 }
 
@@ -24,12 +24,12 @@ struct Content {
     live: Vec<u8>,
     synced: Vec<u8>,
     /// The changes that turn `synced` into `live`, oldest first.
-    changes: Vec<Change>,
+    changes: Vec<FileChange>,
 }
 
 /// One write or length change.
 #[derive(Debug)]
-struct Change {
+struct FileChange {
     at: u64,
     position: usize,
     /// The written bytes. For a truncation, zeros for the removed range.
@@ -39,7 +39,7 @@ struct Change {
 }
 
 impl MemFile {
-    pub(super) fn new(clock: Clock) -> Self {
+    pub(super) fn new(clock: LogicalClock) -> Self {
         Self { clock, content: Mutex::default() }
     }
 
@@ -48,15 +48,15 @@ impl MemFile {
     }
 
     /// Returns a copy of the file as a power failure would leave it.
-    pub(super) fn left(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
-        let left = self.content.lock().left(path, survivors);
-        let content = Content { live: left.clone(), synced: left, changes: Vec::new() };
+    pub(super) fn after_power_failure(&self, path: &Path, survivors: &mut Survivors<'_>) -> Self {
+        let surviving = self.content.lock().after_power_failure(path, survivors);
+        let content = Content { live: surviving.clone(), synced: surviving, changes: Vec::new() };
         Self { clock: self.clock.clone(), content: Mutex::new(content) }
     }
 }
 
 impl Content {
-    fn change(&mut self, change: Change) {
+    fn change(&mut self, change: FileChange) {
         self.live.resize(self.live.len().max(change.len_after), 0);
         change.apply(&mut self.live, 0..usize::MAX);
         self.live.truncate(change.len_after);
@@ -71,40 +71,40 @@ impl Content {
         }
     }
 
-    fn left(&self, path: &Path, survivors: &mut Survivors<'_>) -> Vec<u8> {
+    fn after_power_failure(&self, path: &Path, survivors: &mut Survivors<'_>) -> Vec<u8> {
         if self.changes.is_empty() {
             return self.synced.clone();
         }
-        let mut left = self.synced.clone();
-        let len = self.len_left(path, survivors);
-        left.resize(left.len().max(len), 0);
+        let mut surviving = self.synced.clone();
+        let len = self.surviving_len(path, survivors);
+        surviving.resize(surviving.len().max(len), 0);
         for (sector, changes) in self.changes_by_sector() {
             let position = sector * SECTOR_BYTES;
             let times: Vec<u64> = changes.iter().map(|change| change.at).collect();
-            let what = Unsynced::Sector { file: path, position: position as u64 };
-            let done = survivors(what, &times);
-            for change in changes.into_iter().take(done) {
-                change.apply(&mut left, position..position + SECTOR_BYTES);
+            let unsynced = Unsynced::Sector { file: path, position: position as u64 };
+            let applied = survivors(unsynced, &times);
+            for change in changes.into_iter().take(applied) {
+                change.apply(&mut surviving, position..position + SECTOR_BYTES);
             }
         }
-        left.truncate(len);
-        left
+        surviving.truncate(len);
+        surviving
     }
 
-    fn len_left(&self, path: &Path, survivors: &mut Survivors<'_>) -> usize {
-        let resized = |change: &&Change| change.len_before != change.len_after;
-        let changes: Vec<&Change> = self.changes.iter().filter(resized).collect();
+    fn surviving_len(&self, path: &Path, survivors: &mut Survivors<'_>) -> usize {
+        let resized = |change: &&FileChange| change.len_before != change.len_after;
+        let changes: Vec<&FileChange> = self.changes.iter().filter(resized).collect();
         if changes.is_empty() {
             return self.synced.len();
         }
         let times: Vec<u64> = changes.iter().map(|change| change.at).collect();
-        let done = survivors(Unsynced::Length { file: path }, &times);
-        let last = changes.into_iter().take(done).next_back();
+        let applied = survivors(Unsynced::Length { file: path }, &times);
+        let last = changes.into_iter().take(applied).next_back();
         last.map_or(self.synced.len(), |change| change.len_after)
     }
 
-    fn changes_by_sector(&self) -> BTreeMap<usize, Vec<&Change>> {
-        let mut sectors: BTreeMap<usize, Vec<&Change>> = BTreeMap::new();
+    fn changes_by_sector(&self) -> BTreeMap<usize, Vec<&FileChange>> {
+        let mut sectors: BTreeMap<usize, Vec<&FileChange>> = BTreeMap::new();
         for change in self.changes.iter().filter(|change| !change.bytes.is_empty()) {
             let last = (change.position + change.bytes.len() - 1) / SECTOR_BYTES;
             for sector in change.position / SECTOR_BYTES..=last {
@@ -115,7 +115,7 @@ impl Content {
     }
 }
 
-impl Change {
+impl FileChange {
     /// Applies the part of the change that lies within both `range` and `target`.
     fn apply(&self, target: &mut [u8], range: std::ops::Range<usize>) {
         let start = self.position.max(range.start);
@@ -140,7 +140,7 @@ impl File for MemFile {
         let len_before = content.live.len();
         let len_after = len_before.max(position + written);
         let at = self.clock.next();
-        content.change(Change { at, position, bytes, len_before, len_after });
+        content.change(FileChange { at, position, bytes, len_before, len_after });
         Ok(written)
     }
 
@@ -165,7 +165,7 @@ impl File for MemFile {
         if len_before != len_after {
             let (at, position) = (self.clock.next(), len_after);
             let bytes = vec![0; len_before.saturating_sub(len_after)];
-            content.change(Change { at, position, bytes, len_before, len_after });
+            content.change(FileChange { at, position, bytes, len_before, len_after });
         }
         Ok(())
     }

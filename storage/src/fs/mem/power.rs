@@ -22,7 +22,7 @@ pub type Survivors<'a> = dyn FnMut(Unsynced<'_>, &[u64]) -> usize + 'a;
 
 /// A model of how a disk persists unsynced changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PowerCut {
+pub enum PowerFailure {
     /// All unsynced changes are lost, as if the page cache were dropped.
     NothingUnsynced,
     /// Changes persist in order up to some point, where a write may be torn.
@@ -32,16 +32,16 @@ pub enum PowerCut {
     AnyOrder,
 }
 
-impl PowerCut {
+impl PowerFailure {
     /// All models.
     pub const ALL: [Self; 3] = [Self::NothingUnsynced, Self::InOrder, Self::AnyOrder];
 }
 
 /// A seeded pseudorandom number generator (SplitMix64).
 #[derive(Clone, Debug)]
-struct Dice(u64);
+struct SplitMix64(u64);
 
-impl Dice {
+impl SplitMix64 {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -58,50 +58,50 @@ impl Dice {
 
 impl MemFs {
     /// Simulates a power failure of this kind. The result is deterministic for a given seed.
-    pub fn cut_power(&self, kind: PowerCut, seed: u64) {
-        let mut dice = Dice(seed);
+    pub fn cut_power(&self, kind: PowerFailure, seed: u64) {
+        let mut rng = SplitMix64(seed);
         match kind {
-            PowerCut::NothingUnsynced => self.cut_power_keeping(&mut |_, _| 0),
-            PowerCut::InOrder => {
+            PowerFailure::NothingUnsynced => self.cut_power_keeping(&mut |_, _| 0),
+            PowerFailure::InOrder => {
                 // Prefer recent points, because older changes are usually synced.
                 let now = self.clock.now();
-                let reach = 1 << dice.up_to(8);
-                let until = now - dice.up_to(now.min(reach));
-                self.cut_power_keeping(&mut |_, times| in_order(times, until, &mut dice));
+                let reach = 1 << rng.up_to(8);
+                let until = now - rng.up_to(now.min(reach));
+                self.cut_power_keeping(&mut |_, times| in_order(times, until, &mut rng));
             }
-            PowerCut::AnyOrder => {
+            PowerFailure::AnyOrder => {
                 let mut shares = HashMap::new();
-                self.cut_power_keeping(&mut |what, times| {
-                    any_order(what, times, &mut shares, &mut dice)
+                self.cut_power_keeping(&mut |unsynced, times| {
+                    any_order(unsynced, times, &mut shares, &mut rng)
                 });
             }
         }
     }
 }
 
-fn in_order(times: &[u64], until: u64, dice: &mut Dice) -> usize {
+fn in_order(times: &[u64], until: u64, rng: &mut SplitMix64) -> usize {
     let done = times.partition_point(|time| *time < until);
     let is_torn = times.get(done) == Some(&until);
-    done + usize::from(is_torn && dice.up_to(1) == 1)
+    done + usize::from(is_torn && rng.up_to(1) == 1)
 }
 
 /// Gives each file its own survival probability, because some are written back early and others late.
 fn any_order(
-    what: Unsynced<'_>,
+    unsynced: Unsynced<'_>,
     times: &[u64],
     shares: &mut HashMap<PathBuf, u64>,
-    dice: &mut Dice,
+    rng: &mut SplitMix64,
 ) -> usize {
-    let owner = match what {
+    let owner = match unsynced {
         Unsynced::Sector { file: owner, .. }
         | Unsynced::Length { file: owner }
         | Unsynced::Names { dir: owner } => owner,
     };
-    let share = *shares.entry(owner.to_owned()).or_insert_with(|| dice.up_to(4));
-    if dice.up_to(3) < share {
+    let share = *shares.entry(owner.to_owned()).or_insert_with(|| rng.up_to(4));
+    if rng.up_to(3) < share {
         return times.len();
     }
-    dice.up_to(times.len() as u64 - 1) as usize
+    rng.up_to(times.len() as u64 - 1) as usize
 }
 
 #[cfg(test)]
@@ -124,7 +124,7 @@ mod tests {
         fs
     }
 
-    fn left_by(kind: PowerCut) -> BTreeSet<Vec<u8>> {
+    fn possible_contents(kind: PowerFailure) -> BTreeSet<Vec<u8>> {
         let left = |seed| {
             let fs = overwritten();
             fs.cut_power(kind, seed);
@@ -134,13 +134,16 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_writes_nothing_back_leaves_what_was_synced() {
-        assert_eq!(left_by(PowerCut::NothingUnsynced), BTreeSet::from([vec![1; 1536]]));
+    fn nothing_unsynced_leaves_synced_contents() {
+        assert_eq!(
+            possible_contents(PowerFailure::NothingUnsynced),
+            BTreeSet::from([vec![1; 1536]])
+        );
     }
 
     #[test]
-    fn a_disk_that_writes_in_order_tears_one_write_at_most() {
-        let left = left_by(PowerCut::InOrder);
+    fn in_order_tears_at_most_one_write() {
+        let left = possible_contents(PowerFailure::InOrder);
         for bytes in &left {
             // If any of the second write survived, all of the first did.
             let second = bytes.get(1024..).unwrap().contains(&3) || bytes.len() > 1536;
@@ -150,8 +153,8 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_writes_in_any_order_leaves_every_mixture_of_sectors() {
-        let left = left_by(PowerCut::AnyOrder);
+    fn any_order_yields_every_sector_combination() {
+        let left = possible_contents(PowerFailure::AnyOrder);
         // Sectors 0, 1 and 2 have 2, 2 and 3 versions. The length is either the old one, or the new one with or without
         // its data: (2 * 2 * 3) * (1 + 2).
         assert_eq!(left.len(), 36);
@@ -159,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn names_survive_in_order_and_a_rename_in_one_step() {
+    fn directory_changes_are_ordered_and_renames_atomic() {
         let mut seen = BTreeSet::new();
         for seed in 0..200 {
             let fs = MemFs::new();
@@ -167,7 +170,7 @@ mod tests {
             fs.sync_dir(Path::new("/")).unwrap();
             fs.rename(Path::new("/a"), Path::new("/b")).unwrap();
             fs.open(Path::new("/c"), OpenMode::Create).unwrap();
-            fs.cut_power(PowerCut::AnyOrder, seed);
+            fs.cut_power(PowerFailure::AnyOrder, seed);
             let names = fs.list(Path::new("/")).unwrap().into_iter().map(|entry| entry.name);
             seen.insert(names.collect::<String>());
         }
@@ -175,8 +178,8 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_leaves_the_same() {
-        for kind in PowerCut::ALL {
+    fn same_seed_gives_same_result() {
+        for kind in PowerFailure::ALL {
             let left = |seed| {
                 let fs = overwritten();
                 fs.cut_power(kind, seed);

@@ -60,7 +60,7 @@ fn names_behave_like_a_file_system() {
 }
 
 #[test]
-fn a_removed_directory_may_come_back_with_any_of_its_files() {
+fn partial_directory_removal_can_survive_crash() {
     let fs = MemFs::new();
     fs.create_dir_all(Path::new("/d")).unwrap();
     for name in ["/d/x", "/d/y"] {
@@ -77,7 +77,7 @@ fn a_removed_directory_may_come_back_with_any_of_its_files() {
 }
 
 #[test]
-fn a_cut_off_end_may_come_back() {
+fn unsynced_truncation_can_be_lost() {
     let fs = MemFs::new();
     let file = write(&fs, "/f", &[7; 600], 0);
     file.sync_data().unwrap();

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 
 use super::{HUNG_CHECK_INTERVAL, IoWatch, Latency, run_blocking};
-use crate::isolate::attempt;
+use crate::isolate::catch_panic;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -35,7 +35,7 @@ impl IoWatch {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         if self.monitor.get().is_none() {
-            return attempt("a job of a log directory", work);
+            return catch_panic("a job of a log directory", work);
         }
         let (sender, result) = channel();
         // The caller no longer listens if the directory has hung.
@@ -94,7 +94,7 @@ impl IoWatch {
                 return;
             };
             drop(jobs);
-            attempt("a job of a log directory", job);
+            catch_panic("a job of a log directory", job);
         }
     }
 }

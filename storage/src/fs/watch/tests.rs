@@ -34,7 +34,7 @@ fn the_monitor_parks_only_while_no_call_is_in_flight() {
 }
 
 #[test]
-fn waiters_give_up_on_a_hung_directory_and_their_jobs_run_before_it_resumes() {
+fn waiters_return_on_hang_and_jobs_run_before_resume() {
     let watch = Arc::new(IoWatch::default());
     watch.attach_monitor();
     assert_eq!(watch.run_unless_hung(|| 7), Some(7));

@@ -13,7 +13,7 @@ use crate::fs::{MemFs, OpenMode, write_all_at};
 const DIR: &str = "/logs/__cluster_metadata-0";
 
 /// Builds a batch at this offset, in epoch 7.
-fn placed(builder: BatchBuilder, base_offset: i64) -> Vec<u8> {
+fn batch_at(builder: BatchBuilder, base_offset: i64) -> Vec<u8> {
     let mut bytes = builder.build().unwrap().to_vec();
     bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
     bytes[12..16].copy_from_slice(&7_i32.to_be_bytes());
@@ -30,13 +30,13 @@ fn data(base_offset: i64, levels: &[i16]) -> Vec<u8> {
         let value = level(*number).encode(0).unwrap();
         builder.append(0, None, Some(&value), &[]).unwrap();
     }
-    placed(builder, base_offset)
+    batch_at(builder, base_offset)
 }
 
 fn control(base_offset: i64, kind: ControlRecordType, value: &[u8]) -> Vec<u8> {
     let mut builder = BatchBuilder::new().control(true);
     builder.append(0, Some(&control_key(kind)), Some(value), &[]).unwrap();
-    placed(builder, base_offset)
+    batch_at(builder, base_offset)
 }
 
 fn header() -> Vec<u8> {
@@ -82,7 +82,7 @@ fn a_log_alone_is_read_to_its_end() {
 }
 
 #[test]
-fn the_newest_snapshot_comes_first_and_the_log_goes_on_at_its_end() {
+fn reads_newest_snapshot_then_rest_of_log() {
     let old = ("00000000000000000002-0000000001.checkpoint", snapshot(10));
     let new = ("00000000000000000003-0000000001.checkpoint", snapshot(20));
     let unfinished = ("00000000000000000009-0000000001.checkpoint.part", snapshot(30));
@@ -90,7 +90,7 @@ fn the_newest_snapshot_comes_first_and_the_log_goes_on_at_its_end() {
     let bytes = [data(0, &[1, 2]), data(2, &[3, 4]), data(4, &[5])].concat();
     let log = read(&[old, new, unfinished, (LOG, bytes)]).unwrap();
     assert_eq!(levels(&log), [20, 4, 5]);
-    assert_eq!((log.end_offset, log.passed_over.len()), (5, 0));
+    assert_eq!((log.end_offset, log.skipped_snapshots.len()), (5, 0));
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn a_snapshot_without_a_log_is_enough() {
 }
 
 #[test]
-fn a_snapshot_that_is_not_whole_is_passed_over() {
+fn skips_incomplete_snapshot() {
     let mut flipped = snapshot(20);
     let middle = flipped.len() / 2;
     flipped[middle] ^= 1;
@@ -112,14 +112,14 @@ fn a_snapshot_that_is_not_whole_is_passed_over() {
         let bytes = [data(0, &[1, 2]), data(2, &[3])].concat();
         let log = read(&[old, new, (LOG, bytes)]).unwrap();
         assert_eq!(levels(&log), [10, 3]);
-        assert_eq!(log.passed_over.len(), 1);
-        let said = log.passed_over[0].to_string();
-        assert!(said.contains("00000000000000000003-0000000001.checkpoint"), "{said}");
+        assert_eq!(log.skipped_snapshots.len(), 1);
+        let message = log.skipped_snapshots[0].to_string();
+        assert!(message.contains("00000000000000000003-0000000001.checkpoint"), "{message}");
     }
 }
 
 #[test]
-fn gaps_and_damage_in_the_log_are_errors() {
+fn rejects_gaps_and_corruption() {
     let gap = read(&[(LOG, [data(0, &[1]), data(2, &[2])].concat())]).unwrap_err();
     assert!(matches!(gap, KafkaMetadataError::Gap { end: 1, start: 2, .. }), "{gap}");
     let late = read(&[("00000000000000000004.log", data(4, &[1]))]).unwrap_err();
@@ -132,11 +132,11 @@ fn gaps_and_damage_in_the_log_are_errors() {
 }
 
 #[test]
-fn what_a_newer_kafka_wrote_is_an_error_that_names_its_offset() {
+fn unknown_record_type_error_names_offset() {
     let mut builder = BatchBuilder::new();
     let known = MetadataRecord::NoOp(NoOpRecord::default()).encode(0).unwrap();
     builder.append(0, None, Some(&known), &[]).unwrap();
     builder.append(0, None, Some(&Bytes::from_static(&[1, 99, 0])), &[]).unwrap();
-    let said = read(&[(LOG, placed(builder, 0))]).unwrap_err().to_string();
-    assert!(said.contains("offset 1: unknown record type 99"), "{said}");
+    let message = read(&[(LOG, batch_at(builder, 0))]).unwrap_err().to_string();
+    assert!(message.contains("offset 1: unknown record type 99"), "{message}");
 }

@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::{Cut, LogRepair, PartitionRepair, Removal, RepairError};
+use super::{FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, RepairError};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::files::clean_shutdown;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, path};
 use crate::files::running_marker::RUNNING_MARKER_FILE;
-use crate::files::sealed_sums::SEALED_SUMS_FILE;
+use crate::files::sealed_sums::SEALED_CHECKSUMS_FILE;
 use crate::fs::{Fs, OpenMode};
 use crate::inspect::OFFSET_CHECKPOINTS;
-use crate::log::recover::kept::Kept;
-use crate::segment::saved::SAVED_FILE;
+use crate::log::recover::kept::SavedTail;
+use crate::segment::saved::INDEX_CHECKPOINT_FILE;
 
 pub(super) fn apply(
     fs: &dyn Fs,
     dir: &Path,
     partitions: &[PartitionRepair],
-    files: &[Removal],
-    done: &mut dyn FnMut(&PartitionRepair, &[PathBuf]),
+    files: &[FileRemoval],
+    on_repaired: &mut dyn FnMut(&PartitionRepair, &[PathBuf]),
 ) -> Result<(), RepairError> {
     let failed = |source| RepairError::Io { path: dir.to_owned(), source };
     if partitions.is_empty() && files.is_empty() {
@@ -39,10 +39,10 @@ pub(super) fn apply(
     }
     fs.sync_dir(dir).map_err(failed)?;
     lower_recovery_points(fs, dir, partitions).map_err(failed)?;
-    forget_missing(fs, dir, partitions).map_err(failed)?;
+    remove_missing_from_checkpoints(fs, dir, partitions).map_err(failed)?;
     for repair in partitions {
-        let kept = apply_one(fs, repair)?;
-        done(repair, &kept);
+        let saved = repair_partition(fs, repair)?;
+        on_repaired(repair, &saved);
     }
     Ok(())
 }
@@ -53,31 +53,38 @@ fn lower_recovery_points(
     dir: &Path,
     partitions: &[PartitionRepair],
 ) -> io::Result<()> {
-    let mut known: BTreeMap<_, _> =
+    let mut recovery_points: BTreeMap<_, _> =
         offsets::read(fs, dir, RECOVERY_POINT_CHECKPOINT).unwrap_or_default().into_iter().collect();
-    let before = known.clone();
+    let before = recovery_points.clone();
     for repair in partitions {
         let end = match &repair.log {
-            Some(LogRepair::Cut(cut)) => cut.offset,
-            Some(LogRepair::Accept { end, .. }) => *end,
-            Some(LogRepair::BeginAnew { .. } | LogRepair::Forget { .. }) | None => continue,
+            Some(LogRepair::Truncate(truncation)) => truncation.offset,
+            Some(LogRepair::AcceptLoss { end, .. }) => *end,
+            Some(LogRepair::Recreate { .. } | LogRepair::RemoveFromCheckpoints { .. }) | None => {
+                continue;
+            }
         };
-        if let Some(recovery_point) = known.get_mut(&repair.partition) {
+        if let Some(recovery_point) = recovery_points.get_mut(&repair.partition) {
             *recovery_point = end.min(*recovery_point);
         }
     }
-    known.retain(|_, recovery_point| *recovery_point > 0);
-    if known == before {
+    recovery_points.retain(|_, recovery_point| *recovery_point > 0);
+    if recovery_points == before {
         return Ok(());
     }
-    offsets::write(fs, dir, RECOVERY_POINT_CHECKPOINT, &known)
+    offsets::write(fs, dir, RECOVERY_POINT_CHECKPOINT, &recovery_points)
 }
 
 /// Removes the partitions whose directory is missing from all checkpoints.
-fn forget_missing(fs: &dyn Fs, dir: &Path, partitions: &[PartitionRepair]) -> io::Result<()> {
+fn remove_missing_from_checkpoints(
+    fs: &dyn Fs,
+    dir: &Path,
+    partitions: &[PartitionRepair],
+) -> io::Result<()> {
     let is_missing = |partition: &TopicPartition| {
         partitions.iter().any(|repair| {
-            repair.partition == *partition && matches!(repair.log, Some(LogRepair::Forget { .. }))
+            repair.partition == *partition
+                && matches!(repair.log, Some(LogRepair::RemoveFromCheckpoints { .. }))
         })
     };
     for name in OFFSET_CHECKPOINTS {
@@ -91,54 +98,59 @@ fn forget_missing(fs: &dyn Fs, dir: &Path, partitions: &[PartitionRepair]) -> io
     Ok(())
 }
 
-fn apply_one(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf>, RepairError> {
+fn repair_partition(fs: &dyn Fs, repair: &PartitionRepair) -> Result<Vec<PathBuf>, RepairError> {
     let failed = |source| RepairError::Io { path: repair.path.clone(), source };
-    let mut kept = Vec::new();
+    let mut saved = Vec::new();
     match &repair.log {
-        Some(LogRepair::Cut(cut)) => kept = apply_cut(fs, &repair.path, cut)?,
-        Some(LogRepair::BeginAnew { lost }) => {
+        Some(LogRepair::Truncate(truncation)) => saved = truncate(fs, &repair.path, truncation)?,
+        Some(LogRepair::Recreate { lost }) => {
             let file = fs.open(&path(&repair.path, lost.end, LOG_SUFFIX), OpenMode::Create);
             file.and_then(|file| file.sync_data()).map_err(failed)?;
         }
-        Some(LogRepair::Forget { .. }) => return Ok(kept),
-        Some(LogRepair::Accept { .. }) | None => {}
+        Some(LogRepair::RemoveFromCheckpoints { .. }) => return Ok(saved),
+        Some(LogRepair::AcceptLoss { .. }) | None => {}
     }
     for removal in &repair.files {
         remove(fs, &removal.path)?;
     }
     fs.sync_dir(&repair.path).map_err(failed)?;
-    Ok(kept)
+    Ok(saved)
 }
 
-fn apply_cut(fs: &dyn Fs, dir: &Path, cut: &Cut) -> Result<Vec<PathBuf>, RepairError> {
+fn truncate(
+    fs: &dyn Fs,
+    dir: &Path,
+    truncation: &PlannedTruncation,
+) -> Result<Vec<PathBuf>, RepairError> {
     let at = |path: &Path| {
         let path = path.to_owned();
         move |source| RepairError::Io { path, source }
     };
-    let file = fs.open(&cut.segment, OpenMode::ReadWrite).map_err(at(&cut.segment))?;
-    let end = file.len().map_err(at(&cut.segment))?;
-    let mut kept = Kept::of_everything();
-    let copied = kept.copy(fs, &cut.segment, &*file, cut.position, end);
-    copied.map_err(at(&cut.segment))?;
-    if kept.is_incomplete() {
-        return Err(RepairError::NoRoom(cut.segment.clone()));
+    let file =
+        fs.open(&truncation.segment, OpenMode::ReadWrite).map_err(at(&truncation.segment))?;
+    let end = file.len().map_err(at(&truncation.segment))?;
+    let mut saved = SavedTail::unlimited();
+    let copied = saved.copy(fs, &truncation.segment, &*file, truncation.position, end);
+    copied.map_err(at(&truncation.segment))?;
+    if saved.is_incomplete() {
+        return Err(RepairError::NoSpace(truncation.segment.clone()));
     }
-    for later in &cut.later {
+    for later in &truncation.later {
         let size = fs.metadata(later).map_err(at(later))?.len;
-        kept.take(fs, later, size).map_err(at(later))?;
+        saved.move_file(fs, later, size).map_err(at(later))?;
     }
     fs.sync_dir(dir).map_err(at(dir))?;
-    let cut_off = file.set_len(cut.position).and_then(|()| file.sync_data());
-    cut_off.map_err(at(&cut.segment))?;
+    let truncated = file.set_len(truncation.position).and_then(|()| file.sync_data());
+    truncated.map_err(at(&truncation.segment))?;
     // Delete the files that describe the removed bytes. They are rebuilt at startup.
-    remove(fs, &dir.join(SEALED_SUMS_FILE))?;
-    remove(fs, &dir.join(SAVED_FILE))?;
-    for log in cut.later.iter().chain([&cut.segment]) {
+    remove(fs, &dir.join(SEALED_CHECKSUMS_FILE))?;
+    remove(fs, &dir.join(INDEX_CHECKPOINT_FILE))?;
+    for log in truncation.later.iter().chain([&truncation.segment]) {
         for suffix in SEGMENT_SUFFIXES.iter().filter(|suffix| **suffix != LOG_SUFFIX) {
             remove(fs, &log.with_extension(suffix.trim_start_matches('.')))?;
         }
     }
-    Ok(kept.into_files())
+    Ok(saved.into_files())
 }
 
 fn remove(fs: &dyn Fs, path: &Path) -> Result<(), RepairError> {

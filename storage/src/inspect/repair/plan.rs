@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{Cut, LogRepair, PartitionRepair, Removal, RepairError};
+use super::{FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, RepairError};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     self, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
@@ -12,35 +12,35 @@ use crate::files::checkpoint::offsets::{
 use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, base_offset, path};
 use crate::fs::Fs;
 use crate::inspect::batches::{BatchReadError, BatchReader};
-use crate::inspect::verify::{self, Damage, Options, Remedy};
-use crate::journal::pending::Pending;
-use crate::log_manager::lost::{Claim, missing_folders};
+use crate::inspect::verify::{self, Corruption, Remedy, VerifyOptions};
+use crate::journal::pending::ReplayView;
+use crate::log_manager::lost::{CheckpointedOffset, missing_partition_dirs};
 
 #[derive(Debug, Default)]
-pub(super) struct Plan {
+pub(super) struct RepairPlan {
     pub(super) partitions: Vec<PartitionRepair>,
-    pub(super) files: Vec<Removal>,
-    pub(super) left: Vec<Damage>,
+    pub(super) files: Vec<FileRemoval>,
+    pub(super) unrepaired: Vec<Corruption>,
 }
 
 /// The problems found in one partition.
 #[derive(Debug, Default)]
-struct Found {
+struct PartitionFindings {
     /// The segment base offset, position and description of the log's first corruption.
-    damage: Option<(i64, u64, String)>,
-    files: Vec<Removal>,
+    corruption: Option<(i64, u64, String)>,
+    files: Vec<FileRemoval>,
 }
 
-pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Plan, RepairError> {
+pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<RepairPlan, RepairError> {
     let failed = |source| RepairError::Io { path: dir.to_owned(), source };
     // View the files as they will be after journal replay.
-    let Pending { fs: restored, durable_ends, .. } = Pending::look(fs, dir)?;
+    let ReplayView { fs: restored, durable_ends, .. } = ReplayView::open(fs, dir)?;
     let entries = fs.list(dir).map_err(failed)?;
-    let report = verify::verify(fs, dir, Options::default(), &mut |_| {}).map_err(failed)?;
-    let mut plan = Plan::default();
-    let mut found: BTreeMap<PathBuf, Found> = BTreeMap::new();
-    for damage in report.damages {
-        sort_in(dir, damage, &mut found, &mut plan);
+    let report = verify::verify(fs, dir, VerifyOptions::default(), &mut |_| {}).map_err(failed)?;
+    let mut plan = RepairPlan::default();
+    let mut findings: BTreeMap<PathBuf, PartitionFindings> = BTreeMap::new();
+    for corruption in report.corruptions {
+        add_to_plan(dir, corruption, &mut findings, &mut plan);
     }
     let fs = &*restored;
     let read = |name| offsets::read(fs, dir, name).unwrap_or_default();
@@ -51,11 +51,13 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Plan, RepairError> {
         *known = durable_end.max(*known);
     }
     let high_watermarks = read(REPLICATION_CHECKPOINT);
-    let said =
+    let checkpoints =
         [(RECOVERY_POINT_CHECKPOINT, &recovery_points), (REPLICATION_CHECKPOINT, &high_watermarks)];
-    for (partition, Claim { checkpoint, end }) in missing_folders(&entries, &said) {
+    for (partition, CheckpointedOffset { checkpoint, end }) in
+        missing_partition_dirs(&entries, &checkpoints)
+    {
         let path = dir.join(partition.dir_name());
-        let log = Some(LogRepair::Forget { checkpoint, end });
+        let log = Some(LogRepair::RemoveFromCheckpoints { checkpoint, end });
         plan.partitions.push(PartitionRepair { partition, path, log, files: Vec::new() });
     }
     for entry in entries.into_iter().filter(|entry| entry.is_dir) {
@@ -64,9 +66,12 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Plan, RepairError> {
         if entry.name.starts_with("__cluster_metadata-") {
             continue;
         }
-        let found = found.remove(&path).unwrap_or_default();
-        let known = Known { recovery_points: &recovery_points, log_starts: &log_starts };
-        if let Some(repair) = plan_partition(fs, partition, path, found, &known, &mut plan.left)? {
+        let findings = findings.remove(&path).unwrap_or_default();
+        let known =
+            CheckpointedOffsets { recovery_points: &recovery_points, log_starts: &log_starts };
+        if let Some(repair) =
+            plan_partition(fs, partition, path, findings, &known, &mut plan.unrepaired)?
+        {
             plan.partitions.push(repair);
         }
     }
@@ -74,55 +79,60 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<Plan, RepairError> {
 }
 
 /// The offsets from the directory's checkpoints and journal.
-struct Known<'a> {
+struct CheckpointedOffsets<'a> {
     recovery_points: &'a HashMap<TopicPartition, i64>,
     log_starts: &'a HashMap<TopicPartition, i64>,
 }
 
 /// Assigns a problem to its part of the plan, according to its remedy.
-fn sort_in(dir: &Path, damage: Damage, found: &mut BTreeMap<PathBuf, Found>, plan: &mut Plan) {
-    let Damage { file, position, what, remedy } = &damage;
+fn add_to_plan(
+    dir: &Path,
+    corruption: Corruption,
+    findings: &mut BTreeMap<PathBuf, PartitionFindings>,
+    plan: &mut RepairPlan,
+) {
+    let Corruption { file, position, description: reason, remedy } = &corruption;
     let parent = file.parent().unwrap_or(dir).to_owned();
-    let removal = || Removal { path: file.clone(), why: what.clone() };
+    let removal = || FileRemoval { path: file.clone(), reason: reason.clone() };
     match remedy {
         Remedy::RepairLog | Remedy::NextStart => {
             let name = file.file_name().unwrap_or_default().to_string_lossy();
             match (base_offset(&name, LOG_SUFFIX), position) {
                 (Some(base), Some(position)) => {
-                    let known = &mut found.entry(parent).or_default().damage;
-                    let here = (base, *position, what.clone());
+                    let known = &mut findings.entry(parent).or_default().corruption;
+                    let here = (base, *position, reason.clone());
                     if known.as_ref().is_none_or(|known| (here.0, here.1) < (known.0, known.1)) {
                         *known = Some(here);
                     }
                 }
                 // `plan_partition` checks the recovery point.
                 (None, _) if parent == dir => {}
-                _ => plan.left.push(damage),
+                _ => plan.unrepaired.push(corruption),
             }
         }
         Remedy::DeleteIndex
         | Remedy::DeleteSnapshot
         | Remedy::DeleteEpochs
-        | Remedy::DeleteSums
+        | Remedy::DeleteChecksums
         | Remedy::DeleteCheckpoint
         | Remedy::DeletePartitionMetadata => {
             if parent == dir {
                 plan.files.push(removal());
             } else {
-                found.entry(parent).or_default().files.push(removal());
+                findings.entry(parent).or_default().files.push(removal());
             }
         }
         Remedy::DeleteIndexes => {
-            let files = &mut found.entry(parent).or_default().files;
+            let files = &mut findings.entry(parent).or_default().files;
             for extension in ["index", "timeindex", "txnindex"] {
                 let path = file.with_extension(extension);
-                files.push(Removal { path, why: what.clone() });
+                files.push(FileRemoval { path, reason: reason.clone() });
             }
         }
         Remedy::EditLogStart
         | Remedy::RestoreFile
         | Remedy::RestoreJournal
-        | Remedy::RestoreMetadata => plan.left.push(damage),
+        | Remedy::RestoreMetadata => plan.unrepaired.push(corruption),
     }
 }
 
@@ -130,18 +140,19 @@ fn plan_partition(
     fs: &dyn Fs,
     partition: TopicPartition,
     dir: PathBuf,
-    found: Found,
-    known: &Known<'_>,
-    left: &mut Vec<Damage>,
+    findings: PartitionFindings,
+    known: &CheckpointedOffsets<'_>,
+    unrepaired: &mut Vec<Corruption>,
 ) -> Result<Option<PartitionRepair>, RepairError> {
     let failed = |source| RepairError::Io { path: dir.clone(), source };
     let entries = fs.list(&dir).map_err(failed)?;
     if let Some(swap) = entries.iter().find(|entry| entry.name.ends_with(SWAP_SUFFIX)) {
-        left.push(Damage {
+        unrepaired.push(Corruption {
             file: dir.join(&swap.name),
             position: None,
-            what: "a compaction was interrupted: start the broker to finish it, then repair again"
-                .to_owned(),
+            description:
+                "a compaction was interrupted: start the broker to finish it, then repair again"
+                    .to_owned(),
             remedy: Remedy::NextStart,
         });
         return Ok(None);
@@ -150,19 +161,25 @@ fn plan_partition(
         entries.iter().filter_map(|entry| base_offset(&entry.name, LOG_SUFFIX)).collect();
     let recovery_point = known.recovery_points.get(&partition).copied().unwrap_or(0);
     let log_start = known.log_starts.get(&partition).copied().unwrap_or(0);
-    let log = match (found.damage, bases.last()) {
-        (Some(damage), _) => Some(LogRepair::Cut(cut(fs, &dir, &bases, damage, recovery_point)?)),
+    let log = match (findings.corruption, bases.last()) {
+        (Some(corruption), _) => Some(LogRepair::Truncate(plan_truncation(
+            fs,
+            &dir,
+            &bases,
+            corruption,
+            recovery_point,
+        )?)),
         (None, None) if recovery_point > 0 => {
-            Some(LogRepair::BeginAnew { lost: log_start..recovery_point })
+            Some(LogRepair::Recreate { lost: log_start..recovery_point })
         }
         (None, None) => None,
         (None, Some(last)) => {
             let end = walk_from(fs, &path(&dir, *last, LOG_SUFFIX), 0)?.unwrap_or(*last);
             let lost = end..recovery_point;
-            (end < recovery_point).then_some(LogRepair::Accept { end, lost })
+            (end < recovery_point).then_some(LogRepair::AcceptLoss { end, lost })
         }
     };
-    let files = found.files;
+    let files = findings.files;
     Ok((log.is_some() || !files.is_empty()).then_some(PartitionRepair {
         partition,
         path: dir,
@@ -171,13 +188,13 @@ fn plan_partition(
     }))
 }
 
-fn cut(
+fn plan_truncation(
     fs: &dyn Fs,
     dir: &Path,
     bases: &[i64],
-    (base, position, why): (i64, u64, String),
+    (base, position, reason): (i64, u64, String),
     recovery_point: i64,
-) -> Result<Cut, RepairError> {
+) -> Result<PlannedTruncation, RepairError> {
     let segment = path(dir, base, LOG_SUFFIX);
     let failed = |source| RepairError::Io { path: segment.clone(), source };
     let mut bytes = fs.metadata(&segment).map_err(failed)?.len.saturating_sub(position);
@@ -199,7 +216,7 @@ fn cut(
         later.push(path);
     }
     let lost = offset..lost_end.max(offset);
-    Ok(Cut { offset, segment, position, why, later, bytes, lost })
+    Ok(PlannedTruncation { offset, segment, position, reason, later, bytes, lost })
 }
 
 /// Returns the offset after the last batch before `position`.

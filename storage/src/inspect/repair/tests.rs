@@ -9,11 +9,11 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
-use crate::fs::{Fault, FaultyFs, MemFs, Op, OpenMode, PowerCut, Rule, read_file};
+use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op, OpenMode, PowerFailure, read_file};
 use crate::log::append::RequiredAcks;
 use crate::{Log, LogConfig, LogManager, LogManagerConfig, Placement, RecoveryReport};
 
-const FOLDER: &str = "/logs/orders-0";
+const PARTITION_DIR: &str = "/logs/orders-0";
 const SECOND: &str = "/logs/orders-0/00000000000000000008.log";
 
 fn start(fs: &Arc<dyn Fs>) -> (LogManager, RecoveryReport) {
@@ -76,9 +76,9 @@ fn overwrite(mem: &MemFs, path: &str, position: u64, bytes: &[u8]) {
 }
 
 /// Returns all files below the log directory except the lock file.
-fn everything(mem: &MemFs) -> Vec<(PathBuf, Vec<u8>)> {
+fn all_files(mem: &MemFs) -> Vec<(PathBuf, Vec<u8>)> {
     let mut all = Vec::new();
-    for dir in ["/logs", FOLDER] {
+    for dir in ["/logs", PARTITION_DIR] {
         for entry in mem.list(Path::new(dir)).unwrap() {
             if !entry.is_dir && entry.name != ".lock" {
                 let path = Path::new(dir).join(entry.name);
@@ -95,54 +95,57 @@ fn plan(fs: &Arc<dyn Fs>) -> Repair {
 }
 
 fn apply(repair: &Repair) -> Vec<PathBuf> {
-    let mut kept = Vec::new();
-    repair.apply(&mut |_, files| kept.extend_from_slice(files)).unwrap();
-    kept
+    let mut saved = Vec::new();
+    repair.apply(&mut |_, files| saved.extend_from_slice(files)).unwrap();
+    saved
 }
 
 /// Corrupts the second batch of the second segment.
-fn damage(mem: &MemFs) -> u64 {
+fn corrupt(mem: &MemFs) -> u64 {
     let position = size_of_batch(mem);
     overwrite(mem, SECOND, position + 70, b"!");
     position
 }
 
 #[test]
-fn a_sound_directory_needs_nothing() {
+fn intact_directory_needs_no_repair() {
     let (mem, fs) = stopped();
-    let before = everything(&mem);
+    let before = all_files(&mem);
     let repair = plan(&fs);
-    assert!(repair.is_nothing() && repair.left.is_empty());
+    assert!(repair.is_empty() && repair.unrepaired.is_empty());
     assert!(apply(&repair).is_empty());
-    assert_eq!(everything(&mem), before);
+    assert_eq!(all_files(&mem), before);
 }
 
 #[test]
-fn a_damaged_log_is_cut_and_what_is_cut_is_kept() {
+fn truncates_corrupt_log_and_saves_removed_bytes() {
     let (mem, fs) = stopped();
     let third = "/logs/orders-0/00000000000000000016.log";
-    let position = damage(&mem);
+    let position = corrupt(&mem);
     let (second, last) = (content(&mem, SECOND), content(&mem, third));
-    let before = everything(&mem);
+    let before = all_files(&mem);
 
     let repair = plan(&fs);
-    assert_eq!(everything(&mem), before, "a plan changes nothing");
+    assert_eq!(all_files(&mem), before, "a plan changes nothing");
     let [partition] = repair.partitions.as_slice() else { panic!() };
-    let Some(LogRepair::Cut(cut)) = &partition.log else { panic!() };
-    assert_eq!((cut.offset, cut.lost.clone(), cut.position), (10, 10..24, position));
+    let Some(LogRepair::Truncate(truncation)) = &partition.log else { panic!() };
     assert_eq!(
-        (cut.segment.as_path(), &*cut.later),
+        (truncation.offset, truncation.lost.clone(), truncation.position),
+        (10, 10..24, position)
+    );
+    assert_eq!(
+        (truncation.segment.as_path(), &*truncation.later),
         (Path::new(SECOND), &[PathBuf::from(third)][..])
     );
-    assert_eq!(cut.bytes, 7 * position);
+    assert_eq!(truncation.bytes, 7 * position);
 
-    let kept = apply(&repair);
+    let saved = apply(&repair);
     drop(repair);
-    let wanted = [format!("{SECOND}.cut-{position}"), format!("{third}.cut-0")];
-    assert_eq!(kept, wanted.clone().map(PathBuf::from));
+    let expected = [format!("{SECOND}.cut-{position}"), format!("{third}.cut-0")];
+    assert_eq!(saved, expected.clone().map(PathBuf::from));
     mem.crash();
-    assert_eq!(content(&mem, &wanted[0]), second[position as usize..]);
-    assert_eq!(content(&mem, &wanted[1]), last);
+    assert_eq!(content(&mem, &expected[0]), second[position as usize..]);
+    assert_eq!(content(&mem, &expected[1]), last);
 
     // The crash has emptied snapshots, which are not synced.
     assert!(plan(&fs).partitions.iter().all(|partition| partition.log.is_none()));
@@ -154,11 +157,11 @@ fn a_damaged_log_is_cut_and_what_is_cut_is_kept() {
     log.flush().unwrap();
     assert!(manager.close(2));
     drop((log, manager));
-    assert!(plan(&fs).is_nothing());
+    assert!(plan(&fs).is_empty());
 }
 
 #[test]
-fn a_log_that_is_too_short_or_gone_goes_on_without_what_is_lost() {
+fn accepts_loss_in_short_or_empty_log() {
     // Truncate at a batch boundary: no batch is corrupt, but the log ends below its recovery point.
     let (mem, fs) = stopped();
     let last = Path::new("/logs/orders-0/00000000000000000016.log");
@@ -171,7 +174,7 @@ fn a_log_that_is_too_short_or_gone_goes_on_without_what_is_lost() {
     assert!(report.failed[0].1.reason.contains("the log ends at offset 20"), "{report:?}");
     drop(manager);
     let repair = plan(&fs);
-    assert_eq!(repair.partitions[0].log, Some(LogRepair::Accept { end: 20, lost: 20..24 }));
+    assert_eq!(repair.partitions[0].log, Some(LogRepair::AcceptLoss { end: 20, lost: 20..24 }));
     apply(&repair);
     drop(repair);
     let (manager, _) = start(&fs);
@@ -179,16 +182,16 @@ fn a_log_that_is_too_short_or_gone_goes_on_without_what_is_lost() {
     drop(manager);
 
     let (mem, fs) = stopped();
-    for name in mem.list(Path::new(FOLDER)).unwrap() {
+    for name in mem.list(Path::new(PARTITION_DIR)).unwrap() {
         if name.name.starts_with("0000") {
-            mem.remove_file(&Path::new(FOLDER).join(name.name)).unwrap();
+            mem.remove_file(&Path::new(PARTITION_DIR).join(name.name)).unwrap();
         }
     }
     let (manager, report) = start(&fs);
     assert!(report.failed[0].1.reason.contains("holds no segments"), "{report:?}");
     drop(manager);
     let repair = plan(&fs);
-    assert_eq!(repair.partitions[0].log, Some(LogRepair::BeginAnew { lost: 0..24 }));
+    assert_eq!(repair.partitions[0].log, Some(LogRepair::Recreate { lost: 0..24 }));
     apply(&repair);
     drop(repair);
     mem.crash();
@@ -198,13 +201,13 @@ fn a_log_that_is_too_short_or_gone_goes_on_without_what_is_lost() {
 }
 
 #[test]
-fn what_the_log_tells_is_made_anew() {
+fn deletes_corrupt_derived_files() {
     let (mem, fs) = stopped();
     for name in ["00000000000000000000.index", "00000000000000000008.timeindex"] {
-        overwrite(&mem, &format!("{FOLDER}/{name}"), 0, &[0xff; 8]);
+        overwrite(&mem, &format!("{PARTITION_DIR}/{name}"), 0, &[0xff; 8]);
     }
     for name in ["00000000000000000016.snapshot", "leader-epoch-checkpoint", "partition.metadata"] {
-        overwrite(&mem, &format!("{FOLDER}/{name}"), 0, b"?????");
+        overwrite(&mem, &format!("{PARTITION_DIR}/{name}"), 0, b"?????");
     }
     let repair = plan(&fs);
     let names: Vec<_> =
@@ -224,47 +227,47 @@ fn what_the_log_tells_is_made_anew() {
 }
 
 #[test]
-fn without_room_to_keep_it_nothing_is_cut() {
+fn does_not_truncate_without_space_for_removed_bytes() {
     let (mem, _) = stopped();
-    damage(&mem);
+    corrupt(&mem);
     let before = content(&mem, SECOND);
     let faulty = FaultyFs::new(Arc::new(mem.clone()));
     let fs: Arc<dyn Fs> = Arc::new(faulty.clone());
-    faulty.add(Rule {
+    faulty.add(FaultRule {
         path_contains: ".cut-".to_owned(),
-        ..Rule::next(Op::Write, 1, Fault::NoSpace)
+        ..FaultRule::next(Op::Write, 1, Fault::NoSpace)
     });
     let error = plan(&fs).apply(&mut |_, _| panic!("no partition should be repaired")).unwrap_err();
-    assert!(matches!(error, RepairError::NoRoom(_)), "{error}");
+    assert!(matches!(error, RepairError::NoSpace(_)), "{error}");
     assert_eq!(content(&mem, SECOND), before);
     faulty.heal();
     assert_eq!(apply(&plan(&fs)).len(), 2);
 }
 
 #[test]
-fn a_repair_that_is_cut_off_anywhere_goes_on() {
+fn interrupted_repair_can_be_resumed() {
     let mut faults = 0;
     for op in [Op::Open, Op::Write, Op::SyncData, Op::SyncDir, Op::SetLen, Op::Rename, Op::Remove] {
         for skip in 0.. {
             let (mem, _) = stopped();
-            let position = damage(&mem) as usize;
+            let position = corrupt(&mem) as usize;
             let second = content(&mem, SECOND);
             let faulty = FaultyFs::new(Arc::new(mem.clone()));
             let fs: Arc<dyn Fs> = Arc::new(faulty.clone());
             let repair = plan(&fs);
-            faulty.add(Rule { skip, ..Rule::next(op, 1, Fault::Io) });
+            faulty.add(FaultRule { skip, ..FaultRule::next(op, 1, Fault::Io) });
             let failed = repair.apply(&mut |_, _| {}).is_err();
             drop(repair);
             faulty.heal();
-            mem.cut_power(PowerCut::AnyOrder, skip as u64);
+            mem.cut_power(PowerFailure::AnyOrder, skip as u64);
             apply(&plan(&fs));
             let (manager, report) = start(&fs);
             assert!(report.failed.is_empty(), "{op:?} {skip}: {report:?}");
             assert_eq!(log(&manager).log_end_offset(), 10, "{op:?} {skip}");
-            let kept = everything(&mem).into_iter().any(|(path, bytes)| {
+            let saved = all_files(&mem).into_iter().any(|(path, bytes)| {
                 path.to_string_lossy().contains(".cut-") && bytes == second[position..]
             });
-            assert!(kept, "{op:?} {skip}");
+            assert!(saved, "{op:?} {skip}");
             if !failed {
                 break;
             }
@@ -275,8 +278,8 @@ fn a_repair_that_is_cut_off_anywhere_goes_on() {
 }
 
 #[test]
-fn only_a_log_directory_is_repaired() {
+fn rejects_path_that_is_not_a_log_directory() {
     let (_, fs) = stopped();
-    let error = Repair::plan(&fs, Path::new(FOLDER)).unwrap_err();
+    let error = Repair::plan(&fs, Path::new(PARTITION_DIR)).unwrap_err();
     assert!(error.to_string().contains("is not a log directory"), "{error}");
 }

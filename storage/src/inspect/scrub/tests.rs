@@ -8,11 +8,11 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
 use crate::fs::{MemFs, read_file, replace_file};
-use crate::inspect::verify::{Options, verify};
+use crate::inspect::verify::{VerifyOptions, verify};
 use crate::log::append::RequiredAcks;
 use crate::{CleanupPolicy, LogConfig, LogManagerConfig, Placement};
 
-const FOLDER: &str = "/logs/orders-0";
+const PARTITION_DIR: &str = "/logs/orders-0";
 
 fn start(fs: &MemFs) -> (Arc<LogManager>, Arc<Log>) {
     let dirs = DataDirsConfig {
@@ -27,9 +27,9 @@ fn start(fs: &MemFs) -> (Arc<LogManager>, Arc<Log>) {
     for dir in ["/", "/logs"] {
         fs.sync_dir(Path::new(dir)).unwrap();
     }
-    let seam = Arc::new(fs.clone());
+    let shared_fs = Arc::new(fs.clone());
     let config = LogManagerConfig::default();
-    let (manager, _) = LogManager::open(config, data_dirs, seam, 0, &|_| {}).unwrap();
+    let (manager, _) = LogManager::open(config, data_dirs, shared_fs, 0, &|_| {}).unwrap();
     let config = LogConfig { index_interval_bytes: 300, ..LogConfig::default() };
     let partition = TopicPartition::new("orders", 0);
     let log =
@@ -37,9 +37,9 @@ fn start(fs: &MemFs) -> (Arc<LogManager>, Arc<Log>) {
     (Arc::new(manager), log)
 }
 
-fn scrub(manager: &Arc<LogManager>) -> Scrub {
+fn scrub(manager: &Arc<LogManager>) -> ScrubWorker {
     let config = ScrubConfig { interval: None, bytes_per_second: u64::MAX };
-    Scrub { manager: Arc::downgrade(manager), stop: Arc::default(), config }
+    ScrubWorker { manager: Arc::downgrade(manager), stop: Arc::default(), config }
 }
 
 fn append(log: &Arc<Log>, batches: usize) {
@@ -60,9 +60,9 @@ fn append_segments(log: &Arc<Log>, segments: usize) {
     log.flush().unwrap();
 }
 
-fn lines(fs: &MemFs) -> Vec<String> {
-    let sums = SealedSums::read(fs, Path::new(FOLDER)).unwrap();
-    sums.iter().map(|(name, _)| name.to_owned()).collect()
+fn checksummed_files(fs: &MemFs) -> Vec<String> {
+    let checksums = SealedChecksums::read(fs, Path::new(PARTITION_DIR)).unwrap();
+    checksums.iter().map(|(name, _)| name.to_owned()).collect()
 }
 
 fn names(bases: &[i64]) -> Vec<String> {
@@ -71,117 +71,118 @@ fn names(bases: &[i64]) -> Vec<String> {
 }
 
 fn flip(fs: &MemFs, name: &str, at: usize) {
-    let file = Path::new(FOLDER).join(name);
+    let file = Path::new(PARTITION_DIR).join(name);
     let mut bytes = read_file(fs, &file, 1 << 20).unwrap();
     bytes[at] ^= 4;
     replace_file(fs, &file, &bytes).unwrap();
 }
 
-fn is_fine(fs: &MemFs) -> bool {
+fn verifies(fs: &MemFs) -> bool {
     let fs: Arc<dyn Fs> = Arc::new(fs.clone());
-    let report = verify(&fs, Path::new("/logs"), Options { is_live: true }, &mut |_| {}).unwrap();
-    assert_eq!(report.damages, []);
+    let report =
+        verify(&fs, Path::new("/logs"), VerifyOptions { is_live: true }, &mut |_| {}).unwrap();
+    assert_eq!(report.corruptions, []);
     true
 }
 
 #[test]
-fn what_was_sealed_is_summed_up_and_what_is_written_is_not() {
+fn checksums_sealed_segments_but_not_active_one() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 3);
-    assert!(lines(&fs).is_empty(), "checksumming is asynchronous");
-    assert!(scrub(&manager).sum_what_is_due());
-    assert_eq!(lines(&fs), names(&[0, 10]));
+    assert!(checksummed_files(&fs).is_empty(), "checksumming is asynchronous");
+    assert!(scrub(&manager).checksum_pending());
+    assert_eq!(checksummed_files(&fs), names(&[0, 10]));
     append_segments(&log, 1);
-    assert!(scrub(&manager).sum_what_is_due());
-    assert_eq!(lines(&fs), names(&[0, 10, 20]));
-    assert!(is_fine(&fs));
+    assert!(scrub(&manager).checksum_pending());
+    assert_eq!(checksummed_files(&fs), names(&[0, 10, 20]));
+    assert!(verifies(&fs));
 }
 
 #[test]
-fn a_truncation_forgets_what_it_changes_before_it_does() {
+fn truncation_invalidates_checksums() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 4);
-    assert!(scrub(&manager).sum_what_is_due());
-    assert!(log.cut_to(15).unwrap());
-    assert_eq!(lines(&fs), names(&[0]));
+    assert!(scrub(&manager).checksum_pending());
+    assert!(log.force_truncate_to(15).unwrap());
+    assert_eq!(checksummed_files(&fs), names(&[0]));
     // The segment is appended to, sealed and checksummed again.
     append(&log, 3);
     append_segments(&log, 1);
-    assert!(is_fine(&fs));
-    assert!(scrub(&manager).sum_what_is_due());
-    assert_eq!(lines(&fs), names(&[0, 10]));
-    assert!(is_fine(&fs));
-    log.empty_to(0).unwrap();
-    assert!(lines(&fs).is_empty());
+    assert!(verifies(&fs));
+    assert!(scrub(&manager).checksum_pending());
+    assert_eq!(checksummed_files(&fs), names(&[0, 10]));
+    assert!(verifies(&fs));
+    log.force_truncate_fully(0).unwrap();
+    assert!(checksummed_files(&fs).is_empty());
     append_segments(&log, 2);
-    assert!(is_fine(&fs));
+    assert!(verifies(&fs));
 }
 
 #[test]
-fn the_last_segment_has_no_sums_after_a_start() {
+fn active_segment_has_no_checksums_after_restart() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 2);
     // The new segment stays empty, so the previous one becomes active again after a restart.
     log.roll().unwrap();
     log.flush().unwrap();
-    assert!(scrub(&manager).sum_what_is_due());
-    assert_eq!(lines(&fs), names(&[0, 10]));
+    assert!(scrub(&manager).checksum_pending());
+    assert_eq!(checksummed_files(&fs), names(&[0, 10]));
     assert!(manager.close(1));
     drop((log, manager));
     let (manager, log) = start(&fs);
-    assert_eq!(lines(&fs), names(&[0]));
+    assert_eq!(checksummed_files(&fs), names(&[0]));
     append(&log, 1);
     append_segments(&log, 1);
-    assert!(is_fine(&fs));
+    assert!(verifies(&fs));
     drop(manager);
 }
 
 #[test]
-fn a_pass_finds_damage_once_and_leaves_it() {
+fn counts_corruption_once_and_does_not_repair() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 4);
     let scrub = scrub(&manager);
-    assert!(scrub.sum_what_is_due());
+    assert!(scrub.checksum_pending());
     scrub.pass();
-    assert_eq!(manager.damaged_files(), 0);
+    assert_eq!(manager.corrupt_files(), 0);
     // Corrupt a base offset, which the batch CRC does not cover, and an index.
     flip(&fs, "00000000000000000010.log", 7);
     flip(&fs, "00000000000000000020.index", 3);
     for _ in 0..2 {
         scrub.pass();
-        assert_eq!(manager.damaged_files(), 2);
+        assert_eq!(manager.corrupt_files(), 2);
     }
-    assert_eq!(lines(&fs), names(&[0, 10, 20]), "the checksums are unchanged");
+    assert_eq!(checksummed_files(&fs), names(&[0, 10, 20]), "the checksums are unchanged");
     // Retention deletes the corrupt segments.
     log.delete_records_before(30).unwrap();
     log.delete_old_segments(0).unwrap();
     scrub.pass();
-    assert_eq!(manager.damaged_files(), 0);
+    assert_eq!(manager.corrupt_files(), 0);
 }
 
 #[test]
-fn files_without_sums_get_them_only_if_they_are_good() {
+fn adds_checksums_only_for_intact_segments() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 3);
-    drop(manager.log_dirs().map(|dir| dir.sealed().take_due()).collect::<Vec<_>>());
+    drop(manager.log_dirs().map(|dir| dir.sealed().take_pending()).collect::<Vec<_>>());
     flip(&fs, "00000000000000000010.log", 100);
     scrub(&manager).pass();
-    assert_eq!(lines(&fs), names(&[0]));
-    assert_eq!(manager.damaged_files(), 1);
+    assert_eq!(checksummed_files(&fs), names(&[0]));
+    assert_eq!(manager.corrupt_files(), 1);
 }
 
 #[test]
-fn a_stopped_scrub_ends_at_once() {
+fn stop_interrupts_pass() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     append_segments(&log, 3);
     let mut scrub = scrub(&manager);
-    assert!(scrub.sum_what_is_due());
+    assert!(scrub.checksum_pending());
     // At one byte per second, only the stop signal can end this pass.
     scrub.config.bytes_per_second = 1;
     flip(&fs, "00000000000000000000.log", 100);
@@ -189,7 +190,7 @@ fn a_stopped_scrub_ends_at_once() {
     let pass = thread::spawn(move || scrub.pass());
     stop.set();
     pass.join().unwrap();
-    assert_eq!(manager.damaged_files(), 0, "an interrupted scrub reports nothing");
+    assert_eq!(manager.corrupt_files(), 0, "an interrupted scrub reports nothing");
     let config = ScrubConfig { interval: None, bytes_per_second: 1 };
     drop(Scrubber::start(&manager, config).unwrap());
 }
@@ -207,7 +208,7 @@ impl crate::CleanerClock for Clock {
 }
 
 #[test]
-fn a_compaction_keeps_the_sums_true() {
+fn compaction_keeps_checksums_valid() {
     let fs = MemFs::new();
     let (manager, log) = start(&fs);
     let compact = CleanupPolicy { delete: false, compact: true };
@@ -222,32 +223,32 @@ fn a_compaction_keeps_the_sums_true() {
         }
     }
     log.flush().unwrap();
-    assert!(scrub(&manager).sum_what_is_due());
-    assert_eq!(lines(&fs), names(&[0, 2, 4]));
+    assert!(scrub(&manager).checksum_pending());
+    assert_eq!(checksummed_files(&fs), names(&[0, 2, 4]));
 
     let cleaned = manager.clean_now(log.topic_partition(), &Clock);
     assert!(cleaned.is_some_and(|stats| stats.end_offset == 6));
     // The old entries were removed before the files. The new segment is checksummed on the next tick.
-    assert!(lines(&fs).is_empty());
-    assert!(is_fine(&fs));
-    assert!(scrub(&manager).sum_what_is_due());
-    assert_eq!(lines(&fs), names(&[0]));
-    assert!(is_fine(&fs));
+    assert!(checksummed_files(&fs).is_empty());
+    assert!(verifies(&fs));
+    assert!(scrub(&manager).checksum_pending());
+    assert_eq!(checksummed_files(&fs), names(&[0]));
+    assert!(verifies(&fs));
     scrub(&manager).pass();
-    assert_eq!(manager.damaged_files(), 0);
+    assert_eq!(manager.corrupt_files(), 0);
     assert!(manager.close(1));
     let fs: Arc<dyn Fs> = Arc::new(fs);
-    let report = verify(&fs, Path::new("/logs"), Options::default(), &mut |_| {}).unwrap();
-    assert_eq!(report.damages, []);
+    let report = verify(&fs, Path::new("/logs"), VerifyOptions::default(), &mut |_| {}).unwrap();
+    assert_eq!(report.corruptions, []);
 }
 
 #[test]
 fn a_scrub_reads_as_fast_as_configured() {
     let at = |bytes_per_second| ScrubConfig { interval: None, bytes_per_second };
-    assert_eq!(at(8 << 20).pause_after(4 << 20), Duration::from_millis(500));
-    assert_eq!(at(1000).pause_after(4000), Duration::from_secs(4));
+    assert_eq!(at(8 << 20).delay_after(4 << 20), Duration::from_millis(500));
+    assert_eq!(at(1000).delay_after(4000), Duration::from_secs(4));
     assert_eq!(
-        at(0).pause_after(2),
+        at(0).delay_after(2),
         Duration::from_secs(2),
         "the minimum rate is one byte per second"
     );

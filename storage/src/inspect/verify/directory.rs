@@ -6,8 +6,10 @@ use std::path::Path;
 
 use protocol_codec::Uuid;
 
-use super::report::{Remedy, Report};
-use super::{Meter, Offsets, Options, PartitionFacts, Progress, partition};
+use super::report::{Remedy, VerifyReport};
+use super::{
+    Offsets, PartitionCheckpoints, ProgressMeter, VerifyOptions, VerifyProgress, partition,
+};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     self, CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
@@ -16,7 +18,7 @@ use crate::files::checkpoint::offsets::{
 use crate::files::clean_shutdown::{self, CLEAN_SHUTDOWN_FILE};
 use crate::files::meta_properties::{META_PROPERTIES_FILE, MetaProperties};
 use crate::fs::{DirEntry, Fs};
-use crate::log_manager::lost::{Claim, missing_folders};
+use crate::log_manager::lost::{CheckpointedOffset, missing_partition_dirs};
 
 /// The checkpoints of a log directory.
 #[derive(Debug, Default)]
@@ -31,15 +33,15 @@ pub(super) struct Checkpoints {
 }
 
 impl Checkpoints {
-    pub(super) fn read(fs: &dyn Fs, dir: &Path, report: &mut Report) -> Self {
+    pub(super) fn read(fs: &dyn Fs, dir: &Path, report: &mut VerifyReport) -> Self {
         let mut read = |name: &'static str, remedy| match offsets::read(fs, dir, name) {
             Ok(offsets) => offsets,
             Err(error) => {
-                let what = match error {
+                let message = match error {
                     ReadCheckpointError::Io(error) => format!("it cannot be read: {error}"),
-                    ReadCheckpointError::Damaged(error) => error.to_string(),
+                    ReadCheckpointError::Corrupt(error) => error.to_string(),
                 };
-                report.damage(&dir.join(name), None, remedy, what);
+                report.add_corruption(&dir.join(name), None, remedy, message);
                 HashMap::new()
             }
         };
@@ -55,28 +57,35 @@ impl Checkpoints {
 
     /// Reports checkpointed partitions that have no directory. Skipped for a running broker, which may have created the
     /// directory after the listing.
-    fn missing_folders(
+    fn check_missing_dirs(
         &self,
         dir: &Path,
         entries: &[DirEntry],
-        options: Options,
-        report: &mut Report,
+        options: VerifyOptions,
+        report: &mut VerifyReport,
     ) {
         if options.is_live {
             return;
         }
-        let said = [
+        let checkpoints = [
             (RECOVERY_POINT_CHECKPOINT, &self.recovery_points),
             (REPLICATION_CHECKPOINT, &self.high_watermarks),
         ];
-        for (partition, Claim { checkpoint, end }) in missing_folders(entries, &said) {
-            let what = format!("it has offset {end} for {partition}, whose directory is missing");
-            report.damage(&dir.join(checkpoint), None, Remedy::RepairLog, what);
+        for (partition, CheckpointedOffset { checkpoint, end }) in
+            missing_partition_dirs(entries, &checkpoints)
+        {
+            let message =
+                format!("it has offset {end} for {partition}, whose directory is missing");
+            report.add_corruption(&dir.join(checkpoint), None, Remedy::RepairLog, message);
         }
     }
 
-    pub(super) fn facts(&self, partition: &TopicPartition, options: Options) -> PartitionFacts {
-        PartitionFacts {
+    pub(super) fn for_partition(
+        &self,
+        partition: &TopicPartition,
+        options: VerifyOptions,
+    ) -> PartitionCheckpoints {
+        PartitionCheckpoints {
             recovery_point: self.recovery_points.get(partition).copied(),
             journal_end: self.journal_ends.get(partition).copied(),
             log_start: self.log_starts.get(partition).copied(),
@@ -92,30 +101,30 @@ pub(super) fn verify(
     fs: &dyn Fs,
     dir: &Path,
     entries: &[DirEntry],
-    options: Options,
+    options: VerifyOptions,
     journal_ends: Offsets,
-    progress: &mut dyn FnMut(Progress<'_>),
-    report: &mut Report,
+    progress: &mut dyn FnMut(VerifyProgress<'_>),
+    report: &mut VerifyReport,
 ) {
     let meta = match MetaProperties::read(fs, dir) {
         Ok(meta) => meta,
         Err(error) => {
             let file = dir.join(META_PROPERTIES_FILE);
-            report.damage(&file, None, Remedy::RestoreFile, error.to_string());
+            report.add_corruption(&file, None, Remedy::RestoreFile, error.to_string());
             None
         }
     };
-    let mut folders = Vec::new();
+    let mut dirs = Vec::new();
     let mut set_aside = 0;
     for entry in entries.iter().filter(|entry| entry.is_dir) {
         match TopicPartition::from_dir_name(&entry.name) {
             // The metadata directory is not a log. The command verifies it through the controller crate.
             Some(_) if entry.name == crate::data_dirs::METADATA_FOLDER => {}
-            Some(partition) => folders.push((partition, dir.join(&entry.name))),
+            Some(partition) => dirs.push((partition, dir.join(&entry.name))),
             None => set_aside += u64::from(is_set_aside(&entry.name)),
         }
     }
-    if meta.is_none() && folders.is_empty() && report.is_fine() {
+    if meta.is_none() && dirs.is_empty() && report.is_ok() {
         report.note(format!("{} holds no partition and no {META_PROPERTIES_FILE}", dir.display()));
     }
     if set_aside > 0 {
@@ -124,18 +133,18 @@ pub(super) fn verify(
     }
     let mut checkpoints = Checkpoints::read(fs, dir, report);
     checkpoints.journal_ends = journal_ends;
-    if !checkpoints.is_clean && !options.is_live && !folders.is_empty() {
-        let why =
+    if !checkpoints.is_clean && !options.is_live && !dirs.is_empty() {
+        let note =
             format!("there is no {CLEAN_SHUTDOWN_FILE}: the next startup recovers this directory");
-        report.note(why);
+        report.note(note);
     }
-    checkpoints.missing_folders(dir, entries, options, report);
-    let total = folders.iter().map(|(_, folder)| partition::size(fs, folder)).sum();
-    let mut meter = Meter::new(progress, total);
-    for (_, folder) in &folders {
-        partition::verify(fs, folder, options, &checkpoints, &mut meter, report);
+    checkpoints.check_missing_dirs(dir, entries, options, report);
+    let total = dirs.iter().map(|(_, partition_dir)| partition::size(fs, partition_dir)).sum();
+    let mut meter = ProgressMeter::new(progress, total);
+    for (_, partition_dir) in &dirs {
+        partition::verify(fs, partition_dir, options, &checkpoints, &mut meter, report);
     }
-    one_id_a_topic(fs, &folders, report);
+    check_topic_ids(fs, &dirs, report);
 }
 
 fn is_set_aside(name: &str) -> bool {
@@ -144,36 +153,37 @@ fn is_set_aside(name: &str) -> bool {
 }
 
 /// Checks that all partitions of a topic have the same topic ID. An ID with a flipped bit is still well-formed.
-fn one_id_a_topic(
+fn check_topic_ids(
     fs: &dyn Fs,
-    folders: &[(TopicPartition, std::path::PathBuf)],
-    report: &mut Report,
+    dirs: &[(TopicPartition, std::path::PathBuf)],
+    report: &mut VerifyReport,
 ) {
     let mut ids: HashMap<&str, HashMap<Uuid, Vec<&Path>>> = HashMap::new();
-    for (partition, folder) in folders {
+    for (partition, partition_dir) in dirs {
         // A corrupt file has already been reported with its partition.
-        if let Ok(Some(id)) = crate::files::partition_metadata::read(fs, folder) {
-            ids.entry(&partition.topic).or_default().entry(id).or_default().push(folder);
+        if let Ok(Some(id)) = crate::files::partition_metadata::read(fs, partition_dir) {
+            ids.entry(&partition.topic).or_default().entry(id).or_default().push(partition_dir);
         }
     }
     for (topic, ids) in ids.into_iter().filter(|(_, ids)| ids.len() > 1) {
-        let most = ids.values().map(Vec::len).max().unwrap_or(0);
-        let is_tie = ids.values().filter(|folders| folders.len() == most).count() > 1;
-        for (id, folders) in ids {
-            if folders.len() == most && !is_tie {
+        let majority = ids.values().map(Vec::len).max().unwrap_or(0);
+        let is_tie = ids.values().filter(|dirs| dirs.len() == majority).count() > 1;
+        for (id, dirs) in ids {
+            if dirs.len() == majority && !is_tie {
                 continue;
             }
-            for folder in folders {
-                let file = folder.join(crate::files::partition_metadata::PARTITION_METADATA_FILE);
-                let what =
+            for partition_dir in dirs {
+                let file =
+                    partition_dir.join(crate::files::partition_metadata::PARTITION_METADATA_FILE);
+                let message =
                     format!("topic id {id} differs from that of other partitions of {topic}");
-                report.damage(&file, None, Remedy::DeletePartitionMetadata, what);
+                report.add_corruption(&file, None, Remedy::DeletePartitionMetadata, message);
             }
         }
     }
 }
 
 /// Returns whether the error means that a listed file has since been deleted.
-pub(super) fn is_gone(error: &io::Error) -> bool {
+pub(super) fn is_not_found(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::NotFound
 }

@@ -8,13 +8,13 @@ use std::path::PathBuf;
 
 use protocol_codec::records::BatchHeader;
 
-use super::report::{Remedy, Report};
+use super::report::{Remedy, VerifyReport};
 use crate::fs::Fs;
-use crate::inspect::rows::{Row, RowKind, Rows};
+use crate::inspect::rows::{IndexFileEntry, IndexFileReader, IndexKind};
 
 /// The irregularities that are acceptable in a segment's index.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Tolerance {
+pub(super) struct IndexTolerance {
     /// The segment is active or about to be sealed, so its index may be missing or preallocated.
     pub(super) is_unsealed: bool,
     /// Entries may point past the end of the log, because it is growing or the shutdown was unclean.
@@ -25,16 +25,16 @@ pub(super) struct Tolerance {
 #[derive(Debug)]
 pub(super) struct IndexCheck {
     path: PathBuf,
-    rows: Option<Rows>,
-    tolerance: Tolerance,
-    next: Option<(u64, Row)>,
-    rule: Rule,
-    damage: Option<(Option<u64>, String)>,
+    reader: Option<IndexFileReader>,
+    tolerance: IndexTolerance,
+    next: Option<(u64, IndexFileEntry)>,
+    rule: IndexRule,
+    corruption: Option<(Option<u64>, String)>,
 }
 
 /// The validation state for each kind of index.
 #[derive(Debug)]
-enum Rule {
+enum IndexRule {
     Offsets {
         last: Option<(i64, u32)>,
         /// The position and offset of an entry that covers several batches appended together, as older Kafka versions
@@ -48,71 +48,76 @@ enum Rule {
 }
 
 impl IndexCheck {
-    pub(super) fn offsets(fs: &dyn Fs, path: PathBuf, base: i64, tolerance: Tolerance) -> Self {
-        let rule = Rule::Offsets { last: None, pending: None };
-        Self::open(fs, path, RowKind::Offset, base, tolerance, rule)
+    pub(super) fn offsets(
+        fs: &dyn Fs,
+        path: PathBuf,
+        base: i64,
+        tolerance: IndexTolerance,
+    ) -> Self {
+        let rule = IndexRule::Offsets { last: None, pending: None };
+        Self::open(fs, path, IndexKind::Offset, base, tolerance, rule)
     }
 
-    pub(super) fn times(fs: &dyn Fs, path: PathBuf, base: i64, tolerance: Tolerance) -> Self {
-        let rule = Rule::Times { last: None, max_timestamp: -1 };
-        Self::open(fs, path, RowKind::Time, base, tolerance, rule)
+    pub(super) fn times(fs: &dyn Fs, path: PathBuf, base: i64, tolerance: IndexTolerance) -> Self {
+        let rule = IndexRule::Times { last: None, max_timestamp: -1 };
+        Self::open(fs, path, IndexKind::Time, base, tolerance, rule)
     }
 
     fn open(
         fs: &dyn Fs,
         path: PathBuf,
-        kind: RowKind,
+        kind: IndexKind,
         base: i64,
-        tolerance: Tolerance,
-        rule: Rule,
+        tolerance: IndexTolerance,
+        rule: IndexRule,
     ) -> Self {
-        let mut check = Self { path, rows: None, tolerance, next: None, rule, damage: None };
-        match Rows::open(fs, &check.path, kind, base) {
-            Ok(rows) => {
-                let excess = rows.excess();
+        let mut check = Self { path, reader: None, tolerance, next: None, rule, corruption: None };
+        match IndexFileReader::open(fs, &check.path, kind, base) {
+            Ok(reader) => {
+                let excess = reader.excess();
                 if excess > 0 && !tolerance.is_unsealed {
                     let bytes = kind.bytes();
-                    let what = format!("{excess} bytes follow the last {bytes}-byte entry");
-                    check.damage = Some((Some(rows.end() - excess), what));
+                    let message = format!("{excess} bytes follow the last {bytes}-byte entry");
+                    check.corruption = Some((Some(reader.end() - excess), message));
                 }
-                check.rows = Some(rows);
+                check.reader = Some(reader);
                 check.read_next();
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if !tolerance.is_unsealed {
-                    check.damage = Some((None, "it is missing".to_owned()));
+                    check.corruption = Some((None, "it is missing".to_owned()));
                 }
             }
-            Err(error) => check.damage = Some((None, format!("it cannot be read: {error}"))),
+            Err(error) => check.corruption = Some((None, format!("it cannot be read: {error}"))),
         }
         check
     }
 
     /// Checks the entries that refer to the next batch.
     pub(super) fn batch(&mut self, position: u64, header: &BatchHeader) {
-        if let Rule::Times { max_timestamp, .. } = &mut self.rule {
+        if let IndexRule::Times { max_timestamp, .. } = &mut self.rule {
             *max_timestamp = header.max_timestamp.max(*max_timestamp);
         }
-        if let Err((at, what)) = self.settle_pending(header) {
-            self.fail(at, what);
+        if let Err((at, message)) = self.resolve_pending(header) {
+            self.fail(at, message);
         }
-        while let Some((at, row)) = self.next.filter(|_| self.damage.is_none()) {
-            if !is_due(row, position, header) {
+        while let Some((at, entry)) = self.next.filter(|_| self.corruption.is_none()) {
+            if !is_due(entry, position, header) {
                 return;
             }
-            if self.is_padding(at, row) {
+            if self.is_padding(at, entry) {
                 self.next = None;
                 return;
             }
-            match self.rule.check(at, row, position, header) {
+            match self.rule.check(at, entry, position, header) {
                 Ok(()) => self.read_next(),
-                Err(what) => self.fail(at, what),
+                Err(message) => self.fail(at, message),
             }
         }
     }
 
-    fn settle_pending(&mut self, header: &BatchHeader) -> Result<(), (u64, String)> {
-        let Rule::Offsets { pending, .. } = &mut self.rule else { return Ok(()) };
+    fn resolve_pending(&mut self, header: &BatchHeader) -> Result<(), (u64, String)> {
+        let IndexRule::Offsets { pending, .. } = &mut self.rule else { return Ok(()) };
         match *pending {
             Some((_, offset)) if header.last_offset() < offset => Ok(()),
             Some((_, offset)) if header.last_offset() == offset => {
@@ -133,8 +138,8 @@ impl IndexCheck {
     }
 
     /// Finishes at the end of the segment. Reports any corruption and returns whether the index is valid.
-    pub(super) fn finish(mut self, report: &mut Report) -> bool {
-        if let Rule::Offsets { pending: Some((at, offset)), .. } = self.rule
+    pub(super) fn finish(mut self, report: &mut VerifyReport) -> bool {
+        if let IndexRule::Offsets { pending: Some((at, offset)), .. } = self.rule
             && !self.tolerance.may_be_ahead
         {
             self.fail(
@@ -142,64 +147,66 @@ impl IndexCheck {
                 format!("an entry has offset {offset}, which is not the last offset of any batch"),
             );
         }
-        if let Some((at, row)) = self.next
+        if let Some((at, entry)) = self.next
             && !(self.tolerance.may_be_ahead && self.tolerance.is_unsealed)
-            && !self.is_padding(at, row)
+            && !self.is_padding(at, entry)
         {
             self.fail(at, "an entry points past the end of the segment".to_owned());
         }
-        let Some((position, what)) = self.damage else { return true };
-        report.damage(&self.path, position, Remedy::DeleteIndex, what);
+        let Some((position, message)) = self.corruption else { return true };
+        report.add_corruption(&self.path, position, Remedy::DeleteIndex, message);
         false
     }
 
-    fn fail(&mut self, at: u64, what: String) {
-        if self.damage.is_none() {
-            self.damage = Some((Some(at), what));
+    fn fail(&mut self, at: u64, message: String) {
+        if self.corruption.is_none() {
+            self.corruption = Some((Some(at), message));
         }
         self.next = None;
     }
 
     fn read_next(&mut self) {
-        let Some(rows) = &mut self.rows else { return };
-        match rows.next_row() {
+        let Some(reader) = &mut self.reader else { return };
+        match reader.next_entry() {
             Ok(next) => self.next = next,
             Err(error) => {
                 self.next = None;
-                self.damage =
-                    self.damage.take().or(Some((None, format!("cannot be read: {error}"))));
+                self.corruption =
+                    self.corruption.take().or(Some((None, format!("cannot be read: {error}"))));
             }
         }
     }
 
     /// Returns whether the rest of the file is preallocated space.
-    fn is_padding(&mut self, at: u64, row: Row) -> bool {
-        let looks_so =
-            matches!(row, Row::Offset { position: 0, .. } | Row::Time { timestamp: 0, .. });
-        let rows = self.rows.as_mut().filter(|_| looks_so && self.tolerance.is_unsealed);
-        rows.is_some_and(|rows| rows.is_padding_from(at).unwrap_or(false))
+    fn is_padding(&mut self, at: u64, entry: IndexFileEntry) -> bool {
+        let is_zero = matches!(
+            entry,
+            IndexFileEntry::Offset { position: 0, .. } | IndexFileEntry::Time { timestamp: 0, .. }
+        );
+        let reader = self.reader.as_mut().filter(|_| is_zero && self.tolerance.is_unsealed);
+        reader.is_some_and(|reader| reader.is_padding_from(at).unwrap_or(false))
     }
 }
 
 /// Returns whether the entry refers to this batch or an earlier one.
-fn is_due(row: Row, position: u64, header: &BatchHeader) -> bool {
-    match row {
-        Row::Offset { position: at, .. } => u64::from(at) <= position,
-        Row::Time { offset, .. } => offset <= header.last_offset(),
-        Row::Txn { .. } => false,
+fn is_due(entry: IndexFileEntry, position: u64, header: &BatchHeader) -> bool {
+    match entry {
+        IndexFileEntry::Offset { position: at, .. } => u64::from(at) <= position,
+        IndexFileEntry::Time { offset, .. } => offset <= header.last_offset(),
+        IndexFileEntry::Txn { .. } => false,
     }
 }
 
-impl Rule {
+impl IndexRule {
     fn check(
         &mut self,
         at: u64,
-        row: Row,
+        entry: IndexFileEntry,
         batch_position: u64,
         header: &BatchHeader,
     ) -> Result<(), String> {
-        match (self, row) {
-            (Self::Offsets { last, pending }, Row::Offset { offset, position }) => {
+        match (self, entry) {
+            (Self::Offsets { last, pending }, IndexFileEntry::Offset { offset, position }) => {
                 if last.is_some_and(|(o, p)| offset <= o || position <= p) {
                     return Err(format!(
                         "entries are not increasing: offset {offset}, position {position}"
@@ -220,7 +227,7 @@ impl Rule {
                     ));
                 }
             }
-            (Self::Times { last, max_timestamp }, Row::Time { timestamp, offset }) => {
+            (Self::Times { last, max_timestamp }, IndexFileEntry::Time { timestamp, offset }) => {
                 if last.is_some_and(|(t, o)| timestamp <= t || offset < o) {
                     return Err(format!(
                         "entries are not increasing: timestamp {timestamp}, offset {offset}"

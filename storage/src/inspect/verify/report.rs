@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 
 /// A corrupt, inconsistent or missing file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Damage {
+pub struct Corruption {
     pub file: PathBuf,
     /// The byte position in the file, if known.
     pub position: Option<u64>,
-    pub what: String,
+    pub description: String,
     pub remedy: Remedy,
 }
 
@@ -28,7 +28,7 @@ pub enum Remedy {
     DeleteSnapshot,
     /// The leader epochs can be rebuilt from the batches.
     DeleteEpochs,
-    DeleteSums,
+    DeleteChecksums,
     /// The checkpoint is only an optimization.
     DeleteCheckpoint,
     /// Deleting the log start offset checkpoint could expose deleted records.
@@ -52,7 +52,7 @@ impl Remedy {
             Self::DeleteIndexes => "delete-indexes",
             Self::DeleteSnapshot => "delete-snapshot",
             Self::DeleteEpochs => "delete-epochs",
-            Self::DeleteSums => "delete-sums",
+            Self::DeleteChecksums => "delete-sums",
             Self::DeleteCheckpoint => "delete-checkpoint",
             Self::EditLogStart => "edit-log-start",
             Self::DeletePartitionMetadata => "delete-partition-metadata",
@@ -82,7 +82,7 @@ impl fmt::Display for Remedy {
                 "stop the broker, delete the file and .kafka_cleanshutdown: the next startup \
                  rebuilds the epochs from the log"
             }
-            Self::DeleteSums => "stop the broker and delete the file: it is rebuilt",
+            Self::DeleteChecksums => "stop the broker and delete the file: it is rebuilt",
             Self::DeleteCheckpoint => "stop the broker and delete the file: startup does not need it",
             Self::EditLogStart => {
                 "stop the broker and correct the line by hand: without it, deleted records may reappear"
@@ -103,19 +103,19 @@ impl fmt::Display for Remedy {
     }
 }
 
-impl fmt::Display for Damage {
+impl fmt::Display for Corruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.file.display())?;
         if let Some(position) = self.position {
             write!(f, " at position {position}")?;
         }
-        write!(f, ": {} ({})", self.what, self.remedy)
+        write!(f, ": {} ({})", self.description, self.remedy)
     }
 }
 
 /// The totals and findings of a verification.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub struct VerifyReport {
     pub partitions: u64,
     pub segments: u64,
     pub batches: u64,
@@ -123,26 +123,31 @@ pub struct Report {
     /// Total size of the `.log` files.
     pub bytes: u64,
     /// Number of files whose size and CRC were compared with `barnabas-sealed`.
-    pub sums_compared: u64,
-    pub damages: Vec<Damage>,
+    pub checksums_compared: u64,
+    pub corruptions: Vec<Corruption>,
     /// Informational messages that do not indicate corruption.
     pub notes: Vec<String>,
 }
 
-impl Report {
+impl VerifyReport {
     /// Returns whether no corruption was found.
-    pub fn is_fine(&self) -> bool {
-        self.damages.is_empty()
+    pub fn is_ok(&self) -> bool {
+        self.corruptions.is_empty()
     }
 
-    pub(super) fn damage(
+    pub(super) fn add_corruption(
         &mut self,
         file: &Path,
         position: Option<u64>,
         remedy: Remedy,
-        what: impl Into<String>,
+        description: impl Into<String>,
     ) {
-        self.damages.push(Damage { file: file.to_owned(), position, what: what.into(), remedy });
+        self.corruptions.push(Corruption {
+            file: file.to_owned(),
+            position,
+            description: description.into(),
+            remedy,
+        });
     }
 
     pub(super) fn note(&mut self, note: String) {
@@ -150,14 +155,14 @@ impl Report {
     }
 
     /// Adds the results of one partition.
-    pub(super) fn absorb(&mut self, other: Self) {
+    pub(super) fn merge(&mut self, other: Self) {
         self.partitions += other.partitions;
         self.segments += other.segments;
         self.batches += other.batches;
         self.records += other.records;
         self.bytes += other.bytes;
-        self.sums_compared += other.sums_compared;
-        self.damages.extend(other.damages);
+        self.checksums_compared += other.checksums_compared;
+        self.corruptions.extend(other.corruptions);
         self.notes.extend(other.notes);
     }
 }

@@ -6,48 +6,48 @@ use std::path::Path;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchView, Compression};
 
-use super::indexes::{IndexCheck, Tolerance};
-use super::report::{Damage, Remedy, Report};
+use super::indexes::{IndexCheck, IndexTolerance};
+use super::report::{Corruption, Remedy, VerifyReport};
 use super::transactions::{OpenTransactions, TxnCheck};
-use super::{Meter, PartitionFacts};
+use super::{PartitionCheckpoints, ProgressMeter};
 use crate::files::names::{
     LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, path,
 };
-use crate::files::sealed_sums::{SealedSums, sum_file};
+use crate::files::sealed_sums::{SealedChecksums, checksum_file};
 use crate::fs::Fs;
-use crate::inspect::batches::{BatchReadError, BatchReader, FoundBatch};
+use crate::inspect::batches::{BatchReadError, BatchReader, ScannedBatch};
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
 use crate::segment::relative;
 
 /// Number of bytes between progress updates.
-const METER_BYTES: u64 = 1 << 20;
+const PROGRESS_INTERVAL_BYTES: u64 = 1 << 20;
 
 /// The state of verifying a log from its first segment to its last.
-pub(super) struct LogWalk<'a, 'm> {
+pub(super) struct LogVerifier<'a, 'm> {
     pub(super) fs: &'a dyn Fs,
     pub(super) dir: &'a Path,
-    pub(super) facts: PartitionFacts,
-    pub(super) sums: &'a SealedSums,
+    pub(super) checkpointed: PartitionCheckpoints,
+    pub(super) checksums: &'a SealedChecksums,
     pub(super) epochs: &'a LeaderEpochCache,
-    pub(super) meter: &'a mut Meter<'m>,
-    pub(super) report: Report,
+    pub(super) meter: &'a mut ProgressMeter<'m>,
+    pub(super) report: VerifyReport,
     /// The expected next offset. `None` before the first segment and after a corruption.
     pub(super) next_offset: Option<i64>,
     pub(super) latest_epoch: i32,
     pub(super) open: OpenTransactions,
-    pub(super) epochs_blamed: bool,
+    pub(super) epochs_reported: bool,
 }
 
 /// The offset range of a segment.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SegmentPlace {
+pub(super) struct SegmentBounds {
     pub(super) base: i64,
     /// Base offset of the next segment, or `None` for the active segment.
     pub(super) next_base: Option<i64>,
 }
 
 /// The checks that run while a segment's batches are read.
-struct Checks {
+struct SegmentChecks {
     offsets: IndexCheck,
     times: IndexCheck,
     txns: TxnCheck,
@@ -58,30 +58,30 @@ struct Checks {
 }
 
 /// The corruption that ended the scan of a segment.
-struct Stop {
+struct ScanError {
     position: u64,
-    what: String,
+    description: String,
     is_torn: bool,
 }
 
-impl LogWalk<'_, '_> {
-    pub(super) fn segment(&mut self, place: SegmentPlace) {
-        let file = path(self.dir, place.base, LOG_SUFFIX);
-        let mut reader = match BatchReader::open_with_sum(self.fs, &file) {
+impl LogVerifier<'_, '_> {
+    pub(super) fn segment(&mut self, bounds: SegmentBounds) {
+        let file = path(self.dir, bounds.base, LOG_SUFFIX);
+        let mut reader = match BatchReader::open_with_checksum(self.fs, &file) {
             Ok(reader) => reader,
             // A running broker has deleted the segment since it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => {
-                let what = format!("it cannot be read: {error}");
-                self.report.damage(&file, None, Remedy::RestoreFile, what);
+                let description = format!("it cannot be read: {error}");
+                self.report.add_corruption(&file, None, Remedy::RestoreFile, description);
                 self.next_offset = None;
                 return;
             }
         };
         self.report.segments += 1;
-        let mut checks = self.checks(place);
-        let stopped = self.batches(&mut reader, place, &mut checks);
-        let known = self.report.damages.len();
+        let mut checks = self.checks(bounds);
+        let stopped = self.batches(&mut reader, bounds, &mut checks);
+        let count_before = self.report.corruptions.len();
         match stopped {
             Ok(()) => {
                 checks.offsets.finish(&mut self.report);
@@ -90,31 +90,37 @@ impl LogWalk<'_, '_> {
             }
             Err(stop) => {
                 // The indexes cannot be checked against a corrupt segment.
-                self.stopped(&file, place, stop);
+                self.report_scan_error(&file, bounds, stop);
                 self.next_offset = None;
                 return;
             }
         }
-        let indexes_fine = self.report.damages.len() == known;
-        let sum_fits = self.compare_sums(place, reader, indexes_fine);
-        self.judge(&file, checks.gap, checks.epoch, sum_fits);
+        let indexes_ok = self.report.corruptions.len() == count_before;
+        let checksum_matches = self.compare_checksums(bounds, reader, indexes_ok);
+        self.report_header_problems(&file, checks.gap, checks.epoch, checksum_matches);
     }
 
-    fn checks(&self, place: SegmentPlace) -> Checks {
+    fn checks(&self, bounds: SegmentBounds) -> SegmentChecks {
         // A rolled segment's indexes are written at the next flush. Until then, recovery rebuilds them.
-        let recovery_point = self.facts.durable_end();
-        let is_unsealed =
-            place.next_base.is_none_or(|next| !self.facts.is_clean && next > recovery_point);
-        let tolerance = Tolerance { is_unsealed, may_be_ahead: !self.facts.is_clean };
-        let file = |suffix| path(self.dir, place.base, suffix);
-        Checks {
-            offsets: IndexCheck::offsets(self.fs, file(OFFSET_INDEX_SUFFIX), place.base, tolerance),
-            times: IndexCheck::times(self.fs, file(TIME_INDEX_SUFFIX), place.base, tolerance),
+        let recovery_point = self.checkpointed.durable_end();
+        let is_unsealed = bounds
+            .next_base
+            .is_none_or(|next| !self.checkpointed.is_clean && next > recovery_point);
+        let tolerance = IndexTolerance { is_unsealed, may_be_ahead: !self.checkpointed.is_clean };
+        let file = |suffix| path(self.dir, bounds.base, suffix);
+        SegmentChecks {
+            offsets: IndexCheck::offsets(
+                self.fs,
+                file(OFFSET_INDEX_SUFFIX),
+                bounds.base,
+                tolerance,
+            ),
+            times: IndexCheck::times(self.fs, file(TIME_INDEX_SUFFIX), bounds.base, tolerance),
             txns: TxnCheck::open(
                 self.fs,
                 file(TXN_INDEX_SUFFIX),
-                place.base,
-                is_unsealed && !self.facts.is_clean,
+                bounds.base,
+                is_unsealed && !self.checkpointed.is_clean,
             ),
             gap: None,
             epoch: None,
@@ -124,16 +130,17 @@ impl LogWalk<'_, '_> {
     fn batches(
         &mut self,
         reader: &mut BatchReader,
-        place: SegmentPlace,
-        checks: &mut Checks,
-    ) -> Result<(), Stop> {
-        let due = self.next_offset.unwrap_or(place.base);
-        if place.base < due {
-            let what = format!("it starts at offset {}, expected at least {due}", place.base);
-            return Err(Stop { position: 0, what, is_torn: false });
+        bounds: SegmentBounds,
+        checks: &mut SegmentChecks,
+    ) -> Result<(), ScanError> {
+        let due = self.next_offset.unwrap_or(bounds.base);
+        if bounds.base < due {
+            let description =
+                format!("it starts at offset {}, expected at least {due}", bounds.base);
+            return Err(ScanError { position: 0, description, is_torn: false });
         }
-        let mut told = 0;
-        let mut offset_min = place.base;
+        let mut reported = 0;
+        let mut offset_min = bounds.base;
         loop {
             let position = reader.position();
             let batch = match reader.next_batch() {
@@ -141,11 +148,11 @@ impl LogWalk<'_, '_> {
                 Ok(None) => break,
                 Err(error) => {
                     let is_torn = matches!(error, BatchReadError::Torn(_));
-                    return Err(Stop { position, what: error.to_string(), is_torn });
+                    return Err(ScanError { position, description: error.to_string(), is_torn });
                 }
             };
-            let stop = |what| Stop { position, what, is_torn: false };
-            check_header(&batch, place, offset_min).map_err(stop)?;
+            let stop = |description| ScanError { position, description, is_torn: false };
+            check_header(&batch, bounds, offset_min).map_err(stop)?;
             let records = batch.view.as_ref().map_or(Ok(()), check_records);
             records.map_err(stop)?;
             self.gap(
@@ -162,37 +169,37 @@ impl LogWalk<'_, '_> {
             self.report.bytes += batch.header.size() as u64;
             offset_min = batch.header.next_offset();
             self.next_offset = Some(offset_min);
-            if reader.position() - told >= METER_BYTES {
-                self.meter.add(reader.position() - told);
-                told = reader.position();
+            if reader.position() - reported >= PROGRESS_INTERVAL_BYTES {
+                self.meter.add(reader.position() - reported);
+                reported = reader.position();
             }
         }
         self.next_offset = Some(self.next_offset.unwrap_or(offset_min).max(offset_min));
-        self.meter.add(reader.position() - told);
+        self.meter.add(reader.position() - reported);
         Ok(())
     }
 
     /// Checks for an offset gap, which is valid only in the compacted part of the log.
-    fn gap(&mut self, batch: &FoundBatch<'_>, due: i64, checks: &mut Checks) {
+    fn gap(&mut self, batch: &ScannedBatch<'_>, due: i64, checks: &mut SegmentChecks) {
         if batch.header.base_offset == due {
             return;
         }
         self.open.note_gap();
-        let is_compacted = self.facts.compacted_up_to.is_some_and(|end| due < end);
+        let is_compacted = self.checkpointed.compacted_up_to.is_some_and(|end| due < end);
         if !is_compacted && checks.gap.is_none() {
             let found = batch.header.base_offset;
-            let what = format!("the batch has offset {found}, expected {due}");
-            checks.gap = Some((batch.position, what));
+            let description = format!("the batch has offset {found}, expected {due}");
+            checks.gap = Some((batch.position, description));
         }
     }
 
-    fn epoch(&mut self, batch: &FoundBatch<'_>, checks: &mut Checks) {
+    fn epoch(&mut self, batch: &ScannedBatch<'_>, checks: &mut SegmentChecks) {
         let header = &batch.header;
         let epoch = header.partition_leader_epoch;
-        if checks.epoch.is_some() || self.epochs_blamed {
+        if checks.epoch.is_some() || self.epochs_reported {
             return;
         }
-        let mut fail = |what| checks.epoch = Some((batch.position, what));
+        let mut fail = |description| checks.epoch = Some((batch.position, description));
         if epoch < self.latest_epoch {
             fail(format!("leader epoch {epoch} follows {}", self.latest_epoch));
             return;
@@ -200,8 +207,8 @@ impl LogWalk<'_, '_> {
         self.latest_epoch = epoch;
         let latest = self.epochs.latest().map_or(-1, |latest| latest.epoch);
         // The checkpoint is written at the next flush. Until then, recovery reads the epochs from the batches.
-        let recovery_point = self.facts.durable_end();
-        let may_lag = !self.facts.is_clean && header.base_offset >= recovery_point;
+        let recovery_point = self.checkpointed.durable_end();
+        let may_lag = !self.checkpointed.is_clean && header.base_offset >= recovery_point;
         // An epoch starts at a batch boundary, so both ends of the batch must have the same epoch.
         let ends = [header.base_offset, header.last_offset()];
         let expected = ends.into_iter().filter_map(|offset| self.epochs.epoch_for_offset(offset));
@@ -212,7 +219,7 @@ impl LogWalk<'_, '_> {
         }
     }
 
-    fn transaction(&mut self, batch: &FoundBatch<'_>, checks: &mut Checks) {
+    fn transaction(&mut self, batch: &ScannedBatch<'_>, checks: &mut SegmentChecks) {
         self.open.batch(&batch.header);
         if !batch.header.attributes.is_control() {
             return;
@@ -225,93 +232,99 @@ impl LogWalk<'_, '_> {
     }
 
     /// Reports a scan that ended before the end of the file.
-    fn stopped(&mut self, file: &Path, place: SegmentPlace, stop: Stop) {
-        if stop.is_torn && place.next_base.is_none() && self.facts.is_live {
+    fn report_scan_error(&mut self, file: &Path, bounds: SegmentBounds, stop: ScanError) {
+        if stop.is_torn && bounds.next_base.is_none() && self.checkpointed.is_live {
             // An append is in progress.
             return;
         }
-        let end = self.next_offset.unwrap_or(place.base);
-        let is_undurable = end >= self.facts.durable_end();
-        let will_be_cut = is_undurable && !self.facts.is_clean && !self.facts.is_live;
-        let remedy = if will_be_cut { Remedy::NextStart } else { Remedy::RepairLog };
-        self.report.damage(file, Some(stop.position), remedy, stop.what);
+        let end = self.next_offset.unwrap_or(bounds.base);
+        let is_undurable = end >= self.checkpointed.durable_end();
+        let will_be_truncated =
+            is_undurable && !self.checkpointed.is_clean && !self.checkpointed.is_live;
+        let remedy = if will_be_truncated { Remedy::NextStart } else { Remedy::RepairLog };
+        self.report.add_corruption(file, Some(stop.position), remedy, stop.description);
     }
 
     /// Compares the files of a sealed segment with their checksums. Returns whether the `.log` file matches, or `None`
     /// if it has no checksum.
-    fn compare_sums(
+    fn compare_checksums(
         &mut self,
-        place: SegmentPlace,
+        bounds: SegmentBounds,
         reader: BatchReader,
-        indexes_fine: bool,
+        indexes_ok: bool,
     ) -> Option<bool> {
         // The last segment is still writable.
-        place.next_base?;
-        if indexes_fine {
+        bounds.next_base?;
+        if indexes_ok {
             for suffix in [OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX] {
-                self.compare_index_sum(&path(self.dir, place.base, suffix));
+                self.compare_index_checksum(&path(self.dir, bounds.base, suffix));
             }
         }
-        let file = path(self.dir, place.base, LOG_SUFFIX);
-        let wanted = self.sums.get(&name_of(&file))?;
-        let (bytes, crc) = reader.finish_sum().ok()?;
-        self.report.sums_compared += 1;
-        Some((bytes, crc) == (wanted.bytes, wanted.crc))
+        let file = path(self.dir, bounds.base, LOG_SUFFIX);
+        let expected = self.checksums.get(&name_of(&file))?;
+        let (bytes, crc) = reader.finish_checksum().ok()?;
+        self.report.checksums_compared += 1;
+        Some((bytes, crc) == (expected.bytes, expected.crc))
     }
 
-    fn compare_index_sum(&mut self, file: &Path) {
-        let Some(wanted) = self.sums.get(&name_of(file)) else { return };
-        let what = match sum_file(self.fs, file) {
-            Ok(sum) if sum == wanted => {
-                self.report.sums_compared += 1;
+    fn compare_index_checksum(&mut self, file: &Path) {
+        let Some(expected) = self.checksums.get(&name_of(file)) else { return };
+        let description = match checksum_file(self.fs, file) {
+            Ok(checksum) if checksum == expected => {
+                self.report.checksums_compared += 1;
                 return;
             }
-            Ok(_) => NOT_AS_SEALED.to_owned(),
+            Ok(_) => CHANGED_SINCE_SEALED.to_owned(),
             Err(error) => format!("it cannot be read: {error}"),
         };
-        self.report.damage(file, None, Remedy::DeleteIndex, what);
+        self.report.add_corruption(file, None, Remedy::DeleteIndex, description);
     }
 
     /// Reports problems with offsets and epochs, which the batch CRC does not cover. The file's checksum shows whether
     /// the log or another file is at fault.
-    fn judge(
+    fn report_header_problems(
         &mut self,
         file: &Path,
         gap: Option<(u64, String)>,
         epoch: Option<(u64, String)>,
-        sum_fits: Option<bool>,
+        checksum_matches: Option<bool>,
     ) {
-        if let Some((_, what)) = epoch.as_ref().filter(|_| sum_fits == Some(true)) {
+        if let Some((_, description)) = epoch.as_ref().filter(|_| checksum_matches == Some(true)) {
             let file = self.dir.join(LEADER_EPOCH_CHECKPOINT);
-            self.report.damage(&file, None, Remedy::DeleteEpochs, what.clone());
-            self.epochs_blamed = true;
+            self.report.add_corruption(&file, None, Remedy::DeleteEpochs, description.clone());
+            self.epochs_reported = true;
         }
-        let gap = gap.filter(|_| sum_fits != Some(true));
-        if let Some((position, what)) = &gap {
-            if self.facts.is_clean {
+        let gap = gap.filter(|_| checksum_matches != Some(true));
+        if let Some((position, description)) = &gap {
+            if self.checkpointed.is_clean {
                 // Do not suggest a repair, which could truncate valid records.
-                self.report.damage(file, Some(*position), Remedy::RestoreFile, what.clone());
+                self.report.add_corruption(
+                    file,
+                    Some(*position),
+                    Remedy::RestoreFile,
+                    description.clone(),
+                );
                 return;
             }
             // The cleaner checkpoint is reliable only after a clean shutdown.
             let file = file.display();
             self.report.note(format!(
-                "{file} at position {position}: {what}; this is normal if the log was just compacted"
+                "{file} at position {position}: {description}; this is normal if the log was just compacted"
             ));
         }
-        match (epoch.filter(|_| sum_fits != Some(true)), sum_fits) {
-            (Some((position, what)), _) => {
-                self.report.damage(file, Some(position), Remedy::RepairLog, what);
+        match (epoch.filter(|_| checksum_matches != Some(true)), checksum_matches) {
+            (Some((position, description)), _) => {
+                self.report.add_corruption(file, Some(position), Remedy::RepairLog, description);
             }
             (None, Some(false)) => {
-                self.report.damage(file, None, Remedy::RepairLog, NOT_AS_SEALED);
+                self.report.add_corruption(file, None, Remedy::RepairLog, CHANGED_SINCE_SEALED);
             }
             (None, _) => {}
         }
     }
 }
 
-const NOT_AS_SEALED: &str = "its contents have changed since it was sealed (if Kafka has written here since, delete \
+const CHANGED_SINCE_SEALED: &str = "its contents have changed since it was sealed (if Kafka has written here since, delete \
      barnabas-sealed)";
 
 fn name_of(file: &Path) -> String {
@@ -319,8 +332,8 @@ fn name_of(file: &Path) -> String {
 }
 
 fn check_header(
-    batch: &FoundBatch<'_>,
-    place: SegmentPlace,
+    batch: &ScannedBatch<'_>,
+    bounds: SegmentBounds,
     offset_min: i64,
 ) -> Result<(), String> {
     let header = &batch.header;
@@ -336,7 +349,7 @@ fn check_header(
             "the batch has offsets {first} to {last}, expected at least {offset_min}"
         ));
     }
-    if relative(place.base, last).is_none() || place.next_base.is_some_and(|next| last >= next) {
+    if relative(bounds.base, last).is_none() || bounds.next_base.is_some_and(|next| last >= next) {
         return Err(format!(
             "the batch has offsets {first} to {last}, which are beyond this segment"
         ));
@@ -351,14 +364,14 @@ fn check_records(view: &BatchView<'_>) -> Result<(), String> {
     if header.records_count < 0 {
         return Err(format!("the batch has the invalid record count {}", header.records_count));
     }
-    let is_free = header.attributes.compression() == Ok(Compression::None);
+    let is_uncompressed = header.attributes.compression() == Ok(Compression::None);
     let (mut delta_min, mut misplaced) = (0, None);
-    let delta_max = header.last_offset_delta.saturating_add(i32::from(is_free));
+    let delta_max = header.last_offset_delta.saturating_add(i32::from(is_uncompressed));
     let read = view.offset_deltas(|delta| {
         if delta < delta_min || delta > delta_max {
             misplaced = misplaced.or(Some(delta));
         }
-        delta_min = if is_free { 0 } else { delta.saturating_add(1) };
+        delta_min = if is_uncompressed { 0 } else { delta.saturating_add(1) };
     });
     read.map_err(|error| error.to_string())?;
     match misplaced {
@@ -370,23 +383,24 @@ fn check_records(view: &BatchView<'_>) -> Result<(), String> {
 }
 
 /// Verifies one sealed segment in isolation, using its batch CRCs and indexes.
-pub(crate) fn check_sealed(fs: &dyn Fs, dir: &Path, base: i64, next_base: i64) -> Vec<Damage> {
-    let mut ignore = |_: super::Progress<'_>| {};
-    let facts = PartitionFacts { compacted_up_to: Some(i64::MAX), ..PartitionFacts::default() };
-    let mut walk = LogWalk {
+pub(crate) fn check_sealed(fs: &dyn Fs, dir: &Path, base: i64, next_base: i64) -> Vec<Corruption> {
+    let mut ignore = |_: super::VerifyProgress<'_>| {};
+    let checkpointed =
+        PartitionCheckpoints { compacted_up_to: Some(i64::MAX), ..PartitionCheckpoints::default() };
+    let mut walk = LogVerifier {
         fs,
         dir,
-        facts,
-        sums: &SealedSums::default(),
+        checkpointed,
+        checksums: &SealedChecksums::default(),
         epochs: &LeaderEpochCache::new(),
-        meter: &mut Meter::new(&mut ignore, 0),
-        report: Report::default(),
+        meter: &mut ProgressMeter::new(&mut ignore, 0),
+        report: VerifyReport::default(),
         next_offset: None,
         latest_epoch: -1,
         open: OpenTransactions::default(),
-        epochs_blamed: true,
+        epochs_reported: true,
     };
     walk.open.note_gap();
-    walk.segment(SegmentPlace { base, next_base: Some(next_base) });
-    walk.report.damages
+    walk.segment(SegmentBounds { base, next_base: Some(next_base) });
+    walk.report.corruptions
 }

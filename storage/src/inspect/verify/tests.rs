@@ -9,13 +9,13 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
-use crate::files::sealed_sums::{SealedSums, sum_segment};
+use crate::files::sealed_sums::{SealedChecksums, checksum_segment};
 use crate::fs::{MemFs, OpenMode, read_file, replace_file};
 use crate::log::append::RequiredAcks;
 use crate::{LogConfig, LogManager, LogManagerConfig, Placement};
 
 const DIR: &str = "/logs";
-const FOLDER: &str = "/logs/orders-0";
+const PARTITION_DIR: &str = "/logs/orders-0";
 
 /// Builds a directory with one partition of three segments, three leader epochs and sealed checksums. `clean` selects a
 /// clean shutdown or none.
@@ -30,9 +30,9 @@ fn directory(clean: bool) -> MemFs {
     };
     fs.remove_dir_all(Path::new("/logs/__cluster_metadata-1")).unwrap();
     let data_dirs = DataDirs::open(&dirs, &fs).unwrap();
-    let seam = Arc::new(fs.clone());
+    let shared_fs = Arc::new(fs.clone());
     let config = LogManagerConfig::default();
-    let (manager, _) = LogManager::open(config, data_dirs, seam, 0, &|_| {}).unwrap();
+    let (manager, _) = LogManager::open(config, data_dirs, shared_fs, 0, &|_| {}).unwrap();
     let config = LogConfig { index_interval_bytes: 300, ..LogConfig::default() };
     let partition = TopicPartition::new("orders", 0);
     let log =
@@ -56,55 +56,55 @@ fn directory(clean: bool) -> MemFs {
     if clean {
         assert!(manager.close(1));
     }
-    let mut sums = SealedSums::default();
+    let mut checksums = SealedChecksums::default();
     for base in [0, 24] {
-        for (name, sum) in sum_segment(&fs, Path::new(FOLDER), base).unwrap() {
-            sums.set(name, sum);
+        for (name, checksum) in checksum_segment(&fs, Path::new(PARTITION_DIR), base).unwrap() {
+            checksums.set(name, checksum);
         }
     }
-    sums.write(&fs, Path::new(FOLDER)).unwrap();
+    checksums.write(&fs, Path::new(PARTITION_DIR)).unwrap();
     fs
 }
 
-fn look(fs: &MemFs, dir: &str) -> Report {
-    look_with(fs, dir, Options::default())
+fn run_verify(fs: &MemFs, dir: &str) -> VerifyReport {
+    run_verify_with(fs, dir, VerifyOptions::default())
 }
 
-fn look_with(fs: &MemFs, dir: &str, options: Options) -> Report {
+fn run_verify_with(fs: &MemFs, dir: &str, options: VerifyOptions) -> VerifyReport {
     let fs: Arc<dyn Fs> = Arc::new(fs.clone());
     verify(&fs, Path::new(dir), options, &mut |_| {}).unwrap()
 }
 
 /// Returns the message of the only corruption found.
-fn damage(fs: &MemFs) -> String {
-    let report = look(fs, DIR);
-    assert_eq!(report.damages.len(), 1, "{:#?}", report.damages);
-    report.damages[0].to_string()
+fn only_corruption(fs: &MemFs) -> String {
+    let report = run_verify(fs, DIR);
+    assert_eq!(report.corruptions.len(), 1, "{:#?}", report.corruptions);
+    report.corruptions[0].to_string()
 }
 
 fn file(name: &str) -> PathBuf {
-    Path::new(FOLDER).join(name)
+    Path::new(PARTITION_DIR).join(name)
 }
 
 fn read(fs: &MemFs, path: &Path) -> Vec<u8> {
     read_file(fs, path, 1 << 20).unwrap()
 }
 
-fn cut(fs: &MemFs, path: &Path, by: u64) {
+fn shorten(fs: &MemFs, path: &Path, by: u64) {
     let file = fs.open(path, OpenMode::ReadWrite).unwrap();
     file.set_len(file.len().unwrap() - by).unwrap();
 }
 
 #[test]
-fn a_good_directory_is_fine_in_every_state() {
+fn intact_directory_passes_in_every_state() {
     for (clean, is_live) in [(true, false), (false, false), (false, true)] {
         let fs = directory(clean);
-        for dir in [DIR, FOLDER] {
-            let report = look_with(&fs, dir, Options { is_live });
-            assert_eq!(report.damages, [], "{dir} {clean} {is_live}");
+        for dir in [DIR, PARTITION_DIR] {
+            let report = run_verify_with(&fs, dir, VerifyOptions { is_live });
+            assert_eq!(report.corruptions, [], "{dir} {clean} {is_live}");
             let counts = (report.partitions, report.segments, report.batches, report.records);
             assert_eq!(counts, (1, 3, 36, 72));
-            assert_eq!(report.sums_compared, 6);
+            assert_eq!(report.checksums_compared, 6);
         }
     }
 }
@@ -113,7 +113,7 @@ fn a_good_directory_is_fine_in_every_state() {
 fn progress_ends_at_the_total() {
     let fs: Arc<dyn Fs> = Arc::new(directory(true));
     let mut last = (0, 0);
-    verify(&fs, Path::new(DIR), Options::default(), &mut |progress| {
+    verify(&fs, Path::new(DIR), VerifyOptions::default(), &mut |progress| {
         assert!(progress.bytes_done >= last.0);
         last = (progress.bytes_done, progress.bytes_total);
     })
@@ -127,7 +127,7 @@ fn progress_ends_at_the_total() {
 fn a_flipped_bit_in_any_file_is_found() {
     let fs = directory(true);
     let names: Vec<String> =
-        fs.list(Path::new(FOLDER)).unwrap().into_iter().map(|entry| entry.name).collect();
+        fs.list(Path::new(PARTITION_DIR)).unwrap().into_iter().map(|entry| entry.name).collect();
     assert_eq!(names.len(), 9 + 3 + 3, "{names:?}");
     let mut missed = Vec::new();
     for name in &names {
@@ -136,7 +136,7 @@ fn a_flipped_bit_in_any_file_is_found() {
             let mut bytes = good.clone();
             bytes[at] ^= 1 << (at % 8);
             replace_file(&fs, &file(name), &bytes).unwrap();
-            if look(&fs, DIR).is_fine() {
+            if run_verify(&fs, DIR).is_ok() {
                 missed.push((name.clone(), at));
             }
         }
@@ -147,57 +147,60 @@ fn a_flipped_bit_in_any_file_is_found() {
 }
 
 #[test]
-fn what_is_cut_or_missing_is_found() {
+fn finds_truncated_and_missing_files() {
     let names = ["00000000000000000000.log", "00000000000000000024.timeindex"];
     for name in names {
         let fs = directory(true);
-        cut(&fs, &file(name), 1);
-        assert!(!look(&fs, DIR).is_fine(), "{name}");
+        shorten(&fs, &file(name), 1);
+        assert!(!run_verify(&fs, DIR).is_ok(), "{name}");
         fs.remove_file(&file(name)).unwrap();
-        assert!(!look(&fs, DIR).is_fine(), "{name}");
+        assert!(!run_verify(&fs, DIR).is_ok(), "{name}");
     }
     let fs = directory(true);
     fs.remove_file(&file("00000000000000000024.log")).unwrap();
-    let said = damage_of(&look(&fs, DIR), "00000000000000000024.log");
-    assert!(said.contains("it is missing"), "{said}");
+    let message = corruption_in(&run_verify(&fs, DIR), "00000000000000000024.log");
+    assert!(message.contains("it is missing"), "{message}");
     // The checkpoint reveals a missing last segment.
     let fs = directory(true);
     for name in ["00000000000000000048.log", "00000000000000000048.index"] {
         fs.remove_file(&file(name)).unwrap();
     }
-    assert!(!look(&fs, DIR).is_fine());
+    assert!(!run_verify(&fs, DIR).is_ok());
 }
 
-fn damage_of(report: &Report, name: &str) -> String {
-    let found = report.damages.iter().find(|damage| damage.file.ends_with(name));
-    found.unwrap_or_else(|| panic!("{:#?}", report.damages)).to_string()
+fn corruption_in(report: &VerifyReport, name: &str) -> String {
+    let found = report.corruptions.iter().find(|corruption| corruption.file.ends_with(name));
+    found.unwrap_or_else(|| panic!("{:#?}", report.corruptions)).to_string()
 }
 
 #[test]
-fn a_torn_tail_is_named_as_what_it_is() {
+fn remedy_for_torn_tail_depends_on_shutdown() {
     let last = file("00000000000000000048.log");
     // After a crash, recovery truncates the unsynced tail.
     let fs = directory(false);
     let len = read(&fs, &last).len();
     let bytes = [read(&fs, &last), vec![0, 1, 2]].concat();
     replace_file(&fs, &last, &bytes).unwrap();
-    let said = damage(&fs);
-    assert!(said.contains(&format!("at position {len}")) && said.contains("next start"), "{said}");
+    let message = only_corruption(&fs);
+    assert!(
+        message.contains(&format!("at position {len}")) && message.contains("next start"),
+        "{message}"
+    );
     // A running broker is writing it.
-    assert!(look_with(&fs, DIR, Options { is_live: true }).is_fine());
+    assert!(run_verify_with(&fs, DIR, VerifyOptions { is_live: true }).is_ok());
     // After a clean shutdown no write may be incomplete.
     let fs = directory(true);
     replace_file(&fs, &last, &bytes).unwrap();
-    let said = damage(&fs);
-    assert!(said.contains("storage repair"), "{said}");
+    let message = only_corruption(&fs);
+    assert!(message.contains("storage repair"), "{message}");
 }
 
 #[test]
-fn the_file_that_is_wrong_is_named() {
+fn blames_the_corrupt_file() {
     let fs = directory(true);
     replace_file(&fs, &file("leader-epoch-checkpoint"), b"0\n3\n0 0\n1 24\n2 47\n").unwrap();
-    let said = damage(&fs);
-    assert!(said.starts_with("/logs/orders-0/leader-epoch-checkpoint: the batch"), "{said}");
+    let message = only_corruption(&fs);
+    assert!(message.starts_with("/logs/orders-0/leader-epoch-checkpoint: the batch"), "{message}");
 
     // Corrupt the leader epoch of a sealed batch. The checksum shows that the log is at fault.
     let fs = directory(true);
@@ -205,8 +208,8 @@ fn the_file_that_is_wrong_is_named() {
     let mut bytes = read(&fs, &log);
     bytes[15] ^= 1;
     replace_file(&fs, &log, &bytes).unwrap();
-    let said = damage_of(&look(&fs, DIR), "00000000000000000000.log");
-    assert!(said.contains("at position 0: the batch has leader epoch 1"), "{said}");
+    let message = corruption_in(&run_verify(&fs, DIR), "00000000000000000000.log");
+    assert!(message.contains("at position 0: the batch has leader epoch 1"), "{message}");
 }
 
 #[test]
@@ -222,17 +225,17 @@ fn offsets_may_be_missing_only_where_the_log_was_compacted() {
     for index in ["00000000000000000048.index", "00000000000000000048.timeindex"] {
         fs.remove_file(&file(index)).unwrap();
     }
-    let said = damage(&fs);
-    assert!(said.contains("the batch has offset 78, expected 70"), "{said}");
+    let message = only_corruption(&fs);
+    assert!(message.contains("the batch has offset 78, expected 70"), "{message}");
     // After a crash the checkpoint may be older than the last compaction.
     let marker = Path::new("/logs/.kafka_cleanshutdown");
     fs.remove_file(marker).unwrap();
-    let report = look(&fs, DIR);
-    assert!(report.is_fine() && report.notes[1].contains("offset 78"), "{:?}", report.notes);
+    let report = run_verify(&fs, DIR);
+    assert!(report.is_ok() && report.notes[1].contains("offset 78"), "{:?}", report.notes);
     replace_file(&fs, marker, b"").unwrap();
     let cleaned = Path::new("/logs/cleaner-offset-checkpoint");
     replace_file(&fs, cleaned, b"0\n1\norders 0 72\n").unwrap();
-    assert!(look(&fs, DIR).is_fine());
+    assert!(run_verify(&fs, DIR).is_ok());
 }
 
 #[test]
@@ -243,8 +246,8 @@ fn an_interrupted_compaction_is_a_note() {
         fs.rename(&file(&name), &file(&format!("{name}.swap"))).unwrap();
     }
     fs.remove_file(&file("barnabas-sealed")).unwrap();
-    let report = look(&fs, DIR);
-    assert_eq!(report.damages, []);
+    let report = run_verify(&fs, DIR);
+    assert_eq!(report.corruptions, []);
     assert!(report.notes[0].contains("a compaction was interrupted"), "{:?}", report.notes);
 }
 
@@ -259,42 +262,42 @@ fn checkpoints_beyond_the_log_are_found() {
         let fs = directory(true);
         let path = Path::new(DIR).join(name);
         replace_file(&fs, &path, b"0\n1\norders 0 73\n").unwrap();
-        let said = damage(&fs);
-        let wanted =
+        let message = only_corruption(&fs);
+        let expected =
             format!("/logs/{name}: it has offset 73 for orders-0, which ends at offset 72");
-        assert!(said.starts_with(&wanted), "{said}");
+        assert!(message.starts_with(&expected), "{message}");
         replace_file(&fs, &path, b"0\n1\norders 0 x\n").unwrap();
-        assert!(damage(&fs).contains("malformed line 3"));
+        assert!(only_corruption(&fs).contains("malformed line 3"));
         replace_file(&fs, &path, b"0\n1\norders 0 72\n").unwrap();
-        assert!(look(&fs, DIR).is_fine());
+        assert!(run_verify(&fs, DIR).is_ok());
     }
 }
 
 #[test]
-fn a_topic_has_one_id() {
+fn finds_conflicting_topic_ids() {
     let fs = directory(true);
     for partition in ["orders-1", "orders-2"] {
         let folder = Path::new(DIR).join(partition);
         fs.create_dir_all(&folder).unwrap();
         crate::files::partition_metadata::write(&fs, &folder, Uuid::ONE).unwrap();
     }
-    assert!(look(&fs, DIR).is_fine());
+    assert!(run_verify(&fs, DIR).is_ok());
     let other = Uuid::from_bytes([9; 16]);
     crate::files::partition_metadata::write(&fs, Path::new("/logs/orders-1"), other).unwrap();
-    let said = damage(&fs);
-    assert!(said.starts_with("/logs/orders-1/partition.metadata: topic id"), "{said}");
+    let message = only_corruption(&fs);
+    assert!(message.starts_with("/logs/orders-1/partition.metadata: topic id"), "{message}");
 }
 
 #[test]
-fn kafkas_room_at_the_end_of_an_active_index_is_no_damage() {
+fn accepts_preallocated_active_index() {
     let fs = directory(false);
     for name in ["00000000000000000048.index", "00000000000000000048.timeindex"] {
         replace_file(&fs, &file(name), &[0; 4096]).unwrap();
-        assert!(look(&fs, DIR).is_fine(), "{name}");
+        assert!(run_verify(&fs, DIR).is_ok(), "{name}");
         let mut bytes = [0; 4096];
         bytes[2000] = 1;
         replace_file(&fs, &file(name), &bytes).unwrap();
-        assert!(!look(&fs, DIR).is_fine(), "{name}");
+        assert!(!run_verify(&fs, DIR).is_ok(), "{name}");
         fs.remove_file(&file(name)).unwrap();
     }
 }
@@ -302,7 +305,7 @@ fn kafkas_room_at_the_end_of_an_active_index_is_no_damage() {
 /// Builds a log in which one producer aborts while another's transaction is open, and the matching index entry.
 fn transactions() -> (MemFs, Vec<u8>) {
     let fs = MemFs::new();
-    fs.create_dir_all(Path::new(FOLDER)).unwrap();
+    fs.create_dir_all(Path::new(PARTITION_DIR)).unwrap();
     let data = |producer| {
         let mut batch = BatchBuilder::new().producer(producer, 0, 0).transactional(true);
         batch.append(0, None, Some(b"v"), &[]).unwrap();
@@ -330,53 +333,54 @@ fn transactions() -> (MemFs, Vec<u8>) {
 }
 
 #[test]
-fn the_transaction_index_names_what_was_aborted() {
+fn transaction_index_must_match_aborts() {
     let (fs, good) = transactions();
     let index = file("00000000000000000000.txnindex");
     replace_file(&fs, &index, &good).unwrap();
-    assert_eq!(look(&fs, DIR).damages, []);
+    assert_eq!(run_verify(&fs, DIR).corruptions, []);
     for at in 0..good.len() {
         let mut bytes = good.clone();
         bytes[at] ^= 1 << (at % 8);
         replace_file(&fs, &index, &bytes).unwrap();
-        assert!(!look(&fs, DIR).is_fine(), "byte {at}");
+        assert!(!run_verify(&fs, DIR).is_ok(), "byte {at}");
     }
     replace_file(&fs, &index, &[good.clone(), good].concat()).unwrap();
-    assert!(!look(&fs, DIR).is_fine(), "one entry too many");
+    assert!(!run_verify(&fs, DIR).is_ok(), "one entry too many");
     fs.remove_file(&index).unwrap();
-    let said = damage(&fs);
-    assert!(said.contains("aborted at offset 3 has no entry"), "{said}");
+    let message = only_corruption(&fs);
+    assert!(message.contains("aborted at offset 3 has no entry"), "{message}");
 }
 
 #[test]
-fn what_vanishes_beside_a_running_broker_is_no_damage() {
+fn ignores_files_deleted_by_running_broker() {
     let fs = directory(false);
     // The segment is rolled but not flushed, so recovery would rebuild its index.
     fs.remove_file(&file("barnabas-sealed")).unwrap();
     fs.remove_file(&file("00000000000000000000.index")).unwrap();
-    assert!(look(&fs, DIR).is_fine());
+    assert!(run_verify(&fs, DIR).is_ok());
     let checkpoint = Path::new("/logs/recovery-point-offset-checkpoint");
     replace_file(&fs, checkpoint, b"0\n1\norders 0 24\n").unwrap();
-    assert!(!look(&fs, DIR).is_fine());
+    assert!(!run_verify(&fs, DIR).is_ok());
     // Simulate a deletion of the segment during the verification.
     for suffix in ["log", "timeindex"] {
         fs.remove_file(&file(&format!("00000000000000000000.{suffix}"))).unwrap();
     }
-    assert!(look_with(&fs, DIR, Options { is_live: true }).is_fine());
+    assert!(run_verify_with(&fs, DIR, VerifyOptions { is_live: true }).is_ok());
 }
 
 #[test]
-fn folders_that_are_no_log_directory_are_told_apart() {
+fn rejects_directories_that_are_not_log_directories() {
     let fs = directory(true);
     let metadata = Path::new("/logs/__cluster_metadata-1");
     fs.create_dir_all(metadata).unwrap();
     let snapshot = metadata.join("00000000000000000001-0000000001.checkpoint");
     replace_file(&fs, &snapshot, b"BNMETA").unwrap();
     let fs: Arc<dyn Fs> = Arc::new(fs);
-    let error = verify(&fs, metadata, Options::default(), &mut |_| {}).unwrap_err().to_string();
+    let error =
+        verify(&fs, metadata, VerifyOptions::default(), &mut |_| {}).unwrap_err().to_string();
     assert!(error.contains("Barnabas's metadata directory"), "{error}");
     assert_eq!(crate::inspect::info::describe(&fs, Path::new(DIR)).unwrap().partitions.len(), 1);
-    for folder in [Path::new(FOLDER), metadata] {
+    for folder in [Path::new(PARTITION_DIR), metadata] {
         let error = crate::inspect::info::describe(&fs, folder).unwrap_err().to_string();
         assert!(error.contains("not a log directory"), "{error}");
     }

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 
 use protocol_codec::records::BatchHeader;
 
-use super::report::{Remedy, Report};
+use super::report::{Remedy, VerifyReport};
 use crate::fs::Fs;
-use crate::inspect::rows::{Row, RowKind, Rows};
+use crate::inspect::rows::{IndexFileEntry, IndexFileReader, IndexKind};
 
 /// The first offsets of the transactions that are open at the current position, by producer ID.
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ pub(super) struct OpenTransactions {
 
 impl OpenTransactions {
     /// Sets the offset at which the log starts.
-    pub(super) fn begin_at(&mut self, offset: i64) {
+    pub(super) fn set_log_start(&mut self, offset: i64) {
         self.missing_before = self.missing_before.max(offset);
     }
 
@@ -39,7 +39,7 @@ impl OpenTransactions {
     }
 
     /// Returns the offset before which the start of this producer's transaction may be missing.
-    fn missing_of(&self, producer_id: i64) -> i64 {
+    fn missing_before_for(&self, producer_id: i64) -> i64 {
         let has_gaps = self.missing_before == i64::MAX;
         if self.ended.contains(&producer_id) && !has_gaps { 0 } else { self.missing_before }
     }
@@ -56,28 +56,28 @@ impl OpenTransactions {
 #[derive(Debug)]
 pub(super) struct TxnCheck {
     path: PathBuf,
-    rows: Option<Rows>,
-    next: Option<(u64, Row)>,
+    reader: Option<IndexFileReader>,
+    next: Option<(u64, IndexFileEntry)>,
     may_lag: bool,
-    damage: Option<(Option<u64>, String)>,
+    corruption: Option<(Option<u64>, String)>,
 }
 
 impl TxnCheck {
     /// `may_lag` means that the segment is still writable, so the index may be incomplete.
     pub(super) fn open(fs: &dyn Fs, path: PathBuf, base: i64, may_lag: bool) -> Self {
-        let mut check = Self { path, rows: None, next: None, may_lag, damage: None };
-        match Rows::open(fs, &check.path, RowKind::Txn, base) {
-            Ok(rows) => {
-                let excess = rows.excess();
+        let mut check = Self { path, reader: None, next: None, may_lag, corruption: None };
+        match IndexFileReader::open(fs, &check.path, IndexKind::Txn, base) {
+            Ok(reader) => {
+                let excess = reader.excess();
                 if excess > 0 && !may_lag {
-                    let what = format!("{excess} bytes follow the last entry");
-                    check.damage = Some((Some(rows.end() - excess), what));
+                    let description = format!("{excess} bytes follow the last entry");
+                    check.corruption = Some((Some(reader.end() - excess), description));
                 }
-                check.rows = Some(rows);
+                check.reader = Some(reader);
                 check.read_next();
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => check.damage = Some((None, format!("it cannot be read: {error}"))),
+            Err(error) => check.corruption = Some((None, format!("it cannot be read: {error}"))),
         }
         check
     }
@@ -91,15 +91,15 @@ impl TxnCheck {
         open: &mut OpenTransactions,
     ) {
         let first = open.first_offsets.remove(&producer_id);
-        let missing_before = open.missing_of(producer_id);
+        let missing_before = open.missing_before_for(producer_id);
         open.ended.insert(producer_id);
-        if committed || self.damage.is_some() {
+        if committed || self.corruption.is_some() {
             return;
         }
         let entry = self.next.filter(
-            |(_, row)| matches!(row, Row::Txn { last_offset, .. } if *last_offset == offset),
+            |(_, txn)| matches!(txn, IndexFileEntry::Txn { last_offset, .. } if *last_offset == offset),
         );
-        let Some((at, row)) = entry else {
+        let Some((at, txn)) = entry else {
             // An aborted transaction without records has no entry.
             if first.is_some() && !self.may_lag && missing_before == 0 {
                 self.fail_here(format!("the transaction aborted at offset {offset} has no entry"));
@@ -109,39 +109,39 @@ impl TxnCheck {
         let stable = open.first_offsets.values().min().map_or(offset + 1, |other| *other);
         let is_first = |found| OpenTransactions::allow(found, first, missing_before);
         let is_stable = |found| OpenTransactions::allow(found, Some(stable), open.missing_before);
-        match check(row, producer_id, is_first, is_stable) {
+        match check(txn, producer_id, is_first, is_stable) {
             Ok(()) => self.read_next(),
-            Err(what) => self.damage = Some((Some(at), what)),
+            Err(description) => self.corruption = Some((Some(at), description)),
         }
     }
 
     /// Finishes at the end of the segment. Reports any corruption and returns whether the index is valid.
-    pub(super) fn finish(mut self, report: &mut Report) -> bool {
-        if let Some((at, Row::Txn { last_offset, .. })) = self.next
-            && self.damage.is_none()
+    pub(super) fn finish(mut self, report: &mut VerifyReport) -> bool {
+        if let Some((at, IndexFileEntry::Txn { last_offset, .. })) = self.next
+            && self.corruption.is_none()
             && !self.may_lag
         {
-            let what = format!(
+            let description = format!(
                 "an entry has last offset {last_offset}, where the log has no abort marker"
             );
-            self.damage = Some((Some(at), what));
+            self.corruption = Some((Some(at), description));
         }
-        let Some((position, what)) = self.damage else { return true };
-        report.damage(&self.path, position, Remedy::DeleteIndexes, what);
+        let Some((position, description)) = self.corruption else { return true };
+        report.add_corruption(&self.path, position, Remedy::DeleteIndexes, description);
         false
     }
 
-    fn fail_here(&mut self, what: String) {
-        self.damage = Some((self.next.map(|(at, _)| at), what));
+    fn fail_here(&mut self, description: String) {
+        self.corruption = Some((self.next.map(|(at, _)| at), description));
     }
 
     fn read_next(&mut self) {
-        let Some(rows) = &mut self.rows else { return };
-        match rows.next_row() {
+        let Some(reader) = &mut self.reader else { return };
+        match reader.next_entry() {
             Ok(next) => self.next = next,
             Err(error) => {
                 self.next = None;
-                self.damage = Some((None, format!("it cannot be read: {error}")));
+                self.corruption = Some((None, format!("it cannot be read: {error}")));
             }
         }
     }
@@ -149,21 +149,22 @@ impl TxnCheck {
 
 /// Validates an entry. `is_first` and `is_stable` check its offsets against the log.
 fn check(
-    row: Row,
-    marker_of: i64,
+    txn: IndexFileEntry,
+    marker_producer: i64,
     is_first: impl Fn(i64) -> bool,
     is_stable: impl Fn(i64) -> bool,
 ) -> Result<(), String> {
-    let Row::Txn { version, producer_id, first_offset, last_offset, last_stable_offset } = row
+    let IndexFileEntry::Txn { version, producer_id, first_offset, last_offset, last_stable_offset } =
+        txn
     else {
         return Ok(());
     };
     if version != 0 {
         return Err(format!("an entry has the unsupported version {version}"));
     }
-    if producer_id != marker_of {
+    if producer_id != marker_producer {
         return Err(format!(
-            "an entry has producer {producer_id}, but its marker has producer {marker_of}"
+            "an entry has producer {producer_id}, but its marker has producer {marker_producer}"
         ));
     }
     if first_offset > last_offset || !is_first(first_offset) {

@@ -7,7 +7,7 @@ use super::*;
 use crate::files::partition_metadata;
 use crate::fs::{File, OpenMode, read_file, write_all_at};
 
-pub(super) struct Machine {
+pub(super) struct JournalFixture {
     pub(super) mem: MemFs,
     pub(super) faulty: FaultyFs,
     pub(super) capacity: Option<u64>,
@@ -18,7 +18,7 @@ pub(super) struct Machine {
 
 /// A partition of one segment.
 #[derive(Clone, Debug)]
-pub(super) struct Partition {
+pub(super) struct TestPartition {
     pub(super) key: PartitionKey,
     pub(super) topic: Arc<str>,
     pub(super) dir: PathBuf,
@@ -28,13 +28,13 @@ pub(super) struct Partition {
     pub(super) durable: usize,
 }
 
-impl Partition {
+impl TestPartition {
     pub(super) fn path(&self) -> PathBuf {
         self.dir.join("00000000000000000000.log")
     }
 }
 
-impl Machine {
+impl JournalFixture {
     pub(super) fn new() -> Self {
         let mem = MemFs::new();
         mem.create_dir_all(Path::new("/logs")).unwrap();
@@ -42,23 +42,23 @@ impl Machine {
         let faulty = FaultyFs::new(Arc::new(mem.clone()));
         let dir = Arc::new(LogDir::new("/logs"));
         let capacity = Some(64 << 10);
-        let mut machine = Self { mem, faulty, capacity, journal: None, dir, written: 0 };
-        machine.start();
-        machine
+        let mut fixture = Self { mem, faulty, capacity, journal: None, dir, written: 0 };
+        fixture.start();
+        fixture
     }
 
-    pub(super) fn try_start(&mut self, was_clean: bool) -> Result<Started, JournalError> {
+    pub(super) fn try_start(&mut self, was_clean: bool) -> Result<JournalStartup, JournalError> {
         let fs: Arc<dyn Fs> = Arc::new(self.faulty.clone());
         let started = Journal::start(&fs, &self.dir, was_clean, self.capacity)?;
         self.journal = started.journal.clone();
         Ok(started)
     }
 
-    pub(super) fn start(&mut self) -> Started {
+    pub(super) fn start(&mut self) -> JournalStartup {
         self.try_start(false).unwrap()
     }
 
-    pub(super) fn start_after(&mut self, was_clean: bool) -> Started {
+    pub(super) fn start_after(&mut self, was_clean: bool) -> JournalStartup {
         self.try_start(was_clean).unwrap()
     }
 
@@ -67,20 +67,21 @@ impl Machine {
     }
 
     /// Durably creates an empty partition of topic "t".
-    pub(super) fn partition(&mut self, topic_id: u8, partition: i32) -> Partition {
+    pub(super) fn partition(&mut self, topic_id: u8, partition: i32) -> TestPartition {
         let key = PartitionKey { topic_id: Uuid::from_bytes([topic_id; 16]), partition };
         let dir = PathBuf::from(format!("/logs/t-{partition}"));
         self.mem.create_dir_all(&dir).unwrap();
         partition_metadata::write(&self.mem, &dir, key.topic_id).unwrap();
         partition_metadata::sync(&self.mem, &dir).unwrap();
-        let made = Partition { key, topic: Arc::from("t"), dir, bytes: Vec::new(), durable: 0 };
-        self.file(&made).sync_data().unwrap();
-        self.mem.sync_dir(&made.dir).unwrap();
+        let created =
+            TestPartition { key, topic: Arc::from("t"), dir, bytes: Vec::new(), durable: 0 };
+        self.file(&created).sync_data().unwrap();
+        self.mem.sync_dir(&created.dir).unwrap();
         self.mem.sync_dir(Path::new("/logs")).unwrap();
-        made
+        created
     }
 
-    fn file(&self, partition: &Partition) -> Arc<dyn File> {
+    fn file(&self, partition: &TestPartition) -> Arc<dyn File> {
         self.faulty.open(&partition.path(), OpenMode::Create).unwrap()
     }
 
@@ -91,7 +92,7 @@ impl Machine {
         text.bytes().cycle().take(count).collect()
     }
 
-    pub(super) fn append(&mut self, partition: &mut Partition, count: usize) {
+    pub(super) fn append(&mut self, partition: &mut TestPartition, count: usize) {
         let bytes = self.fresh(count);
         let position = partition.bytes.len() as u64;
         let file = self.mem.open(&partition.path(), OpenMode::Create).unwrap();
@@ -99,10 +100,13 @@ impl Machine {
         partition.bytes.extend(bytes);
     }
 
-    pub(super) fn commit(&mut self, partitions: &mut [&mut Partition]) -> Result<(), CommitError> {
-        let mut frame = self.journal().begin();
+    pub(super) fn commit(
+        &mut self,
+        partitions: &mut [&mut TestPartition],
+    ) -> Result<(), CommitError> {
+        let mut frame = self.journal().begin_frame();
         for partition in &*partitions {
-            let dirty = Dirty {
+            let dirty = DirtyRange {
                 key: partition.key,
                 topic: &partition.topic,
                 leader_epoch: 0,
@@ -128,15 +132,15 @@ impl Machine {
     }
 
     /// Fsyncs the partition's segment.
-    pub(super) fn settle(&mut self, partition: &mut Partition) {
+    pub(super) fn flush(&mut self, partition: &mut TestPartition) {
         let sequence = self.journal().last_sequence();
         self.file(partition).sync_data().unwrap();
-        self.journal().settled(partition.key, sequence);
+        self.journal().mark_flushed(partition.key, sequence);
         partition.durable = partition.bytes.len();
     }
 
     /// Durably replaces the contents with `count` new bytes.
-    pub(super) fn rewrite(&mut self, partition: &mut Partition, count: usize) {
+    pub(super) fn rewrite(&mut self, partition: &mut TestPartition, count: usize) {
         partition.bytes = self.fresh(count);
         let file = self.file(partition);
         file.set_len(0).unwrap();
@@ -146,7 +150,7 @@ impl Machine {
     }
 
     /// Durably truncates the segment.
-    pub(super) fn cut(&mut self, partition: &mut Partition, len: usize) {
+    pub(super) fn truncate(&mut self, partition: &mut TestPartition, len: usize) {
         partition.bytes.truncate(len);
         let file = self.file(partition);
         file.set_len(len as u64).unwrap();
@@ -154,7 +158,7 @@ impl Machine {
         partition.durable = len;
     }
 
-    pub(super) fn read(&self, partition: &Partition) -> Vec<u8> {
+    pub(super) fn read(&self, partition: &TestPartition) -> Vec<u8> {
         read_file(&self.mem, &partition.path(), 1 << 20).unwrap()
     }
 

@@ -3,7 +3,9 @@
 use std::fmt;
 
 use super::verification::{Verification, VerificationGuard, Verifications};
-use super::{AppendOrigin, ProducerBatch, ProducerStateError, ProducerStateManager, Verdict};
+use super::{
+    AppendDecision, AppendOrigin, ProducerBatch, ProducerStateError, ProducerStateManager,
+};
 
 /// Decides whether the batch of an unknown producer may create producer state. The error is a message for the client.
 /// It runs under the log's lock, so it must not block.
@@ -33,7 +35,7 @@ impl From<Verification> for Admission<'_> {
 
 /// The reason why a batch is not admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum AdmissionError {
     Producer(ProducerStateError),
     /// The batch would start a transaction that the coordinator has not verified yet.
     Unverified(VerificationGuard),
@@ -41,7 +43,7 @@ pub enum Refused {
     NewProducer(String),
 }
 
-impl From<ProducerStateError> for Refused {
+impl From<ProducerStateError> for AdmissionError {
     fn from(error: ProducerStateError) -> Self {
         Self::Producer(error)
     }
@@ -57,28 +59,28 @@ pub fn admit(
     batch: &ProducerBatch,
     origin: AppendOrigin,
     Admission { verification, new_producer }: Admission<'_>,
-) -> Result<Verdict, Refused> {
+) -> Result<AppendDecision, AdmissionError> {
     let entry = if batch.has_producer() { producers.entry(batch.producer_id) } else { None };
     let check = |entry| ProducerStateManager::check_known(entry, batch, origin);
-    let checked = entry.map_or(Ok(Verdict::Append), check);
+    let checked = entry.map_or(Ok(AppendDecision::Append), check);
     match checked {
-        Ok(Verdict::Duplicate(_)) => return Ok(checked?),
+        Ok(AppendDecision::Duplicate(_)) => return Ok(checked?),
         // Report a stale epoch before verification, because the producer can recover from it.
         Err(ProducerStateError::InvalidProducerEpoch { .. }) => return Ok(checked?),
         // A sequence error matters only after the transaction has been verified.
-        Ok(Verdict::Append) | Err(_) => {}
+        Ok(AppendDecision::Append) | Err(_) => {}
     }
     let begins = batch.is_transactional
         && verification != Verification::Off
         && !producers.has_ongoing(batch.producer_id, batch.producer_epoch);
     if begins {
         if !verifications.admits(batch, verification) {
-            return Err(Refused::Unverified(verifications.begin(batch)));
+            return Err(AdmissionError::Unverified(verifications.begin(batch)));
         }
         verifications.check_sequence(batch)?;
     }
     if let Some(admit_new) = new_producer.filter(|_| batch.has_producer() && entry.is_none()) {
-        admit_new(batch).map_err(Refused::NewProducer)?;
+        admit_new(batch).map_err(AdmissionError::NewProducer)?;
     }
     Ok(checked?)
 }

@@ -148,8 +148,9 @@ impl ProducerStateEntry {
             return None;
         }
         let (first, last) = (batch.base_sequence, batch.last_sequence());
-        let same =
-            |known: &&BatchMetadata| known.first_sequence() == first && known.last_sequence == last;
+        let same = |retained: &&BatchMetadata| {
+            retained.first_sequence() == first && retained.last_sequence == last
+        };
         self.batches().iter().find(same).copied()
     }
 
@@ -196,8 +197,8 @@ impl ProducerStateEntry {
             self.batches.rotate_left(1);
             self.batches_len -= 1;
         }
-        if let Some(place) = self.batches.get_mut(self.batches_len) {
-            *place = batch;
+        if let Some(slot) = self.batches.get_mut(self.batches_len) {
+            *slot = batch;
             self.batches_len += 1;
         }
     }

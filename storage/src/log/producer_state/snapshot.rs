@@ -17,7 +17,7 @@ use protocol_codec::records::header::{NO_SEQUENCE, crc32c};
 use thiserror::Error;
 
 use super::{BatchMetadata, ProducerStateEntry, ProducerStateManager};
-use crate::files::fields::Fields;
+use crate::files::fields::FieldReader;
 
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
@@ -96,7 +96,7 @@ fn encode_entry(body: &mut Vec<u8>, producer: &ProducerStateEntry, batch: &Batch
 pub fn decode(file: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
     let len = file.len();
     let too_short = SnapshotError::TooShort { len };
-    let mut fields = Fields(file);
+    let mut fields = FieldReader(file);
     let version = i16::from_be_bytes(fields.take().ok_or(too_short)?);
     if version != VERSION {
         return Err(SnapshotError::UnknownVersion { version });
@@ -116,7 +116,7 @@ pub fn decode(file: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
     (0..entries_len).map(|_| decode_entry(&mut fields).ok_or(wrong_count)).collect()
 }
 
-fn decode_entry(fields: &mut Fields<'_>) -> Option<ProducerStateEntry> {
+fn decode_entry(fields: &mut FieldReader<'_>) -> Option<ProducerStateEntry> {
     let producer_id = i64::from_be_bytes(fields.take()?);
     let producer_epoch = i16::from_be_bytes(fields.take()?);
     let last_sequence = i32::from_be_bytes(fields.take()?);

@@ -18,7 +18,7 @@ fn batch(epoch: i16, base_sequence: i32, records: i32) -> ProducerBatch {
 fn check(
     state: &ProducerStateManager,
     batch: ProducerBatch,
-) -> Result<Verdict, ProducerStateError> {
+) -> Result<AppendDecision, ProducerStateError> {
     state.check(&batch, AppendOrigin::Client)
 }
 
@@ -31,7 +31,7 @@ fn with_sequences(epoch: i16, first: i32, last: i32) -> ProducerStateManager {
     state
 }
 
-fn out_of_order(sequence: i32, last_sequence: i32) -> Result<Verdict, ProducerStateError> {
+fn out_of_order(sequence: i32, last_sequence: i32) -> Result<AppendDecision, ProducerStateError> {
     Err(ProducerStateError::OutOfOrderSequence { producer_id: PID, sequence, last_sequence })
 }
 
@@ -47,24 +47,24 @@ fn sequences_wrap_to_zero() {
 }
 
 #[test]
-fn a_batch_without_a_producer_is_not_looked_at() {
+fn ignores_batch_without_producer_id() {
     let mut state = ProducerStateManager::new();
     let plain = ProducerBatch { producer_id: NO_PRODUCER_ID, ..batch(-1, NO_SEQUENCE, 3) };
-    assert_eq!(check(&state, plain), Ok(Verdict::Append));
+    assert_eq!(check(&state, plain), Ok(AppendDecision::Append));
     state.update(&plain, 0);
     assert!(state.is_empty());
 }
 
 #[test]
-fn an_unknown_producer_may_start_anywhere() {
+fn unknown_producer_may_start_at_any_sequence() {
     let state = ProducerStateManager::new();
-    assert_eq!(check(&state, batch(3, 1_234, 5)), Ok(Verdict::Append));
+    assert_eq!(check(&state, batch(3, 1_234, 5)), Ok(AppendDecision::Append));
 }
 
 #[test]
 fn the_next_sequence_is_appended_and_a_gap_refused() {
     let state = with_sequences(0, 0, 9);
-    assert_eq!(check(&state, batch(0, 10, 4)), Ok(Verdict::Append));
+    assert_eq!(check(&state, batch(0, 10, 4)), Ok(AppendDecision::Append));
     assert_eq!(check(&state, batch(0, 11, 1)), out_of_order(11, 9));
 }
 
@@ -72,7 +72,7 @@ fn the_next_sequence_is_appended_and_a_gap_refused() {
 fn the_last_five_batches_are_duplicates_with_their_old_offsets() {
     let state = with_sequences(0, 0, 9);
     for sequence in 5..=9 {
-        let Ok(Verdict::Duplicate(original)) = check(&state, batch(0, sequence, 1)) else {
+        let Ok(AppendDecision::Duplicate(original)) = check(&state, batch(0, sequence, 1)) else {
             panic!("sequence {sequence} is not a duplicate");
         };
         assert_eq!(
@@ -94,11 +94,13 @@ fn a_duplicate_across_the_wrap_is_recognised() {
     let entry = state.entry(PID).unwrap();
     assert_eq!(entry.last_sequence(), 1);
     assert_eq!(entry.batches()[0].first_sequence(), i32::MAX - 1);
-    assert!(matches!(check(&state, wrapping), Ok(Verdict::Duplicate(b)) if b.base_offset() == 100));
-    assert_eq!(check(&state, batch(0, 2, 1)), Ok(Verdict::Append));
+    assert!(
+        matches!(check(&state, wrapping), Ok(AppendDecision::Duplicate(b)) if b.base_offset() == 100)
+    );
+    assert_eq!(check(&state, batch(0, 2, 1)), Ok(AppendDecision::Append));
 
     let at_the_end = with_sequences(0, i32::MAX, i32::MAX);
-    assert_eq!(check(&at_the_end, batch(0, 0, 1)), Ok(Verdict::Append));
+    assert_eq!(check(&at_the_end, batch(0, 0, 1)), Ok(AppendDecision::Append));
 }
 
 #[test]
@@ -122,25 +124,25 @@ fn an_older_epoch_is_refused_and_a_newer_one_starts_at_zero() {
         })
     );
     // Sequence 0 of the new epoch is not a duplicate of sequence 0 of the old one.
-    assert_eq!(check(&state, batch(5, 0, 1)), Ok(Verdict::Append));
+    assert_eq!(check(&state, batch(5, 0, 1)), Ok(AppendDecision::Append));
     state.update(&batch(5, 0, 1), 4);
     assert_eq!(state.entry(PID).unwrap().batches().len(), 1);
     assert_eq!(state.entry(PID).unwrap().producer_epoch(), 5);
 }
 
 #[test]
-fn a_coordinator_has_no_sequences_but_an_epoch() {
+fn coordinator_appends_check_only_the_epoch() {
     let mut state = ProducerStateManager::new();
     let commit = ProducerBatch { is_transactional: true, ..batch(2, NO_SEQUENCE, 1) };
     let origin = AppendOrigin::Coordinator;
     for offset in 0..3 {
-        assert_eq!(state.check(&commit, origin), Ok(Verdict::Append));
+        assert_eq!(state.check(&commit, origin), Ok(AppendDecision::Append));
         state.update(&commit, offset);
     }
     assert_eq!(state.entry(PID).unwrap().last_sequence(), NO_SEQUENCE);
     let zombie = ProducerBatch { producer_epoch: 1, ..commit };
     assert!(state.check(&zombie, origin).is_err());
-    assert_eq!(state.check(&zombie, AppendOrigin::Replication), Ok(Verdict::Append));
+    assert_eq!(state.check(&zombie, AppendOrigin::Replication), Ok(AppendDecision::Append));
 }
 
 #[test]
@@ -171,15 +173,15 @@ fn a_transaction_is_open_from_its_first_batch_to_its_marker() {
     assert_eq!(state.first_undecided_offset(), None);
     let entry = state.entry(PID).unwrap();
     assert_eq!((entry.coordinator_epoch(), entry.last_timestamp()), (9, 2_000));
-    assert_eq!(check(&state, batch(0, 4, 1)), Ok(Verdict::Append));
+    assert_eq!(check(&state, batch(0, 4, 1)), Ok(AppendDecision::Append));
     // A marker that bumps the epoch (KIP-890) makes the next sequence 0.
     state.end_transaction(&EndTxnMarker { producer_epoch: 1, ..marker }, 16);
-    assert_eq!(check(&state, batch(1, 0, 1)), Ok(Verdict::Append));
+    assert_eq!(check(&state, batch(1, 0, 1)), Ok(AppendDecision::Append));
     assert_eq!(check(&state, batch(1, 4, 1)), out_of_order(4, NO_SEQUENCE));
 }
 
 #[test]
-fn what_is_unstable_begins_with_the_first_transaction_that_readers_cannot_judge() {
+fn first_unstable_offset_waits_for_replicated_markers() {
     let mut state = ProducerStateManager::new();
     let of = |producer_id, sequence| ProducerBatch {
         producer_id,
@@ -284,7 +286,7 @@ fn producers_expire_unless_their_transaction_is_open() {
 }
 
 #[test]
-fn producers_are_bounded_and_the_idlest_go_first() {
+fn evicts_longest_idle_producers_at_limit() {
     let mut state = ProducerStateManager::new();
     for id in 0..=PRODUCERS_MAX as i64 {
         state.update(&ProducerBatch { producer_id: id, ..batch(0, 0, 1) }, id);
@@ -295,7 +297,7 @@ fn producers_are_bounded_and_the_idlest_go_first() {
 }
 
 /// Written by Kafka 4.4.0's `ProducerStateManager.writeSnapshot` for the state of the next test.
-const KAFKAS_SNAPSHOT: [&str; 4] = [
+const KAFKA_SNAPSHOT: [&str; 4] = [
     "00016afbe56c00000003",
     "000000000000000200000000000300000000000000170000000300000000000003e8ffffffff0000000000000014",
     "00000000000000030001ffffffffffffffffffffffff00000000000000000000000500000002ffffffffffffffff",
@@ -303,7 +305,7 @@ const KAFKAS_SNAPSHOT: [&str; 4] = [
 ];
 
 #[test]
-fn a_snapshot_keeps_all_retained_batches_in_kafkas_format() {
+fn snapshot_keeps_all_retained_batches_in_kafka_format() {
     let mut state = with_sequences(3, 0, 9);
     state.update(&ProducerBatch { producer_id: 2, is_transactional: true, ..batch(0, 0, 4) }, 20);
     let marker =
@@ -317,7 +319,7 @@ fn a_snapshot_keeps_all_retained_batches_in_kafkas_format() {
     let last: BTreeMap<_, _> = entries.iter().map(|e| (e.producer_id(), e.clone())).collect();
     let in_kafka = ProducerStateManager::from_entries(last.into_values().collect(), 0, i64::MAX);
     let hex: String = snapshot::encode(&in_kafka).iter().map(|b| format!("{b:02x}")).collect();
-    assert_eq!(hex, KAFKAS_SNAPSHOT.concat());
+    assert_eq!(hex, KAFKA_SNAPSHOT.concat());
 
     let back = ProducerStateManager::from_entries(entries, 0, i64::MAX);
     assert_eq!(back.len(), 3);
@@ -342,7 +344,7 @@ fn a_producer_in_a_snapshot_expires_by_its_last_batch() {
 }
 
 #[test]
-fn a_damaged_snapshot_is_refused() {
+fn rejects_corrupt_snapshot() {
     let bytes = snapshot::encode(&with_sequences(0, 0, 0));
     for len in 0..bytes.len() {
         assert!(snapshot::decode(&bytes[..len]).is_err(), "{len} bytes");

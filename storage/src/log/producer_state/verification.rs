@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use super::{ProducerBatch, ProducerStateError};
 
 /// Maximum number of pending verifications. An evicted producer is simply verified again.
-const ASKED_MAX: usize = 1024;
+const PENDING_MAX: usize = 1024;
 
 /// Identifies one verification. It becomes invalid when the producer's transaction ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,12 +31,12 @@ pub enum Verification {
 /// The pending verifications of a partition, by producer ID.
 #[derive(Debug, Default)]
 pub struct Verifications {
-    asked: HashMap<i64, Asked>,
+    pending: HashMap<i64, PendingVerification>,
     guards: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Asked {
+struct PendingVerification {
     guard: VerificationGuard,
     producer_epoch: i16,
     /// The lowest sequence seen. If verification fails for the first of several in-flight batches, a later one must not
@@ -47,20 +47,23 @@ struct Asked {
 impl Verifications {
     /// Starts or joins the verification of this batch's transaction and returns its guard.
     pub fn begin(&mut self, batch: &ProducerBatch) -> VerificationGuard {
-        if let Some(known) = self.asked.get_mut(&batch.producer_id) {
-            let is_newer = batch.producer_epoch > known.producer_epoch;
-            let is_same = batch.producer_epoch == known.producer_epoch;
-            if is_newer || is_same && is_later(known.lowest_sequence, batch.base_sequence) {
-                known.producer_epoch = batch.producer_epoch;
-                known.lowest_sequence = batch.base_sequence;
+        if let Some(entry) = self.pending.get_mut(&batch.producer_id) {
+            let is_newer = batch.producer_epoch > entry.producer_epoch;
+            let is_same = batch.producer_epoch == entry.producer_epoch;
+            if is_newer || is_same && is_later(entry.lowest_sequence, batch.base_sequence) {
+                entry.producer_epoch = batch.producer_epoch;
+                entry.lowest_sequence = batch.base_sequence;
             }
-            return known.guard;
+            return entry.guard;
         }
-        self.make_room();
+        self.evict_if_full();
         self.guards += 1;
         let guard = VerificationGuard(self.guards);
         let (producer_epoch, lowest_sequence) = (batch.producer_epoch, batch.base_sequence);
-        self.asked.insert(batch.producer_id, Asked { guard, producer_epoch, lowest_sequence });
+        self.pending.insert(
+            batch.producer_id,
+            PendingVerification { guard, producer_epoch, lowest_sequence },
+        );
         guard
     }
 
@@ -70,7 +73,7 @@ impl Verifications {
             Verification::Off => true,
             Verification::Missing => false,
             Verification::Done(guard) => {
-                self.asked.get(&batch.producer_id).is_some_and(|known| known.guard == guard)
+                self.pending.get(&batch.producer_id).is_some_and(|entry| entry.guard == guard)
             }
         }
     }
@@ -80,14 +83,14 @@ impl Verifications {
     /// # Errors
     /// `OutOfOrderSequence` if there is one.
     pub fn check_sequence(&self, batch: &ProducerBatch) -> Result<(), ProducerStateError> {
-        let known = self.asked.get(&batch.producer_id);
-        let known = known.filter(|known| known.producer_epoch == batch.producer_epoch);
-        match known {
-            Some(known) if is_later(batch.base_sequence, known.lowest_sequence) => {
+        let entry = self.pending.get(&batch.producer_id);
+        let entry = entry.filter(|entry| entry.producer_epoch == batch.producer_epoch);
+        match entry {
+            Some(entry) if is_later(batch.base_sequence, entry.lowest_sequence) => {
                 Err(ProducerStateError::OutOfOrderSequence {
                     producer_id: batch.producer_id,
                     sequence: batch.base_sequence,
-                    last_sequence: super::decrement_sequence(known.lowest_sequence, 1),
+                    last_sequence: super::decrement_sequence(entry.lowest_sequence, 1),
                 })
             }
             Some(_) | None => Ok(()),
@@ -96,18 +99,18 @@ impl Verifications {
 
     /// Drops the producer's verification, because its transaction has started or ended here.
     pub fn end(&mut self, producer_id: i64) {
-        if !self.asked.is_empty() {
-            self.asked.remove(&producer_id);
+        if !self.pending.is_empty() {
+            self.pending.remove(&producer_id);
         }
     }
 
     /// Evicts the older half at the limit.
-    fn make_room(&mut self) {
-        if self.asked.len() >= ASKED_MAX {
-            let mut guards: Vec<_> = self.asked.values().map(|known| known.guard).collect();
-            let (_, median, _) = guards.select_nth_unstable(ASKED_MAX / 2);
+    fn evict_if_full(&mut self) {
+        if self.pending.len() >= PENDING_MAX {
+            let mut guards: Vec<_> = self.pending.values().map(|entry| entry.guard).collect();
+            let (_, median, _) = guards.select_nth_unstable(PENDING_MAX / 2);
             let oldest = *median;
-            self.asked.retain(|_, known| known.guard >= oldest);
+            self.pending.retain(|_, entry| entry.guard >= oldest);
         }
     }
 }
@@ -133,49 +136,59 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_worth_nothing_once_the_transaction_has_ended() {
-        let mut asked = Verifications::default();
+    fn guard_is_invalid_after_transaction_ends() {
+        let mut verifications = Verifications::default();
         let first = batch(1, 0, 0);
-        assert!(!asked.admits(&first, Verification::Missing));
-        let guard = asked.begin(&first);
-        assert_eq!(asked.begin(&batch(1, 0, 1)), guard, "the same transaction, verified twice");
-        assert!(asked.admits(&first, Verification::Done(guard)));
-        assert!(!asked.admits(&batch(2, 0, 0), Verification::Done(guard)));
-        asked.end(1);
-        assert!(!asked.admits(&first, Verification::Done(guard)));
-        let next = asked.begin(&first);
+        assert!(!verifications.admits(&first, Verification::Missing));
+        let guard = verifications.begin(&first);
+        assert_eq!(
+            verifications.begin(&batch(1, 0, 1)),
+            guard,
+            "the same transaction, verified twice"
+        );
+        assert!(verifications.admits(&first, Verification::Done(guard)));
+        assert!(!verifications.admits(&batch(2, 0, 0), Verification::Done(guard)));
+        verifications.end(1);
+        assert!(!verifications.admits(&first, Verification::Done(guard)));
+        let next = verifications.begin(&first);
         assert!(
-            !asked.admits(&first, Verification::Done(guard)),
+            !verifications.admits(&first, Verification::Done(guard)),
             "the guard of an earlier transaction"
         );
-        assert!(asked.admits(&first, Verification::Done(next)));
+        assert!(verifications.admits(&first, Verification::Done(next)));
     }
 
     #[test]
-    fn no_batch_takes_the_place_of_one_that_found_no_coordinator() {
-        let mut asked = Verifications::default();
+    fn later_batch_cannot_overtake_unverified_one() {
+        let mut verifications = Verifications::default();
         for (lowest, later, earlier) in [(5, 6, 4), (i32::MAX, 0, i32::MAX - 1), (0, 3, i32::MAX)] {
-            asked.begin(&batch(1, 0, later));
-            asked.begin(&batch(1, 0, lowest));
-            assert!(asked.check_sequence(&batch(1, 0, later)).is_err(), "{later} before {lowest}");
-            assert!(asked.check_sequence(&batch(1, 0, lowest)).is_ok());
-            assert!(asked.check_sequence(&batch(1, 0, earlier)).is_ok());
-            assert!(asked.check_sequence(&batch(1, 1, later)).is_ok(), "a different epoch");
-            asked.end(1);
+            verifications.begin(&batch(1, 0, later));
+            verifications.begin(&batch(1, 0, lowest));
+            assert!(
+                verifications.check_sequence(&batch(1, 0, later)).is_err(),
+                "{later} before {lowest}"
+            );
+            assert!(verifications.check_sequence(&batch(1, 0, lowest)).is_ok());
+            assert!(verifications.check_sequence(&batch(1, 0, earlier)).is_ok());
+            assert!(verifications.check_sequence(&batch(1, 1, later)).is_ok(), "a different epoch");
+            verifications.end(1);
         }
-        asked.begin(&batch(1, 0, 7));
-        asked.begin(&batch(1, 1, 9));
-        assert!(asked.check_sequence(&batch(1, 1, 9)).is_ok(), "a new epoch resets the sequence");
+        verifications.begin(&batch(1, 0, 7));
+        verifications.begin(&batch(1, 1, 9));
+        assert!(
+            verifications.check_sequence(&batch(1, 1, 9)).is_ok(),
+            "a new epoch resets the sequence"
+        );
     }
 
     #[test]
-    fn who_asks_and_never_comes_back_is_forgotten() {
-        let mut asked = Verifications::default();
+    fn pending_verifications_are_bounded() {
+        let mut verifications = Verifications::default();
         for producer_id in 0..100_000 {
             let batch = batch(producer_id, 0, 0);
-            let guard = asked.begin(&batch);
-            assert!(asked.admits(&batch, Verification::Done(guard)));
+            let guard = verifications.begin(&batch);
+            assert!(verifications.admits(&batch, Verification::Done(guard)));
         }
-        assert!(asked.asked.len() <= ASKED_MAX);
+        assert!(verifications.pending.len() <= PENDING_MAX);
     }
 }

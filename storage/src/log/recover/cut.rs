@@ -5,28 +5,36 @@
 
 use std::io;
 
-use super::kept::{self, Kept};
-use super::walk::Damage;
-use super::{OpenLogError, Opening};
+use super::kept::{self, SavedTail};
+use super::walk::LogCorruption;
+use super::{LogLoader, OpenLogError};
 use crate::files::names::LOG_SUFFIX;
 use crate::segment::SegmentError;
-use crate::segment::saved::SAVED_FILE;
+use crate::segment::saved::INDEX_CHECKPOINT_FILE;
 
-impl Opening<'_> {
+impl LogLoader<'_> {
     /// Truncates the log at `corruption`, which starts at `next_offset`. Fails if that offset was durable.
-    pub(super) fn cut(&mut self, damage: Damage, next_offset: i64) -> Result<(), OpenLogError> {
-        let Damage { segment: number, valid_bytes, error } = damage;
+    pub(super) fn truncate(
+        &mut self,
+        corruption: LogCorruption,
+        next_offset: i64,
+    ) -> Result<(), OpenLogError> {
+        let LogCorruption { segment: number, valid_bytes, error } = corruption;
         let durable_end = self.open.durable_end();
         if next_offset < durable_end {
             let log_dir = self.open.log_dir();
-            return Err(OpenLogError::DurableDataDamaged { damage: error, durable_end, log_dir });
+            return Err(OpenLogError::DurableDataCorrupt {
+                corruption: error,
+                durable_end,
+                log_dir,
+            });
         }
-        let follows = self.good_batch_behind(number, valid_bytes, next_offset)?;
-        let kept = self.keep(number, valid_bytes)?;
+        let follows = self.next_valid_batch(number, valid_bytes, next_offset)?;
+        let tail = self.save_tail(number, valid_bytes)?;
         self.remove(number, valid_bytes)?;
-        let bytes_cut = self.recovery.bytes_cut;
-        let (kept_in, what) = (
-            kept.to_string(),
+        let bytes_truncated = self.recovery.bytes_truncated;
+        let (saved_in, summary) = (
+            tail.to_string(),
             match &follows {
                 None => "Truncating an incomplete write",
                 Some(_) => {
@@ -36,14 +44,14 @@ impl Opening<'_> {
         );
         let follows = follows.as_deref().unwrap_or("nothing");
         tracing::warn!(
-            log = %self.open.topic_partition, damage = %error, next_offset, bytes_cut, follows,
-            kept_in, "{what}"
+            log = %self.open.topic_partition, corruption = %error, next_offset, bytes_truncated, follows,
+            saved_in, "{summary}"
         );
         Ok(())
     }
 
     /// Describes the location of the first valid batch after the corruption, if any.
-    fn good_batch_behind(
+    fn next_valid_batch(
         &self,
         number: usize,
         valid_bytes: u64,
@@ -52,7 +60,7 @@ impl Opening<'_> {
         let later = self.segments.get(number..).unwrap_or_default();
         for (at, segment) in later.iter().enumerate() {
             let position = if at == 0 { valid_bytes } else { 0 };
-            if let Some(position) = segment.find_good_batch(self.fs, position, next_offset)? {
+            if let Some(position) = segment.find_valid_batch(self.fs, position, next_offset)? {
                 return Ok(Some(format!("{segment} at position {position}")));
             }
         }
@@ -60,40 +68,40 @@ impl Opening<'_> {
     }
 
     /// Saves the bytes to be truncated in separate files.
-    fn keep(&mut self, number: usize, valid_bytes: u64) -> Result<Kept, OpenLogError> {
-        let mut kept = Kept::default();
-        let Some(segment) = self.segments.get(number) else { return Ok(kept) };
+    fn save_tail(&mut self, number: usize, valid_bytes: u64) -> Result<SavedTail, OpenLogError> {
+        let mut tail = SavedTail::default();
+        let Some(segment) = self.segments.get(number) else { return Ok(tail) };
         let file = segment.file(self.fs)?;
-        kept.copy(self.fs, &segment.path(LOG_SUFFIX), &*file, valid_bytes, segment.size())
+        tail.copy(self.fs, &segment.path(LOG_SUFFIX), &*file, valid_bytes, segment.size())
             .map_err(|error| segment.io_error(error))?;
         for later in self.segments.get(number + 1..).unwrap_or_default() {
             let path = later.path(LOG_SUFFIX);
-            let moved = kept.take(self.fs, &path, later.size());
+            let moved = tail.move_file(self.fs, &path, later.size());
             moved.map_err(|source| OpenLogError::Io { path, source })?;
         }
         self.fs.sync_dir(&self.path).map_err(|error| self.io_error(&self.path, error))?;
-        kept::bound(self.fs, &self.path);
-        self.recovery.bytes_kept = kept.bytes();
-        Ok(kept)
+        kept::prune(self.fs, &self.path);
+        self.recovery.bytes_saved = tail.bytes();
+        Ok(tail)
     }
 
     /// Truncates the corrupt segment and drops the later ones.
     fn remove(&mut self, number: usize, valid_bytes: u64) -> Result<(), OpenLogError> {
         let Some(segment) = self.segments.get(number) else { return Ok(()) };
-        self.forget_sums_from(number)?;
-        let saved = self.path.join(SAVED_FILE);
+        self.invalidate_checksums_from(number)?;
+        let saved = self.path.join(INDEX_CHECKPOINT_FILE);
         match self.fs.remove_file(&saved) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(self.io_error(&saved, error));
             }
             _ => {}
         }
-        self.recovery.bytes_cut = segment.size() - valid_bytes;
+        self.recovery.bytes_truncated = segment.size() - valid_bytes;
         let file = segment.file(self.fs)?;
         file.set_len(valid_bytes).map_err(|error| segment.io_error(error))?;
         segment.set_size(valid_bytes);
         for later in self.segments.drain(number + 1..) {
-            self.recovery.bytes_cut += later.size();
+            self.recovery.bytes_truncated += later.size();
             let removed = later.remove_index_files(self.fs);
             removed.map_err(|error| SegmentError::Io {
                 path: later.path(LOG_SUFFIX),

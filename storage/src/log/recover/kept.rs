@@ -10,7 +10,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
 use crate::data_dirs::log_dir::is_out_of_space;
-use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_there, write_all_at};
+use crate::fs::{File, Fs, OpenMode, read_at_most, remove_if_exists, write_all_at};
 
 /// The part of the file name between the base offset and the truncation position.
 pub(crate) const CUT_INFIX: &str = ".log.cut-";
@@ -24,19 +24,19 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// The files saved by one truncation.
 #[derive(Debug, Default)]
-pub(crate) struct Kept {
+pub(crate) struct SavedTail {
     files: Vec<PathBuf>,
     bytes: u64,
     /// The number of truncated bytes that were not saved, and the reason.
     lost: Option<(u64, String)>,
     /// Ignore [`TAIL_BYTES_MAX`].
-    keeps_everything: bool,
+    is_unlimited: bool,
 }
 
-impl Kept {
+impl SavedTail {
     /// Saves all bytes, for a repair or a truncation of committed records.
-    pub(crate) fn of_everything() -> Self {
-        Self { keeps_everything: true, ..Self::default() }
+    pub(crate) fn unlimited() -> Self {
+        Self { is_unlimited: true, ..Self::default() }
     }
 
     /// Returns whether some bytes could not be saved.
@@ -63,7 +63,7 @@ impl Kept {
         end: u64,
     ) -> io::Result<()> {
         let used = end_of_content(log, start, end)?;
-        let bytes_max = if self.keeps_everything { u64::MAX } else { TAIL_BYTES_MAX };
+        let bytes_max = if self.is_unlimited { u64::MAX } else { TAIL_BYTES_MAX };
         let kept_end = used.min(start.saturating_add(bytes_max));
         if kept_end == start {
             return Ok(());
@@ -83,14 +83,14 @@ impl Kept {
             }
             Err(error) if is_out_of_space(&error) => {
                 self.lost = Some((used - start, error.to_string()));
-                remove_if_there(fs, &to)
+                remove_if_exists(fs, &to)
             }
             Err(error) => Err(error),
         }
     }
 
     /// Saves a whole segment file by renaming it. Deletes an empty one.
-    pub(crate) fn take(&mut self, fs: &dyn Fs, path: &Path, size: u64) -> io::Result<()> {
+    pub(crate) fn move_file(&mut self, fs: &dyn Fs, path: &Path, size: u64) -> io::Result<()> {
         if size == 0 {
             return fs.remove_file(path);
         }
@@ -109,7 +109,7 @@ impl Kept {
     }
 }
 
-impl fmt::Display for Kept {
+impl fmt::Display for SavedTail {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.files.as_slice() {
             [] => write!(f, "no file, because there was no data")?,
@@ -118,19 +118,19 @@ impl fmt::Display for Kept {
                 rest.iter().try_for_each(|file| write!(f, ", {}", file.display()))?;
             }
         }
-        if let Some((bytes, why)) = &self.lost {
-            write!(f, " ({bytes} bytes were not saved: {why})")?;
+        if let Some((bytes, reason)) = &self.lost {
+            write!(f, " ({bytes} bytes were not saved: {reason})")?;
         }
         Ok(())
     }
 }
 
 /// Deletes the oldest saved files of a partition beyond [`FILES_MAX`].
-pub(super) fn bound(fs: &dyn Fs, dir: &Path) {
+pub(super) fn prune(fs: &dyn Fs, dir: &Path) {
     let Ok(entries) = fs.list(dir) else { return };
     let mut kept: Vec<(Reverse<i64>, PathBuf)> = entries
         .into_iter()
-        .filter(|entry| !entry.is_dir && is_kept(&entry.name))
+        .filter(|entry| !entry.is_dir && is_saved_tail(&entry.name))
         .filter_map(|entry| {
             let path = dir.join(&entry.name);
             fs.metadata(&path).ok().map(|metadata| (Reverse(metadata.modified_ms), path))
@@ -146,7 +146,7 @@ pub(super) fn bound(fs: &dyn Fs, dir: &Path) {
 }
 
 /// Returns whether `name` is a file of truncated bytes.
-pub(crate) fn is_kept(name: &str) -> bool {
+pub(crate) fn is_saved_tail(name: &str) -> bool {
     name.contains(CUT_INFIX)
 }
 
@@ -184,12 +184,12 @@ fn free_name(
 }
 
 fn is_equal(log: &dyn File, start: u64, end: u64, other: &dyn File) -> io::Result<bool> {
-    let mut theirs = Vec::new();
+    let mut other_bytes = Vec::new();
     let mut equal = true;
     for_each_chunk(log, start, end, &mut |position, bytes| {
-        theirs.resize(bytes.len(), 0);
-        let read = read_at_most(other, &mut theirs, position - start)?;
-        equal &= theirs.get(..read) == Some(bytes);
+        other_bytes.resize(bytes.len(), 0);
+        let read = read_at_most(other, &mut other_bytes, position - start)?;
+        equal &= other_bytes.get(..read) == Some(bytes);
         Ok(())
     })?;
     Ok(equal)
@@ -224,8 +224,8 @@ fn for_each_chunk(
     let mut buffer = vec![0; CHUNK_BYTES.min(usize::try_from(end - start).unwrap_or(CHUNK_BYTES))];
     let mut position = start;
     while position < end {
-        let room = usize::try_from(end - position).unwrap_or(CHUNK_BYTES).min(buffer.len());
-        let Some(chunk) = buffer.get_mut(..room) else { break };
+        let chunk_len = usize::try_from(end - position).unwrap_or(CHUNK_BYTES).min(buffer.len());
+        let Some(chunk) = buffer.get_mut(..chunk_len) else { break };
         let read = read_at_most(log, chunk, position)?;
         if read == 0 {
             break;

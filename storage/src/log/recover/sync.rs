@@ -2,14 +2,14 @@
 
 use std::io;
 
-use super::{OpenLogError, Opening};
+use super::{LogLoader, OpenLogError};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::files::partition_metadata;
 use crate::fs::{replace_file, replace_file_unsynced};
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
 use crate::segment::Segment;
 
-impl Opening<'_> {
+impl LogLoader<'_> {
     /// Fsyncs the segments from index `first` on and their directory entries, and writes the indexes of all but the
     /// last. With `sync_later`, nothing is fsynced.
     pub(super) fn sync(&self, first: usize) -> Result<(), OpenLogError> {

@@ -2,25 +2,25 @@
 
 use std::sync::Arc;
 
-use super::{OpenLogError, Opening};
+use super::{LogLoader, OpenLogError};
 use crate::fs::read_file;
-use crate::segment::recover::Recovered;
-use crate::segment::saved::{SAVED_BYTES_MAX, SAVED_FILE, Saved};
+use crate::segment::recover::SegmentRecovery;
+use crate::segment::saved::{INDEX_CHECKPOINT_BYTES_MAX, INDEX_CHECKPOINT_FILE, IndexCheckpoint};
 use crate::segment::{Segment, SegmentError};
 
 /// The result of a recovery scan.
 #[derive(Debug)]
-pub(super) struct Walk {
+pub(super) struct RecoveryScan {
     /// Index of the first scanned segment.
     pub(super) first: usize,
     /// The offset after the last valid batch.
     pub(super) next_offset: i64,
-    pub(super) damage: Option<Damage>,
+    pub(super) corruption: Option<LogCorruption>,
 }
 
 /// The first corruption in a log.
 #[derive(Debug)]
-pub(super) struct Damage {
+pub(super) struct LogCorruption {
     /// Index of the corrupt segment.
     pub(super) segment: usize,
     /// Size of its valid prefix.
@@ -28,8 +28,8 @@ pub(super) struct Damage {
     pub(super) error: SegmentError,
 }
 
-impl Opening<'_> {
-    pub(super) fn walk(&mut self) -> Result<Walk, OpenLogError> {
+impl LogLoader<'_> {
+    pub(super) fn scan(&mut self) -> Result<RecoveryScan, OpenLogError> {
         let mut saved = self.read_saved();
         // Without leader epochs, all batches must be read to rebuild them.
         let from = if self.epochs.is_empty() { 0 } else { self.recovery_point(saved.as_ref()) };
@@ -42,59 +42,61 @@ impl Opening<'_> {
         for number in first..self.segments.len() {
             let Some(segment) = self.segments.get(number).map(Arc::clone) else { break };
             if number > first
-                && let Some(damage) = self.gap_before(number, next_offset)
+                && let Some(corruption) = self.gap_before(number, next_offset)
             {
-                return Ok(Walk { first, next_offset, damage: Some(damage) });
+                return Ok(RecoveryScan { first, next_offset, corruption: Some(corruption) });
             }
             let saved = saved.take_if(|saved| saved.base_offset == segment.base_offset());
-            let recovered = self.walk_segment(&segment, recovery_point, saved)?;
+            let recovered = self.scan_segment(&segment, recovery_point, saved)?;
             self.recovery.segments_scanned += 1;
             next_offset = recovered.next_offset;
-            if let Some(error) = recovered.damage {
-                let damage = Damage { segment: number, valid_bytes: recovered.valid_bytes, error };
-                return Ok(Walk { first, next_offset, damage: Some(damage) });
+            if let Some(error) = recovered.corruption {
+                let corruption =
+                    LogCorruption { segment: number, valid_bytes: recovered.valid_bytes, error };
+                return Ok(RecoveryScan { first, next_offset, corruption: Some(corruption) });
             }
         }
-        Ok(Walk { first, next_offset, damage: None })
+        Ok(RecoveryScan { first, next_offset, corruption: None })
     }
 
     /// Checks that a segment starts where the previous one ends. Compaction leaves gaps only below the recovery point;
     /// the cleaner checkpoint is the fallback if that checkpoint is lost.
-    fn gap_before(&self, number: usize, next_offset: i64) -> Option<Damage> {
+    fn gap_before(&self, number: usize, next_offset: i64) -> Option<LogCorruption> {
         let before = number.checked_sub(1)?;
         let (segment, next) = (self.segments.get(before)?, self.segments.get(number)?);
         // Even an empty segment's base offset proves that earlier records existed.
         let is_gap = next.base_offset() > next_offset;
-        let compacted = self.open.recovery_point.max(self.open.clean_point.unwrap_or(0));
+        let compacted = self.open.recovery_point.max(self.open.first_dirty_offset.unwrap_or(0));
         let is_compacted = next.base_offset() <= compacted;
         if !is_gap || is_compacted {
             return None;
         }
         let reason = format!("it ends at offset {next_offset}, but the next segment is {next}");
         let error = segment.corrupt(segment.size(), reason);
-        Some(Damage { segment: before, valid_bytes: segment.size(), error })
+        Some(LogCorruption { segment: before, valid_bytes: segment.size(), error })
     }
 
     /// Reads the active segment's indexes from the last checkpoint, if they are usable.
-    fn read_saved(&self) -> Option<Saved> {
+    fn read_saved(&self) -> Option<IndexCheckpoint> {
         let last = self.segments.last()?;
-        let path = self.path.join(SAVED_FILE);
-        let saved = Saved::decode(&read_file(self.fs, &path, SAVED_BYTES_MAX).ok()?)?;
+        let path = self.path.join(INDEX_CHECKPOINT_FILE);
+        let saved =
+            IndexCheckpoint::decode(&read_file(self.fs, &path, INDEX_CHECKPOINT_BYTES_MAX).ok()?)?;
         let fits = saved.base_offset == last.base_offset() && saved.position <= last.size();
         (fits && !self.epochs.is_empty()).then_some(saved)
     }
 
     /// Returns the recovery point. Saved indexes advance it, because they cover only durable data.
-    fn recovery_point(&self, saved: Option<&Saved>) -> i64 {
+    fn recovery_point(&self, saved: Option<&IndexCheckpoint>) -> i64 {
         self.open.recovery_point.max(saved.map_or(0, |saved| saved.next_offset))
     }
 
-    fn walk_segment(
+    fn scan_segment(
         &mut self,
         segment: &Segment,
         recovery_point: i64,
-        saved: Option<Saved>,
-    ) -> Result<Recovered, OpenLogError> {
+        saved: Option<IndexCheckpoint>,
+    ) -> Result<SegmentRecovery, OpenLogError> {
         let interval = u64::try_from(self.open.config.index_interval_bytes).unwrap_or(0);
         let (epochs, changed) = (&mut self.epochs, &mut self.epochs_changed);
         let recovered =

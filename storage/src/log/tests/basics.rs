@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::log::read::ReadError;
-use crate::log::timestamps::FoundOffset;
+use crate::log::timestamps::TimestampLookup;
 
 #[test]
 fn a_new_log_is_empty_and_has_no_files() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     assert_eq!((log.log_start_offset(), log.log_end_offset(), log.high_watermark()), (0, 0, 0));
     assert!(log.read(0, 100, i64::MAX, true).unwrap().is_empty());
@@ -18,12 +18,12 @@ fn a_new_log_is_empty_and_has_no_files() {
     assert_eq!(log.max_timestamp_offset().unwrap(), None);
     log.tick(0);
     log.close().unwrap();
-    assert!(!disk.mem.exists(Disk::path()).unwrap());
+    assert!(!disk.mem.exists(TestDisk::path()).unwrap());
 }
 
 #[test]
-fn what_is_appended_is_read_with_its_offsets_and_epoch() {
-    let disk = Disk::new();
+fn reads_appended_batches_with_offsets_and_epoch() {
+    let disk = TestDisk::new();
     let log = disk.create();
     for number in 0..10 {
         let appended = log
@@ -45,8 +45,8 @@ fn what_is_appended_is_read_with_its_offsets_and_epoch() {
 }
 
 #[test]
-fn a_read_keeps_to_its_limits() {
-    let disk = Disk::new();
+fn read_respects_size_limit_and_upper_bound() {
+    let disk = TestDisk::new();
     let log = disk.create();
     let size = batch(2, 0).size();
     for _ in 0..10 {
@@ -73,7 +73,7 @@ fn a_read_keeps_to_its_limits() {
 #[test]
 fn segments_roll_by_size_and_reads_go_across_them() {
     let size = batch(2, 0).size();
-    let disk = Disk::with(|config| config.segment_bytes = (3 * size) as i32);
+    let disk = TestDisk::with(|config| config.segment_bytes = (3 * size) as i32);
     let log = disk.create();
     for _ in 0..10 {
         append(&log, &batch(2, 0));
@@ -103,7 +103,7 @@ fn segments_roll_by_size_and_reads_go_across_them() {
 
 #[test]
 fn segments_roll_by_the_time_of_their_records() {
-    let disk = Disk::with(|config| config.segment_ms = 100);
+    let disk = TestDisk::with(|config| config.segment_ms = 100);
     let log = disk.create();
     append(&log, &batch(1, 1000));
     append(&log, &batch(1, 1100));
@@ -112,7 +112,7 @@ fn segments_roll_by_the_time_of_their_records() {
     append(&log, &batch(1, 1101));
     assert_eq!(log.segment_offsets(), [0, 3]);
     // Without timestamps, the wall clock is used.
-    let log = Disk::with(|config| config.segment_ms = 100).create();
+    let log = TestDisk::with(|config| config.segment_ms = 100).create();
     for (now_ms, segments) in [(0, 1), (100, 1), (101, 2)] {
         log.append_as_leader(&batch(1, -1), 0, RequiredAcks::None, now_ms).unwrap();
         assert_eq!(log.segment_count(), segments);
@@ -121,9 +121,9 @@ fn segments_roll_by_the_time_of_their_records() {
 
 /// The active segment is never compacted.
 #[test]
-fn a_compacted_log_rolls_in_time_for_its_compaction() {
+fn compacted_log_rolls_by_max_compaction_lag() {
     for (compact, segments) in [(false, vec![0]), (true, vec![0, 1])] {
-        let log = Disk::with(|config| {
+        let log = TestDisk::with(|config| {
             config.max_compaction_lag_ms = 100;
             config.cleanup_policy.compact = compact;
         })
@@ -136,7 +136,7 @@ fn a_compacted_log_rolls_in_time_for_its_compaction() {
 
 #[test]
 fn segments_roll_when_an_index_is_full() {
-    let disk = Disk::with(|config| {
+    let disk = TestDisk::with(|config| {
         config.index_interval_bytes = 0;
         config.segment_index_bytes = 24;
     });
@@ -149,8 +149,8 @@ fn segments_roll_when_an_index_is_full() {
 }
 
 #[test]
-fn jitter_rolls_earlier_and_always_at_the_same_time() {
-    let log = Disk::with(|config| {
+fn jitter_is_bounded_and_deterministic() {
+    let log = TestDisk::with(|config| {
         config.segment_ms = 1000;
         config.segment_jitter_ms = 500;
     })
@@ -165,18 +165,18 @@ fn jitter_rolls_earlier_and_always_at_the_same_time() {
 #[test]
 fn too_large_batches_are_refused() {
     let size = batch(1, 0).size();
-    let log = Disk::with(|config| config.max_message_bytes = size as i32 - 1).create();
+    let log = TestDisk::with(|config| config.max_message_bytes = size as i32 - 1).create();
     let refused = log.append_as_leader(&batch(1, 0), 0, RequiredAcks::None, 0).unwrap_err();
     assert!(matches!(refused, AppendError::BatchTooLarge { .. }));
-    let log = Disk::with(|config| config.segment_bytes = size as i32 - 1).create();
+    let log = TestDisk::with(|config| config.segment_bytes = size as i32 - 1).create();
     let refused = log.append_as_leader(&batch(1, 0), 0, RequiredAcks::None, 0).unwrap_err();
     assert!(matches!(refused, AppendError::BatchLargerThanSegment { .. }));
     assert_eq!(log.log_end_offset(), 0);
 }
 
 #[test]
-fn a_producer_may_repeat_but_not_skip() {
-    let mut disk = Disk::new();
+fn deduplicates_retries_and_rejects_sequence_gaps() {
+    let mut disk = TestDisk::new();
     let log = disk.create();
     append(&log, &idempotent(9, 0, 2));
     let second = append(&log, &idempotent(9, 2, 3));
@@ -197,9 +197,9 @@ fn a_producer_may_repeat_but_not_skip() {
 }
 
 #[test]
-fn timestamps_are_found_to_the_record() {
+fn finds_exact_record_by_timestamp() {
     let size = batch(2, 0).size();
-    let mut disk = Disk::with(|config| config.segment_bytes = (4 * size) as i32);
+    let mut disk = TestDisk::with(|config| config.segment_bytes = (4 * size) as i32);
     let log = disk.create();
     // Records 0 to 19 with timestamps 100, 101, 110, 111, ... and one batch out of order.
     for number in 0..10 {
@@ -215,11 +215,11 @@ fn timestamps_are_found_to_the_record() {
             (185, 18, 190),
             (191, 19, 191),
         ] {
-            let wanted = FoundOffset { timestamp: found, offset, leader_epoch: 0 };
-            assert_eq!(log.offset_for_timestamp(timestamp).unwrap(), Some(wanted));
+            let expected = TimestampLookup { timestamp: found, offset, leader_epoch: 0 };
+            assert_eq!(log.offset_for_timestamp(timestamp).unwrap(), Some(expected));
         }
         assert_eq!(log.offset_for_timestamp(192).unwrap(), None);
-        let max = FoundOffset { timestamp: 191, offset: 19, leader_epoch: 0 };
+        let max = TimestampLookup { timestamp: 191, offset: 19, leader_epoch: 0 };
         assert_eq!(log.max_timestamp_offset().unwrap(), Some(max));
     };
     check(&log);
@@ -236,7 +236,7 @@ fn timestamps_are_found_to_the_record() {
 #[test]
 fn retention_by_time_size_and_start() {
     let size = batch(2, 0).size() as i64;
-    let disk = Disk::with(|config| {
+    let disk = TestDisk::with(|config| {
         config.segment_bytes = (2 * size) as i32;
         config.retention_ms = 1000;
         config.file_delete_delay_ms = 60;
@@ -251,7 +251,7 @@ fn retention_by_time_size_and_start() {
     assert_eq!(log.delete_old_segments(1302).unwrap(), 1);
     assert_eq!((log.log_start_offset(), log.segment_offsets()), (8, vec![8, 12, 16]));
     assert!(log.read(7, 100, i64::MAX, true).is_err());
-    let deleted = |disk: &Disk| disk.names().iter().filter(|n| n.ends_with(".deleted")).count();
+    let deleted = |disk: &TestDisk| disk.names().iter().filter(|n| n.ends_with(".deleted")).count();
     assert!(deleted(&disk) > 0);
     log.tick(1301 + 60);
     log.tick(1302 + 60);
@@ -279,9 +279,9 @@ fn retention_by_time_size_and_start() {
 }
 
 #[test]
-fn retention_lets_a_sync_finish() {
+fn retention_waits_for_running_fsync() {
     let size = batch(2, 0).size() as i32;
-    let disk = Disk::with(|config| {
+    let disk = TestDisk::with(|config| {
         config.segment_bytes = 2 * size;
         config.retention_ms = 1000;
     });
@@ -306,8 +306,8 @@ fn retention_lets_a_sync_finish() {
 }
 
 #[test]
-fn offsets_go_on_after_retention_took_everything() {
-    let mut disk = Disk::with(|config| config.retention_ms = 10);
+fn offsets_continue_after_retention_deletes_everything() {
+    let mut disk = TestDisk::with(|config| config.retention_ms = 10);
     let log = disk.create();
     append(&log, &batch(5, 0));
     log.flush().unwrap();
@@ -325,9 +325,9 @@ fn offsets_go_on_after_retention_took_everything() {
 }
 
 #[test]
-fn truncation_cuts_batches_producers_epochs_and_waiters() {
+fn truncation_updates_batches_producers_and_epochs() {
     let size = batch(2, 0).size();
-    let mut disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+    let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
     let log = disk.create();
     for number in 0..10_i32 {
         let batch = idempotent(1, number * 2, 2);
@@ -336,8 +336,8 @@ fn truncation_cuts_batches_producers_epochs_and_waiters() {
             .unwrap();
     }
     log.context.sync_queue.run_pending();
-    assert!(!log.cut_to(20).unwrap());
-    assert!(log.cut_to(11).unwrap());
+    assert!(!log.force_truncate_to(20).unwrap());
+    assert!(log.force_truncate_to(11).unwrap());
     // Offset 11 is in the batch 10..12, which is removed entirely.
     assert_eq!((log.log_end_offset(), log.high_watermark(), log.durable_end()), (10, 10, 10));
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8]);
@@ -349,19 +349,19 @@ fn truncation_cuts_batches_producers_epochs_and_waiters() {
     let log = disk.restart(log);
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8, 10]);
 
-    log.empty_to(100).unwrap();
+    log.force_truncate_fully(100).unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (100, 100));
     assert_eq!(append(&log, &batch(1, 0)).base_offset, 100);
     disk.recovery_point = 0;
     let log = disk.open();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (100, 101));
-    assert!(log.cut_to(50).unwrap());
+    assert!(log.force_truncate_to(50).unwrap());
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (50, 50));
 }
 
 #[test]
 fn explicit_roll_and_closed_log() {
-    let log = Disk::new().create();
+    let log = TestDisk::new().create();
     assert_eq!(log.roll().unwrap(), 0);
     append(&log, &batch(1, 0));
     assert_eq!(log.roll().unwrap(), 1);

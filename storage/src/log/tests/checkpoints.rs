@@ -3,20 +3,20 @@
 use std::io::IoSlice;
 
 use super::*;
-use crate::fs::{OpenMode, PowerCut, read_file, write_all_at};
+use crate::fs::{OpenMode, PowerFailure, read_file, write_all_at};
 
 const LOG: &str = "/logs/topic-0/00000000000000000000.log";
 const SAVED: &str = "/logs/topic-0/barnabas-active";
 
-fn overwrite(disk: &Disk, path: &str, position: u64, bytes: &[u8]) {
+fn overwrite(disk: &TestDisk, path: &str, position: u64, bytes: &[u8]) {
     let file = disk.mem.open(Path::new(path), OpenMode::ReadWrite).unwrap();
     write_all_at(&*file, &mut [IoSlice::new(bytes)], position).unwrap();
 }
 
 /// Builds a checkpointed log, large enough to save its indexes, with two later batches and an unclean shutdown. Returns
 /// the offset of the checkpoint.
-fn checkpointed() -> (Disk, i64) {
-    let mut disk = Disk::new();
+fn checkpointed() -> (TestDisk, i64) {
+    let mut disk = TestDisk::new();
     let log = disk.create();
     append(&log, &idempotent(1, 0, 2));
     append(&log, &idempotent(1, 2, 2));
@@ -46,23 +46,23 @@ fn check(log: &Arc<Log>, offset: i64) {
 }
 
 #[test]
-fn a_recovery_walks_only_what_came_after_a_checkpoint() {
+fn recovery_scans_only_after_checkpoint() {
     let (disk, offset) = checkpointed();
     // Corrupt the checkpointed part, which a scan would detect.
     let third = 2 * idempotent(1, 0, 2).size() as u64;
     overwrite(&disk, LOG, third, &[0xff; 100]);
     let (log, recovery) = disk.try_open().unwrap();
-    assert_eq!((recovery.segments_scanned, recovery.bytes_cut), (1, 0));
+    assert_eq!((recovery.segments_scanned, recovery.bytes_truncated), (1, 0));
     assert_eq!(log.log_end_offset(), offset + 6);
     assert_eq!(log.active_producers().len(), 2);
     assert_eq!(batches(&log, offset), [offset, offset + 3]);
     // Without the saved indexes, the scan detects it.
     disk.mem.remove_file(Path::new(SAVED)).unwrap();
-    assert!(matches!(disk.try_open(), Err(OpenLogError::DurableDataDamaged { .. })));
+    assert!(matches!(disk.try_open(), Err(OpenLogError::DurableDataCorrupt { .. })));
 }
 
 #[test]
-fn it_finds_what_a_whole_walk_finds() {
+fn recovery_from_checkpoint_matches_full_scan() {
     let (disk, offset) = checkpointed();
     check(&disk.open(), offset);
     let (disk, offset) = checkpointed();
@@ -71,7 +71,7 @@ fn it_finds_what_a_whole_walk_finds() {
 }
 
 #[test]
-fn what_was_saved_badly_is_not_believed() {
+fn ignores_corrupt_saved_indexes() {
     let (disk, _) = checkpointed();
     let good = read_file(&disk.mem, Path::new(SAVED), 1 << 20).unwrap();
     for position in (0..good.len()).step_by(good.len() / 50) {
@@ -85,13 +85,13 @@ fn what_was_saved_badly_is_not_believed() {
     }
     for seed in 0..20 {
         let (disk, offset) = checkpointed();
-        disk.mem.cut_power(PowerCut::AnyOrder, seed);
+        disk.mem.cut_power(PowerFailure::AnyOrder, seed);
         assert!(disk.open().log_end_offset() >= offset, "{seed}");
     }
     // A well-formed file from another log, whose positions do not match the batches.
     let (mut disk, offset) = checkpointed();
     disk.recovery_point = 0;
-    let other = Disk::new();
+    let other = TestDisk::new();
     let log = other.create();
     for number in 0..3 {
         append(&log, &batch(20_000, number));
@@ -105,21 +105,21 @@ fn what_was_saved_badly_is_not_believed() {
 }
 
 #[test]
-fn a_cut_takes_back_what_was_saved() {
+fn truncation_deletes_saved_indexes() {
     let (disk, offset) = checkpointed();
     let log = disk.open();
     assert!(disk.names().contains(&"barnabas-active".to_owned()));
-    log.cut_to(offset - 1).unwrap();
+    log.force_truncate_to(offset - 1).unwrap();
     assert!(!disk.names().contains(&"barnabas-active".to_owned()));
     // A truncation also deletes the file after a later checkpoint.
     log.checkpoint().unwrap();
-    log.empty_to(7).unwrap();
+    log.force_truncate_fully(7).unwrap();
     assert!(!disk.names().contains(&"barnabas-active".to_owned()));
 }
 
 #[test]
 fn old_snapshots_of_checkpoints_are_removed() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     for number in 0..3 {
         for _ in 0..3 {
@@ -141,11 +141,11 @@ fn old_snapshots_of_checkpoints_are_removed() {
 }
 
 #[test]
-fn an_epoch_is_written_down_with_its_first_record() {
-    let mut disk = Disk::new();
+fn epoch_is_persisted_with_its_first_record() {
+    let mut disk = TestDisk::new();
     let log = disk.create();
-    let written = |disk: &Disk| {
-        let path = Disk::path().join("leader-epoch-checkpoint");
+    let written = |disk: &TestDisk| {
+        let path = TestDisk::path().join("leader-epoch-checkpoint");
         String::from_utf8(read_file(&disk.mem, &path, 1000).unwrap()).unwrap()
     };
     log.lead_alone(3).append_as_leader(&batch(2, 1), 3, RequiredAcks::Leader, 0).unwrap();
@@ -164,8 +164,8 @@ fn an_epoch_is_written_down_with_its_first_record() {
 
 /// The epoch then starts at the log end offset, as if it had no records yet.
 #[test]
-fn an_epoch_whose_records_were_all_deleted_is_written_down_with_its_next_one() {
-    let mut disk = Disk::new();
+fn emptied_epoch_is_persisted_with_its_next_record() {
+    let mut disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(1, 1));
     log.roll().unwrap();
@@ -179,10 +179,10 @@ fn an_epoch_whose_records_were_all_deleted_is_written_down_with_its_next_one() {
 
 #[test]
 fn a_small_log_without_producers_is_closed_without_a_snapshot() {
-    let snapshots = |disk: &Disk| {
+    let snapshots = |disk: &TestDisk| {
         disk.names().into_iter().filter(|name| name.ends_with(".snapshot")).collect::<Vec<_>>()
     };
-    let mut disk = Disk::new();
+    let mut disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(3, 1));
     let log = disk.restart(log);
@@ -192,7 +192,7 @@ fn a_small_log_without_producers_is_closed_without_a_snapshot() {
     assert_eq!(snapshots(&disk), ["00000000000000000005.snapshot"]);
     assert!(append(&log, &idempotent(1, 0, 2)).duplicate);
     // A large log gets a snapshot, because replaying it would slow down startup.
-    let mut disk = Disk::new();
+    let mut disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(20_000, 1));
     drop(disk.restart(log));

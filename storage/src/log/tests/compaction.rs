@@ -13,24 +13,34 @@ use protocol_codec::records::control::EndTransactionMarker;
 use super::*;
 use crate::TransactionVersion;
 use crate::cleaner::choose::cleanable;
-use crate::cleaner::clean::{CleanError, CleanedStats, Cleaning, Limits};
-use crate::files::sealed_sums::{FileSum, SealedSums};
+use crate::cleaner::clean::{CleanError, CleanedStats, CleanerLimits, CompactionRun};
+use crate::files::sealed_sums::{FileChecksum, SealedChecksums};
 use crate::fs::{DirEntry, DiskSpace, File, Metadata, OpenMode};
 use crate::log::producer_state::ProducerStateEntry;
 use crate::log::transactions::EndTransaction;
 
 const RETENTION_MS: i64 = 500;
 
-fn limits() -> Limits {
-    Limits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 4096 }
+fn limits() -> CleanerLimits {
+    CleanerLimits { map_bytes: 1 << 20, load_factor: 0.9, buffer_bytes: 4096 }
 }
 
-fn clean_with(log: &Arc<Log>, now_ms: i64, limits: &Limits) -> Result<CleanedStats, CleanError> {
-    let range = cleanable(&log.facts(now_ms).unwrap(), now_ms);
-    let cleaning =
-        Cleaning { log, range, limits, now_ms, pace: &|_| true, before_replacing: &|_| true };
+fn clean_with(
+    log: &Arc<Log>,
+    now_ms: i64,
+    limits: &CleanerLimits,
+) -> Result<CleanedStats, CleanError> {
+    let range = cleanable(&log.cleaner_summary(now_ms).unwrap(), now_ms);
+    let cleaning = CompactionRun {
+        log,
+        range,
+        limits,
+        now_ms,
+        throttle: &|_| true,
+        before_replacing: &|_| true,
+    };
     let done = cleaning.run()?;
-    log.set_clean_point(done.end_offset);
+    log.set_first_dirty_offset(done.end_offset);
     Ok(done)
 }
 
@@ -39,8 +49,8 @@ fn clean(log: &Arc<Log>, now_ms: i64) -> CleanedStats {
 }
 
 /// Returns a disk whose segments hold about four batches.
-fn disk() -> Disk {
-    Disk::with(|config| {
+fn disk() -> TestDisk {
+    TestDisk::with(|config| {
         config.segment_bytes = 400;
         config.index_interval_bytes = 100;
         config.delete_retention_ms = RETENTION_MS;
@@ -48,7 +58,7 @@ fn disk() -> Disk {
     })
 }
 
-fn put(log: &Arc<Log>, builder: BatchBuilder, records: &[(&str, Option<&str>)]) -> Appended {
+fn put(log: &Arc<Log>, builder: BatchBuilder, records: &[(&str, Option<&str>)]) -> AppendInfo {
     let mut builder = builder;
     for (key, value) in records {
         let timestamp = 1000 + log.log_end_offset();
@@ -137,7 +147,7 @@ fn state(records: &[Record]) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn the_last_record_of_each_key_stays_and_a_restart_sees_the_same() {
+fn retains_last_record_per_key_across_restarts() {
     let mut disk = disk();
     let log = disk.create();
     fill(&log);
@@ -159,17 +169,17 @@ fn the_last_record_of_each_key_stays_and_a_restart_sees_the_same() {
     keys.sort();
     keys.dedup();
     assert_eq!(keys.len(), count);
-    assert_eq!((log.clean_point(), log.log_start_offset()), (Some(dirty_end), 0));
+    assert_eq!((log.first_dirty_offset(), log.log_start_offset()), (Some(dirty_end), 0));
 
     // The next cleaning merges the shrunken segments.
     assert_eq!(log.segment_count(), segments);
-    log.set_clean_point(0);
+    log.set_first_dirty_offset(0);
     clean(&log, 10_000);
     assert!(log.segment_count() < segments && committed(&log) == after);
 
     // Simulate a kill that loses all producer snapshots.
     for name in disk.names().iter().filter(|name| name.ends_with(".snapshot")) {
-        disk.mem.remove_file(&Disk::path().join(name)).unwrap();
+        disk.mem.remove_file(&TestDisk::path().join(name)).unwrap();
     }
     disk.recovery_point = log.recovery_point();
     let log = disk.open();
@@ -181,16 +191,16 @@ fn the_last_record_of_each_key_stays_and_a_restart_sees_the_same() {
 }
 
 fn sorted(entries: Vec<ProducerStateEntry>) -> Vec<(i64, i32, i64)> {
-    let facts = |entry: &ProducerStateEntry| {
+    let summarize = |entry: &ProducerStateEntry| {
         (entry.producer_id(), entry.last_sequence(), entry.last_data_offset())
     };
-    let mut sorted: Vec<_> = entries.iter().map(facts).collect();
+    let mut sorted: Vec<_> = entries.iter().map(summarize).collect();
     sorted.sort_unstable();
     sorted
 }
 
 #[test]
-fn tombstones_stay_for_their_time_and_go_with_the_next_cleaning_after_it() {
+fn deletes_tombstones_after_delete_retention() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
@@ -211,19 +221,21 @@ fn tombstones_stay_for_their_time_and_go_with_the_next_cleaning_after_it() {
 }
 
 #[test]
-fn a_reader_with_the_old_row_goes_on_with_the_old_files() {
+fn reader_keeps_old_files_during_swap() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
     let bytes = read(&log, 0);
     // A segment list from before the cleaning, whose files this reader has never opened.
-    let row = log.segment_row();
+    let segments_before = log.segment_list();
     let slices = log.read(0, usize::MAX, log.high_watermark(), true).unwrap();
     clean(&log, 10_000);
     assert!(read(&log, 0) != bytes);
     assert!(slices.to_bytes().unwrap() == bytes);
     // A replaced segment must not reopen its file name, which now has other contents. The reader retries instead.
-    let replaced = row.iter().filter(|segment| segment.base_offset() < log.clean_point().unwrap());
+    let replaced = segments_before
+        .iter()
+        .filter(|segment| segment.base_offset() < log.first_dirty_offset().unwrap());
     for segment in replaced {
         let error = segment.file(&disk.faulty).unwrap_err();
         assert!(error.to_string().contains("the segment was deleted"), "{error}");
@@ -234,14 +246,14 @@ fn a_reader_with_the_old_row_goes_on_with_the_old_files() {
 }
 
 #[test]
-fn a_full_map_cleans_a_part_and_the_next_round_the_rest() {
+fn full_offset_map_cleans_in_several_rounds() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
     let before = state(&committed(&log));
     let end = log.segment_offsets().last().copied().unwrap();
     // Four keys.
-    let limits = Limits { map_bytes: 8 * 24, load_factor: 0.5, ..limits() };
+    let limits = CleanerLimits { map_bytes: 8 * 24, load_factor: 0.5, ..limits() };
     let mut rounds = Vec::new();
     while rounds.last() != Some(&end) {
         rounds.push(clean_with(&log, 10_000, &limits).unwrap().end_offset);
@@ -252,7 +264,7 @@ fn a_full_map_cleans_a_part_and_the_next_round_the_rest() {
 }
 
 #[test]
-fn a_transaction_behind_the_end_of_a_part_stays_aborted() {
+fn transaction_after_mapped_range_stays_aborted() {
     let disk = disk();
     let log = disk.create();
     put(&log, BatchBuilder::new(), &["a", "b", "c", "d"].map(|key| (key, Some("value"))));
@@ -262,17 +274,18 @@ fn a_transaction_behind_the_end_of_a_part_stays_aborted() {
     log.flush().unwrap();
     let before = committed(&log);
     // The map is full after three keys, but the whole segment is rewritten.
-    let limits = Limits { map_bytes: 8 * 24, load_factor: 0.4, ..limits() };
+    let limits = CleanerLimits { map_bytes: 8 * 24, load_factor: 0.4, ..limits() };
     assert_eq!(clean_with(&log, 10_000, &limits).unwrap().end_offset, 3);
     assert_eq!(committed(&log), before);
 }
 
 #[test]
-fn what_is_open_young_or_not_on_the_disk_is_left_alone() {
+fn skips_unstable_recent_and_unflushed_records() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
-    let end = |log: &Log| cleanable(&log.facts(2000).unwrap(), 2000).first_uncleanable_offset;
+    let end =
+        |log: &Log| cleanable(&log.cleaner_summary(2000).unwrap(), 2000).first_uncleanable_offset;
     let active = log.segment_offsets().last().copied().unwrap();
     assert_eq!(end(&log), active);
     // An open transaction, followed by more segments.
@@ -295,7 +308,7 @@ fn what_is_open_young_or_not_on_the_disk_is_left_alone() {
 }
 
 #[test]
-fn a_segment_whose_indexes_are_still_to_be_written_is_left_alone() {
+fn skips_segment_with_unwritten_indexes() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
@@ -303,7 +316,8 @@ fn a_segment_whose_indexes_are_still_to_be_written_is_left_alone() {
     // The flush preceded the roll, so the recovery point is at the end of the rolled segment.
     log.roll().unwrap();
     assert_eq!(log.recovery_point(), log.log_end_offset());
-    let end = |log: &Log| cleanable(&log.facts(2000).unwrap(), 2000).first_uncleanable_offset;
+    let end =
+        |log: &Log| cleanable(&log.cleaner_summary(2000).unwrap(), 2000).first_uncleanable_offset;
     assert_eq!(end(&log), base);
     log.flush().unwrap();
     assert_eq!(end(&log), log.log_end_offset());
@@ -316,22 +330,23 @@ fn a_segment_whose_indexes_are_still_to_be_written_is_left_alone() {
 }
 
 #[test]
-fn truncation_and_retention_stop_a_cleaning_without_harm() {
+fn truncation_and_retention_abort_cleaning_safely() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
     let before = committed(&log);
     let (low, high) = (log.segment_offsets()[3], log.segment_offsets()[5]);
     let now_ms = 10_000;
-    let range = cleanable(&log.facts(now_ms).unwrap(), now_ms);
+    let range = cleanable(&log.cleaner_summary(now_ms).unwrap(), now_ms);
     let run = |pace: &dyn Fn(u64) -> bool| {
         let (log, limits) = (&log, &limits());
-        Cleaning { log, range, limits, now_ms, pace, before_replacing: &|_| true }.run()
+        CompactionRun { log, range, limits, now_ms, throttle: pace, before_replacing: &|_| true }
+            .run()
     };
     assert!(matches!(run(&|_| false), Err(CleanError::Aborted)));
     assert_eq!(committed(&log), before);
     let truncated = run(&|_| {
-        log.cut_to(high).unwrap();
+        log.force_truncate_to(high).unwrap();
         true
     });
     assert!(matches!(truncated, Err(CleanError::Aborted)));
@@ -347,17 +362,17 @@ fn truncation_and_retention_stop_a_cleaning_without_harm() {
     assert!(matches!(shortened, Err(CleanError::Aborted)), "{shortened:?}");
     assert!(!disk.names().iter().any(|name| name.ends_with(".cleaned")));
     assert_eq!(state(&committed(&log)), state(&left[left.len() - committed(&log).len()..]));
-    log.set_clean_point(high);
-    log.cut_to(low + 1).unwrap();
-    assert!(log.clean_point().unwrap() <= low + 1);
+    log.set_first_dirty_offset(high);
+    log.force_truncate_to(low + 1).unwrap();
+    assert!(log.first_dirty_offset().unwrap() <= low + 1);
 }
 
 #[test]
-fn damage_stops_the_cleaning_and_is_not_signed() {
+fn corruption_aborts_cleaning() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
-    let name = Disk::path().join(format!("{:020}.log", log.segment_offsets()[2]));
+    let name = TestDisk::path().join(format!("{:020}.log", log.segment_offsets()[2]));
     let file = disk.mem.open(&name, OpenMode::ReadWrite).unwrap();
     crate::fs::write_all_at(&*file, &mut [std::io::IoSlice::new(b"!")], 90).unwrap();
     let error = clean_with(&log, 10_000, &limits()).unwrap_err();
@@ -367,19 +382,19 @@ fn damage_stops_the_cleaning_and_is_not_signed() {
 }
 
 #[test]
-fn a_full_disk_gives_up_before_anything_is_replaced() {
+fn full_disk_aborts_cleaning_before_swap() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
     let before = read(&log, 0);
-    let rule = crate::fs::Rule {
+    let rule = crate::fs::FaultRule {
         path_contains: ".cleaned".to_owned(),
-        ..crate::fs::Rule::next(crate::fs::Op::SyncData, 1, crate::fs::Fault::NoSpace)
+        ..crate::fs::FaultRule::next(crate::fs::Op::SyncData, 1, crate::fs::Fault::NoSpace)
     };
     disk.faulty.add(rule.clone());
     assert!(matches!(clean_with(&log, 0, &limits()), Err(CleanError::NoSpace { .. })));
     disk.faulty.heal();
-    disk.faulty.add(crate::fs::Rule { fault: crate::fs::Fault::Io, ..rule });
+    disk.faulty.add(crate::fs::FaultRule { fault: crate::fs::Fault::Io, ..rule });
     assert!(matches!(clean_with(&log, 0, &limits()), Err(CleanError::Io(_))));
     assert!(read(&log, 0) == before);
     assert!(!disk.names().iter().any(|name| name.contains(".cleaned")));
@@ -389,15 +404,15 @@ fn a_full_disk_gives_up_before_anything_is_replaced() {
 
 /// A file system that crashes after `left` modifying operations: all later ones fail.
 #[derive(Debug, Clone)]
-struct DyingFs {
+struct CrashingFs {
     inner: MemFs,
     left: Arc<AtomicUsize>,
 }
 
 #[derive(Debug)]
-struct DyingFile(Arc<dyn File>, DyingFs);
+struct CrashingFile(Arc<dyn File>, CrashingFs);
 
-impl DyingFs {
+impl CrashingFs {
     fn step(&self) -> std::io::Result<()> {
         let left = self.left.load(Ordering::Relaxed);
         self.left.store(left.saturating_sub(1), Ordering::Relaxed);
@@ -405,12 +420,12 @@ impl DyingFs {
     }
 }
 
-impl Fs for DyingFs {
+impl Fs for CrashingFs {
     fn open(&self, path: &Path, mode: OpenMode) -> std::io::Result<Arc<dyn File>> {
         if matches!(mode, OpenMode::Create | OpenMode::CreateNew) {
             self.step()?;
         }
-        Ok(Arc::new(DyingFile(self.inner.open(path, mode)?, self.clone())))
+        Ok(Arc::new(CrashingFile(self.inner.open(path, mode)?, self.clone())))
     }
     fn create_dir_all(&self, path: &Path) -> std::io::Result<()> {
         self.step().and_then(|()| self.inner.create_dir_all(path))
@@ -441,7 +456,7 @@ impl Fs for DyingFs {
     }
 }
 
-impl File for DyingFile {
+impl File for CrashingFile {
     fn write_at(&self, parts: &[std::io::IoSlice<'_>], position: u64) -> std::io::Result<usize> {
         self.1.step().and_then(|()| self.0.write_at(parts, position))
     }
@@ -464,55 +479,56 @@ impl File for DyingFile {
 
 /// Cleans twice, so that tombstones are deleted, and crashes at operation `at`. Returns whether it crashed, the disk,
 /// the original records and the log end offset.
-fn die_at(at: usize) -> (bool, Disk, Vec<Record>, i64) {
+fn crash_at(at: usize) -> (bool, TestDisk, Vec<Record>, i64) {
     let disk = disk();
     let log = disk.create();
     fill(&log);
     let before = committed(&log);
     log.close().unwrap();
     let recovery_point = log.recovery_point();
-    let dying = DyingFs { inner: disk.mem.clone(), left: Arc::new(AtomicUsize::new(usize::MAX)) };
-    let open = OpenLog { recovery_point, clean_shutdown: true, ..disk.open_log() };
+    let dying =
+        CrashingFs { inner: disk.mem.clone(), left: Arc::new(AtomicUsize::new(usize::MAX)) };
+    let open = OpenLogParams { recovery_point, clean_shutdown: true, ..disk.open_log() };
     let context = LogContext { fs: Arc::new(dying.clone()), ..disk.context() };
     let log = Log::open(context, &open).unwrap().0.lead_alone(0);
     dying.left.store(at, Ordering::Relaxed);
     let done = clean_with(&log, 10_000, &limits()).and_then(|_| {
-        log.set_clean_point(0);
+        log.set_first_dirty_offset(0);
         clean_with(&log, 20_000, &limits())
     });
-    (done.is_err(), Disk { recovery_point, ..disk }, before, recovery_point)
+    (done.is_err(), TestDisk { recovery_point, ..disk }, before, recovery_point)
 }
 
 #[test]
-fn every_crash_leaves_a_log_with_the_same_last_values() {
+fn crash_at_any_operation_preserves_last_values() {
     let mut at = 0;
     loop {
-        let (died, disk, before, end) = die_at(at);
-        for power_cut in [false, true] {
-            if power_cut {
+        let (died, disk, before, end) = crash_at(at);
+        for power_failure in [false, true] {
+            if power_failure {
                 disk.mem.crash();
             }
-            let what = format!("at operation {at}, power failure: {power_cut}");
+            let label = format!("at operation {at}, power failure: {power_failure}");
             // Startup may crash too, and the next one must resume the cleanup.
             for start in 0..3 {
                 let dying =
-                    DyingFs { inner: disk.mem.clone(), left: Arc::new(AtomicUsize::new(start)) };
+                    CrashingFs { inner: disk.mem.clone(), left: Arc::new(AtomicUsize::new(start)) };
                 let context = LogContext { fs: Arc::new(dying), ..disk.context() };
                 drop(Log::open(context, &disk.open_log()));
             }
             let log = disk.open();
             let after = committed(&log);
-            assert_eq!(state(&after), state(&before), "{what}");
-            assert!(after.iter().all(|record| before.contains(record)), "{what}");
-            assert_eq!(log.log_end_offset(), end, "{what}");
+            assert_eq!(state(&after), state(&before), "{label}");
+            assert!(after.iter().all(|record| before.contains(record)), "{label}");
+            assert_eq!(log.log_end_offset(), end, "{label}");
             for name in disk.names() {
                 let is_leftover =
                     [".cleaned", ".swap", ".deleted"].iter().any(|s| name.ends_with(s));
-                assert!(!is_leftover, "{name} {what}");
+                assert!(!is_leftover, "{name} {label}");
             }
-            if power_cut {
+            if power_failure {
                 clean(&log, 10_000);
-                assert_eq!(state(&committed(&log)), state(&before), "{what}");
+                assert_eq!(state(&committed(&log)), state(&before), "{label}");
             }
         }
         if !died {
@@ -524,7 +540,7 @@ fn every_crash_leaves_a_log_with_the_same_last_values() {
 }
 
 #[test]
-fn gaps_that_compaction_has_left_are_none_when_the_recovery_point_is_forgotten() {
+fn recovery_accepts_compaction_gaps_without_recovery_point() {
     let disk = disk();
     let log = disk.create();
     // One batch per segment, too large to merge. The second segment is emptied.
@@ -538,42 +554,45 @@ fn gaps_that_compaction_has_left_are_none_when_the_recovery_point_is_forgotten()
     assert_eq!(batches(&log, 0), [0, 2, 3]);
     // A topic's cleanup policy is not known yet when its logs are opened.
     let config = LogConfig::default();
-    let clean_point = log.clean_point();
-    let open = OpenLog { config, recovery_point: 0, clean_point, ..disk.open_log() };
+    let first_dirty_offset = log.first_dirty_offset();
+    let open = OpenLogParams { config, recovery_point: 0, first_dirty_offset, ..disk.open_log() };
     let (log, recovery) = Log::open(disk.context(), &open).unwrap();
-    assert_eq!((batches(&log.lead_alone(0), 0), recovery.bytes_cut), (vec![0, 2, 3], 0));
+    assert_eq!((batches(&log.lead_alone(0), 0), recovery.bytes_truncated), (vec![0, 2, 3], 0));
     // Without a cleaner checkpoint, a gap means lost data.
     let (log, recovery) =
-        Log::open(disk.context(), &OpenLog { clean_point: None, ..open }).unwrap();
+        Log::open(disk.context(), &OpenLogParams { first_dirty_offset: None, ..open }).unwrap();
     assert_eq!(batches(&log.lead_alone(0), 0), [0]);
-    assert!(recovery.bytes_cut > 0);
+    assert!(recovery.bytes_truncated > 0);
 }
 
 #[test]
-fn the_cleaning_of_a_deleted_log_takes_no_sums_of_the_next_one_at_its_path() {
+fn cleaning_deleted_log_keeps_checksums_of_recreated_log() {
     let disk = disk();
     let log = disk.create();
     fill(&log);
-    let sum = FileSum { bytes: 1, crc: 2 };
+    let checksum = FileChecksum { bytes: 1, crc: 2 };
     let file = "00000000000000000000.log";
-    let make_again = |_| {
+    let recreate = |_| {
         log.mark_deleted();
-        disk.mem.rename(Disk::path(), Path::new("/logs/gone-delete")).unwrap();
-        disk.mem.create_dir_all(Disk::path()).unwrap();
-        let mut sums = SealedSums::default();
-        sums.set(file.to_owned(), sum);
-        sums.write(&disk.mem, Disk::path()).unwrap();
+        disk.mem.rename(TestDisk::path(), Path::new("/logs/gone-delete")).unwrap();
+        disk.mem.create_dir_all(TestDisk::path()).unwrap();
+        let mut checksums = SealedChecksums::default();
+        checksums.set(file.to_owned(), checksum);
+        checksums.write(&disk.mem, TestDisk::path()).unwrap();
         true
     };
-    let range = cleanable(&log.facts(10_000).unwrap(), 10_000);
-    let cleaning = Cleaning {
+    let range = cleanable(&log.cleaner_summary(10_000).unwrap(), 10_000);
+    let cleaning = CompactionRun {
         log: &log,
         range,
         limits: &limits(),
         now_ms: 10_000,
-        pace: &|_| true,
-        before_replacing: &make_again,
+        throttle: &|_| true,
+        before_replacing: &recreate,
     };
     assert!(matches!(cleaning.run(), Err(CleanError::Aborted)));
-    assert_eq!(SealedSums::read(&disk.mem, Disk::path()).unwrap().get(file), Some(sum));
+    assert_eq!(
+        SealedChecksums::read(&disk.mem, TestDisk::path()).unwrap().get(file),
+        Some(checksum)
+    );
 }

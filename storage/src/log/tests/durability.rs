@@ -3,26 +3,26 @@
 use std::sync::mpsc;
 
 use super::*;
-use crate::fs::{Fault, Op, Rule};
+use crate::fs::{Fault, FaultRule, Op};
 use crate::log::high_watermark::{Durable, NotDurable};
 use crate::log::sync_queue::SyncThreads;
-use crate::log::together::together;
+use crate::log::together::with_group_commit;
 
-type Answer = Result<i64, NotDurable>;
+type WaitResult = Result<i64, NotDurable>;
 
-fn wait_for(log: &Arc<Log>, end: i64) -> mpsc::Receiver<Answer> {
+fn wait_for(log: &Arc<Log>, end: i64) -> mpsc::Receiver<WaitResult> {
     let (sender, receiver) = mpsc::channel();
     log.when_committed(
         end,
         0,
-        Box::new(move |answer| sender.send(answer.map(|durable| durable.end())).unwrap()),
+        Box::new(move |result| sender.send(result.map(|durable| durable.end())).unwrap()),
     );
     receiver
 }
 
 #[test]
 fn readers_see_an_acks_all_batch_after_its_sync() {
-    let log = Disk::new().create();
+    let log = TestDisk::new().create();
     append(&log, &batch(2, 0));
     assert_eq!(log.high_watermark(), 2);
     append_all(&log, &batch(2, 0));
@@ -31,23 +31,25 @@ fn readers_see_an_acks_all_batch_after_its_sync() {
     assert_eq!((log.high_watermark(), log.log_end_offset(), log.durable_end()), (2, 8, 0));
     assert_eq!(batches(&log, 0), [0]);
 
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let hears = Arc::clone(&told);
-    log.set_on_high_watermark(Arc::new(move |partition| hears.lock().push(partition.to_string())));
+    let notified = Arc::new(Mutex::new(Vec::new()));
+    let recorder = Arc::clone(&notified);
+    log.set_on_high_watermark(Arc::new(move |partition| {
+        recorder.lock().push(partition.to_string())
+    }));
     let first = wait_for(&log, 4);
     let second = wait_for(&log, 8);
     assert!(first.try_recv().is_err());
     log.context.sync_queue.run_pending();
     assert_eq!((first.try_recv(), second.try_recv()), (Ok(Ok(8)), Ok(Ok(8))));
     assert_eq!((log.high_watermark(), log.durable_end()), (8, 8));
-    assert_eq!(*told.lock(), ["topic-0"]);
+    assert_eq!(*notified.lock(), ["topic-0"]);
     // A wait for durable records completes immediately.
     assert_eq!(wait_for(&log, 8).try_recv(), Ok(Ok(8)));
 }
 
 #[test]
-fn what_comes_during_a_sync_waits_for_the_next() {
-    let log = Disk::new().create();
+fn append_during_fsync_waits_for_next_one() {
+    let log = TestDisk::new().create();
     append_all(&log, &batch(2, 0));
     let plan = log.lock_writer().plan_sync();
     append_all(&log, &batch(2, 0));
@@ -60,14 +62,16 @@ fn what_comes_during_a_sync_waits_for_the_next() {
 }
 
 #[test]
-fn nothing_is_synced_before_all_is_appended() {
-    let disks = [Disk::new(), Disk::new()];
-    let logs = disks.each_ref().map(Disk::create);
+fn group_commit_defers_fsync_until_all_appends_are_done() {
+    let disks = [TestDisk::new(), TestDisk::new()];
+    let logs = disks.each_ref().map(TestDisk::create);
     let sync = || logs.iter().for_each(|log| log.context.sync_queue.run_pending());
-    together(|| {
+    with_group_commit(|| {
         for log in &logs {
             append_all(log, &batch(2, 0));
-            together(|| log.when_committed(2, 0, Box::new(|durable| assert!(durable.is_ok()))));
+            with_group_commit(|| {
+                log.when_committed(2, 0, Box::new(|durable| assert!(durable.is_ok())))
+            });
             sync();
         }
         assert_eq!(logs.each_ref().map(|log| log.durable_end()), [0, 0]);
@@ -78,20 +82,20 @@ fn nothing_is_synced_before_all_is_appended() {
 
 #[test]
 fn a_duplicate_waits_for_the_original() {
-    let log = Disk::new().create();
+    let log = TestDisk::new().create();
     append_all(&log, &idempotent(3, 0, 2));
     let again = append_all(&log, &idempotent(3, 0, 2));
     assert!(again.duplicate);
-    let answer = wait_for(&log, again.last_offset + 1);
-    assert!(answer.try_recv().is_err());
+    let result = wait_for(&log, again.last_offset + 1);
+    assert!(result.try_recv().is_err());
     log.context.sync_queue.run_pending();
-    assert_eq!(answer.try_recv(), Ok(Ok(2)));
+    assert_eq!(result.try_recv(), Ok(Ok(2)));
 }
 
 #[test]
 fn an_ack_covers_every_earlier_byte_across_segments() {
     let size = batch(2, 0).size();
-    let mut disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+    let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
     let log = disk.create();
     for _ in 0..6 {
         append(&log, &batch(2, 0));
@@ -111,12 +115,12 @@ fn an_ack_covers_every_earlier_byte_across_segments() {
 }
 
 #[test]
-fn the_first_ack_makes_the_names_durable_too() {
-    let disk = Disk::new();
+fn first_ack_makes_directory_entries_durable() {
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(2, 0));
     disk.mem.crash();
-    assert!(!disk.mem.exists(Disk::path()).unwrap());
+    assert!(!disk.mem.exists(TestDisk::path()).unwrap());
 
     let log = disk.create();
     append_all(&log, &batch(2, 0));
@@ -127,7 +131,7 @@ fn the_first_ack_makes_the_names_durable_too() {
 
 #[test]
 fn flush_messages_syncs_inside_the_append() {
-    let disk = Disk::with(|config| config.flush_messages = 3);
+    let disk = TestDisk::with(|config| config.flush_messages = 3);
     let log = disk.create();
     append(&log, &batch(2, 0));
     assert_eq!(log.durable_end(), 0);
@@ -137,7 +141,7 @@ fn flush_messages_syncs_inside_the_append() {
 
 #[test]
 fn flush_ms_syncs_at_the_tick() {
-    let disk = Disk::with(|config| config.flush_ms = 50);
+    let disk = TestDisk::with(|config| config.flush_ms = 50);
     let log = disk.create();
     log.append_as_leader(&batch(1, 0), 0, RequiredAcks::Leader, 1000).unwrap();
     log.tick(1049);
@@ -149,15 +153,15 @@ fn flush_ms_syncs_at_the_tick() {
 }
 
 #[test]
-fn a_failed_sync_is_final_and_tells_all_who_wait() {
-    let disk = Disk::new();
+fn failed_fsync_is_permanent_and_fails_waiters() {
+    let disk = TestDisk::new();
     let log = disk.create();
     append_all(&log, &batch(2, 0));
-    disk.faulty.add(Rule::next(Op::SyncData, 1, Fault::Io));
+    disk.faulty.add(FaultRule::next(Op::SyncData, 1, Fault::Io));
     let waits = wait_for(&log, 2);
     log.context.sync_queue.run_pending();
-    let answer = waits.try_recv().unwrap();
-    assert!(matches!(answer, Err(NotDurable::Unwritable(Unwritable::DirOffline { .. }))));
+    let result = waits.try_recv().unwrap();
+    assert!(matches!(result, Err(NotDurable::Unwritable(Unwritable::DirOffline { .. }))));
     assert_eq!((log.durable_end(), log.high_watermark()), (0, 0));
     assert!(log.dir().offline_reason().unwrap().contains("00000000000000000000.log"));
 
@@ -172,19 +176,19 @@ fn a_failed_sync_is_final_and_tells_all_who_wait() {
 }
 
 #[test]
-fn a_sync_of_a_directory_that_fails_is_final_too() {
-    let disk = Disk::new();
+fn failed_directory_fsync_is_permanent() {
+    let disk = TestDisk::new();
     let log = disk.create();
     append_all(&log, &batch(2, 0));
-    disk.faulty.add(Rule::next(Op::SyncDir, 1, Fault::Io));
+    disk.faulty.add(FaultRule::next(Op::SyncDir, 1, Fault::Io));
     assert!(log.flush().is_err());
     assert!(log.dir().is_offline());
     assert_eq!(log.high_watermark(), 0);
 }
 
 #[test]
-fn those_who_wait_are_told_of_a_deletion() {
-    let log = Disk::new().create();
+fn deletion_fails_waiters() {
+    let log = TestDisk::new().create();
     append_all(&log, &batch(2, 0));
     let waits = wait_for(&log, 2);
     assert!(waits.try_recv().is_err());
@@ -193,15 +197,15 @@ fn those_who_wait_are_told_of_a_deletion() {
 }
 
 #[test]
-fn a_full_disk_at_the_indexes_holds_back_the_recovery_point_only() {
+fn full_disk_during_index_write_delays_only_recovery_point() {
     let size = batch(2, 0).size();
-    let disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+    let disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
     let log = disk.create();
     for _ in 0..3 {
         append_all(&log, &batch(2, 0));
     }
-    let rule = Rule::next(Op::Write, 1, Fault::NoSpace);
-    disk.faulty.add(Rule { path_contains: ".timeindex".to_owned(), ..rule });
+    let rule = FaultRule::next(Op::Write, 1, Fault::NoSpace);
+    disk.faulty.add(FaultRule { path_contains: ".timeindex".to_owned(), ..rule });
     log.flush().unwrap();
     assert_eq!((log.durable_end(), log.recovery_point()), (6, 0));
     log.flush().unwrap();
@@ -211,7 +215,7 @@ fn a_full_disk_at_the_indexes_holds_back_the_recovery_point_only() {
 #[test]
 fn threads_share_one_sync_between_many_appends() {
     const APPENDS: i64 = 200;
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     let threads = SyncThreads::start(&log.context.sync_queue, 2).unwrap();
     let (sender, receiver) = mpsc::channel();
@@ -221,8 +225,8 @@ fn threads_share_one_sync_between_many_appends() {
                 for _ in 0..APPENDS / 4 {
                     let appended = append_all(&log, &batch(1, 0));
                     let (end, sender) = (appended.last_offset + 1, sender.clone());
-                    let done = move |answer: Result<Durable, _>| {
-                        sender.send(answer.unwrap().end() >= end).unwrap();
+                    let done = move |result: Result<Durable, _>| {
+                        sender.send(result.unwrap().end() >= end).unwrap();
                     };
                     log.when_committed(end, 0, Box::new(done));
                 }

@@ -1,7 +1,7 @@
 //! Tests with full and failing disks.
 
 use super::*;
-use crate::fs::{Fault, Op, Rule};
+use crate::fs::{Fault, FaultRule, Op};
 
 fn refused(log: &Arc<Log>) -> AppendError {
     log.append_as_leader(&batch(2, 0), 0, RequiredAcks::All, 0).unwrap_err()
@@ -9,15 +9,15 @@ fn refused(log: &Arc<Log>) -> AppendError {
 
 #[test]
 fn a_full_disk_refuses_appends_until_space_is_back() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     append_all(&log, &batch(2, 0));
-    let rule = Rule::next(Op::Write, usize::MAX, Fault::ShortWriteThenNoSpace(30));
-    disk.faulty.add(Rule { path_contains: ".log".to_owned(), times: usize::MAX - 1, ..rule });
+    let rule = FaultRule::next(Op::Write, usize::MAX, Fault::ShortWriteThenNoSpace(30));
+    disk.faulty.add(FaultRule { path_contains: ".log".to_owned(), times: usize::MAX - 1, ..rule });
     assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
     assert!(log.dir().is_full() && !log.dir().is_offline());
     // The partial write has been truncated.
-    let len = disk.mem.metadata(&Disk::path().join("00000000000000000000.log")).unwrap().len;
+    let len = disk.mem.metadata(&TestDisk::path().join("00000000000000000000.log")).unwrap().len;
     assert_eq!(len, log.size());
     // No write is attempted while the disk is full. Reads and fsyncs continue.
     let writes = disk.faulty.count(Op::Write);
@@ -33,12 +33,12 @@ fn a_full_disk_refuses_appends_until_space_is_back() {
 }
 
 #[test]
-fn every_write_of_a_history_may_meet_a_full_disk() {
+fn survives_full_disk_at_any_write() {
     let size = batch(2, 0).size();
     for skip in 0..25 {
-        let mut disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+        let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
         let log = disk.create();
-        disk.faulty.add(Rule { skip, ..Rule::next(Op::Write, 1, Fault::NoSpace) });
+        disk.faulty.add(FaultRule { skip, ..FaultRule::next(Op::Write, 1, Fault::NoSpace) });
         let mut acked = Vec::new();
         for _ in 0..8 {
             if let Ok(appended) = log.append_as_leader(&batch(2, 0), 0, RequiredAcks::All, 0) {
@@ -57,12 +57,12 @@ fn every_write_of_a_history_may_meet_a_full_disk() {
 #[test]
 fn a_log_opens_on_a_full_disk() {
     let size = batch(2, 0).size();
-    let mut disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+    let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
     let log = disk.create();
     for _ in 0..7 {
         append(&log, &batch(2, 0));
     }
-    disk.faulty.add(Rule::next(Op::Write, usize::MAX, Fault::NoSpace));
+    disk.faulty.add(FaultRule::next(Op::Write, usize::MAX, Fault::NoSpace));
     let log = disk.open();
     assert_eq!(batches(&log, 0).len(), 7);
     assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
@@ -74,10 +74,10 @@ fn a_log_opens_on_a_full_disk() {
 
 #[test]
 fn a_failed_write_takes_the_directory_offline() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(2, 0));
-    disk.faulty.add(Rule::next(Op::Write, 1, Fault::Io));
+    disk.faulty.add(FaultRule::next(Op::Write, 1, Fault::Io));
     assert!(matches!(refused(&log), AppendError::Write { .. }));
     assert!(matches!(refused(&log), AppendError::Unwritable(Unwritable::DirOffline { .. })));
     assert!(log.failure().is_some());
@@ -86,27 +86,27 @@ fn a_failed_write_takes_the_directory_offline() {
 }
 
 #[test]
-fn a_partial_write_that_cannot_be_cut_off_takes_the_directory_offline() {
-    let disk = Disk::new();
+fn failure_to_undo_partial_write_takes_directory_offline() {
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(2, 0));
-    disk.faulty.add(Rule::next(Op::Write, 1, Fault::ShortWriteThenNoSpace(30)));
-    disk.faulty.add(Rule::next(Op::SetLen, 1, Fault::Io));
+    disk.faulty.add(FaultRule::next(Op::Write, 1, Fault::ShortWriteThenNoSpace(30)));
+    disk.faulty.add(FaultRule::next(Op::SetLen, 1, Fault::Io));
     assert!(matches!(refused(&log), AppendError::NoSpace { .. }));
     assert!(log.dir().is_offline());
     disk.faulty.heal();
     let (log, recovery) = disk.try_open().unwrap();
-    assert_eq!((log.log_end_offset(), recovery.bytes_cut), (2, 30));
+    assert_eq!((log.log_end_offset(), recovery.bytes_truncated), (2, 30));
 }
 
 #[test]
-fn every_sync_of_a_history_may_fail_and_no_ack_is_lost() {
+fn fsync_failure_at_any_point_loses_no_ack() {
     let size = batch(2, 0).size();
     for op in [Op::SyncData, Op::SyncDir] {
         for skip in 0..30 {
-            let disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+            let disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
             let log = disk.create();
-            disk.faulty.add(Rule { skip, ..Rule::next(op, 1, Fault::Io) });
+            disk.faulty.add(FaultRule { skip, ..FaultRule::next(op, 1, Fault::Io) });
             let mut acked = Vec::new();
             for _ in 0..8 {
                 let Ok(appended) = log.append_as_leader(&batch(2, 0), 0, RequiredAcks::All, 0)
@@ -129,12 +129,12 @@ fn every_sync_of_a_history_may_fail_and_no_ack_is_lost() {
 
 #[test]
 fn a_failed_read_names_the_file_and_fails_nothing_else() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     for _ in 0..3 {
         append(&log, &batch(2, 0));
     }
-    disk.faulty.add(Rule::next(Op::Read, 1, Fault::Io));
+    disk.faulty.add(FaultRule::next(Op::Read, 1, Fault::Io));
     let error = log.read(0, 1000, i64::MAX, true).unwrap_err();
     assert!(error.to_string().contains("00000000000000000000.log"), "{error}");
     assert!(log.failure().is_none());
@@ -143,7 +143,7 @@ fn a_failed_read_names_the_file_and_fails_nothing_else() {
 
 #[test]
 fn a_panic_under_the_lock_fails_the_log() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(2, 0));
     let panicked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
@@ -157,28 +157,32 @@ fn a_panic_under_the_lock_fails_the_log() {
 }
 
 #[test]
-fn a_panic_of_one_who_waits_keeps_no_other_from_its_answer_and_the_log_alive() {
-    let log = Disk::new().create();
+fn panicking_callback_affects_neither_other_waiters_nor_log() {
+    let log = TestDisk::new().create();
     append_all(&log, &batch(2, 0));
     log.set_on_high_watermark(Arc::new(|_| panic!("on purpose")));
-    let answers: Vec<_> = [1, 2]
+    let receivers: Vec<_> = [1, 2]
         .into_iter()
         .map(|end| {
-            let (sender, answer) = std::sync::mpsc::channel();
+            let (sender, receiver) = std::sync::mpsc::channel();
             log.when_committed(end, 0, Box::new(|_| panic!("on purpose")));
-            log.when_committed(end, 0, Box::new(move |told| sender.send(told.is_ok()).unwrap()));
-            answer
+            log.when_committed(
+                end,
+                0,
+                Box::new(move |result| sender.send(result.is_ok()).unwrap()),
+            );
+            receiver
         })
         .collect();
     log.context.sync_queue.run_pending();
-    assert!(answers.iter().all(|answer| answer.try_recv() == Ok(true)));
+    assert!(receivers.iter().all(|receiver| receiver.try_recv() == Ok(true)));
     assert_eq!((log.durable_end(), log.failure()), (2, None));
 
     append_all(&log, &batch(2, 0));
     log.when_committed(4, 0, Box::new(|_| panic!("on purpose")));
-    let (sender, answer) = std::sync::mpsc::channel();
-    log.when_committed(4, 0, Box::new(move |told| sender.send(told.is_ok()).unwrap()));
+    let (sender, receiver) = std::sync::mpsc::channel();
+    log.when_committed(4, 0, Box::new(move |result| sender.send(result.is_ok()).unwrap()));
     log.dir().take_offline("on purpose");
     log.context.sync_queue.run_pending();
-    assert_eq!(answer.try_recv(), Ok(false));
+    assert_eq!(receiver.try_recv(), Ok(false));
 }

@@ -5,12 +5,12 @@ use std::sync::mpsc;
 use super::*;
 use crate::fs::Op;
 use crate::log::follow::FollowerAppendError;
-use crate::log::high_watermark::{Committed, NotDurable};
-use crate::log::role::Role;
+use crate::log::high_watermark::{CommitLimit, NotDurable};
+use crate::log::role::ReplicaRole;
 use crate::log::truncate::TruncateError;
 
 /// Creates a follower in epoch 0.
-fn follower(disk: &Disk) -> Arc<Log> {
+fn follower(disk: &TestDisk) -> Arc<Log> {
     let log = disk.create();
     log.become_follower(0);
     log
@@ -23,17 +23,17 @@ fn fetched(leader: &Log, offset: i64) -> Bytes {
 
 fn wait_for(log: &Arc<Log>, end: i64, epoch: i32) -> mpsc::Receiver<Result<i64, NotDurable>> {
     let (sender, receiver) = mpsc::channel();
-    let done = move |answer: Result<crate::Durable, _>| {
-        sender.send(answer.map(|durable| durable.end())).unwrap();
+    let done = move |result: Result<crate::Durable, _>| {
+        sender.send(result.map(|durable| durable.end())).unwrap();
     };
     log.when_committed(end, epoch, Box::new(done));
     receiver
 }
 
 #[test]
-fn what_a_fetch_brings_is_written_at_once_and_byte_for_byte() {
-    let (leaders, disk) = (Disk::new(), Disk::new());
-    let (leader, log) = (leaders.create(), follower(&disk));
+fn appends_fetched_batches_unchanged_in_one_write() {
+    let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
+    let (leader, log) = (leader_disk.create(), follower(&disk));
     for number in 0..5 {
         append(&leader, &idempotent(9, number * 2, 2));
     }
@@ -47,12 +47,14 @@ fn what_a_fetch_brings_is_written_at_once_and_byte_for_byte() {
     // The first append also writes `partition.metadata`.
     assert!(disk.faulty.count(Op::Write) - writes <= 2);
     assert_eq!((log.high_watermark(), log.durable_end()), (0, 0));
-    log.set_committed(Committed::UpTo(8));
+    log.set_committed(CommitLimit::UpTo(8));
     assert_eq!(batches(&log, 0), [0, 2, 4, 6]);
-    log.set_committed(Committed::UpTo(11));
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let hears = Arc::clone(&told);
-    log.set_on_high_watermark(Arc::new(move |partition| hears.lock().push(partition.to_string())));
+    log.set_committed(CommitLimit::UpTo(11));
+    let notified = Arc::new(Mutex::new(Vec::new()));
+    let recorder = Arc::clone(&notified);
+    log.set_on_high_watermark(Arc::new(move |partition| {
+        recorder.lock().push(partition.to_string())
+    }));
     assert_eq!(fetched(&log, 0), records);
     assert_eq!(log.active_producers(), leader.active_producers());
 
@@ -60,30 +62,30 @@ fn what_a_fetch_brings_is_written_at_once_and_byte_for_byte() {
     append(&leader, &batch(1, 0));
     append(&leader, &batch(1, 0));
     let records = fetched(&leader, 8);
-    let cut = records.slice(..records.len() - 1);
-    assert_eq!(log.append_as_follower(&cut, 0, 0).unwrap().log_end_offset, 11);
-    assert_eq!((log.high_watermark(), &told.lock()[..]), (11, &["topic-0".to_owned()][..]));
+    let truncated = records.slice(..records.len() - 1);
+    assert_eq!(log.append_as_follower(&truncated, 0, 0).unwrap().log_end_offset, 11);
+    assert_eq!((log.high_watermark(), &notified.lock()[..]), (11, &["topic-0".to_owned()][..]));
     assert_eq!(log.append_as_follower(&records, 0, 0).unwrap().log_end_offset, 12);
     assert_eq!(fetched(&log, 0), fetched(&leader, 0));
 }
 
 #[test]
-fn what_was_damaged_on_the_way_is_refused() {
-    let (leaders, disk) = (Disk::new(), Disk::new());
-    let (leader, log) = (leaders.create(), follower(&disk));
+fn rejects_corrupt_and_out_of_order_batches() {
+    let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
+    let (leader, log) = (leader_disk.create(), follower(&disk));
     append(&leader, &batch(2, 0));
     let mut records = fetched(&leader, 0).to_vec();
     *records.last_mut().unwrap() ^= 1;
     let refused = log.append_as_follower(&records.into(), 0, 0);
-    assert!(matches!(refused, Err(FollowerAppendError::Damaged { offset: 0, .. })));
+    assert!(matches!(refused, Err(FollowerAppendError::Corrupt { offset: 0, .. })));
     // Batches whose offsets do not increase.
     append(&leader, &batch(2, 0));
     log.append_as_follower(&fetched(&leader, 0), 0, 0).unwrap();
     log.truncate_to(2, 0).unwrap();
     append(&leader, &batch(2, 0));
     let (first, later) = (fetched(&leader, 0), fetched(&leader, 4));
-    let twisted = [&later[..], &first[..]].concat();
-    let refused = log.append_as_follower(&twisted.into(), 0, 0);
+    let reordered = [&later[..], &first[..]].concat();
+    let refused = log.append_as_follower(&reordered.into(), 0, 0);
     assert!(matches!(refused, Err(FollowerAppendError::OutOfOrder { offset: 0, expected: 6 })));
     assert_eq!(log.log_end_offset(), 2);
 }
@@ -92,7 +94,7 @@ fn what_was_damaged_on_the_way_is_refused() {
 #[test]
 fn offsets_may_leave_gaps() {
     const FAR: i64 = 5 << 30;
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = follower(&disk);
     let at = |offset| batch(2, 0).to_bytes(offset, 0);
     let bytes = |offsets: &[i64]| -> Bytes {
@@ -101,11 +103,11 @@ fn offsets_may_leave_gaps() {
     log.append_as_follower(&bytes(&[7, 20]), 0, 0).unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 22));
     log.append_as_follower(&bytes(&[FAR, FAR + 2]), 0, 0).unwrap();
-    log.set_committed(Committed::UpTo(i64::MAX));
+    log.set_committed(CommitLimit::UpTo(i64::MAX));
     assert_eq!((batches(&log, 0), log.segment_count()), (vec![7, 20, FAR, FAR + 2], 2));
     assert_eq!(batches(&log, 30), [FAR, FAR + 2]);
 
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = follower(&disk);
     log.append_as_follower(&bytes(&[FAR]), 0, 0).unwrap();
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (FAR, FAR + 2));
@@ -116,9 +118,9 @@ fn offsets_may_leave_gaps() {
 }
 
 #[test]
-fn nothing_of_an_earlier_leader_is_done_any_more() {
-    let (leaders, disk) = (Disk::new(), Disk::new());
-    let (leader, log) = (leaders.create(), follower(&disk));
+fn fences_operations_of_earlier_leader_epoch() {
+    let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
+    let (leader, log) = (leader_disk.create(), follower(&disk));
     append(&leader, &batch(2, 0));
     let records = fetched(&leader, 0);
     log.become_follower(3);
@@ -126,8 +128,8 @@ fn nothing_of_an_earlier_leader_is_done_any_more() {
     let is_late = |error: &Unwritable| matches!(error, Unwritable::NotFollower { epoch: 0, .. });
     assert!(matches!(refused, Err(FollowerAppendError::Unwritable(error)) if is_late(&error)));
     log.append_as_follower(&records, 3, 0).unwrap();
-    for cut in [log.truncate_to(0, 0).map(drop), log.truncate_fully_and_start_at(9, 0)] {
-        assert!(matches!(cut, Err(TruncateError::Unwritable(error)) if is_late(&error)));
+    for truncated in [log.truncate_to(0, 0).map(drop), log.truncate_fully_and_start_at(9, 0)] {
+        assert!(matches!(truncated, Err(TruncateError::Unwritable(error)) if is_late(&error)));
     }
     assert_eq!(log.log_end_offset(), 2);
     // Batches of an epoch that this replica does not know yet are not appended either.
@@ -137,7 +139,7 @@ fn nothing_of_an_earlier_leader_is_done_any_more() {
 
 #[test]
 fn a_leader_appends_in_its_own_epoch_only() {
-    let log = Disk::new().create();
+    let log = TestDisk::new().create();
     log.lead_alone(4);
     for epoch in [3, 5] {
         let refused = log.append_as_leader(&batch(1, 0), epoch, RequiredAcks::All, 0);
@@ -146,13 +148,13 @@ fn a_leader_appends_in_its_own_epoch_only() {
     log.become_follower(5);
     let refused = log.append_as_leader(&batch(1, 0), 4, RequiredAcks::All, 0);
     assert!(matches!(refused, Err(AppendError::NotLeader { .. })));
-    assert_eq!((log.role(), log.log_end_offset()), (Role::Follower { epoch: 5 }, 0));
+    assert_eq!((log.role(), log.log_end_offset()), (ReplicaRole::Follower { epoch: 5 }, 0));
 }
 
 /// Followers must be able to catch up completely before one becomes leader.
 #[test]
-fn a_leader_that_resigned_takes_no_more_records_and_commits_those_it_has() {
-    let log = Disk::new().create();
+fn resigned_leader_rejects_clients_but_still_commits() {
+    let log = TestDisk::new().create();
     log.become_leader(4);
     log.append_as_leader(&batch(2, 0), 4, RequiredAcks::Leader, 0).unwrap();
     log.resign();
@@ -160,15 +162,15 @@ fn a_leader_that_resigned_takes_no_more_records_and_commits_those_it_has() {
     assert!(matches!(refused, Err(AppendError::NotLeader { .. })));
     log.append_as_coordinator(&batch(1, 0), 4, RequiredAcks::All, 0).unwrap();
     let waits = wait_for(&log, 3, 4);
-    log.set_committed(Committed::UpTo(3));
+    log.set_committed(CommitLimit::UpTo(3));
     assert_eq!((waits.try_recv(), log.high_watermark()), (Ok(Ok(3)), 3));
     log.become_leader(5);
     log.append_as_leader(&batch(1, 0), 5, RequiredAcks::Leader, 0).unwrap();
 }
 
 #[test]
-fn a_wait_ends_with_the_leadership_whatever_is_written_there_later() {
-    let log = Disk::new().create();
+fn losing_leadership_fails_waiters() {
+    let log = TestDisk::new().create();
     log.become_leader(4);
     log.append_as_leader(&batch(2, 0), 4, RequiredAcks::All, 0).unwrap();
     let waits = wait_for(&log, 2, 4);
@@ -179,15 +181,15 @@ fn a_wait_ends_with_the_leadership_whatever_is_written_there_later() {
     log.truncate_to(0, 6).unwrap();
     log.become_leader(7);
     log.append_as_leader(&batch(2, 0), 7, RequiredAcks::All, 0).unwrap();
-    log.set_committed(Committed::UpTo(2));
+    log.set_committed(CommitLimit::UpTo(2));
     // A delayed wait for an append of the earlier term.
     assert_eq!(wait_for(&log, 2, 4).try_recv(), Ok(Err(NotDurable::NotLeader)));
     assert_eq!(wait_for(&log, 2, 7).try_recv(), Ok(Ok(2)));
 }
 
 #[test]
-fn two_machines_are_as_good_as_a_sync_and_one_is_not() {
-    let disk = Disk::new();
+fn replication_replaces_fsync_unless_sole_replica() {
+    let disk = TestDisk::new();
     let log = disk.create();
     log.become_follower(0);
     log.become_leader(1);
@@ -195,9 +197,9 @@ fn two_machines_are_as_good_as_a_sync_and_one_is_not() {
     append();
     append();
     let (first, second) = (wait_for(&log, 2, 1), wait_for(&log, 4, 1));
-    log.set_committed(Committed::UpTo(2));
+    log.set_committed(CommitLimit::UpTo(2));
     assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
-    log.set_committed(Committed::UpTo(1));
+    log.set_committed(CommitLimit::UpTo(1));
     assert_eq!(log.high_watermark(), 2, "the high watermark never decreases");
     log.context.sync_queue.run_pending();
     assert_eq!(
@@ -207,7 +209,7 @@ fn two_machines_are_as_good_as_a_sync_and_one_is_not() {
     );
 
     // The ISR has shrunk to this replica, so records must be fsynced before they are acknowledged.
-    log.set_committed(Committed::Alone);
+    log.set_committed(CommitLimit::SoleReplica);
     assert_eq!((second.try_recv().is_err(), log.high_watermark()), (true, 2));
     let again = wait_for(&log, 2, 1);
     assert!(
@@ -220,41 +222,41 @@ fn two_machines_are_as_good_as_a_sync_and_one_is_not() {
     append();
     let third = wait_for(&log, 6, 1);
     assert_eq!(log.high_watermark(), 4);
-    log.set_committed(Committed::UpTo(6));
+    log.set_committed(CommitLimit::UpTo(6));
     assert_eq!((third.try_recv(), log.high_watermark()), (Ok(Ok(6)), 6));
 }
 
 /// With `durability=kafka`, the append does not reveal that a waiter will follow.
 #[test]
-fn who_waited_for_others_gets_a_sync_when_they_are_gone() {
-    let log = Disk::new().create();
+fn isr_shrink_requests_fsync_for_waiters() {
+    let log = TestDisk::new().create();
     log.become_leader(1);
-    log.set_committed(Committed::UpTo(0));
+    log.set_committed(CommitLimit::UpTo(0));
     log.append_as_leader(&batch(2, 0), 1, RequiredAcks::Leader, 0).unwrap();
     let waits = wait_for(&log, 2, 1);
-    log.set_committed(Committed::Alone);
+    log.set_committed(CommitLimit::SoleReplica);
     assert!(waits.try_recv().is_err(), "not fsynced yet");
     log.context.sync_queue.run_pending();
     assert_eq!(waits.try_recv(), Ok(Ok(2)));
 }
 
 #[test]
-fn what_an_earlier_leader_said_does_not_commit_what_comes_later() {
-    let log = Disk::new().create();
+fn stale_commit_limit_does_not_cover_later_appends() {
+    let log = TestDisk::new().create();
     log.become_follower(1);
     log.become_leader(2);
     let append = || log.append_as_leader(&batch(2, 0), 2, RequiredAcks::All, 0).unwrap();
     append();
-    log.set_committed(Committed::UpTo(100));
+    log.set_committed(CommitLimit::UpTo(100));
     append();
     assert_eq!((log.high_watermark(), log.log_end_offset()), (2, 4));
 }
 
 #[test]
-fn alone_a_leader_syncs_and_still_waits_for_who_is_about_to_join() {
-    let log = Disk::new().create();
+fn sole_replica_fsyncs_and_waits_for_joining_replica() {
+    let log = TestDisk::new().create();
     log.become_leader(1);
-    log.set_committed(Committed::AloneUpTo(2));
+    log.set_committed(CommitLimit::SoleReplicaUpTo(2));
     let append = || log.append_as_leader(&batch(2, 0), 1, RequiredAcks::All, 0).unwrap();
     append();
     append();
@@ -263,14 +265,14 @@ fn alone_a_leader_syncs_and_still_waits_for_who_is_about_to_join() {
     log.context.sync_queue.run_pending();
     assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
     assert!(second.try_recv().is_err(), "the joining replica does not have it");
-    log.set_committed(Committed::Alone);
+    log.set_committed(CommitLimit::SoleReplica);
     assert_eq!((second.try_recv(), log.high_watermark()), (Ok(Ok(4)), 4));
 }
 
 /// Other replicas do not know an epoch without records.
 #[test]
-fn an_epoch_without_records_goes_when_the_log_is_cut() {
-    let log = Disk::new().create();
+fn truncation_drops_epoch_without_records() {
+    let log = TestDisk::new().create();
     append(&log, &batch(2, 0));
     log.become_leader(4);
     assert_eq!(log.latest_epoch().unwrap().epoch, 4);

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::log::read::{ReadError, Slices};
+use crate::log::read::{LogSlices, ReadError};
 
 /// The file descriptor budget.
-const FEW: usize = 2;
+const OPEN_FILES_MAX: usize = 2;
 
 /// Returns a disk with small segments and two file descriptors.
-fn disk() -> Disk {
-    let mut disk = Disk::with(|config| {
+fn disk() -> TestDisk {
+    let mut disk = TestDisk::with(|config| {
         config.segment_bytes = 300;
         config.index_interval_bytes = 1;
         config.max_message_bytes = 300;
     });
-    disk.open_files = OpenFiles::new(FEW);
+    disk.open_files = OpenFiles::new(OPEN_FILES_MAX);
     disk
 }
 
@@ -35,10 +35,10 @@ fn fifty_segments_are_served_with_two_descriptors() {
         at += 10;
     }
     let all = read_one_by_one(&log);
-    assert!(disk.open_files.count() <= FEW, "{}", disk.open_files.count());
+    assert!(disk.open_files.count() <= OPEN_FILES_MAX, "{}", disk.open_files.count());
     log.context.sync_queue.run_pending();
     assert_eq!(read_one_by_one(&log), all);
-    assert!(disk.open_files.count() <= FEW, "{}", disk.open_files.count());
+    assert!(disk.open_files.count() <= OPEN_FILES_MAX, "{}", disk.open_files.count());
 
     let log = disk.restart(log);
     assert_eq!(read_one_by_one(&log), all);
@@ -46,7 +46,7 @@ fn fifty_segments_are_served_with_two_descriptors() {
         let found = log.offset_for_timestamp(timestamp).unwrap().unwrap();
         assert_eq!((found.timestamp, found.offset), (timestamp, timestamp / 10 * 3));
     }
-    assert!(disk.open_files.count() <= FEW, "{}", disk.open_files.count());
+    assert!(disk.open_files.count() <= OPEN_FILES_MAX, "{}", disk.open_files.count());
     append(&log, &batch(1, at));
     assert_eq!(batches(&log, log.log_end_offset() - 1).len(), 1);
 }
@@ -56,7 +56,7 @@ fn read_one_by_one(log: &Log) -> Vec<Bytes> {
 }
 
 #[test]
-fn an_append_survives_a_power_cut_after_its_file_was_closed() {
+fn append_survives_power_failure_after_file_was_closed() {
     let disk = disk();
     let log = disk.create();
     append_all(&log, &batch(2, 0));
@@ -67,14 +67,14 @@ fn an_append_survives_a_power_cut_after_its_file_was_closed() {
     for other in &others {
         append(other, &batch(1, 0));
     }
-    assert!(disk.open_files.count() <= FEW.max(before));
+    assert!(disk.open_files.count() <= OPEN_FILES_MAX.max(before));
     append_all(&log, &batch(2, 100));
     log.flush().unwrap();
     disk.mem.crash();
     assert_eq!(batches(&disk.open(), 0), [0, 2]);
 }
 
-fn other_log(disk: &Disk, log: &Log, number: i32) -> Arc<Log> {
+fn other_log(disk: &TestDisk, log: &Log, number: i32) -> Arc<Log> {
     let partition = TopicPartition::new("other", number);
     let path = Path::new("/logs").join(partition.dir_name());
     Log::create(log.context.clone(), partition, Uuid::ONE, &path, disk.config.clone()).lead_alone(0)
@@ -90,16 +90,16 @@ fn a_reader_of_a_deleted_segment_gets_its_bytes_or_out_of_range() {
     log.context.sync_queue.run_pending();
     let held = log.read(0, 1, log.high_watermark(), true).unwrap();
     let before = held.to_bytes().unwrap();
-    let row = log.segments.load_full();
+    let segments = log.segments.load_full();
     log.update_config(LogConfig { retention_bytes: 0, ..LogConfig::clone(&log.config()) });
-    assert_eq!(log.delete_old_segments(0).unwrap(), row.len());
+    assert_eq!(log.delete_old_segments(0).unwrap(), segments.len());
     log.tick(i64::MAX);
     assert_eq!(held.to_bytes().unwrap(), before);
     let error = log.read(0, 1, log.high_watermark(), true).unwrap_err();
     assert!(matches!(error, ReadError::OffsetOutOfRange { .. }), "{error}");
     // A holder of the old segment list must not open a new file that has an old name.
-    disk.mem.rename(&log.writer.lock().active.path(".log"), &row[1].path(".log")).unwrap();
-    let error = row[1].file(log.fs()).unwrap_err().to_string();
+    disk.mem.rename(&log.writer.lock().active.path(".log"), &segments[1].path(".log")).unwrap();
+    let error = segments[1].file(log.fs()).unwrap_err().to_string();
     assert!(error.contains("the segment was deleted"), "{error}");
 }
 
@@ -112,7 +112,7 @@ fn a_log_of_a_deleted_partition_does_not_open_the_files_of_the_next_one() {
     }
     log.flush().unwrap();
     log.mark_deleted();
-    disk.mem.rename(Disk::path(), Path::new("/logs/gone-delete")).unwrap();
+    disk.mem.rename(TestDisk::path(), Path::new("/logs/gone-delete")).unwrap();
     let next = disk.create();
     for at in 0..10 {
         append(&next, &batch(3, 1_000 + at));
@@ -122,7 +122,7 @@ fn a_log_of_a_deleted_partition_does_not_open_the_files_of_the_next_one() {
 }
 
 #[test]
-fn a_pinned_segment_is_read_whatever_gets_its_names() {
+fn pinned_segment_is_readable_after_its_files_are_replaced() {
     let disk = disk();
     let log = disk.create();
     for at in 0..10 {
@@ -130,8 +130,8 @@ fn a_pinned_segment_is_read_whatever_gets_its_names() {
     }
     log.context.sync_queue.run_pending();
     let all = read_one_by_one(&log);
-    let row = log.segments.load_full();
-    for segment in &row[..row.len() - 1] {
+    let segments = log.segments.load_full();
+    for segment in &segments[..segments.len() - 1] {
         segment.pin(log.fs()).unwrap();
         for suffix in [".log", ".index", ".timeindex"] {
             disk.mem.rename(&segment.path(suffix), Path::new("/logs/elsewhere")).unwrap();
@@ -143,7 +143,7 @@ fn a_pinned_segment_is_read_whatever_gets_its_names() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum HandleStep {
     Append { records: usize, all: bool },
     Sync,
     Read { at: usize },
@@ -154,28 +154,28 @@ enum Step {
     Retention,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = HandleStep> {
     let at = || 0_usize..1_000;
     prop_oneof![
-        8 => (1_usize..4, any::<bool>()).prop_map(|(records, all)| Step::Append { records, all }),
-        2 => Just(Step::Sync),
-        6 => at().prop_map(|at| Step::Read { at }),
-        2 => at().prop_map(|at| Step::ReadAndHold { at }),
-        2 => at().prop_map(|at| Step::ByTime { at }),
-        1 => at().prop_map(|at| Step::Truncate { at }),
-        1 => at().prop_map(|at| Step::DeleteBefore { at }),
-        1 => Just(Step::Retention),
+        8 => (1_usize..4, any::<bool>()).prop_map(|(records, all)| HandleStep::Append { records, all }),
+        2 => Just(HandleStep::Sync),
+        6 => at().prop_map(|at| HandleStep::Read { at }),
+        2 => at().prop_map(|at| HandleStep::ReadAndHold { at }),
+        2 => at().prop_map(|at| HandleStep::ByTime { at }),
+        1 => at().prop_map(|at| HandleStep::Truncate { at }),
+        1 => at().prop_map(|at| HandleStep::DeleteBefore { at }),
+        1 => Just(HandleStep::Retention),
     ]
 }
 
 /// The expected batches: the timestamp and record count by base offset.
 #[derive(Default)]
-struct Model {
+struct LogModel {
     batches: BTreeMap<i64, (i64, usize)>,
     clock: i64,
 }
 
-impl Model {
+impl LogModel {
     fn pick(&self, at: usize) -> Option<(i64, (i64, usize))> {
         let found = self.batches.iter().nth(at % self.batches.len().max(1))?;
         Some((*found.0, *found.1))
@@ -189,26 +189,26 @@ fn check_batch(bytes: &Bytes, base: i64, timestamp: i64, records: usize) {
     assert_eq!((header.base_offset, header.max_timestamp), (base, timestamp + records as i64 - 1));
 }
 
-fn run(steps: &[Step]) {
+fn run(steps: &[HandleStep]) {
     let disk = disk();
     let log = disk.create();
-    let mut model = Model::default();
-    let mut held: Vec<(Slices, Bytes)> = Vec::new();
-    let mut held_most = 0;
+    let mut model = LogModel::default();
+    let mut held: Vec<(LogSlices, Bytes)> = Vec::new();
+    let mut held_max = 0;
     for step in steps {
         let visible = log.high_watermark();
         match *step {
-            Step::Append { records, all } => {
+            HandleStep::Append { records, all } => {
                 model.clock += 10;
                 let acks = if all { RequiredAcks::All } else { RequiredAcks::Leader };
                 let batch = batch(records, model.clock);
                 let base = log.append_as_leader(&batch, 0, acks, 0).unwrap().base_offset;
                 model.batches.insert(base, (model.clock, records));
             }
-            Step::Sync => {
+            HandleStep::Sync => {
                 log.flush().unwrap();
             }
-            Step::Read { at } | Step::ReadAndHold { at } => {
+            HandleStep::Read { at } | HandleStep::ReadAndHold { at } => {
                 let Some((base, (timestamp, records))) = model.pick(at) else { continue };
                 if base + records as i64 > visible {
                     continue;
@@ -216,37 +216,37 @@ fn run(steps: &[Step]) {
                 let slices = log.read(base, 1, visible, true).unwrap();
                 let bytes = slices.to_bytes().unwrap();
                 check_batch(&bytes, base, timestamp, records);
-                if matches!(step, Step::ReadAndHold { .. }) {
+                if matches!(step, HandleStep::ReadAndHold { .. }) {
                     held.push((slices, bytes));
                 }
             }
-            Step::ByTime { at } => {
+            HandleStep::ByTime { at } => {
                 let Some((base, (timestamp, _))) = model.pick(at) else { continue };
                 let found = log.offset_for_timestamp(timestamp).unwrap().unwrap();
                 assert_eq!((found.offset, found.timestamp), (base, timestamp));
             }
-            Step::Truncate { at } => {
+            HandleStep::Truncate { at } => {
                 let Some((base, _)) = model.pick(at) else { continue };
                 // As in Kafka, regions that readers hold become invalid when they are truncated.
                 held.clear();
-                log.cut_to(base).unwrap();
+                log.force_truncate_to(base).unwrap();
                 model.batches.split_off(&base);
             }
-            Step::DeleteBefore { at } => {
+            HandleStep::DeleteBefore { at } => {
                 let Some((base, _)) = model.pick(at) else { continue };
                 if base <= visible {
                     log.delete_records_before(base).unwrap();
                     model.batches = model.batches.split_off(&base);
                 }
             }
-            Step::Retention => {
+            HandleStep::Retention => {
                 log.delete_old_segments(0).unwrap();
                 log.tick(i64::MAX);
             }
         }
-        held_most = held_most.max(held.len());
+        held_max = held_max.max(held.len());
         let count = disk.open_files.count();
-        assert!(count <= FEW + held_most, "{count} descriptors after {step:?}");
+        assert!(count <= OPEN_FILES_MAX + held_max, "{count} descriptors after {step:?}");
     }
     for (slices, bytes) in held {
         assert_eq!(slices.to_bytes().unwrap(), bytes);
@@ -258,14 +258,14 @@ fn run(steps: &[Step]) {
         }
     }
     append(&other_log(&disk, &log, 1), &batch(1, 0));
-    assert!(disk.open_files.count() <= FEW, "{} descriptors", disk.open_files.count());
+    assert!(disk.open_files.count() <= OPEN_FILES_MAX, "{} descriptors", disk.open_files.count());
 }
 
 /// One file can be closed immediately; the others must be fsynced first.
 #[test]
-fn there_is_room_again_although_most_files_are_unsynced() {
-    let append = |records| Step::Append { records, all: false };
-    let hold = |at| Step::ReadAndHold { at };
+fn frees_descriptors_when_most_files_are_unsynced() {
+    let append = |records| HandleStep::Append { records, all: false };
+    let hold = |at| HandleStep::ReadAndHold { at };
     let (one, two, three) = (append(1), append(2), append(3));
     run(&[
         one.clone(),

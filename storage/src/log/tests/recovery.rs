@@ -3,19 +3,19 @@
 use std::io::IoSlice;
 
 use super::*;
-use crate::fs::{Fault, Op, OpenMode, Rule, write_all_at};
+use crate::fs::{Fault, FaultRule, Op, OpenMode, write_all_at};
 use crate::log::recover::kept;
 
 const LOG: &str = "/logs/topic-0/00000000000000000000.log";
 
-fn overwrite(disk: &Disk, path: &str, position: u64, bytes: &[u8]) {
+fn overwrite(disk: &TestDisk, path: &str, position: u64, bytes: &[u8]) {
     let file = disk.mem.open(Path::new(path), OpenMode::ReadWrite).unwrap();
     write_all_at(&*file, &mut [IoSlice::new(bytes)], position).unwrap();
 }
 
 /// Builds five batches of two records as a killed process leaves them. Also returns the batch size.
-fn killed() -> (Disk, u64) {
-    let disk = Disk::new();
+fn killed() -> (TestDisk, u64) {
+    let disk = TestDisk::new();
     let log = disk.create();
     for number in 0..5 {
         log.lead_alone(number as i32);
@@ -39,7 +39,7 @@ fn a_killed_process_loses_nothing() {
 }
 
 #[test]
-fn a_clean_stop_is_believed() {
+fn clean_shutdown_skips_recovery() {
     let (mut disk, size) = killed();
     let log = disk.open();
     let log = disk.restart(log);
@@ -57,22 +57,22 @@ fn a_clean_stop_is_believed() {
 /// A partition without records has no files, and becoming its leader must not create any.
 #[test]
 fn a_log_that_was_led_but_never_written_stops_cleanly() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     log.become_leader(3);
     log.flush().unwrap();
     log.close().unwrap();
     assert_eq!(log.context.dir.offline_reason(), None);
-    assert!(disk.mem.list(Disk::path()).is_err(), "no directory was created");
+    assert!(disk.mem.list(TestDisk::path()).is_err(), "no directory was created");
 }
 
 #[test]
-fn a_torn_write_is_cut_off() {
+fn truncates_torn_write() {
     for torn in [b"".as_slice(), b"\0\0\0\0\0\0", &[0; 500], &[7; 100]] {
         let (disk, size) = killed();
         overwrite(&disk, LOG, 5 * size, torn);
         let (log, recovery) = disk.try_open().unwrap();
-        assert_eq!(recovery.bytes_cut, torn.len() as u64);
+        assert_eq!(recovery.bytes_truncated, torn.len() as u64);
         assert_eq!((log.log_end_offset(), log.size()), (10, 5 * size));
         assert_eq!(append(&log, &batch(1, 0)).base_offset, 10);
         assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8, 10]);
@@ -83,24 +83,24 @@ fn a_torn_write_is_cut_off() {
         let file = disk.mem.open(Path::new(LOG), OpenMode::ReadWrite).unwrap();
         file.set_len(4 * size + len).unwrap();
         let (log, recovery) = disk.try_open().unwrap();
-        assert_eq!((log.log_end_offset(), recovery.bytes_cut), (8, len));
+        assert_eq!((log.log_end_offset(), recovery.bytes_truncated), (8, len));
     }
 }
 
 /// Returns the contents of `path`.
-fn content(disk: &Disk, path: &str) -> Vec<u8> {
+fn content(disk: &TestDisk, path: &str) -> Vec<u8> {
     crate::fs::read_file(&disk.mem, Path::new(path), 100_000).unwrap()
 }
 
 #[test]
-fn damage_in_what_was_durable_is_refused_and_nothing_is_touched() {
+fn corrupt_durable_data_fails_without_modifying_files() {
     for position in [0, 8, 16, 17, 23, 62, 80] {
         let (mut disk, size) = killed();
         overwrite(&disk, LOG, 2 * size + position, &[0xee]);
         let (before, names) = (content(&disk, LOG), disk.names());
         disk.durable_end = 5;
         let error = disk.try_open().unwrap_err();
-        assert!(matches!(error, OpenLogError::DurableDataDamaged { durable_end: 5, .. }));
+        assert!(matches!(error, OpenLogError::DurableDataCorrupt { durable_end: 5, .. }));
         let text = error.to_string();
         assert!(text.contains(&format!("{LOG} is corrupt at position {}", 2 * size)), "{text}");
         assert!(text.contains("`barnabas storage repair /logs --dry-run`"), "{text}");
@@ -109,7 +109,7 @@ fn damage_in_what_was_durable_is_refused_and_nothing_is_touched() {
 }
 
 #[test]
-fn a_hole_in_what_was_never_durable_is_cut_and_kept() {
+fn truncates_and_saves_hole_above_durable_end() {
     for position in [0, 8, 16, 17, 23, 62, 80] {
         let (mut disk, size) = killed();
         overwrite(&disk, LOG, 2 * size + position, &[0xee]);
@@ -117,7 +117,7 @@ fn a_hole_in_what_was_never_durable_is_cut_and_kept() {
         disk.durable_end = 4;
         let (log, recovery) = disk.try_open().unwrap();
         assert_eq!((log.log_end_offset(), log.size()), (4, 2 * size));
-        assert_eq!((recovery.bytes_cut, recovery.bytes_kept), (3 * size, 3 * size));
+        assert_eq!((recovery.bytes_truncated, recovery.bytes_saved), (3 * size, 3 * size));
         assert_eq!(log.latest_epoch().unwrap().epoch, 1);
         let kept = format!("{LOG}.cut-{}", 2 * size);
         // The saved bytes are durable, and restarts do not delete them.
@@ -134,7 +134,7 @@ fn a_hole_in_what_was_never_durable_is_cut_and_kept() {
 }
 
 #[test]
-fn what_was_cut_at_the_same_place_before_is_not_overwritten() {
+fn does_not_overwrite_earlier_saved_tail() {
     let (disk, size) = killed();
     let torn = |bytes: &[u8]| {
         overwrite(&disk, LOG, 5 * size, bytes);
@@ -158,29 +158,29 @@ fn what_was_cut_at_the_same_place_before_is_not_overwritten() {
 }
 
 #[test]
-fn without_space_the_torn_end_is_cut_all_the_same() {
+fn truncates_torn_write_without_space_to_save_it() {
     let (disk, size) = killed();
     overwrite(&disk, LOG, 5 * size, b"torn");
-    disk.faulty.add(Rule {
+    disk.faulty.add(FaultRule {
         path_contains: ".cut-".to_owned(),
-        ..Rule::next(Op::Write, 1, Fault::NoSpace)
+        ..FaultRule::next(Op::Write, 1, Fault::NoSpace)
     });
     let (log, recovery) = disk.try_open().unwrap();
-    assert_eq!((log.log_end_offset(), recovery.bytes_cut, recovery.bytes_kept), (10, 4, 0));
+    assert_eq!((log.log_end_offset(), recovery.bytes_truncated, recovery.bytes_saved), (10, 4, 0));
     assert!(!disk.names().iter().any(|name| name.contains(".cut-")));
 }
 
 #[test]
-fn damage_at_the_end_is_refused_below_the_durable_end() {
+fn rejects_corrupt_tail_below_durable_end() {
     let (mut disk, size) = killed();
     overwrite(&disk, LOG, 4 * size + 17, b"!!");
     disk.recovery_point = 9;
     let error = disk.try_open().unwrap_err();
-    assert!(matches!(error, OpenLogError::DurableDataDamaged { durable_end: 9, .. }), "{error}");
+    assert!(matches!(error, OpenLogError::DurableDataCorrupt { durable_end: 9, .. }), "{error}");
     disk.recovery_point = 8;
     disk.durable_end = 9;
     let error = disk.try_open().unwrap_err();
-    assert!(matches!(error, OpenLogError::DurableDataDamaged { durable_end: 9, .. }), "{error}");
+    assert!(matches!(error, OpenLogError::DurableDataCorrupt { durable_end: 9, .. }), "{error}");
     disk.durable_end = 8;
     assert_eq!(disk.open().log_end_offset(), 8);
 }
@@ -194,7 +194,7 @@ fn a_log_shorter_than_its_recovery_point_is_refused() {
     for clean in [false, true] {
         disk.clean = clean;
         let error = disk.try_open().unwrap_err();
-        assert!(matches!(error, OpenLogError::DurableDataDamaged { .. }), "{error}");
+        assert!(matches!(error, OpenLogError::DurableDataCorrupt { .. }), "{error}");
     }
     disk.mem.remove_file(Path::new(LOG)).unwrap();
     for clean in [false, true] {
@@ -208,7 +208,7 @@ fn a_log_shorter_than_its_recovery_point_is_refused() {
 #[test]
 fn only_segments_beyond_the_recovery_point_are_scanned() {
     let size = batch(2, 0).size();
-    let mut disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+    let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
     let log = disk.create();
     for _ in 0..6 {
         append(&log, &batch(2, 0));
@@ -225,30 +225,34 @@ fn only_segments_beyond_the_recovery_point_are_scanned() {
     overwrite(&disk, LOG, size as u64 + 70, b"!");
     assert!(disk.try_open().is_ok());
     (disk.recovery_point, disk.durable_end) = (2, 12);
-    assert!(matches!(disk.try_open().unwrap_err(), OpenLogError::DurableDataDamaged { .. }));
+    assert!(matches!(disk.try_open().unwrap_err(), OpenLogError::DurableDataCorrupt { .. }));
 }
 
 #[test]
-fn a_cut_takes_later_segments_along() {
+fn truncation_removes_and_saves_later_segments() {
     let size = batch(2, 0).size();
     let four_segments = || {
-        let disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+        let disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
         let log = disk.create();
         for _ in 0..7 {
             append(&log, &batch(2, 0));
         }
         disk
     };
-    let later = |disk: &Disk, base: i64| content(disk, &format!("/logs/topic-0/{base:020}.log"));
+    let later =
+        |disk: &TestDisk, base: i64| content(disk, &format!("/logs/topic-0/{base:020}.log"));
     let kept =
-        |disk: &Disk, base: i64| content(disk, &format!("/logs/topic-0/{base:020}.log.cut-0"));
+        |disk: &TestDisk, base: i64| content(disk, &format!("/logs/topic-0/{base:020}.log.cut-0"));
 
     let disk = four_segments();
     overwrite(&disk, LOG, size as u64 + 62, b"!");
     let before = [4, 8, 12].map(|base| later(&disk, base));
     let (log, recovery) = disk.try_open().unwrap();
     assert_eq!((log.log_end_offset(), log.segment_count()), (2, 1));
-    assert_eq!((recovery.bytes_cut, recovery.bytes_kept), (6 * size as u64, 6 * size as u64));
+    assert_eq!(
+        (recovery.bytes_truncated, recovery.bytes_saved),
+        (6 * size as u64, 6 * size as u64)
+    );
     assert_eq!([4, 8, 12].map(|base| kept(&disk, base)), before);
 
     // A power failure lost all of an unsynced segment, but the next one was written back.
@@ -258,7 +262,7 @@ fn a_cut_takes_later_segments_along() {
     let before = later(&disk, 8);
     let (log, recovery) = disk.try_open().unwrap();
     assert_eq!((log.log_end_offset(), log.segment_count()), (4, 2));
-    assert_eq!(recovery.bytes_cut, 3 * size as u64);
+    assert_eq!(recovery.bytes_truncated, 3 * size as u64);
     assert_eq!(kept(&disk, 8), before);
     assert_eq!(append(&log, &batch(1, 0)).base_offset, 4);
     assert_eq!(batches(&disk.open(), 0), [0, 2, 4]);
@@ -291,21 +295,21 @@ fn leftovers_are_removed_and_an_unfinished_compaction_is_refused() {
         "leader-epoch-checkpoint.tmp",
         "partition.metadata",
     ] {
-        crate::fs::replace_file(&disk.mem, &Disk::path().join(name), b"x").unwrap();
+        crate::fs::replace_file(&disk.mem, &TestDisk::path().join(name), b"x").unwrap();
     }
     assert_eq!(disk.open().log_end_offset(), 10);
     assert_eq!(
         disk.names(),
         ["00000000000000000000.log", "leader-epoch-checkpoint", "partition.metadata"]
     );
-    crate::fs::replace_file(&disk.mem, &Disk::path().join("0.log.swap"), b"x").unwrap();
+    crate::fs::replace_file(&disk.mem, &TestDisk::path().join("0.log.swap"), b"x").unwrap();
     assert!(matches!(disk.try_open().unwrap_err(), OpenLogError::UnfinishedCompaction { .. }));
 }
 
 #[test]
-fn damaged_snapshots_epochs_and_indexes_are_made_anew() {
+fn rebuilds_corrupt_snapshots_epochs_and_indexes() {
     let size = idempotent(1, 0, 2).size();
-    let mut disk = Disk::with(|config| config.segment_bytes = (2 * size) as i32);
+    let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);
     let log = disk.create();
     for number in 0..7 {
         append(&log, &idempotent(1, number * 2, 2));
@@ -315,7 +319,7 @@ fn damaged_snapshots_epochs_and_indexes_are_made_anew() {
     for name in disk.names() {
         if !name.ends_with(".log") {
             let bytes = b"?".repeat(if name.ends_with("index") { 7 } else { 20 });
-            crate::fs::replace_file(&disk.mem, &Disk::path().join(name), &bytes).unwrap();
+            crate::fs::replace_file(&disk.mem, &TestDisk::path().join(name), &bytes).unwrap();
         }
     }
     for clean in [false, true] {
@@ -328,7 +332,7 @@ fn damaged_snapshots_epochs_and_indexes_are_made_anew() {
 }
 
 #[test]
-fn a_start_beyond_the_end_is_refused_after_a_clean_stop() {
+fn rejects_start_offset_beyond_end_after_clean_shutdown() {
     let (mut disk, _) = killed();
     let log = disk.open();
     let log = disk.restart(log);
@@ -341,7 +345,7 @@ fn a_start_beyond_the_end_is_refused_after_a_clean_stop() {
 }
 
 #[test]
-fn leader_epochs_outlive_a_walk_behind_a_later_epoch() {
+fn recovery_scan_keeps_known_leader_epochs() {
     let (disk, _) = killed();
     let log = disk.open();
     log.become_leader(9);
@@ -351,7 +355,7 @@ fn leader_epochs_outlive_a_walk_behind_a_later_epoch() {
 }
 
 #[test]
-fn lost_leader_epochs_are_read_from_the_batches_after_a_clean_stop_too() {
+fn rebuilds_lost_leader_epochs_after_clean_shutdown() {
     let (mut disk, _) = killed();
     let log = disk.open();
     let log = disk.restart(log);
@@ -359,12 +363,12 @@ fn lost_leader_epochs_are_read_from_the_batches_after_a_clean_stop_too() {
     disk.clean = true;
     overwrite(&disk, "/logs/topic-0/leader-epoch-checkpoint", 0, b"?");
     assert_eq!(disk.open().epoch_for_offset(3), Some(1));
-    disk.mem.remove_file(&Disk::path().join("leader-epoch-checkpoint")).unwrap();
+    disk.mem.remove_file(&TestDisk::path().join("leader-epoch-checkpoint")).unwrap();
     assert_eq!(disk.open().epoch_for_offset(3), Some(1));
 }
 
 #[test]
-fn a_log_that_ends_before_its_start_begins_there() {
+fn log_that_ends_before_its_start_offset_restarts_there() {
     let (mut disk, _) = killed();
     disk.log_start_offset = 50;
     let log = disk.open();
@@ -384,9 +388,9 @@ fn leader_epochs_found_by_a_recovery_survive_the_next_crash() {
 
     // If there is no space to write them, the recovery point stays behind.
     let (disk, _) = killed();
-    disk.faulty.add(Rule {
+    disk.faulty.add(FaultRule {
         path_contains: "leader-epoch".to_owned(),
-        ..Rule::next(Op::Write, 1, Fault::NoSpace)
+        ..FaultRule::next(Op::Write, 1, Fault::NoSpace)
     });
     assert_eq!(disk.open().recovery_point(), 0);
 }

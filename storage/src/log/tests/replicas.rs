@@ -6,12 +6,12 @@ use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
 use crate::TransactionVersion;
-use crate::fs::PowerCut;
-use crate::log::high_watermark::Committed;
+use crate::fs::PowerFailure;
+use crate::log::high_watermark::CommitLimit;
 use crate::log::transactions::EndTransaction;
 
 #[derive(Clone, Debug)]
-enum Step {
+enum ReplicaStep {
     Append {
         records: usize,
     },
@@ -25,16 +25,16 @@ enum Step {
     /// This replica's process is killed and restarted.
     Kill(usize),
     /// This replica loses power. The other one has time to detect it.
-    CutPower(usize, PowerCut, u64),
+    PowerFailure(usize, PowerFailure, u64),
     Sync(usize),
 }
 
 struct Replica {
-    disk: Disk,
+    disk: TestDisk,
     log: Arc<Log>,
 }
 
-struct Pair {
+struct ReplicaPair {
     replicas: [Replica; 2],
     leader: usize,
     epoch: i32,
@@ -42,13 +42,13 @@ struct Pair {
     committed: Bytes,
 }
 
-fn whole(log: &Log, bound: i64) -> Bytes {
+fn read_up_to(log: &Log, bound: i64) -> Bytes {
     log.read(0, usize::MAX, bound, true).unwrap().to_bytes().unwrap()
 }
 
 impl Replica {
     fn new() -> Self {
-        let disk = Disk::with(|config| config.segment_bytes = 600);
+        let disk = TestDisk::with(|config| config.segment_bytes = 600);
         let log = disk.create();
         Self { disk, log }
     }
@@ -57,7 +57,7 @@ impl Replica {
         self.disk.recovery_point = self.log.recovery_point();
         self.log.context.sync_queue.abandon();
         // A power failure may have lost the whole partition directory.
-        self.log = match self.disk.mem.exists(Disk::path()).unwrap() {
+        self.log = match self.disk.mem.exists(TestDisk::path()).unwrap() {
             true => Log::open(self.disk.context(), &self.disk.open_log()).unwrap().0,
             false => self.disk.create(),
         };
@@ -65,7 +65,7 @@ impl Replica {
     }
 }
 
-impl Pair {
+impl ReplicaPair {
     fn new() -> Self {
         let mut pair = Self {
             replicas: [Replica::new(), Replica::new()],
@@ -88,21 +88,21 @@ impl Pair {
         let (leader, follower) = self.logs();
         follower.become_follower(self.epoch);
         leader.become_leader(self.epoch);
-        self.tell();
+        self.update_high_watermarks();
     }
 
-    fn tell(&self) {
+    fn update_high_watermarks(&self) {
         let (leader, follower) = self.logs();
         if self.is_in_sync {
             // A follower that may still have to truncate does not count.
-            let agreed = whole(leader, i64::MAX);
-            let theirs = whole(follower, i64::MAX);
+            let agreed = read_up_to(leader, i64::MAX);
+            let theirs = read_up_to(follower, i64::MAX);
             if agreed.starts_with(&theirs) {
-                leader.set_committed(Committed::UpTo(follower.log_end_offset()));
-                follower.set_committed(Committed::UpTo(leader.high_watermark()));
+                leader.set_committed(CommitLimit::UpTo(follower.log_end_offset()));
+                follower.set_committed(CommitLimit::UpTo(leader.high_watermark()));
             }
         } else {
-            leader.set_committed(Committed::Alone);
+            leader.set_committed(CommitLimit::SoleReplica);
             leader.context.sync_queue.run_pending();
         }
     }
@@ -130,35 +130,35 @@ impl Pair {
         let records = leader.read(end, max_bytes, i64::MAX, true).unwrap().to_bytes().unwrap();
         follower.append_as_follower(&records, self.epoch, 0).unwrap();
         self.is_in_sync |= follower.log_end_offset() == leader.log_end_offset();
-        self.tell();
+        self.update_high_watermarks();
     }
 
-    fn run(&mut self, step: &Step) {
+    fn run(&mut self, step: &ReplicaStep) {
         let (leader, epoch) = (Arc::clone(self.logs().0), self.epoch);
         let append = |builder, records| {
             let batch = build(builder, records, i64::from(epoch));
             leader.append_as_coordinator(&batch, epoch, RequiredAcks::All, 0).unwrap();
         };
         match *step {
-            Step::Append { records } => append(BatchBuilder::new(), records),
-            Step::Data(id) => {
+            ReplicaStep::Append { records } => append(BatchBuilder::new(), records),
+            ReplicaStep::Data(id) => {
                 append(BatchBuilder::new().producer(id, 0, -1).transactional(true), 1);
             }
-            Step::End(producer_id, committed) => {
+            ReplicaStep::End(producer_id, committed) => {
                 let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
                 let (producer_epoch, version) = (0, TransactionVersion(1));
                 let end =
                     EndTransaction { producer_id, producer_epoch, marker, version, fence: None };
                 leader.append_end_transaction(&end, epoch, RequiredAcks::All, 0).unwrap();
             }
-            Step::Fetch(max_bytes) => self.fetch(max_bytes),
-            Step::Elect if self.is_in_sync => self.elect(1 - self.leader),
-            Step::Elect => {}
-            Step::Kill(at) => {
+            ReplicaStep::Fetch(max_bytes) => self.fetch(max_bytes),
+            ReplicaStep::Elect if self.is_in_sync => self.elect(1 - self.leader),
+            ReplicaStep::Elect => {}
+            ReplicaStep::Kill(at) => {
                 self.replicas[at].start(epoch);
                 self.elect(self.leader);
             }
-            Step::CutPower(at, kind, seed) => {
+            ReplicaStep::PowerFailure(at, kind, seed) => {
                 let is_leader = at == self.leader;
                 // If both were in sync, the survivor becomes leader and fsyncs its records.
                 let other = if is_leader && self.is_in_sync { 1 - at } else { self.leader };
@@ -171,22 +171,22 @@ impl Pair {
                 self.replicas[at].start(self.epoch);
                 self.elect(other);
             }
-            Step::Sync(at) => drop(self.replicas[at].log.flush().unwrap()),
+            ReplicaStep::Sync(at) => drop(self.replicas[at].log.flush().unwrap()),
         }
     }
 
     fn check(&mut self) {
         let (leader, follower) = self.logs();
         assert!(
-            whole(leader, i64::MAX).starts_with(&self.committed),
+            read_up_to(leader, i64::MAX).starts_with(&self.committed),
             "committed records were lost"
         );
-        let seen = whole(follower, follower.high_watermark());
+        let seen = read_up_to(follower, follower.high_watermark());
         assert!(
-            whole(leader, i64::MAX).starts_with(&seen),
+            read_up_to(leader, i64::MAX).starts_with(&seen),
             "the follower exposes diverged records"
         );
-        let committed = whole(leader, leader.high_watermark());
+        let committed = read_up_to(leader, leader.high_watermark());
         if committed.len() > self.committed.len() {
             self.committed = committed;
         }
@@ -200,17 +200,17 @@ impl Pair {
         let (leader, follower) = self.logs();
         let end = leader.log_end_offset();
         assert_eq!((leader.high_watermark(), follower.high_watermark()), (end, end));
-        assert!(whole(leader, end) == whole(follower, end));
+        assert!(read_up_to(leader, end) == read_up_to(follower, end));
         let producers = |log: &Log| {
             // Compare only the last batch of each producer.
-            let known = log.active_producers();
-            let known = known.iter().map(|producer| {
+            let entries = log.active_producers();
+            let entries = entries.iter().map(|producer| {
                 let first_offset = producer.current_txn_first_offset();
                 (producer.producer_id(), producer.last_data_offset(), first_offset)
             });
-            let mut known: Vec<_> = known.collect();
-            known.sort_unstable();
-            known
+            let mut entries: Vec<_> = entries.collect();
+            entries.sort_unstable();
+            entries
         };
         assert_eq!(producers(leader), producers(follower));
         assert_eq!(leader.last_stable_offset(), follower.last_stable_offset());
@@ -219,18 +219,18 @@ impl Pair {
     }
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = ReplicaStep> {
     let at = || 0..2_usize;
-    let kind = prop::sample::select(&PowerCut::ALL[..]);
+    let kind = prop::sample::select(&PowerFailure::ALL[..]);
     prop_oneof![
-        6 => (1..4_usize).prop_map(|records| Step::Append { records }),
-        3 => (1..3_i64).prop_map(Step::Data),
-        2 => (1..3_i64, any::<bool>()).prop_map(|(id, committed)| Step::End(id, committed)),
-        8 => (1..900_usize).prop_map(Step::Fetch),
-        3 => Just(Step::Elect),
-        1 => at().prop_map(Step::Kill),
-        2 => (at(), kind, any::<u64>()).prop_map(|(at, kind, seed)| Step::CutPower(at, kind, seed)),
-        1 => at().prop_map(Step::Sync),
+        6 => (1..4_usize).prop_map(|records| ReplicaStep::Append { records }),
+        3 => (1..3_i64).prop_map(ReplicaStep::Data),
+        2 => (1..3_i64, any::<bool>()).prop_map(|(id, committed)| ReplicaStep::End(id, committed)),
+        8 => (1..900_usize).prop_map(ReplicaStep::Fetch),
+        3 => Just(ReplicaStep::Elect),
+        1 => at().prop_map(ReplicaStep::Kill),
+        2 => (at(), kind, any::<u64>()).prop_map(|(at, kind, seed)| ReplicaStep::PowerFailure(at, kind, seed)),
+        1 => at().prop_map(ReplicaStep::Sync),
     ]
 }
 
@@ -238,8 +238,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn what_was_committed_stays_and_replicas_agree(steps in prop::collection::vec(step(), 1..40)) {
-        let mut pair = Pair::new();
+    fn committed_records_survive_and_replicas_converge(steps in prop::collection::vec(step(), 1..40)) {
+        let mut pair = ReplicaPair::new();
         for step in &steps {
             pair.run(step);
             pair.check();

@@ -6,7 +6,7 @@ use super::*;
 use crate::log::locks::FreeLocks;
 
 /// Builds a log with one batch per segment.
-fn log_of(disk: &Disk, timestamps: &[i64]) -> Arc<Log> {
+fn log_of(disk: &TestDisk, timestamps: &[i64]) -> Arc<Log> {
     let log = disk.create();
     for timestamp in timestamps {
         append(&log, &batch(1, *timestamp));
@@ -15,21 +15,21 @@ fn log_of(disk: &Disk, timestamps: &[i64]) -> Arc<Log> {
     log
 }
 
-fn disk(retention_ms: i64, retention_bytes: i64) -> Disk {
-    Disk::with(|config| {
+fn disk(retention_ms: i64, retention_bytes: i64) -> TestDisk {
+    TestDisk::with(|config| {
         config.retention_ms = retention_ms;
         config.retention_bytes = retention_bytes;
     })
 }
 
 #[test]
-fn an_append_after_the_judgement_keeps_the_active_segment() {
+fn append_after_selection_keeps_active_segment() {
     let disk = disk(1_000, -1);
     let log = disk.create();
     append(&log, &batch(2, 0));
-    let judged = log.deletable(&log.config(), 10_000).unwrap();
+    let selected = log.deletable(&log.config(), 10_000).unwrap();
     append(&log, &batch(1, 9_999));
-    assert_eq!(log.delete(&judged, 10_000, 0).unwrap(), 0);
+    assert_eq!(log.delete(&selected, 10_000, 0).unwrap(), 0);
     assert_eq!(batches(&log, 0), [0, 2]);
     // A new check keeps it too, because its newest record is recent.
     assert_eq!(log.delete_old_segments(10_000).unwrap(), 0);
@@ -38,7 +38,7 @@ fn an_append_after_the_judgement_keeps_the_active_segment() {
 }
 
 #[test]
-fn records_of_the_future_keep_their_segment_and_all_behind_it() {
+fn future_timestamp_retains_segment_and_later_ones() {
     let disk = disk(1_000, -1);
     let log = log_of(&disk, &[0, 1_000_000, 10]);
     assert_eq!(log.delete_old_segments(10_000).unwrap(), 1);
@@ -51,26 +51,26 @@ fn records_of_the_future_keep_their_segment_and_all_behind_it() {
 }
 
 #[test]
-fn a_log_of_just_its_size_is_kept() {
+fn keeps_at_least_retention_bytes() {
     let disk = disk(-1, -1);
     let log = log_of(&disk, &[0, 1, 2]);
-    let of_one = log.size() / 3;
+    let segment_bytes = log.size() / 3;
     let with = |bytes: u64| {
         let retention_bytes = i64::try_from(bytes).unwrap();
         log.update_config(LogConfig { retention_bytes, ..LogConfig::clone(&log.config()) });
         log.delete_old_segments(i64::MAX).unwrap()
     };
-    assert_eq!(with(3 * of_one), 0);
+    assert_eq!(with(3 * segment_bytes), 0);
     // As in Kafka, a segment is deleted only if `retention.bytes` remains.
-    assert_eq!(with(2 * of_one + 1), 0);
-    assert_eq!(with(2 * of_one), 1);
+    assert_eq!(with(2 * segment_bytes + 1), 0);
+    assert_eq!(with(2 * segment_bytes), 1);
     assert_eq!(with(0), 2);
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (3, 3));
 }
 
 #[test]
-fn only_a_policy_of_deletion_deletes_by_age_and_size() {
-    let disk = Disk::with(|config| {
+fn only_delete_policy_deletes_by_age_and_size() {
+    let disk = TestDisk::with(|config| {
         config.retention_ms = 0;
         config.retention_bytes = 0;
         config.cleanup_policy.delete = false;
@@ -82,7 +82,7 @@ fn only_a_policy_of_deletion_deletes_by_age_and_size() {
 }
 
 #[test]
-fn an_idle_active_segment_goes_when_it_is_old() {
+fn deletes_expired_active_segment() {
     let disk = disk(1_000, -1);
     let log = disk.create();
     append(&log, &batch(1, 0));
@@ -99,7 +99,7 @@ fn an_idle_active_segment_goes_when_it_is_old() {
 
 /// Retention deletes all segments and persists their producer state. The test appends during each fsync.
 #[test]
-fn appends_go_on_while_retention_syncs() {
+fn appends_continue_during_retention_fsyncs() {
     let disk = disk(1_000, -1);
     let log = disk.create();
     append(&log, &idempotent(7, 0, 2));
@@ -108,7 +108,7 @@ fn appends_go_on_while_retention_syncs() {
     log.flush().unwrap();
     let seen = Arc::new(Mutex::new(Vec::new()));
     let watched = (Arc::downgrade(&log), Arc::clone(&seen));
-    disk.faulty.at_each_sync(move || {
+    disk.faulty.on_each_sync(move || {
         let (log, seen) = (watched.0.upgrade().unwrap(), &watched.1);
         let free = log.free_locks();
         seen.lock().push(free);
@@ -117,7 +117,7 @@ fn appends_go_on_while_retention_syncs() {
         }
     });
     assert_eq!(log.delete_old_segments(500_000).unwrap(), 2);
-    disk.faulty.at_each_sync(|| {});
+    disk.faulty.on_each_sync(|| {});
     let seen = seen.lock().clone();
     assert!(seen.len() >= 3 && seen.iter().all(|free| *free >= FreeLocks::AllButSync), "{seen:?}");
     let end = 4 + seen.len() as i64;
@@ -127,7 +127,7 @@ fn appends_go_on_while_retention_syncs() {
     // After a power failure the producer is still known, although its segments are deleted. The unacknowledged appends
     // may be lost.
     drop(log);
-    disk.mem.sync_dir(Disk::path()).unwrap();
+    disk.mem.sync_dir(TestDisk::path()).unwrap();
     disk.mem.crash();
     let log = disk.open();
     assert_eq!((log.log_start_offset(), log.active_producers().len()), (4, 1));

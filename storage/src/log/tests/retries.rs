@@ -6,7 +6,7 @@ use super::*;
 const PRODUCER: i64 = 1;
 
 /// Returns a log with the sequences 0 to 4 at the offsets 0 to 4.
-fn log_with_five_batches(disk: &Disk) -> Arc<Log> {
+fn log_with_five_batches(disk: &TestDisk) -> Arc<Log> {
     let log = disk.create();
     for sequence in 0..5 {
         append(&log, &idempotent(PRODUCER, sequence, 1));
@@ -24,7 +24,7 @@ fn assert_retries_are_duplicates(log: &Arc<Log>) {
 
 #[test]
 fn after_clean_restarts() {
-    let mut disk = Disk::new();
+    let mut disk = TestDisk::new();
     let log = log_with_five_batches(&disk);
     let log = disk.restart(log);
     append(&log, &batch(1, 0));
@@ -33,7 +33,7 @@ fn after_clean_restarts() {
 
 #[test]
 fn after_an_unclean_restart_from_a_checkpoint() {
-    let mut disk = Disk::new();
+    let mut disk = TestDisk::new();
     let log = log_with_five_batches(&disk);
     // A checkpoint writes a snapshot only after 1 MiB of new data.
     for number in 0..4 {
@@ -48,17 +48,17 @@ fn after_an_unclean_restart_from_a_checkpoint() {
 
 #[test]
 fn after_truncation() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = log_with_five_batches(&disk);
     log.roll().unwrap();
     append(&log, &idempotent(PRODUCER, 5, 1));
-    log.cut_to(5).unwrap();
+    log.force_truncate_to(5).unwrap();
     assert_retries_are_duplicates(&log);
 }
 
 #[test]
 fn after_their_segment_is_deleted_and_the_broker_is_killed() {
-    let mut disk = Disk::new();
+    let mut disk = TestDisk::new();
     let log = log_with_five_batches(&disk);
     log.roll().unwrap();
     append(&log, &batch(1, 0));

@@ -49,8 +49,8 @@ fn all_aborted(log: &Log) -> Vec<AbortedTxn> {
     log.aborted_transactions(log.log_start_offset(), i64::MAX).unwrap()
 }
 
-fn txn_index(disk: &Disk, base_offset: i64) -> Option<Vec<u8>> {
-    let path = names::path(Disk::path(), base_offset, TXN_INDEX_SUFFIX);
+fn txn_index(disk: &TestDisk, base_offset: i64) -> Option<Vec<u8>> {
+    let path = names::path(TestDisk::path(), base_offset, TXN_INDEX_SUFFIX);
     read_file(&disk.mem, &path, 10_000).ok()
 }
 
@@ -70,7 +70,7 @@ fn commit_attempt(
     log: &Arc<Log>,
     leader_epoch: i32,
     (coordinator_epoch, broker_epoch, sequence): (i32, i64, i64),
-) -> Result<Appended, AppendError> {
+) -> Result<AppendInfo, AppendError> {
     let target = MarkerTarget { topic_id: Uuid::ONE, leader_epoch: 0, broker_epoch: 0 };
     let fence = Some(MarkerFence { target, attempt: MarkerAttempt { broker_epoch, sequence } });
     let marker = EndTransactionMarker { committed: true, coordinator_epoch };
@@ -80,7 +80,7 @@ fn commit_attempt(
 
 #[test]
 fn a_delayed_marker_does_not_end_the_next_transaction() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &data(1, 0, 1));
     commit_attempt(&log, 0, (1, 5, 2)).unwrap();
@@ -108,8 +108,8 @@ fn a_delayed_marker_does_not_end_the_next_transaction() {
 
 /// Verification of a transaction's first batch (KIP-890).
 #[test]
-fn a_transaction_begins_only_while_its_coordinator_says_so() {
-    let disk = Disk::new();
+fn transaction_starts_only_with_valid_verification() {
+    let disk = TestDisk::new();
     let log = disk.create();
     let attempt = |batch: &ValidatedBatch, verification| {
         log.append_verified(batch, verification, 0, RequiredAcks::Leader, 0)
@@ -149,26 +149,26 @@ fn a_transaction_begins_only_while_its_coordinator_says_so() {
 
 /// A consumer commits the offset after its last record, which may be that of a marker.
 #[test]
-fn who_has_read_all_records_is_not_behind() {
-    let disk = Disk::new();
+fn lag_is_zero_after_reading_all_records() {
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(2, 0));
-    assert_eq!((log.unread(0), log.unread(2), log.unread(9)), (2, 0, 0));
+    assert_eq!((log.consumer_lag(0), log.consumer_lag(2), log.consumer_lag(9)), (2, 0, 0));
     append(&log, &data(1, 0, 3));
-    assert_eq!(log.unread(2), 0, "an open transaction is not readable yet");
+    assert_eq!(log.consumer_lag(2), 0, "an open transaction is not readable yet");
     append(&log, &data(2, 0, 1));
     assert_eq!((commit(&log, 1), abort(&log, 2)), (6, 7));
-    assert_eq!((log.unread(6), log.unread(7), log.unread(8)), (0, 0, 0));
-    assert_eq!((log.unread(5), log.unread(2)), (3, 6));
+    assert_eq!((log.consumer_lag(6), log.consumer_lag(7), log.consumer_lag(8)), (0, 0, 0));
+    assert_eq!((log.consumer_lag(5), log.consumer_lag(2)), (3, 6));
     append(&log, &data(3, 0, 1));
-    assert_eq!((log.unread(6), log.unread(5)), (0, 3));
+    assert_eq!((log.consumer_lag(6), log.consumer_lag(5)), (0, 3));
     commit(&log, 3);
-    assert_eq!((log.unread(6), log.unread(9)), (4, 0));
+    assert_eq!((log.consumer_lag(6), log.consumer_lag(9)), (4, 0));
 }
 
 #[test]
 fn the_last_stable_offset_stops_at_the_first_open_transaction() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(2, 0));
     assert_eq!(log.last_stable_offset(), 2);
@@ -187,7 +187,7 @@ fn the_last_stable_offset_stops_at_the_first_open_transaction() {
 
 #[test]
 fn a_transaction_is_unstable_until_readers_see_its_marker() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &data(1, 0, 3));
     log.flush().unwrap();
@@ -198,8 +198,8 @@ fn a_transaction_is_unstable_until_readers_see_its_marker() {
 }
 
 #[test]
-fn a_committed_read_ends_at_the_last_stable_offset_and_names_what_was_aborted() {
-    let disk = Disk::new();
+fn read_committed_stops_at_lso_and_lists_aborted_transactions() {
+    let disk = TestDisk::new();
     let log = disk.create();
     overlapping(&log);
     assert_eq!((log.last_stable_offset(), log.log_end_offset()), (11, 14));
@@ -220,7 +220,7 @@ fn a_committed_read_ends_at_the_last_stable_offset_and_names_what_was_aborted() 
 
 #[test]
 fn aborted_transactions_are_found_over_segments_and_sorted() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &data(1, 0, 3));
     log.roll().unwrap();
@@ -247,55 +247,55 @@ fn aborted_transactions_are_found_over_segments_and_sorted() {
 }
 
 #[test]
-fn an_index_that_is_damaged_or_missing_with_its_segments_others_is_made_anew() {
-    let mut disk = Disk::new();
+fn rebuilds_corrupt_or_missing_transaction_index() {
+    let mut disk = TestDisk::new();
     let log = disk.create();
     overlapping(&log);
     log.roll().unwrap();
     abort(&log, 3);
-    let wanted = all_aborted(&log);
-    assert_eq!(wanted, [aborted(2, 3, 9, 0), aborted(3, 11, 14, 15)]);
+    let expected = all_aborted(&log);
+    assert_eq!(expected, [aborted(2, 3, 9, 0), aborted(3, 11, 14, 15)]);
     let mut log = disk.restart(log);
-    assert_eq!(all_aborted(&log), wanted);
+    assert_eq!(all_aborted(&log), expected);
     for base in [0, 14] {
-        let path = names::path(Disk::path(), base, TXN_INDEX_SUFFIX);
+        let path = names::path(TestDisk::path(), base, TXN_INDEX_SUFFIX);
         let good = txn_index(&disk, base).unwrap();
         let mut flipped = good.clone();
         flipped[2] ^= 0x80;
-        for damaged in [&good[..33], &[good.as_slice(), &good].concat(), &flipped] {
+        for corrupt in [&good[..33], &[good.as_slice(), &good].concat(), &flipped] {
             log.close().unwrap();
-            crate::fs::replace_file(&disk.mem, &path, damaged).unwrap();
+            crate::fs::replace_file(&disk.mem, &path, corrupt).unwrap();
             log = disk.restart(log);
-            assert_eq!(all_aborted(&log), wanted);
+            assert_eq!(all_aborted(&log), expected);
         }
         log.close().unwrap();
         disk.mem.remove_file(&path).unwrap();
-        disk.mem.remove_file(&names::path(Disk::path(), base, OFFSET_INDEX_SUFFIX)).unwrap();
+        disk.mem.remove_file(&names::path(TestDisk::path(), base, OFFSET_INDEX_SUFFIX)).unwrap();
         log = disk.restart(log);
-        assert_eq!(all_aborted(&log), wanted);
+        assert_eq!(all_aborted(&log), expected);
     }
 }
 
 #[test]
-fn a_recovery_makes_the_indexes_anew_and_finds_the_open_transactions() {
-    let disk = Disk::new();
+fn recovery_rebuilds_indexes_and_open_transactions() {
+    let disk = TestDisk::new();
     let log = disk.create();
     overlapping(&log);
     log.roll().unwrap();
     append(&log, &data(2, 4, 1));
     abort(&log, 2);
     log.flush().unwrap();
-    let wanted = all_aborted(&log);
+    let expected = all_aborted(&log);
     let good = txn_index(&disk, 0).unwrap();
     // Write indexes with a transaction that never existed, also for a segment that had no index.
     for base in [0, 14] {
-        let path = names::path(Disk::path(), base, TXN_INDEX_SUFFIX);
+        let path = names::path(TestDisk::path(), base, TXN_INDEX_SUFFIX);
         let wrong = [good.as_slice(), &good].concat();
         crate::fs::replace_file(&disk.mem, &path, &wrong).unwrap();
     }
     drop(log);
     let log = disk.open();
-    assert_eq!(all_aborted(&log), wanted);
+    assert_eq!(all_aborted(&log), expected);
     assert_eq!((log.last_stable_offset(), log.log_end_offset()), (11, 16));
     assert_eq!(txn_index(&disk, 0).unwrap(), good);
     abort(&log, 3);
@@ -303,23 +303,23 @@ fn a_recovery_makes_the_indexes_anew_and_finds_the_open_transactions() {
 }
 
 #[test]
-fn a_transaction_whose_marker_is_cut_off_is_open_again() {
-    let disk = Disk::new();
+fn truncating_marker_reopens_transaction() {
+    let disk = TestDisk::new();
     let log = disk.create();
     overlapping(&log);
-    log.cut_to(10).unwrap();
+    log.force_truncate_to(10).unwrap();
     assert_eq!((log.last_stable_offset(), all_aborted(&log)), (0, vec![aborted(2, 3, 9, 0)]));
-    log.cut_to(9).unwrap();
+    log.force_truncate_to(9).unwrap();
     assert_eq!((log.last_stable_offset(), all_aborted(&log)), (0, vec![]));
     abort(&log, 1);
     assert_eq!((log.last_stable_offset(), all_aborted(&log)), (3, vec![aborted(1, 0, 9, 3)]));
-    log.empty_to(20).unwrap();
+    log.force_truncate_fully(20).unwrap();
     assert_eq!((log.last_stable_offset(), all_aborted(&log)), (20, vec![]));
 }
 
 #[test]
-fn a_marker_that_is_not_seen_yet_stays_so_when_what_follows_it_is_cut() {
-    let disk = Disk::new();
+fn unreplicated_marker_stays_unstable_after_truncation() {
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(2, 0));
     append(&log, &data(1, 0, 2));
@@ -329,15 +329,15 @@ fn a_marker_that_is_not_seen_yet_stays_so_when_what_follows_it_is_cut() {
     log.roll().unwrap();
     append(&log, &batch(5, 0));
     append(&log, &batch(5, 0));
-    log.cut_to(10).unwrap();
+    log.force_truncate_to(10).unwrap();
     assert_eq!((log.high_watermark(), log.last_stable_offset()), (4, 2));
     log.flush().unwrap();
     assert_eq!((log.high_watermark(), log.last_stable_offset()), (10, 10));
 }
 
 #[test]
-fn the_index_goes_with_its_segment() {
-    let disk = Disk::with(|config| config.file_delete_delay_ms = 0);
+fn index_is_deleted_with_its_segment() {
+    let disk = TestDisk::with(|config| config.file_delete_delay_ms = 0);
     let log = disk.create();
     overlapping(&log);
     log.roll().unwrap();
@@ -355,8 +355,8 @@ fn the_index_goes_with_its_segment() {
 }
 
 #[test]
-fn markers_of_zombies_are_refused_and_come_one_way_only() {
-    let disk = Disk::new();
+fn rejects_zombie_markers_and_client_control_batches() {
+    let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &data(1, 0, 1));
     let zombie = EndTransaction { producer_epoch: -1, ..end_of(1, true) };
@@ -384,7 +384,7 @@ fn markers_of_zombies_are_refused_and_come_one_way_only() {
 }
 
 #[derive(Clone, Debug)]
-enum Step {
+enum TransactionStep {
     Data(i64),
     End(i64, bool),
     Roll,
@@ -393,22 +393,22 @@ enum Step {
     Kill,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = TransactionStep> {
     prop_oneof![
-        6 => (1..4_i64).prop_map(Step::Data),
-        4 => (1..4_i64, any::<bool>()).prop_map(|(id, committed)| Step::End(id, committed)),
-        2 => Just(Step::Roll),
-        1 => (0..120_i64).prop_map(Step::Truncate),
-        1 => Just(Step::CleanRestart),
-        1 => Just(Step::Kill),
+        6 => (1..4_i64).prop_map(TransactionStep::Data),
+        4 => (1..4_i64, any::<bool>()).prop_map(|(id, committed)| TransactionStep::End(id, committed)),
+        2 => Just(TransactionStep::Roll),
+        1 => (0..120_i64).prop_map(TransactionStep::Truncate),
+        1 => Just(TransactionStep::CleanRestart),
+        1 => Just(TransactionStep::Kill),
     ]
 }
 
 /// The log as one entry per record: the producer ID and, for a marker, whether it commits.
 #[derive(Default)]
-struct Model(Vec<(i64, Option<bool>)>);
+struct TransactionModel(Vec<(i64, Option<bool>)>);
 
-impl Model {
+impl TransactionModel {
     fn first_open(&self, producer_id: i64) -> Option<i64> {
         let mut first = None;
         for (offset, (id, end)) in self.0.iter().enumerate() {
@@ -442,44 +442,44 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn histories_of_transactions(steps in prop::collection::vec(step(), 1..60)) {
-        let mut disk = Disk::new();
+    fn random_histories_match_model(steps in prop::collection::vec(step(), 1..60)) {
+        let mut disk = TestDisk::new();
         let mut log = disk.create();
-        let mut model = Model::default();
+        let mut model = TransactionModel::default();
         for step in steps {
             match step {
-                Step::Data(id) => {
+                TransactionStep::Data(id) => {
                     // Append as coordinator to avoid sequence numbers.
                     let builder = BatchBuilder::new().producer(id, 0, -1).transactional(true);
                     let batch = build(builder, 1, 7);
                     log.append_as_coordinator(&batch, 0, RequiredAcks::Leader, 0).unwrap();
                     model.0.push((id, None));
                 }
-                Step::End(id, committed) => {
+                TransactionStep::End(id, committed) => {
                     end(&log, id, committed, RequiredAcks::Leader);
                     model.0.push((id, Some(committed)));
                 }
-                Step::Roll => drop(log.roll().unwrap()),
-                Step::Truncate(percent) => {
+                TransactionStep::Roll => drop(log.roll().unwrap()),
+                TransactionStep::Truncate(percent) => {
                     let to = model.0.len() as i64 * percent / 100;
-                    log.cut_to(to).unwrap();
+                    log.force_truncate_to(to).unwrap();
                     model.0.truncate(to as usize);
                 }
-                Step::CleanRestart if !model.0.is_empty() => log = disk.restart(log),
-                Step::Kill if !model.0.is_empty() => {
+                TransactionStep::CleanRestart if !model.0.is_empty() => log = disk.restart(log),
+                TransactionStep::Kill if !model.0.is_empty() => {
                     disk.recovery_point = log.recovery_point();
                     log = disk.open();
                 }
-                Step::CleanRestart | Step::Kill => {}
+                TransactionStep::CleanRestart | TransactionStep::Kill => {}
             }
             let len = model.0.len() as i64;
             prop_assert_eq!(log.log_end_offset(), len);
             prop_assert_eq!(log.last_stable_offset(), model.stable());
-            let wanted = model.aborted();
-            prop_assert_eq!(&all_aborted(&log), &wanted);
+            let expected = model.aborted();
+            prop_assert_eq!(&all_aborted(&log), &expected);
             let (from, to) = (len / 3, len * 2 / 3);
             let found = log.aborted_transactions(from, to).unwrap();
-            for txn in wanted.iter().filter(|txn| txn.last_offset >= from && txn.first_offset < to) {
+            for txn in expected.iter().filter(|txn| txn.last_offset >= from && txn.first_offset < to) {
                 prop_assert!(found.contains(txn), "{txn:?} of {found:?}");
             }
         }

@@ -1,11 +1,11 @@
 //! Tests of the files that a follower's truncation leaves on disk.
 
 use super::*;
-use crate::fs::{PowerCut, read_file};
-use crate::log::high_watermark::Committed;
+use crate::fs::{PowerFailure, read_file};
+use crate::log::high_watermark::CommitLimit;
 
 /// Returns a committed log with the offsets 0 to 5 in segments at 0, 2 and 4.
-fn log_of_three_segments(disk: &Disk) -> Arc<Log> {
+fn log_of_three_segments(disk: &TestDisk) -> Arc<Log> {
     let log = disk.create();
     for offset in 0..6 {
         if offset == 2 || offset == 4 {
@@ -19,9 +19,9 @@ fn log_of_three_segments(disk: &Disk) -> Arc<Log> {
 #[test]
 fn a_log_that_restarts_at_the_base_offset_of_an_old_segment_keeps_new_records() {
     for start in [0, 2, 4] {
-        let mut disk = Disk::new();
+        let mut disk = TestDisk::new();
         let log = log_of_three_segments(&disk);
-        log.empty_to(start).unwrap();
+        log.force_truncate_fully(start).unwrap();
         append(&log, &batch(1, 0));
         let log = disk.restart(log);
         assert_eq!(batches(&log, start), [start]);
@@ -29,9 +29,10 @@ fn a_log_that_restarts_at_the_base_offset_of_an_old_segment_keeps_new_records() 
 }
 
 /// Returns the base offsets of the batches in all `*.log.cut-*` files.
-fn kept_offsets(disk: &Disk) -> Vec<i64> {
+fn kept_offsets(disk: &TestDisk) -> Vec<i64> {
     let names = disk.names().into_iter().filter(|name| name.contains(".log.cut-"));
-    let files = names.map(|name| read_file(&disk.mem, &Disk::path().join(name), 1 << 20).unwrap());
+    let files =
+        names.map(|name| read_file(&disk.mem, &TestDisk::path().join(name), 1 << 20).unwrap());
     let batches = files.flat_map(|bytes| split_batches(bytes.into()));
     batches.map(|batch| batch.unwrap().header().base_offset).collect()
 }
@@ -39,12 +40,12 @@ fn kept_offsets(disk: &Disk) -> Vec<i64> {
 #[test]
 fn a_truncation_below_the_high_watermark_keeps_the_removed_batches() {
     for offset in 0..6 {
-        let disk = Disk::new();
+        let disk = TestDisk::new();
         let log = log_of_three_segments(&disk);
-        log.cut_to(offset).unwrap();
+        log.force_truncate_to(offset).unwrap();
         assert_eq!(log.dir().truncations_below_high_watermark(), 1);
         drop(log);
-        disk.mem.cut_power(PowerCut::NothingUnsynced, 0);
+        disk.mem.cut_power(PowerFailure::NothingUnsynced, 0);
         assert_eq!(kept_offsets(&disk), (offset..6).collect::<Vec<_>>());
     }
 }
@@ -52,9 +53,9 @@ fn a_truncation_below_the_high_watermark_keeps_the_removed_batches() {
 #[test]
 fn a_full_truncation_keeps_the_log_unless_the_leader_starts_after_it() {
     for (start, is_loss) in [(0, true), (5, true), (6, false), (9, false)] {
-        let mut disk = Disk::new();
+        let mut disk = TestDisk::new();
         let log = log_of_three_segments(&disk);
-        log.empty_to(start).unwrap();
+        log.force_truncate_fully(start).unwrap();
         assert_eq!(log.dir().truncations_below_high_watermark(), u64::from(is_loss));
         assert_eq!(disk.restart(log).log_end_offset(), start);
         assert_eq!(kept_offsets(&disk).len(), if is_loss { 6 } else { 0 });
@@ -63,13 +64,13 @@ fn a_full_truncation_keeps_the_log_unless_the_leader_starts_after_it() {
 
 #[test]
 fn a_truncation_of_uncommitted_records_keeps_nothing() {
-    let disk = Disk::new();
+    let disk = TestDisk::new();
     let log = disk.create();
-    log.set_committed(Committed::UpTo(0));
+    log.set_committed(CommitLimit::UpTo(0));
     for offset in 0..4 {
         log.append_as_leader(&batch(1, offset), 0, RequiredAcks::Leader, 0).unwrap();
     }
-    log.set_committed(Committed::UpTo(2));
-    log.cut_to(2).unwrap();
+    log.set_committed(CommitLimit::UpTo(2));
+    log.force_truncate_to(2).unwrap();
     assert_eq!((log.dir().truncations_below_high_watermark(), kept_offsets(&disk)), (0, vec![]));
 }

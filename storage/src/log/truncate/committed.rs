@@ -11,14 +11,14 @@ use std::sync::Arc;
 use super::TruncateError;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
-use crate::log::recover::kept::Kept;
+use crate::log::recover::kept::SavedTail;
 use crate::segment::Segment;
 
 /// The committed records that a truncation removes, and the files that keep them.
 #[derive(Debug)]
 pub(super) struct CommittedLoss {
     offsets: Range<i64>,
-    kept: Kept,
+    kept: SavedTail,
 }
 
 impl Log {
@@ -59,14 +59,14 @@ impl Log {
 
     fn loss_from(&self, offset: i64) -> Option<CommittedLoss> {
         let offsets = offset.max(self.log_start_offset())..self.high_watermark();
-        (!offsets.is_empty()).then(|| CommittedLoss { offsets, kept: Kept::of_everything() })
+        (!offsets.is_empty()).then(|| CommittedLoss { offsets, kept: SavedTail::unlimited() })
     }
 
     /// Makes the segments durable, and the names of the partition's directory and of the files in it.
     fn sync_for_keeping(&self, segments: &[Arc<Segment>]) -> Result<(), TruncateError> {
         let mut written = segments.iter().filter(|segment| segment.size() > 0);
         let synced = written.try_for_each(|segment| segment.sync_whole(self.fs()));
-        let synced = synced.and_then(|()| self.sync_own_names());
+        let synced = synced.and_then(|()| self.sync_metadata_and_dir());
         let synced = synced.and_then(|()| self.fs().sync_dir(self.dir().path()));
         synced.map_err(|error| self.truncate_error(error))
     }
@@ -79,7 +79,7 @@ impl Log {
     ) -> io::Result<()> {
         if let Some(loss) = loss.filter(|_| segment.size() > 0) {
             segment.retire();
-            loss.kept.take(self.fs(), &segment.path(LOG_SUFFIX), segment.size())?;
+            loss.kept.move_file(self.fs(), &segment.path(LOG_SUFFIX), segment.size())?;
         }
         self.remove_files(segment)
     }

@@ -7,14 +7,14 @@ use crate::segment::Segment;
 
 /// Rolled segments that still need disk writes, oldest first.
 #[derive(Debug, Default)]
-pub(in crate::log) struct Rolled {
+pub(in crate::log) struct RolledSegments {
     /// Segments whose data is not yet fsynced.
     pub(in crate::log) unsynced: Vec<Arc<Segment>>,
     /// Fsynced segments whose indexes are not yet on disk.
     pub(in crate::log) unsealed: Vec<Arc<Segment>>,
 }
 
-impl Rolled {
+impl RolledSegments {
     pub(in crate::log) fn iter(&self) -> impl Iterator<Item = &Arc<Segment>> {
         self.unsynced.iter().chain(&self.unsealed)
     }
@@ -24,9 +24,9 @@ impl Rolled {
     }
 
     /// Stops tracking segments that were truncated, deleted or made active again.
-    pub(in crate::log) fn forget(&mut self, gone: &[Arc<Segment>]) {
-        self.unsynced.retain(|segment| !is_among(segment, gone));
-        self.unsealed.retain(|segment| !is_among(segment, gone));
+    pub(in crate::log) fn remove(&mut self, removed: &[Arc<Segment>]) {
+        self.unsynced.retain(|segment| !is_among(segment, removed));
+        self.unsealed.retain(|segment| !is_among(segment, removed));
     }
 }
 
@@ -36,69 +36,69 @@ fn is_among(segment: &Arc<Segment>, segments: &[Arc<Segment>]) -> bool {
 
 /// Durability of the partition directory's own entry and of its `partition.metadata`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Folder {
+enum DirState {
     /// The next append creates the directory. An incomplete creation is repeated, because records without
     /// `partition.metadata` cannot be attributed to a topic.
     Missing,
     /// The next fsync covers it.
     Unsynced,
     /// It existed at startup. A power failure can still lose it if the previous run did not fsync it.
-    Found,
+    Existing,
     Synced,
 }
 
 /// Durability of the directory entries that the partition's files depend on.
 #[derive(Debug)]
-pub(in crate::log) struct Names {
-    folder: Folder,
+pub(in crate::log) struct DirEntryState {
+    dir: DirState,
     /// Files were created or removed since the last fsync.
     has_changed: bool,
 }
 
 /// The directory entries that an fsync must make durable.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::log) struct NamesToSync {
+pub(in crate::log) struct DirEntriesToSync {
     /// The entries inside the partition directory.
     pub(in crate::log) files: bool,
     /// The partition directory's own entry, and its `partition.metadata`.
     pub(in crate::log) folder: bool,
 }
 
-impl Names {
-    pub(in crate::log) const MISSING: Self = Self { folder: Folder::Missing, has_changed: false };
-    pub(super) const FOUND: Self = Self { folder: Folder::Found, has_changed: false };
+impl DirEntryState {
+    pub(in crate::log) const MISSING: Self = Self { dir: DirState::Missing, has_changed: false };
+    pub(super) const EXISTING: Self = Self { dir: DirState::Existing, has_changed: false };
 
-    pub(in crate::log) fn is_folder_missing(&self) -> bool {
-        self.folder == Folder::Missing
+    pub(in crate::log) fn is_dir_missing(&self) -> bool {
+        self.dir == DirState::Missing
     }
 
-    pub(in crate::log) fn is_folder_unsynced(&self) -> bool {
-        self.folder == Folder::Unsynced
+    pub(in crate::log) fn is_dir_unsynced(&self) -> bool {
+        self.dir == DirState::Unsynced
     }
 
-    pub(in crate::log) fn note_folder_made(&mut self) {
-        *self = Self { folder: Folder::Unsynced, has_changed: true };
+    pub(in crate::log) fn mark_dir_created(&mut self) {
+        *self = Self { dir: DirState::Unsynced, has_changed: true };
     }
 
-    pub(in crate::log) fn note_changed(&mut self) {
+    pub(in crate::log) fn mark_changed(&mut self) {
         self.has_changed = true;
     }
 
     /// Returns whether the entries are durable, so that the journal can rely on them. If not, the next fsync covers
     /// them.
-    pub(in crate::log) fn make_reliable(&mut self) -> bool {
-        if self.folder == Folder::Found {
-            *self = Self { folder: Folder::Unsynced, has_changed: true };
+    pub(in crate::log) fn request_durable(&mut self) -> bool {
+        if self.dir == DirState::Existing {
+            *self = Self { dir: DirState::Unsynced, has_changed: true };
         }
-        self.folder == Folder::Synced && !self.has_changed
+        self.dir == DirState::Synced && !self.has_changed
     }
 
-    pub(super) fn begin_sync(&mut self) -> NamesToSync {
-        let folder = self.is_folder_unsynced();
+    pub(super) fn begin_sync(&mut self) -> DirEntriesToSync {
+        let folder = self.is_dir_unsynced();
         if folder {
-            self.folder = Folder::Synced;
+            self.dir = DirState::Synced;
         }
-        NamesToSync { files: mem::take(&mut self.has_changed), folder }
+        DirEntriesToSync { files: mem::take(&mut self.has_changed), folder }
     }
 }
 
@@ -130,7 +130,7 @@ impl UnsyncedCommits {
     }
 
     /// Drops batches at or after the new log end offset `end`. No fsync may be running.
-    pub(in crate::log) fn cut(&mut self, end: i64) {
+    pub(in crate::log) fn truncate(&mut self, end: i64) {
         self.first_syncing = None;
         self.first_waiting = self.first_waiting.filter(|first| *first < end);
     }

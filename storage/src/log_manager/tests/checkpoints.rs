@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::io::IoSlice;
 
 use super::*;
-use crate::Committed;
+use crate::CommitLimit;
 use crate::files::checkpoint::offsets::{
     self, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
 };
 use crate::files::partition_metadata;
-use crate::fs::{Fault, Op, OpenMode, PowerCut, Rule};
+use crate::fs::{Fault, FaultRule, Op, OpenMode, PowerFailure};
 
 fn read(machine: &Machine, name: &str) -> BTreeMap<TopicPartition, i64> {
     offsets::read(&machine.mem, Path::new("/a"), name).unwrap().into_iter().collect()
 }
 
 #[test]
-fn a_write_that_is_cut_off_anywhere_leaves_the_old_or_the_new_content() {
+fn interrupted_write_leaves_old_or_new_content() {
     let old: BTreeMap<_, _> = [(partition(0), 1)].into();
     let new: BTreeMap<_, _> = [(partition(0), 2), (partition(1), 7)].into();
     let dir = Path::new("/a");
@@ -26,9 +26,9 @@ fn a_write_that_is_cut_off_anywhere_leaves_the_old_or_the_new_content() {
             for seed in 0..10 {
                 let machine = Machine::new(&["/a"]);
                 offsets::write(&machine.mem, dir, RECOVERY_POINT_CHECKPOINT, &old).unwrap();
-                machine.faulty.add(Rule::next(op, 1, fault));
+                machine.faulty.add(FaultRule::next(op, 1, fault));
                 let written = offsets::write(&machine.faulty, dir, RECOVERY_POINT_CHECKPOINT, &new);
-                machine.mem.cut_power(PowerCut::AnyOrder, seed);
+                machine.mem.cut_power(PowerFailure::AnyOrder, seed);
                 let found = read(&machine, RECOVERY_POINT_CHECKPOINT);
                 assert!(found == old || found == new, "{op:?} {fault:?} {seed}: {found:?}");
                 assert!(written.is_err() || found == new, "{op:?} {fault:?} {seed}");
@@ -50,7 +50,7 @@ fn offsets_are_checkpointed_and_read_back() {
     replicated.become_follower(1);
     replicated.become_leader(2);
     replicated.append_as_leader(&batch(5), 2, RequiredAcks::All, 0).unwrap();
-    replicated.set_committed(Committed::UpTo(4));
+    replicated.set_committed(CommitLimit::UpTo(4));
     assert_eq!(replicated.high_watermark(), 4);
     manager.checkpoint_high_watermarks();
     assert_eq!(read(&machine, REPLICATION_CHECKPOINT), [].into());
@@ -75,7 +75,7 @@ fn offsets_are_checkpointed_and_read_back() {
 }
 
 #[test]
-fn damaged_checkpoints_are_passed_over() {
+fn ignores_corrupt_checkpoints() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 5);
@@ -92,14 +92,14 @@ fn damaged_checkpoints_are_passed_over() {
 }
 
 #[test]
-fn a_failed_write_of_a_checkpoint_takes_its_directory_offline() {
+fn failed_checkpoint_write_takes_directory_offline() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 5);
     append_durably(&create(&manager, 1), 5);
-    machine.faulty.add(Rule {
+    machine.faulty.add(FaultRule {
         path_contains: "/b/recovery-point".to_owned(),
-        ..Rule::next(Op::SyncData, 1, Fault::Io)
+        ..FaultRule::next(Op::SyncData, 1, Fault::Io)
     });
     manager.checkpoint_recovery_points();
     let report = manager.tick(0);
@@ -110,13 +110,13 @@ fn a_failed_write_of_a_checkpoint_takes_its_directory_offline() {
 }
 
 #[test]
-fn a_full_disk_is_tried_again() {
+fn retries_checkpoint_after_full_disk() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 5);
-    machine.faulty.add(Rule {
+    machine.faulty.add(FaultRule {
         path_contains: "recovery-point".to_owned(),
-        ..Rule::next(Op::Write, 1, Fault::NoSpace)
+        ..FaultRule::next(Op::Write, 1, Fault::NoSpace)
     });
     manager.checkpoint_recovery_points();
     assert!(manager.dirs[0].log_dir().is_full());
@@ -129,7 +129,7 @@ fn a_full_disk_is_tried_again() {
 }
 
 #[test]
-fn what_is_known_of_a_log_that_could_not_be_opened_is_kept() {
+fn keeps_checkpoint_entries_of_failed_logs() {
     let machine = Machine::new(&["/a"]);
     let start = [(partition(0), 4), (partition(1), 2)].into();
     offsets::write(&machine.mem, Path::new("/a"), LOG_START_CHECKPOINT, &start).unwrap();

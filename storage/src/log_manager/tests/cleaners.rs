@@ -20,33 +20,33 @@ impl CleanerClock for Clock {
 
 /// Applies `config` and returns a channel with one message per search.
 fn configure(manager: &Arc<LogManager>, config: &CleanerConfig) -> mpsc::Receiver<()> {
-    let (sender, looks) = mpsc::channel();
+    let (sender, searches) = mpsc::channel();
     manager.reconfigure_cleaner(&|| config.clone(), Arc::new(Clock(sender))).unwrap();
-    looks
+    searches
 }
 
 #[test]
-fn an_idle_cleaner_waits_as_long_as_configured() {
+fn idle_cleaner_waits_for_configured_backoff() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
-    let patient = CleanerConfig { backoff_ms: 3_600_000, ..CleanerConfig::default() };
-    let looks = configure(&manager, &patient);
-    looks.recv().unwrap();
-    let eager = configure(&manager, &CleanerConfig { backoff_ms: 1, ..patient });
-    assert_eq!(looks.try_iter().count(), 0, "the first thread must stop after one search");
+    let slow = CleanerConfig { backoff_ms: 3_600_000, ..CleanerConfig::default() };
+    let searches = configure(&manager, &slow);
+    searches.recv().unwrap();
+    let fast = configure(&manager, &CleanerConfig { backoff_ms: 1, ..slow });
+    assert_eq!(searches.try_iter().count(), 0, "the first thread must stop after one search");
     for _ in 0..10 {
-        eager.recv().unwrap();
+        fast.recv().unwrap();
     }
 }
 
 /// A config that leaves no memory for the offset map stops compaction, but its other values still apply.
 #[test]
-fn cleaners_without_memory_do_not_run_but_know_their_settings() {
+fn unusable_offset_map_stops_threads_but_applies_config() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let useless =
         CleanerConfig { io_buffer_load_factor: 0.0, backoff_ms: 7, ..CleanerConfig::default() };
-    let looks = configure(&manager, &useless);
+    let searches = configure(&manager, &useless);
     assert_eq!(manager.cleaner_config(), useless);
-    assert!(looks.recv().is_err(), "no cleaner thread may run");
+    assert!(searches.recv().is_err(), "no cleaner thread may run");
 }

@@ -5,7 +5,7 @@ use super::*;
 const DAY_MS: i64 = 86_400_000;
 const NOW: i64 = 20_000 * DAY_MS;
 
-fn of_time(timestamp: i64, producer: Option<i64>) -> ValidatedBatch {
+fn batch_at(timestamp: i64, producer: Option<i64>) -> ValidatedBatch {
     let mut builder = BatchBuilder::new();
     if let Some(producer) = producer {
         builder = builder.producer(producer, 0, 0);
@@ -14,7 +14,7 @@ fn of_time(timestamp: i64, producer: Option<i64>) -> ValidatedBatch {
     ValidatedBatch::internal(&builder.build().unwrap()).unwrap()
 }
 
-fn kept_a_day(manager: &LogManager) -> Arc<Log> {
+fn log_with_one_day_retention(manager: &LogManager) -> Arc<Log> {
     let config = LogConfig { retention_ms: DAY_MS, flush_ms: 1_000, ..LogConfig::default() };
     manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any).unwrap().lead_alone(0)
 }
@@ -22,11 +22,11 @@ fn kept_a_day(manager: &LogManager) -> Arc<Log> {
 /// As in Kafka, retention compares record timestamps with the clock. A forward jump deletes records that appear old,
 /// and a backward jump deletes nothing.
 #[test]
-fn retention_deletes_nothing_because_the_clock_is_set_back() {
+fn retention_deletes_nothing_when_clock_goes_back() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
-    let log = kept_a_day(&manager);
-    log.append_as_leader(&of_time(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
+    let log = log_with_one_day_retention(&manager);
+    log.append_as_leader(&batch_at(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
     log.flush().unwrap();
     for now_ms in [NOW, NOW - 10_000 * DAY_MS, 0, NOW + DAY_MS / 2] {
         manager.tick(now_ms);
@@ -38,25 +38,25 @@ fn retention_deletes_nothing_because_the_clock_is_set_back() {
 }
 
 #[test]
-fn a_deleted_partition_is_removed_after_its_delay_though_the_clock_is_set_back() {
+fn removes_deleted_partition_after_delay_when_clock_goes_back() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append(&create(&manager, 0), 3);
     manager.delete(&partition(0), NOW).unwrap();
-    let is_there = || machine.names("/a").iter().any(|name| name.ends_with("-delete"));
+    let exists = || machine.names("/a").iter().any(|name| name.ends_with("-delete"));
     manager.tick(NOW - 300 * DAY_MS);
     manager.tick(NOW - 300 * DAY_MS + 59_999);
-    assert!(is_there());
+    assert!(exists());
     manager.tick(NOW - 300 * DAY_MS + 60_000);
-    assert!(!is_there());
+    assert!(!exists());
 }
 
 #[test]
-fn deleted_segments_are_removed_after_their_delay_though_the_clock_is_set_back() {
+fn removes_deleted_segments_after_delay_when_clock_goes_back() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
-    let log = kept_a_day(&manager);
-    log.append_as_leader(&of_time(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
+    let log = log_with_one_day_retention(&manager);
+    log.append_as_leader(&batch_at(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
     log.flush().unwrap();
     assert_eq!(log.delete_old_segments(NOW + 2 * DAY_MS).unwrap(), 1);
     let deleted =
@@ -69,12 +69,12 @@ fn deleted_segments_are_removed_after_their_delay_though_the_clock_is_set_back()
 }
 
 #[test]
-fn a_producer_is_forgotten_only_when_its_last_record_is_old() {
+fn producer_expires_only_when_its_last_record_is_old() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
-    let log = kept_a_day(&manager);
-    let of_producer = of_time(NOW, Some(5));
-    log.append_as_leader(&of_producer, 0, RequiredAcks::Leader, NOW).unwrap();
+    let log = log_with_one_day_retention(&manager);
+    let producer_batch = batch_at(NOW, Some(5));
+    log.append_as_leader(&producer_batch, 0, RequiredAcks::Leader, NOW).unwrap();
     for now_ms in [NOW, NOW - DAY_MS, 0, 700_000, NOW + DAY_MS - 1] {
         manager.tick(now_ms);
         assert_eq!(log.active_producers().len(), 1, "at {now_ms}");
@@ -84,12 +84,12 @@ fn a_producer_is_forgotten_only_when_its_last_record_is_old() {
 }
 
 #[test]
-fn records_are_synced_after_flush_ms_though_the_clock_is_set_back() {
+fn flush_ms_applies_when_clock_goes_back() {
     let mut machine = Machine::new(&["/a"]);
     machine.config.sync_threads_per_data_dir = 0;
     let (manager, _) = machine.start();
-    let log = kept_a_day(&manager);
-    log.append_as_leader(&of_time(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
+    let log = log_with_one_day_retention(&manager);
+    log.append_as_leader(&batch_at(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
     manager.tick(NOW + 999);
     log.sync_queue().run_pending();
     assert_eq!(log.durable_end(), 0);

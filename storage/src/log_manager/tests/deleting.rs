@@ -3,18 +3,18 @@
 use std::io::IoSlice;
 
 use super::*;
-use crate::fs::{Fault, Op, OpenMode, PowerCut, Rule, write_all_at};
+use crate::fs::{Fault, FaultRule, Op, OpenMode, PowerFailure, write_all_at};
 
 fn with_id(manager: &LogManager, id: u8) -> Result<Arc<Log>, CreateLogError> {
     manager.get_or_create(&partition(0), topic_id(id), LogConfig::default(), Placement::Any)
 }
 
-fn folders(machine: &Machine, end: &str) -> usize {
+fn count_dirs(machine: &Machine, end: &str) -> usize {
     machine.names("/a").iter().filter(|name| name.ends_with(end)).count()
 }
 
 #[test]
-fn a_deleted_log_goes_after_its_delay() {
+fn removes_deleted_log_after_delay() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let log = create(&manager, 0);
@@ -23,15 +23,15 @@ fn a_deleted_log_goes_after_its_delay() {
     assert!(!manager.delete(&partition(0), 1_000).unwrap());
     assert!(manager.get(&partition(0)).is_none());
     assert!(log.append_as_leader(&batch(1), 0, RequiredAcks::Leader, 0).is_err());
-    assert_eq!((folders(&machine, "-delete"), folders(&machine, "orders-0")), (1, 0));
+    assert_eq!((count_dirs(&machine, "-delete"), count_dirs(&machine, "orders-0")), (1, 0));
     manager.tick(60_999);
-    assert_eq!(folders(&machine, "-delete"), 1);
+    assert_eq!(count_dirs(&machine, "-delete"), 1);
     manager.tick(61_000);
-    assert_eq!(folders(&machine, "-delete"), 0);
+    assert_eq!(count_dirs(&machine, "-delete"), 0);
 }
 
 #[test]
-fn a_log_without_files_is_deleted_without_a_trace() {
+fn deleting_log_without_files_leaves_nothing() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     create(&manager, 0);
@@ -41,7 +41,7 @@ fn a_log_without_files_is_deleted_without_a_trace() {
 }
 
 #[test]
-fn a_removal_that_a_stop_cut_off_goes_on() {
+fn resumes_removal_after_restart() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append(&create(&manager, 0), 3);
@@ -49,28 +49,28 @@ fn a_removal_that_a_stop_cut_off_goes_on() {
     assert!(manager.close(EPOCH));
     drop(manager);
     let (manager, report) = machine.start();
-    assert_eq!((report.logs, folders(&machine, "-delete")), (0, 1));
+    assert_eq!((report.logs, count_dirs(&machine, "-delete")), (0, 1));
     manager.tick(0);
-    assert_eq!(folders(&machine, "-delete"), 0);
+    assert_eq!(count_dirs(&machine, "-delete"), 0);
 }
 
 /// Writing the checkpoints needs the space that the deleted files occupy.
 #[test]
-fn on_a_full_disk_the_files_go_before_the_checkpoints_are_written() {
+fn full_disk_removes_files_before_writing_checkpoints() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 3);
     manager.checkpoint_recovery_points();
-    machine.faulty.add(Rule {
+    machine.faulty.add(FaultRule {
         path_contains: "/a/recovery-point-offset-checkpoint".to_owned(),
-        ..Rule::next(Op::Open, usize::MAX, Fault::NoSpace)
+        ..FaultRule::next(Op::Open, usize::MAX, Fault::NoSpace)
     });
     manager.dirs[0].log_dir().set_full(true);
     manager.delete(&partition(0), 0).unwrap();
     manager.tick(0);
     let names = machine.names("/a");
-    let folder = names.iter().find(|name| name.ends_with("-delete")).unwrap();
-    assert_eq!(machine.names(&format!("/a/{folder}")), [""; 0]);
+    let dir = names.iter().find(|name| name.ends_with("-delete")).unwrap();
+    assert_eq!(machine.names(&format!("/a/{dir}")), [""; 0]);
 
     // The empty directory still accounts for the checkpoint entry.
     machine.faulty.heal();
@@ -78,14 +78,14 @@ fn on_a_full_disk_the_files_go_before_the_checkpoints_are_written() {
     let (manager, report) = machine.start();
     assert_eq!((report.logs, report.failed.len()), (0, 0));
     manager.tick(0);
-    assert_eq!(folders(&machine, "-delete"), 0);
+    assert_eq!(count_dirs(&machine, "-delete"), 0);
     assert_eq!(machine.start().1.failed.len(), 0);
 }
 
 /// The file removals may reach the disk before the directory rename. The partition would then reappear with records
 /// missing.
 #[test]
-fn a_partition_that_was_removed_does_not_come_back_in_part() {
+fn removed_partition_does_not_partly_reappear() {
     for seed in 0..100 {
         let machine = Machine::new(&["/a"]);
         let (manager, _) = machine.start();
@@ -95,17 +95,21 @@ fn a_partition_that_was_removed_does_not_come_back_in_part() {
         append_durably(&log, 3);
         manager.delete(&partition(0), 0).unwrap();
         manager.tick(60_000);
-        assert_eq!(folders(&machine, "-delete"), 0);
-        machine.mem.cut_power(PowerCut::AnyOrder, seed);
+        assert_eq!(count_dirs(&machine, "-delete"), 0);
+        machine.mem.cut_power(PowerFailure::AnyOrder, seed);
         drop((log, manager));
-        assert_eq!(folders(&machine, "orders-0"), 0, "the partition reappeared with seed {seed}");
+        assert_eq!(
+            count_dirs(&machine, "orders-0"),
+            0,
+            "the partition reappeared with seed {seed}"
+        );
         let (_, report) = machine.start();
         assert_eq!((report.logs, report.failed.len()), (0, 0));
     }
 }
 
 #[test]
-fn a_topic_that_is_made_again_begins_at_zero_also_after_a_power_cut() {
+fn recreated_topic_starts_at_zero_after_power_failure() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let old = with_id(&manager, 1).unwrap();
@@ -126,7 +130,7 @@ fn a_topic_that_is_made_again_begins_at_zero_also_after_a_power_cut() {
 }
 
 #[test]
-fn a_damaged_log_of_another_topic_is_not_in_the_way() {
+fn corrupt_log_of_other_topic_does_not_block_creation() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let log = with_id(&manager, 1).unwrap();
@@ -146,8 +150,8 @@ fn a_damaged_log_of_another_topic_is_not_in_the_way() {
         with_id(&manager, 2),
         Err(CreateLogError::InconsistentTopicId { found, .. }) if found == topic_id(1)
     ));
-    let aside = manager.set_aside(&partition(0)).unwrap().unwrap();
-    assert!(machine.mem.exists(&aside.join("00000000000000000000.log")).unwrap());
+    let stray_path = manager.mark_stray(&partition(0)).unwrap().unwrap();
+    assert!(machine.mem.exists(&stray_path.join("00000000000000000000.log")).unwrap());
     append_durably(&with_id(&manager, 2).unwrap(), 1);
     machine.crash(manager);
     let (manager, report) = machine.start();
@@ -156,7 +160,7 @@ fn a_damaged_log_of_another_topic_is_not_in_the_way() {
 }
 
 #[test]
-fn a_log_of_another_topic_is_told_apart_and_set_aside() {
+fn log_of_other_topic_is_detected_and_marked_stray() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append(&with_id(&manager, 1).unwrap(), 3);
@@ -173,17 +177,17 @@ fn a_log_of_another_topic_is_told_apart_and_set_aside() {
         with_id(&manager, 2),
         Err(CreateLogError::InconsistentTopicId { found, .. }) if found == topic_id(1)
     ));
-    let aside = manager.set_aside(&partition(0)).unwrap().unwrap();
-    assert!(machine.mem.exists(&aside.join("00000000000000000000.log")).unwrap());
-    assert_eq!(manager.set_aside(&partition(0)).unwrap(), None);
+    let stray_path = manager.mark_stray(&partition(0)).unwrap().unwrap();
+    assert!(machine.mem.exists(&stray_path.join("00000000000000000000.log")).unwrap());
+    assert_eq!(manager.mark_stray(&partition(0)).unwrap(), None);
     assert_eq!(with_id(&manager, 2).unwrap().log_end_offset(), 0);
     // A stray log is never removed.
     manager.tick(i64::MAX);
-    assert!(machine.mem.exists(&aside).unwrap());
+    assert!(machine.mem.exists(&stray_path).unwrap());
 }
 
 #[test]
-fn a_log_without_partition_metadata_gets_its_id_from_the_metadata() {
+fn log_without_partition_metadata_adopts_topic_id() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append(&with_id(&manager, 1).unwrap(), 3);
@@ -202,7 +206,7 @@ fn a_log_without_partition_metadata_gets_its_id_from_the_metadata() {
 /// A power failure can leave an unsynced directory without a topic ID, with or without records. The topic may have been
 /// deleted and recreated since.
 #[test]
-fn a_folder_that_a_power_cut_left_without_a_topic_id_is_not_that_of_a_topic() {
+fn directory_without_topic_id_is_not_adopted_after_power_failure() {
     for (blank, records) in [("", 3), ("\0\0\0\0", 3), ("", 0)] {
         let machine = Machine::new(&["/a"]);
         let (manager, _) = machine.start();
@@ -227,13 +231,13 @@ fn a_folder_that_a_power_cut_left_without_a_topic_id_is_not_that_of_a_topic() {
 }
 
 #[test]
-fn a_topic_id_that_found_no_room_is_written_again_before_any_record() {
+fn rewrites_topic_id_after_full_disk_before_appending() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let log = with_id(&manager, 1).unwrap();
-    machine.faulty.add(Rule {
+    machine.faulty.add(FaultRule {
         path_contains: "partition.metadata".to_owned(),
-        ..Rule::next(Op::Write, 1, Fault::ShortWriteThenNoSpace(5))
+        ..FaultRule::next(Op::Write, 1, Fault::ShortWriteThenNoSpace(5))
     });
     assert!(log.append_as_leader(&batch(1), 0, RequiredAcks::All, 0).is_err());
     machine.faulty.heal();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::files::partition_metadata;
-use crate::fs::{Fault, Op, Rule};
+use crate::fs::{Fault, FaultRule, Op};
 
 fn dir_of(manager: &LogManager, number: i32) -> String {
     let log = manager.get(&partition(number)).unwrap();
@@ -18,7 +18,7 @@ fn create_in(
 }
 
 #[test]
-fn new_logs_go_to_the_directory_with_the_fewest() {
+fn places_new_log_in_directory_with_fewest_logs() {
     let machine = Machine::new(&["/a", "/b", "/c"]);
     let (manager, _) = machine.start();
     for number in 0..4 {
@@ -38,7 +38,7 @@ fn new_logs_go_to_the_directory_with_the_fewest() {
 }
 
 #[test]
-fn a_new_log_costs_no_disk_access() {
+fn creating_log_does_not_access_disk() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let opened = machine.faulty.count(Op::Open);
@@ -53,7 +53,7 @@ fn a_new_log_costs_no_disk_access() {
 }
 
 #[test]
-fn a_log_is_put_where_the_metadata_has_it_or_nowhere() {
+fn creates_log_only_in_assigned_directory() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, _) = machine.start();
     let ids = manager.online_directory_ids();
@@ -75,16 +75,16 @@ fn a_log_is_put_where_the_metadata_has_it_or_nowhere() {
 }
 
 #[test]
-fn one_directory_that_fails_at_the_start_leaves_the_others() {
+fn directory_failure_at_startup_does_not_affect_others() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, _) = machine.start();
     for number in 0..4 {
         append_durably(&create(&manager, number), 1);
     }
     drop(manager);
-    machine.faulty.add(Rule {
+    machine.faulty.add(FaultRule {
         path_contains: "/b/orders-3".to_owned(),
-        ..Rule::next(Op::Open, usize::MAX, Fault::Io)
+        ..FaultRule::next(Op::Open, usize::MAX, Fault::Io)
     });
     let (manager, report) = machine.start();
     assert_eq!(report.logs, 2);
@@ -105,7 +105,7 @@ fn one_directory_that_fails_at_the_start_leaves_the_others() {
 }
 
 #[test]
-fn a_new_directory_of_an_old_node_is_told() {
+fn reports_new_directory_on_existing_node() {
     let mut machine = Machine::new(&["/a"]);
     assert!(!machine.start().1.may_miss_logs);
     machine.dirs.push("/b");
@@ -114,14 +114,14 @@ fn a_new_directory_of_an_old_node_is_told() {
 }
 
 #[test]
-fn without_any_directory_there_is_nothing_to_open() {
+fn open_fails_when_all_directories_are_offline() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 1);
     drop(manager);
-    machine.faulty.add(Rule {
+    machine.faulty.add(FaultRule {
         path_contains: "/a/orders-0".to_owned(),
-        ..Rule::next(Op::Open, usize::MAX, Fault::Io)
+        ..FaultRule::next(Op::Open, usize::MAX, Fault::Io)
     });
     let error = machine.try_start().unwrap_err().to_string();
     assert!(error.starts_with("All log directories are offline: "), "{error}");

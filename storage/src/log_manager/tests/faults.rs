@@ -1,7 +1,7 @@
 //! Tests of transient faults: a full disk during directory creation, and running out of file descriptors.
 
 use super::*;
-use crate::fs::{Fault, Op, OpenMode, Rule};
+use crate::fs::{Fault, FaultRule, Op, OpenMode};
 use crate::log::Unwritable;
 
 const METADATA: &str = "/a/orders-0/partition.metadata";
@@ -18,11 +18,11 @@ fn try_durably(log: &Arc<Log>, records: usize) -> bool {
 
 fn fail(machine: &Machine, op: Op, path: &str, skip: usize, times: usize, fault: Fault) {
     let path_contains = path.to_owned();
-    machine.faulty.add(Rule { op, path_contains, skip, times, fault });
+    machine.faulty.add(FaultRule { op, path_contains, skip, times, fault });
 }
 
 /// Asserts that all acknowledged records and the topic ID survive a power failure.
-fn check_after_a_power_cut(machine: &Machine, manager: Arc<LogManager>, end: i64) {
+fn assert_survives_power_failure(machine: &Machine, manager: Arc<LogManager>, end: i64) {
     machine.crash(manager);
     let (manager, report) = machine.start();
     assert_eq!((report.failed.len(), report.offline.len()), (0, 0));
@@ -31,7 +31,7 @@ fn check_after_a_power_cut(machine: &Machine, manager: Arc<LogManager>, end: i64
 }
 
 #[test]
-fn a_folder_that_a_full_disk_left_half_made_is_finished_by_the_next_append() {
+fn next_append_completes_partly_created_directory() {
     for op in [Op::Open, Op::Write] {
         let machine = Machine::new(&["/a"]);
         let (manager, _) = machine.start();
@@ -42,13 +42,13 @@ fn a_folder_that_a_full_disk_left_half_made_is_finished_by_the_next_append() {
         for _ in 0..3 {
             assert!(try_durably(&log, 2), "{op:?}");
         }
-        check_after_a_power_cut(&machine, manager, 6);
+        assert_survives_power_failure(&machine, manager, 6);
         assert_eq!(machine.start().0.topic_id(&partition(0)), Some(topic_id(1)));
     }
 }
 
 #[test]
-fn a_folder_that_was_left_half_made_is_in_nobodys_way() {
+fn partly_created_directory_does_not_block_recreated_topic() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     fail(&machine, Op::Write, METADATA, 0, 1, Fault::NoSpace);
@@ -72,7 +72,7 @@ fn a_folder_that_was_left_half_made_is_in_nobodys_way() {
 
 /// The journal cannot be replayed into a directory without a topic ID.
 #[test]
-fn a_log_whose_id_cannot_be_written_keeps_what_it_acknowledges() {
+fn keeps_acknowledged_records_when_topic_id_write_fails() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 1);
@@ -85,11 +85,11 @@ fn a_log_whose_id_cannot_be_written_keeps_what_it_acknowledges() {
     for _ in 0..3 {
         assert!(try_durably(&log, 2));
     }
-    check_after_a_power_cut(&machine, manager, 7);
+    assert_survives_power_failure(&machine, manager, 7);
 }
 
 #[test]
-fn a_sync_that_finds_no_descriptor_is_made_with_one_that_is_freed() {
+fn fsync_frees_a_descriptor_and_retries() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     // Skip the first open, which writes the file.
@@ -98,11 +98,11 @@ fn a_sync_that_finds_no_descriptor_is_made_with_one_that_is_freed() {
     let log = create(&manager, 0);
     assert!(try_durably(&log, 2) && try_durably(&log, 2));
     assert!(manager.dirs[0].is_online() && log.failure().is_none());
-    check_after_a_power_cut(&machine, manager, 4);
+    assert_survives_power_failure(&machine, manager, 4);
 }
 
 #[test]
-fn a_sync_that_finds_no_descriptor_is_neither_a_success_nor_a_failed_disk() {
+fn fsync_without_descriptor_fails_only_the_log() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let other = create(&manager, 1);

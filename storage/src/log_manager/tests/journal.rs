@@ -3,10 +3,10 @@
 //! These tests start no threads. `run_pending` performs the queued fsyncs.
 
 use super::*;
-use crate::fs::{Fault, Op, PowerCut, Rule};
+use crate::fs::{Fault, FaultRule, Op, PowerFailure};
 use crate::log::high_watermark::NotDurable;
 
-type Answer = mpsc::Receiver<Result<i64, NotDurable>>;
+type AckReceiver = mpsc::Receiver<Result<i64, NotDurable>>;
 
 fn machine() -> Machine {
     let mut machine = Machine::new(&["/a"]);
@@ -16,17 +16,17 @@ fn machine() -> Machine {
 }
 
 /// Appends with `acks=all` without running the queued fsync.
-fn ask(log: &Arc<Log>, records: usize) -> Answer {
+fn append_acks_all(log: &Arc<Log>, records: usize) -> AckReceiver {
     let appended =
         log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::All, 0).unwrap();
     when_durable(log, appended.last_offset + 1)
 }
 
-fn when_durable(log: &Arc<Log>, end: i64) -> Answer {
+fn when_durable(log: &Arc<Log>, end: i64) -> AckReceiver {
     let (sender, receiver) = mpsc::channel();
-    let done = move |answer: Result<crate::Durable, _>| {
+    let done = move |ack: Result<crate::Durable, _>| {
         // Some tests drop the receiver.
-        let _ = sender.send(answer.map(|durable| durable.end()));
+        let _ = sender.send(ack.map(|durable| durable.end()));
     };
     log.when_committed(end, 0, Box::new(done));
     receiver
@@ -37,11 +37,11 @@ fn run(log: &Arc<Log>) {
 }
 
 /// Creates logs whose directory entries are durable, so that later appends use the journal.
-fn settled_logs(manager: &LogManager, count: i32) -> Vec<Arc<Log>> {
+fn journaled_logs(manager: &LogManager, count: i32) -> Vec<Arc<Log>> {
     let logs: Vec<_> = (0..count).map(|number| create(manager, number)).collect();
-    let asked: Vec<_> = logs.iter().map(|log| ask(log, 1)).collect();
+    let acks: Vec<_> = logs.iter().map(|log| append_acks_all(log, 1)).collect();
     run(&logs[0]);
-    assert!(asked.iter().all(|answer| answer.try_recv() == Ok(Ok(1))));
+    assert!(acks.iter().all(|ack| ack.try_recv() == Ok(Ok(1))));
     logs
 }
 
@@ -57,20 +57,20 @@ fn log_of(manager: &LogManager, number: i32) -> Arc<Log> {
 }
 
 #[test]
-fn twelve_logs_are_made_durable_by_one_sync_and_survive_a_power_cut() {
+fn one_fsync_makes_twelve_logs_survive_power_failure() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let logs = settled_logs(&manager, 12);
-    drop(ask(&logs[0], 1));
+    let logs = journaled_logs(&manager, 12);
+    drop(append_acks_all(&logs[0], 1));
     run(&logs[0]);
     for _ in 0..3 {
         let before = syncs(&machine);
-        let asked: Vec<_> = logs.iter().map(|log| ask(log, 2)).collect();
+        let acks: Vec<_> = logs.iter().map(|log| append_acks_all(log, 2)).collect();
         // The fsync also covers `acks=1` appends that precede it.
         append(&logs[3], 1);
-        assert!(asked.iter().all(|answer| answer.try_recv().is_err()));
+        assert!(acks.iter().all(|ack| ack.try_recv().is_err()));
         run(&logs[0]);
-        assert!(asked.iter().all(|answer| answer.try_recv().unwrap().is_ok()));
+        assert!(acks.iter().all(|ack| ack.try_recv().unwrap().is_ok()));
         assert_eq!(syncs(&machine) - before, 1);
     }
     assert_eq!((logs[3].durable_end(), logs[3].recovery_point()), (10, 1));
@@ -88,10 +88,10 @@ fn twelve_logs_are_made_durable_by_one_sync_and_survive_a_power_cut() {
 }
 
 #[test]
-fn readers_and_duplicates_wait_for_the_journal_too() {
+fn reads_and_duplicates_wait_for_journal() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let log = &settled_logs(&manager, 1)[0];
+    let log = &journaled_logs(&manager, 1)[0];
     let mut builder = BatchBuilder::new().producer(7, 0, 0);
     builder.append(0, None, Some(b"once"), &[]).unwrap();
     let once = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
@@ -99,28 +99,28 @@ fn readers_and_duplicates_wait_for_the_journal_too() {
     let first = append();
     let again = append();
     assert!(again.duplicate && again.last_offset == first.last_offset);
-    let answer = when_durable(log, again.last_offset + 1);
+    let ack = when_durable(log, again.last_offset + 1);
     assert_eq!((log.high_watermark(), log.log_end_offset()), (1, 2));
-    assert!(answer.try_recv().is_err());
+    assert!(ack.try_recv().is_err());
     run(log);
-    assert_eq!((answer.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
+    assert_eq!((ack.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
 }
 
 #[test]
-fn a_log_with_much_to_add_or_a_new_segment_syncs_its_own_files() {
+fn large_append_or_roll_bypasses_journal() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let logs = settled_logs(&manager, 2);
-    let large = ask(&logs[0], 12_000);
+    let logs = journaled_logs(&manager, 2);
+    let large = append_acks_all(&logs[0], 12_000);
     assert!(logs[0].size() > 64 << 10);
-    let small = ask(&logs[1], 1);
+    let small = append_acks_all(&logs[1], 1);
     run(&logs[0]);
     assert!(large.try_recv().unwrap().is_ok() && small.try_recv().unwrap().is_ok());
     assert_eq!((logs[0].recovery_point(), logs[1].recovery_point()), (12_001, 1));
 
-    let before_roll = ask(&logs[1], 1);
+    let before_roll = append_acks_all(&logs[1], 1);
     logs[1].roll().unwrap();
-    let after_roll = ask(&logs[1], 1);
+    let after_roll = append_acks_all(&logs[1], 1);
     run(&logs[0]);
     assert!(before_roll.try_recv().unwrap().is_ok() && after_roll.try_recv().unwrap().is_ok());
     assert_eq!(logs[1].recovery_point(), 4);
@@ -131,14 +131,14 @@ fn a_log_with_much_to_add_or_a_new_segment_syncs_its_own_files() {
 }
 
 #[test]
-fn a_small_journal_is_used_again_and_again() {
+fn small_journal_is_reused() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let logs = settled_logs(&manager, 3);
+    let logs = journaled_logs(&manager, 3);
     for round in 0..200 {
-        let asked: Vec<_> = logs.iter().map(|log| ask(log, 20 + round % 7)).collect();
+        let acks: Vec<_> = logs.iter().map(|log| append_acks_all(log, 20 + round % 7)).collect();
         run(&logs[0]);
-        assert!(asked.iter().all(|answer| answer.try_recv().unwrap().is_ok()), "{round}");
+        assert!(acks.iter().all(|ack| ack.try_recv().unwrap().is_ok()), "{round}");
     }
     assert!(logs[0].recovery_point() > 0, "dirty ranges must be flushed along the way");
     let len = machine.mem.metadata(Path::new("/a/barnabas-journal")).unwrap().len;
@@ -152,23 +152,31 @@ fn a_small_journal_is_used_again_and_again() {
 }
 
 #[test]
-fn truncation_deletion_and_a_new_topic_leave_nothing_to_be_replayed() {
+fn does_not_replay_truncated_or_deleted_logs() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let logs = settled_logs(&manager, 3);
-    let asked: Vec<_> = logs.iter().map(|log| ask(log, 5)).collect();
+    let logs = journaled_logs(&manager, 3);
+    let acks: Vec<_> = logs.iter().map(|log| append_acks_all(log, 5)).collect();
     run(&logs[0]);
-    drop(asked);
-    logs[0].cut_to(1).unwrap();
-    logs[1].empty_to(40).unwrap();
+    drop(acks);
+    logs[0].force_truncate_to(1).unwrap();
+    logs[1].force_truncate_fully(40).unwrap();
     manager.delete(&partition(2), 0).unwrap();
-    let anew = manager
+    let recreated = manager
         .get_or_create(&partition(2), topic_id(2), LogConfig::default(), Placement::Any)
         .unwrap()
         .lead_alone(0);
-    drop((ask(&logs[0], 1), ask(&logs[1], 1), ask(&anew, 1)));
+    drop((
+        append_acks_all(&logs[0], 1),
+        append_acks_all(&logs[1], 1),
+        append_acks_all(&recreated, 1),
+    ));
     run(&logs[0]);
-    drop((ask(&logs[0], 1), ask(&logs[1], 1), ask(&anew, 1)));
+    drop((
+        append_acks_all(&logs[0], 1),
+        append_acks_all(&logs[1], 1),
+        append_acks_all(&recreated, 1),
+    ));
     run(&logs[0]);
     machine.crash(manager);
     let (manager, report) = machine.start();
@@ -181,17 +189,17 @@ fn truncation_deletion_and_a_new_topic_leave_nothing_to_be_replayed() {
 }
 
 #[test]
-fn damage_in_what_the_journal_knows_to_be_durable_is_not_cut_off() {
+fn does_not_truncate_corruption_below_durable_end() {
     for (from_end, is_refused) in [(200, true), (10, false)] {
         let machine = machine();
         let (manager, _) = machine.start();
-        let log = settled_logs(&manager, 1).remove(0);
+        let log = journaled_logs(&manager, 1).remove(0);
         for _ in 0..4 {
-            drop(ask(&log, 1));
+            drop(append_acks_all(&log, 1));
             run(&log);
         }
         // After the flush, only the journal's durable end offset shows that the records were durable.
-        log.sync_queue().settle_all();
+        log.sync_queue().flush_all_dirty();
         append(&log, 1);
         let file = machine
             .mem
@@ -211,11 +219,11 @@ fn damage_in_what_the_journal_knows_to_be_durable_is_not_cut_off() {
 }
 
 #[test]
-fn a_clean_stop_leaves_nothing_that_counts_and_another_mode_replays_what_there_is() {
+fn clean_shutdown_empties_journal_and_disabled_journal_is_replayed() {
     let mut machine = machine();
     let (manager, _) = machine.start();
-    let logs = settled_logs(&manager, 2);
-    drop((ask(&logs[0], 1), ask(&logs[1], 1)));
+    let logs = journaled_logs(&manager, 2);
+    drop((append_acks_all(&logs[0], 1), append_acks_all(&logs[1], 1)));
     run(&logs[0]);
     assert!(manager.close(EPOCH));
     drop((logs, manager));
@@ -224,9 +232,9 @@ fn a_clean_stop_leaves_nothing_that_counts_and_another_mode_replays_what_there_i
     let logs: Vec<_> = (0..2).map(|number| log_of(&manager, number)).collect();
     // The first durable append after startup fsyncs the directory entries.
     for end in [3, 4] {
-        let asked: Vec<_> = logs.iter().map(|log| ask(log, 1)).collect();
+        let acks: Vec<_> = logs.iter().map(|log| append_acks_all(log, 1)).collect();
         run(&logs[0]);
-        assert!(asked.iter().all(|answer| answer.try_recv() == Ok(Ok(end))));
+        assert!(acks.iter().all(|ack| ack.try_recv() == Ok(Ok(end))));
     }
     machine.crash(manager);
     machine.config.journal_bytes_max = None;
@@ -234,7 +242,7 @@ fn a_clean_stop_leaves_nothing_that_counts_and_another_mode_replays_what_there_i
     let log = log_of(&manager, 1);
     assert_eq!(log.log_end_offset(), 4);
     let before = syncs(&machine);
-    drop(ask(&log, 1));
+    drop(append_acks_all(&log, 1));
     run(&log);
     assert!(
         syncs(&machine) > before && log.recovery_point() == 5,
@@ -245,19 +253,19 @@ fn a_clean_stop_leaves_nothing_that_counts_and_another_mode_replays_what_there_i
 }
 
 #[test]
-fn a_failed_sync_of_the_journal_is_final_for_its_directory_alone() {
+fn failed_journal_fsync_takes_only_its_directory_offline() {
     let mut machine = Machine::new(&["/a", "/b"]);
     machine.config.sync_threads_per_data_dir = 0;
     let (manager, _) = machine.start();
     let logs = [create(&manager, 0), create(&manager, 1)];
     let (a, b) = if logs[0].path().starts_with("/a") { (0, 1) } else { (1, 0) };
     for log in &logs {
-        drop(ask(log, 1));
+        drop(append_acks_all(log, 1));
         run(log);
     }
-    let rule = Rule::next(Op::SyncData, 1, Fault::Io);
-    machine.faulty.add(Rule { path_contains: "/a/barnabas-journal".to_owned(), ..rule });
-    let lost = ask(&logs[a], 1);
+    let rule = FaultRule::next(Op::SyncData, 1, Fault::Io);
+    machine.faulty.add(FaultRule { path_contains: "/a/barnabas-journal".to_owned(), ..rule });
+    let lost = append_acks_all(&logs[a], 1);
     run(&logs[a]);
     assert!(matches!(lost.try_recv().unwrap(), Err(NotDurable::Unwritable(_))));
     assert_eq!((logs[a].durable_end(), logs[a].high_watermark()), (1, 1));
@@ -265,37 +273,37 @@ fn a_failed_sync_of_the_journal_is_final_for_its_directory_alone() {
     let before = syncs(&machine);
     assert!(logs[a].append_as_leader(&batch(1), 0, RequiredAcks::All, 0).is_err());
     run(&logs[a]);
-    logs[a].sync_queue().settle_all();
+    logs[a].sync_queue().flush_all_dirty();
     assert_eq!(syncs(&machine), before, "a failed fsync must not be retried");
-    let good = ask(&logs[b], 1);
+    let good = append_acks_all(&logs[b], 1);
     run(&logs[b]);
     assert_eq!(good.try_recv(), Ok(Ok(2)));
     assert_eq!(manager.tick(0).newly_offline.len(), 1);
 }
 
 #[test]
-fn a_disk_without_room_for_the_journal_syncs_the_files() {
+fn fsyncs_segments_when_journal_has_no_space() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let log = settled_logs(&manager, 1).remove(0);
-    let rule = Rule::next(Op::Write, usize::MAX, Fault::NoSpace);
-    machine.faulty.add(Rule { path_contains: "barnabas-journal".to_owned(), ..rule });
-    let answer = ask(&log, 1);
+    let log = journaled_logs(&manager, 1).remove(0);
+    let rule = FaultRule::next(Op::Write, usize::MAX, Fault::NoSpace);
+    machine.faulty.add(FaultRule { path_contains: "barnabas-journal".to_owned(), ..rule });
+    let ack = append_acks_all(&log, 1);
     run(&log);
-    assert_eq!((answer.try_recv(), log.recovery_point()), (Ok(Ok(2)), 2));
+    assert_eq!((ack.try_recv(), log.recovery_point()), (Ok(Ok(2)), 2));
     assert!(!log.dir().is_offline() && !log.dir().is_full());
     machine.faulty.heal();
-    let answer = ask(&log, 1);
+    let ack = append_acks_all(&log, 1);
     run(&log);
-    assert_eq!((answer.try_recv(), log.recovery_point()), (Ok(Ok(3)), 2));
+    assert_eq!((ack.try_recv(), log.recovery_point()), (Ok(Ok(3)), 2));
 }
 
 #[test]
-fn a_damaged_journal_takes_its_directory_offline_with_one_sentence() {
+fn corrupt_journal_takes_directory_offline() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let log = settled_logs(&manager, 1).remove(0);
-    drop(ask(&log, 1));
+    let log = journaled_logs(&manager, 1).remove(0);
+    drop(append_acks_all(&log, 1));
     run(&log);
     let file =
         machine.mem.open(Path::new("/a/barnabas-journal"), crate::fs::OpenMode::ReadWrite).unwrap();
@@ -307,11 +315,11 @@ fn a_damaged_journal_takes_its_directory_offline_with_one_sentence() {
 }
 
 #[test]
-fn a_repair_writes_back_what_the_journal_holds_before_it_judges() {
+fn repair_replays_journal_first() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let log = settled_logs(&manager, 1).remove(0);
-    drop(ask(&log, 5));
+    let log = journaled_logs(&manager, 1).remove(0);
+    drop(append_acks_all(&log, 5));
     run(&log);
     drop(log);
     machine.crash(manager);
@@ -323,10 +331,10 @@ fn a_repair_writes_back_what_the_journal_holds_before_it_judges() {
 }
 
 #[test]
-fn flush_ms_counts_acks_1_and_has_its_own_timer() {
+fn flush_ms_timer_covers_acks_1() {
     let machine = machine();
     let (manager, _) = machine.start();
-    let log = settled_logs(&manager, 1).remove(0);
+    let log = journaled_logs(&manager, 1).remove(0);
     log.update_config(LogConfig { flush_ms: 50, ..LogConfig::default() });
     log.append_as_leader(&batch(1), 0, RequiredAcks::Leader, 1000).unwrap();
     let fire = |now_ms| {
@@ -343,27 +351,27 @@ fn flush_ms_counts_acks_1_and_has_its_own_timer() {
 }
 
 #[test]
-fn no_ack_is_lost_to_a_cut_at_any_write_or_sync() {
-    let mut cut_short = 0;
+fn power_failure_at_any_write_or_fsync_loses_no_ack() {
+    let mut interrupted = 0;
     for (op, skip) in [Op::Write, Op::SyncData, Op::SyncDir]
         .into_iter()
         .flat_map(|op| (0..40).map(move |skip| (op, skip)))
     {
-        for kind in PowerCut::ALL {
+        for kind in PowerFailure::ALL {
             let machine = machine();
             let (manager, _) = machine.start();
-            machine.faulty.add(Rule { skip, ..Rule::next(op, usize::MAX, Fault::Io) });
+            machine.faulty.add(FaultRule { skip, ..FaultRule::next(op, usize::MAX, Fault::Io) });
             let logs: Vec<_> = (0..3).map(|number| create(&manager, number)).collect();
             let mut acked = [0; 3];
             for round in 0..12 {
-                let ask = |log: &Arc<Log>| {
+                let try_append = |log: &Arc<Log>| {
                     let appended = log.append_as_leader(&batch(30), 0, RequiredAcks::All, 0);
                     appended.ok().map(|appended| when_durable(log, appended.last_offset + 1))
                 };
-                let asked: Vec<_> = logs.iter().map(ask).collect();
+                let acks: Vec<_> = logs.iter().map(try_append).collect();
                 run(&logs[0]);
-                for (acked, answer) in acked.iter_mut().zip(asked) {
-                    if let Some(Ok(Ok(end))) = answer.map(|answer| answer.try_recv()) {
+                for (acked, ack) in acked.iter_mut().zip(acks) {
+                    if let Some(Ok(Ok(end))) = ack.map(|ack| ack.try_recv()) {
                         *acked = end;
                     }
                 }
@@ -371,7 +379,7 @@ fn no_ack_is_lost_to_a_cut_at_any_write_or_sync() {
                     let _ = logs[round % 3].roll();
                 }
             }
-            cut_short += usize::from(logs[0].dir().is_offline());
+            interrupted += usize::from(logs[0].dir().is_offline());
             machine.faulty.heal();
             machine.mem.cut_power(kind, skip as u64);
             drop(manager);
@@ -386,5 +394,5 @@ fn no_ack_is_lost_to_a_cut_at_any_write_or_sync() {
             }
         }
     }
-    assert!(cut_short > 100, "only {cut_short} histories were interrupted");
+    assert!(interrupted > 100, "only {interrupted} histories were interrupted");
 }

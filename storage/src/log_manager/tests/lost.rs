@@ -3,10 +3,10 @@
 use super::*;
 use crate::files::checkpoint::offsets::{self, REPLICATION_CHECKPOINT};
 use crate::inspect::repair::{LogRepair, Repair};
-use crate::inspect::verify::{Options, Remedy, verify};
+use crate::inspect::verify::{Remedy, VerifyOptions, verify};
 
 /// Creates two durable logs, shuts down, and removes the first log's directory.
-fn lost() -> Machine {
+fn machine_with_lost_log() -> Machine {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     for number in 0..2 {
@@ -25,19 +25,19 @@ fn check(manager: &LogManager, number: i32) -> Result<(), String> {
 }
 
 #[test]
-fn a_partition_whose_folder_is_missing_stays_offline_until_it_is_back() {
-    let machine = lost();
+fn partition_with_missing_directory_stays_offline() {
+    let machine = machine_with_lost_log();
     for _ in 0..2 {
         let (manager, report) = machine.start();
         assert_eq!((report.logs, report.failed.len()), (1, 0));
         assert_eq!(check(&manager, 1), Ok(()));
-        let said = check(&manager, 0).unwrap_err();
+        let message = check(&manager, 0).unwrap_err();
         for part in ["/a/orders-0", "before offset 5", "barnabas storage repair /a"] {
-            assert!(said.contains(part), "{said}");
+            assert!(message.contains(part), "{message}");
         }
         let config = LogConfig::default();
-        let made = manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any);
-        assert!(matches!(made, Err(CreateLogError::Failed { .. })), "{made:?}");
+        let created = manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any);
+        assert!(matches!(created, Err(CreateLogError::Failed { .. })), "{created:?}");
         // The checkpoint entry survives a shutdown.
         manager.checkpoint_recovery_points();
         assert!(!manager.close(EPOCH));
@@ -51,8 +51,8 @@ fn a_partition_whose_folder_is_missing_stays_offline_until_it_is_back() {
 }
 
 #[test]
-fn a_partition_that_belongs_elsewhere_or_is_new_is_not_lost() {
-    let machine = lost();
+fn new_or_reassigned_partition_is_not_lost() {
+    let machine = machine_with_lost_log();
     let (manager, _) = machine.start();
     let elsewhere = manager.check_not_lost(&partition(0), Placement::In(topic_id(9)));
     assert!(elsewhere.is_ok(), "{elsewhere:?}");
@@ -67,7 +67,7 @@ fn a_partition_that_belongs_elsewhere_or_is_new_is_not_lost() {
 
 /// A deleted partition leaves the checkpoints before its directory is removed, regardless of crashes.
 #[test]
-fn a_deleted_partition_is_never_missed() {
+fn deleted_partition_is_never_reported_lost() {
     for (tick, kill) in [(false, false), (false, true), (true, false), (true, true)] {
         let machine = Machine::new(&["/a"]);
         let high_watermarks = [(partition(0), 5)].into();
@@ -93,25 +93,28 @@ fn a_deleted_partition_is_never_missed() {
 }
 
 #[test]
-fn a_missing_folder_is_reported_and_forgotten_by_a_repair() {
-    let machine = lost();
+fn verify_reports_and_repair_drops_missing_directory() {
+    let machine = machine_with_lost_log();
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
-    let report = verify(&fs, Path::new("/a"), Options::default(), &mut |_| {}).unwrap();
-    assert_eq!(report.damages.len(), 1, "{:?}", report.damages);
-    assert_eq!(report.damages[0].remedy, Remedy::RepairLog);
+    let report = verify(&fs, Path::new("/a"), VerifyOptions::default(), &mut |_| {}).unwrap();
+    assert_eq!(report.corruptions.len(), 1, "{:?}", report.corruptions);
+    assert_eq!(report.corruptions[0].remedy, Remedy::RepairLog);
     assert!(
-        report.damages[0].what.contains("it has offset 5 for orders-0"),
+        report.corruptions[0].description.contains("it has offset 5 for orders-0"),
         "{}",
-        report.damages[0]
+        report.corruptions[0]
     );
 
     let repair = Repair::plan(&fs, Path::new("/a")).unwrap();
     let [planned] = &repair.partitions[..] else { panic!("{:?}", repair.partitions) };
-    let log = Some(LogRepair::Forget { checkpoint: "recovery-point-offset-checkpoint", end: 5 });
+    let log = Some(LogRepair::RemoveFromCheckpoints {
+        checkpoint: "recovery-point-offset-checkpoint",
+        end: 5,
+    });
     assert_eq!((&planned.partition, &planned.log), (&partition(0), &log));
     repair.apply(&mut |_, _| {}).unwrap();
     drop(repair);
-    assert!(Repair::plan(&fs, Path::new("/a")).unwrap().is_nothing());
+    assert!(Repair::plan(&fs, Path::new("/a")).unwrap().is_empty());
     let (manager, _) = machine.start();
     assert_eq!(check(&manager, 0), Ok(()));
     assert_eq!(create(&manager, 0).log_end_offset(), 0);

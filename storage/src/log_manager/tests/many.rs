@@ -1,10 +1,10 @@
 //! Tests of syncing many logs of one log directory with a single file system sync.
 
 use super::*;
-use crate::fs::{Fault, Op, Rule};
+use crate::fs::{Fault, FaultRule, Op};
 
 /// Enough logs to sync the whole file system.
-const MANY: i32 = SYNC_TOGETHER_LOGS_MIN as i32 + 8;
+const MANY: i32 = SYNCFS_LOGS_MIN as i32 + 8;
 
 fn many(machine: &Machine) -> Arc<LogManager> {
     let (manager, _) = machine.start();
@@ -22,7 +22,7 @@ fn syncs(machine: &Machine) -> [usize; 3] {
 }
 
 #[test]
-fn many_logs_are_stopped_with_one_sync_and_are_all_there() {
+fn shutdown_syncs_many_logs_once_and_loses_nothing() {
     let machine = Machine::new(&["/a"]);
     let manager = many(&machine);
     let before = syncs(&machine);
@@ -66,7 +66,7 @@ fn many_logs_are_recovered_with_one_sync() {
 
 /// Creating and removing files is slow, so shutdown overwrites existing files.
 #[test]
-fn a_stop_after_a_recovery_makes_and_removes_no_files() {
+fn shutdown_after_recovery_creates_and_removes_no_files() {
     let machine = Machine::new(&["/a"]);
     assert!(many(&machine).close(EPOCH));
     drop(many(&machine));
@@ -75,13 +75,13 @@ fn a_stop_after_a_recovery_makes_and_removes_no_files() {
         // Each partition gets a new leader epoch after an unclean shutdown.
         create(&manager, number).become_leader(MANY + number);
     }
-    let folders = || (0..MANY).map(|number| machine.names(&format!("/a/orders-{number}")));
-    let before: Vec<_> = folders().collect();
+    let listings = || (0..MANY).map(|number| machine.names(&format!("/a/orders-{number}")));
+    let before: Vec<_> = listings().collect();
     let counted = || [Op::Rename, Op::Remove].map(|op| machine.faulty.count(op));
     let counts = counted();
     assert!(manager.close(EPOCH));
     let after = counted();
-    assert_eq!(folders().collect::<Vec<_>>(), before);
+    assert_eq!(listings().collect::<Vec<_>>(), before);
     assert!(after.iter().zip(counts).all(|(after, before)| after - before < 10), "{after:?}");
     machine.crash(manager);
 
@@ -97,7 +97,7 @@ fn a_stop_after_a_recovery_makes_and_removes_no_files() {
 }
 
 #[test]
-fn a_failed_sync_of_many_logs_takes_their_directory_offline() {
+fn failed_filesystem_sync_takes_directory_offline() {
     let machine = Machine::new(&["/a", "/b"]);
     machine.mem.create_dir_all(Path::new("/b")).unwrap();
     let (manager, _) = machine.start();
@@ -105,9 +105,10 @@ fn a_failed_sync_of_many_logs_takes_their_directory_offline() {
         append(&create(&manager, number), 1);
     }
     let fail = || {
-        machine
-            .faulty
-            .add(Rule { path_contains: "/a".to_owned(), ..Rule::next(Op::SyncAll, 1, Fault::Io) });
+        machine.faulty.add(FaultRule {
+            path_contains: "/a".to_owned(),
+            ..FaultRule::next(Op::SyncAll, 1, Fault::Io)
+        });
     };
     fail();
     let log = manager.logs().into_iter().find(|log| log.path().starts_with("/a")).unwrap();

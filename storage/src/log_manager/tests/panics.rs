@@ -3,19 +3,19 @@
 use std::sync::atomic::AtomicBool;
 
 use super::*;
-use crate::log_manager::cleaner_threads::Stop;
+use crate::log_manager::cleaner_threads::StopSignal;
 use crate::{CleanerClock, CleanupPolicy};
 
 /// Makes the next fsync panic.
 fn panic_at_next_sync(machine: &Machine) {
     let is_done = AtomicBool::new(false);
-    machine.faulty.at_each_sync(move || {
+    machine.faulty.on_each_sync(move || {
         assert!(is_done.swap(true, Ordering::Relaxed), "on purpose");
     });
 }
 
 #[test]
-fn in_the_journal_takes_the_directory_offline() {
+fn panic_in_journal_takes_directory_offline() {
     let mut machine = Machine::new(&["/a"]);
     machine.config.sync_threads_per_data_dir = 0;
     machine.config.journal_bytes_max = Some(64 << 10);
@@ -31,7 +31,7 @@ fn in_the_journal_takes_the_directory_offline() {
 }
 
 #[test]
-fn in_one_part_of_a_tick_does_not_keep_the_others_from_being_done() {
+fn panic_in_tick_task_does_not_stop_other_tasks() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 5);
@@ -39,7 +39,7 @@ fn in_one_part_of_a_tick_does_not_keep_the_others_from_being_done() {
     manager.dirs[1].log_dir().take_offline("broken");
     let is_reached = Arc::new(AtomicBool::new(false));
     let reached = Arc::clone(&is_reached);
-    machine.faulty.at_each_sync(move || {
+    machine.faulty.on_each_sync(move || {
         reached.store(true, Ordering::Relaxed);
         panic!("on purpose");
     });
@@ -49,7 +49,7 @@ fn in_one_part_of_a_tick_does_not_keep_the_others_from_being_done() {
 }
 
 #[test]
-fn while_a_log_is_closed_leaves_no_marker_of_a_clean_stop() {
+fn panic_during_close_leaves_no_clean_shutdown_marker() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     for number in 0..3 {
@@ -61,7 +61,7 @@ fn while_a_log_is_closed_leaves_no_marker_of_a_clean_stop() {
 }
 
 #[test]
-fn while_a_log_is_opened_fails_that_log() {
+fn panic_during_open_fails_only_that_log() {
     let mut machine = Machine::new(&["/a"]);
     machine.config.recovery_threads_per_data_dir = 2;
     let (manager, _) = machine.start();
@@ -71,8 +71,8 @@ fn while_a_log_is_opened_fails_that_log() {
     machine.crash(manager);
     panic_at_next_sync(&machine);
     let (manager, report) = machine.start();
-    let [(failed, why)] = &report.failed[..] else { panic!("{:?}", report.failed) };
-    assert!(why.reason.contains("on purpose"), "{}", why.reason);
+    let [(failed, failure)] = &report.failed[..] else { panic!("{:?}", report.failed) };
+    assert!(failure.reason.contains("on purpose"), "{}", failure.reason);
     assert_eq!(manager.logs().len(), 2);
     assert!(manager.get(failed).is_none());
 }
@@ -92,7 +92,7 @@ impl CleanerClock for Clock {
 }
 
 #[test]
-fn while_a_log_is_cleaned_ends_the_cleaning_of_that_log() {
+fn panic_during_compaction_marks_only_that_log_uncleanable() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let config = LogConfig {
@@ -110,7 +110,7 @@ fn while_a_log_is_cleaned_ends_the_cleaning_of_that_log() {
         log.roll().unwrap();
         log.flush().unwrap();
     }
-    let (clock, stop) = (Clock(AtomicBool::new(false)), Stop::default());
+    let (clock, stop) = (Clock(AtomicBool::new(false)), StopSignal::default());
     let clean = || manager.clean_dirtiest(0, &stop, &clock);
     // The first log panics, the second is compacted, and then none is left.
     assert_eq!([clean(), clean(), clean()], [false, true, false]);

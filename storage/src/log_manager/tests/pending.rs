@@ -3,15 +3,15 @@
 use super::*;
 use crate::fs::{OpenMode, read_file, write_all_at};
 use crate::inspect::repair::Repair;
-use crate::inspect::verify::{Damage, Options, Remedy, Report, verify};
-use crate::journal::listing::{Listed, list};
-use crate::journal::pending::Pending;
+use crate::inspect::verify::{Corruption, Remedy, VerifyOptions, VerifyReport, verify};
+use crate::journal::listing::{JournalItem, list};
+use crate::journal::pending::ReplayView;
 use crate::journal::{JOURNAL_FILE, JournalError};
 
 const SEGMENT: &str = "/a/orders-0/00000000000000000000.log";
 
 /// Simulates a power failure of a log that is durable up to offset 12, from offset 4 on only in the journal.
-fn cut_off() -> Machine {
+fn crashed_machine() -> Machine {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let log = create(&manager, 0);
@@ -28,13 +28,13 @@ fn cut_off() -> Machine {
     machine
 }
 
-fn seen(machine: &Machine) -> Report {
+fn verify_dir(machine: &Machine) -> VerifyReport {
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
-    verify(&fs, Path::new("/a"), Options::default(), &mut |_| {}).unwrap()
+    verify(&fs, Path::new("/a"), VerifyOptions::default(), &mut |_| {}).unwrap()
 }
 
-fn the_damage(machine: &Machine) -> Damage {
-    let mut damages = seen(machine).damages;
+fn single_corruption(machine: &Machine) -> Corruption {
+    let mut damages = verify_dir(machine).corruptions;
     assert_eq!(damages.len(), 1, "{damages:?}");
     damages.remove(0)
 }
@@ -50,18 +50,22 @@ fn len(machine: &Machine) -> u64 {
 }
 
 #[test]
-fn files_are_looked_at_as_the_next_start_will_find_them() {
-    let machine = cut_off();
+fn tools_see_files_with_journal_applied() {
+    let machine = crashed_machine();
     // Part of the lost data reached the disk.
     let whole = len(&machine);
     set_len(&machine, whole + 30);
-    let report = seen(&machine);
-    assert_eq!((report.damages, report.records), (vec![], 12));
-    assert!(report.notes.iter().any(|note| note.contains("1 segments lack")), "{:?}", report.notes);
+    let report = verify_dir(&machine);
+    assert_eq!((report.corruptions, report.records), (vec![], 12));
+    assert!(
+        report.notes.iter().any(|on_item| on_item.contains("1 segments lack")),
+        "{:?}",
+        report.notes
+    );
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
     let info = crate::inspect::info::describe(&fs, Path::new("/a")).unwrap();
     assert_eq!(info.partitions[0].log_end_offset, Some(12));
-    assert!(Repair::plan(&fs, Path::new("/a")).unwrap().is_nothing());
+    assert!(Repair::plan(&fs, Path::new("/a")).unwrap().is_empty());
     assert_eq!(len(&machine), whole + 30, "the tools must not write");
 
     let (manager, report) = machine.start();
@@ -71,49 +75,49 @@ fn files_are_looked_at_as_the_next_start_will_find_them() {
 
 /// A power failure can keep any subset of writes, such as only the second of two journaled batches.
 #[test]
-fn each_batch_is_known_to_be_in_the_file_or_not() {
-    let machine = cut_off();
+fn detects_which_batches_the_file_lacks() {
+    let machine = crashed_machine();
     let (fs, segment) = (Arc::new(machine.mem.clone()) as Arc<dyn Fs>, Path::new(SEGMENT));
     let size = len(&machine);
-    let look = || {
-        let pending = Pending::look(&fs, Path::new("/a")).unwrap();
+    let inspect = || {
+        let pending = ReplayView::open(&fs, Path::new("/a")).unwrap();
         let file = pending.segment(segment).unwrap().unwrap();
         let lacks = [0, 1, 2].map(|at| file.lacks(at * size..(at + 1) * size).unwrap());
         (read_file(&*pending.fs, segment, u64::MAX).unwrap(), lacks)
     };
-    let (whole, lacks) = look();
+    let (whole, lacks) = inspect();
     assert_eq!((whole.len() as u64, lacks), (3 * size, [false, true, true]));
     let file = machine.mem.open(segment, OpenMode::ReadWrite).unwrap();
     let last = &whole[2 * size as usize..];
     write_all_at(&*file, &mut [std::io::IoSlice::new(last)], 2 * size).unwrap();
-    assert_eq!(look(), (whole.clone(), [false, true, false]), "a hole between two batches");
+    assert_eq!(inspect(), (whole.clone(), [false, true, false]), "a hole between two batches");
     write_all_at(&*file, &mut [std::io::IoSlice::new(&whole)], 0).unwrap();
-    assert_eq!(look(), (whole, [false; 3]));
-    assert!(Pending::nothing(&fs).segment(segment).unwrap().is_none());
+    assert_eq!(inspect(), (whole, [false; 3]));
+    assert!(ReplayView::unchanged(&fs).segment(segment).unwrap().is_none());
 }
 
 /// The journal still records the durable end offset after it has been replayed.
 #[test]
-fn what_the_journal_knows_to_be_durable_is_missed() {
-    let machine = cut_off();
+fn detects_loss_below_journaled_durable_end() {
+    let machine = crashed_machine();
     drop(machine.start());
     let whole = len(&machine);
-    let report = seen(&machine);
-    assert_eq!((report.damages, report.records), (vec![], 12));
+    let report = verify_dir(&machine);
+    assert_eq!((report.corruptions, report.records), (vec![], 12));
     // Remove the whole last batch, and later part of the previous one.
     let batch_bytes = whole / 3;
     set_len(&machine, whole - batch_bytes);
-    let damage = the_damage(&machine);
+    let damage = single_corruption(&machine);
     assert_eq!(
         (&*damage.file, damage.remedy),
         (Path::new("/a/barnabas-journal"), Remedy::RepairLog)
     );
     assert!(
-        damage.what.contains("it has offset 12 for orders-0, which ends at offset 8"),
+        damage.description.contains("it has offset 12 for orders-0, which ends at offset 8"),
         "{damage}"
     );
     set_len(&machine, whole - batch_bytes - 9);
-    let damage = the_damage(&machine);
+    let damage = single_corruption(&machine);
     assert_eq!((&*damage.file, damage.remedy), (Path::new(SEGMENT), Remedy::RepairLog));
     assert_eq!(machine.start().1.failed.len(), 1, "startup must reject the log too");
 
@@ -122,42 +126,42 @@ fn what_the_journal_knows_to_be_durable_is_missed() {
     assert_eq!(repair.partitions.len(), 1);
     repair.apply(&mut |_, _| {}).unwrap();
     drop(repair);
-    assert_eq!(seen(&machine).damages, []);
+    assert_eq!(verify_dir(&machine).corruptions, []);
     let (manager, report) = machine.start();
     assert_eq!(report.failed.len(), 0);
     assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), 4);
 }
 
 #[test]
-fn a_damaged_journal_is_named_and_the_files_are_looked_at_without_it() {
-    let machine = cut_off();
+fn verify_reports_corrupt_journal_and_checks_files_without_it() {
+    let machine = crashed_machine();
     let journal = machine.mem.open(&Path::new("/a").join(JOURNAL_FILE), OpenMode::ReadWrite);
     journal.unwrap().write_at(&[std::io::IoSlice::new(b"!")], 20).unwrap();
-    let damage = the_damage(&machine);
+    let damage = single_corruption(&machine);
     assert_eq!((damage.position, damage.remedy), (Some(0), Remedy::RestoreJournal));
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
-    let said = Repair::plan(&fs, Path::new("/a")).unwrap_err().to_string();
-    assert!(said.contains("barnabas-journal is corrupt at position 0"), "{said}");
+    let message = Repair::plan(&fs, Path::new("/a")).unwrap_err().to_string();
+    assert!(message.contains("barnabas-journal is corrupt at position 0"), "{message}");
 }
 
 #[test]
-fn the_entries_of_a_journal_are_listed() {
-    let machine = cut_off();
+fn lists_journal_entries() {
+    let machine = crashed_machine();
     let mut ends = Vec::new();
     let mut frames = 0;
     let path = Path::new("/a").join(JOURNAL_FILE);
-    let mut note = |listed: Listed<'_>| {
+    let mut on_item = |listed: JournalItem<'_>| {
         match listed {
-            Listed::Header { is_open, .. } => assert!(is_open),
-            Listed::Frame { counts, .. } => frames += usize::from(counts),
-            Listed::Entry { kind, topic, partition, base_offset, end_offset, .. } => {
+            JournalItem::Header { is_open, .. } => assert!(is_open),
+            JournalItem::Frame { is_live: counts, .. } => frames += usize::from(counts),
+            JournalItem::Entry { kind, topic, partition, base_offset, end_offset, .. } => {
                 assert_eq!((topic, partition), ("orders", 0));
                 ends.push((kind, base_offset, end_offset));
             }
         }
         Ok::<(), JournalError>(())
     };
-    assert!(list(&machine.mem, &path, &mut note).unwrap());
+    assert!(list(&machine.mem, &path, &mut on_item).unwrap());
     assert!(frames >= 2, "{frames}");
     let bytes: Vec<_> = ends.iter().filter(|(kind, ..)| *kind == "bytes").collect();
     assert_eq!(bytes, [&("bytes", 4, 8), &("bytes", 8, 12)]);

@@ -1,10 +1,10 @@
 //! Tests of restarts after a clean shutdown and after a power failure.
 
 use super::*;
-use crate::fs::{Fault, Op, OpenMode, Rule};
+use crate::fs::{Fault, FaultRule, Op, OpenMode};
 
 #[test]
-fn after_a_clean_stop_everything_is_there_and_nothing_is_recovered() {
+fn clean_shutdown_keeps_everything_and_skips_recovery() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, report) = machine.start();
     assert_eq!((report.logs, report.clean_broker_epoch), (0, None));
@@ -37,7 +37,7 @@ fn after_a_clean_stop_everything_is_there_and_nothing_is_recovered() {
 }
 
 #[test]
-fn after_a_power_cut_what_was_durable_is_there() {
+fn durable_records_survive_power_failure() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let log = create(&manager, 0);
@@ -53,36 +53,36 @@ fn after_a_power_cut_what_was_durable_is_there() {
 }
 
 #[test]
-fn progress_is_told_of_each_log() {
+fn reports_progress_for_each_log() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     for number in 0..4 {
         append(&create(&manager, number), 1);
     }
     drop(manager);
-    let told = Mutex::new(Vec::new());
+    let reported = Mutex::new(Vec::new());
     let progress = |progress: RecoveryProgress<'_>| {
         assert!(progress.recovering && progress.total == 4 && progress.dir == Path::new("/a"));
-        told.lock().push((progress.done, progress.partition.partition));
+        reported.lock().push((progress.done, progress.partition.partition));
     };
     let fs = Arc::new(machine.faulty.clone());
     LogManager::open(machine.config.clone(), machine.data_dirs(), fs, 0, &progress).unwrap();
-    let mut told = told.into_inner();
-    told.sort_unstable();
-    assert_eq!(told.iter().map(|(done, _)| *done).collect::<Vec<_>>(), [1, 2, 3, 4]);
-    told.sort_unstable_by_key(|(_, partition)| *partition);
-    assert_eq!(told.iter().map(|(_, partition)| *partition).collect::<Vec<_>>(), [0, 1, 2, 3]);
+    let mut reported = reported.into_inner();
+    reported.sort_unstable();
+    assert_eq!(reported.iter().map(|(done, _)| *done).collect::<Vec<_>>(), [1, 2, 3, 4]);
+    reported.sort_unstable_by_key(|(_, partition)| *partition);
+    assert_eq!(reported.iter().map(|(_, partition)| *partition).collect::<Vec<_>>(), [0, 1, 2, 3]);
 }
 
 #[test]
-fn a_directory_that_cannot_be_closed_is_not_marked() {
+fn failed_close_writes_no_clean_shutdown_marker() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, _) = machine.start();
     append(&create(&manager, 0), 1);
     append(&create(&manager, 1), 1);
-    machine.faulty.add(Rule {
+    machine.faulty.add(FaultRule {
         path_contains: "/a/orders-".to_owned(),
-        ..Rule::next(Op::SyncData, 1, Fault::Io)
+        ..FaultRule::next(Op::SyncData, 1, Fault::Io)
     });
     assert!(!manager.close(EPOCH));
     machine.crash(manager);
@@ -93,7 +93,7 @@ fn a_directory_that_cannot_be_closed_is_not_marked() {
 }
 
 #[test]
-fn a_damaged_log_is_kept_as_failed_and_the_others_are_served() {
+fn corrupt_log_fails_and_others_are_served() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     for number in 0..2 {
@@ -122,21 +122,21 @@ fn a_damaged_log_is_kept_as_failed_and_the_others_are_served() {
 }
 
 #[test]
-fn other_folders_are_left_alone() {
+fn ignores_other_directories() {
     let machine = Machine::new(&["/a"]);
-    for folder in ["lost+found", "photos", "orders-0.00ff-stray", "orders-1.00ff-future"] {
-        machine.mem.create_dir_all(&Path::new("/a").join(folder)).unwrap();
+    for dir in ["lost+found", "photos", "orders-0.00ff-stray", "orders-1.00ff-future"] {
+        machine.mem.create_dir_all(&Path::new("/a").join(dir)).unwrap();
     }
     let before = machine.names("/a");
     let (manager, report) = machine.start();
-    assert_eq!(report.unknown_folders, [Path::new("/a/photos")]);
+    assert_eq!(report.unknown_dirs, [Path::new("/a/photos")]);
     assert!(manager.close(EPOCH));
     let after = machine.names("/a");
     assert!(before.iter().all(|name| after.contains(name)), "{after:?}");
 }
 
 #[test]
-fn a_real_disk_does_as_well() {
+fn restarts_on_real_file_system() {
     let disk = tempfile::tempdir().unwrap();
     let fs: Arc<dyn Fs> = Arc::new(crate::fs::RealFs);
     let start = || {
@@ -173,7 +173,7 @@ fn a_real_disk_does_as_well() {
 
 /// Each thread blocks until all other threads have opened a log too.
 #[test]
-fn as_many_logs_are_opened_at_a_time_as_threads_are_configured() {
+fn opens_logs_with_configured_thread_count() {
     const THREADS: usize = 3;
     let mut machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();

@@ -34,7 +34,7 @@ fn idle_logs_cost_no_disk_access() {
 }
 
 #[test]
-fn retention_and_checkpoints_come_in_their_time() {
+fn runs_retention_and_checkpoints_on_schedule() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let config = LogConfig { retention_bytes: 0, ..LogConfig::default() };
@@ -59,7 +59,7 @@ fn retention_and_checkpoints_come_in_their_time() {
 /// Expiration uses record timestamps. A producer of old records must still be known when it retries a batch, so the
 /// check runs as rarely as in Kafka.
 #[test]
-fn producers_of_old_records_are_known_until_the_check_is_due() {
+fn keeps_producer_of_old_records_until_expiration_check() {
     const TODAY: i64 = 1_000 * 86_400_000;
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
@@ -93,7 +93,7 @@ fn a_clock_jump_does_not_expire_an_active_producer() {
 }
 
 #[test]
-fn what_no_topic_knows_of_is_let_alone_by_retention() {
+fn retention_skips_unclaimed_logs() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     append_durably(&create(&manager, 0), 5);
@@ -117,7 +117,7 @@ fn what_no_topic_knows_of_is_let_alone_by_retention() {
 }
 
 #[test]
-fn the_managers_own_thread_ticks_and_ends_with_it() {
+fn tick_thread_reports_and_stops_on_close() {
     let machine = Machine::new(&["/a", "/b"]);
     let (manager, _) = machine.start();
     let now_ms = Arc::new(AtomicI64::new(0));
@@ -140,7 +140,7 @@ fn the_managers_own_thread_ticks_and_ends_with_it() {
 }
 
 #[test]
-fn a_manager_that_is_dropped_ends_its_thread() {
+fn dropping_manager_stops_tick_thread() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let (reported, reports) = mpsc::channel::<()>();
@@ -153,7 +153,7 @@ fn a_manager_that_is_dropped_ends_its_thread() {
 }
 
 #[test]
-fn a_checkpoint_syncs_what_a_recovery_would_have_to_walk_far_in() {
+fn checkpoint_fsyncs_only_logs_that_are_slow_to_recover() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let (small, large) = (create(&manager, 0), create(&manager, 1));

@@ -19,18 +19,18 @@ fn followers(machine: &Machine) -> (Arc<LogManager>, Vec<Truncation>) {
         log.become_follower(1);
         Truncation { log, offset: 2, leader_epoch: 1 }
     };
-    let cuts = (0..MANY).map(follow).collect();
-    (manager, cuts)
+    let truncations = (0..MANY).map(follow).collect();
+    (manager, truncations)
 }
 
 #[test]
-fn logs_that_were_cut_open_though_they_were_durable_beyond_their_end() {
+fn logs_truncated_below_recovery_point_reopen() {
     let machine = Machine::new(&["/a"]);
-    let (manager, cuts) = followers(&machine);
-    let done = manager.truncate_many(cuts);
+    let (manager, truncations) = followers(&machine);
+    let done = manager.truncate_many(truncations);
     assert_eq!(done.len(), MANY as usize);
-    for (log, did) in done {
-        assert!(did.unwrap());
+    for (log, truncated) in done {
+        assert!(truncated.unwrap());
         assert_eq!((log.log_end_offset(), log.recovery_point() <= 2), (2, true));
     }
     machine.crash(manager);
@@ -44,20 +44,23 @@ fn logs_that_were_cut_open_though_they_were_durable_beyond_their_end() {
 }
 
 #[test]
-fn what_a_start_must_know_is_said_once_for_all_of_them() {
-    let syncs_of = |all_at_once: bool| {
+fn batch_truncation_writes_checkpoint_and_journal_once() {
+    let count_syncs = |all_at_once: bool| {
         let machine = Machine::new(&["/a"]);
-        let (manager, cuts) = followers(&machine);
+        let (manager, truncations) = followers(&machine);
         let before = machine.faulty.count(Op::SyncData);
         if all_at_once {
-            manager.truncate_many(cuts).into_iter().for_each(|(_, did)| assert!(did.unwrap()));
+            manager
+                .truncate_many(truncations)
+                .into_iter()
+                .for_each(|(_, truncated)| assert!(truncated.unwrap()));
         } else {
-            for Truncation { log, offset, leader_epoch } in cuts {
+            for Truncation { log, offset, leader_epoch } in truncations {
                 assert!(log.truncate_to(offset, leader_epoch).unwrap());
             }
         }
         machine.faulty.count(Op::SyncData) - before
     };
     // Each separate truncation fsyncs the recovery point checkpoint and the journal.
-    assert_eq!(syncs_of(false) - syncs_of(true), 2 * (MANY as usize - 1));
+    assert_eq!(count_syncs(false) - count_syncs(true), 2 * (MANY as usize - 1));
 }

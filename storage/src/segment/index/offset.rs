@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_has_kafkas_bytes_and_is_searched_alike() {
+    fn file_matches_kafka_format_and_in_memory_search() {
         let fs = MemFs::new();
         let path = Path::new("/00000000000000000000.index");
         let mut index = Index::EMPTY;
@@ -58,13 +58,13 @@ mod tests {
         let find = |index: &Index<OffsetEntry>, offset| {
             index.last_where(|entry| entry.relative_offset <= offset).unwrap()
         };
-        let wanted = [(3, None), (4, Some(entry(4, 100))), (19, Some(entry(9, 300)))];
-        for (offset, found) in wanted {
+        let expected = [(3, None), (4, Some(entry(4, 100))), (19, Some(entry(9, 300)))];
+        for (offset, found) in expected {
             assert_eq!(find(&index, offset), found);
         }
         let file = index.write_out(&fs, path).unwrap().unwrap();
         index.seal(file);
-        for (offset, found) in wanted {
+        for (offset, found) in expected {
             assert_eq!(find(&index, offset), found);
         }
         assert_eq!(index.last().unwrap(), Some(entry(20, 70_000)));
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_a_wrong_size_is_refused() {
+    fn rejects_file_of_wrong_size() {
         let fs = MemFs::new();
         let path = Path::new("/x.index");
         crate::fs::replace_file(&fs, path, &[0; 9]).unwrap();

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_entry_has_kafkas_bytes() {
+    fn entry_matches_kafka_format() {
         let entry = TimeEntry { timestamp: 0x0102_0304_0506_0708, relative_offset: 9 };
         let mut bytes = Vec::new();
         entry.encode(&mut bytes);

@@ -76,21 +76,21 @@ mod tests {
     };
 
     #[test]
-    fn an_entry_has_kafkas_bytes() {
+    fn entry_matches_kafka_format() {
         let mut bytes = Vec::new();
         ENTRY.encode(&mut bytes);
-        let mut wanted = vec![0, 0, 1, 2, 3, 4, 5, 6, 7, 8];
+        let mut expected = vec![0, 0, 1, 2, 3, 4, 5, 6, 7, 8];
         for last in [20, 40, 30] {
-            wanted.extend([0, 0, 0, 0, 0, 0, 0, last]);
+            expected.extend([0, 0, 0, 0, 0, 0, 0, last]);
         }
-        assert_eq!(bytes, wanted);
+        assert_eq!(bytes, expected);
         assert_eq!(AbortedTxn::decode(&bytes), ENTRY);
         bytes[1] = 1;
         assert!(!AbortedTxn::decode(&bytes).is_plausible(0, None), "unknown version");
     }
 
     #[test]
-    fn what_no_log_can_hold_is_seen() {
+    fn detects_implausible_entries() {
         assert!(ENTRY.is_plausible(40, Some(39)));
         assert!(!ENTRY.is_plausible(41, None), "the marker lies before the segment");
         assert!(!ENTRY.is_plausible(0, Some(40)), "marker offsets must ascend");

@@ -6,29 +6,29 @@ use std::sync::atomic::Ordering;
 use super::{OpenFile, Slot};
 
 /// The ring index of a closed file.
-pub(super) const NOWHERE: usize = usize::MAX;
+pub(super) const NOT_IN_RING: usize = usize::MAX;
 
 /// The ring of all open files. Protected by a lock.
 #[derive(Debug, Default)]
-pub(super) struct Clock {
+pub(super) struct ClockRing {
     slots: Vec<Arc<Slot>>,
     hand: usize,
 }
 
-impl Clock {
+impl ClockRing {
     pub(super) fn add(&mut self, slot: &Arc<Slot>) {
-        slot.place.store(self.slots.len(), Ordering::Relaxed);
+        slot.ring_index.store(self.slots.len(), Ordering::Relaxed);
         self.slots.push(Arc::clone(slot));
     }
 
     pub(super) fn remove(&mut self, slot: &Slot) {
-        let place = slot.place.swap(NOWHERE, Ordering::Relaxed);
-        if place >= self.slots.len() {
+        let index = slot.ring_index.swap(NOT_IN_RING, Ordering::Relaxed);
+        if index >= self.slots.len() {
             return;
         }
-        self.slots.swap_remove(place);
-        if let Some(moved) = self.slots.get(place) {
-            moved.place.store(place, Ordering::Relaxed);
+        self.slots.swap_remove(index);
+        if let Some(moved) = self.slots.get(index) {
+            moved.ring_index.store(index, Ordering::Relaxed);
         }
     }
 
@@ -43,13 +43,13 @@ impl Clock {
     /// dropped after releasing the lock, and the unused files that need an fsync first.
     pub(super) fn close_unused(
         &mut self,
-        wanted: usize,
-        looks: usize,
+        count: usize,
+        scan_max: usize,
     ) -> (Vec<Arc<OpenFile>>, Vec<Arc<Slot>>) {
         let (mut closed, mut unsynced) = (Vec::new(), Vec::new());
         // One revolution clears all used flags, so two are enough.
-        for _ in 0..looks.min(self.slots.len().saturating_mul(2)) {
-            if closed.len() >= wanted {
+        for _ in 0..scan_max.min(self.slots.len().saturating_mul(2)) {
+            if closed.len() >= count {
                 break;
             }
             if self.hand >= self.slots.len() {

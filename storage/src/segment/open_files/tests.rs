@@ -127,7 +127,7 @@ fn two_descriptors_are_enough_for_fifty_files() {
 }
 
 #[test]
-fn what_is_used_stays_open() {
+fn recently_used_file_stays_open() {
     let dir = Dir::new(3, 10);
     for at in 1..10 {
         drop(dir.open(at));
@@ -137,7 +137,7 @@ fn what_is_used_stays_open() {
 }
 
 #[test]
-fn a_file_is_synced_before_it_is_closed() {
+fn fsyncs_file_before_closing() {
     let dir = Dir::new(2, 20);
     for at in 0..20 {
         dir.write(at);
@@ -150,7 +150,7 @@ fn a_file_is_synced_before_it_is_closed() {
 }
 
 #[test]
-fn a_file_that_cannot_be_synced_is_kept_and_its_directory_goes_offline() {
+fn failed_fsync_keeps_file_open_and_takes_directory_offline() {
     let dir = Dir::new(1, 2);
     dir.inodes[0].sync_fails.store(true, Ordering::SeqCst);
     dir.write(0);
@@ -161,7 +161,7 @@ fn a_file_that_cannot_be_synced_is_kept_and_its_directory_goes_offline() {
 }
 
 #[test]
-fn a_file_that_somebody_has_is_not_closed() {
+fn file_in_use_is_not_closed() {
     let dir = Dir::new(1, 3);
     let held = dir.open(0);
     drop(dir.open(1));
@@ -173,7 +173,7 @@ fn a_file_that_somebody_has_is_not_closed() {
 }
 
 #[test]
-fn a_process_without_descriptors_closes_some_and_tries_again() {
+fn evicts_and_retries_when_descriptors_are_exhausted() {
     let dir = Dir::new(100, 11);
     for at in 0..10 {
         drop(dir.open(at));
@@ -188,7 +188,7 @@ fn a_process_without_descriptors_closes_some_and_tries_again() {
 }
 
 #[test]
-fn a_handle_that_is_closed_or_dropped_gives_its_descriptor_back() {
+fn closing_or_dropping_handle_frees_descriptor() {
     let mut dir = Dir::new(100, 10);
     for at in 0..10 {
         dir.write(at);
@@ -203,30 +203,30 @@ fn a_handle_that_is_closed_or_dropped_gives_its_descriptor_back() {
 }
 
 #[test]
-fn room_is_made_ahead_of_need() {
+fn evicts_ahead_of_need() {
     let dir = Dir::new(16, 30);
     for at in 0..14 {
         dir.write(at);
     }
-    let told = Mutex::new(Vec::new());
-    dir.files.make_room_ahead(&|log_dir, count| {
-        told.lock().push((log_dir.path().to_owned(), count));
+    let calls = Mutex::new(Vec::new());
+    dir.files.evict_ahead(&|log_dir, count| {
+        calls.lock().push((log_dir.path().to_owned(), count));
         false
     });
     assert_eq!((dir.files.count(), dir.lost()), (12, 0));
-    assert_eq!(*told.lock(), [("/logs".into(), 2)]);
+    assert_eq!(*calls.lock(), [("/logs".into(), 2)]);
     // The count is now below the threshold.
-    dir.files.make_room_ahead(&|_, _| unreachable!("nothing needs an fsync"));
+    dir.files.evict_ahead(&|_, _| unreachable!("nothing needs an fsync"));
 }
 
 #[test]
-fn what_was_synced_together_is_not_synced_again() {
+fn does_not_fsync_files_covered_by_filesystem_sync() {
     let dir = Dir::new(16, 30);
     for at in 0..16 {
         dir.write(at);
         dir.inodes[at].sync_fails.store(true, Ordering::SeqCst);
     }
-    dir.files.make_room_ahead(&|_, _| {
+    dir.files.evict_ahead(&|_, _| {
         dir.inodes.iter().for_each(|inode| inode.sync());
         // This write comes after the sync and is not covered.
         dir.write(0);
@@ -239,7 +239,7 @@ fn what_was_synced_together_is_not_synced_again() {
 
 /// Several threads write, read and fsync. Each file has one writer at a time, as under a log's lock.
 #[test]
-fn whatever_a_sync_has_covered_is_synced_and_nothing_is_lost() {
+fn concurrent_use_loses_no_write() {
     const THREADS: usize = 4;
     const ROUNDS: usize = 20_000;
     let dir = Dir::new(3, 8);

@@ -7,7 +7,9 @@ use protocol_codec::messages::{
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ErrorCode, Uuid};
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, OF_SHARE, eventually, settled, wait_for_coordinator};
+use tests::coordinator::{
+    GROUP_KEY_TYPE, SHARE_KEY_TYPE, eventually, retry_transient, wait_for_coordinator,
+};
 use tests::topics::create_topic;
 use tests::transactions::produce_request;
 
@@ -33,9 +35,9 @@ impl Session {
 
     /// Waits until all earlier metadata changes are visible. Kafka's brokers apply the metadata log asynchronously but
     /// in order, so a newly created topic acts as a barrier.
-    pub(crate) fn settle(&mut self) {
-        self.settled += 1;
-        let name = format!("settled-{}-{}", self.name, self.settled);
+    pub(crate) fn wait_for_metadata(&mut self) {
+        self.barriers += 1;
+        let name = format!("settled-{}-{}", self.name, self.barriers);
         let _ = self.topic(&name, 1);
     }
 
@@ -53,8 +55,8 @@ impl Session {
         let request =
             list_offsets::Request { replica_id: -1, topics: vec![topic], ..Default::default() };
         let served = eventually(|| {
-            let answer = self.client.call(5, &request);
-            let partitions = &answer.topics[0].partitions;
+            let response = self.client.call(5, &request);
+            let partitions = &response.topics[0].partitions;
             partitions.iter().all(|partition| partition.error_code == 0).then_some(())
         });
         assert!(served.is_some(), "{name} was created but is never served");
@@ -79,24 +81,24 @@ impl Session {
     fn append(&mut self, topic: &str, partition: i32, batch: BatchBuilder, values: &[&str]) {
         let records: Vec<_> = values.iter().map(|value| (TIMESTAMP, (*value).into())).collect();
         let request = produce_request(batch, (topic, &[partition]), &records);
-        let answer = self.client.call(9, &request);
-        let partition = &answer.responses[0].partition_responses[0];
+        let response = self.client.call(9, &request);
+        let partition = &response.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, ErrorCode::None.code(), "{partition:?}");
     }
 
     /// Waits until all group coordinator shards have loaded, including that of `group`.
     pub(crate) fn wait_for_coordinator(&mut self, group: &str) {
-        wait_for_coordinator(&mut self.client, OF_GROUP, group);
+        wait_for_coordinator(&mut self.client, GROUP_KEY_TYPE, group);
         // Each partition of the offsets topic loads separately.
         for number in 0..NAMES_ON_ALL_PARTITIONS {
-            let stranger = heartbeat::Request {
+            let probe = heartbeat::Request {
                 group_id: format!("{group}-{number}").as_str().into(),
                 member_id: "stranger".into(),
                 ..Default::default()
             };
             // A loading coordinator responds to every heartbeat with success.
             let refused = eventually(|| {
-                (settled(|| self.client.call(4, &stranger).error_code) != 0).then_some(())
+                (retry_transient(|| self.client.call(4, &probe).error_code) != 0).then_some(())
             });
             assert!(refused.is_some(), "the coordinator of {group}-{number} never loads");
         }
@@ -104,11 +106,12 @@ impl Session {
 
     /// Waits until the share coordinator for `group` and partition 0 has loaded.
     pub(crate) fn wait_for_share_coordinator(&mut self, group: &str, topic_id: Uuid) {
-        wait_for_coordinator(&mut self.client, OF_SHARE, &format!("{group}:{topic_id}:0"));
+        wait_for_coordinator(&mut self.client, SHARE_KEY_TYPE, &format!("{group}:{topic_id}:0"));
         let partitions = vec![summary::PartitionData { partition: 0, leader_epoch: 0 }];
         let topics = vec![summary::ReadStateSummaryData { topic_id, partitions }];
         let request = summary::Request { group_id: group.into(), topics };
-        let _ = settled(|| self.client.call(1, &request).results[0].partitions[0].error_code);
+        let _ =
+            retry_transient(|| self.client.call(1, &request).results[0].partitions[0].error_code);
     }
 
     /// Sends heartbeats until the group rebalances, then rejoins.
@@ -118,14 +121,14 @@ impl Session {
         joined: &join_group::Response,
         again: &join_group::Request,
     ) -> join_group::Response {
-        let beat = heartbeat::Request {
+        let request = heartbeat::Request {
             group_id: group.into(),
             generation_id: joined.generation_id,
             member_id: joined.member_id.clone(),
             group_instance_id: None,
         };
         let rebalances = eventually(|| {
-            let code = self.client.call(3, &beat).error_code;
+            let code = self.client.call(3, &request).error_code;
             (code == ErrorCode::RebalanceInProgress.code()).then_some(())
         });
         assert!(rebalances.is_some(), "{group} does not rebalance");

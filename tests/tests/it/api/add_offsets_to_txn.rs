@@ -1,13 +1,13 @@
 //! AddOffsetsToTxn with a producer ID that does not own the transactional ID.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::add_offsets_to_txn::Request;
 use tests::transactions::Producer;
 
 #[test]
-fn every_version_of_add_offsets_to_txn_is_refused_as_kafka_does() {
-    wire(|session| {
-        let _ = Producer::begin(&mut session.client, "api");
+fn rejects_wrong_producer_id_in_every_version() {
+    compare_responses(|session| {
+        let _ = Producer::start(&mut session.client, "api");
         for version in 0..=4 {
             let request = Request {
                 transactional_id: "api".into(),
@@ -15,7 +15,7 @@ fn every_version_of_add_offsets_to_txn_is_refused_as_kafka_does() {
                 group_id: "g".into(),
                 ..Default::default()
             };
-            let _ = session.ask(version, &request);
+            let _ = session.call(version, &request);
         }
     });
 }

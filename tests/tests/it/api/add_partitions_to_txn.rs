@@ -1,14 +1,14 @@
 //! AddPartitionsToTxn: unknown topics, and the batched versions that brokers send.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, Request,
 };
 use tests::transactions::Producer;
 
 #[test]
-fn every_version_of_add_partitions_to_txn_is_refused_as_kafka_does() {
-    wire(|session| {
+fn rejects_unknown_topic_in_client_versions() {
+    compare_responses(|session| {
         for version in 0..=3 {
             let request = {
                 let topic = AddPartitionsToTxnTopic { name: "nowhere".into(), partitions: vec![0] };
@@ -18,16 +18,16 @@ fn every_version_of_add_partitions_to_txn_is_refused_as_kafka_does() {
                     ..Default::default()
                 }
             };
-            let _ = session.ask(version, &request);
+            let _ = session.call(version, &request);
         }
     });
 }
 
 #[test]
-fn brokers_ask_for_several_producers() {
-    wire(|session| {
+fn rejects_invalid_transactions_in_broker_versions() {
+    compare_responses(|session| {
         let _ = session.topic("asked", 1);
-        let _ = Producer::begin(&mut session.client, "asked");
+        let _ = Producer::start(&mut session.client, "asked");
         let transaction = |id: &str, producer_id, topic: &str, verify_only| {
             let topic = AddPartitionsToTxnTopic { name: topic.into(), partitions: vec![0] };
             AddPartitionsToTxnTransaction {
@@ -40,13 +40,13 @@ fn brokers_ask_for_several_producers() {
         };
         for version in [4, 5] {
             for verify_only in [true, false] {
-                for asked in [
+                for case in [
                     transaction("asked", 999_999, "asked", verify_only),
                     transaction("asked", 999_999, "nowhere", verify_only),
                     transaction("", 0, "asked", verify_only),
                 ] {
-                    let request = Request { transactions: vec![asked], ..Default::default() };
-                    let _ = session.ask(version, &request);
+                    let request = Request { transactions: vec![case], ..Default::default() };
+                    let _ = session.call(version, &request);
                 }
             }
         }

@@ -1,12 +1,12 @@
 //! AddRaftVoter: invalid requests. `cluster/voters.rs` covers successful ones.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::add_raft_voter::{Listener, Request};
 
 #[test]
-fn impossible_voters() {
-    wire(|session| {
+fn rejects_invalid_voters() {
+    compare_responses(|session| {
         let listeners =
             vec![Listener { name: "CONTROLLER".into(), host: "127.0.0.1".into(), port: 1 }];
         let valid = Request {
@@ -23,8 +23,8 @@ fn impossible_voters() {
             Request { listeners: Vec::new(), ..valid.clone() },
         ];
         for request in requests {
-            let answer = session.client.call(0, &request);
-            session.note("AddRaftVoter", &answer.error_code);
+            let response = session.client.call(0, &request);
+            session.note("AddRaftVoter", &response.error_code);
         }
     });
 }

@@ -1,6 +1,6 @@
 //! AlterClientQuotas (KIP-546): setting, removing and rejecting quotas, checked with DescribeClientQuotas.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::alter_client_quotas::{
     EntityData, OpData, Request, RequestEntryData,
 };
@@ -17,32 +17,32 @@ fn entity(text: &str) -> Vec<EntityData> {
     text.split_whitespace().map(part).collect()
 }
 
-fn entry(of: &str, ops: &[(&str, Option<f64>)]) -> RequestEntryData {
+fn entry(name: &str, ops: &[(&str, Option<f64>)]) -> RequestEntryData {
     let op = |(key, value): &(&str, Option<f64>)| OpData {
         key: (*key).into(),
         value: value.unwrap_or_default(),
         remove: value.is_none(),
     };
-    RequestEntryData { entity: entity(of), ops: ops.iter().map(op).collect() }
+    RequestEntryData { entity: entity(name), ops: ops.iter().map(op).collect() }
 }
 
 /// Alters quotas and records the response, sorted because Kafka's order is unspecified.
 fn alter(session: &mut Session, version: i16, entries: Vec<RequestEntryData>, validate_only: bool) {
-    let asked = format!("AlterClientQuotas version {version} {entries:?}");
-    let mut answer = session.client.call(version, &Request { entries, validate_only });
-    for entry in &mut answer.entries {
+    let label = format!("AlterClientQuotas version {version} {entries:?}");
+    let mut response = session.client.call(version, &Request { entries, validate_only });
+    for entry in &mut response.entries {
         entry.entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
     }
-    answer.entries.sort_by_key(|entry| format!("{:?}", entry.entity));
-    session.note(&asked, &answer);
+    response.entries.sort_by_key(|entry| format!("{:?}", entry.entity));
+    session.note(&label, &response);
 }
 
 /// Records the quotas whose entity contains `name`, which is unique to each test.
 fn describe(session: &mut Session, name: &str) {
-    session.settle();
-    let answer = session.client.call(1, &describe_client_quotas::Request::default());
+    session.wait_for_metadata();
+    let response = session.client.call(1, &describe_client_quotas::Request::default());
     let mut lines: Vec<String> = Vec::new();
-    for mut entry in answer.entries.unwrap_or_default() {
+    for mut entry in response.entries.unwrap_or_default() {
         entry.entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
         entry.values.sort_by(|a, b| a.key.cmp(&b.key));
         lines.push(format!("{entry:?}"));
@@ -54,7 +54,7 @@ fn describe(session: &mut Session, name: &str) {
 
 #[test]
 fn quotas_are_set_changed_and_removed() {
-    wire(|session| {
+    compare_responses(|session| {
         let (produce, fetch) = ("producer_byte_rate", "consumer_byte_rate");
         for version in [0, 1] {
             let both = entry("user=altered client-id", &[(produce, Some(1000.0)), (fetch, None)]);
@@ -69,16 +69,16 @@ fn quotas_are_set_changed_and_removed() {
             alter(session, version, vec![removed], false);
             describe(session, "altered");
             let others = entry("client-id=altered", &[("request_percentage", None)]);
-            let and = entry("user=altered", &[("controller_mutation_rate", None)]);
-            alter(session, version, vec![others, and], false);
+            let last = entry("user=altered", &[("controller_mutation_rate", None)]);
+            alter(session, version, vec![others, last], false);
             describe(session, "altered");
         }
     });
 }
 
 #[test]
-fn what_cannot_be_a_quota_is_refused_and_the_rest_is_set() {
-    wire(|session| {
+fn rejects_invalid_entries_and_applies_valid_ones() {
+    compare_responses(|session| {
         let rate = |value| [("producer_byte_rate", Some(value))];
         let connections = |value| [("connection_creation_rate", Some(value))];
         for refused in [

@@ -1,16 +1,16 @@
 //! AlterConfigs, the non-incremental API, which resets all keys that the request omits.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::alter_configs::{AlterConfigsResource, AlterableConfig, Request};
 use protocol_codec::messages::describe_configs;
 
 const TOPIC: i8 = 2;
 
 fn request(name: &str, configs: &[(&str, Option<&str>)]) -> Request {
-    of(TOPIC, name, configs)
+    resource_request(TOPIC, name, configs)
 }
 
-fn of(resource_type: i8, name: &str, configs: &[(&str, Option<&str>)]) -> Request {
+fn resource_request(resource_type: i8, name: &str, configs: &[(&str, Option<&str>)]) -> Request {
     let config = |(key, value): &(&str, Option<&str>)| AlterableConfig {
         name: (*key).into(),
         value: value.map(Into::into),
@@ -25,7 +25,7 @@ fn of(resource_type: i8, name: &str, configs: &[(&str, Option<&str>)]) -> Reques
 
 #[test]
 fn all_configs_are_replaced() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("replace", 1);
         let sets: [&[(&str, Option<&str>)]; 5] = [
             &[("retention.ms", Some("1000")), ("cleanup.policy", Some("compact"))],
@@ -36,18 +36,18 @@ fn all_configs_are_replaced() {
         ];
         for version in 0..=2 {
             for configs in sets {
-                let _ = session.ask(version, &request("replace", configs));
-                session.settle();
+                let _ = session.call(version, &request("replace", configs));
+                session.wait_for_metadata();
                 let resource = describe_configs::DescribeConfigsResource {
                     resource_type: TOPIC,
                     resource_name: "replace".into(),
                     configuration_keys: Some(vec!["retention.ms".into(), "cleanup.policy".into()]),
                 };
-                let answer = session.client.call(
+                let response = session.client.call(
                     4,
                     &describe_configs::Request { resources: vec![resource], ..Default::default() },
                 );
-                let mut values: Vec<_> = answer.results[0]
+                let mut values: Vec<_> = response.results[0]
                     .configs
                     .iter()
                     .map(|config| (config.name.clone(), config.value.clone(), config.config_source))
@@ -55,15 +55,15 @@ fn all_configs_are_replaced() {
                 values.sort();
                 session.note("now", &values);
             }
-            let _ = session.ask(version, &request("replace-missing", &[]));
+            let _ = session.call(version, &request("replace-missing", &[]));
         }
     });
 }
 
 /// Uses `validate_only`, because all scenarios share one Kafka.
 #[test]
-fn what_a_broker_takes() {
-    wire(|session| {
+fn validates_broker_configs() {
+    compare_responses(|session| {
         for (resource_type, name) in [(4, "1"), (4, ""), (4, "7"), (4, "-1"), (4, "x"), (8, "")] {
             for (key, value) in [
                 ("num.io.threads", "9"),
@@ -76,8 +76,8 @@ fn what_a_broker_takes() {
                 ("num.partitions", "3"),
                 ("no.such.key", "x"),
             ] {
-                let request = of(resource_type, name, &[(key, Some(value))]);
-                let _ = session.ask(2, &Request { validate_only: true, ..request });
+                let request = resource_request(resource_type, name, &[(key, Some(value))]);
+                let _ = session.call(2, &Request { validate_only: true, ..request });
             }
         }
     });

@@ -1,11 +1,17 @@
 //! AlterPartitionReassignments on a single node, where only no-op and invalid reassignments are possible.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic, Request,
 };
 
-fn ask(session: &mut Session, version: i16, name: &str, partition: i32, replicas: Option<&[i32]>) {
+fn reassign(
+    session: &mut Session,
+    version: i16,
+    name: &str,
+    partition: i32,
+    replicas: Option<&[i32]>,
+) {
     let partition = ReassignablePartition {
         partition_index: partition,
         replicas: replicas.map(<[i32]>::to_vec),
@@ -16,24 +22,24 @@ fn ask(session: &mut Session, version: i16, name: &str, partition: i32, replicas
         allow_replication_factor_change: version == 0,
         timeout_ms: 30_000,
     };
-    let _ = session.ask(version, &request);
+    let _ = session.call(version, &request);
 }
 
 #[test]
-fn where_it_is_and_where_nobody_is() {
-    wire(|session| {
+fn noop_and_invalid_reassignments() {
+    compare_responses(|session| {
         let _ = session.topic("move", 1);
         for version in 0..=1 {
-            ask(session, version, "move", 0, Some(&[1]));
-            ask(session, version, "move", 0, None);
-            ask(session, version, "move", 7, Some(&[1]));
-            ask(session, version, "move-missing", 0, Some(&[1]));
-            ask(session, version, "move", 0, Some(&[]));
-            ask(session, version, "move", 0, Some(&[1, 1]));
-            ask(session, version, "move", 0, Some(&[9]));
-            ask(session, version, "move", 0, Some(&[1, 9]));
+            reassign(session, version, "move", 0, Some(&[1]));
+            reassign(session, version, "move", 0, None);
+            reassign(session, version, "move", 7, Some(&[1]));
+            reassign(session, version, "move-missing", 0, Some(&[1]));
+            reassign(session, version, "move", 0, Some(&[]));
+            reassign(session, version, "move", 0, Some(&[1, 1]));
+            reassign(session, version, "move", 0, Some(&[9]));
+            reassign(session, version, "move", 0, Some(&[1, 9]));
         }
         let nothing = Request { topics: Vec::new(), ..Request::default() };
-        let _ = session.ask(1, &nothing);
+        let _ = session.call(1, &nothing);
     });
 }

@@ -5,7 +5,7 @@ use protocol_codec::messages::alter_user_scram_credentials::{
 };
 
 use super::describe_user_scram_credentials::describe;
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 
 pub(crate) fn set(name: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpsertion {
     ScramCredentialUpsertion {
@@ -27,17 +27,17 @@ pub(crate) fn alter(
     deletions: Vec<ScramCredentialDeletion>,
     upsertions: Vec<ScramCredentialUpsertion>,
 ) {
-    let mut answer = session.client.call(0, &Request { deletions, upsertions });
-    answer.results.sort_by(|one, other| one.user.cmp(&other.user));
-    session.note("altered", &answer);
+    let mut response = session.client.call(0, &Request { deletions, upsertions });
+    response.results.sort_by(|a, b| a.user.cmp(&b.user));
+    session.note("altered", &response);
 }
 
 #[test]
-fn each_user_is_judged_by_itself() {
-    wire(|session| {
+fn validates_each_user_separately() {
+    compare_responses(|session| {
         alter(session, vec![], vec![]);
         alter(session, vec![], vec![set("scram-a", 1, 4096), set("scram-b", 2, 16384)]);
-        session.settle();
+        session.wait_for_metadata();
         describe(session, &["scram-a", "scram-b"]);
         let wrong = vec![
             set("scram-c", 1, 4095),
@@ -52,10 +52,10 @@ fn each_user_is_judged_by_itself() {
         let twice = vec![set("scram-a", 1, 4096), set("scram-a", 2, 4096), set("scram-b", 2, 8192)];
         alter(session, vec![delete("scram-h", 2), delete("scram-h", 2)], twice);
         alter(session, vec![delete("scram-a", 1)], vec![set("scram-a", 2, 4096)]);
-        session.settle();
+        session.wait_for_metadata();
         describe(session, &["scram-a", "scram-b", "scram-h"]);
         alter(session, vec![delete("scram-a", 1), delete("scram-b", 2), delete("", 1)], vec![]);
-        session.settle();
+        session.wait_for_metadata();
         describe(session, &["scram-a", "scram-b"]);
     });
 }

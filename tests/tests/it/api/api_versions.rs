@@ -1,6 +1,6 @@
 //! ApiVersions: advertised version ranges and request validation.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::api_versions::Request;
 use protocol_codec::{ApiKey, ErrorCode};
 use tests::barnabas::Node;
@@ -8,12 +8,12 @@ use tests::client::Client;
 
 /// Every advertised API is a Kafka API and has Kafka's full version range.
 #[test]
-fn ranges_are_those_of_kafka() {
+fn version_ranges_match_kafka() {
     let node = Node::new();
     let broker = node.start();
-    let answer = Client::connect(&broker.bootstrap()).call(2, &Request::default());
-    assert!(answer.api_keys.len() >= 32, "{} APIs", answer.api_keys.len());
-    for api in &answer.api_keys {
+    let response = Client::connect(&broker.bootstrap()).call(2, &Request::default());
+    assert!(response.api_keys.len() >= 32, "{} APIs", response.api_keys.len());
+    for api in &response.api_keys {
         let key = ApiKey::from_code(api.api_key).expect("an API of Kafka");
         let range = (api.min_version, api.max_version);
         assert_eq!(range, (key.advertised_min_version(), *key.versions().end()), "{}", key.name());
@@ -22,8 +22,8 @@ fn ranges_are_those_of_kafka() {
 }
 
 #[test]
-fn names_and_versions_of_clients_are_checked() {
-    wire(|session| {
+fn validates_client_software_name_and_version() {
+    compare_responses(|session| {
         let names = [
             ("good", "1.0"),
             ("", "1"),
@@ -39,10 +39,10 @@ fn names_and_versions_of_clients_are_checked() {
                 ..Default::default()
             };
             for api_version in [3, 4] {
-                let answer = session.client.call(api_version, &request);
+                let response = session.client.call(api_version, &request);
                 session.note(
                     &format!("ApiVersions version {api_version} {name:?} {version:?}"),
-                    &answer.error_code,
+                    &response.error_code,
                 );
             }
         }
@@ -51,7 +51,7 @@ fn names_and_versions_of_clients_are_checked() {
 
 /// A client that expects another cluster or node must bootstrap again (KIP-1242).
 #[test]
-fn a_wrong_cluster_or_node_is_sent_away() {
+fn wrong_cluster_or_node_requires_rebootstrap() {
     let node = Node::new();
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
@@ -61,15 +61,15 @@ fn a_wrong_cluster_or_node_is_sent_away() {
         cluster_id: cluster.map(Into::into),
         node_id,
     };
-    let asked = [
+    let cases = [
         (None, -1, ErrorCode::None),
         (None, 1, ErrorCode::None),
         (None, 9, ErrorCode::RebootstrapRequired),
         (Some("other"), -1, ErrorCode::RebootstrapRequired),
     ];
-    for (cluster, node_id, expected) in asked {
-        let answer = client.call(5, &named(cluster, node_id));
-        assert_eq!(answer.error_code, expected as i16, "{cluster:?} {node_id}");
+    for (cluster, node_id, expected) in cases {
+        let response = client.call(5, &named(cluster, node_id));
+        assert_eq!(response.error_code, expected as i16, "{cluster:?} {node_id}");
     }
     broker.stop();
 }

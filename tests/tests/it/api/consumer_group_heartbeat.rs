@@ -7,48 +7,52 @@ use protocol_codec::messages::create_acls::{self, AclCreation};
 use protocol_codec::{ErrorCode, Uuid};
 use tests::barnabas::Node;
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, eventually, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, eventually, wait_for_coordinator};
 use tests::member::Member;
 use tests::topics::create_topic;
 
 use super::create_acls::creation;
 use super::join_group::request as join_request;
 use super::sync_group::consume_alone;
-use crate::against::{BY_ACLS, Session, wire};
+use crate::against::{ACL_CONFIGS, Session, compare_responses};
 
 /// Sends heartbeats until all members have the same epoch and the given partition counts.
-pub(super) fn settle(client: &mut Client, members: &mut [&mut Member], counts: &[usize]) {
-    let settled = eventually(|| {
+pub(super) fn reconcile(client: &mut Client, members: &mut [&mut Member], counts: &[usize]) {
+    let converged = eventually(|| {
         for member in members.iter_mut() {
-            member.beat(client);
+            member.heartbeat(client);
         }
         let epochs: Vec<i32> = members.iter().map(|member| member.epoch).collect();
-        let is_settled = members.iter().zip(counts).all(|(member, count)| member.count() == *count);
-        (is_settled && epochs.iter().all(|epoch| *epoch == epochs[0])).then_some(())
+        let has_counts = members.iter().zip(counts).all(|(member, count)| member.count() == *count);
+        (has_counts && epochs.iter().all(|epoch| *epoch == epochs[0])).then_some(())
     });
-    assert!(settled.is_some(), "the members never reached their expected assignments");
+    assert!(converged.is_some(), "the members never reached their expected assignments");
 }
 
 /// Creates a topic and waits until the coordinators know it. Kafka's coordinators see a topic slightly after clients
 /// do, and a group that starts earlier ends up one epoch ahead.
-pub(super) fn known_topic(session: &mut Session, topic: &str, partitions: i32) -> Uuid {
+pub(super) fn create_known_topic(session: &mut Session, topic: &str, partitions: i32) -> Uuid {
     let topic_id = session.topic(topic, partitions);
     // The shards are updated in turn, but all before the next topic is served.
-    session.settle();
+    session.wait_for_metadata();
     let group = format!("{topic}-known");
     session.wait_for_coordinator(&group);
     let mut first = Member::new(&group, "first", topic);
-    settle(&mut session.client, &mut [&mut first], &[usize::try_from(partitions).expect("a few")]);
+    reconcile(
+        &mut session.client,
+        &mut [&mut first],
+        &[usize::try_from(partitions).expect("a few")],
+    );
     topic_id
 }
 
 #[test]
-fn what_no_group_takes() {
-    wire(|session| {
+fn rejects_invalid_heartbeats() {
+    compare_responses(|session| {
         session.wait_for_coordinator("beat-bad");
         let good = Member::new("beat-bad", "m", "t").request();
         let owned = TopicPartitions { topic_id: Uuid::ONE, partitions: vec![1] };
-        let of = |epoch| Request { member_epoch: epoch, ..good.clone() };
+        let with_epoch = |epoch| Request { member_epoch: epoch, ..good.clone() };
         for request in [
             Request { group_id: "".into(), ..good.clone() },
             Request { member_id: "".into(), ..good.clone() },
@@ -59,82 +63,83 @@ fn what_no_group_takes() {
             Request { topic_partitions: Some(vec![owned]), ..good.clone() },
             Request { subscribed_topic_names: None, ..good.clone() },
             Request { server_assignor: Some("x".into()), ..good.clone() },
-            of(-3),
-            of(-2),
-            of(-1),
-            of(7),
-            Request { member_id: "".into(), ..of(1) },
+            with_epoch(-3),
+            with_epoch(-2),
+            with_epoch(-1),
+            with_epoch(7),
+            Request { member_id: "".into(), ..with_epoch(1) },
         ] {
-            let _ = session.ask(1, &request);
+            let _ = session.call(1, &request);
         }
-        let _ = session.ask(0, &Request { member_id: "".into(), ..of(-1) });
+        let _ = session.call(0, &Request { member_id: "".into(), ..with_epoch(-1) });
         for pattern in ["(", "[z-a]", "(?=a)"] {
-            let answer =
+            let response =
                 session.client.call(1, &Member::matching("beat-bad", "m", pattern).request());
-            session.note(pattern, &answer.error_code);
+            session.note(pattern, &response.error_code);
         }
     });
 }
 
 /// The first member must revoke partitions before the second one receives them.
 #[test]
-fn members_come_to_their_parts_and_go() {
-    wire(|session| {
+fn members_join_reconcile_and_leave() {
+    compare_responses(|session| {
         session.wait_for_coordinator("beat");
-        let _ = known_topic(session, "beat-topic", 4);
+        let _ = create_known_topic(session, "beat-topic", 4);
         let (mut one, mut two) =
             (Member::new("beat", "one", "beat-topic"), Member::new("beat", "two", "beat-topic"));
-        settle(&mut session.client, &mut [&mut one], &[4]);
-        settle(&mut session.client, &mut [&mut one, &mut two], &[2, 2]);
+        reconcile(&mut session.client, &mut [&mut one], &[4]);
+        reconcile(&mut session.client, &mut [&mut one, &mut two], &[2, 2]);
         session.note("epochs", &[one.epoch, two.epoch]);
-        let interval_ms = one.beat(&mut session.client).heartbeat_interval_ms;
+        let interval_ms = one.heartbeat(&mut session.client).heartbeat_interval_ms;
         session.note("heartbeat interval", &interval_ms);
-        let of = |epoch| Request { member_epoch: epoch, topic_partitions: None, ..two.request() };
+        let with_epoch =
+            |epoch| Request { member_epoch: epoch, topic_partitions: None, ..two.request() };
         for request in [
-            of(two.epoch + 1),
-            of(1),
-            Request { member_id: "three".into(), ..of(two.epoch) },
-            Request { instance_id: Some("i".into()), ..of(two.epoch) },
+            with_epoch(two.epoch + 1),
+            with_epoch(1),
+            Request { member_id: "three".into(), ..with_epoch(two.epoch) },
+            Request { instance_id: Some("i".into()), ..with_epoch(two.epoch) },
         ] {
-            let _ = session.ask(1, &request);
+            let _ = session.call(1, &request);
         }
-        let _ = session.ask(1, &of(-1));
-        let _ = session.ask(1, &of(-1));
-        settle(&mut session.client, &mut [&mut one], &[4]);
+        let _ = session.call(1, &with_epoch(-1));
+        let _ = session.call(1, &with_epoch(-1));
+        reconcile(&mut session.client, &mut [&mut one], &[4]);
         session.note("epoch", &one.epoch);
     });
 }
 
 /// An instance ID stays reserved until its member leaves with epoch -2. The successor then inherits the assignment.
 #[test]
-fn a_static_member_comes_back() {
-    wire(|session| {
+fn static_member_rejoins_with_its_assignment() {
+    compare_responses(|session| {
         session.wait_for_coordinator("beat-static");
-        let _ = known_topic(session, "beat-static", 1);
+        let _ = create_known_topic(session, "beat-static", 1);
         let as_static =
             |member: &Member| Request { instance_id: Some("i".into()), ..member.request() };
         let mut old = Member::new("beat-static", "old", "beat-static");
         let joined = session.client.call(1, &as_static(&old));
         old.epoch = joined.member_epoch;
         let new = Member::new("beat-static", "new", "beat-static");
-        let _ = session.ask(1, &as_static(&new));
-        let _ = session.ask(1, &Request { member_epoch: -2, ..as_static(&old) });
+        let _ = session.call(1, &as_static(&new));
+        let _ = session.call(1, &Request { member_epoch: -2, ..as_static(&old) });
         let back = session.client.call(1, &as_static(&new));
         assert_eq!(back.error_code, ErrorCode::None.code());
         assert_eq!(back.assignment, joined.assignment);
         session.note("epochs", &[joined.member_epoch, back.member_epoch]);
-        let _ = session.ask(1, &as_static(&old));
+        let _ = session.call(1, &as_static(&old));
     });
 }
 
 /// Only an empty regex removes the previous one.
 #[test]
 fn a_member_that_rejoins_with_a_null_regex_keeps_its_regex() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("rejoin");
-        let _ = known_topic(session, "rejoin-matched", 1);
+        let _ = create_known_topic(session, "rejoin-matched", 1);
         let mut member = Member::matching("rejoin", "m", "rejoin-matche.");
-        settle(&mut session.client, &mut [&mut member], &[1]);
+        reconcile(&mut session.client, &mut [&mut member], &[1]);
         // A full request can have a regex instead of topic names. Its response repeats the assignment.
         let full = Request {
             rebalance_timeout_ms: 60_000,
@@ -161,45 +166,46 @@ fn a_member_that_rejoins_with_a_null_regex_keeps_its_regex() {
 
 /// Not compared with Kafka, which re-resolves patterns only every ten minutes.
 #[test]
-fn a_pattern_follows_new_topics_and_what_its_member_may_see() {
-    let node = BY_ACLS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+fn regex_subscription_tracks_new_topics_and_acls() {
+    let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let broker = node.start();
     let client = &mut Client::connect(&broker.bootstrap());
-    let let_read = |client: &mut Client, user: &str| {
+    let allow_read = |client: &mut Client, user: &str| {
         let creations = vec![AclCreation { principal: user.into(), ..creation("letters-new") }];
         assert_eq!(client.call(3, &create_acls::Request { creations }).results[0].error_code, 0);
     };
     let _ = create_topic(client, "letters-old", 1, &[]);
     let _ = create_topic(client, "other-letters-old", 8, &[]);
-    wait_for_coordinator(client, OF_GROUP, "g");
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "g");
     let mut member = Member::matching("g", "m", "letters-.*");
-    settle(client, &mut [&mut member], &[1]);
+    reconcile(client, &mut [&mut member], &[1]);
     let _ = create_topic(client, "letters-new", 2, &[]);
-    settle(client, &mut [&mut member], &[3]);
+    reconcile(client, &mut [&mut member], &[3]);
     // The first ACL on the topic ends the default access for everyone else.
-    let_read(client, "User:alice");
-    settle(client, &mut [&mut member], &[1]);
-    let_read(client, "User:ANONYMOUS");
-    settle(client, &mut [&mut member], &[3]);
+    allow_read(client, "User:alice");
+    reconcile(client, &mut [&mut member], &[1]);
+    allow_read(client, "User:ANONYMOUS");
+    reconcile(client, &mut [&mut member], &[3]);
     broker.stop();
 }
 
 /// Kafka Streams with the classic protocol, for example, stores its tasks in the user data.
 #[test]
-fn a_classic_group_goes_over_unless_its_assignor_says_more_than_partitions() {
-    wire(|session| {
-        let _ = known_topic(session, "beat-custom", 1);
+fn classic_group_upgrades_unless_assignment_has_user_data() {
+    compare_responses(|session| {
+        let _ = create_known_topic(session, "beat-custom", 1);
         for (group, user_data) in [("beat-plain", &b""[..]), ("beat-custom", b"tasks")] {
             consume_alone(&mut session.client, group, "beat-custom", user_data);
-            let answer = session.client.call(1, &Member::new(group, "m", "beat-custom").request());
-            session.note(group, &(answer.error_code, answer.error_message));
+            let response =
+                session.client.call(1, &Member::new(group, "m", "beat-custom").request());
+            session.note(group, &(response.error_code, response.error_message));
         }
     });
 }
 
 #[test]
 fn a_rejected_upgrade_of_a_classic_group_reports_the_reason() {
-    wire(|session| {
+    compare_responses(|session| {
         for protocol_type in ["connect", "consumer"] {
             let group = format!("beat-upgrade-{protocol_type}");
             session.wait_for_coordinator(&group);
@@ -208,7 +214,7 @@ fn a_rejected_upgrade_of_a_classic_group_reports_the_reason() {
             join.session_timeout_ms = 300_000;
             join.protocols[0].metadata = Bytes::from_static(b"?");
             assert_eq!(session.client.call(3, &join).error_code, 0);
-            let response = session.ask(1, &Member::new(&group, "m", "t").request());
+            let response = session.call(1, &Member::new(&group, "m", "t").request());
             assert_eq!(response.error_code, ErrorCode::GroupIdNotFound.code());
         }
     });

@@ -1,6 +1,6 @@
 //! CreateAcls: each entry is validated separately.
 
-use crate::against::{wire, wire_by_acls};
+use crate::against::{compare_acl_responses, compare_responses};
 use protocol_codec::messages::create_acls::{AclCreation, Request};
 
 /// Returns an ACL that allows Alice to read `topic`.
@@ -17,16 +17,16 @@ pub(super) fn creation(topic: &str) -> AclCreation {
 }
 
 #[test]
-fn without_an_authorizer_there_are_none() {
-    wire(|session| {
+fn fails_without_an_authorizer() {
+    compare_responses(|session| {
         for version in 1..=3 {
-            let _ = session.ask(version, &Request { creations: vec![creation("t"); 2] });
+            let _ = session.call(version, &Request { creations: vec![creation("t"); 2] });
         }
     });
 }
 
 #[test]
-fn bad_entries_are_refused_one_by_one() {
+fn rejects_invalid_entries_individually() {
     let with = |change: fn(&mut AclCreation)| {
         let mut changed = creation("create-acls");
         change(&mut changed);
@@ -48,12 +48,12 @@ fn bad_entries_are_refused_one_by_one() {
         with(|acl| acl.operation = 2),
         with(|acl| acl.operation = 15),
     ];
-    wire_by_acls(|session| {
+    compare_acl_responses(|session| {
         for version in 1..=3 {
             for creation in &creations {
-                let _ = session.ask(version, &Request { creations: vec![creation.clone()] });
+                let _ = session.call(version, &Request { creations: vec![creation.clone()] });
             }
         }
-        let _ = session.ask(3, &Request::default());
+        let _ = session.call(3, &Request::default());
     });
 }

@@ -2,13 +2,13 @@
 
 use protocol_codec::messages::create_delegation_token::Request;
 
-use crate::against::wire;
+use crate::against::compare_responses;
 
 #[test]
-fn a_stranger_is_refused() {
-    wire(|session| {
+fn rejects_unauthenticated_client() {
+    compare_responses(|session| {
         for version in 1..=3 {
-            let _ = session.ask(version, &Request::default());
+            let _ = session.call(version, &Request::default());
         }
     });
 }

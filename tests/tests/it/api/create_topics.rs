@@ -1,6 +1,6 @@
 //! CreateTopics: defaults, assignments, configs, `validate_only` and all validation errors.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::create_topics::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, Request, Response,
@@ -20,25 +20,25 @@ fn request(topics: Vec<CreatableTopic>) -> Request {
 }
 
 /// Clears the topic IDs and sorts the topics and configs.
-fn comparable(mut answer: Response) -> Response {
-    for topic in &mut answer.topics {
+fn comparable(mut response: Response) -> Response {
+    for topic in &mut response.topics {
         topic.topic_id = protocol_codec::Uuid::ZERO;
         if let Some(configs) = &mut topic.configs {
             configs.sort_by(|a, b| a.name.cmp(&b.name));
         }
     }
-    answer.topics.sort_by(|a, b| a.name.cmp(&b.name));
-    answer
+    response.topics.sort_by(|a, b| a.name.cmp(&b.name));
+    response
 }
 
 #[test]
-fn every_version_creates() {
-    wire(|session| {
+fn creates_topics_in_every_version() {
+    compare_responses(|session| {
         for version in 2..=7 {
             let (partitions, replication) = if version >= 4 { (-1, -1) } else { (2, 1) };
             let wanted = topic(&format!("create-v{version}"), partitions, replication);
-            let answer = session.client.call(version, &request(vec![wanted.clone()]));
-            session.note(&format!("CreateTopics version {version}"), &comparable(answer));
+            let response = session.client.call(version, &request(vec![wanted.clone()]));
+            session.note(&format!("CreateTopics version {version}"), &comparable(response));
             let again = session.client.call(version, &request(vec![wanted]));
             session.note(&format!("CreateTopics version {version} again"), &comparable(again));
         }
@@ -46,8 +46,8 @@ fn every_version_creates() {
 }
 
 #[test]
-fn configs_are_given_back_as_they_were_written() {
-    wire(|session| {
+fn returns_configs_verbatim() {
+    compare_responses(|session| {
         let configs = [
             ("retention.ms", " 1000 "),
             ("segment.ms", "+5"),
@@ -60,16 +60,16 @@ fn configs_are_given_back_as_they_were_written() {
             value: Some(value.into()),
         };
         let configs = configs.map(config).to_vec();
-        let answer = session
+        let response = session
             .client
             .call(7, &request(vec![CreatableTopic { configs, ..topic("create-written", 1, 1) }]));
-        session.note("CreateTopics version 7 with configs", &comparable(answer));
+        session.note("CreateTopics version 7 with configs", &comparable(response));
     });
 }
 
 #[test]
-fn refusals() {
-    wire(|session| {
+fn rejects_invalid_topics() {
+    compare_responses(|session| {
         let config = |name: &str, value: Option<&str>| CreatableTopicConfig {
             name: name.into(),
             value: value.map(Into::into),
@@ -124,30 +124,30 @@ fn refusals() {
         }
         for topic in wrong {
             let name = topic.name.clone();
-            let answer = session.client.call(7, &request(vec![topic]));
-            session.note(&format!("CreateTopics version 7 of {name:?}"), &comparable(answer));
+            let response = session.client.call(7, &request(vec![topic]));
+            session.note(&format!("CreateTopics version 7 of {name:?}"), &comparable(response));
         }
     });
 }
 
 #[test]
-fn a_dry_run_creates_nothing_and_names_twice_are_refused() {
-    wire(|session| {
+fn validate_only_and_duplicate_names() {
+    compare_responses(|session| {
         let dry = Request { validate_only: true, ..request(vec![topic("create-dry", 3, 1)]) };
         for version in [2, 5, 7] {
-            let answer = session.client.call(version, &dry);
-            session.note(&format!("CreateTopics version {version} dry"), &comparable(answer));
+            let response = session.client.call(version, &dry);
+            session.note(&format!("CreateTopics version {version} dry"), &comparable(response));
         }
         let twice = request(vec![topic("create-twice", 1, 1), topic("create-twice", 1, 1)]);
-        let answer = session.client.call(7, &twice);
-        session.note("CreateTopics version 7 twice", &comparable(answer));
+        let response = session.client.call(7, &twice);
+        session.note("CreateTopics version 7 twice", &comparable(response));
     });
 }
 
 /// With any timeout, a creation that is reported as failed must not have happened, or a retry would fail.
 #[test]
-fn a_short_time_limit_leaves_nothing_behind_a_refusal() {
-    wire(|session| {
+fn timed_out_request_creates_nothing() {
+    compare_responses(|session| {
         for (round, timeout_ms) in [0, 1, -1, 0, 1].into_iter().enumerate() {
             let mut create = request(vec![topic(&format!("create-short-{round}"), 1, 1)]);
             create.timeout_ms = timeout_ms;
@@ -156,11 +156,11 @@ fn a_short_time_limit_leaves_nothing_behind_a_refusal() {
             let second = session.client.call(7, &create).topics[0].error_code;
             let codes = [first, second].map(ErrorCode::from_code);
             // Kafka may time out before it starts the operation. Barnabas never does.
-            let honest = [
+            let consistent = [
                 [Some(ErrorCode::None), Some(ErrorCode::TopicAlreadyExists)],
                 [Some(ErrorCode::RequestTimedOut), Some(ErrorCode::None)],
             ];
-            assert!(honest.contains(&codes), "{timeout_ms} ms: {codes:?}");
+            assert!(consistent.contains(&codes), "{timeout_ms} ms: {codes:?}");
         }
     });
 }

@@ -1,13 +1,13 @@
 //! DeleteRecords (KIP-107): the log start offset advances, but never moves back or past the end.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsTopic, Request,
 };
 
 #[test]
-fn the_low_watermark_moves() {
-    wire(|session| {
+fn advances_the_log_start_offset() {
+    compare_responses(|session| {
         let _ = session.topic("delete-records", 1);
         session.produce("delete-records", 0, &["a", "b", "c", "d", "e"]);
         for version in 0..=2 {
@@ -23,7 +23,7 @@ fn the_low_watermark_moves() {
                 let partitions =
                     vec![DeleteRecordsPartition { partition_index: partition, offset }];
                 let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
-                let _ = session.ask(version, &Request { topics, timeout_ms: 10_000 });
+                let _ = session.call(version, &Request { topics, timeout_ms: 10_000 });
             }
         }
     });

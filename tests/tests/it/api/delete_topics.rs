@@ -1,12 +1,12 @@
 //! DeleteTopics by name and by ID, including unknown topics.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::delete_topics::{DeleteTopicState, Request};
 
 #[test]
 fn by_name_in_every_version() {
-    wire(|session| {
+    compare_responses(|session| {
         for version in 1..=5 {
             let name = format!("delete-v{version}");
             let _ = session.topic(&name, 2);
@@ -15,21 +15,21 @@ fn by_name_in_every_version() {
                 timeout_ms: 30_000,
                 ..Default::default()
             };
-            let _ = session.ask(version, &request);
-            let _ = session.ask(version, &request);
+            let _ = session.call(version, &request);
+            let _ = session.call(version, &request);
         }
     });
 }
 
 #[test]
 fn by_id_and_name_in_version_6() {
-    wire(|session| {
+    compare_responses(|session| {
         let id = session.topic("delete-id", 1);
         let _ = session.topic("delete-name", 1);
         let by_id = |topic_id| DeleteTopicState { name: None, topic_id };
         let by_name =
             |name: &str| DeleteTopicState { name: Some(name.into()), topic_id: Uuid::ZERO };
-        let asked = [
+        let cases = [
             vec![by_id(id)],
             vec![by_id(id)],
             vec![by_name("delete-name")],
@@ -37,16 +37,16 @@ fn by_id_and_name_in_version_6() {
             vec![by_id(Uuid::ZERO)],
             vec![DeleteTopicState { name: Some("delete-name".into()), topic_id: id }],
         ];
-        for topics in asked {
-            let _ = session.ask(6, &Request { topics, timeout_ms: 30_000, ..Default::default() });
+        for topics in cases {
+            let _ = session.call(6, &Request { topics, timeout_ms: 30_000, ..Default::default() });
         }
     });
 }
 
 /// A topic that is recreated under the same name is empty and has a new ID.
 #[test]
-fn a_topic_made_again_is_empty() {
-    wire(|session| {
+fn recreated_topic_is_empty() {
+    compare_responses(|session| {
         let first = session.topic("delete-again", 1);
         session.produce("delete-again", 0, &["old"]);
         let request = Request {
@@ -54,7 +54,7 @@ fn a_topic_made_again_is_empty() {
             timeout_ms: 30_000,
             ..Default::default()
         };
-        let _ = session.ask(5, &request);
+        let _ = session.call(5, &request);
         let second = session.topic("delete-again", 1);
         assert_ne!(first, second);
         session.produce("delete-again", 0, &["new"]);

@@ -1,7 +1,7 @@
 //! DescribeAcls: filtering ACLs by each field.
 
 use super::create_acls::creation;
-use crate::against::{wire, wire_by_acls};
+use crate::against::{compare_acl_responses, compare_responses};
 use protocol_codec::messages::create_acls;
 use protocol_codec::messages::describe_acls::Request;
 
@@ -19,30 +19,30 @@ fn request(topic: &str, pattern_type: i8) -> Request {
 }
 
 #[test]
-fn without_an_authorizer_there_are_none() {
-    wire(|session| {
+fn fails_without_an_authorizer() {
+    compare_responses(|session| {
         for version in 1..=3 {
-            let _ = session.ask(version, &request("t", 3));
+            let _ = session.call(version, &request("t", 3));
         }
     });
 }
 
 #[test]
-fn a_filter_finds_entries_by_each_of_their_parts() {
-    wire_by_acls(|session| {
+fn filters_by_each_field() {
+    compare_acl_responses(|session| {
         let mut others = creation("describe-acls");
         others.principal = "User:bob".into();
         others.host = "10.0.0.0/8".into();
         let creations = vec![creation("describe-acls"), others];
-        let _ = session.ask(3, &create_acls::Request { creations });
-        session.settle();
+        let _ = session.call(3, &create_acls::Request { creations });
+        session.wait_for_metadata();
         for version in 1..=3 {
             let by = |change: fn(&mut Request)| {
                 let mut request = request("describe-acls", 3);
                 change(&mut request);
                 request
             };
-            let asked = [
+            let requests = [
                 by(|request| request.principal_filter = Some("User:bob".into())),
                 by(|request| request.principal_filter = Some("User:carol".into())),
                 by(|request| request.host_filter = Some("*".into())),
@@ -52,8 +52,8 @@ fn a_filter_finds_entries_by_each_of_their_parts() {
                 by(|request| request.pattern_type_filter = 4),
                 by(|request| request.resource_type_filter = 3),
             ];
-            for request in asked {
-                let _ = session.ask(version, &request);
+            for request in requests {
+                let _ = session.call(version, &request);
             }
         }
     });

@@ -1,6 +1,6 @@
 //! DescribeClientQuotas (KIP-546): all match types, strict mode and invalid filters.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::alter_client_quotas::{self, EntityData, OpData, RequestEntryData};
 use protocol_codec::messages::describe_client_quotas::{ComponentData, Request};
 
@@ -29,53 +29,58 @@ fn set(session: &mut Session, remove: bool) {
     ];
     let entries = entities.iter().map(entry).collect();
     let request = alter_client_quotas::Request { entries, validate_only: false };
-    let answer = session.client.call(1, &request);
-    assert!(answer.entries.iter().all(|entry| entry.error_code == 0), "{answer:?}");
-    session.settle();
+    let response = session.client.call(1, &request);
+    assert!(response.entries.iter().all(|entry| entry.error_code == 0), "{response:?}");
+    session.wait_for_metadata();
 }
 
-fn ask(session: &mut Session, version: i16, components: &[(&str, i8, Option<&str>)], strict: bool) {
+fn describe(
+    session: &mut Session,
+    version: i16,
+    components: &[(&str, i8, Option<&str>)],
+    strict: bool,
+) {
     let component = |(kind, match_type, name): &(&str, i8, Option<&str>)| ComponentData {
         entity_type: (*kind).into(),
         match_type: *match_type,
         r#match: name.map(Into::into),
     };
     let request = Request { components: components.iter().map(component).collect(), strict };
-    let mut answer = session.client.call(version, &request);
-    if let Some(entries) = &mut answer.entries {
+    let mut response = session.client.call(version, &request);
+    if let Some(entries) = &mut response.entries {
         entries.retain(|entry| format!("{entry:?}").contains("described"));
         for entry in &mut *entries {
             entry.entity.sort_by(|a, b| a.entity_type.cmp(&b.entity_type));
         }
         entries.sort_by_key(|entry| format!("{entry:?}"));
     }
-    session.note(&format!("DescribeClientQuotas version {version} {request:?}"), &answer);
+    session.note(&format!("DescribeClientQuotas version {version} {request:?}"), &response);
 }
 
 #[test]
 fn quotas_are_found_by_every_kind_of_filter() {
-    wire(|session| {
+    compare_responses(|session| {
         set(session, false);
         let (name, user, client) = (Some("described"), "user", "client-id");
         for strict in [false, true] {
             for version in [0, 1] {
-                ask(session, version, &[], strict);
-                ask(session, version, &[(user, EXACT, name)], strict);
+                describe(session, version, &[], strict);
+                describe(session, version, &[(user, EXACT, name)], strict);
             }
-            ask(session, 1, &[(user, SPECIFIED, None)], strict);
-            ask(session, 1, &[(client, EXACT, name)], strict);
-            ask(session, 1, &[(user, DEFAULT, None), (client, EXACT, name)], strict);
-            ask(session, 1, &[(user, EXACT, name), (client, DEFAULT, None)], strict);
-            ask(session, 1, &[(user, SPECIFIED, None), (client, SPECIFIED, None)], strict);
-            ask(session, 1, &[("ip", SPECIFIED, None)], strict);
+            describe(session, 1, &[(user, SPECIFIED, None)], strict);
+            describe(session, 1, &[(client, EXACT, name)], strict);
+            describe(session, 1, &[(user, DEFAULT, None), (client, EXACT, name)], strict);
+            describe(session, 1, &[(user, EXACT, name), (client, DEFAULT, None)], strict);
+            describe(session, 1, &[(user, SPECIFIED, None), (client, SPECIFIED, None)], strict);
+            describe(session, 1, &[("ip", SPECIFIED, None)], strict);
         }
         set(session, true);
     });
 }
 
 #[test]
-fn filters_that_are_none_are_refused() {
-    wire(|session| {
+fn rejects_invalid_filters() {
+    compare_responses(|session| {
         for components in [
             &[("", EXACT, Some("a"))][..],
             &[("host", EXACT, Some("a"))],
@@ -86,7 +91,7 @@ fn filters_that_are_none_are_refused() {
             &[("user", EXACT, Some("a")), ("user", DEFAULT, None)],
             &[("ip", SPECIFIED, None), ("user", SPECIFIED, None)],
         ] {
-            ask(session, 1, components, false);
+            describe(session, 1, components, false);
         }
     });
 }

@@ -1,6 +1,6 @@
 //! DescribeConfigs: values, sources, synonyms and unknown resources.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::describe_configs::{DescribeConfigsResource, Request, Response};
 
 const TOPIC: i8 = 2;
@@ -20,25 +20,27 @@ fn request(resource_type: i8, name: &str, keys: Option<&[&str]>) -> Request {
 }
 
 /// Sorts the configs, whose order is unspecified.
-fn sorted(mut answer: Response) -> Response {
-    for result in &mut answer.results {
+fn sorted(mut response: Response) -> Response {
+    for result in &mut response.results {
         result.configs.sort_by(|a, b| a.name.cmp(&b.name));
     }
-    answer
+    response
 }
 
 #[test]
-fn every_version_of_a_topics_configs() {
-    wire(|session| {
+fn topic_configs_in_every_version() {
+    compare_responses(|session| {
         let _ = session.topic("describe-configs", 1);
         for version in 1..=4 {
             for keys in
                 [None, Some(&["retention.ms", "cleanup.policy", "no.such.key"][..]), Some(&[])]
             {
-                let answer =
+                let response =
                     session.client.call(version, &request(TOPIC, "describe-configs", keys));
-                session
-                    .note(&format!("DescribeConfigs version {version} {keys:?}"), &sorted(answer));
+                session.note(
+                    &format!("DescribeConfigs version {version} {keys:?}"),
+                    &sorted(response),
+                );
             }
         }
     });
@@ -47,7 +49,7 @@ fn every_version_of_a_topics_configs() {
 /// Compares only keys whose values do not depend on the host.
 #[test]
 fn broker_configs() {
-    wire(|session| {
+    compare_responses(|session| {
         let keys = [
             "log.retention.hours",
             "log.retention.ms",
@@ -58,15 +60,16 @@ fn broker_configs() {
             "auto.create.topics.enable",
         ];
         for name in ["1", ""] {
-            let answer = session.client.call(4, &request(BROKER, name, Some(&keys)));
-            session.note(&format!("DescribeConfigs version 4 of broker {name:?}"), &sorted(answer));
+            let response = session.client.call(4, &request(BROKER, name, Some(&keys)));
+            session
+                .note(&format!("DescribeConfigs version 4 of broker {name:?}"), &sorted(response));
         }
     });
 }
 
 #[test]
-fn what_is_not_there() {
-    wire(|session| {
+fn unknown_and_invalid_resources() {
+    compare_responses(|session| {
         for (resource_type, name) in [
             (TOPIC, "describe-configs-missing"),
             (TOPIC, "not:legal"),
@@ -80,9 +83,9 @@ fn what_is_not_there() {
             (GROUP, ""),
             (99, "x"),
         ] {
-            let answer = session.client.call(4, &request(resource_type, name, None));
+            let response = session.client.call(4, &request(resource_type, name, None));
             session
-                .note(&format!("DescribeConfigs version 4 of {resource_type} {name:?}"), &answer);
+                .note(&format!("DescribeConfigs version 4 of {resource_type} {name:?}"), &response);
         }
     });
 }

@@ -2,7 +2,7 @@
 
 use super::join_group::{join, request as join_request};
 use super::sync_group::sync;
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::describe_groups::Request;
 use protocol_codec::messages::{heartbeat, join_group, leave_group};
 use tests::coordinator::eventually;
@@ -12,7 +12,7 @@ fn describe(group: &str) -> Request {
 }
 
 /// Kafka responds to the first JoinGroup before the new group is visible to other requests.
-pub(super) fn until_known(session: &mut Session, group: &str) {
+pub(super) fn wait_for_group(session: &mut Session, group: &str) {
     let is_known =
         || (session.client.call(6, &describe(group)).groups[0].error_code == 0).then_some(());
     assert!(eventually(is_known).is_some(), "group {group} never became visible");
@@ -20,19 +20,19 @@ pub(super) fn until_known(session: &mut Session, group: &str) {
 
 #[test]
 fn every_version() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("describe-stable");
         let joined = join(session, 5, &join_request("describe-stable", "", &["range"]));
         sync(session, 3, "describe-stable", &joined, None);
         let _ = join(session, 5, &join_request("describe-waiting", "", &["range"]));
-        until_known(session, "describe-waiting");
+        wait_for_group(session, "describe-waiting");
         for version in 0..=6 {
             for group in ["describe-stable", "describe-waiting", "describe-missing"] {
                 let request = Request {
                     groups: vec![group.into()],
                     include_authorized_operations: version >= 3,
                 };
-                let _ = session.ask(version, &request);
+                let _ = session.call(version, &request);
             }
         }
     });
@@ -40,8 +40,8 @@ fn every_version() {
 
 /// The first JoinGroup creates the group, even if the member never finishes joining.
 #[test]
-fn a_group_stays_when_its_only_member_has_gone() {
-    wire(|session| {
+fn group_outlives_its_only_member() {
+    compare_responses(|session| {
         session.wait_for_coordinator("describe-left");
         let refused = session.client.call(5, &join_request("describe-left", "", &["range"]));
         session.mask(refused.member_id.clone(), "MEMBER");
@@ -53,24 +53,24 @@ fn a_group_stays_when_its_only_member_has_gone() {
             members: vec![member.clone()],
             ..Default::default()
         };
-        let _ = session.ask(5, &leave);
-        let _ = session.ask(6, &describe("describe-left"));
+        let _ = session.call(5, &leave);
+        let _ = session.call(6, &describe("describe-left"));
         let beat = heartbeat::Request {
             group_id: "describe-left".into(),
             member_id: member.member_id,
             generation_id: 1,
             ..Default::default()
         };
-        let _ = session.ask(4, &beat);
+        let _ = session.call(4, &beat);
         // Only the error is compared: Kafka creates this group and Barnabas does not (see `security::state_limits`).
-        let _ = session.ask(5, &join_request("describe-refused", "", &[]));
+        let _ = session.call(5, &join_request("describe-refused", "", &[]));
     });
 }
 
 /// A generation that is replaced before its SyncGroup leaves no stale assignment.
 #[test]
-fn assignments_while_the_group_joins_again() {
-    wire(|session| {
+fn assignments_during_a_rebalance() {
+    compare_responses(|session| {
         session.wait_for_coordinator("describe-again");
         let request = describe("describe-again");
         let first = join(session, 5, &join_request("describe-again", "", &["range"]));
@@ -78,8 +78,8 @@ fn assignments_while_the_group_joins_again() {
         for protocols in [&["range"][..], &["sticky"], &["range"]] {
             let again: join_group::Request =
                 join_request("describe-again", &first.member_id, protocols);
-            let _ = session.ask(5, &again);
-            let _ = session.ask(5, &request);
+            let _ = session.call(5, &again);
+            let _ = session.call(5, &request);
         }
     });
 }

@@ -1,11 +1,11 @@
 //! DescribeProducers (KIP-664): the active producers of a partition and their sequence numbers.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::describe_producers::{Request, TopicRequest};
 
 #[test]
 fn an_idempotent_producer_is_shown() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("describe-producers", 1);
         session.produce_with_sequence("describe-producers", 5_000_000, 0, &["a", "b"]);
         session.produce_with_sequence("describe-producers", 5_000_000, 2, &["c"]);
@@ -18,7 +18,7 @@ fn an_idempotent_producer_is_shown() {
         ] {
             let topics =
                 vec![TopicRequest { name: topic.into(), partition_indexes: vec![partition] }];
-            let _ = session.ask(0, &Request { topics });
+            let _ = session.call(0, &Request { topics });
         }
     });
 }

@@ -1,6 +1,6 @@
 //! DescribeQuorum: the leader and voters of the metadata quorum.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::describe_quorum::{
     Request, RequestPartitionData, RequestTopicData, Response,
 };
@@ -11,8 +11,8 @@ fn request(topic: &str) -> Request {
 }
 
 /// Extracts the comparable fields. Offsets, epochs, times, directory IDs and listeners differ.
-fn shape(answer: &Response) -> impl std::fmt::Debug {
-    let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
+fn shape(response: &Response) -> impl std::fmt::Debug {
+    let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.map(|partition| {
         let voters: Vec<_> =
             partition.current_voters.iter().map(|voter| voter.replica_id).collect();
@@ -25,18 +25,20 @@ fn shape(answer: &Response) -> impl std::fmt::Debug {
             partition.observers.len(),
         )
     });
-    let nodes: Vec<_> = answer.nodes.iter().map(|node| node.node_id).collect();
-    (answer.error_code, partition, nodes)
+    let nodes: Vec<_> = response.nodes.iter().map(|node| node.node_id).collect();
+    (response.error_code, partition, nodes)
 }
 
 #[test]
 fn every_version() {
-    wire(|session| {
+    compare_responses(|session| {
         for version in 0..=2 {
             for topic in ["__cluster_metadata", "other"] {
-                let answer = session.client.call(version, &request(topic));
-                session
-                    .note(&format!("DescribeQuorum version {version} of {topic}"), &shape(&answer));
+                let response = session.client.call(version, &request(topic));
+                session.note(
+                    &format!("DescribeQuorum version {version} of {topic}"),
+                    &shape(&response),
+                );
             }
         }
     });

@@ -1,9 +1,9 @@
 //! DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets on an existing group.
 
-use super::consumer_group_heartbeat::known_topic;
+use super::consumer_group_heartbeat::create_known_topic;
 use super::share_group_heartbeat::join;
-use crate::against::wire;
-use crate::commands::note;
+use crate::against::compare_responses;
+use crate::commands::record_cli;
 use protocol_codec::messages::share_group_heartbeat::Request as Heartbeat;
 use protocol_codec::messages::{
     alter_share_group_offsets as alter, delete_share_group_offsets as delete,
@@ -11,16 +11,16 @@ use protocol_codec::messages::{
 };
 
 #[test]
-fn where_a_share_group_is_can_be_seen_and_changed() {
-    wire(|session| {
-        let _ = known_topic(session, "share-offsets", 1);
+fn describes_alters_and_deletes_offsets() {
+    compare_responses(|session| {
+        let _ = create_known_topic(session, "share-offsets", 1);
         session.produce("share-offsets", 0, &["a", "b", "c"]);
         let group = "share-offsets";
         let _ = join(session, group, "one", group);
         let show = |group: &str| {
             let group_id = group.into();
-            let asked = describe::DescribeShareGroupOffsetsRequestGroup { group_id, topics: None };
-            describe::Request { groups: vec![asked] }
+            let entry = describe::DescribeShareGroupOffsetsRequestGroup { group_id, topics: None };
+            describe::Request { groups: vec![entry] }
         };
         let change = |start_offset| {
             let partitions = vec![alter::AlterShareGroupOffsetsRequestPartition {
@@ -36,20 +36,20 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
             let topics = vec![delete::DeleteShareGroupOffsetsRequestTopic { topic_name }];
             delete::Request { group_id: group.into(), topics }
         };
-        let _ = session.ask(1, &show("share-nobody"));
-        let _ = session.ask(1, &show(group));
+        let _ = session.call(1, &show("share-nobody"));
+        let _ = session.call(1, &show(group));
         let mut absent = show(group);
         let topic = describe::DescribeShareGroupOffsetsRequestTopic {
             topic_name: "share-no-topic".into(),
             partitions: vec![0],
         };
         absent.groups[0].topics = Some(vec![topic]);
-        let told = session.client.call(1, &absent).groups[0].topics[0].partitions.remove(0);
-        session.note("unknown topic", &(told.error_code, told.start_offset));
+        let partition = session.client.call(1, &absent).groups[0].topics[0].partitions.remove(0);
+        session.note("unknown topic", &(partition.error_code, partition.start_offset));
         // The group still has a member.
-        let _ = session.ask(0, &change(1));
-        let _ = session.ask(0, &alter::Request { topics: Vec::new(), ..change(1) });
-        let _ = session.ask(0, &end());
+        let _ = session.call(0, &change(1));
+        let _ = session.call(0, &alter::Request { topics: Vec::new(), ..change(1) });
+        let _ = session.call(0, &end());
         let leave = Heartbeat {
             group_id: group.into(),
             member_id: "one".into(),
@@ -57,22 +57,22 @@ fn where_a_share_group_is_can_be_seen_and_changed() {
             ..Default::default()
         };
         let _ = session.client.call(1, &leave);
-        let _ = session.ask(0, &change(1));
-        let _ = session.ask(1, &show(group));
+        let _ = session.call(0, &change(1));
+        let _ = session.call(1, &show(group));
         // The same operations through the CLI.
-        let mut said = String::new();
-        for words in [
+        let mut output = String::new();
+        for command in [
             "group describe share-offsets",
             "group seek share-offsets --to end --yes",
             "group lag share-offsets",
         ] {
-            note(&mut said, &session.bootstrap, words);
+            record_cli(&mut output, &session.bootstrap, command);
         }
-        assert!(said.contains("The group starts at the end of each topic"), "{said}");
-        session.line(&said);
-        let _ = session.ask(0, &end());
-        let _ = session.ask(1, &show(group));
+        assert!(output.contains("The group starts at the end of each topic"), "{output}");
+        session.line(&output);
+        let _ = session.call(0, &end());
+        let _ = session.call(1, &show(group));
         // No offsets are left to delete.
-        let _ = session.ask(0, &end());
+        let _ = session.call(0, &end());
     });
 }

@@ -1,11 +1,11 @@
 //! DescribeTopicPartitions (KIP-966): pagination.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::describe_topic_partitions::{Cursor, Request, TopicRequest};
 
 #[test]
-fn pages_follow_each_other() {
-    wire(|session| {
+fn paginates_with_a_cursor() {
+    compare_responses(|session| {
         let _ = session.topic("pages-a", 3);
         let _ = session.topic("pages-b", 2);
         let names = |names: &[&str]| {
@@ -15,7 +15,7 @@ fn pages_follow_each_other() {
             Some(Cursor { topic_name: topic.into(), partition_index: partition })
         };
         let both = ["pages-a", "pages-b"];
-        let asked = [
+        let cases = [
             (names(&both), 2000, None),
             (names(&both), 2, None),
             (names(&both), 2, cursor("pages-a", 2)),
@@ -28,8 +28,8 @@ fn pages_follow_each_other() {
             // The cursor of a listing of all topics may name a topic that has been deleted since.
             (names(&[]), 2000, cursor("zzz-deleted", 0)),
         ];
-        for (topics, response_partition_limit, cursor) in asked {
-            let _ = session.ask(0, &Request { topics, response_partition_limit, cursor });
+        for (topics, response_partition_limit, cursor) in cases {
+            let _ = session.call(0, &Request { topics, response_partition_limit, cursor });
         }
     });
 }

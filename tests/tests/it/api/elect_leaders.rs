@@ -1,6 +1,6 @@
 //! ElectLeaders on a single node, where no election is ever needed.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::elect_leaders::{Request, TopicPartitions};
 
 fn request(election_type: i8, topics: &[(&str, &[i32])]) -> Request {
@@ -13,18 +13,18 @@ fn request(election_type: i8, topics: &[(&str, &[i32])]) -> Request {
 }
 
 #[test]
-fn nothing_to_elect() {
-    wire(|session| {
+fn election_not_needed() {
+    compare_responses(|session| {
         let _ = session.topic("elect", 2);
         for version in 0..=2 {
-            let _ = session.ask(version, &request(0, &[("elect", &[0, 1, 7])]));
-            let _ = session.ask(version, &request(0, &[("elect-missing", &[0])]));
-            let _ = session.ask(version, &request(0, &[]));
+            let _ = session.call(version, &request(0, &[("elect", &[0, 1, 7])]));
+            let _ = session.call(version, &request(0, &[("elect-missing", &[0])]));
+            let _ = session.call(version, &request(0, &[]));
         }
         for election_type in [1, 2, -1] {
-            let _ = session.ask(2, &request(election_type, &[("elect", &[0])]));
+            let _ = session.call(2, &request(election_type, &[("elect", &[0])]));
         }
         let twice: [(&str, &[i32]); 2] = [("elect", &[0]), ("elect", &[0, 0])];
-        let _ = session.ask(2, &request(0, &twice));
+        let _ = session.call(2, &request(0, &twice));
     });
 }

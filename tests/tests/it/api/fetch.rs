@@ -1,6 +1,6 @@
 //! Fetch: every version, sizes, offsets out of range, epochs, and incremental sessions.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::Uuid;
 use protocol_codec::messages::delete_topics;
 use protocol_codec::messages::fetch::{
@@ -23,27 +23,27 @@ fn request(version: i16, name: &str, id: Uuid, partitions: Vec<FetchPartition>) 
 }
 
 /// Replaces the records with their sizes, because timestamps and checksums differ, and masks the session ID.
-fn comparable(mut answer: Response) -> (Response, Vec<usize>) {
+fn comparable(mut response: Response) -> (Response, Vec<usize>) {
     let mut sizes = Vec::new();
-    for partition in answer.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
+    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         sizes.push(partition.records.as_ref().map_or(0, protocol_codec::wire::Records::len));
         partition.records = None;
     }
-    if answer.session_id != 0 {
-        answer.session_id = 1;
+    if response.session_id != 0 {
+        response.session_id = 1;
     }
-    (answer, sizes)
+    (response, sizes)
 }
 
-fn fetch(session: &mut Session, what: &str, version: i16, request: &Request) -> Response {
-    let answer = session.client.call(version, request);
-    session.note(&format!("Fetch version {version} {what}"), &comparable(answer.clone()));
-    answer
+fn fetch(session: &mut Session, label: &str, version: i16, request: &Request) -> Response {
+    let response = session.client.call(version, request);
+    session.note(&format!("Fetch version {version} {label}"), &comparable(response.clone()));
+    response
 }
 
 #[test]
 fn every_version_reads() {
-    wire(|session| {
+    compare_responses(|session| {
         let id = session.topic("fetch-versions", 2);
         session.produce("fetch-versions", 0, &["a", "b"]);
         session.produce("fetch-versions", 0, &["c"]);
@@ -62,8 +62,8 @@ fn every_version_reads() {
 }
 
 #[test]
-fn sizes_are_limits_but_for_the_first_batch() {
-    wire(|session| {
+fn size_limits_do_not_apply_to_the_first_batch() {
+    compare_responses(|session| {
         let id = session.topic("fetch-sizes", 2);
         for _ in 0..3 {
             session.produce("fetch-sizes", 0, &[&"x".repeat(1000)]);
@@ -82,8 +82,8 @@ fn sizes_are_limits_but_for_the_first_batch() {
 }
 
 #[test]
-fn wrong_places_and_epochs_get_kafkas_errors() {
-    wire(|session| {
+fn invalid_partitions_offsets_and_epochs() {
+    compare_responses(|session| {
         let id = session.topic("fetch-wrong", 1);
         session.produce("fetch-wrong", 0, &["a"]);
         for version in [4, 12, 13, 18] {
@@ -108,12 +108,12 @@ fn wrong_places_and_epochs_get_kafkas_errors() {
             );
         }
         for epoch in [0, 1, 99] {
-            let place = FetchPartition { current_leader_epoch: epoch, ..partition(0, 0) };
+            let entry = FetchPartition { current_leader_epoch: epoch, ..partition(0, 0) };
             let _ = fetch(
                 session,
                 &format!("epoch {epoch}"),
                 12,
-                &request(12, "fetch-wrong", id, vec![place]),
+                &request(12, "fetch-wrong", id, vec![entry]),
             );
         }
     });
@@ -121,8 +121,8 @@ fn wrong_places_and_epochs_get_kafkas_errors() {
 
 /// After the first full response, a fetch session returns only changed partitions (KIP-227).
 #[test]
-fn sessions_send_only_what_changed() {
-    wire(|session| {
+fn sessions_return_only_changed_partitions() {
+    compare_responses(|session| {
         let id = session.topic("fetch-sessions", 3);
         let all = vec![partition(0, 0), partition(1, 0), partition(2, 0)];
         for version in [7, 12, 17] {
@@ -159,8 +159,8 @@ fn sessions_send_only_what_changed() {
 }
 
 #[test]
-fn a_session_goes_on_when_its_topic_is_deleted_and_made_anew() {
-    wire(|session| {
+fn session_survives_topic_recreation() {
+    compare_responses(|session| {
         let id = session.topic("fetch-anew", 2);
         let mut full = request(17, "fetch-anew", id, vec![partition(0, 0), partition(1, 0)]);
         full.session_epoch = 0;
@@ -176,7 +176,7 @@ fn a_session_goes_on_when_its_topic_is_deleted_and_made_anew() {
         let delete =
             delete_topics::Request { topic_names: names, timeout_ms: 30_000, ..Default::default() };
         assert_eq!(session.client.call(5, &delete).responses[0].error_code, 0);
-        session.settle();
+        session.wait_for_metadata();
         let _ = fetch(session, "the topic is gone", 17, &next(1));
         let _ = session.topic("fetch-anew", 1);
         let _ = fetch(session, "the topic is recreated with one partition", 17, &next(2));
@@ -185,7 +185,7 @@ fn a_session_goes_on_when_its_topic_is_deleted_and_made_anew() {
 
 #[test]
 fn a_session_without_partitions_is_kept() {
-    wire(|session| {
+    compare_responses(|session| {
         let id = session.topic("fetch-none", 1);
         let mut empty = request(17, "fetch-none", id, vec![]);
         empty.topics.clear();
@@ -200,31 +200,31 @@ fn a_session_without_partitions_is_kept() {
 
 /// A produce completes a delayed fetch.
 #[test]
-fn a_waiting_fetch_is_woken() {
-    wire(|session| {
+fn produce_wakes_a_delayed_fetch() {
+    compare_responses(|session| {
         let id = session.topic("fetch-waits", 1);
         let mut waiting = request(12, "fetch-waits", id, vec![partition(0, 0)]);
         (waiting.min_bytes, waiting.max_wait_ms) = (1, 60_000);
         let mut waiter = session.connect();
         waiter.send(12, &waiting);
         session.produce("fetch-waits", 0, &["a"]);
-        let answer = waiter.receive::<Request>(12).expect("a response");
-        session.note("Fetch version 12 woken", &comparable(answer));
+        let response = waiter.receive::<Request>(12).expect("a response");
+        session.note("Fetch version 12 woken", &comparable(response));
     });
 }
 
 /// The client shuts down only its write side, so it can still read the response.
 #[test]
-fn a_waiting_fetch_of_a_client_that_has_finished_sending_is_answered() {
-    wire(|session| {
+fn delayed_fetch_completes_on_half_closed_connection() {
+    compare_responses(|session| {
         let id = session.topic("fetch-half-closed", 1);
         let mut waiting = request(12, "fetch-half-closed", id, vec![partition(0, 0)]);
         (waiting.min_bytes, waiting.max_wait_ms) = (1, 500);
         let mut waiter = session.connect();
         waiter.send(12, &waiting);
         waiter.finish_sending();
-        let answer = waiter.receive::<Request>(12).map(comparable);
-        session.note("Fetch version 12 without records", &answer);
+        let response = waiter.receive::<Request>(12).map(comparable);
+        session.note("Fetch version 12 without records", &response);
         session.note("after it", &waiter.receive::<Request>(12).map(comparable));
     });
 }

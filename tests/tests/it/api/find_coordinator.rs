@@ -1,8 +1,8 @@
 //! FindCoordinator for groups and transactional IDs, in every version.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::find_coordinator::Request;
-use tests::coordinator::{OF_TRANSACTION, wait_for_coordinator};
+use tests::coordinator::{TRANSACTION_KEY_TYPE, wait_for_coordinator};
 
 fn request(version: i16, key: &str, key_type: i8) -> Request {
     if version >= 4 {
@@ -14,28 +14,28 @@ fn request(version: i16, key: &str, key_type: i8) -> Request {
 
 #[test]
 fn every_version_finds_a_groups_coordinator() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("find-coordinator");
         for version in 0..=6 {
-            let _ = session.ask(version, &request(version, "find-coordinator", 0));
+            let _ = session.call(version, &request(version, "find-coordinator", 0));
         }
         let several = Request {
             coordinator_keys: vec!["a".into(), "b".into()],
             key_type: 0,
             ..Default::default()
         };
-        let _ = session.ask(4, &several);
-        let _ = session.ask(4, &request(4, "x", 9));
+        let _ = session.call(4, &several);
+        let _ = session.call(4, &request(4, "x", 9));
     });
 }
 
 #[test]
 fn every_version_finds_a_transactional_ids_coordinator() {
-    wire(|session| {
-        let find = |version| request(version, "find-transactions", OF_TRANSACTION);
-        wait_for_coordinator(&mut session.client, OF_TRANSACTION, "find-transactions");
+    compare_responses(|session| {
+        let find = |version| request(version, "find-transactions", TRANSACTION_KEY_TYPE);
+        wait_for_coordinator(&mut session.client, TRANSACTION_KEY_TYPE, "find-transactions");
         for version in 1..=6 {
-            let _ = session.ask(version, &find(version));
+            let _ = session.call(version, &find(version));
         }
     });
 }

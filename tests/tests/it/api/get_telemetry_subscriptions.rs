@@ -11,15 +11,15 @@ pub(super) fn subscribe(client: &mut Client, instance: Uuid) -> Response {
 }
 
 #[test]
-fn clients_are_asked_for_what_operators_want() {
+fn returns_the_matching_subscriptions() {
     let node = Node::new();
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap()).named("by-hand");
 
-    let told = subscribe(&mut client, Uuid::default());
-    assert_eq!((told.error_code, told.requested_metrics.len()), (0, 0));
-    assert_eq!((told.push_interval_ms, told.telemetry_max_bytes), (300_000, 1_048_576));
-    let instance = told.client_instance_id;
+    let response = subscribe(&mut client, Uuid::default());
+    assert_eq!((response.error_code, response.requested_metrics.len()), (0, 0));
+    assert_eq!((response.push_interval_ms, response.telemetry_max_bytes), (300_000, 1_048_576));
+    let instance = response.client_instance_id;
     assert_ne!(instance, Uuid::default());
     let again = subscribe(&mut client, instance);
     assert_eq!(again.error_code, i16::from(ErrorCode::ThrottlingQuotaExceeded));
@@ -33,8 +33,8 @@ fn clients_are_asked_for_what_operators_want() {
         configs::set(&mut client, (CLIENT_METRICS, name), &keys);
     }
     // A changed subscription is returned without throttling.
-    let told = subscribe(&mut client, instance);
-    assert_eq!(told.requested_metrics, ["a.", "b.", "c."]);
-    assert_eq!(told.push_interval_ms, 60_000);
+    let response = subscribe(&mut client, instance);
+    assert_eq!(response.requested_metrics, ["a.", "b.", "c."]);
+    assert_eq!(response.push_interval_ms, 60_000);
     broker.stop();
 }

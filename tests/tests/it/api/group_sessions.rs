@@ -8,13 +8,13 @@ use protocol_codec::messages::{
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::wait_until;
-use tests::coordinator::{OF_GROUP, settled, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::member::Member;
 use tests::topics::create_topic;
 
-use super::consumer_group_heartbeat::settle;
+use super::consumer_group_heartbeat::reconcile;
 use super::join_group::request as join_request;
-use super::streams_group_heartbeat::{joining, work};
+use super::streams_group_heartbeat::{join_until_assigned, streams_join_request};
 use super::sync_group::request as sync_request;
 
 const LONG_SESSION_MS: i32 = 600_000;
@@ -23,7 +23,7 @@ const LONG_SESSION_MS: i32 = 600_000;
 fn join_classic(client: &mut Client, group: &str, session_timeout_ms: i32) -> heartbeat::Request {
     let request = join_group::Request { session_timeout_ms, ..join_request(group, "", &["range"]) };
     let mut joined = join_group::Response::default();
-    let error_code = settled(|| {
+    let error_code = retry_transient(|| {
         joined = client.call(3, &request);
         joined.error_code
     });
@@ -61,7 +61,7 @@ fn members_keep_their_sessions_when_their_connections_close() {
     let connect = || Client::connect(&broker.bootstrap());
     let client = &mut connect();
     let _ = create_topic(client, "t", 2, &[]);
-    wait_for_coordinator(client, OF_GROUP, "classic");
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "classic");
 
     let mut closing = connect();
     let classic = join_classic(&mut closing, "classic", LONG_SESSION_MS);
@@ -70,17 +70,17 @@ fn members_keep_their_sessions_when_their_connections_close() {
     }
     drop(closing);
     let mut consumer = Member::new("consumer", "m", "t");
-    settle(&mut connect(), &mut [&mut consumer], &[2]);
+    reconcile(&mut connect(), &mut [&mut consumer], &[2]);
     let static_consumer = |member_id| consumer_group_heartbeat::Request {
         instance_id: Some("i".into()),
         ..Member::new("static", member_id, "t").request()
     };
-    assert_eq!(settled(|| connect().call(1, &static_consumer("old")).error_code), 0);
+    assert_eq!(retry_transient(|| connect().call(1, &static_consumer("old")).error_code), 0);
     let static_streams = |member_id| streams_group_heartbeat::Request {
         instance_id: Some("i".into()),
-        ..joining("streams", member_id, "t")
+        ..streams_join_request("streams", member_id, "t")
     };
-    let _ = work(&mut connect(), &static_streams("old"));
+    let _ = join_until_assigned(&mut connect(), &static_streams("old"));
 
     wait_for_session_expiry(client, 7_000);
     let client = &mut connect();
@@ -116,7 +116,7 @@ fn heartbeat_responses_to_java_clients_are_not_delayed() {
     };
     assert_eq!(client.call(3, &java).error_code, 0);
     let _ = create_topic(client, "t", 1, &[]);
-    wait_for_coordinator(client, OF_GROUP, "classic-0");
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "classic-0");
 
     let classic_succeeds = (0..ATTEMPTS).any(|attempt| {
         let heartbeat = join_classic(client, &format!("classic-{attempt}"), 2_000);

@@ -2,12 +2,12 @@
 
 use super::join_group::{join, request as join_request};
 use super::sync_group::sync;
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::heartbeat::Request;
 
 #[test]
-fn every_version_and_what_is_stale() {
-    wire(|session| {
+fn valid_and_stale_heartbeats_in_every_version() {
+    compare_responses(|session| {
         session.wait_for_coordinator("beat");
         for version in 0..=4 {
             let group = format!("beat-v{version}");
@@ -18,15 +18,15 @@ fn every_version_and_what_is_stale() {
                 member_id: joined.member_id.clone(),
                 group_instance_id: None,
             };
-            let _ = session.ask(version, &right);
+            let _ = session.call(version, &right);
             sync(session, 3, &group, &joined, None);
-            let _ = session.ask(version, &right);
-            let _ = session.ask(version, &Request { generation_id: 99, ..right.clone() });
+            let _ = session.call(version, &right);
+            let _ = session.call(version, &Request { generation_id: 99, ..right.clone() });
             let _ =
-                session.ask(version, &Request { member_id: "stranger".into(), ..right.clone() });
-            let _ =
-                session.ask(version, &Request { group_id: "beat-missing".into(), ..right.clone() });
-            let _ = session.ask(version, &Request { group_id: "".into(), ..right.clone() });
+                session.call(version, &Request { member_id: "stranger".into(), ..right.clone() });
+            let _ = session
+                .call(version, &Request { group_id: "beat-missing".into(), ..right.clone() });
+            let _ = session.call(version, &Request { group_id: "".into(), ..right.clone() });
         }
     });
 }

@@ -1,6 +1,6 @@
 //! IncrementalAlterConfigs (KIP-339): set, delete, append, subtract and validation errors.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::describe_configs;
 use protocol_codec::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, Request,
@@ -39,7 +39,7 @@ fn describe(
     name: &str,
     key: &str,
 ) -> describe_configs::Response {
-    session.settle();
+    session.wait_for_metadata();
     let resource = describe_configs::DescribeConfigsResource {
         resource_type,
         resource_name: name.into(),
@@ -53,9 +53,9 @@ fn describe(
     session.client.call(4, &request)
 }
 
-fn shows(session: &mut Session, key: &str) {
-    let answer = describe(session, TOPIC, "alter", key);
-    let config = answer.results[0]
+fn note_config(session: &mut Session, key: &str) {
+    let response = describe(session, TOPIC, "alter", key);
+    let config = response.results[0]
         .configs
         .first()
         .map(|config| (config.value.clone(), config.config_source));
@@ -63,8 +63,8 @@ fn shows(session: &mut Session, key: &str) {
 }
 
 #[test]
-fn a_topics_configs_change() {
-    wire(|session| {
+fn alters_topic_configs() {
+    compare_responses(|session| {
         let _ = session.topic("alter", 1);
         for version in 0..=1 {
             for (key, operation, value) in [
@@ -81,31 +81,31 @@ fn a_topics_configs_change() {
                 ("no.such.key", SET, Some("1")),
                 ("no.such.key", DELETE, None),
             ] {
-                let _ = session.ask(version, &request(TOPIC, "alter", &[(key, operation, value)]));
-                shows(session, key);
+                let _ = session.call(version, &request(TOPIC, "alter", &[(key, operation, value)]));
+                note_config(session, key);
             }
         }
         let twice = [("retention.ms", SET, Some("1")), ("retention.ms", SET, Some("2"))];
-        let _ = session.ask(1, &request(TOPIC, "alter", &twice));
+        let _ = session.call(1, &request(TOPIC, "alter", &twice));
         let half_wrong = [("retention.ms", SET, Some("7")), ("segment.bytes", SET, Some("1"))];
-        let _ = session.ask(1, &request(TOPIC, "alter", &half_wrong));
-        shows(session, "retention.ms");
-        let _ = session.ask(
+        let _ = session.call(1, &request(TOPIC, "alter", &half_wrong));
+        note_config(session, "retention.ms");
+        let _ = session.call(
             1,
             &Request {
                 validate_only: true,
                 ..request(TOPIC, "alter", &[("retention.ms", SET, Some("7"))])
             },
         );
-        shows(session, "retention.ms");
+        note_config(session, "retention.ms");
     });
 }
 
 /// Compares the source and the format of altered values. No other scenario uses these keys, because all share one
 /// Kafka.
 #[test]
-fn changes_are_described_as_they_were_made() {
-    wire(|session| {
+fn describes_altered_values_and_sources() {
+    compare_responses(|session| {
         let _ = session.topic("alter-shown", 1);
         for (resource_type, name, key, value) in [
             (BROKER, "", "log.cleaner.io.buffer.size", " 524289 "),
@@ -122,9 +122,9 @@ fn changes_are_described_as_they_were_made() {
             (CLIENT_METRICS, "alter-shown", "match", "nothing=x"),
             (BROKER_LOGGER, "", "root", "INFO"),
         ] {
-            let _ = session.ask(1, &request(resource_type, name, &[(key, SET, Some(value))]));
-            let answer = describe(session, resource_type, name, key);
-            session.note(&format!("{key}={value:?} of {resource_type} {name:?}"), &answer);
+            let _ = session.call(1, &request(resource_type, name, &[(key, SET, Some(value))]));
+            let response = describe(session, resource_type, name, key);
+            session.note(&format!("{key}={value:?} of {resource_type} {name:?}"), &response);
         }
         for (resource_type, name, key) in [
             (BROKER, "", "log.cleaner.io.buffer.size"),
@@ -135,17 +135,17 @@ fn changes_are_described_as_they_were_made() {
             (GROUP, "alter-shown", "consumer.session.timeout.ms"),
             (CLIENT_METRICS, "alter-shown", "interval.ms"),
         ] {
-            let _ = session.ask(1, &request(resource_type, name, &[(key, DELETE, None)]));
-            let answer = describe(session, resource_type, name, key);
-            session.note(&format!("without {key} of {resource_type} {name:?}"), &answer);
+            let _ = session.call(1, &request(resource_type, name, &[(key, DELETE, None)]));
+            let response = describe(session, resource_type, name, key);
+            session.note(&format!("without {key} of {resource_type} {name:?}"), &response);
         }
     });
 }
 
 /// Covers dynamic broker configs that tools set at runtime.
 #[test]
-fn limits_of_replication_and_reporters() {
-    wire(|session| {
+fn replication_throttles_and_metric_reporters() {
+    compare_responses(|session| {
         let rates = [
             "leader.replication.throttled.rate",
             "follower.replication.throttled.rate",
@@ -156,18 +156,18 @@ fn limits_of_replication_and_reporters() {
         let reporters = ["x", jmx, ""].map(|to| ("metric.reporters", to));
         for (key, value) in rates.chain(reporters) {
             for broker in ["1", ""] {
-                let _ = session.ask(1, &request(BROKER, broker, &[(key, SET, Some(value))]));
-                let answer = describe(session, BROKER, "1", key);
-                session.note(&format!("{key}={value:?} of {broker:?}"), &answer);
-                let _ = session.ask(1, &request(BROKER, broker, &[(key, DELETE, None)]));
+                let _ = session.call(1, &request(BROKER, broker, &[(key, SET, Some(value))]));
+                let response = describe(session, BROKER, "1", key);
+                session.note(&format!("{key}={value:?} of {broker:?}"), &response);
+                let _ = session.call(1, &request(BROKER, broker, &[(key, DELETE, None)]));
             }
         }
     });
 }
 
 #[test]
-fn resources_that_are_not_there() {
-    wire(|session| {
+fn unknown_and_invalid_resources() {
+    compare_responses(|session| {
         let set = [("retention.ms", SET, Some("1"))];
         for (resource_type, name) in [
             (TOPIC, "alter-missing"),
@@ -178,10 +178,10 @@ fn resources_that_are_not_there() {
             (BROKER_LOGGER, "7"),
             (99, "x"),
         ] {
-            let _ = session.ask(1, &request(resource_type, name, &set));
+            let _ = session.call(1, &request(resource_type, name, &set));
         }
-        let _ = session.ask(1, &request(BROKER, "1", &[("num.partitions", SET, Some("3"))]));
+        let _ = session.call(1, &request(BROKER, "1", &[("num.partitions", SET, Some("3"))]));
         let _ =
-            session.ask(1, &request(BROKER, "1", &[("log.cleaner.backoff.ms", SET, Some("x"))]));
+            session.call(1, &request(BROKER, "1", &[("log.cleaner.backoff.ms", SET, Some("x"))]));
     });
 }

@@ -1,22 +1,22 @@
 //! InitProducerId for idempotent producers: each producer ID is allocated only once.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::init_producer_id::{Request, Response};
 use tests::coordinator::eventually;
 
 /// Retries while Kafka is still allocating its first block of producer IDs.
-fn first(session: &mut Session, version: i16, request: &Request) -> Response {
+fn init_when_ready(session: &mut Session, version: i16, request: &Request) -> Response {
     let busy = ErrorCode::CoordinatorLoadInProgress.code();
-    let answer = eventually(|| {
-        Some(session.client.call(version, request)).filter(|answer| answer.error_code != busy)
+    let response = eventually(|| {
+        Some(session.client.call(version, request)).filter(|response| response.error_code != busy)
     });
-    answer.expect("a producer ID")
+    response.expect("a producer ID")
 }
 
 #[test]
 fn ids_are_new_and_epochs_start_at_zero() {
-    wire(|session| {
+    compare_responses(|session| {
         let mut seen = Vec::new();
         for version in 0..=5 {
             let request = Request {
@@ -24,22 +24,22 @@ fn ids_are_new_and_epochs_start_at_zero() {
                 transaction_timeout_ms: i32::MAX,
                 ..Default::default()
             };
-            let mut answer = first(session, version, &request);
+            let mut response = init_when_ready(session, version, &request);
             assert!(
-                answer.producer_id >= 0 && !seen.contains(&answer.producer_id),
-                "{answer:?} after {seen:?}"
+                response.producer_id >= 0 && !seen.contains(&response.producer_id),
+                "{response:?} after {seen:?}"
             );
-            seen.push(answer.producer_id);
-            answer.producer_id = 0;
-            session.note(&format!("InitProducerId version {version}"), &answer);
+            seen.push(response.producer_id);
+            response.producer_id = 0;
+            session.note(&format!("InitProducerId version {version}"), &response);
         }
     });
 }
 
 /// Without a transactional ID, a producer that sends its old producer ID gets a new one (KIP-360).
 #[test]
-fn an_old_id_without_a_transaction_gets_an_answer() {
-    wire(|session| {
+fn existing_producer_id_without_transactional_id() {
+    compare_responses(|session| {
         for (producer_id, producer_epoch) in [(77, 3), (77, -1), (-1, 3)] {
             let request = Request {
                 transactional_id: None,
@@ -48,10 +48,10 @@ fn an_old_id_without_a_transaction_gets_an_answer() {
                 producer_epoch,
                 ..Default::default()
             };
-            let answer = first(session, 4, &request);
+            let response = init_when_ready(session, 4, &request);
             session.note(
                 "InitProducerId version 4 with an id",
-                &(answer.error_code, answer.producer_epoch, answer.producer_id >= 0),
+                &(response.error_code, response.producer_epoch, response.producer_id >= 0),
             );
         }
     });

@@ -1,7 +1,7 @@
 //! The share coordinator's inter-broker APIs over the life of a share partition: initialize, read, write and delete.
 
-use super::consumer_group_heartbeat::known_topic;
-use crate::against::wire;
+use super::consumer_group_heartbeat::create_known_topic;
+use crate::against::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
@@ -10,9 +10,9 @@ use protocol_codec::messages::{
 };
 
 #[test]
-fn a_share_partition_lives_as_in_kafka() {
-    wire(|session| {
-        let topic_id = known_topic(session, "share-state", 1);
+fn share_partition_lifecycle_matches_kafka() {
+    compare_responses(|session| {
+        let topic_id = create_known_topic(session, "share-state", 1);
         let group_id = || "share-state".into();
         session.wait_for_share_coordinator("share-state", topic_id);
         let read = |leader_epoch| {
@@ -20,7 +20,7 @@ fn a_share_partition_lives_as_in_kafka() {
             let topics = vec![read::ReadStateData { topic_id, partitions }];
             read::Request { group_id: group_id(), topics, ..Default::default() }
         };
-        let begin = |state_epoch| {
+        let init = |state_epoch| {
             let data = initialize::PartitionData { partition: 0, state_epoch, start_offset: 5 };
             let topics = vec![initialize::InitializeStateData { topic_id, partitions: vec![data] }];
             initialize::Request { group_id: group_id(), topics, ..Default::default() }
@@ -43,40 +43,40 @@ fn a_share_partition_lives_as_in_kafka() {
             let topics = vec![write::WriteStateData { topic_id, partitions: vec![partition] }];
             write::Request { group_id: group_id(), topics, ..Default::default() }
         };
-        let _ = session.ask(0, &read(0));
-        let _ = session.ask(1, &write(0, 0));
-        let _ = session.ask(0, &read(-1));
-        let _ = session.ask(1, &write(0, -1));
-        let _ = session.ask(1, &write(-1, 0));
-        let _ = session.ask(0, &begin(-1));
-        let _ = session.ask(0, &begin(3));
-        let _ = session.ask(0, &begin(2));
-        let _ = session.ask(0, &read(4));
-        let _ = session.ask(0, &read(3));
-        let _ = session.ask(1, &write(3, 3));
-        let _ = session.ask(1, &write(2, 4));
-        let _ = session.ask(1, &write(3, 4));
-        let _ = session.ask(0, &read(4));
+        let _ = session.call(0, &read(0));
+        let _ = session.call(1, &write(0, 0));
+        let _ = session.call(0, &read(-1));
+        let _ = session.call(1, &write(0, -1));
+        let _ = session.call(1, &write(-1, 0));
+        let _ = session.call(0, &init(-1));
+        let _ = session.call(0, &init(3));
+        let _ = session.call(0, &init(2));
+        let _ = session.call(0, &read(4));
+        let _ = session.call(0, &read(3));
+        let _ = session.call(1, &write(3, 3));
+        let _ = session.call(1, &write(2, 4));
+        let _ = session.call(1, &write(3, 4));
+        let _ = session.call(0, &read(4));
         for version in 0..=1 {
             let partitions = vec![summary::PartitionData { partition: 0, leader_epoch: -1 }];
             let topics = vec![summary::ReadStateSummaryData { topic_id, partitions }];
-            let _ = session.ask(version, &summary::Request { group_id: group_id(), topics });
+            let _ = session.call(version, &summary::Request { group_id: group_id(), topics });
         }
         for _ in 0..2 {
             let partitions = vec![delete::PartitionData { partition: 0 }];
             let topics = vec![delete::DeleteStateData { topic_id, partitions }];
             let _ = session
-                .ask(0, &delete::Request { group_id: group_id(), topics, ..Default::default() });
+                .call(0, &delete::Request { group_id: group_id(), topics, ..Default::default() });
         }
-        let _ = session.ask(0, &read(4));
+        let _ = session.call(0, &read(4));
     });
 }
 
 #[test]
 fn invalid_requests_get_the_same_errors_and_messages_as_on_kafka() {
-    wire(|session| {
+    compare_responses(|session| {
         let group = "share-state-invalid";
-        let known_id = known_topic(session, group, 1);
+        let known_id = create_known_topic(session, group, 1);
         session.wait_for_share_coordinator(group, Uuid::ZERO);
         let cases = [(group, Uuid::ZERO, &[0][..]), (group, known_id, &[]), ("", known_id, &[0])];
         for (group_id, topic_id, indexes) in cases {
@@ -87,13 +87,13 @@ fn invalid_requests_get_the_same_errors_and_messages_as_on_kafka() {
             }];
             let request =
                 initialize::Request { group_id: group_id.into(), topics, ..Default::default() };
-            let _ = session.ask(0, &request);
+            let _ = session.call(0, &request);
             let data = |&partition| summary::PartitionData { partition, leader_epoch: 0 };
             let topics = vec![summary::ReadStateSummaryData {
                 topic_id,
                 partitions: indexes.iter().map(data).collect(),
             }];
-            let _ = session.ask(1, &summary::Request { group_id: group_id.into(), topics });
+            let _ = session.call(1, &summary::Request { group_id: group_id.into(), topics });
             let data = |&partition| delete::PartitionData { partition };
             let topics = vec![delete::DeleteStateData {
                 topic_id,
@@ -101,7 +101,7 @@ fn invalid_requests_get_the_same_errors_and_messages_as_on_kafka() {
             }];
             let request =
                 delete::Request { group_id: group_id.into(), topics, ..Default::default() };
-            let _ = session.ask(0, &request);
+            let _ = session.call(0, &request);
         }
     });
 }

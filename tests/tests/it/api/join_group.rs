@@ -1,6 +1,6 @@
 //! JoinGroup: all versions, member IDs, protocols and validation errors.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use bytes::Bytes;
 use protocol_codec::messages::join_group::{JoinGroupRequestProtocol, Request, Response};
 
@@ -30,12 +30,12 @@ pub(super) fn join(session: &mut Session, version: i16, request: &Request) -> Re
     if first.error_code != protocol_codec::ErrorCode::MemberIdRequired.code() {
         return first;
     }
-    session.ask(version, &Request { member_id: first.member_id, ..request.clone() })
+    session.call(version, &Request { member_id: first.member_id, ..request.clone() })
 }
 
 #[test]
 fn every_version_joins() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("join");
         for version in 0..=9 {
             let mut request = request(&format!("join-v{version}"), "", &["range", "roundrobin"]);
@@ -45,14 +45,14 @@ fn every_version_joins() {
             let joined = join(session, version, &request);
             // A rejoin by the leader starts the next generation.
             let again = Request { member_id: joined.member_id, ..request };
-            let _ = session.ask(version, &again);
+            let _ = session.call(version, &again);
         }
     });
 }
 
 #[test]
-fn refusals() {
-    wire(|session| {
+fn rejects_invalid_joins() {
+    compare_responses(|session| {
         session.wait_for_coordinator("join-wrong");
         let base = request("join-wrong", "", &["range"]);
         let wrong = [
@@ -63,9 +63,9 @@ fn refusals() {
             ("no protocols", Request { protocols: Vec::new(), ..base.clone() }),
             ("no protocol type", Request { protocol_type: "".into(), ..base.clone() }),
         ];
-        for (what, request) in wrong {
-            let answer = session.client.call(5, &request);
-            session.note(&format!("JoinGroup version 5 with {what}"), &answer);
+        for (label, request) in wrong {
+            let response = session.client.call(5, &request);
+            session.note(&format!("JoinGroup version 5 with {label}"), &response);
         }
         let _ = join(session, 5, &base);
         for (protocol_type, protocols) in
@@ -73,16 +73,16 @@ fn refusals() {
         {
             let mut other = request("join-wrong", "", protocols);
             other.protocol_type = protocol_type.into();
-            let answer = session.client.call(3, &other);
-            session.note("JoinGroup version 3 with an inconsistent protocol", &answer);
+            let response = session.client.call(3, &other);
+            session.note("JoinGroup version 3 with an inconsistent protocol", &response);
         }
     });
 }
 
 /// A static member rejoins with a new member ID and without a rebalance. Its old member ID is fenced.
 #[test]
-fn a_static_member_comes_back() {
-    wire(|session| {
+fn static_member_rejoins_and_fences_its_old_id() {
+    compare_responses(|session| {
         session.wait_for_coordinator("join-static");
         let request = Request {
             group_instance_id: Some("instance".into()),
@@ -96,7 +96,7 @@ fn a_static_member_comes_back() {
         session.mask(second.member_id.clone(), "SECOND");
         session.note("JoinGroup version 5 static again", &second);
         let fenced = Request { member_id: first.member_id, ..request };
-        let answer = session.client.call(5, &fenced);
-        session.note("JoinGroup version 5 with the old id", &answer);
+        let response = session.client.call(5, &fenced);
+        session.note("JoinGroup version 5 with the old id", &response);
     });
 }

@@ -1,13 +1,13 @@
 //! LeaveGroup: one member, several members, static members.
 
 use super::join_group::{join, request as join_request};
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::join_group;
 use protocol_codec::messages::leave_group::{MemberIdentity, Request};
 
 #[test]
 fn every_version() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("leave");
         for version in 0..=5 {
             let group = format!("leave-v{version}");
@@ -23,7 +23,7 @@ fn every_version() {
                 request
             };
             for member in ["stranger", &joined.member_id, &joined.member_id] {
-                let _ = session.ask(version, &leaving(member));
+                let _ = session.call(version, &leaving(member));
             }
         }
     });
@@ -31,7 +31,7 @@ fn every_version() {
 
 #[test]
 fn static_members_leave_by_instance() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("leave-static");
         let request = join_group::Request {
             group_instance_id: Some("one".into()),
@@ -48,7 +48,7 @@ fn static_members_leave_by_instance() {
             vec![by_instance("two", "")],
             vec![by_instance("one", ""), by_instance("two", "")],
         ] {
-            let _ = session.ask(
+            let _ = session.call(
                 3,
                 &Request { group_id: "leave-static".into(), members, ..Default::default() },
             );

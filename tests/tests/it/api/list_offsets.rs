@@ -1,6 +1,6 @@
 //! ListOffsets: special timestamps, real ones, epochs and errors.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use bytes::Bytes;
 use protocol_codec::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic, Request};
 use protocol_codec::messages::produce;
@@ -10,7 +10,7 @@ use protocol_codec::wire::Records;
 /// The record timestamps of two batches.
 const TIMES: [&[i64]; 2] = [&[1_000, 5_000, 3_000], &[5_000, 4_000]];
 
-fn produced(times: &[i64]) -> Bytes {
+fn batch_at(times: &[i64]) -> Bytes {
     let mut builder = BatchBuilder::new();
     for time in times {
         builder.append(*time, None, Some(b"v"), &[]).unwrap();
@@ -18,7 +18,7 @@ fn produced(times: &[i64]) -> Bytes {
     builder.build().unwrap()
 }
 
-fn asked(topic: &str, partition: i32, timestamp: i64, epoch: i32) -> Request {
+fn query(topic: &str, partition: i32, timestamp: i64, epoch: i32) -> Request {
     let partition =
         ListOffsetsPartition { partition_index: partition, timestamp, current_leader_epoch: epoch };
     let topic = ListOffsetsTopic { name: topic.into(), partitions: vec![partition] };
@@ -27,12 +27,12 @@ fn asked(topic: &str, partition: i32, timestamp: i64, epoch: i32) -> Request {
 
 #[test]
 fn every_version_and_time() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("list-offsets", 1);
         for times in TIMES {
             let data = produce::PartitionProduceData {
                 index: 0,
-                records: Some(Records::Memory(produced(times))),
+                records: Some(Records::Memory(batch_at(times))),
             };
             let topic = produce::TopicProduceData {
                 name: "list-offsets".into(),
@@ -52,8 +52,8 @@ fn every_version_and_time() {
             let special =
                 special.iter().filter(|(_, since)| *since <= version).map(|(time, _)| *time);
             for time in special.chain([0, 1_000, 1_001, 3_500, 5_000, 5_001]) {
-                let answer = session.client.call(version, &asked("list-offsets", 0, time, -1));
-                session.note(&format!("ListOffsets version {version} at {time}"), &answer);
+                let response = session.client.call(version, &query("list-offsets", 0, time, -1));
+                session.note(&format!("ListOffsets version {version} at {time}"), &response);
             }
         }
     });
@@ -61,29 +61,29 @@ fn every_version_and_time() {
 
 #[test]
 fn errors() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("list-offsets-errors", 1);
         for version in [1, 5, 11] {
-            let _ = session.ask(version, &asked("list-offsets-errors", 4, -1, -1));
-            let _ = session.ask(version, &asked("list-offsets-missing", 0, -1, -1));
+            let _ = session.call(version, &query("list-offsets-errors", 4, -1, -1));
+            let _ = session.call(version, &query("list-offsets-missing", 0, -1, -1));
         }
         for epoch in [0, 1, 99] {
-            let _ = session.ask(5, &asked("list-offsets-errors", 0, -1, epoch));
+            let _ = session.call(5, &query("list-offsets-errors", 0, -1, epoch));
         }
-        let _ = session.ask(5, &asked("list-offsets-errors", 0, -77, -1));
-        let _ = session.ask(5, &asked("list-offsets-missing", 0, -77, -1));
+        let _ = session.call(5, &query("list-offsets-errors", 0, -77, -1));
+        let _ = session.call(5, &query("list-offsets-missing", 0, -77, -1));
     });
 }
 
 /// Debugging consumers and followers get the log end offset regardless of the isolation level.
 #[test]
-fn replicas_ask() {
-    wire(|session| {
+fn replicas_ignore_the_isolation_level() {
+    compare_responses(|session| {
         let _ = session.topic("list-offsets-replicas", 1);
         for replica_id in [-2, -3, 1, 7] {
             for time in [-1, -2, 0] {
-                let request = asked("list-offsets-replicas", 0, time, -1);
-                let _ = session.ask(5, &Request { replica_id, isolation_level: 1, ..request });
+                let request = query("list-offsets-replicas", 0, time, -1);
+                let _ = session.call(5, &Request { replica_id, isolation_level: 1, ..request });
             }
         }
     });

@@ -1,13 +1,13 @@
 //! ListPartitionReassignments without ongoing reassignments.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::list_partition_reassignments::{
     ListPartitionReassignmentsTopics, Request,
 };
 
 #[test]
 fn none_are_ongoing() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("reassign", 1);
         let named = |name: &str| {
             Some(vec![ListPartitionReassignmentsTopics {
@@ -16,7 +16,7 @@ fn none_are_ongoing() {
             }])
         };
         for topics in [None, named("reassign"), named("reassign-missing")] {
-            let _ = session.ask(0, &Request { topics, timeout_ms: 10_000 });
+            let _ = session.call(0, &Request { topics, timeout_ms: 10_000 });
         }
     });
 }

@@ -1,28 +1,28 @@
 //! ListTransactions: every filter, with transactions in every stable state.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::list_transactions;
 use tests::barnabas::Node;
 use tests::client::Client;
-use tests::coordinator::settled;
+use tests::coordinator::retry_transient;
 use tests::transactions::{Producer, describe};
 
 /// The state in which a transactional ID is left.
 #[derive(Clone, Copy, PartialEq)]
-enum Until {
-    Begun,
+enum TargetState {
+    Initialized,
     Open,
     Ended { committed: bool },
 }
 
 /// Drives a transactional ID to a state and returns its producer ID.
-fn bring(session: &mut Session, id: &str, until: Until) -> i64 {
+fn drive_to(session: &mut Session, id: &str, state: TargetState) -> i64 {
     let client = &mut session.client;
-    let mut producer = Producer::begin(client, id);
-    if until != Until::Begun {
-        assert_eq!(settled(|| producer.add_partition(client, 3, "list-t")), 0);
+    let mut producer = Producer::start(client, id);
+    if state != TargetState::Initialized {
+        assert_eq!(retry_transient(|| producer.add_partition(client, 3, "list-t")), 0);
     }
-    if let Until::Ended { committed } = until {
+    if let TargetState::Ended { committed } = state {
         assert_eq!(producer.end(client, 3, committed), 0);
         // Kafka completes the transaction after it has responded.
         let _ = describe(client, id);
@@ -32,24 +32,24 @@ fn bring(session: &mut Session, id: &str, until: Until) -> i64 {
 
 /// Records this scenario's transactions, sorted.
 fn list(session: &mut Session, version: i16, request: &list_transactions::Request) {
-    let mut answer = session.client.call(version, request);
-    answer.transaction_states.retain(|listed| listed.transactional_id.starts_with("list-"));
-    answer.transaction_states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-    answer.unknown_state_filters.sort();
-    session.note(&format!("ListTransactions version {version} {request:?}"), &answer);
+    let mut response = session.client.call(version, request);
+    response.transaction_states.retain(|listed| listed.transactional_id.starts_with("list-"));
+    response.transaction_states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    response.unknown_state_filters.sort();
+    session.note(&format!("ListTransactions version {version} {request:?}"), &response);
 }
 
 #[test]
 fn filters() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("list-t", 1);
-        for (id, until) in [
-            ("list-begun", Until::Begun),
-            ("list-open", Until::Open),
-            ("list-committed", Until::Ended { committed: true }),
-            ("list-aborted", Until::Ended { committed: false }),
+        for (id, state) in [
+            ("list-begun", TargetState::Initialized),
+            ("list-open", TargetState::Open),
+            ("list-committed", TargetState::Ended { committed: true }),
+            ("list-aborted", TargetState::Ended { committed: false }),
         ] {
-            let producer_id = bring(session, id, until);
+            let producer_id = drive_to(session, id, state);
             session.mask(format!("producer_id: {producer_id},"), &format!("PRODUCER OF {id}"));
             session.mask(format!("[{producer_id}]"), &format!("[PRODUCER OF {id}]"));
             if id == "list-open" {
@@ -94,7 +94,7 @@ fn producer_id_filters_may_be_in_any_order() {
     let node = Node::new().with("transaction.state.log.num.partitions", "1");
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
-    let [a, _, c] = ["a", "b", "c"].map(|id| Producer::begin(&mut client, id).id);
+    let [a, _, c] = ["a", "b", "c"].map(|id| Producer::start(&mut client, id).id);
     let request = list_transactions::Request {
         producer_id_filters: vec![c, i64::MAX, i64::MAX, a, -1],
         duration_filter: -1,

@@ -3,7 +3,7 @@
 
 use super::join_group::request as join;
 use super::{offset_commit, offset_fetch};
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::Uuid;
 use protocol_codec::messages::{
     Request, api_versions, create_topics, describe_groups, fetch, find_coordinator,
@@ -12,13 +12,13 @@ use protocol_codec::messages::{
 use std::fmt::Debug;
 
 /// A placeholder that is replaced with invalid UTF-8 after encoding.
-const UNREADABLE: &str = "\u{1}\u{2}\u{3}\u{4}";
+const PLACEHOLDER: &str = "\u{1}\u{2}\u{3}\u{4}";
 
 /// A Latin-1 character and an encoded surrogate, both invalid in UTF-8.
-const BYTES: [u8; 4] = [0xfc, 0xed, 0xa0, 0x80];
+const INVALID_UTF8: [u8; 4] = [0xfc, 0xed, 0xa0, 0x80];
 
 /// The result of decoding these bytes in Java.
-const READ: &str = "\u{fffd}\u{fffd}";
+const DECODED: &str = "\u{fffd}\u{fffd}";
 
 fn replace(frame: &mut [u8], from: &[u8], to: &[u8]) {
     let mut found = 0;
@@ -32,7 +32,7 @@ fn replace(frame: &mut [u8], from: &[u8], to: &[u8]) {
 }
 
 /// Sends a request whose encoded frame is modified by `alter`, and returns the response.
-fn answer<R: Request>(
+fn call_altered<R: Request>(
     session: &mut Session,
     version: i16,
     request: &R,
@@ -43,12 +43,12 @@ fn answer<R: Request>(
 }
 
 /// Replaces [`PLACEHOLDER`] with [`INVALID_UTF8`].
-fn unreadable() -> impl FnOnce(&mut Vec<u8>) {
-    |frame| replace(frame, UNREADABLE.as_bytes(), &BYTES)
+fn invalid_utf8() -> impl FnOnce(&mut Vec<u8>) {
+    |frame| replace(frame, PLACEHOLDER.as_bytes(), &INVALID_UTF8)
 }
 
 /// Like [`call_altered`], but records the response.
-fn ask<R: Request>(
+fn note_altered<R: Request>(
     session: &mut Session,
     version: i16,
     request: &R,
@@ -56,8 +56,8 @@ fn ask<R: Request>(
 ) where
     R::Response: Debug,
 {
-    let answer = answer(session, version, request, alter);
-    session.note(&format!("{} version {version}", R::NAME), &answer);
+    let response = call_altered(session, version, request, alter);
+    session.note(&format!("{} version {version}", R::NAME), &response);
 }
 
 fn mask_cluster(session: &mut Session) {
@@ -66,39 +66,41 @@ fn mask_cluster(session: &mut Session) {
 }
 
 #[test]
-fn bytes_after_the_end() {
-    wire(|session| {
+fn ignores_trailing_bytes() {
+    compare_responses(|session| {
         mask_cluster(session);
         let topics = metadata::Request { topics: Some(Vec::new()), ..Default::default() };
         for version in [1, 9, 13] {
-            ask(session, version, &topics, |frame| frame.extend([0, 1, 0xff]));
+            note_altered(session, version, &topics, |frame| frame.extend([0, 1, 0xff]));
         }
         let versions = api_versions::Request {
             client_software_name: "loose".into(),
             client_software_version: "1".into(),
             ..Default::default()
         };
-        let answer = answer(session, 3, &versions, |frame| frame.extend([7; 100]));
-        session.note("ApiVersions", &answer.error_code);
+        let response = call_altered(session, 3, &versions, |frame| frame.extend([7; 100]));
+        session.note("ApiVersions", &response.error_code);
     });
 }
 
 #[test]
-fn sizes_and_nulls() {
-    wire(|session| {
+fn accepts_wrong_tag_sizes_and_negative_lengths() {
+    compare_responses(|session| {
         // Tagged field 0 holds "x" in 2 bytes, but declares 99.
         let request = fetch::Request { cluster_id: Some("x".into()), ..Default::default() };
-        ask(session, 12, &request, |frame| replace(frame, &[0, 2, 2, b'x'], &[0, 99, 2, b'x']));
+        note_altered(session, 12, &request, |frame| {
+            replace(frame, &[0, 2, 2, b'x'], &[0, 99, 2, b'x'])
+        });
         let _ = session.topic("loose-null", 1);
         let all = metadata::Request { topics: None, ..Default::default() };
-        let listed = answer(session, 1, &all, |frame| {
+        let listed = call_altered(session, 1, &all, |frame| {
             frame.truncate(frame.len() - 4);
             frame.extend((-7_i32).to_be_bytes());
         });
         session.note("the topic list is empty", &listed.topics.is_empty());
         // The client ID has a length of -2.
         let none = metadata::Request { topics: Some(Vec::new()), ..Default::default() };
-        ask(session, 1, &none, |frame| {
+        note_altered(session, 1, &none, |frame| {
             replace(frame, b"\0\x02it", &[0xff, 0xfe]);
             frame.drain(14..16);
         });
@@ -106,28 +108,28 @@ fn sizes_and_nulls() {
 }
 
 #[test]
-fn names_that_are_not_utf8() {
-    wire(|session| {
+fn invalid_utf8_in_names() {
+    compare_responses(|session| {
         let topic = create_topics::CreatableTopic {
-            name: UNREADABLE.into(),
+            name: PLACEHOLDER.into(),
             num_partitions: 1,
             replication_factor: 1,
             ..Default::default()
         };
         let create = create_topics::Request { topics: vec![topic], ..Default::default() };
-        ask(session, 5, &create, unreadable());
-        ask(session, 7, &create, unreadable());
+        note_altered(session, 5, &create, invalid_utf8());
+        note_altered(session, 7, &create, invalid_utf8());
         mask_cluster(session);
         let named =
-            metadata::MetadataRequestTopic { name: Some(UNREADABLE.into()), ..Default::default() };
+            metadata::MetadataRequestTopic { name: Some(PLACEHOLDER.into()), ..Default::default() };
         let metadata = metadata::Request { topics: Some(vec![named]), ..Default::default() };
-        ask(session, 4, &metadata, unreadable());
-        ask(session, 12, &metadata, unreadable());
+        note_altered(session, 4, &metadata, invalid_utf8());
+        note_altered(session, 12, &metadata, invalid_utf8());
         let _ = session.topic("loose", 1);
         let config = alter_configs::AlterableConfig {
             name: "retention.ms".into(),
             config_operation: 0,
-            value: Some(UNREADABLE.into()),
+            value: Some(PLACEHOLDER.into()),
         };
         let resource = alter_configs::AlterConfigsResource {
             resource_type: 2,
@@ -135,42 +137,47 @@ fn names_that_are_not_utf8() {
             configs: vec![config],
         };
         let alter = alter_configs::Request { resources: vec![resource], ..Default::default() };
-        ask(session, 1, &alter, unreadable());
+        note_altered(session, 1, &alter, invalid_utf8());
     });
 }
 
 #[test]
-fn groups_and_notes_that_are_not_utf8() {
-    wire(|session| {
-        session.wait_for_coordinator(READ);
+fn invalid_utf8_in_group_ids_and_metadata() {
+    compare_responses(|session| {
+        session.wait_for_coordinator(DECODED);
         let id = session.topic("loose-groups", 1);
-        let mut commit = offset_commit::request(8, UNREADABLE, "loose-groups", Uuid::ZERO, 0, 42);
-        commit.topics[0].partitions[0].committed_metadata = Some(UNREADABLE.into());
-        ask(session, 8, &commit, unreadable());
+        let mut commit = offset_commit::request(8, PLACEHOLDER, "loose-groups", Uuid::ZERO, 0, 42);
+        commit.topics[0].partitions[0].committed_metadata = Some(PLACEHOLDER.into());
+        note_altered(session, 8, &commit, invalid_utf8());
         let topics = [("loose-groups", id)];
-        ask(session, 7, &offset_fetch::request(7, UNREADABLE, Some(&topics)), unreadable());
+        note_altered(
+            session,
+            7,
+            &offset_fetch::request(7, PLACEHOLDER, Some(&topics)),
+            invalid_utf8(),
+        );
         // The group is stored under the decoded name.
-        let _ = session.ask(9, &offset_fetch::request(9, READ, Some(&topics)));
+        let _ = session.call(9, &offset_fetch::request(9, DECODED, Some(&topics)));
         let find = find_coordinator::Request {
-            coordinator_keys: vec![UNREADABLE.into()],
+            coordinator_keys: vec![PLACEHOLDER.into()],
             ..Default::default()
         };
-        ask(session, 4, &find, unreadable());
+        note_altered(session, 4, &find, invalid_utf8());
         let mut static_member = join("loose-static", "", &["range"]);
-        static_member.group_instance_id = Some(UNREADABLE.into());
-        let member = answer(session, 5, &static_member, unreadable());
+        static_member.group_instance_id = Some(PLACEHOLDER.into());
+        let member = call_altered(session, 5, &static_member, invalid_utf8());
         session.mask(&member.member_id, "STATIC");
         session.note("a static member", &member);
         // The client ID from the header becomes part of the member ID.
-        let joined = answer(session, 3, &join(READ, "", &["range"]), |frame| {
+        let joined = call_altered(session, 3, &join(DECODED, "", &["range"]), |frame| {
             replace(frame, b"\0\x02it", &[0, 2, 0xff, 0xfe]);
         });
         session.mask(&joined.member_id, "MEMBER");
         let describe =
-            describe_groups::Request { groups: vec![UNREADABLE.into()], ..Default::default() };
-        ask(session, 5, &describe, unreadable());
+            describe_groups::Request { groups: vec![PLACEHOLDER.into()], ..Default::default() };
+        note_altered(session, 5, &describe, invalid_utf8());
         let listed = session.client.call(4, &list_groups::Request::default());
-        let is_listed = listed.groups.iter().any(|group| &*group.group_id == READ);
+        let is_listed = listed.groups.iter().any(|group| &*group.group_id == DECODED);
         session.note("the group is listed", &is_listed);
     });
 }

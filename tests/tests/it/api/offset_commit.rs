@@ -1,7 +1,7 @@
 //! OffsetCommit: commits without membership, commits by members and validation errors.
 
 use super::join_group::{join, request as join_request};
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic, Request,
@@ -29,23 +29,23 @@ pub(super) fn request(
 
 #[test]
 fn every_version_commits() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("commit");
         let id = session.topic("commit", 1);
         for version in 2..=10 {
             let _ = session
-                .ask(version, &request(version, "commit", "commit", id, 0, i64::from(version)));
-            let _ = session.ask(version, &request(version, "commit", "commit", id, 7, 1));
+                .call(version, &request(version, "commit", "commit", id, 0, i64::from(version)));
+            let _ = session.call(version, &request(version, "commit", "commit", id, 7, 1));
             let unknown = Uuid::from_bytes([3; 16]);
             let _ =
-                session.ask(version, &request(version, "commit", "commit-missing", unknown, 0, 1));
+                session.call(version, &request(version, "commit", "commit-missing", unknown, 0, 1));
         }
     });
 }
 
 #[test]
-fn members_and_strangers() {
-    wire(|session| {
+fn validates_member_and_generation() {
+    compare_responses(|session| {
         session.wait_for_coordinator("commit-member");
         let id = session.topic("commit-member", 1);
         let joined = join(session, 5, &join_request("commit-member", "", &["range"]));
@@ -59,7 +59,7 @@ fn members_and_strangers() {
             for request in
                 [by(-1, ""), by(1, "stranger"), by(99, &joined.member_id), by(1, &joined.member_id)]
             {
-                let _ = session.ask(version, &request);
+                let _ = session.call(version, &request);
             }
         }
         super::sync_group::sync(session, 3, "commit-member", &joined, None);
@@ -68,12 +68,12 @@ fn members_and_strangers() {
             member_id: joined.member_id,
             ..base(7)
         };
-        let _ = session.ask(7, &right);
+        let _ = session.call(7, &right);
         let mut large = right;
         large.topics[0].partitions[0].committed_metadata = Some("x".repeat(5000).as_str().into());
-        let _ = session.ask(7, &large);
-        let _ = session.ask(7, &Request { group_id: "".into(), ..base(7) });
-        let _ = session.ask(
+        let _ = session.call(7, &large);
+        let _ = session.call(7, &Request { group_id: "".into(), ..base(7) });
+        let _ = session.call(
             7,
             &Request {
                 generation_id_or_member_epoch: 5,

@@ -1,7 +1,7 @@
 //! OffsetFetch for one or several groups, by topic name or ID.
 
 use super::offset_commit::request as commit;
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::Uuid;
 use protocol_codec::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics, Request,
@@ -32,26 +32,27 @@ pub(super) fn request(version: i16, group: &str, topics: Option<&[(&str, Uuid)]>
 
 #[test]
 fn every_version_fetches() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("fetch-offsets");
         let id = session.topic("fetch-offsets", 2);
         let _ = session.client.call(7, &commit(7, "fetch-offsets", "fetch-offsets", id, 0, 42));
         for version in 1..=10 {
             let unknown = Uuid::from_bytes([4; 16]);
             let both = [("fetch-offsets", id), ("fetch-offsets-missing", unknown)];
-            let _ = session.ask(version, &request(version, "fetch-offsets", Some(&both)));
-            let _ = session.ask(version, &request(version, "fetch-offsets-none", Some(&both[..1])));
+            let _ = session.call(version, &request(version, "fetch-offsets", Some(&both)));
+            let _ =
+                session.call(version, &request(version, "fetch-offsets-none", Some(&both[..1])));
             if version >= 2 {
-                let _ = session.ask(version, &request(version, "fetch-offsets", None));
+                let _ = session.call(version, &request(version, "fetch-offsets", None));
             }
-            let _ = session.ask(version, &request(version, "", Some(&both[..1])));
+            let _ = session.call(version, &request(version, "", Some(&both[..1])));
         }
     });
 }
 
 #[test]
 fn several_groups_at_once() {
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator("several-a");
         let id = session.topic("several", 1);
         for (group, offset) in [("several-a", 1), ("several-b", 2)] {
@@ -59,12 +60,12 @@ fn several_groups_at_once() {
         }
         let mut both = request(8, "several-a", None);
         both.groups.extend(request(8, "several-b", None).groups);
-        let mut answer = session.client.call(8, &both);
-        answer.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        session.note("OffsetFetch version 8 of two groups", &answer);
+        let mut response = session.client.call(8, &both);
+        response.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        session.note("OffsetFetch version 8 of two groups", &response);
         let stable = Request { require_stable: true, ..both };
-        let mut answer = session.client.call(9, &stable);
-        answer.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
-        session.note("OffsetFetch version 9 of two groups, stable", &answer);
+        let mut response = session.client.call(9, &stable);
+        response.groups.sort_by(|a, b| a.group_id.cmp(&b.group_id));
+        session.note("OffsetFetch version 9 of two groups, stable", &response);
     });
 }

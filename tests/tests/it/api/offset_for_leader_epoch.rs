@@ -1,13 +1,13 @@
 //! OffsetForLeaderEpoch (KIP-320): the end offset of each leader epoch.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::offset_for_leader_epoch::{
     OffsetForLeaderPartition, OffsetForLeaderTopic, Request,
 };
 
 #[test]
-fn epochs_end_where_kafka_says() {
-    wire(|session| {
+fn epoch_end_offsets_match_kafka() {
+    compare_responses(|session| {
         let _ = session.topic("epochs", 1);
         session.produce("epochs", 0, &["a", "b"]);
         for version in 2..=4 {
@@ -15,11 +15,11 @@ fn epochs_end_where_kafka_says() {
                 for (current_leader_epoch, leader_epoch) in
                     [(-1, 0), (0, 0), (0, 1), (0, -1), (7, 0)]
                 {
-                    let asked =
+                    let entry =
                         OffsetForLeaderPartition { partition, current_leader_epoch, leader_epoch };
                     let topics =
-                        vec![OffsetForLeaderTopic { topic: topic.into(), partitions: vec![asked] }];
-                    let _ = session.ask(
+                        vec![OffsetForLeaderTopic { topic: topic.into(), partitions: vec![entry] }];
+                    let _ = session.call(
                         version,
                         &Request { replica_id: if version >= 3 { -1 } else { -2 }, topics },
                     );

@@ -1,6 +1,6 @@
 //! Produce: all versions, all `acks` values and validation errors.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use bytes::Bytes;
 use protocol_codec::Uuid;
 use protocol_codec::messages::produce::{PartitionProduceData, Request, TopicProduceData};
@@ -32,43 +32,43 @@ fn request(topic: &str, topic_id: Uuid, version: i16, partition: i32, records: B
 
 #[test]
 fn every_version_and_acks_appends() {
-    wire(|session| {
+    compare_responses(|session| {
         let id = session.topic("produce-versions", 1);
         for version in 3..=13 {
             for acks in [1, -1] {
                 let mut request = request("produce-versions", id, version, 0, batch(&["a", "b"]));
                 request.acks = acks;
-                let _ = session.ask(version, &request);
+                let _ = session.call(version, &request);
             }
         }
     });
 }
 
 #[test]
-fn a_client_that_has_finished_sending_gets_its_answers() {
-    wire(|session| {
+fn responds_on_half_closed_connection() {
+    compare_responses(|session| {
         let id = session.topic("produce-half-closed", 1);
         let request = request("produce-half-closed", id, 9, 0, batch(&["a"]));
         let mut producer = session.connect();
         producer.send(9, &request);
         producer.send(9, &request);
         producer.finish_sending();
-        for what in ["first", "second", "after them"] {
-            session.note(what, &producer.receive::<Request>(9));
+        for label in ["first", "second", "after them"] {
+            session.note(label, &producer.receive::<Request>(9));
         }
     });
 }
 
 /// Produces a batch that `change` has corrupted, and records the result.
-fn damaged(session: &mut Session, what: &str, change: impl Fn(&mut Vec<u8>)) {
+fn produce_corrupt(session: &mut Session, label: &str, change: impl Fn(&mut Vec<u8>)) {
     let mut bytes = batch(&["a", "b", "c"]).to_vec();
     change(&mut bytes);
     for version in [3, 9] {
         let request =
             request("produce-damaged", Uuid::ZERO, version, 0, Bytes::from(bytes.clone()));
-        let answer = session.client.try_call(version, &request);
-        let codes = answer.map(|answer| {
-            let partition = &answer.responses[0].partition_responses[0];
+        let response = session.client.try_call(version, &request);
+        let codes = response.map(|response| {
+            let partition = &response.responses[0].partition_responses[0];
             (
                 partition.error_code,
                 partition.base_offset,
@@ -76,7 +76,7 @@ fn damaged(session: &mut Session, what: &str, change: impl Fn(&mut Vec<u8>)) {
                 partition.record_errors.clone(),
             )
         });
-        session.note(&format!("Produce version {version} with {what}"), &codes);
+        session.note(&format!("Produce version {version} with {label}"), &codes);
     }
 }
 
@@ -87,58 +87,59 @@ fn seal(bytes: &mut [u8]) {
 }
 
 #[test]
-fn damaged_batches_get_kafkas_errors() {
-    wire(|session| {
+fn corrupt_batches_get_kafkas_errors() {
+    compare_responses(|session| {
         let _ = session.topic("produce-damaged", 1);
-        damaged(session, "a wrong checksum", |bytes| bytes[17] ^= 1);
-        damaged(session, "a flipped record byte", |bytes| *bytes.last_mut().unwrap() ^= 1);
-        damaged(session, "one record too many in the count", |bytes| {
+        produce_corrupt(session, "a wrong checksum", |bytes| bytes[17] ^= 1);
+        produce_corrupt(session, "a flipped record byte", |bytes| *bytes.last_mut().unwrap() ^= 1);
+        produce_corrupt(session, "one record too many in the count", |bytes| {
             bytes[57..61].copy_from_slice(&4_i32.to_be_bytes());
             seal(bytes);
         });
-        damaged(session, "one record too few in the count", |bytes| {
+        produce_corrupt(session, "one record too few in the count", |bytes| {
             bytes[57..61].copy_from_slice(&2_i32.to_be_bytes());
             seal(bytes);
         });
-        damaged(session, "a wrong last offset delta", |bytes| {
+        produce_corrupt(session, "a wrong last offset delta", |bytes| {
             bytes[23..27].copy_from_slice(&9_i32.to_be_bytes());
             seal(bytes);
         });
-        damaged(session, "the control bit", |bytes| {
+        produce_corrupt(session, "the control bit", |bytes| {
             bytes[22] |= 0x20;
             seal(bytes);
         });
-        damaged(session, "a base offset that is not zero", |bytes| bytes[7] = 5);
-        damaged(session, "a trailing byte", |bytes| bytes.push(0));
-        damaged(session, "half a batch", |bytes| bytes.truncate(bytes.len() / 2));
-        damaged(session, "no bytes", Vec::clear);
+        produce_corrupt(session, "a base offset that is not zero", |bytes| bytes[7] = 5);
+        produce_corrupt(session, "a trailing byte", |bytes| bytes.push(0));
+        produce_corrupt(session, "half a batch", |bytes| bytes.truncate(bytes.len() / 2));
+        produce_corrupt(session, "no bytes", Vec::clear);
     });
 }
 
 #[test]
-fn wrong_places_and_acks_are_refused() {
-    wire(|session| {
+fn rejects_invalid_partitions_acks_and_sizes() {
+    compare_responses(|session| {
         let id = session.topic("produce-wrong", 1);
         for version in [3, 12, 13] {
-            let _ = session.ask(version, &request("produce-wrong", id, version, 7, batch(&["a"])));
+            let _ = session.call(version, &request("produce-wrong", id, version, 7, batch(&["a"])));
             let unknown = Uuid::from_bytes([9; 16]);
             let _ = session
-                .ask(version, &request("produce-missing", unknown, version, 0, batch(&["a"])));
+                .call(version, &request("produce-missing", unknown, version, 0, batch(&["a"])));
             let mut acks = request("produce-wrong", id, version, 0, batch(&["a"]));
             acks.acks = 2;
-            let _ = session.ask(version, &acks);
+            let _ = session.call(version, &acks);
         }
         let large = "x".repeat(1_100_000);
-        let answer = session.client.call(9, &request("produce-wrong", id, 9, 0, batch(&[&large])));
+        let response =
+            session.client.call(9, &request("produce-wrong", id, 9, 0, batch(&[&large])));
         // Barnabas adds a sentence that names the limit.
-        session.note("a large batch", &answer.responses[0].partition_responses[0].error_code);
+        session.note("a large batch", &response.responses[0].partition_responses[0].error_code);
     });
 }
 
 /// Covers in-order, duplicate and out-of-order sequence numbers.
 #[test]
 fn sequences_are_checked() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("produce-sequences", 1);
         let with_sequence = |sequence: i32, epoch: i16| {
             let mut builder = BatchBuilder::new().producer(4_000_000, epoch, sequence);
@@ -160,8 +161,8 @@ fn sequences_are_checked() {
             (0, 0),
             (2, 1),
         ] {
-            let answer = session.client.call(9, &with_sequence(sequence, epoch));
-            let partition = &answer.responses[0].partition_responses[0];
+            let response = session.client.call(9, &with_sequence(sequence, epoch));
+            let partition = &response.responses[0].partition_responses[0];
             session.note(
                 &format!("sequence {sequence} epoch {epoch}"),
                 &(partition.error_code, partition.base_offset, partition.log_start_offset),
@@ -172,20 +173,20 @@ fn sequences_are_checked() {
 
 /// The timeout applies only to replication. Reporting a written batch as failed would make clients duplicate it.
 #[test]
-fn no_time_limit_refuses_what_is_written() {
-    wire(|session| {
+fn short_timeout_does_not_fail_written_batches() {
+    compare_responses(|session| {
         let _ = session.topic("produce-timeout", 1);
         for timeout_ms in [0, 1, -1, 0, 1] {
             let mut request = request("produce-timeout", Uuid::ZERO, 9, 0, batch(&["a", "b"]));
             request.timeout_ms = timeout_ms;
-            let answer = session.ask(9, &request);
-            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+            let response = session.call(9, &request);
+            assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         }
     });
 }
 
 /// Builds an uncompressed batch with arbitrary offset deltas.
-fn counting(deltas: &[u8]) -> Bytes {
+fn with_offset_deltas(deltas: &[u8]) -> Bytes {
     let mut bytes = batch(&vec!["v"; deltas.len()]).to_vec();
     let mut at = BATCH_OVERHEAD;
     for delta in deltas {
@@ -212,18 +213,19 @@ fn gzip_followed_by(trailing: &[u8]) -> Bytes {
 
 /// Batches of two records each that Kafka stores although consumers cannot read them completely.
 fn malformed_batches() -> Vec<Bytes> {
-    let mut batches = Vec::from([[5, 6], [0, 0], [1, 2], [1, 0]].map(|deltas| counting(&deltas)));
+    let mut batches =
+        Vec::from([[5, 6], [0, 0], [1, 2], [1, 0]].map(|deltas| with_offset_deltas(&deltas)));
     batches.push(gzip_followed_by(b"trailing bytes"));
     batches
 }
 
 #[test]
 fn wrong_offset_deltas_and_trailing_bytes_are_accepted() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("produce-malformed", 1);
         for batch in malformed_batches() {
             let request = request("produce-malformed", Uuid::ZERO, 9, 0, batch);
-            assert_eq!(session.ask(9, &request).responses[0].partition_responses[0].error_code, 0);
+            assert_eq!(session.call(9, &request).responses[0].partition_responses[0].error_code, 0);
         }
     });
 }
@@ -245,22 +247,22 @@ fn consumers_read_every_record_of_repaired_batches() {
 
 /// Only the batch's own attribute bit makes it transactional.
 #[test]
-fn a_transactional_id_makes_no_transaction() {
-    wire(|session| {
+fn transactional_id_alone_starts_no_transaction() {
+    compare_responses(|session| {
         let _ = session.topic("produce-named", 1);
         for (version, id) in [(3, ""), (9, ""), (9, "some-id")] {
             let mut request = request("produce-named", Uuid::ZERO, version, 0, batch(&["a"]));
             request.transactional_id = Some(id.into());
-            let answer = session.ask(version, &request);
-            assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+            let response = session.call(version, &request);
+            assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
         }
     });
 }
 
 /// 400 records of 500 kB each compress to a few kilobytes.
 #[test]
-fn a_small_batch_may_unpack_to_much() {
-    wire(|session| {
+fn accepts_highly_compressed_batch() {
+    compare_responses(|session| {
         let _ = session.topic("produce-dense", 1);
         let value = vec![b'a'; 500_000];
         let mut builder = BatchBuilder::new().compression(Compression::Zstd, None);
@@ -268,39 +270,39 @@ fn a_small_batch_may_unpack_to_much() {
             builder.append(TIMESTAMP, None, Some(&value), &[]).unwrap();
         }
         let request = request("produce-dense", Uuid::ZERO, 9, 0, builder.build().unwrap());
-        assert_eq!(session.ask(9, &request).responses[0].partition_responses[0].error_code, 0);
+        assert_eq!(session.call(9, &request).responses[0].partition_responses[0].error_code, 0);
     });
 }
 
 /// Compares the record-level errors and their messages.
 #[test]
-fn refusals_come_in_kafkas_words() {
-    wire(|session| {
+fn error_messages_match_kafka() {
+    compare_responses(|session| {
         let compacted = [("cleanup.policy", "compact")];
         let _ = create_topic(&mut session.client, "produce-words", 1, &compacted);
-        session.settle();
+        session.wait_for_metadata();
         let mut builder = BatchBuilder::new();
         for key in [None, Some(b"k".as_slice()), None] {
             builder.append(TIMESTAMP, key, Some(b"v"), &[]).unwrap();
         }
         let keyless = builder.build().unwrap();
         for records in [keyless, Bytes::from(vec![b'x'; 61]), Bytes::from(vec![0; 61])] {
-            let _ = session.ask(9, &request("produce-words", Uuid::ZERO, 9, 0, records));
+            let _ = session.call(9, &request("produce-words", Uuid::ZERO, 9, 0, records));
         }
     });
 }
 
 #[test]
 fn a_fenced_transactional_producer_gets_the_same_response_as_on_kafka() {
-    wire(|session| {
+    compare_responses(|session| {
         let name = "produce-fenced";
         let _ = session.topic(name, 1);
         let records = [(0, b"value".to_vec())];
-        let fenced = Producer::begin(&mut session.client, name);
-        let successor = Producer::begin(&mut session.client, name);
+        let fenced = Producer::start(&mut session.client, name);
+        let successor = Producer::start(&mut session.client, name);
         assert_eq!(successor.add_partition(&mut session.client, 3, name), 0);
         for producer in [successor, fenced] {
-            let _ = session.ask(9, &producer.records((name, &[0]), &records));
+            let _ = session.call(9, &producer.records((name, &[0]), &records));
         }
     });
 }

@@ -29,7 +29,7 @@ fn gauge(name: &str, value: f64) -> Vec<u8> {
 }
 
 #[test]
-fn what_clients_push_is_shown() {
+fn exposes_pushed_metrics() {
     let address = format!("127.0.0.1:{}", free_port());
     let node = Node::new()
         .with("barnabas.http.listeners", &format!("http://{address}"))
@@ -42,11 +42,11 @@ fn what_clients_push_is_shown() {
     let one = [("metrics", "*"), ("match", "client_id=by-hand")];
     configs::set(&mut client, (CLIENT_METRICS, "one"), &one);
 
-    let told = subscribe(&mut client, Uuid::default());
-    let instance = told.client_instance_id;
+    let subscription = subscribe(&mut client, Uuid::default());
+    let instance = subscription.client_instance_id;
     let request = Request {
         client_instance_id: instance,
-        subscription_id: told.subscription_id,
+        subscription_id: subscription.subscription_id,
         metrics: gauge("a.b-c", 1.5).into(),
         ..Default::default()
     };
@@ -63,8 +63,9 @@ fn what_clients_push_is_shown() {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", broker.bootstrap()).set("client.id", "real");
     let _producer: BaseProducer = config.create().unwrap();
-    let is_its = |line: &str| line.starts_with("kafka_client_") && line.contains("\"real\"");
-    let pushed = eventually(|| scrape(&address).lines().any(is_its).then_some(()));
+    let is_from_client =
+        |line: &str| line.starts_with("kafka_client_") && line.contains("\"real\"");
+    let pushed = eventually(|| scrape(&address).lines().any(is_from_client).then_some(()));
     assert!(pushed.is_some(), "{}", scrape(&address));
 
     // A terminating push is not throttled, and no push may follow it.

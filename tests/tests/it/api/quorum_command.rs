@@ -3,6 +3,6 @@
 use protocol_codec::messages::quorum_command::Request;
 
 #[test]
-fn a_client_gets_nothing_by_it() {
-    super::gets_a_client_nothing(&Request::default());
+fn rejected_on_client_listener() {
+    super::assert_rejected_for_clients(&Request::default());
 }

@@ -5,10 +5,10 @@ use tests::barnabas::Node;
 use tests::client::Client;
 
 #[test]
-fn a_client_gets_nothing_by_it() {
+fn rejected_on_client_listener() {
     let node = Node::new();
     let broker = node.start();
-    let mut stranger = Client::connect(&broker.bootstrap());
-    assert_eq!(stranger.try_call(0, &Request::default()), None);
+    let mut client = Client::connect(&broker.bootstrap());
+    assert_eq!(client.try_call(0, &Request::default()), None);
     broker.stop();
 }

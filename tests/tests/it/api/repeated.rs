@@ -1,7 +1,7 @@
 //! Requests with duplicate entries, which each API handles as Kafka does. Where duplicates would amplify the response,
 //! Barnabas removes them and Kafka does not, so only distinct entries are compared.
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::Uuid;
 use protocol_codec::messages::{
     create_partitions, delete_groups, delete_records, delete_topics, describe_configs,
@@ -13,23 +13,23 @@ use protocol_codec::messages::{
 use protocol_codec::wire::Records;
 
 /// Removes duplicates and keeps the order.
-fn distinct<T: PartialEq>(answers: impl IntoIterator<Item = T>) -> Vec<T> {
+fn distinct<T: PartialEq>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut distinct = Vec::new();
-    for answer in answers {
-        if !distinct.contains(&answer) {
-            distinct.push(answer);
+    for item in items {
+        if !distinct.contains(&item) {
+            distinct.push(item);
         }
     }
     distinct
 }
 
-fn twice<T: Clone>(one: T) -> Vec<T> {
-    vec![one.clone(), one]
+fn twice<T: Clone>(item: T) -> Vec<T> {
+    vec![item.clone(), item]
 }
 
 #[test]
 fn topics_in_metadata() {
-    wire(|session| {
+    compare_responses(|session| {
         let a = session.topic("repeated-metadata-a", 1);
         let _ = session.topic("repeated-metadata-b", 1);
         let named = |name: &str| metadata::MetadataRequestTopic {
@@ -39,13 +39,13 @@ fn topics_in_metadata() {
         let by_id = |topic_id| metadata::MetadataRequestTopic { name: None, topic_id };
         let (known, other, missing) =
             (named("repeated-metadata-a"), named("repeated-metadata-b"), named("repeated-missing"));
-        let strange = by_id(Uuid::from_bytes([9; 16]));
+        let unknown_id = by_id(Uuid::from_bytes([9; 16]));
         let illegal = named("not:legal");
         for (version, topics) in [
             (0, vec![known.clone(), other.clone(), known.clone()]),
             (9, vec![known.clone(), other, known.clone()]),
             (9, vec![missing.clone(), known.clone(), missing, illegal.clone(), illegal]),
-            (12, vec![by_id(a), by_id(a), strange.clone(), strange]),
+            (12, vec![by_id(a), by_id(a), unknown_id.clone(), unknown_id]),
             (12, vec![by_id(a), known]),
         ] {
             let request = metadata::Request {
@@ -53,9 +53,9 @@ fn topics_in_metadata() {
                 allow_auto_topic_creation: version == 0,
                 ..Default::default()
             };
-            let mut answer = session.client.call(version, &request);
-            answer.topics.sort_by(|a, b| (&a.name, a.error_code).cmp(&(&b.name, b.error_code)));
-            session.note(&format!("Metadata version {version}"), &answer.topics);
+            let mut response = session.client.call(version, &request);
+            response.topics.sort_by(|a, b| (&a.name, a.error_code).cmp(&(&b.name, b.error_code)));
+            session.note(&format!("Metadata version {version}"), &response.topics);
         }
         let topics =
             twice(describe_topic_partitions::TopicRequest { name: "repeated-metadata-a".into() });
@@ -64,13 +64,13 @@ fn topics_in_metadata() {
             response_partition_limit: 2000,
             cursor: None,
         };
-        let _ = session.ask(0, &request);
+        let _ = session.call(0, &request);
     });
 }
 
 #[test]
-fn partitions_that_are_read() {
-    wire(|session| {
+fn partitions_in_read_requests() {
+    compare_responses(|session| {
         let id = session.topic("repeated-read", 2);
         session.produce("repeated-read", 0, &["a", "b"]);
         for version in [5, 11] {
@@ -89,7 +89,7 @@ fn partitions_that_are_read() {
             ] {
                 let request =
                     list_offsets::Request { replica_id: -1, topics, ..Default::default() };
-                let _ = session.ask(version, &request);
+                let _ = session.call(version, &request);
             }
         }
         epochs_and_producers(session);
@@ -109,14 +109,14 @@ fn epochs_and_producers(session: &mut Session) {
         partitions: vec![partition(0), partition(1), partition(0)],
     };
     let request = offset_for_leader_epoch::Request { replica_id: -1, topics: twice(topic) };
-    let _ = session.ask(4, &request);
+    let _ = session.call(4, &request);
     let topic = describe_producers::TopicRequest {
         name: "repeated-read".into(),
         partition_indexes: vec![0, 1, 0],
     };
     let request = describe_producers::Request { topics: twice(topic) };
-    let answer = session.client.call(0, &request);
-    let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+    let response = session.client.call(0, &request);
+    let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
     session.note("DescribeProducers", &distinct(partitions));
     let topic = list_partition_reassignments::ListPartitionReassignmentsTopics {
         name: "repeated-read".into(),
@@ -124,7 +124,7 @@ fn epochs_and_producers(session: &mut Session) {
     };
     let request =
         list_partition_reassignments::Request { topics: Some(twice(topic)), timeout_ms: 10_000 };
-    let _ = session.ask(0, &request);
+    let _ = session.call(0, &request);
 }
 
 fn log_dirs(session: &mut Session) {
@@ -133,8 +133,8 @@ fn log_dirs(session: &mut Session) {
         partitions: vec![0, 0],
     };
     let request = describe_log_dirs::Request { topics: Some(twice(topic)) };
-    let answer = session.client.call(4, &request);
-    session.note("DescribeLogDirs", &answer.results[0].topics);
+    let response = session.client.call(4, &request);
+    session.note("DescribeLogDirs", &response.results[0].topics);
 }
 
 fn fetches(session: &mut Session, id: Uuid) {
@@ -150,20 +150,20 @@ fn fetches(session: &mut Session, id: Uuid) {
             if version >= 13 { ("", id) } else { ("repeated-read", Uuid::ZERO) };
         let topics = vec![fetch::FetchTopic { topic: topic.into(), topic_id, partitions }];
         let request = fetch::Request { topics, session_epoch, ..Default::default() };
-        let answer = session.client.call(version, &request);
-        let told: Vec<_> = answer
+        let response = session.client.call(version, &request);
+        let partitions: Vec<_> = response
             .responses
             .iter()
             .flat_map(|topic| &topic.partitions)
             .map(|p| (p.partition_index, p.error_code, p.records.as_ref().map(Records::len)))
             .collect();
-        session.note(&format!("Fetch version {version}, epoch {session_epoch}"), &told);
+        session.note(&format!("Fetch version {version}, epoch {session_epoch}"), &partitions);
     }
 }
 
 #[test]
-fn groups_and_their_offsets() {
-    wire(|session| {
+fn groups_and_offsets() {
+    compare_responses(|session| {
         session.wait_for_coordinator("repeated");
         let id = session.topic("repeated-offsets", 2);
         commits(session, id);
@@ -176,8 +176,8 @@ fn groups_and_their_offsets() {
             topics: Some(twice(topic)),
             ..Default::default()
         };
-        let answer = session.client.call(7, &request);
-        let partitions = answer.topics.into_iter().flat_map(|topic| topic.partitions);
+        let response = session.client.call(7, &request);
+        let partitions = response.topics.into_iter().flat_map(|topic| topic.partitions);
         session.note("OffsetFetch version 7", &distinct(partitions));
         for version in [8, 10] {
             let (name, topic_id) =
@@ -194,26 +194,26 @@ fn groups_and_their_offsets() {
                 ..Default::default()
             };
             let request = offset_fetch::Request { groups: twice(group), ..Default::default() };
-            let answer = session.client.call(version, &request);
-            let topics = answer.groups.into_iter().flat_map(|group| group.topics);
+            let response = session.client.call(version, &request);
+            let topics = response.groups.into_iter().flat_map(|group| group.topics);
             let partitions = topics.flat_map(|topic| topic.partitions);
             session.note(&format!("OffsetFetch version {version}"), &distinct(partitions));
         }
         let groups = twice("repeated".into());
         let request = describe_groups::Request { groups, include_authorized_operations: false };
-        let answer = session.client.call(5, &request);
-        session.note("DescribeGroups", &distinct(answer.groups));
+        let response = session.client.call(5, &request);
+        session.note("DescribeGroups", &distinct(response.groups));
         let coordinator_keys = twice("repeated".into());
         let _ =
-            session.ask(4, &find_coordinator::Request { coordinator_keys, ..Default::default() });
+            session.call(4, &find_coordinator::Request { coordinator_keys, ..Default::default() });
         let request =
             list_groups::Request { states_filter: twice("Empty".into()), ..Default::default() };
-        let answer = session.client.call(4, &request);
-        let times = answer.groups.iter().filter(|group| group.group_id == *"repeated").count();
+        let response = session.client.call(4, &request);
+        let times = response.groups.iter().filter(|group| group.group_id == *"repeated").count();
         session.note("ListGroups lists it", &times);
         offset_deletes(session);
         let groups_names = twice("repeated".into());
-        let _ = session.ask(2, &delete_groups::Request { groups_names });
+        let _ = session.call(2, &delete_groups::Request { groups_names });
     });
 }
 
@@ -238,7 +238,7 @@ fn commits(session: &mut Session, id: Uuid) {
         ];
         let request =
             offset_commit::Request { group_id: "repeated".into(), topics, ..Default::default() };
-        let _ = session.ask(version, &request);
+        let _ = session.call(version, &request);
     }
 }
 
@@ -250,12 +250,12 @@ fn offset_deletes(session: &mut Session) {
         partitions: vec![partition(0), partition(9), partition(0), partition(9)],
     };
     let request = offset_delete::Request { group_id: "repeated".into(), topics: twice(topic) };
-    let _ = session.ask(0, &request);
+    let _ = session.call(0, &request);
 }
 
 #[test]
 fn configs() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("repeated-configs", 1);
         let keys = |keys: &[&str]| Some(keys.iter().map(|key| (*key).into()).collect());
         let resource = |keys| describe_configs::DescribeConfigsResource {
@@ -268,8 +268,9 @@ fn configs() {
             resource(keys(&["segment.bytes"])),
         ];
         let request = describe_configs::Request { resources, ..Default::default() };
-        let answer = session.client.call(4, &request);
-        let mut configs: Vec<_> = answer.results.into_iter().flat_map(|one| one.configs).collect();
+        let response = session.client.call(4, &request);
+        let mut configs: Vec<_> =
+            response.results.into_iter().flat_map(|result| result.configs).collect();
         configs.sort_by(|a, b| a.name.cmp(&b.name));
         session.note("DescribeConfigs", &configs);
         let resource = incremental_alter_configs::AlterConfigsResource {
@@ -283,13 +284,13 @@ fn configs() {
         };
         let request =
             incremental_alter_configs::Request { resources: twice(resource), validate_only: false };
-        let _ = session.ask(1, &request);
+        let _ = session.call(1, &request);
     });
 }
 
 #[test]
-fn topics_that_change() {
-    wire(|session| {
+fn topics_in_admin_requests() {
+    compare_responses(|session| {
         let a = session.topic("repeated-delete-a", 1);
         let _ = session.topic("repeated-delete-b", 1);
         let topic = create_partitions::CreatePartitionsTopic {
@@ -302,7 +303,7 @@ fn topics_that_change() {
             timeout_ms: 10_000,
             validate_only: false,
         };
-        let _ = session.ask(3, &request);
+        let _ = session.call(3, &request);
         session.produce("repeated-delete-a", 0, &["a", "b", "c"]);
         let to = |offset| delete_records::DeleteRecordsPartition { partition_index: 0, offset };
         let topic = |partitions| delete_records::DeleteRecordsTopic {
@@ -312,7 +313,7 @@ fn topics_that_change() {
         for topics in
             [vec![topic(vec![to(2), to(1)])], vec![topic(vec![to(3)]), topic(vec![to(2)])]]
         {
-            let _ = session.ask(2, &delete_records::Request { topics, timeout_ms: 10_000 });
+            let _ = session.call(2, &delete_records::Request { topics, timeout_ms: 10_000 });
         }
         let named = |name: &str| delete_topics::DeleteTopicState {
             name: Some(name.into()),
@@ -328,13 +329,13 @@ fn topics_that_change() {
         ] {
             let request =
                 delete_topics::Request { topics, timeout_ms: 10_000, ..Default::default() };
-            let _ = session.ask(6, &request);
+            let _ = session.call(6, &request);
         }
         let request = delete_topics::Request {
             topic_names: twice("repeated-delete-b".into()),
             timeout_ms: 10_000,
             ..Default::default()
         };
-        let _ = session.ask(4, &request);
+        let _ = session.call(4, &request);
     });
 }

@@ -1,13 +1,13 @@
 //! SaslAuthenticate on a listener without SASL. `security/sasl.rs` covers SASL listeners.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::sasl_authenticate::Request;
 
 #[test]
-fn nobody_is_asked_on_a_plaintext_listener() {
-    wire(|session| {
+fn fails_on_a_plaintext_listener() {
+    compare_responses(|session| {
         for version in 0..=2 {
-            let _ = session.ask(version, &Request { auth_bytes: b"\0a\0b"[..].into() });
+            let _ = session.call(version, &Request { auth_bytes: b"\0a\0b"[..].into() });
         }
     });
 }

@@ -1,26 +1,26 @@
 //! ShareAcknowledge: valid and invalid acknowledgements.
 
-use super::consumer_group_heartbeat::known_topic;
-use super::share_fetch::{fetch, get};
+use super::consumer_group_heartbeat::create_known_topic;
+use super::share_fetch::{fetch, fetch_until_acquired};
 use super::share_group_heartbeat::join;
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::share_acknowledge::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch, Request,
 };
-use tests::share_member::begin_at_start;
+use tests::share_member::start_from_earliest;
 
 #[test]
 fn records_are_accepted_released_and_rejected_as_in_kafka() {
-    wire(|session| {
+    compare_responses(|session| {
         // Set before creating the topic, so that a broker that knows the topic also has the config.
-        begin_at_start(&mut session.client, "share-said");
-        let topic_id = known_topic(session, "share-said", 1);
+        start_from_earliest(&mut session.client, "share-said");
+        let topic_id = create_known_topic(session, "share-said", 1);
         let member = ("share-said", "AAAAAAAAAAAAAAAAAAAAAQ");
         let _ = join(session, member.0, member.1, "share-said");
         let _ = session.client.call(2, &fetch(member.0, member.1, 0, topic_id));
         session.produce("share-said", 0, &["a", "b", "c", "d", "e", "f"]);
-        let (mut epoch, _) = get(session, member, 1, topic_id);
-        let said: [(i64, i64, &[i8]); 9] = [
+        let (mut epoch, _) = fetch_until_acquired(session, member, 1, topic_id);
+        let cases: [(i64, i64, &[i8]); 9] = [
             (0, 1, &[1]),
             (0, 0, &[1]),
             (2, 3, &[2, 3]),
@@ -31,7 +31,7 @@ fn records_are_accepted_released_and_rejected_as_in_kafka() {
             (4, 4, &[4]),
             (4, 4, &[0]),
         ];
-        for (first_offset, last_offset, types) in said {
+        for (first_offset, last_offset, types) in cases {
             let batch = AcknowledgementBatch {
                 first_offset,
                 last_offset,
@@ -46,12 +46,12 @@ fn records_are_accepted_released_and_rejected_as_in_kafka() {
                 is_renew_ack: types == [4],
                 topics: vec![AcknowledgeTopic { topic_id, partitions: vec![partition] }],
             };
-            let answer = session.client.call(2, &request);
+            let response = session.client.call(2, &request);
             epoch += 1;
-            let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+            let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let errors: Vec<i16> = partitions.map(|partition| partition.error_code).collect();
-            let what = format!("{first_offset} to {last_offset}: {types:?}");
-            session.note(&what, &(answer.error_code, errors));
+            let label = format!("{first_offset} to {last_offset}: {types:?}");
+            session.note(&label, &(response.error_code, errors));
         }
     });
 }

@@ -1,13 +1,13 @@
 //! Which records a share group delivers, how often, and which acknowledgements it rejects, compared with Kafka.
 
-use super::consumer_group_heartbeat::known_topic;
-use super::share_fetch::{fetch, get};
+use super::consumer_group_heartbeat::create_known_topic;
+use super::share_fetch::{fetch, fetch_until_acquired};
 use super::share_group_heartbeat::join;
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::{share_acknowledge as acknowledge, share_fetch};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use tests::configs::{self, GROUP};
-use tests::coordinator::settled;
+use tests::coordinator::retry_transient;
 use tests::transactions::Producer;
 
 const ACCEPT: i8 = 1;
@@ -29,7 +29,7 @@ impl Consumer {
     /// Configures and joins a group that reads the new topic of the same name.
     fn start(session: &mut Session, group: &'static str, settings: &[(&str, &str)]) -> Self {
         configs::set(&mut session.client, (GROUP, group), settings);
-        let topic_id = known_topic(session, group, 1);
+        let topic_id = create_known_topic(session, group, 1);
         let _ = join(session, group, "first", group);
         Self { group, member: "first", topic_id, epoch: 0 }
     }
@@ -40,10 +40,11 @@ impl Consumer {
 
     /// Waits for records. Returns their ranges as first offset, last offset and delivery count.
     fn poll(&mut self, session: &mut Session) -> Vec<(i64, i64, i16)> {
-        let (epoch, data) = get(session, (self.group, self.member), self.epoch, self.topic_id);
+        let (epoch, data) =
+            fetch_until_acquired(session, (self.group, self.member), self.epoch, self.topic_id);
         self.epoch = epoch;
         let ranges = data.acquired_records.iter();
-        ranges.map(|one| (one.first_offset, one.last_offset, one.delivery_count)).collect()
+        ranges.map(|range| (range.first_offset, range.last_offset, range.delivery_count)).collect()
     }
 
     /// Acknowledges ranges, given as first offset, last offset and type. Returns the partition's error.
@@ -93,7 +94,7 @@ impl Consumer {
 
 #[test]
 fn redelivery_is_throttled_to_isolate_a_poison_record() {
-    wire(|session| {
+    compare_responses(|session| {
         let mut consumer = Consumer::start(session, "share-throttled", &[EARLIEST]);
         session.produce("share-throttled", 0, &["poison"; 100]);
         let sizes = [(); 5].map(|()| consumer.fail(session)[0].1 + 1);
@@ -116,7 +117,7 @@ fn redelivery_is_throttled_to_isolate_a_poison_record() {
 
 #[test]
 fn closing_a_session_does_not_extend_the_delivery_limit() {
-    wire(|session| {
+    compare_responses(|session| {
         let settings = [EARLIEST, ("share.delivery.count.limit", "2")];
         let mut consumer = Consumer::start(session, "share-closed", &settings);
         session.produce("share-closed", 0, &["a"]);
@@ -130,13 +131,13 @@ fn closing_a_session_does_not_extend_the_delivery_limit() {
 
 #[test]
 fn a_read_committed_group_starts_after_the_records_of_an_open_transaction() {
-    wire(|session| {
+    compare_responses(|session| {
         let topic = "share-committed";
         let mut consumer =
             Consumer::start(session, topic, &[("share.isolation.level", "read_committed")]);
         let client = &mut session.client;
-        let mut producer = Producer::begin(client, topic);
-        assert_eq!(settled(|| producer.add_partition(client, 3, topic)), 0);
+        let mut producer = Producer::start(client, topic);
+        assert_eq!(retry_transient(|| producer.add_partition(client, 3, topic)), 0);
         assert_eq!(producer.append(client, 9, topic, &[(1_700_000_000_000, b"old".to_vec())]), 0);
         // Without a minimum size, the response comes as soon as the start offset is chosen.
         let first = fetch(topic, consumer.member, 0, consumer.topic_id);
@@ -151,7 +152,7 @@ fn a_read_committed_group_starts_after_the_records_of_an_open_transaction() {
 
 #[test]
 fn rejected_acknowledgements_have_the_codes_and_messages_of_kafka() {
-    wire(|session| {
+    compare_responses(|session| {
         let settings = [EARLIEST, ("share.renew.acknowledge.enable", "false")];
         let mut owner = Consumer::start(session, "share-rejected", &settings);
         let mut other = owner.another_member();

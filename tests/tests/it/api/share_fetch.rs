@@ -1,8 +1,8 @@
 //! ShareFetch: share sessions and record acquisition.
 
-use super::consumer_group_heartbeat::known_topic;
+use super::consumer_group_heartbeat::create_known_topic;
 use super::share_group_heartbeat::join;
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::share_fetch::{
     AcknowledgementBatch, FetchPartition, FetchTopic, PartitionData, Request, Response,
 };
@@ -11,7 +11,7 @@ use protocol_codec::{ErrorCode, Uuid};
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::coordinator::eventually;
-use tests::share_member::begin_at_start;
+use tests::share_member::start_from_earliest;
 
 /// Builds a ShareFetch request for partition 0 with a short wait.
 pub(super) fn fetch(group: &str, member: &str, epoch: i32, topic_id: Uuid) -> Request {
@@ -30,49 +30,49 @@ pub(super) fn fetch(group: &str, member: &str, epoch: i32, topic_id: Uuid) -> Re
 }
 
 /// Fetches until the member acquires records. Returns the next session epoch and the partition data.
-pub(super) fn get(
+pub(super) fn fetch_until_acquired(
     session: &mut Session,
     (group, member): (&str, &str),
     mut epoch: i32,
     topic_id: Uuid,
 ) -> (i32, PartitionData) {
-    let got = eventually(|| {
-        let answer: Response = session.client.call(2, &fetch(group, member, epoch, topic_id));
-        assert_eq!(answer.error_code, 0);
+    let acquired = eventually(|| {
+        let response: Response = session.client.call(2, &fetch(group, member, epoch, topic_id));
+        assert_eq!(response.error_code, 0);
         epoch += 1;
-        let mut partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
+        let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         partitions.find(|partition| !partition.acquired_records.is_empty())
     });
-    (epoch, got.expect("acquired records"))
+    (epoch, acquired.expect("acquired records"))
 }
 
 #[test]
-fn sessions_are_numbered_as_in_kafka() {
-    wire(|session| {
-        let topic_id = known_topic(session, "share-sessions", 1);
+fn session_epochs_match_kafka() {
+    compare_responses(|session| {
+        let topic_id = create_known_topic(session, "share-sessions", 1);
         let (group, member) = ("share-sessions", &*Uuid::ONE.to_string());
         for (version, epoch) in [(1, 1), (2, 7), (2, -1), (2, 0), (2, 2), (2, 1), (2, -1)] {
             let mut request = fetch(group, member, epoch, topic_id);
             if epoch == -1 {
                 request.topics.clear();
             }
-            let answer = session.client.call(version, &request);
-            session.note(&format!("epoch {epoch}"), &answer.error_code);
+            let response = session.client.call(version, &request);
+            session.note(&format!("epoch {epoch}"), &response.error_code);
         }
         let mut early = fetch(group, member, 0, topic_id);
         early.topics[0].partitions[0].acknowledgement_batches =
             vec![AcknowledgementBatch { acknowledge_types: vec![1], ..Default::default() }];
-        let answer = session.client.call(2, &early);
-        session.note("an acknowledgement in the first request", &answer.error_code);
+        let response = session.client.call(2, &early);
+        session.note("an acknowledgement in the first request", &response.error_code);
     });
 }
 
 #[test]
-fn what_a_member_gets_no_other_gets() {
-    wire(|session| {
+fn acquired_records_go_to_one_member() {
+    compare_responses(|session| {
         // Set before creating the topic, so that a broker that knows the topic also has the config.
-        begin_at_start(&mut session.client, "share-fetched");
-        let topic_id = known_topic(session, "share-fetched", 1);
+        start_from_earliest(&mut session.client, "share-fetched");
+        let topic_id = create_known_topic(session, "share-fetched", 1);
         let (one, two) = (
             ("share-fetched", "AAAAAAAAAAAAAAAAAAAAAQ"),
             ("share-fetched", "AAAAAAAAAAAAAAAAAAAAAg"),
@@ -81,18 +81,18 @@ fn what_a_member_gets_no_other_gets() {
         let first = fetch(one.0, one.1, 0, topic_id);
         let _ = session.client.call(2, &first);
         session.produce("share-fetched", 0, &["a", "b", "c"]);
-        let (_, got) = get(session, one, 1, topic_id);
-        session.note("the first member", &(got.error_code, got.acquired_records));
+        let (_, acquired) = fetch_until_acquired(session, one, 1, topic_id);
+        session.note("the first member", &(acquired.error_code, acquired.acquired_records));
         session.produce("share-fetched", 0, &["d"]);
-        let (_, got) = get(session, two, 0, topic_id);
-        session.note("the second member", &(got.error_code, got.acquired_records));
+        let (_, acquired) = fetch_until_acquired(session, two, 0, topic_id);
+        session.note("the second member", &(acquired.error_code, acquired.acquired_records));
     });
 }
 
 #[test]
 fn requests_are_validated_as_in_kafka() {
-    wire(|session| {
-        let topic_id = known_topic(session, "share-validated", 1);
+    compare_responses(|session| {
+        let topic_id = create_known_topic(session, "share-validated", 1);
         let valid = || fetch("share-validated", "member", 0, topic_id);
         // The client would time out if the broker waited for records.
         let long_wait = || Request { max_wait_ms: 600_000, ..valid() };
@@ -131,7 +131,7 @@ fn the_session_limit_error_waits_for_the_maximum_wait() {
     );
     // Another round trip lets an immediate response to the waiting client arrive.
     assert_eq!(first.call(2, &open("a", 0)).error_code, 0);
-    assert!(!waiting.has_answer());
+    assert!(!waiting.has_response());
     drop(waiting);
     broker.stop();
 }

@@ -7,18 +7,18 @@ use protocol_codec::messages::streams_group_heartbeat::{
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::configs;
-use tests::coordinator::{OF_GROUP, eventually, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, eventually, wait_for_coordinator};
 use tests::topics::create_topic;
 
-use super::consumer_group_heartbeat::known_topic;
-use crate::against::wire;
+use super::consumer_group_heartbeat::create_known_topic;
+use crate::against::compare_responses;
 
 fn topic(name: &str, partitions: i32) -> TopicInfo {
     TopicInfo { name: name.into(), partitions, ..TopicInfo::default() }
 }
 
 /// Returns a topology that repartitions `source` by key and counts the records.
-fn counting(source: &str) -> Topology {
+fn count_topology(source: &str) -> Topology {
     let repartitioned = format!("{source}-repartition");
     let first = Subtopology {
         subtopology_id: "0".into(),
@@ -35,13 +35,13 @@ fn counting(source: &str) -> Topology {
     Topology { epoch: 0, subtopologies: vec![first, second] }
 }
 
-pub(super) fn joining(group: &str, member: &str, source: &str) -> Request {
+pub(super) fn streams_join_request(group: &str, member: &str, source: &str) -> Request {
     Request {
         group_id: group.into(),
         member_id: member.into(),
         endpoint_information_epoch: -1,
         rebalance_timeout_ms: 60_000,
-        topology: Some(counting(source)),
+        topology: Some(count_topology(source)),
         active_tasks: Some(Vec::new()),
         standby_tasks: Some(Vec::new()),
         warmup_tasks: Some(Vec::new()),
@@ -52,7 +52,7 @@ pub(super) fn joining(group: &str, member: &str, source: &str) -> Request {
 }
 
 /// Joins and sends heartbeats until the member has tasks.
-pub(super) fn work(client: &mut Client, joining: &Request) -> Response {
+pub(super) fn join_until_assigned(client: &mut Client, joining: &Request) -> Response {
     let mut request = joining.clone();
     let working = eventually(|| {
         let response = client.call(1, &request);
@@ -69,13 +69,13 @@ pub(super) fn work(client: &mut Client, joining: &Request) -> Response {
 }
 
 #[test]
-fn what_no_streams_group_takes() {
-    wire(|session| {
+fn rejects_invalid_heartbeats() {
+    compare_responses(|session| {
         session.wait_for_coordinator("streams-bad");
-        let good = joining("streams-bad", "m", "streams-bad");
-        let of = |epoch| Request { member_epoch: epoch, topology: None, ..good.clone() };
+        let good = streams_join_request("streams-bad", "m", "streams-bad");
+        let request_with = |epoch| Request { member_epoch: epoch, topology: None, ..good.clone() };
         let with = |change: fn(&mut Subtopology)| {
-            let mut topology = counting("streams-bad");
+            let mut topology = count_topology("streams-bad");
             change(&mut topology.subtopologies[1]);
             Request { topology: Some(topology), ..good.clone() }
         };
@@ -88,56 +88,56 @@ fn what_no_streams_group_takes() {
             Request { rebalance_timeout_ms: -1, ..good.clone() },
             Request { topology: None, ..good.clone() },
             Request { active_tasks: Some(tasks), ..good.clone() },
-            Request { standby_tasks: None, ..of(1) },
+            Request { standby_tasks: None, ..request_with(1) },
             with(|part| part.state_changelog_topics = vec![topic("log", 3)]),
             with(|part| part.source_topic_regex = vec!["a.*".into()]),
             with(|part| part.source_topics = vec!["__consumer_offsets".into()]),
             with(|part| part.source_topics = vec!["no topic".into()]),
-            of(-3),
-            of(-2),
-            of(-1),
-            of(7),
+            request_with(-3),
+            request_with(-2),
+            request_with(-1),
+            request_with(7),
         ] {
-            let _ = session.ask(1, &request);
+            let _ = session.call(1, &request);
         }
     });
 }
 
 /// Internal topics get the partition count of their source, and each partition gets a task.
 #[test]
-fn a_topology_gets_its_topics_and_its_tasks() {
-    wire(|session| {
+fn creates_internal_topics_and_assigns_tasks() {
+    compare_responses(|session| {
         session.wait_for_coordinator("streams-first");
-        let _ = known_topic(session, "streams-first", 3);
-        let first = joining("streams-first", "one", "streams-first");
-        let response = work(&mut session.client, &first);
+        let _ = create_known_topic(session, "streams-first", 3);
+        let first = streams_join_request("streams-first", "one", "streams-first");
+        let response = join_until_assigned(&mut session.client, &first);
         session.note("tasks", &response.active_tasks);
-        let of = |epoch| Request { member_epoch: epoch, topology: None, ..first.clone() };
-        let mut other = joining("streams-first", "two", "streams-first");
-        other.topology = Some(counting("streams-other"));
+        let request_with = |epoch| Request { member_epoch: epoch, topology: None, ..first.clone() };
+        let mut other = streams_join_request("streams-first", "two", "streams-first");
+        other.topology = Some(count_topology("streams-other"));
         for request in [
-            of(response.member_epoch + 1),
-            Request { member_id: "three".into(), ..of(response.member_epoch) },
+            request_with(response.member_epoch + 1),
+            Request { member_id: "three".into(), ..request_with(response.member_epoch) },
             other,
-            of(-1),
-            of(-1),
+            request_with(-1),
+            request_with(-1),
         ] {
-            let mut answer = session.client.call(1, &request);
+            let mut rejection = session.client.call(1, &request);
             // Epochs and intervals differ between the brokers.
-            let message = answer.error_message.take();
+            let message = rejection.error_message.take();
             let digits = |text: &StrBytes| text.replace(|c: char| c.is_ascii_digit(), "#");
-            session.note("refused", &(answer.error_code, message.as_ref().map(digits)));
+            session.note("refused", &(rejection.error_code, message.as_ref().map(digits)));
         }
     });
 }
 
 /// Topics that are joined must have equal numbers of partitions.
 #[test]
-fn joined_topics_that_do_not_fit_are_named() {
-    wire(|session| {
+fn reports_topics_that_are_not_copartitioned() {
+    compare_responses(|session| {
         session.wait_for_coordinator("streams-join");
-        let _ = known_topic(session, "streams-two", 2);
-        let _ = known_topic(session, "streams-three", 3);
+        let _ = create_known_topic(session, "streams-two", 2);
+        let _ = create_known_topic(session, "streams-three", 3);
         let join = CopartitionGroup { source_topics: vec![0, 1], ..CopartitionGroup::default() };
         let part = Subtopology {
             subtopology_id: "0".into(),
@@ -148,26 +148,34 @@ fn joined_topics_that_do_not_fit_are_named() {
             ..Subtopology::default()
         };
         let topology = Some(Topology { epoch: 0, subtopologies: vec![part] });
-        let request = Request { topology, ..joining("streams-join", "m", "streams-two") };
+        let request =
+            Request { topology, ..streams_join_request("streams-join", "m", "streams-two") };
         let response = session.client.call(1, &request);
         session.note("status", &response.status);
     });
 }
 
 #[test]
-fn a_static_member_has_its_tasks_again_after_its_application_was_shut_down() {
+fn static_member_regains_tasks_after_shutdown() {
     let node = Node::new();
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
     let _ = create_topic(&mut client, "t", 2, &[]);
-    wait_for_coordinator(&mut client, OF_GROUP, "static");
-    let of = |member| Request { instance_id: Some("i".into()), ..joining("static", member, "t") };
-    let before = work(&mut client, &of("old"));
-    let fatal =
-        Request { member_epoch: -2, topology: None, shutdown_application: true, ..of("old") };
+    wait_for_coordinator(&mut client, GROUP_KEY_TYPE, "static");
+    let request_with = |member| Request {
+        instance_id: Some("i".into()),
+        ..streams_join_request("static", member, "t")
+    };
+    let before = join_until_assigned(&mut client, &request_with("old"));
+    let fatal = Request {
+        member_epoch: -2,
+        topology: None,
+        shutdown_application: true,
+        ..request_with("old")
+    };
     assert_eq!(client.call(1, &fatal).error_code, 0);
 
-    let back = client.call(1, &of("new"));
+    let back = client.call(1, &request_with("new"));
     assert_eq!(back.status, Some(Vec::new()));
     assert_eq!((back.member_epoch, back.active_tasks), (before.member_epoch, before.active_tasks));
     broker.stop();
@@ -176,9 +184,9 @@ fn a_static_member_has_its_tasks_again_after_its_application_was_shut_down() {
 #[test]
 fn the_status_reports_the_initial_delay_and_missing_client_tags() {
     const GROUP: &str = "streams-delayed";
-    wire(|session| {
+    compare_responses(|session| {
         session.wait_for_coordinator(GROUP);
-        let _ = known_topic(session, GROUP, 1);
+        let _ = create_known_topic(session, GROUP, 1);
         let settings = [
             ("streams.initial.rebalance.delay.ms", "1000000"),
             ("streams.rack.aware.assignment.tags", "zone,rack,region"),
@@ -192,7 +200,7 @@ fn the_status_reports_the_initial_delay_and_missing_client_tags() {
         let join = Request {
             topology: Some(Topology { epoch: 0, subtopologies: vec![part] }),
             client_tags: Some(vec![KeyValue { key: "rack".into(), value: "a".into() }]),
-            ..joining(GROUP, "m", GROUP)
+            ..streams_join_request(GROUP, "m", GROUP)
         };
         let leave = Request { member_epoch: -1, topology: None, ..join.clone() };
         // Kafka applies a group config shortly after it has acknowledged the change.
@@ -219,12 +227,14 @@ fn an_empty_group_accepts_a_changed_topology() {
     let mut client = Client::connect(&broker.bootstrap());
     let _ = create_topic(&mut client, "old", 1, &[]);
     let _ = create_topic(&mut client, "new", 2, &[]);
-    wait_for_coordinator(&mut client, OF_GROUP, "upgraded");
-    let old = joining("upgraded", "old", "old");
-    let _ = work(&mut client, &old);
+    wait_for_coordinator(&mut client, GROUP_KEY_TYPE, "upgraded");
+    let old = streams_join_request("upgraded", "old", "old");
+    let _ = join_until_assigned(&mut client, &old);
     assert_eq!(client.call(1, &Request { member_epoch: -1, topology: None, ..old }).error_code, 0);
 
-    let tasks = work(&mut client, &joining("upgraded", "new", "new")).active_tasks.unwrap();
+    let tasks = join_until_assigned(&mut client, &streams_join_request("upgraded", "new", "new"))
+        .active_tasks
+        .unwrap();
     assert_eq!(tasks[0].partitions, [0, 1]);
     broker.stop();
 }

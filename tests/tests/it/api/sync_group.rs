@@ -1,7 +1,7 @@
 //! SyncGroup: distributing the leader's assignments.
 
 use super::join_group::{join, request as join_request};
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use bytes::Bytes;
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
 use protocol_codec::data::{
@@ -20,7 +20,7 @@ pub(super) fn sync(
     instance: Option<&str>,
 ) {
     let request = Request { group_instance_id: instance.map(Into::into), ..request(group, joined) };
-    let _ = session.ask(version, &request);
+    let _ = session.call(version, &request);
 }
 
 pub(super) fn request(group: &str, joined: &join_group::Response) -> Request {
@@ -59,34 +59,34 @@ pub(super) fn consume_alone(
 }
 
 #[test]
-fn every_version_and_what_is_stale() {
-    wire(|session| {
+fn valid_and_stale_syncs_in_every_version() {
+    compare_responses(|session| {
         session.wait_for_coordinator("sync");
         for version in 0..=5 {
             let group = format!("sync-v{version}");
             let joined = join(session, 5, &join_request(&group, "", &["range"]));
             let right = request(&group, &joined);
-            let _ = session.ask(version, &Request { generation_id: 99, ..right.clone() });
+            let _ = session.call(version, &Request { generation_id: 99, ..right.clone() });
             let _ =
-                session.ask(version, &Request { member_id: "stranger".into(), ..right.clone() });
-            let _ =
-                session.ask(version, &Request { group_id: "sync-missing".into(), ..right.clone() });
+                session.call(version, &Request { member_id: "stranger".into(), ..right.clone() });
+            let _ = session
+                .call(version, &Request { group_id: "sync-missing".into(), ..right.clone() });
             if version >= 5 {
                 let other = Request { protocol_type: Some("connect".into()), ..right.clone() };
-                let _ = session.ask(version, &other);
+                let _ = session.call(version, &other);
                 let other = Request { protocol_name: Some("sticky".into()), ..right.clone() };
-                let _ = session.ask(version, &other);
+                let _ = session.call(version, &other);
             }
-            let _ = session.ask(version, &right);
-            let _ = session.ask(version, &right);
+            let _ = session.call(version, &right);
+            let _ = session.call(version, &right);
         }
     });
 }
 
 /// The follower's SyncGroup waits for the leader's.
 #[test]
-fn followers_get_what_the_leader_assigned() {
-    wire(|session| {
+fn followers_receive_the_leaders_assignment() {
+    compare_responses(|session| {
         session.wait_for_coordinator("sync-two");
         let first = join(session, 3, &join_request("sync-two", "", &["range"]));
         let mut follower = session.connect();
@@ -106,7 +106,7 @@ fn followers_get_what_the_leader_assigned() {
             member_id: followed.member_id,
             assignment: Bytes::from_static(b"yours"),
         });
-        let _ = session.ask(3, &both);
+        let _ = session.call(3, &both);
         let assigned = follower.receive::<Request>(3).expect("a response");
         session.note("SyncGroup version 3 of the follower", &assigned);
     });

@@ -1,16 +1,16 @@
 //! TxnOffsetCommit: member validation in each group state, and groups and offsets during an open transaction.
 
-use super::consumer_group_heartbeat::{known_topic, settle};
+use super::consumer_group_heartbeat::{create_known_topic, reconcile};
 use super::join_group::{join, request as join_request};
 use super::offset_commit::request as plain_commit;
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 use protocol_codec::messages::txn_offset_commit::Request;
 use protocol_codec::messages::{
     delete_groups, describe_groups, heartbeat, join_group, leave_group, list_groups, offset_commit,
     offset_delete, offset_fetch, sync_group,
 };
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
-use tests::coordinator::{eventually, settled};
+use tests::coordinator::{eventually, retry_transient};
 use tests::member::Member;
 use tests::transactions::Producer;
 
@@ -23,32 +23,32 @@ const NEWEST: i16 = 6;
 const VERSION_TOPIC_IDS: i16 = 6;
 
 #[test]
-fn every_version_of_txn_offset_commit_is_refused_as_kafka_does() {
-    wire(|session| {
+fn rejects_unknown_producer_in_every_version() {
+    compare_responses(|session| {
         for version in 0..=NEWEST {
-            let producer = Producer { id: 0, epoch: 0, ..Producer::nobody("api") };
+            let producer = Producer { id: 0, epoch: 0, ..Producer::uninitialized("api") };
             let request = producer.offset("g", ("nowhere", 0));
-            let _ = session.ask(version, &request);
+            let _ = session.call(version, &request);
         }
     });
 }
 
 #[test]
 fn an_empty_group_id_is_rejected() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("txn-empty-group", 1);
-        let producer = Producer { id: 0, epoch: 0, ..Producer::nobody("txn-empty-group") };
-        let response = session.ask(VERSION, &producer.offset("", ("txn-empty-group", 0)));
+        let producer = Producer { id: 0, epoch: 0, ..Producer::uninitialized("txn-empty-group") };
+        let response = session.call(VERSION, &producer.offset("", ("txn-empty-group", 0)));
         assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::InvalidGroupId.code());
     });
 }
 
 /// A transactional commit is allowed while the group rebalances (KIP-447).
 #[test]
-fn who_may_commit_in_each_state_of_the_group() {
-    wire(|session| {
+fn validates_committers_in_each_group_state() {
+    compare_responses(|session| {
         let topic = "txn-states";
-        let mut producer = begin(session, "txn-states");
+        let mut producer = init_producer(session, "txn-states");
         let topic_id = session.topic(topic, 1);
         for (state, group, member) in groups_in_all_states(session, topic) {
             add_offsets(session, &producer, &group);
@@ -69,16 +69,16 @@ fn who_may_commit_in_each_state_of_the_group() {
                 ("an unknown member without a generation", by(-1, "stranger", None)),
                 ("another instance", by(right.0, right.1, Some("i"))),
             ];
-            for (who, mut request) in committers {
+            for (committer, mut request) in committers {
                 let has_member = request != by(-1, "", None);
                 for version in if has_member { 3 } else { 0 }..=NEWEST {
                     if version >= VERSION_TOPIC_IDS {
                         request.topics[0].topic_id = topic_id;
                     }
-                    let answer = session.client.call(version, &request);
-                    let code = answer.topics[0].partitions[0].error_code;
-                    let what = format!("{who} in {state}, version {version}");
-                    session.note(&what, &ErrorCode::from_code(code));
+                    let response = session.client.call(version, &request);
+                    let code = response.topics[0].partitions[0].error_code;
+                    let label = format!("{committer} in {state}, version {version}");
+                    session.note(&label, &ErrorCode::from_code(code));
                 }
             }
         }
@@ -88,19 +88,19 @@ fn who_may_commit_in_each_state_of_the_group() {
 
 /// A commit with an older member epoch is valid for partitions that the member has owned since that epoch (KIP-1251).
 #[test]
-fn who_may_commit_by_a_member_epoch() {
-    wire(|session| {
+fn validates_member_epoch_per_partition() {
+    compare_responses(|session| {
         let topic = "txn-epochs";
-        let mut producer = begin(session, topic);
-        let topic_id = known_topic(session, topic, 2);
+        let mut producer = init_producer(session, topic);
+        let topic_id = create_known_topic(session, topic, 2);
         let (mut one, mut two) =
             (Member::new(topic, "one", topic), Member::new(topic, "two", topic));
-        settle(&mut session.client, &mut [&mut one], &[2]);
+        reconcile(&mut session.client, &mut [&mut one], &[2]);
         let alone = one.epoch;
-        settle(&mut session.client, &mut [&mut one, &mut two], &[1, 1]);
+        reconcile(&mut session.client, &mut [&mut one, &mut two], &[1, 1]);
         add_offsets(session, &producer, topic);
         let kept = i32::from(one.has(1));
-        for (who, member, epoch) in [
+        for (committer, member, epoch) in [
             ("the member", "one", one.epoch),
             ("the member in the epoch before", "one", alone),
             ("the member long ago", "one", 1),
@@ -110,9 +110,10 @@ fn who_may_commit_by_a_member_epoch() {
             ("an unknown member", "stranger", one.epoch),
             ("no member", "", -1),
         ] {
-            for (what, partition) in [("retained partition", kept), ("revoked partition", 1 - kept)]
+            for (label, partition) in
+                [("retained partition", kept), ("revoked partition", 1 - kept)]
             {
-                let what = format!("{who}, {what}");
+                let label = format!("{committer}, {label}");
                 for version in 3..=NEWEST {
                     let mut request = Request {
                         generation_id_or_member_epoch: epoch,
@@ -123,9 +124,9 @@ fn who_may_commit_by_a_member_epoch() {
                     if version >= VERSION_TOPIC_IDS {
                         request.topics[0].topic_id = topic_id;
                     }
-                    let answer = session.client.call(version, &request);
-                    let code = ErrorCode::from_code(answer.topics[0].partitions[0].error_code);
-                    session.note(&format!("{what}, in a transaction, version {version}"), &code);
+                    let response = session.client.call(version, &request);
+                    let code = ErrorCode::from_code(response.topics[0].partitions[0].error_code);
+                    session.note(&format!("{label}, in a transaction, version {version}"), &code);
                 }
                 for version in 8..=10 {
                     let request = offset_commit::Request {
@@ -133,9 +134,9 @@ fn who_may_commit_by_a_member_epoch() {
                         member_id: member.into(),
                         ..plain_commit(version, topic, topic, topic_id, partition, 7)
                     };
-                    let answer = session.client.call(version, &request);
-                    let code = ErrorCode::from_code(answer.topics[0].partitions[0].error_code);
-                    session.note(&format!("{what}, version {version}"), &code);
+                    let response = session.client.call(version, &request);
+                    let code = ErrorCode::from_code(response.topics[0].partitions[0].error_code);
+                    session.note(&format!("{label}, version {version}"), &code);
                 }
             }
         }
@@ -159,12 +160,12 @@ fn groups_in_all_states(
             member_id: member.member_id.clone(),
             ..Default::default()
         };
-        let _ = session.ask(3, &request);
+        let _ = session.call(3, &request);
     };
-    let stranger =
+    let unknown_member =
         join_group::Response { generation_id: 1, member_id: "member".into(), ..Default::default() };
     let simple = plain_commit(7, &name("simple"), topic, Uuid::ZERO, 0, 1);
-    let _ = session.ask(7, &simple);
+    let _ = session.call(7, &simple);
     let completing = join_one(session, "completing");
     let stable = join_one(session, "stable");
     sync(session, "stable", &stable);
@@ -184,10 +185,10 @@ fn groups_in_all_states(
         members: vec![leaving],
         ..Default::default()
     };
-    let _ = session.ask(3, &leave);
+    let _ = session.call(3, &leave);
     vec![
-        ("no group", name("missing"), stranger.clone()),
-        ("a simple group", name("simple"), stranger),
+        ("no group", name("missing"), unknown_member.clone()),
+        ("a simple group", name("simple"), unknown_member),
         ("an empty group", name("empty"), empty),
         ("PreparingRebalance", name("preparing"), preparing),
         ("CompletingRebalance", name("completing"), completing),
@@ -212,44 +213,44 @@ fn await_rebalance(session: &mut Session, group: &str, member: &join_group::Resp
 /// A group exists even if it has only pending transactional offsets. Ending the transaction does not restore a group or
 /// an offset that was deleted meanwhile.
 #[test]
-fn groups_and_their_offsets_while_a_transaction_is_open() {
-    wire(|session| {
+fn groups_and_offsets_during_open_transaction() {
+    compare_responses(|session| {
         let topic = "txn-open";
-        let mut producer = begin(session, topic);
+        let mut producer = init_producer(session, topic);
         let id = session.topic(topic, 1);
         let cases = ["committed", "deleted", "emptied", "overtaken", "overtaking"];
         let group = |case: &str| format!("txn-open-{case}");
         let plain = |case, offset| plain_commit(7, &group(case), topic, id, 0, offset);
         for committed in [true, false] {
-            let _ = session.ask(7, &plain("overtaking", 1));
+            let _ = session.call(7, &plain("overtaking", 1));
             for case in cases {
                 add_offsets(session, &producer, &group(case));
-                let _ = session.ask(VERSION, &producer.offset(&group(case), (topic, 5)));
-                look(session, &group(case), topic);
+                let _ = session.call(VERSION, &producer.offset(&group(case), (topic, 5)));
+                note_group(session, &group(case), topic);
             }
             let groups_names = vec![group("deleted").as_str().into()];
-            let _ = session.ask(2, &delete_groups::Request { groups_names });
-            let _ = session.ask(0, &delete_offset(&group("emptied"), topic));
-            let _ = session.ask(7, &plain("overtaken", 9));
+            let _ = session.call(2, &delete_groups::Request { groups_names });
+            let _ = session.call(0, &delete_offset(&group("emptied"), topic));
+            let _ = session.call(7, &plain("overtaken", 9));
             for case in cases {
-                look(session, &group(case), topic);
+                note_group(session, &group(case), topic);
             }
             end(session, &mut producer, committed);
             for case in cases {
-                until_stable(session, &group(case), topic);
-                look(session, &group(case), topic);
+                wait_for_stable_offsets(session, &group(case), topic);
+                note_group(session, &group(case), topic);
             }
         }
     });
 }
 
-fn begin(session: &mut Session, transactional_id: &str) -> Producer {
+fn init_producer(session: &mut Session, transactional_id: &str) -> Producer {
     session.wait_for_coordinator(transactional_id);
-    Producer::begin(&mut session.client, transactional_id)
+    Producer::start(&mut session.client, transactional_id)
 }
 
 fn add_offsets(session: &mut Session, producer: &Producer, group: &str) {
-    assert_eq!(settled(|| producer.add_offsets(&mut session.client, 3, group)), 0);
+    assert_eq!(retry_transient(|| producer.add_offsets(&mut session.client, 3, group)), 0);
 }
 
 fn end(session: &mut Session, producer: &mut Producer, committed: bool) {
@@ -263,12 +264,12 @@ fn delete_offset(group: &str, topic: &str) -> offset_delete::Request {
 }
 
 /// Records the group's description, offsets and listing.
-fn look(session: &mut Session, group: &str, topic: &str) {
+fn note_group(session: &mut Session, group: &str, topic: &str) {
     let described = describe_groups::Request { groups: vec![group.into()], ..Default::default() };
-    let _ = session.ask(5, &described);
+    let _ = session.call(5, &described);
     for stable in [false, true] {
-        let _ = session.ask(7, &fetch(group, Some(topic), stable));
-        let _ = session.ask(7, &fetch(group, None, stable));
+        let _ = session.call(7, &fetch(group, Some(topic), stable));
+        let _ = session.call(7, &fetch(group, None, stable));
     }
     let listed = session.client.call(4, &list_groups::Request::default());
     let is_listed = listed.groups.iter().any(|listed| &*listed.group_id == group);
@@ -284,11 +285,11 @@ fn fetch(group: &str, topic: Option<&str>, require_stable: bool) -> offset_fetch
 }
 
 /// Kafka responds to EndTxn before the group coordinator has seen the marker.
-fn until_stable(session: &mut Session, group: &str, topic: &str) {
+fn wait_for_stable_offsets(session: &mut Session, group: &str, topic: &str) {
     let unstable = ErrorCode::UnstableOffsetCommit.code();
-    let settled = eventually(|| {
-        let answer = session.client.call(7, &fetch(group, Some(topic), true));
-        (answer.topics[0].partitions[0].error_code != unstable).then_some(())
+    let stable = eventually(|| {
+        let response = session.client.call(7, &fetch(group, Some(topic), true));
+        (response.topics[0].partitions[0].error_code != unstable).then_some(())
     });
-    assert!(settled.is_some(), "the transaction on {group} never ends");
+    assert!(stable.is_some(), "the transaction on {group} never ends");
 }

@@ -1,13 +1,13 @@
 //! UnregisterBroker for unknown broker IDs.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::unregister_broker::Request;
 
 #[test]
 fn unknown_brokers() {
-    wire(|session| {
+    compare_responses(|session| {
         for broker_id in [9, -1] {
-            let _ = session.ask(0, &Request { broker_id });
+            let _ = session.call(0, &Request { broker_id });
         }
     });
 }

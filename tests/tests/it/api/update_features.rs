@@ -1,6 +1,6 @@
 //! UpdateFeatures: updates are atomic, and each version reports errors in its own format.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::update_features::{FeatureUpdateKey, Request};
 
 const METADATA: &str = "metadata.version";
@@ -8,14 +8,14 @@ const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 
 #[test]
-fn levels_that_are_refused_or_held_already() {
+fn invalid_and_unchanged_feature_levels() {
     let update = |feature: &str, max_version_level, upgrade_type| FeatureUpdateKey {
         feature: feature.into(),
         max_version_level,
         upgrade_type,
         ..Default::default()
     };
-    let asked = [
+    let cases = [
         vec![],
         vec![update(METADATA, 33, UPGRADE)],
         vec![update(METADATA, 33, SAFE_DOWNGRADE)],
@@ -32,18 +32,18 @@ fn levels_that_are_refused_or_held_already() {
         vec![update(METADATA, 33, UPGRADE), update("update.nonsense", 1, UPGRADE)],
         vec![update(METADATA, 33, UPGRADE), update(METADATA, 33, UPGRADE)],
     ];
-    wire(|session| {
-        for feature_updates in asked.clone() {
+    compare_responses(|session| {
+        for feature_updates in cases.clone() {
             // Version 0 has no upgrade types.
             let has_types = feature_updates.iter().any(|update| update.upgrade_type != UPGRADE);
             for version in i16::from(has_types)..=2 {
                 let feature_updates = feature_updates.clone();
-                let _ = session.ask(version, &Request { feature_updates, ..Default::default() });
+                let _ = session.call(version, &Request { feature_updates, ..Default::default() });
             }
         }
         let mut lower = update(METADATA, 32, UPGRADE);
         lower.allow_downgrade = true;
         let request = Request { feature_updates: vec![lower], ..Default::default() };
-        let _ = session.ask(0, &request);
+        let _ = session.call(0, &request);
     });
 }

@@ -1,13 +1,13 @@
 //! WriteTxnMarkers for an unknown topic or an invalid producer.
 
-use crate::against::wire;
+use crate::against::compare_responses;
 use protocol_codec::messages::write_txn_markers::{
     Request, WritableTxnMarker, WritableTxnMarkerTopic,
 };
 
 #[test]
-fn every_version_of_write_txn_markers_is_refused_as_kafka_does() {
-    wire(|session| {
+fn rejects_unknown_topic_in_every_version() {
+    compare_responses(|session| {
         for version in 1..=2 {
             let request = {
                 let topics = vec![WritableTxnMarkerTopic {
@@ -16,7 +16,7 @@ fn every_version_of_write_txn_markers_is_refused_as_kafka_does() {
                 }];
                 Request { markers: vec![WritableTxnMarker { topics, ..Default::default() }] }
             };
-            let _ = session.ask(version, &request);
+            let _ = session.call(version, &request);
         }
     });
 }
@@ -24,7 +24,7 @@ fn every_version_of_write_txn_markers_is_refused_as_kafka_does() {
 /// The error codes differ, because Kafka fails with an unhandled exception.
 #[test]
 fn a_marker_without_a_producer_id_or_epoch_is_rejected() {
-    wire(|session| {
+    compare_responses(|session| {
         let _ = session.topic("invalid-marker", 1);
         for (producer_id, producer_epoch) in [(-1, -1), (-1, 0), (5, -1)] {
             let topics = vec![WritableTxnMarkerTopic {

@@ -1,22 +1,22 @@
 //! kcat, the librdkafka command-line client, against Barnabas and Kafka.
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 use tests::tool::kcat;
 
 #[test]
 fn metadata_names_the_broker_and_the_topic() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let _ = kcat(bootstrap, "-P -t kcat-metadata", "one\n");
-        let said = kcat(bootstrap, "-L -t kcat-metadata", "").replace(bootstrap, "BOOTSTRAP");
+        let output = kcat(bootstrap, "-L -t kcat-metadata", "").replace(bootstrap, "BOOTSTRAP");
         // The first line names the connection that responded first, which varies.
-        said.lines().skip(1).collect::<Vec<_>>().join("\n")
+        output.lines().skip(1).collect::<Vec<_>>().join("\n")
     });
 }
 
 /// Debian's kcat is built without zstd, so the console tool tests cover that codec.
 #[test]
 fn produce_and_consume_compressed() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         ["none", "gzip", "snappy", "lz4"]
             .map(|codec| {
                 let topic = format!("kcat-{codec}");
@@ -30,25 +30,25 @@ fn produce_and_consume_compressed() {
 
 #[test]
 fn offsets_are_found_by_position_and_time() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let _ = kcat(bootstrap, "-P -t kcat-offsets", "a\nb\nc\nd\n");
-        let mut said = kcat(bootstrap, "-C -t kcat-offsets -p 0 -o 2 -e -f %o%s\\n", "");
-        said += &kcat(bootstrap, "-C -t kcat-offsets -p 0 -o -1 -e -f %o%s\\n", "");
-        said += &kcat(bootstrap, "-Q -t kcat-offsets:0:1", "");
-        said += &kcat(bootstrap, "-Q -t kcat-offsets:0:-1", "");
-        said + &kcat(bootstrap, "-Q -t kcat-offsets:0:-2", "")
+        let mut output = kcat(bootstrap, "-C -t kcat-offsets -p 0 -o 2 -e -f %o%s\\n", "");
+        output += &kcat(bootstrap, "-C -t kcat-offsets -p 0 -o -1 -e -f %o%s\\n", "");
+        output += &kcat(bootstrap, "-Q -t kcat-offsets:0:1", "");
+        output += &kcat(bootstrap, "-Q -t kcat-offsets:0:-1", "");
+        output + &kcat(bootstrap, "-Q -t kcat-offsets:0:-2", "")
     });
 }
 
 #[test]
 fn a_group_reads_each_record_once() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let _ = kcat(bootstrap, "-P -t kcat-group", "a\nb\nc\n");
         let first = "-G kcat-g -X auto.offset.reset=earliest -c 3 -f %s\\n kcat-group";
-        let mut said = kcat(bootstrap, first, "");
+        let mut output = kcat(bootstrap, first, "");
         let _ = kcat(bootstrap, "-P -t kcat-group", "d\ne\n");
         let second = "-G kcat-g -X auto.offset.reset=earliest -c 2 -f %s\\n kcat-group";
-        said += &kcat(bootstrap, second, "");
-        said
+        output += &kcat(bootstrap, second, "");
+        output
     });
 }

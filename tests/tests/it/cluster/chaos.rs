@@ -17,7 +17,7 @@ use tests::disk::LoopDisk;
 use tests::environment::rounds;
 use tests::history::clients::Clients;
 use tests::network::Network;
-use tests::numbers::Numbers;
+use tests::numbers::SeededRng;
 use tests::stalls::DefaultClients;
 use tests::topics::create_topic;
 use tests::transactions::ABORT_GRACE_KEY;
@@ -39,7 +39,7 @@ const DISK_MEBIBYTES: u64 = 4096;
 const PAUSE_MAX_MS: u64 = 1_500;
 
 /// Shorter failure detection timeouts, so that more faults fit into a run.
-const QUICK: &[(&str, &str)] = &[
+const FAST_TIMEOUTS: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "3000"),
     ("broker.heartbeat.interval.ms", "500"),
     ("replica.lag.time.max.ms", "3000"),
@@ -52,11 +52,11 @@ const QUICK: &[(&str, &str)] = &[
 type Round = Vec<(Fault, i32)>;
 
 #[test]
-fn no_client_is_told_what_is_not_true() {
+fn client_histories_are_consistent_under_random_faults() {
     let chosen = std::env::var("BARNABAS_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = chosen.unwrap_or_else(|| RandomState::new().build_hasher().finish() >> 32);
     println!("BARNABAS_SEED={seed}");
-    let mut numbers = Numbers::new(seed);
+    let mut numbers = SeededRng::new(seed);
     let disks: Option<Vec<_>> = NODES.iter().map(|_| LoopDisk::new(DISK_MEBIBYTES)).collect();
     let network = Network::enter(NODES.len());
     let faults = Fault::available(network.is_some(), disks.is_some());
@@ -65,7 +65,7 @@ fn no_client_is_told_what_is_not_true() {
     let clients = Clients::start(&cluster.bootstrap(), [TOPIC, COPY], PARTITIONS);
     let default_clients = DefaultClients::start(&cluster.bootstrap(), STALLS, PARTITIONS);
     clients.wait_for_progress(PROGRESS);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
 
     let end = Instant::now() + Duration::from_secs(rounds(22, 15 * 60) as u64);
     let mut history = Vec::new();
@@ -80,7 +80,7 @@ fn no_client_is_told_what_is_not_true() {
         );
         clients.wait_for_progress(PROGRESS);
         // The next round may take any node's disk, so every record must be on the others again.
-        cluster.wait_until_whole();
+        cluster.wait_until_healthy();
         history.push((round, start, Instant::now()));
     }
 
@@ -89,7 +89,8 @@ fn no_client_is_told_what_is_not_true() {
         "Longest stall of clients with default timeouts (overlapping faults can remove the majority):"
     );
     for (round, from, until) in history {
-        let [producer, consumer] = [&producer, &consumer].map(|one| one.longest_stall(from, until));
+        let [producer, consumer] =
+            [&producer, &consumer].map(|client| client.longest_stall(from, until));
         println!("  producer {producer:>8.1?}, consumer {consumer:>8.1?}: {round:?}");
     }
     let (records, contradictions) = clients.finish();
@@ -103,27 +104,27 @@ fn no_client_is_told_what_is_not_true() {
 /// Starts the nodes and creates the topics. Of the two checked topics, one has `min.insync.replicas=1` and the other
 /// 2. The seed decides which, and also decides the value for the internal topics.
 #[expect(clippy::print_stdout, reason = "the test reports this value instead of asserting it")]
-fn start_cluster(network: Option<Network>, disks: &[LoopDisk], numbers: &mut Numbers) -> Cluster {
+fn start_cluster(network: Option<Network>, disks: &[LoopDisk], numbers: &mut SeededRng) -> Cluster {
     let default = ["1", "2"][numbers.index(2)];
-    let [of_topic, of_copy] = [["1", "2"], ["2", "1"]][numbers.index(2)];
+    let [topic_min_isr, copy_min_isr] = [["1", "2"], ["2", "1"]][numbers.index(2)];
     println!(
-        "min.insync.replicas: {of_topic} for {TOPIC}, {of_copy} for {COPY}, otherwise {default}"
+        "min.insync.replicas: {topic_min_isr} for {TOPIC}, {copy_min_isr} for {COPY}, otherwise {default}"
     );
     let min_isr = [("min.insync.replicas", default), ("transaction.state.log.min.isr", default)];
-    let mut cluster = Cluster::on(network, &[QUICK, &min_isr].concat());
+    let mut cluster = Cluster::on(network, &[FAST_TIMEOUTS, &min_isr].concat());
     for (id, disk) in NODES.into_iter().zip(disks) {
         cluster.move_to(id, &disk.path());
     }
     cluster.start_all();
     let mut client = Client::connect(&cluster.bootstrap_of(1));
     let partitions = i32::try_from(PARTITIONS).expect("a few");
-    for (topic, min_isr) in [(TOPIC, of_topic), (COPY, of_copy), (STALLS, default)] {
+    for (topic, min_isr) in [(TOPIC, topic_min_isr), (COPY, copy_min_isr), (STALLS, default)] {
         let _ = create_topic(&mut client, topic, partitions, &[("min.insync.replicas", min_isr)]);
     }
     cluster
 }
 
-fn choose_round(faults: &[Fault], numbers: &mut Numbers) -> Round {
+fn choose_round(faults: &[Fault], numbers: &mut SeededRng) -> Round {
     let mut nodes = shuffled(NODES.to_vec(), numbers);
     nodes.truncate(1 + numbers.index(NODES.len()));
     let mut allowed = faults.to_vec();
@@ -137,7 +138,12 @@ fn choose_round(faults: &[Fault], numbers: &mut Numbers) -> Round {
     nodes.into_iter().map(choose).collect()
 }
 
-fn run_round(round: &Round, mut machines: Machines<'_>, clients: &Clients, numbers: &mut Numbers) {
+fn run_round(
+    round: &Round,
+    mut machines: Machines<'_>,
+    clients: &Clients,
+    numbers: &mut SeededRng,
+) {
     let mut active = Vec::new();
     for (fault, id) in round.iter().copied() {
         let injected = machines.inject(fault, id);
@@ -159,12 +165,12 @@ fn run_round(round: &Round, mut machines: Machines<'_>, clients: &Clients, numbe
 }
 
 /// Lets the current combination of faults last for a random time, which is zero in half of the cases.
-fn pause(numbers: &mut Numbers) {
+fn pause(numbers: &mut SeededRng) {
     let ms = numbers.below(2 * PAUSE_MAX_MS).saturating_sub(PAUSE_MAX_MS);
     std::thread::sleep(Duration::from_millis(ms));
 }
 
-fn shuffled<T>(mut items: Vec<T>, numbers: &mut Numbers) -> Vec<T> {
+fn shuffled<T>(mut items: Vec<T>, numbers: &mut SeededRng) -> Vec<T> {
     for last in (1..items.len()).rev() {
         items.swap(last, numbers.index(last + 1));
     }

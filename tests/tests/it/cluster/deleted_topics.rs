@@ -8,7 +8,7 @@ use tests::barnabas::Node;
 use tests::cluster::{Cluster, wait_until};
 use tests::tool::{kcat, output_of};
 
-use crate::commands::ask;
+use crate::commands::run_cli;
 
 /// Returns the sorted names in a log directory that start with `prefix`.
 fn folders(data: &Path, prefix: &str) -> Vec<String> {
@@ -20,7 +20,7 @@ fn folders(data: &Path, prefix: &str) -> Vec<String> {
 }
 
 fn create_and_fill(bootstrap: &str, topic: &str, options: &str) {
-    let _ = ask(bootstrap, &format!("topic create {topic} -p 1 {options}")).ok();
+    let _ = run_cli(bootstrap, &format!("topic create {topic} -p 1 {options}")).ok();
     let _ = kcat(bootstrap, &format!("-P -t {topic} -X acks=all"), "record\n");
 }
 
@@ -35,11 +35,11 @@ fn topics_deleted_while_a_node_was_down_are_removed_from_its_disk() {
     }
     cluster.stop(3);
     for topic in ["t-deleted", "t-reused"] {
-        let _ = ask(&bootstrap, &format!("topic delete {topic} --yes")).ok();
+        let _ = run_cli(&bootstrap, &format!("topic delete {topic} --yes")).ok();
     }
     create_and_fill(&bootstrap, "t-reused", "-r 3");
     cluster.start_all();
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     let data = cluster.directory_of(3).join("data");
     wait_until("only the logs of existing topics remain", || {
         (folders(&data, "t-") == ["t-kept-0", "t-reused-0"]).then_some(())

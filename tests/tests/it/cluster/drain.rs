@@ -6,7 +6,7 @@ use tests::cluster::{Cluster, NODES, rack, wait_until};
 use tests::topics::create_topic_on;
 
 use super::wait_for_brokers;
-use crate::commands::ask;
+use crate::commands::run_cli;
 
 const TOPIC: &str = "orders";
 
@@ -24,11 +24,11 @@ fn wait_for_replicas(cluster: &Cluster, expected: &[i32]) {
 }
 
 /// Returns a broker-only node in the same rack as node `neighbor`.
-fn broker_beside(cluster: &Cluster, id: i32, neighbour: i32) -> Node {
+fn broker_beside(cluster: &Cluster, id: i32, neighbor: i32) -> Node {
     let controllers = NODES.map(|id| cluster.controller_of(id)).join(",");
     Node::new()
         .with("node.id", &id.to_string())
-        .with("broker.rack", &rack(neighbour))
+        .with("broker.rack", &rack(neighbor))
         .with("process.roles", "broker")
         .with("controller.listener.names", "CONTROLLER")
         .with("controller.quorum.bootstrap.servers", &controllers)
@@ -40,10 +40,10 @@ fn drain_lowers_the_replication_factor_only_on_request() {
     let bootstrap = cluster.bootstrap_of(1);
     wait_for_brokers(&cluster, 1, &NODES);
     create_topic_on(&mut Client::connect(&bootstrap), TOPIC, &NODES);
-    let error = ask(&bootstrap, "cluster drain 3 --yes").failed();
+    let error = run_cli(&bootstrap, "cluster drain 3 --yes").failed();
     assert!(error.contains("orders-0 from 3 to 2"), "{error}");
     assert_eq!(replicas(&cluster), NODES);
-    let _ = ask(&bootstrap, "cluster drain 3 --yes --allow-fewer-replicas").ok();
+    let _ = run_cli(&bootstrap, "cluster drain 3 --yes --allow-fewer-replicas").ok();
     wait_for_replicas(&cluster, &[1, 2]);
 }
 
@@ -59,7 +59,7 @@ fn drain_puts_two_replicas_in_one_rack_only_on_request() {
     cluster.stop(3);
     wait_for_brokers(&cluster, 1, &[1, 2, 4, 5]);
     for command in ["drain 4", "reassign --drain 4"] {
-        let error = ask(&bootstrap, &format!("cluster {command} --yes")).failed();
+        let error = run_cli(&bootstrap, &format!("cluster {command} --yes")).failed();
         assert!(error.contains("orders-0 in 2 instead of 3"), "{error}");
     }
     assert_eq!(replicas(&cluster), [1, 2, 4]);
@@ -68,12 +68,12 @@ fn drain_puts_two_replicas_in_one_rack_only_on_request() {
     cluster.start_all();
     cluster.stop(2);
     wait_for_brokers(&cluster, 1, &[1, 3, 4, 5]);
-    let plan = ask(&bootstrap, "cluster drain 1 --dry-run").failed();
+    let plan = run_cli(&bootstrap, "cluster drain 1 --dry-run").failed();
     assert!(plan.contains("orders-0 in 2 instead of 3"), "{plan}");
 
     cluster.start_all();
     wait_for_brokers(&cluster, 1, &[1, 2, 3, 4, 5]);
     let command = "cluster reassign --brokers 1,2,5 --yes --wait --allow-fewer-racks";
-    let _ = ask(&bootstrap, command).ok();
+    let _ = run_cli(&bootstrap, command).ok();
     wait_for_replicas(&cluster, &[1, 2, 5]);
 }

@@ -59,24 +59,24 @@ fn consumers_read_from_the_replica_in_their_own_rack() {
     produce("one\n");
 
     let mut at_leader = Client::connect(&cluster.bootstrap_of(leader));
-    let mut told = |rack: &str, session, offset| {
+    let mut fetch_at_leader = |rack: &str, session, offset| {
         let response = at_leader.call(VERSION, &fetch(rack, session, offset));
         (response.session_id, only_partition(response).preferred_read_replica)
     };
-    assert_eq!(told(&rack(leader), (0, -1), Some(0)).1, -1);
-    assert_eq!(told("elsewhere", (0, -1), Some(0)).1, -1);
+    assert_eq!(fetch_at_leader(&rack(leader), (0, -1), Some(0)).1, -1);
+    assert_eq!(fetch_at_leader("elsewhere", (0, -1), Some(0)).1, -1);
     // A fetch session stays valid after a redirect and receives the redirect again.
-    let (session, preferred) = told(&rack(near), (0, 0), Some(0));
+    let (session, preferred) = fetch_at_leader(&rack(near), (0, 0), Some(0));
     assert_eq!(preferred, near);
-    assert_eq!(told(&rack(near), (session, 1), None).1, near);
+    assert_eq!(fetch_at_leader(&rack(near), (session, 1), None).1, near);
 
     // A consumer at the end of the follower's log waits there for new records.
     let mut at_follower = Client::connect(&cluster.bootstrap_of(near));
     at_follower.send(VERSION, &fetch(&rack(near), (0, -1), Some(1)));
     produce("two\n");
-    let answer =
+    let response =
         only_partition(at_follower.receive::<fetch::Request>(VERSION).expect("a response"));
-    assert_eq!((answer.error_code, answer.high_watermark), (0, 2));
+    assert_eq!((response.error_code, response.high_watermark), (0, 2));
 
     let mut consumer = Command::new("timeout");
     consumer.args(["30", "kcat", "-b", &bootstrap, "-C", "-t", TOPIC, "-o", "beginning", "-e"]);

@@ -3,7 +3,7 @@
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES};
 use tests::disk::LoopDisk;
-use tests::numbered::Numbered;
+use tests::numbered::NumberedProducer;
 use tests::topics::create_topic;
 
 const TOPIC: &str = "beside-a-full-disk";
@@ -11,22 +11,22 @@ const PARTITIONS: i32 = 3;
 const MORE: usize = 3_000;
 
 #[test]
-fn writes_go_on_beside_a_full_disk() {
+fn writes_continue_while_one_disk_is_full() {
     let Some(disk) = LoopDisk::new(512) else { return };
     let mut cluster = Cluster::new(&[]);
     cluster.move_to(1, &disk.path());
     cluster.start_all();
     let mut client = Client::connect(&cluster.bootstrap_of(2));
     let _ = create_topic(&mut client, TOPIC, PARTITIONS, &[]);
-    cluster.wait_until_whole();
-    let mut load = Numbered::new(&cluster.bootstrap(), TOPIC, PARTITIONS);
+    cluster.wait_until_healthy();
+    let mut load = NumberedProducer::new(&cluster.bootstrap(), TOPIC, PARTITIONS);
     load.produce_until_acked(MORE);
 
     let filler = disk.fill();
     load.produce_until(|_| others_lead(&cluster));
     load.produce_until_acked(MORE);
     std::fs::remove_file(filler).expect("the filler file exists");
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     load.produce_until_acked(MORE);
     load.finish();
     load.check(&cluster.bootstrap());
@@ -35,8 +35,12 @@ fn writes_go_on_beside_a_full_disk() {
 
 /// Returns whether, according to node 2, node 1 leads no partition of the topic.
 fn others_lead(cluster: &Cluster) -> bool {
-    let topics = cluster.metadata(2, Some(TOPIC)).map(|said| said.topics).unwrap_or_default();
-    let leaders: Vec<i32> =
-        topics.iter().flat_map(|topic| &topic.partitions).map(|one| one.leader_id).collect();
+    let topics =
+        cluster.metadata(2, Some(TOPIC)).map(|metadata| metadata.topics).unwrap_or_default();
+    let leaders: Vec<i32> = topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|partition| partition.leader_id)
+        .collect();
     !leaders.is_empty() && leaders.iter().all(|leader| [2, 3].contains(leader))
 }

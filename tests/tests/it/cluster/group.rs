@@ -10,7 +10,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer, ConsumerContext, Reb
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 use tests::topics::create_topic;
 
 const TOPIC: &str = "shared";
@@ -50,7 +50,7 @@ impl Member {
     }
 
     /// Polls the consumer and returns the number of assigned partitions.
-    fn turn(&self) -> usize {
+    fn poll(&self) -> usize {
         let _ = self.consumer.poll(Duration::from_millis(20));
         self.consumer.assignment().map_or(0, |assignment| assignment.count())
     }
@@ -58,84 +58,86 @@ impl Member {
     fn commit(&self, offset: i64) -> bool {
         let mut position = TopicPartitionList::new();
         let assigned = self.consumer.assignment().expect("a member knows its partitions");
-        for one in assigned.elements() {
+        for entry in assigned.elements() {
             let added =
-                position.add_partition_offset(TOPIC, one.partition(), Offset::Offset(offset));
+                position.add_partition_offset(TOPIC, entry.partition(), Offset::Offset(offset));
             added.expect("a valid offset");
         }
         self.consumer.commit(&position, CommitMode::Sync).is_ok()
     }
 
     fn committed(&self) -> Option<Vec<Offset>> {
-        let committed = self.consumer.committed(PATIENCE).ok()?;
-        Some(committed.elements().iter().map(|one| one.offset()).collect())
+        let committed = self.consumer.committed(TEST_TIMEOUT).ok()?;
+        Some(committed.elements().iter().map(|entry| entry.offset()).collect())
     }
 }
 
 #[test]
 fn members_keep_assignment_and_offsets_when_their_coordinator_is_killed() {
-    outlive_the_coordinator(("heartbeat.interval.ms", "200"));
+    run_coordinator_failover(("heartbeat.interval.ms", "200"));
 }
 
 #[test]
-fn so_do_members_whose_partitions_the_broker_assigns() {
-    outlive_the_coordinator(("group.protocol", "consumer"));
+fn consumer_protocol_members_survive_coordinator_failure() {
+    run_coordinator_failover(("group.protocol", "consumer"));
 }
 
 /// Kills the coordinator of two members that have this client config.
-fn outlive_the_coordinator(setting: (&str, &str)) {
+fn run_coordinator_failover(config: (&str, &str)) {
     let mut cluster = Cluster::start(&[
         ("group.consumer.min.heartbeat.interval.ms", "1000"),
         ("group.consumer.heartbeat.interval.ms", "1000"),
     ]);
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, 4, &[]);
-    let members = [setting; 2].map(|setting| Member::join(&cluster.bootstrap(), setting));
+    let members = [config; 2].map(|config| Member::join(&cluster.bootstrap(), config));
     wait_until("two partitions for each member", || {
-        (members.each_ref().map(Member::turn) == [2, 2]).then_some(())
+        (members.each_ref().map(Member::poll) == [2, 2]).then_some(())
     });
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     for member in &members {
         wait_until("a commit", || member.commit(7).then_some(()));
     }
-    let given = members.each_ref().map(|member| member.assignments.load(Ordering::Relaxed));
+    let before = members.each_ref().map(|member| member.assignments.load(Ordering::Relaxed));
 
     let coordinator = cluster.coordinator(GROUP, -1);
     cluster.kill(coordinator);
     let _ = cluster.coordinator(GROUP, coordinator);
     for member in &members {
         let committed = wait_until("the committed offsets", || {
-            let _ = member.turn();
+            let _ = member.poll();
             member.committed()
         });
         assert_eq!(committed, [Offset::Offset(7); 2]);
         wait_until("a commit at the new coordinator", || {
-            let _ = member.turn();
+            let _ = member.poll();
             member.commit(8).then_some(())
         });
     }
-    lack_replicas_for_a_while(&cluster, &members);
+    check_under_min_isr(&cluster, &members);
     let now = members.each_ref().map(|member| member.assignments.load(Ordering::Relaxed));
-    assert_eq!(now, given, "the members must not have rejoined");
+    assert_eq!(now, before, "the members must not have rejoined");
     cluster.start_all();
     drop(members);
     cluster.stop_together(&NODES);
 }
 
 /// Checks that only commits fail while the offsets topic is below its minimum ISR.
-fn lack_replicas_for_a_while(cluster: &Cluster, members: &[Member; 2]) {
+fn check_under_min_isr(cluster: &Cluster, members: &[Member; 2]) {
     let coordinator = cluster.coordinator(GROUP, -1);
     let mut client = Client::connect(&cluster.bootstrap_of(coordinator));
     set_min_insync_replicas(&mut client, "3");
     let refused = ErrorCode::CoordinatorNotAvailable.code();
-    wait_until("a rejected commit", || (commit_as_stranger(&mut client) == refused).then_some(()));
+    wait_until("a rejected commit", || {
+        (commit_as_non_member(&mut client) == refused).then_some(())
+    });
     for member in members {
-        let _ = member.turn();
+        let _ = member.poll();
         assert_eq!(member.committed(), Some(vec![Offset::Offset(8); 2]));
     }
     set_min_insync_replicas(&mut client, "2");
     for member in members {
         wait_until("a commit with enough in-sync replicas", || {
-            let _ = member.turn();
+            let _ = member.poll();
             member.commit(9).then_some(())
         });
     }
@@ -155,12 +157,12 @@ fn set_min_insync_replicas(client: &mut Client, value: &str) {
     };
     let resources = vec![resource];
     let request = incremental_alter_configs::Request { resources, ..Default::default() };
-    let answer = client.call(1, &request);
-    assert_eq!(answer.responses[0].error_code, ErrorCode::None.code(), "{answer:?}");
+    let response = client.call(1, &request);
+    assert_eq!(response.responses[0].error_code, ErrorCode::None.code(), "{response:?}");
 }
 
 /// Sends a commit without a member ID, which always fails, and returns the error code.
-fn commit_as_stranger(client: &mut Client) -> i16 {
+fn commit_as_non_member(client: &mut Client) -> i16 {
     let partitions = vec![offset_commit::OffsetCommitRequestPartition::default()];
     let topic = offset_commit::OffsetCommitRequestTopic {
         name: TOPIC.into(),

@@ -30,26 +30,26 @@ fn one_record() -> produce::Request {
 
 /// Stops the leader while producing to it, and returns the first error response. Returns `None` if the connection
 /// closed first, because no request was in flight when leadership moved.
-fn refusal_of(cluster: &mut Cluster, stopped: i32) -> Option<produce::Response> {
+fn produce_until_rejected(cluster: &mut Cluster, stopped: i32) -> Option<produce::Response> {
     let mut client = Client::connect(&cluster.bootstrap_of(stopped));
     std::thread::scope(|scope| {
         let _stopping = scope.spawn(|| cluster.stop(stopped));
         loop {
             client.try_send(VERSION, &one_record(), |_| {}).ok()?;
-            let answer = client.receive::<produce::Request>(VERSION)?;
-            if answer.responses[0].partition_responses[0].error_code != 0 {
-                return Some(answer);
+            let response = client.receive::<produce::Request>(VERSION)?;
+            if response.responses[0].partition_responses[0].error_code != 0 {
+                return Some(response);
             }
         }
     })
 }
 
 #[test]
-fn a_node_that_stops_names_who_leads_now() {
+fn stopping_leader_names_its_successor() {
     let mut cluster = Cluster::start(&[]);
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, 1, &[]);
     let refused_by = |stopped: i32, cluster: &mut Cluster| {
-        let refused = refusal_of(cluster, stopped);
+        let refused = produce_until_rejected(cluster, stopped);
         if refused.is_none() {
             cluster.launch(stopped);
             cluster.wait_until_serving(stopped);
@@ -58,7 +58,7 @@ fn a_node_that_stops_names_who_leads_now() {
     };
     let (stopped, refused) = (0..ATTEMPTS_MAX)
         .find_map(|_| {
-            cluster.wait_until_whole();
+            cluster.wait_until_healthy();
             let stopped = cluster.leader(TOPIC, 0, -1);
             Some((stopped, refused_by(stopped, &mut cluster)?))
         })
@@ -67,6 +67,6 @@ fn a_node_that_stops_names_who_leads_now() {
     assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
     let leader = cluster.leader(TOPIC, 0, stopped);
     assert_eq!(partition.current_leader.leader_id, leader);
-    let told: Vec<i32> = refused.node_endpoints.iter().map(|node| node.node_id).collect();
-    assert_eq!(told, [leader]);
+    let endpoints: Vec<i32> = refused.node_endpoints.iter().map(|node| node.node_id).collect();
+    assert_eq!(endpoints, [leader]);
 }

@@ -13,7 +13,7 @@ use tests::disk::LoopDisk;
 use tests::environment::barnabas_binary;
 use tests::history::clients::Clients;
 use tests::metrics::{scrape, value};
-use tests::numbered::Numbered;
+use tests::numbered::NumberedProducer;
 use tests::ports::free_port;
 use tests::tool::output_of;
 use tests::topics::{create_topic, create_topic_on};
@@ -52,7 +52,7 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
     }
     create_topic_on(&mut admin, "healthy-stuck", &NODES);
     create_topic_on(&mut admin, "hung-stuck", &NODES);
-    let mut loads = TOPICS.map(|(topic, _)| Numbered::new(&cluster.bootstrap(), topic, 1));
+    let mut loads = TOPICS.map(|(topic, _)| NumberedProducer::new(&cluster.bootstrap(), topic, 1));
     loads.iter_mut().for_each(produce_some);
     assert!(hung_dir.join("hung-0").exists() && hung_dir.join("hung-sole-0").exists());
     let hung_dirs = || value(&scrape(&http), "barnabas_log_hung_directories");
@@ -85,7 +85,7 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
     assert!(format!("{findings:?}").contains("on broker 1 is hung"), "{findings:?}");
 
     drop(frozen);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     assert_eq!(hung_dirs(), Some(0.0));
     for load in &mut loads {
         produce_some(load);
@@ -110,7 +110,7 @@ fn clients_resume_when_the_only_disk_of_the_active_controller_hangs() {
     }
     let clients = Clients::start(&cluster.bootstrap(), NAMES, 3);
     clients.wait_for_progress(100);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
 
     let hung = cluster.active_controller(-1);
     let frozen = disks[NODES.iter().position(|id| *id == hung).expect("a node")].freeze();
@@ -125,7 +125,7 @@ fn clients_resume_when_the_only_disk_of_the_active_controller_hangs() {
     let _ = [0, 1, 2].map(|partition| cluster.leader("created", partition, hung));
 
     drop(frozen);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     // The cluster now depends on the vote and the replicas of the node that hung.
     cluster.kill(hung % 3 + 1);
     clients.wait_for_progress(100);
@@ -134,7 +134,7 @@ fn clients_resume_when_the_only_disk_of_the_active_controller_hangs() {
 }
 
 /// Produces a few records and waits until all of them are acknowledged.
-fn produce_some(load: &mut Numbered) {
+fn produce_some(load: &mut NumberedProducer) {
     let mut records = 0..20;
     load.produce_until(|_| records.next().is_none());
     load.finish();
@@ -161,7 +161,7 @@ fn send_produce(cluster: &Cluster, topic: &str) -> Client {
 
 /// Returns the error code of the response, or `None` if the broker closes the connection.
 fn produce_error(client: &mut Client) -> Option<i16> {
-    wait_until("a response or a closed connection", || client.has_answer().then_some(()));
+    wait_until("a response or a closed connection", || client.has_response().then_some(()));
     let response = client.receive::<produce::Request>(PRODUCE_VERSION)?;
     Some(response.responses[0].partition_responses[0].error_code)
 }

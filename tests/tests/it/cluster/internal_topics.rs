@@ -9,7 +9,7 @@ use tests::environment::barnabas_binary;
 use tests::process::Process;
 
 use super::wait_for_brokers;
-use crate::commands::ask_until;
+use crate::commands::run_cli_until;
 
 const TOPIC: &str = "__transaction_state";
 const ONE_PARTITION: (&str, &str) = ("transaction.state.log.num.partitions", "1");
@@ -58,7 +58,7 @@ fn too_few_replicas_are_reported_with_a_fix_that_works() {
     let _ = cluster.broker(1).process().wait_for_line(&fix);
     find_transaction_coordinator(&cluster);
     wait_for_replicas(&cluster, 1);
-    let report = ask_until(&cluster.bootstrap(), "doctor", TOPIC);
+    let report = run_cli_until(&cluster.bootstrap(), "doctor", TOPIC);
     assert!(report.contains(&fix), "{report}");
 
     cluster.stop_together(&NODES);

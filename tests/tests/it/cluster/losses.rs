@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES};
 use tests::configs::set_for_all_brokers;
-use tests::numbered::Numbered;
+use tests::numbered::NumberedProducer;
 use tests::topics::{create_topic, create_topic_on};
 
 const TOPIC: &str = "losses";
@@ -15,39 +15,39 @@ const PARTITIONS: i32 = 3;
 const MORE: usize = 3_000;
 
 /// Starts a cluster with a topic and a running producer.
-fn under_load() -> (Cluster, Numbered) {
+fn under_load() -> (Cluster, NumberedProducer) {
     let cluster = Cluster::start(&[]);
     let mut client = Client::connect(&cluster.bootstrap_of(1));
     let _ = create_topic(&mut client, TOPIC, PARTITIONS, &[]);
-    let mut load = Numbered::new(&cluster.bootstrap(), TOPIC, PARTITIONS);
+    let mut load = NumberedProducer::new(&cluster.bootstrap(), TOPIC, PARTITIONS);
     load.produce_until_acked(MORE);
     (cluster, load)
 }
 
 /// Verifies all acknowledged records and shuts the cluster down cleanly.
-fn check(mut cluster: Cluster, mut load: Numbered) {
+fn check(mut cluster: Cluster, mut load: NumberedProducer) {
     load.produce_until_acked(MORE);
     load.finish();
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     load.check(&cluster.bootstrap());
     cluster.stop_together(&NODES);
 }
 
 /// A topic that was created through one node is immediately usable through the others.
 #[test]
-fn a_topic_serves_through_all_nodes() {
+fn new_topic_is_usable_through_all_nodes() {
     let mut cluster = Cluster::start(&[]);
     for through in NODES {
         let topic = ["one", "two", "three"][through as usize - 1];
         let mut client = Client::connect(&cluster.bootstrap_of(through));
         let _ = create_topic(&mut client, topic, PARTITIONS, &[]);
         for id in NODES {
-            let mut load = Numbered::new(&cluster.bootstrap_of(id), topic, PARTITIONS);
+            let mut load = NumberedProducer::new(&cluster.bootstrap_of(id), topic, PARTITIONS);
             load.produce_until_acked(1);
             load.finish();
         }
     }
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     cluster.stop_together(&NODES);
 }
 
@@ -78,11 +78,11 @@ fn the_active_controller_is_killed() {
 
 /// An eligible leader replica misses later acknowledged records, so it must not lead even if it returns first.
 #[test]
-fn fewer_in_sync_replicas_are_asked_for_while_one_is_away() {
+fn lowering_min_isr_invalidates_eligible_replicas() {
     let mut cluster = Cluster::start(&[]);
     let mut client = Client::connect(&cluster.bootstrap_of(3));
     create_topic_on(&mut client, TOPIC, &[1, 2]);
-    let mut load = Numbered::new(&cluster.bootstrap(), TOPIC, 1);
+    let mut load = NumberedProducer::new(&cluster.bootstrap(), TOPIC, 1);
     load.produce_until_acked(1);
     cluster.stop(2);
     set_for_all_brokers(&mut client, "min.insync.replicas", "1");
@@ -92,7 +92,7 @@ fn fewer_in_sync_replicas_are_asked_for_while_one_is_away() {
     cluster.launch(2);
     cluster.wait_until_serving(2);
     cluster.start_all();
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     load.check(&cluster.bootstrap());
     cluster.stop_together(&NODES);
 }
@@ -113,28 +113,28 @@ fn a_leader_freezes_for_five_seconds() {
 ///
 /// The followers catch up before leadership moves, so not even `acks=1` records are lost.
 #[test]
-fn nodes_restart_one_after_the_other() {
+fn rolling_restart_loses_nothing() {
     let (mut cluster, mut load) = under_load();
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), "hasty", PARTITIONS, &[]);
-    let mut hasty = Numbered::acked_by_leader(&cluster.bootstrap(), "hasty", PARTITIONS);
+    let mut acks_one = NumberedProducer::acked_by_leader(&cluster.bootstrap(), "hasty", PARTITIONS);
     for id in NODES {
         let _ = cluster.status(&format!("--can-stop {id} --wait")).ok();
-        hasty.produce_until_acked(MORE);
+        acks_one.produce_until_acked(MORE);
         std::thread::scope(|scope| {
             let stopping = scope.spawn(|| cluster.stop(id));
-            hasty.produce_until(|_| stopping.is_finished());
+            acks_one.produce_until(|_| stopping.is_finished());
         });
         load.produce_until_acked(MORE);
         cluster.start_all();
     }
-    hasty.finish();
-    hasty.check_acked(&cluster.bootstrap());
+    acks_one.finish();
+    acks_one.check_acked(&cluster.bootstrap());
     check(cluster, load);
 }
 
 /// All nodes are killed at once and restarted, then shut down cleanly and restarted.
 #[test]
-fn all_nodes_end_and_return() {
+fn all_nodes_crash_and_restart() {
     let (mut cluster, mut load) = under_load();
     for id in NODES {
         cluster.kill(id);

@@ -14,7 +14,7 @@ use protocol_codec::messages::{
 use protocol_codec::records::BatchBuilder;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
-use tests::coordinator::{OF_GROUP, OF_TRANSACTION, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE, wait_for_coordinator};
 use tests::metrics;
 use tests::network::{Network, host};
 use tests::share_member::{Acknowledge, ShareMember, acquired};
@@ -43,7 +43,7 @@ fn start(properties: &[(&str, &str)]) -> Option<Cluster> {
     let network = Network::enter(NODES.len())?;
     let mut cluster = Cluster::on(Some(network), &[&common[..], properties].concat());
     cluster.start_all();
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     Some(cluster)
 }
 
@@ -51,9 +51,9 @@ fn start(properties: &[(&str, &str)]) -> Option<Cluster> {
 fn start_clients(cluster: &Cluster, leader: i32, coordinator: i32) -> DefaultClients {
     let mut client = Client::connect(&cluster.bootstrap_of(leader));
     create_topic_on(&mut client, TOPIC, &[vec![leader], others(leader)].concat());
-    let [group, transactional_id] =
-        [OF_GROUP, OF_TRANSACTION].map(|kind| key_coordinated_by(cluster, kind, coordinator));
-    cluster.wait_until_whole();
+    let [group, transactional_id] = [GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE]
+        .map(|kind| key_coordinated_by(cluster, kind, coordinator));
+    cluster.wait_until_healthy();
     // With one bootstrap server, the clients start without a connection to any other broker.
     DefaultClients::start(&cluster.bootstrap_of(leader), TOPIC, &group, &transactional_id)
 }
@@ -115,8 +115,9 @@ fn an_isolated_active_controller_redirects_its_clients() {
     let mut client = Client::connect(&cluster.bootstrap_of(node));
     create_topic_on(&mut client, "single", &[node]);
     let clients = start_clients(&cluster, node, node);
-    let group_id = key_coordinated_by(&cluster, OF_GROUP, node).as_str().into();
-    let transactional = Producer::nobody(&key_coordinated_by(&cluster, OF_TRANSACTION, node));
+    let group_id = key_coordinated_by(&cluster, GROUP_KEY_TYPE, node).as_str().into();
+    let transactional =
+        Producer::uninitialized(&key_coordinated_by(&cluster, TRANSACTION_KEY_TYPE, node));
 
     cluster.network().isolate(node);
     send_record(&mut client, TOPIC);
@@ -143,9 +144,9 @@ fn an_isolated_active_controller_redirects_its_clients() {
     let _ = client.call(12, &metadata::Request::default());
     assert!(client.receive_bare().is_none(), "the connection is closed after a Metadata response");
 
-    cluster.network().mend(node);
+    cluster.network().heal(node);
     wait_for_metric(node, "barnabas_broker_isolated", 0.0);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     clients.wait_for_progress();
     clients.finish("isolated active controller");
 }
@@ -159,10 +160,10 @@ fn an_isolated_leader_fails_a_pending_share_acknowledgement() {
     let leader = 1;
     let mut client = Client::connect(&cluster.bootstrap_of(leader));
     create_topic_on(&mut client, TOPIC, &NODES);
-    wait_for_coordinator(&mut client, OF_GROUP, TOPIC);
+    wait_for_coordinator(&mut client, GROUP_KEY_TYPE, TOPIC);
     let mut coordinator = Client::connect(&cluster.bootstrap_of(cluster.coordinator(TOPIC, -1)));
     let mut member = ShareMember::join(&mut coordinator, client, TOPIC, 0);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     wait_until("an acquired record", || {
         assert_eq!(produce_to(&cluster, leader, TOPIC), ErrorCode::None);
         (acquired(&member.fetch(Acknowledge::Accept)) > 0).then_some(())
@@ -193,7 +194,7 @@ fn a_leader_that_loses_only_the_active_controller_redirects_its_clients() {
 }
 
 #[test]
-fn a_leader_that_no_follower_reaches_hands_over_until_the_fault_ends() {
+fn unreachable_leader_steps_down_until_the_fault_ends() {
     let Some(cluster) = start(&[("leader.imbalance.check.interval.seconds", "1")]) else { return };
     let (leader, followers) = (1, others(1));
     let clients = start_clients(&cluster, leader, leader);
@@ -206,14 +207,14 @@ fn a_leader_that_no_follower_reaches_hands_over_until_the_fault_ends() {
     wait_for_metric(followers[0], "barnabas_unreachable_brokers", 1.0);
     let epoch = partition(&cluster, leader).leader_epoch;
     // The old leader can still fetch, so it rejoins the ISR and is a candidate for preferred leader election.
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     let rejoined = Instant::now();
     while rejoined.elapsed() < ELECTION_ROUNDS {
         clients.wait_for_progress();
     }
     assert_eq!(partition(&cluster, leader).leader_epoch, epoch, "leadership moved again");
 
-    followers.iter().for_each(|follower| cluster.network().mend(*follower));
+    followers.iter().for_each(|follower| cluster.network().heal(*follower));
     wait_for_leader(&cluster, leader, |now| now == leader);
     clients.wait_for_progress();
     clients.finish("unreachable leader");
@@ -233,8 +234,8 @@ fn a_follower_that_cannot_fetch_leaves_the_isr_before_the_lag_time() {
     let state = partition(&cluster, leader);
     assert_eq!((state.leader_id, state.isr_nodes), (leader, others(follower)));
 
-    cluster.network().mend(follower);
-    cluster.wait_until_whole();
+    cluster.network().heal(follower);
+    cluster.wait_until_healthy();
     clients.finish("follower that cannot fetch");
 }
 
@@ -246,7 +247,7 @@ fn transactions_continue_across_a_one_way_fault_between_two_nodes() {
     let (leader, coordinator) = (ends[0], ends[1]);
     let clients = start_clients(&cluster, leader, coordinator);
 
-    cluster.network().silence(leader, coordinator);
+    cluster.network().drop_packets(leader, coordinator);
     assert_ne!(produce_to(&cluster, leader, TOPIC), ErrorCode::RequestTimedOut);
     clients.wait_for_progress();
     clients.finish("broken link between two nodes");
@@ -258,9 +259,9 @@ fn a_new_client_leaves_an_isolated_bootstrap_broker() {
 
     let Some(cluster) = start(&[]) else { return };
     let node = cluster.active_controller(-1);
-    let transactional_id = key_coordinated_by(&cluster, OF_TRANSACTION, node);
+    let transactional_id = key_coordinated_by(&cluster, TRANSACTION_KEY_TYPE, node);
     create_topic_on(&mut Client::connect(&cluster.bootstrap_of(node)), "single", &[node]);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     cluster.network().isolate(node);
     wait_for_metric(node, "barnabas_broker_isolated", 1.0);
 
@@ -277,7 +278,7 @@ fn a_new_client_leaves_an_isolated_bootstrap_broker() {
     // After the bootstrap, each client picks a random broker, which is the isolated one in a third of the cases.
     for _ in 0..8 {
         let (producer, start): (BaseProducer, _) = (config.create().unwrap(), Instant::now());
-        producer.init_transactions(tests::process::PATIENCE).unwrap();
+        producer.init_transactions(tests::process::TEST_TIMEOUT).unwrap();
         println!("The producer was initialized after {:.1?}", start.elapsed());
     }
 }

@@ -9,7 +9,7 @@ use tests::cluster::{Cluster, NODES};
 use tests::tool::{kcat, output_of};
 
 use super::{create_topic, others, wait_for_topic};
-use crate::commands::ask;
+use crate::commands::run_cli;
 
 const TOPIC: &str = "orders";
 
@@ -26,17 +26,17 @@ fn filled(properties: &[(&str, &str)]) -> Cluster {
     let cluster = Cluster::start(properties);
     create_topic(&cluster, 1, TOPIC);
     NODES.into_iter().for_each(|id| wait_for_topic(&cluster, id, TOPIC));
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     produce(&cluster, "first");
     cluster
 }
 
 /// Checks that node `id` is a full voter and replica: the cluster needs it while another node is down.
 fn assert_rejoined(cluster: &mut Cluster, id: i32, records: &str) {
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     let stopped = others(id)[0];
     cluster.stop(stopped);
-    let _ = ask(&cluster.bootstrap_of(id), "topic create later -r 2").ok();
+    let _ = run_cli(&cluster.bootstrap_of(id), "topic create later -r 2").ok();
     for partition in 0..3 {
         let arguments = format!("-C -q -e -t {TOPIC} -p {partition}");
         assert_eq!(kcat(&cluster.bootstrap_of(id), &arguments, ""), records);
@@ -48,7 +48,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
-fn a_node_whose_first_log_directory_was_replaced_keeps_its_other_replicas() {
+fn replacing_the_first_log_dir_keeps_other_replicas() {
     let mut cluster = filled(&[("log.dirs", "a,b")]);
     cluster.stop(3);
     let directory = cluster.directory_of(3).to_owned();
@@ -64,7 +64,7 @@ fn a_node_whose_first_log_directory_was_replaced_keeps_its_other_replicas() {
 }
 
 #[test]
-fn a_node_whose_only_log_directory_was_replaced_keeps_its_separate_metadata() {
+fn replacing_the_only_log_dir_keeps_separate_metadata() {
     let mut cluster = filled(&[("metadata.log.dir", "metadata")]);
     cluster.stop(3);
     cluster.wipe(3);
@@ -73,7 +73,7 @@ fn a_node_whose_only_log_directory_was_replaced_keeps_its_separate_metadata() {
 }
 
 #[test]
-fn a_node_whose_metadata_folder_was_removed_rejoins() {
+fn node_rejoins_after_its_metadata_is_removed() {
     let mut cluster = filled(&[]);
     cluster.stop(3);
     fs::remove_dir_all(cluster.directory_of(3).join("data/__cluster_metadata-1")).unwrap();
@@ -112,7 +112,7 @@ fn rejoins_after_restore(back_up: impl Fn(&mut Cluster, i32, &dyn Fn())) {
     let id = others(cluster.active_controller(-1))[0];
     let [data, backup] = ["data", "backup"].map(|name| cluster.directory_of(id).join(name));
     back_up(&mut cluster, id, &|| copy(&data, &backup));
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     produce(&cluster, "second");
     create_topic(&cluster, id, "newer");
     cluster.kill(id);
@@ -125,7 +125,7 @@ fn rejoins_after_restore(back_up: impl Fn(&mut Cluster, i32, &dyn Fn())) {
 }
 
 #[test]
-fn a_node_rejoins_from_a_backup_taken_after_a_clean_stop() {
+fn a_node_rejoins_from_a_backup_taken_after_clean_shutdown() {
     rejoins_after_restore(|cluster, id, copy| {
         cluster.stop(id);
         copy();

@@ -7,12 +7,12 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Offset};
 use rustix::process::Signal;
 use tests::barnabas::{Barnabas, Node};
-use tests::client::{Client, ask};
+use tests::client::{Client, call_once};
 use tests::cluster::wait_until;
 use tests::kafka::StoppedKafka;
-use tests::numbered::Numbered;
+use tests::numbered::NumberedProducer;
 use tests::ports::free_port;
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 use tests::tool::kcat;
 use tests::topics::{create_topic, create_topic_on};
 
@@ -23,14 +23,14 @@ const PARTITIONS: i32 = 3;
 const LONG_SESSION_MS: &str = "600000";
 
 /// Controllers and brokers in separate processes.
-struct Apart {
+struct SplitCluster {
     /// `controller.quorum.voters`
     voters: String,
     controllers: Vec<(Node, Option<Barnabas>)>,
     brokers: Vec<(Node, Barnabas)>,
 }
 
-impl Apart {
+impl SplitCluster {
     /// Starts the nodes. Controller IDs start at 1 and broker IDs at 11.
     fn start(controllers: usize, brokers: usize) -> Self {
         Self::with_session(controllers, brokers, LONG_SESSION_MS)
@@ -57,16 +57,17 @@ impl Apart {
             let running = node.launch();
             (node, running)
         };
-        let mut apart = Self {
+        let mut cluster = Self {
             controllers: (1..).zip(&ports).map(controller).collect(),
             brokers: (11..11 + brokers).map(broker).collect(),
             voters: voters.clone(),
         };
-        let controllers = apart.controllers.iter_mut().filter_map(|(_, running)| running.as_mut());
-        for node in controllers.chain(apart.brokers.iter_mut().map(|(_, running)| running)) {
+        let controllers =
+            cluster.controllers.iter_mut().filter_map(|(_, running)| running.as_mut());
+        for node in controllers.chain(cluster.brokers.iter_mut().map(|(_, running)| running)) {
             let _ = node.process().wait_for_line("Kafka Server started");
         }
-        apart
+        cluster
     }
 
     fn bootstrap(&self) -> String {
@@ -90,32 +91,32 @@ fn node(id: usize, role: &str, voters: &str) -> Node {
 }
 
 #[test]
-fn one_controller_and_one_broker_are_a_cluster() {
-    let apart = Apart::start(1, 1);
-    let _ = kcat(&apart.bootstrap(), "-P -t letters", "Dear Mr. Land Surveyor\n");
-    let read = kcat(&apart.bootstrap(), "-C -t letters -e -q", "");
+fn one_controller_and_one_broker_form_a_cluster() {
+    let cluster = SplitCluster::start(1, 1);
+    let _ = kcat(&cluster.bootstrap(), "-P -t letters", "Dear Mr. Land Surveyor\n");
+    let read = kcat(&cluster.bootstrap(), "-C -t letters -e -q", "");
     assert_eq!(read, "Dear Mr. Land Surveyor\n");
-    a_broker_that_waits_for_its_id_lets_nobody_hang(&apart);
-    apart.stop();
+    check_duplicate_broker_stays_responsive(&cluster);
+    cluster.stop();
 }
 
-fn a_broker_that_waits_for_its_id_lets_nobody_hang(apart: &Apart) {
-    let node = node(11, "broker", &apart.voters);
-    let mut twin = node.launch();
-    let _ = twin.process().wait_for_line("Another node lives with node.id=11");
-    let is_alive = || ask(&node.bootstrap(), 0, &api_versions::Request::default()).map(drop);
+fn check_duplicate_broker_stays_responsive(cluster: &SplitCluster) {
+    let node = node(11, "broker", &cluster.voters);
+    let mut duplicate = node.launch();
+    let _ = duplicate.process().wait_for_line("Another running node has node.id=11");
+    let is_alive = || call_once(&node.bootstrap(), 0, &api_versions::Request::default()).map(drop);
     wait_until("the waiting broker responds to ApiVersions", is_alive);
-    twin.kill();
+    duplicate.kill();
 }
 
 /// The metadata cannot change meanwhile, but clients are unaffected.
 #[test]
-fn brokers_serve_while_all_controllers_are_gone() {
-    let mut apart = Apart::with_session(3, 2, "6000");
-    let bootstrap = apart.bootstrap();
-    let mut client = Client::connect(&apart.brokers[0].0.bootstrap());
+fn brokers_serve_while_all_controllers_are_down() {
+    let mut cluster = SplitCluster::with_session(3, 2, "6000");
+    let bootstrap = cluster.bootstrap();
+    let mut client = Client::connect(&cluster.brokers[0].0.bootstrap());
     let _ = create_topic(&mut client, TOPIC, PARTITIONS, &[]);
-    let mut load = Numbered::new(&bootstrap, TOPIC, PARTITIONS);
+    let mut load = NumberedProducer::new(&bootstrap, TOPIC, PARTITIONS);
     load.produce_until_acked(1000);
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", &bootstrap)
@@ -127,10 +128,10 @@ fn brokers_serve_while_all_controllers_are_gone() {
     consumer.subscribe(&[TOPIC]).expect("a topic's name");
     read_and_commit(&consumer);
 
-    for (_, running) in &mut apart.controllers {
+    for (_, running) in &mut cluster.controllers {
         running.take().expect("a running controller").kill();
     }
-    for (_, broker) in &mut apart.brokers {
+    for (_, broker) in &mut cluster.brokers {
         let _ = broker.process().wait_for_line("The active controller does not respond");
     }
     load.produce_until_acked(5000);
@@ -144,46 +145,46 @@ fn brokers_serve_while_all_controllers_are_gone() {
     };
     assert_eq!(client.call(4, &new_producer).error_code, 0);
 
-    for (node, running) in &mut apart.controllers {
+    for (node, running) in &mut cluster.controllers {
         *running = Some(node.launch());
     }
     wait_until("the brokers follow the controllers again", || {
         (observers(&bootstrap)? == [11, 12]).then_some(())
     });
-    let (_node, killed) = apart.brokers.pop().expect("two brokers");
+    let (_node, killed) = cluster.brokers.pop().expect("two brokers");
     killed.kill();
     // The remaining broker now leads all partitions.
     load.produce_until_acked(1000);
     load.finish();
     load.check(&bootstrap);
-    apart.stop();
+    cluster.stop();
 }
 
 /// The leader cannot distinguish a paused follower from one that a new controller has elected.
 #[test]
 fn without_controllers_a_leader_is_suspended_until_its_follower_returns() {
-    let mut apart = Apart::with_session(1, 2, "6000");
-    let leader = apart.brokers[0].0.bootstrap();
+    let mut cluster = SplitCluster::with_session(1, 2, "6000");
+    let leader = cluster.brokers[0].0.bootstrap();
     create_topic_on(&mut Client::connect(&leader), TOPIC, &[11, 12]);
-    let mut load = Numbered::new(&leader, TOPIC, 1);
+    let mut load = NumberedProducer::new(&leader, TOPIC, 1);
     load.produce_until_acked(100);
 
-    apart.controllers[0].1.take().expect("a running controller").kill();
-    apart.brokers[1].1.process().signal(Signal::STOP);
-    let _ = apart.brokers[0].1.process().wait_for_line("This broker is isolated");
-    apart.brokers[1].1.process().signal(Signal::CONT);
+    cluster.controllers[0].1.take().expect("a running controller").kill();
+    cluster.brokers[1].1.process().signal(Signal::STOP);
+    let _ = cluster.brokers[0].1.process().wait_for_line("This broker is isolated");
+    cluster.brokers[1].1.process().signal(Signal::CONT);
     load.produce_until_acked(1000);
     load.finish();
     load.check(&leader);
-    apart.brokers.into_iter().for_each(|(_, running)| running.kill());
+    cluster.brokers.into_iter().for_each(|(_, running)| running.kill());
 }
 
 fn read_and_commit(consumer: &BaseConsumer) {
     wait_until("a record", || consumer.poll(Duration::from_millis(50)).and_then(Result::ok));
     let position = consumer.position().expect("a position");
     consumer.commit(&position, CommitMode::Sync).expect("the coordinator is a broker");
-    let committed = consumer.committed(PATIENCE).expect("the coordinator is a broker");
-    assert!(committed.elements().iter().any(|one| matches!(one.offset(), Offset::Offset(_))));
+    let committed = consumer.committed(TEST_TIMEOUT).expect("the coordinator is a broker");
+    assert!(committed.elements().iter().any(|entry| matches!(entry.offset(), Offset::Offset(_))));
 }
 
 /// Returns the IDs of the quorum's observers, as reported by the first broker.
@@ -192,14 +193,14 @@ fn observers(bootstrap: &str) -> Option<Vec<i32>> {
     let topic_name = "__cluster_metadata".into();
     let topics = vec![describe_quorum::RequestTopicData { topic_name, partitions }];
     let first = bootstrap.split(',').next()?;
-    let said = ask(first, 2, &describe_quorum::Request { topics })?;
-    let observers = &said.topics.first()?.partitions.first()?.observers;
+    let response = call_once(first, 2, &describe_quorum::Request { topics })?;
+    let observers = &response.topics.first()?.partitions.first()?.observers;
     Some(observers.iter().map(|observer| observer.replica_id).collect())
 }
 
 /// Each node is formatted with the same cluster ID, as Kafka's instructions describe. None may bootstrap alone.
 #[test]
-fn nodes_that_were_formatted_one_by_one_form_one_cluster() {
+fn separately_formatted_nodes_form_one_cluster() {
     let ports = [free_port(), free_port()];
     let voters = format!("1@127.0.0.1:{},2@127.0.0.1:{}", ports[0], ports[1]);
     let start = |id: usize| {
@@ -218,8 +219,8 @@ fn nodes_that_were_formatted_one_by_one_form_one_cluster() {
     let nodes = [1, 2].map(start);
     let bootstrap = nodes[0].1.bootstrap();
     wait_until("two brokers", || {
-        let said = ask(&bootstrap, 12, &metadata::Request::default())?;
-        (said.brokers.len() == 2).then_some(())
+        let response = call_once(&bootstrap, 12, &metadata::Request::default())?;
+        (response.brokers.len() == 2).then_some(())
     });
     // Kill the nodes, because the last one could not complete a controlled shutdown.
     nodes.into_iter().for_each(|(_, _, running)| running.kill());

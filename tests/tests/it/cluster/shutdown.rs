@@ -31,7 +31,7 @@ fn heartbeat_error(client: &mut Client) -> i16 {
 fn a_stopping_broker_stays_listed_while_it_redirects_a_client() {
     let mut cluster = Cluster::start(&[(REDIRECT_KEY, ONE_HOUR_MS)]);
     let _ = cluster.coordinator(GROUP, -1);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     let stopping = cluster.coordinator(GROUP, -1);
     let mut client = connect(&cluster.bootstrap_of(stopping));
     cluster.broker(stopping).process().signal(Signal::TERM);
@@ -63,7 +63,7 @@ fn a_stopping_broker_stays_listed_while_it_redirects_a_client() {
     // The connections of the other brokers do not delay the shutdown.
     drop(client);
     cluster.wait_until_stopped(stopping);
-    cluster.wait_until_missed(stopping);
+    cluster.wait_until_fenced(stopping);
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn nodes_do_not_wait_if_no_other_broker_is_left() {
     let mut cluster = Cluster::start(&[(REDIRECT_KEY, ONE_HOUR_MS)]);
     let mut clients = NODES.map(|id| connect(&cluster.bootstrap_of(id)));
     let _ = create_topic(&mut clients[0], "led", 3, &[]);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     cluster.stop_together(&NODES);
 }
 
@@ -95,7 +95,7 @@ fn without_controlled_shutdown_the_controller_finds_the_broker_gone() {
     let mut cluster = Cluster::start(&properties);
     let mut client = connect(&cluster.bootstrap_of(1));
     create_topic_on(&mut client, "led", &NODES);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     cluster.stop(1);
     let successor = cluster.leader("led", 0, 1);
     let log = wait_until("the new leader logs why it leads", || {

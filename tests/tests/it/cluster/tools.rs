@@ -10,7 +10,7 @@ use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::environment::barnabas_binary;
 use tests::process::Process;
-use tests::tool::{Answer, command, output_of, run, run_with_input};
+use tests::tool::{ToolOutput, command, output_of, run, run_with_input};
 
 const TOPIC: &str = "looked-after";
 
@@ -29,46 +29,46 @@ impl Operator {
 
     /// Counts the partitions that `kafka-topics` lists with `filter`.
     fn count(&self, filter: &str) -> usize {
-        let said = self.run("kafka-topics", &format!("--describe --topic {TOPIC} {filter}"));
-        said.matches("Partition: ").count()
+        let output = self.run("kafka-topics", &format!("--describe --topic {TOPIC} {filter}"));
+        output.matches("Partition: ").count()
     }
 
-    fn ask_barnabas(&self, words: &str) -> Answer {
+    fn run_cli(&self, args: &str) -> ToolOutput {
         let mut command = Command::new(barnabas_binary());
-        command.args(words.split(' ')).args(["-b", &self.cluster.bootstrap_of(1)]);
+        command.args(args.split(' ')).args(["-b", &self.cluster.bootstrap_of(1)]);
         output_of(&mut command, "")
     }
 
     /// Runs `barnabas cluster`, asserts success and returns the output.
-    fn barnabas(&self, words: &str) -> String {
-        let Answer { stdout, stderr, success } = self.ask_barnabas(&format!("cluster {words}"));
-        assert!(success, "{words}: {stdout}{stderr}");
+    fn barnabas(&self, args: &str) -> String {
+        let ToolOutput { stdout, stderr, success } = self.run_cli(&format!("cluster {args}"));
+        assert!(success, "{args}: {stdout}{stderr}");
         stdout + &stderr
     }
 
     /// Counts the replication throttle configs on the topic and on all brokers.
-    fn limits(&self) -> (usize, usize) {
-        let count = |of: &str| {
-            let said = self.ask_barnabas(&format!("config get {of}")).ok();
-            said.matches(".replication.throttled.").count()
+    fn throttles(&self) -> (usize, usize) {
+        let count = |target: &str| {
+            let output = self.run_cli(&format!("config get {target}")).ok();
+            output.matches(".replication.throttled.").count()
         };
-        let of_brokers = NODES.map(|id| count(&format!("--broker {id}")));
-        (count(&format!("--topic {TOPIC}")), of_brokers.iter().sum())
+        let per_broker = NODES.map(|id| count(&format!("--broker {id}")));
+        (count(&format!("--topic {TOPIC}")), per_broker.iter().sum())
     }
 
     /// Waits for these counts, because each node applies config changes asynchronously.
-    fn wait_for_limits(&self, limits: (usize, usize)) {
-        wait_until(&format!("{limits:?} throttle configs"), || {
-            (self.limits() == limits).then_some(())
+    fn wait_for_throttles(&self, expected: (usize, usize)) {
+        wait_until(&format!("{expected:?} throttle configs"), || {
+            (self.throttles() == expected).then_some(())
         });
     }
 
     /// Returns the replicas of each partition.
     fn replicas(&self) -> Vec<Vec<i32>> {
-        let said = self.cluster.metadata(1, Some(TOPIC)).expect("a Metadata response");
-        let mut partitions = said.topics[0].partitions.clone();
-        partitions.sort_by_key(|one| one.partition_index);
-        partitions.into_iter().map(|one| one.replica_nodes).collect()
+        let metadata = self.cluster.metadata(1, Some(TOPIC)).expect("a Metadata response");
+        let mut partitions = metadata.topics[0].partitions.clone();
+        partitions.sort_by_key(|entry| entry.partition_index);
+        partitions.into_iter().map(|entry| entry.replica_nodes).collect()
     }
 
     /// Runs `kafka-reassign-partitions` with `json` in a file.
@@ -84,13 +84,13 @@ impl Operator {
             ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) };
         let topics = vec![ReassignableTopic { name: TOPIC.into(), partitions: vec![partition] }];
         let request = Request { topics, timeout_ms: 30_000, allow_replication_factor_change: true };
-        let answer = Client::connect(&self.cluster.bootstrap_of(1)).call(1, &request);
-        assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
+        let response = Client::connect(&self.cluster.bootstrap_of(1)).call(1, &request);
+        assert_eq!(response.responses[0].partitions[0].error_code, 0, "{response:?}");
     }
 }
 
 #[test]
-fn a_cluster_is_looked_after_with_kafkas_tools() {
+fn kafka_tools_operate_a_cluster() {
     let cluster = Cluster::start(&[]);
     let files = tempfile::tempdir().expect("the temporary directory is writable");
     let mut operator = Operator { cluster, files };
@@ -98,26 +98,26 @@ fn a_cluster_is_looked_after_with_kafkas_tools() {
     let topic = format!("--bootstrap-server {} --topic {TOPIC}", operator.cluster.bootstrap());
     let _ = run_with_input("kafka-console-producer", &topic, "one\ntwo\nthree\n").ok();
 
-    a_node_is_lost_and_returns(&mut operator);
-    the_replicas_are_compared(&operator);
-    partitions_move(&mut operator);
-    the_quorum_is_described(&operator);
-    the_same_without_java(&operator);
+    check_node_failure_and_recovery(&mut operator);
+    check_replica_verification(&operator);
+    check_reassignment(&mut operator);
+    check_quorum_description(&operator);
+    check_builtin_cli(&operator);
     operator.cluster.stop_together(&NODES);
 }
 
-fn a_node_is_lost_and_returns(operator: &mut Operator) {
-    operator.cluster.wait_until_whole();
+fn check_node_failure_and_recovery(operator: &mut Operator) {
+    operator.cluster.wait_until_healthy();
     assert_eq!(operator.count("--under-replicated-partitions"), 0);
     operator.cluster.kill(3);
-    operator.cluster.wait_until_missed(3);
+    operator.cluster.wait_until_fenced(3);
     assert_eq!(operator.count("--under-replicated-partitions"), 3);
     assert_eq!(operator.count("--at-min-isr-partitions"), 3);
     assert_eq!(operator.count("--under-min-isr-partitions"), 0);
     assert_eq!(operator.count("--unavailable-partitions"), 0);
 
     operator.cluster.start_all();
-    operator.cluster.wait_until_whole();
+    operator.cluster.wait_until_healthy();
     let elected =
         operator.run("kafka-leader-election", "--election-type preferred --all-topic-partitions");
     assert!(elected.contains("Successfully completed leader election (PREFERRED)"), "{elected}");
@@ -126,7 +126,7 @@ fn a_node_is_lost_and_returns(operator: &mut Operator) {
     assert_eq!(leaders, NODES, "each node leads its original partition again");
 }
 
-fn the_replicas_are_compared(operator: &Operator) {
+fn check_replica_verification(operator: &Operator) {
     let ends = operator.run("kafka-get-offsets", &format!("--topic {TOPIC}"));
     let records = ends.lines().filter_map(|line| line.rsplit(':').next()?.parse::<u64>().ok());
     assert_eq!(records.sum::<u64>(), 3, "{ends}");
@@ -145,7 +145,7 @@ fn the_replicas_are_compared(operator: &Operator) {
 }
 
 /// Completes one reassignment, then starts one to an offline broker and cancels it.
-fn partitions_move(operator: &mut Operator) {
+fn check_reassignment(operator: &mut Operator) {
     let topics = format!(r#"{{"version":1,"topics":[{{"topic":"{TOPIC}"}}]}}"#);
     let proposed =
         operator.reassign("--generate --broker-list 1,2,3 --topics-to-move-json-file", &topics);
@@ -155,42 +155,45 @@ fn partitions_move(operator: &mut Operator) {
         |replicas| format!(r#"{{"topic":"{TOPIC}","partition":0,"replicas":{replicas}}}"#);
     let wanted = format!(r#"{{"version":1,"partitions":[{}]}}"#, partition("[1,2]"));
     let file = "--reassignment-json-file";
-    let said = operator.reassign(&format!("--execute --throttle 50000000 {file}"), &wanted);
-    assert!(said.contains(&format!("Successfully started partition reassignment for {TOPIC}-0")));
-    assert_ne!(operator.limits(), (0, 0), "{said}");
-    operator.cluster.wait_until_whole();
-    let said = operator.reassign(&format!("--verify {file}"), &wanted);
-    assert!(said.contains(&format!("Reassignment of partition {TOPIC}-0 is completed.")), "{said}");
-    operator.wait_for_limits((0, 0));
+    let output = operator.reassign(&format!("--execute --throttle 50000000 {file}"), &wanted);
+    assert!(output.contains(&format!("Successfully started partition reassignment for {TOPIC}-0")));
+    assert_ne!(operator.throttles(), (0, 0), "{output}");
+    operator.cluster.wait_until_healthy();
+    let output = operator.reassign(&format!("--verify {file}"), &wanted);
+    assert!(
+        output.contains(&format!("Reassignment of partition {TOPIC}-0 is completed.")),
+        "{output}"
+    );
+    operator.wait_for_throttles((0, 0));
 
     operator.cluster.kill(3);
-    operator.cluster.wait_until_missed(3);
+    operator.cluster.wait_until_fenced(3);
     operator.move_first_partition(&[1, 3]);
     let wanted = format!(r#"{{"version":1,"partitions":[{}]}}"#, partition("[1,3]"));
-    let said = operator.reassign(&format!("--verify {file}"), &wanted);
+    let output = operator.reassign(&format!("--verify {file}"), &wanted);
     assert!(
-        said.contains(&format!("Reassignment of partition {TOPIC}-0 is still in progress.")),
-        "{said}"
+        output.contains(&format!("Reassignment of partition {TOPIC}-0 is still in progress.")),
+        "{output}"
     );
-    let said = operator.run("kafka-reassign-partitions", "--list");
-    assert!(said.contains("replicas: 1,3,2. adding: 3. removing: 2."), "{said}");
-    let said = operator.barnabas("reassign --cancel --dry-run");
-    assert!(said.contains("1,3       3       2\n"), "{said}");
+    let output = operator.run("kafka-reassign-partitions", "--list");
+    assert!(output.contains("replicas: 1,3,2. adding: 3. removing: 2."), "{output}");
+    let output = operator.barnabas("reassign --cancel --dry-run");
+    assert!(output.contains("1,3       3       2\n"), "{output}");
     // `--wait` times out if a target broker is offline.
-    let said = operator.ask_barnabas("cluster reassign --wait --timeout 3000").failed();
-    assert!(said.contains("broker 3 is offline"), "{said}");
-    let said = operator.ask_barnabas("cluster drain 2 --yes").failed();
-    assert!(said.contains("broker 3 is also offline"), "{said}");
+    let output = operator.run_cli("cluster reassign --wait --timeout 3000").failed();
+    assert!(output.contains("broker 3 is offline"), "{output}");
+    let output = operator.run_cli("cluster drain 2 --yes").failed();
+    assert!(output.contains("broker 3 is also offline"), "{output}");
     // Without `--preserve-throttles`, the tool would wait for the offline broker to remove its throttles.
-    let said = operator.reassign(&format!("--cancel --preserve-throttles {file}"), &wanted);
-    assert!(said.contains("Successfully cancelled partition reassignment"), "{said}");
-    let said = operator.run("kafka-reassign-partitions", "--list");
-    assert!(said.contains("No partition reassignments found."), "{said}");
+    let output = operator.reassign(&format!("--cancel --preserve-throttles {file}"), &wanted);
+    assert!(output.contains("Successfully cancelled partition reassignment"), "{output}");
+    let output = operator.run("kafka-reassign-partitions", "--list");
+    assert!(output.contains("No partition reassignments found."), "{output}");
     operator.cluster.start_all();
-    operator.cluster.wait_until_whole();
+    operator.cluster.wait_until_healthy();
 }
 
-fn the_quorum_is_described(operator: &Operator) {
+fn check_quorum_description(operator: &Operator) {
     let leader = operator.cluster.active_controller(-1);
     let status = operator.run("kafka-metadata-quorum", "describe --status");
     assert!(
@@ -203,34 +206,38 @@ fn the_quorum_is_described(operator: &Operator) {
     assert!(features.contains("Feature: metadata.version"), "{features}");
 }
 
-fn the_same_without_java(operator: &Operator) {
+fn check_builtin_cli(operator: &Operator) {
     let quorum = wait_until("no voter is behind", || {
-        Some(operator.barnabas("quorum")).filter(|said| said.matches("follower").count() == 2)
+        Some(operator.barnabas("quorum")).filter(|output| output.matches("follower").count() == 2)
     });
     let leader = operator.cluster.active_controller(-1);
     assert!(quorum.contains(&format!("Leader: node {leader},")), "{quorum}");
 
     let _ = operator.barnabas(&format!("reassign {TOPIC} --replicas 2 --yes --wait"));
     wait_until("node 1 reports two replicas per partition", || {
-        operator.replicas().iter().all(|one| one.len() == 2).then_some(())
+        operator.replicas().iter().all(|entry| entry.len() == 2).then_some(())
     });
-    let said = operator.barnabas("drain 3 --yes --throttle 50M");
-    assert!(said.contains("Node 3 can be stopped."), "{said}");
-    assert!(operator.replicas().iter().all(|one| !one.contains(&3)), "{:?}", operator.replicas());
-    operator.wait_for_limits((0, 0));
-    let said = operator.barnabas(&format!("reassign {TOPIC} --brokers all --yes --throttle 50M"));
-    assert!(said.contains("--throttle none"), "{said}");
+    let output = operator.barnabas("drain 3 --yes --throttle 50M");
+    assert!(output.contains("Node 3 can be stopped."), "{output}");
+    assert!(
+        operator.replicas().iter().all(|entry| !entry.contains(&3)),
+        "{:?}",
+        operator.replicas()
+    );
+    operator.wait_for_throttles((0, 0));
+    let output = operator.barnabas(&format!("reassign {TOPIC} --brokers all --yes --throttle 50M"));
+    assert!(output.contains("--throttle none"), "{output}");
     // This reassignment involves all brokers.
-    operator.wait_for_limits((2, 6));
+    operator.wait_for_throttles((2, 6));
     let _ = operator.barnabas(&format!("reassign {TOPIC} --wait --throttle none"));
-    operator.wait_for_limits((0, 0));
+    operator.wait_for_throttles((0, 0));
     let replicas = operator.replicas();
     for id in NODES {
-        let holds = replicas.iter().filter(|one| one.contains(&id)).count();
-        let leads = replicas.iter().filter(|one| one[0] == id).count();
+        let holds = replicas.iter().filter(|entry| entry.contains(&id)).count();
+        let leads = replicas.iter().filter(|entry| entry[0] == id).count();
         assert_eq!((holds, leads), (2, 1), "{replicas:?}");
     }
     let _ = operator.barnabas(&format!("elect {TOPIC}"));
     let leaders = [0, 1, 2].map(|partition| operator.cluster.leader(TOPIC, partition, -1));
-    assert_eq!(leaders.to_vec(), replicas.iter().map(|one| one[0]).collect::<Vec<_>>());
+    assert_eq!(leaders.to_vec(), replicas.iter().map(|entry| entry[0]).collect::<Vec<_>>());
 }

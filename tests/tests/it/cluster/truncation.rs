@@ -35,7 +35,7 @@ fn truncation_below_the_high_watermark_is_reported_and_keeps_the_records() {
     cluster.start_all();
     create_topic_on(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, &[1, 2]);
     produce(&cluster, 1, "replicated");
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     cluster.stop(2);
     produce(&cluster, 1, "only-on-node-1");
     cluster.stop(1);

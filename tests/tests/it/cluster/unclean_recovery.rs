@@ -8,8 +8,8 @@ use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::disk::LoopDisk;
 use tests::environment::barnabas_binary;
-use tests::numbered::Numbered;
-use tests::tool::{Answer, output_of};
+use tests::numbered::NumberedProducer;
+use tests::tool::{ToolOutput, output_of};
 use tests::topics::{create_topic, create_topic_on};
 
 const TOPIC: &str = "recovery";
@@ -19,19 +19,19 @@ const PARTITIONS: i32 = 3;
 
 const RECORDS: usize = 1_000;
 
-fn barnabas(cluster: &Cluster, words: &str) -> Answer {
+fn barnabas(cluster: &Cluster, args: &str) -> ToolOutput {
     let mut command = Command::new(barnabas_binary());
-    output_of(command.args(words.split(' ')).args(["--bootstrap", &cluster.bootstrap()]), "")
+    output_of(command.args(args.split(' ')).args(["--bootstrap", &cluster.bootstrap()]), "")
 }
 
-fn produce(load: &mut Numbered) {
+fn produce(load: &mut NumberedProducer) {
     load.produce_until_acked(RECORDS);
     load.finish();
 }
 
-fn create_and_produce(cluster: &Cluster) -> Numbered {
+fn create_and_produce(cluster: &Cluster) -> NumberedProducer {
     let _ = create_topic(&mut Client::connect(&cluster.bootstrap_of(1)), TOPIC, PARTITIONS, &[]);
-    let mut load = Numbered::new(&cluster.bootstrap(), TOPIC, PARTITIONS);
+    let mut load = NumberedProducer::new(&cluster.bootstrap(), TOPIC, PARTITIONS);
     produce(&mut load);
     load
 }
@@ -63,9 +63,9 @@ fn power_failure_while_a_node_is_down(min_insync_replicas: &str) {
     disk.restore_power();
 
     start(&mut cluster, &[1, 2]);
-    cluster.wait_until_missed(3);
+    cluster.wait_until_fenced(3);
     start(&mut cluster, &[3]);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     load.check(&cluster.bootstrap());
     cluster.stop_together(&NODES);
 }
@@ -94,7 +94,7 @@ fn partitions_recover_after_all_nodes_are_killed_and_one_loses_its_disk() {
     cluster.wipe(3);
     // Node 3 registers last, so it is the last member of every ISR.
     cluster.start_all();
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     load.check(&cluster.bootstrap());
     cluster.stop_together(&NODES);
 }
@@ -130,14 +130,15 @@ fn a_sole_replica_that_returns_empty_recovers_by_an_unclean_election() {
     let _ =
         barnabas(&cluster, "config set --topic allowed unclean.leader.election.enable=true").ok();
     let _ = cluster.coordinator("creates-the-offsets-topic", -1);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     cluster.kill(3);
     cluster.wipe(3);
     cluster.start_all();
 
     wait_until("only the topic that needs an operator is offline", || {
         let topics = cluster.metadata(3, None)?.topics.into_iter();
-        let offline = topics.filter(|topic| topic.partitions.iter().any(|one| one.leader_id < 0));
+        let offline =
+            topics.filter(|topic| topic.partitions.iter().any(|partition| partition.leader_id < 0));
         let names: Vec<_> = offline.filter_map(|topic| topic.name).collect();
         (names == ["manual"]).then_some(())
     });
@@ -150,7 +151,7 @@ fn a_sole_replica_that_returns_empty_recovers_by_an_unclean_election() {
     });
     let _ = barnabas(&cluster, "cluster elect manual --unclean --yes").ok();
     for topic in ["manual", "allowed"] {
-        let mut load = Numbered::new(&cluster.bootstrap(), topic, 1);
+        let mut load = NumberedProducer::new(&cluster.bootstrap(), topic, 1);
         produce(&mut load);
         load.check(&cluster.bootstrap());
     }

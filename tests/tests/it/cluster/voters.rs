@@ -15,9 +15,9 @@ use super::{create_topic, others, wait_for_topic};
 
 /// Returns the IDs of the voters and of the observers, as reported by node `through`.
 fn members(cluster: &Cluster, through: i32) -> Option<(Vec<i32>, Vec<i32>)> {
-    let said = cluster.quorum(through)?;
-    let voters = said.current_voters.iter().map(|voter| voter.replica_id).collect();
-    Some((voters, said.observers.iter().map(|observer| observer.replica_id).collect()))
+    let response = cluster.quorum(through)?;
+    let voters = response.current_voters.iter().map(|voter| voter.replica_id).collect();
+    Some((voters, response.observers.iter().map(|observer| observer.replica_id).collect()))
 }
 
 fn wait_for_members(cluster: &Cluster, through: i32, voters: &[i32], observers: &[i32]) {
@@ -28,22 +28,22 @@ fn wait_for_members(cluster: &Cluster, through: i32, voters: &[i32], observers: 
 }
 
 fn remove(cluster: &Cluster, id: i32) -> String {
-    let said = cluster.quorum(others(id)[0]).expect("the quorum is described");
-    let voter = said.current_voters.iter().find(|voter| voter.replica_id == id);
+    let response = cluster.quorum(others(id)[0]).expect("the quorum is described");
+    let voter = response.current_voters.iter().find(|voter| voter.replica_id == id);
     let directory = voter.expect("the node is a voter").replica_directory_id;
-    let asked = cluster.controller_of(others(id)[0]);
+    let controller = cluster.controller_of(others(id)[0]);
     let arguments = format!(
-        "--bootstrap-controller {asked} remove-controller --controller-id {id} \
+        "--bootstrap-controller {controller} remove-controller --controller-id {id} \
          --controller-directory-id {directory}"
     );
     run("kafka-metadata-quorum", &arguments).ok()
 }
 
 /// As in Kafka, the controller listener serves only operators and other nodes.
-fn serves_no_clients(controller: &str) {
+fn assert_no_client_apis(controller: &str) {
     let mut operator = Client::connect(controller);
-    let said = operator.call(2, &api_versions::Request::default());
-    let served = |api: ApiKey| said.api_keys.iter().any(|one| one.api_key == api.code());
+    let response = operator.call(2, &api_versions::Request::default());
+    let served = |api: ApiKey| response.api_keys.iter().any(|entry| entry.api_key == api.code());
     assert!(served(ApiKey::AddRaftVoter) && served(ApiKey::CreateTopics));
     assert!(!served(ApiKey::Produce) && !served(ApiKey::Metadata) && !served(ApiKey::QuorumHello));
     assert_eq!(operator.try_call(12, &metadata::Request::default()), None);
@@ -72,9 +72,9 @@ fn a_controller_with_auto_join_becomes_a_voter() {
 }
 
 #[test]
-fn controllers_come_and_go_by_kafkas_tool() {
+fn kafka_tool_adds_and_removes_voters() {
     let mut cluster = Cluster::start(&[]);
-    serves_no_clients(cluster.controller_of(1));
+    assert_no_client_apis(cluster.controller_of(1));
     let node = fourth_controller(&cluster);
     let fourth = node.start();
     wait_for_members(&cluster, 1, &[1, 2, 3], &[4]);
@@ -101,8 +101,8 @@ fn controllers_come_and_go_by_kafkas_tool() {
     // It stays an observer although every node's config still lists it.
     cluster.stop(removed);
     cluster.launch(removed);
-    let sentence = "This node was removed from the voters of the metadata quorum";
-    let _ = cluster.broker(removed).process().wait_for_line(sentence);
+    let message = "This node was removed from the voters of the metadata quorum";
+    let _ = cluster.broker(removed).process().wait_for_line(message);
     wait_for_topic(&cluster, removed, "through-the-removed");
     wait_for_members(&cluster, others(removed)[0], &left, &[removed]);
     let _ = run("kafka-metadata-quorum", &add(&cluster.properties_of(removed))).ok();
@@ -111,22 +111,22 @@ fn controllers_come_and_go_by_kafkas_tool() {
 }
 
 #[test]
-fn one_of_three_goes_on_when_the_others_are_gone_for_good() {
+fn sole_survivor_recovers_the_quorum() {
     let mut cluster = Cluster::start(&[]);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     create_topic(&cluster, 1, "survives");
     wait_for_topic(&cluster, 2, "survives");
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     NODES.into_iter().for_each(|id| cluster.kill(id));
     [1, 3].into_iter().for_each(|id| cluster.wipe(id));
 
     let mut command = Command::new(barnabas_binary());
     command.args(["storage", "only-voter"]).arg(cluster.properties_of(2));
-    let said = output_of(&mut command, "").ok();
-    assert!(said.contains("Node 2 is the only voter"), "{said}");
+    let output = output_of(&mut command, "").ok();
+    assert!(output.contains("Node 2 is the only voter"), "{output}");
     cluster.start_all();
     NODES.into_iter().for_each(|id| wait_for_topic(&cluster, id, "survives"));
     wait_for_members(&cluster, 1, &[1, 2, 3], &[]);
     // The surviving replica now leads every partition, and the others replicate from it.
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
 }

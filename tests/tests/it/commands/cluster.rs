@@ -3,54 +3,54 @@
 use tests::client::Client;
 use tests::transactions::Producer;
 
-use super::{ask, ask_until, note};
-use crate::against::both;
+use super::{record_cli, run_cli, run_cli_until};
+use crate::against::compare_with_kafka;
 
 #[test]
-fn an_open_transaction_is_found_and_ended() {
-    both(|bootstrap| {
-        let _ = ask(bootstrap, "topic create commands-paid -p 2 -r 1").ok();
+fn finds_and_aborts_an_open_transaction() {
+    compare_with_kafka(|bootstrap| {
+        let _ = run_cli(bootstrap, "topic create commands-paid -p 2 -r 1").ok();
         let client = &mut Client::connect(bootstrap);
         // Skip producer ID 0, which could not be masked because it equals the partition number.
-        let _ = Producer::begin(client, "commands-first");
-        let mut producer = Producer::begin(client, "commands-payer");
+        let _ = Producer::start(client, "commands-first");
+        let mut producer = Producer::start(client, "commands-payer");
         assert_eq!(producer.add_partition(client, 3, "commands-paid"), 0);
         let record = (1_700_000_000_000, b"1 crown".to_vec());
         assert_eq!(producer.append(client, 9, "commands-paid", &[record]), 0);
-        let mut said = String::new();
-        let open = ask_until(bootstrap, "txn open commands-paid", "commands-payer");
+        let mut transcript = String::new();
+        let open = run_cli_until(bootstrap, "txn open commands-paid", "commands-payer");
         // Kafka's producer IDs are larger, which also changes the column widths.
         let id = producer.id.to_string();
         let words = open.split_whitespace().map(|word| if word == id { "ID" } else { word });
-        said += &words.collect::<Vec<_>>().join(" ");
-        let described = ask(bootstrap, "txn describe commands-payer").ok();
+        transcript += &words.collect::<Vec<_>>().join(" ");
+        let described = run_cli(bootstrap, "txn describe commands-payer").ok();
         assert!(
             described.contains("Ongoing") && described.contains("commands-paid  0"),
             "{described}"
         );
-        for words in [
+        for args in [
             "txn abort --partition commands-paid:0 --yes",
             "txn abort commands-payer",
             "txn abort",
             "txn describe commands-nobody",
         ] {
-            note(&mut said, bootstrap, words);
+            record_cli(&mut transcript, bootstrap, args);
         }
-        let _ = ask(bootstrap, "txn abort commands-payer --yes").ok();
-        note(&mut said, bootstrap, "txn open commands-paid");
-        note(&mut said, bootstrap, "txn abort --partition commands-paid:0 --yes");
-        let listed = ask(bootstrap, "txn list").ok();
+        let _ = run_cli(bootstrap, "txn abort commands-payer --yes").ok();
+        record_cli(&mut transcript, bootstrap, "txn open commands-paid");
+        record_cli(&mut transcript, bootstrap, "txn abort --partition commands-paid:0 --yes");
+        let listed = run_cli(bootstrap, "txn list").ok();
         assert!(listed.contains("commands-payer"), "{listed}");
-        said
+        transcript
     });
 }
 
 #[test]
-fn one_broker_has_nowhere_to_move_anything() {
-    both(|bootstrap| {
-        let _ = ask(bootstrap, "topic create commands-alone -p 2 -r 1").ok();
-        let mut said = String::new();
-        for words in [
+fn single_broker_has_nothing_to_reassign() {
+    compare_with_kafka(|bootstrap| {
+        let _ = run_cli(bootstrap, "topic create commands-alone -p 2 -r 1").ok();
+        let mut transcript = String::new();
+        for args in [
             "cluster reassign commands-alone",
             "cluster reassign commands-alone --brokers all",
             "cluster reassign commands-alone --brokers 1,9",
@@ -61,10 +61,10 @@ fn one_broker_has_nowhere_to_move_anything() {
             "cluster elect commands-alone --unclean -o json",
             "cluster drain 1 --yes",
         ] {
-            note(&mut said, bootstrap, words);
+            record_cli(&mut transcript, bootstrap, args);
         }
-        let quorum = ask(bootstrap, "cluster quorum").ok();
+        let quorum = run_cli(bootstrap, "cluster quorum").ok();
         assert!(quorum.contains("Leader: node 1") && quorum.contains("active"), "{quorum}");
-        said
+        transcript
     });
 }

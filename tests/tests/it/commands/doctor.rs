@@ -2,44 +2,48 @@
 
 use tests::barnabas::Node;
 use tests::client::Client;
-use tests::share_member::{ShareMember, begin_at_start};
+use tests::share_member::{ShareMember, start_from_earliest};
 
-use super::ask;
+use super::run_cli;
 
 #[test]
-fn a_healthy_node_is_healthy() {
+fn healthy_node_has_no_findings() {
     let node = Node::new();
     let broker = node.start();
-    let answer = ask(&node.bootstrap(), "doctor");
-    assert_eq!((&*answer.stdout, answer.success), ("No problems found.\n", true), "{answer:?}");
+    let output = run_cli(&node.bootstrap(), "doctor");
+    assert_eq!((&*output.stdout, output.success), ("No problems found.\n", true), "{output:?}");
     broker.stop();
 }
 
 #[test]
-fn an_advertised_name_that_does_not_resolve_is_found() {
+fn reports_unresolvable_advertised_name() {
     // No name below `invalid` ever exists (RFC 6761).
     let node = Node::new().with("advertised.listeners", "PLAINTEXT://broker.invalid:9092");
     let broker = node.start();
-    let answer = ask(&node.bootstrap(), "doctor --json");
+    let output = run_cli(&node.bootstrap(), "doctor --json");
     for part in [r#""check": "addresses""#, "broker.invalid:9092", "advertised.listeners"] {
-        assert!(answer.stdout.contains(part), "{part}: {answer:?}");
+        assert!(output.stdout.contains(part), "{part}: {output:?}");
     }
-    assert!(!answer.success);
+    assert!(!output.success);
     broker.stop();
 }
 
 #[test]
-fn a_share_group_that_loses_its_dead_letters_is_found() {
+fn reports_missing_dlq_topic() {
     let node = Node::new();
     let broker = node.start();
     let bootstrap = node.bootstrap();
-    let _ = ask(&bootstrap, "topic create jobs").ok();
+    let _ = run_cli(&bootstrap, "topic create jobs").ok();
     let _ =
-        ask(&bootstrap, "config set --group jobs errors.deadletterqueue.topic.name=dlq.none").ok();
+        run_cli(&bootstrap, "config set --group jobs errors.deadletterqueue.topic.name=dlq.none")
+            .ok();
     let mut client = Client::connect(&bootstrap);
-    begin_at_start(&mut client, "jobs");
+    start_from_earliest(&mut client, "jobs");
     let _member = ShareMember::join(&mut client, Client::connect(&bootstrap), "jobs", 0);
-    let said = ask(&bootstrap, "doctor").failed();
-    assert!(said.contains("topic dlq.none cannot receive the DLQ records of group jobs"), "{said}");
+    let report = run_cli(&bootstrap, "doctor").failed();
+    assert!(
+        report.contains("topic dlq.none cannot receive the DLQ records of group jobs"),
+        "{report}"
+    );
     broker.stop();
 }

@@ -7,17 +7,17 @@ use tests::environment::barnabas_binary;
 use tests::process::Process;
 use tests::tool::{kcat, kcat_command};
 
-use super::{ask, ask_until, note};
-use crate::against::both;
+use super::{record_cli, run_cli, run_cli_until};
+use crate::against::compare_with_kafka;
 
 #[test]
-fn a_group_is_moved_while_nobody_is_in_it() {
-    both(|bootstrap| {
-        let mut said = String::new();
-        note(&mut said, bootstrap, "topic create commands-read -p 2 -r 1");
+fn resets_offsets_of_an_inactive_group() {
+    compare_with_kafka(|bootstrap| {
+        let mut transcript = String::new();
+        record_cli(&mut transcript, bootstrap, "topic create commands-read -p 2 -r 1");
         let _ = kcat(bootstrap, "-P -t commands-read -p 0", "1\n2\n3\n4\n");
         let _ = kcat(bootstrap, "-P -t commands-read -p 1", "5\n6\n");
-        for words in [
+        for args in [
             "group describe commands-g",
             "group lag commands-g",
             "group seek commands-g --to start",
@@ -32,43 +32,48 @@ fn a_group_is_moved_while_nobody_is_in_it() {
             "group lag commands-g -o json",
             "group describe commands-g",
         ] {
-            note(&mut said, bootstrap, words);
+            record_cli(&mut transcript, bootstrap, args);
         }
-        let listed = ask(bootstrap, "group list").ok();
+        let listed = run_cli(bootstrap, "group list").ok();
         let line = listed.lines().find(|line| line.starts_with("commands-g ")).unwrap();
-        said += &Vec::from_iter(line.split_whitespace()).join(" ");
-        note(&mut said, bootstrap, "group delete commands-g --yes");
-        note(&mut said, bootstrap, "group delete commands-g --yes");
-        said
+        transcript += &Vec::from_iter(line.split_whitespace()).join(" ");
+        record_cli(&mut transcript, bootstrap, "group delete commands-g --yes");
+        record_cli(&mut transcript, bootstrap, "group delete commands-g --yes");
+        transcript
     });
 }
 
 #[test]
-fn a_group_with_members_names_them_and_stays_where_it_is() {
-    both(|bootstrap| {
-        let _ = ask(bootstrap, "topic create commands-busy -p 1 -r 1").ok();
+fn active_group_cannot_be_reset_or_deleted() {
+    compare_with_kafka(|bootstrap| {
+        let _ = run_cli(bootstrap, "topic create commands-busy -p 1 -r 1").ok();
         let mut member =
             Process::start("kcat", &mut kcat_command(bootstrap, "-G commands-busy commands-busy"));
-        let _ = ask_until(bootstrap, "group describe commands-busy", "commands-busy:0");
-        let mut said = String::new();
-        note(&mut said, bootstrap, "group seek commands-busy --to end --topic commands-busy --yes");
-        note(&mut said, bootstrap, "group delete commands-busy --yes");
-        let _ = member.terminate();
-        let _ = ask_until(bootstrap, "group describe commands-busy", "Empty");
-        assert!(
-            ask(bootstrap, "group seek commands-busy --to end --topic commands-busy --yes").success
+        let _ = run_cli_until(bootstrap, "group describe commands-busy", "commands-busy:0");
+        let mut transcript = String::new();
+        record_cli(
+            &mut transcript,
+            bootstrap,
+            "group seek commands-busy --to end --topic commands-busy --yes",
         );
-        said
+        record_cli(&mut transcript, bootstrap, "group delete commands-busy --yes");
+        let _ = member.terminate();
+        let _ = run_cli_until(bootstrap, "group describe commands-busy", "Empty");
+        assert!(
+            run_cli(bootstrap, "group seek commands-busy --to end --topic commands-busy --yes")
+                .success
+        );
+        transcript
     });
 }
 
 #[test]
-fn who_watches_sees_it_go_on_after_a_restart() {
+fn lag_watch_survives_a_broker_restart() {
     let node = Node::new();
     let broker = node.start();
     let bootstrap = broker.bootstrap();
     let _ = kcat(&bootstrap, "-P -t letters", "1\n");
-    let _ = ask(&bootstrap, "consume letters --group castle").ok();
+    let _ = run_cli(&bootstrap, "consume letters --group castle").ok();
     let mut watch = Command::new(barnabas_binary());
     watch.args(["group", "lag", "castle", "--watch", "-o", "json", "-b", &bootstrap]);
     let watch = Process::start("barnabas", &mut watch);

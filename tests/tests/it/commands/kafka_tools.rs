@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
-use tests::tool::{Answer, output_of, run_each};
+use tests::tool::{ToolOutput, output_of, run_each};
 
 use crate::against::assert_same;
 
@@ -130,14 +130,14 @@ fn calls(node: &Node) -> Vec<Vec<String>> {
 }
 
 /// Builds the normalized transcript that must be equal for both nodes.
-fn transcript(node: &Node, answers: &[Answer]) -> String {
-    assert_eq!(answers.len(), CALLS.len(), "{answers:?}");
+fn transcript(node: &Node, outputs: &[ToolOutput]) -> String {
+    assert_eq!(outputs.len(), CALLS.len(), "{outputs:?}");
     let mut text = String::new();
-    for (call, Answer { stdout, success, .. }) in CALLS.iter().zip(answers) {
+    for (call, ToolOutput { stdout, success, .. }) in CALLS.iter().zip(outputs) {
         let stdout = stdout.replace(&node.bootstrap(), "BOOTSTRAP");
         let stdout = stdout.replace(&node.scratch().display().to_string(), "SCRATCH");
-        let is_told = |line: &&str| !line.contains(DEPRECATED) && !line.contains(UNNAMED_GROUP);
-        let mut lines: Vec<String> = stdout.lines().filter(is_told).map(without_ids).collect();
+        let is_compared = |line: &&str| !line.contains(DEPRECATED) && !line.contains(UNNAMED_GROUP);
+        let mut lines: Vec<String> = stdout.lines().filter(is_compared).map(without_ids).collect();
         match call.get(..1) {
             Some("~") => {
                 lines = lines.iter().map(|line| line.trim().to_owned()).collect();
@@ -161,47 +161,48 @@ fn without_ids(line: &str) -> String {
 }
 
 /// Runs a tool through a symlink with its usual name, such as `kafka-topics.sh`.
-fn call(links: &Path, words: &[String]) -> Answer {
-    let (input, words) = words.split_last().unwrap();
-    let link = links.join(format!("{}.sh", words[0]));
+fn call(links: &Path, args: &[String]) -> ToolOutput {
+    let (input, args) = args.split_last().unwrap();
+    let link = links.join(format!("{}.sh", args[0]));
     if !link.exists() {
         symlink(barnabas_binary(), &link).unwrap();
     }
-    output_of(Command::new(link).args(&words[1..]), input)
+    output_of(Command::new(link).args(&args[1..]), input)
 }
 
 fn node() -> Node {
-    let by_acls = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let node = Node::new().with("authorizer.class.name", by_acls);
+    let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let node = Node::new().with("authorizer.class.name", authorizer);
     node.with("super.users", "User:ANONYMOUS").with("offsets.topic.num.partitions", "1")
 }
 
 #[test]
-fn calls_of_kafkas_tools_are_answered_as_they_answer_them() {
+fn builtin_tools_match_kafkas_tools() {
     let (ours, theirs) = (node(), node());
     let (broker, other) = (ours.start(), theirs.start());
     let links = tempfile::tempdir().unwrap();
-    let answers: Vec<Answer> = calls(&ours).iter().map(|words| call(links.path(), words)).collect();
+    let outputs: Vec<ToolOutput> =
+        calls(&ours).iter().map(|args| call(links.path(), args)).collect();
     let calls = calls(&theirs);
     let calls: Vec<Vec<&str>> =
-        calls.iter().map(|words| words.iter().map(String::as_str).collect()).collect();
-    assert_same(&transcript(&ours, &answers), &transcript(&theirs, &run_each(&calls)));
+        calls.iter().map(|args| args.iter().map(String::as_str).collect()).collect();
+    assert_same(&transcript(&ours, &outputs), &transcript(&theirs, &run_each(&calls)));
     broker.stop();
     other.stop();
 }
 
 #[test]
-fn a_cluster_has_the_id_that_its_directories_were_formatted_for() {
+fn cluster_uses_the_formatted_cluster_id() {
     const ID: &str = "5L6g3nShT-eMCtK--X86sw";
     let node = Node::new();
     let file = node.scratch().join("format.properties");
     std::fs::write(&file, format!("node.id=1\nlog.dirs={}\n", node.data().display())).unwrap();
-    let tool = |words: &[&str]| output_of(Command::new(barnabas_binary()).args(words), "").ok();
+    let tool = |args: &[&str]| output_of(Command::new(barnabas_binary()).args(args), "").ok();
     let file = file.display().to_string();
     let formatted = tool(&["kafka-storage", "format", "-t", ID, "-c", &file]);
     assert_eq!(formatted, format!("Formatting {}.\n", node.data().display()));
     let broker = node.start();
-    let said = tool(&["kafka-cluster", "cluster-id", "--bootstrap-server", &node.bootstrap()]);
-    assert_eq!(said, format!("Cluster ID: {ID}\n"));
+    let output = tool(&["kafka-cluster", "cluster-id", "--bootstrap-server", &node.bootstrap()]);
+    assert_eq!(output, format!("Cluster ID: {ID}\n"));
     broker.stop();
 }

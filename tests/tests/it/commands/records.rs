@@ -9,34 +9,34 @@ use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
 use tests::process::Process;
 use tests::secured::Secured;
-use tests::tool::{self, Answer, kcat, output_of};
+use tests::tool::{self, ToolOutput, kcat, output_of};
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 
-fn run(bootstrap: &str, words: &[&str], input: &str) -> Answer {
-    output_of(Command::new(barnabas_binary()).args(words).args(["-b", bootstrap]), input)
+fn run(bootstrap: &str, args: &[&str], input: &str) -> ToolOutput {
+    output_of(Command::new(barnabas_binary()).args(args).args(["-b", bootstrap]), input)
 }
 
 /// Records that cover null, empty and binary fields. Every field must survive a round trip.
-const LETTERS: &str = r#"{"timestamp":1000,"key":"K","value":"to Klamm","headers":[{"key":"h","value":null},{"key":"h","value":""}]}
+const SAMPLE_RECORDS: &str = r#"{"timestamp":1000,"key":"K","value":"to Klamm","headers":[{"key":"h","value":null},{"key":"h","value":""}]}
 {"timestamp":2000,"key":"K","value":null}
 {"timestamp":3000,"key":{"base64":"/wA="},"value":"","headers":[{"key":"","value":{"base64":"gA=="}}]}
 {"timestamp":4000,"key":"","value":"two\nlines, ü and \u0000"}
 "#;
 
 /// Runs typical commands on a single partition, so that the order is deterministic, and returns the transcript.
-fn letters(bootstrap: &str) -> String {
+fn round_trip_transcript(bootstrap: &str) -> String {
     // Invalid input must not auto-create the topic.
-    let mistaken = run(bootstrap, &["produce", "letters", "-K", ":"], "no key\n").failed();
-    assert!(mistaken.contains("missing key separator :"), "{mistaken}");
+    let error = run(bootstrap, &["produce", "letters", "-K", ":"], "no key\n").failed();
+    assert!(error.contains("missing key separator :"), "{error}");
     assert!(run(bootstrap, &["consume", "letters"], "").failed().contains("there is no topic"));
     let all = ["produce", "letters", "--from-json", "-p", "0"];
-    let Answer { stdout, stderr, success } = run(bootstrap, &all, LETTERS);
+    let ToolOutput { stdout, stderr, success } = run(bootstrap, &all, SAMPLE_RECORDS);
     assert_eq!((&*stdout, &*stderr, success), ("", "barnabas: created topic letters\n", true));
     let lines = ["produce", "letters", "-p", "0", "-K", ":", "-H", "from=me", "-z", "zstd"];
     assert_eq!(run(bootstrap, &lines, "k:v:w\n:\nlast:one").ok(), "");
     let mut transcript = String::new();
-    for words in [
+    for args in [
         &["-o", "json", "--until", "4"][..],
         &["--from", "-3", "--format", "%t %p %o %k=%v %h\\n"],
         &["--from", "1970-01-01T00:00:02Z", "--until", "@4000", "--format", "%D %T %K %V\\n"],
@@ -45,9 +45,9 @@ fn letters(bootstrap: &str) -> String {
         &["--from", "12"],
         &["-p", "7"],
     ] {
-        let Answer { stdout, stderr, success } =
-            run(bootstrap, &[&["consume", "letters"], words].concat(), "");
-        transcript += &format!("$ {}\n{stdout}{stderr}{success}\n", words.join(" "));
+        let ToolOutput { stdout, stderr, success } =
+            run(bootstrap, &[&["consume", "letters"], args].concat(), "");
+        transcript += &format!("$ {}\n{stdout}{stderr}{success}\n", args.join(" "));
     }
     // The JSON output can be produced again byte for byte.
     let read = run(bootstrap, &["consume", "letters", "-o", "json"], "").ok();
@@ -59,8 +59,8 @@ fn letters(bootstrap: &str) -> String {
 
 #[test]
 fn records_are_written_and_read() {
-    both(|bootstrap| {
-        let transcript = letters(bootstrap);
+    compare_with_kafka(|bootstrap| {
+        let transcript = round_trip_transcript(bootstrap);
         let expected = r#"$ -o json --until 4
 {"topic":"letters","partition":0,"offset":0,"timestamp":1000,"key":"K","value":"to Klamm","headers":[{"key":"h","value":null},{"key":"h","value":""}]}
 {"topic":"letters","partition":0,"offset":1,"timestamp":2000,"key":"K","value":null,"headers":[]}
@@ -95,11 +95,11 @@ false
 }
 
 #[test]
-fn what_was_not_written_is_no_success() {
+fn failures_set_a_nonzero_exit_code() {
     let node = Node::new().with("auto.create.topics.enable", "false");
     let broker = node.start();
     let bootstrap = broker.bootstrap();
-    let failed = |words: &[&str], input: &str| run(&bootstrap, words, input).failed();
+    let failed = |args: &[&str], input: &str| run(&bootstrap, args, input).failed();
     let missing = failed(&["produce", "missing"], "x\n");
     assert!(missing.contains("there is no topic missing"), "{missing}");
     assert!(missing.contains("barnabas.metadata.max.partitions.per.broker"), "{missing}");
@@ -112,8 +112,8 @@ fn what_was_not_written_is_no_success() {
 
 /// With `acks=0`, a closed connection is the only sign of a rejected record.
 #[test]
-fn who_waits_for_nobody_hears_at_least_of_a_lost_connection() {
-    both(|bootstrap| {
+fn acks_zero_reports_a_lost_connection() {
+    compare_with_kafka(|bootstrap| {
         let create = ["topic", "create", "small", "-r", "1", "--set", "max.message.bytes=200"];
         let _ = run(bootstrap, &create, "").ok();
         let produce = |input: &str| {
@@ -128,7 +128,7 @@ fn who_waits_for_nobody_hears_at_least_of_a_lost_connection() {
 
 /// `consume | head` exits even if no further record arrives to hit the closed pipe.
 #[test]
-fn a_closed_pipe_ends_it_well() {
+fn closed_pipe_exits_successfully() {
     let node = Node::new();
     let broker = node.start();
     let bootstrap = broker.bootstrap();
@@ -155,7 +155,7 @@ fn a_closed_pipe_ends_it_well() {
 
 /// A restart may take longer than the request timeout.
 #[test]
-fn who_follows_a_topic_outlasts_its_broker() {
+fn follow_survives_a_broker_restart() {
     let node = Node::new();
     let broker = node.start();
     let bootstrap = broker.bootstrap();
@@ -176,10 +176,10 @@ fn who_follows_a_topic_outlasts_its_broker() {
 
 /// With `--group`, the consumer resumes from the committed offsets. Without it, no group is used.
 #[test]
-fn groups_are_for_those_who_ask_for_one() {
-    both(|bootstrap| {
+fn uses_a_group_only_on_request() {
+    compare_with_kafka(|bootstrap| {
         let consume =
-            |words: &[&str]| run(bootstrap, &[&["consume", "shared"], words].concat(), "").ok();
+            |args: &[&str]| run(bootstrap, &[&["consume", "shared"], args].concat(), "").ok();
         let _ = run(bootstrap, &["produce", "shared"], "one\ntwo\nthree\n").ok();
         assert_eq!(consume(&["--group", "castle", "-n", "1"]), "one\n");
         assert_eq!(consume(&["--group", "castle"]), "two\nthree\n");
@@ -190,19 +190,19 @@ fn groups_are_for_those_who_ask_for_one() {
 
 /// Uses Kafka's `client.properties` format and a user with read access to only one topic.
 #[test]
-fn the_right_to_read_a_topic_is_enough() {
+fn consume_needs_only_topic_read_permission() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let broker = secured.node().start();
     let bootstrap = broker.bootstrap();
-    let as_user = |user: &str, words: &[&str], input: &str| {
+    let as_user = |user: &str, args: &[&str], input: &str| {
         let file = secured.access(user).file();
-        run(&bootstrap, &[words, &["--command-config", file.to_str().unwrap()]].concat(), input)
+        run(&bootstrap, &[args, &["--command-config", file.to_str().unwrap()]].concat(), input)
     };
     let _ = as_user("admin", &["produce", "letters"], "one\n").ok();
-    let words = "--add --allow-principal User:alice --operation Read --topic letters";
+    let args = "--add --allow-principal User:alice --operation Read --topic letters";
     let admin = secured.admin().file();
-    let bootstrap_words = format!("--bootstrap-server {bootstrap} --command-config");
-    let _ = tool::run("kafka-acls", &format!("{bootstrap_words} {} {words}", admin.display())).ok();
+    let connection_args = format!("--bootstrap-server {bootstrap} --command-config");
+    let _ = tool::run("kafka-acls", &format!("{connection_args} {} {args}", admin.display())).ok();
     assert_eq!(as_user("alice", &["consume", "letters"], "").ok(), "one\n");
     // With `bootstrap.servers` added, the same file works as a named profile.
     let home = tempfile::tempdir().unwrap();
@@ -230,7 +230,7 @@ pub(crate) fn registry() -> String {
             let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
             let request = lines.next().unwrap().unwrap();
             assert!(lines.any(|line| line.unwrap().is_empty()));
-            let answer = match request.split(' ').nth(1).unwrap() {
+            let body = match request.split(' ').nth(1).unwrap() {
                 "/schemas/ids/7" => r#"{"schema":"[\"null\",\"long\"]"}"#,
                 "/schemas/ids/8" => r#"{"schema":"{}","schemaType":"JSON"}"#,
                 "/schemas/ids/10" => {
@@ -240,12 +240,12 @@ pub(crate) fn registry() -> String {
                 subject if subject.starts_with("/subjects/") => "",
                 _ => r#"{"schema":"x","schemaType":"PROTOBUF"}"#,
             };
-            let length = answer.len();
-            let status = if answer.is_empty() { "404 Not Found" } else { "200 OK" };
+            let length = body.len();
+            let status = if body.is_empty() { "404 Not Found" } else { "200 OK" };
             let head = format!(
                 "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
             );
-            stream.write_all((head + answer).as_bytes()).unwrap();
+            stream.write_all((head + body).as_bytes()).unwrap();
         }
     });
     format!("http://{address}")
@@ -264,8 +264,8 @@ fn values_with_a_schema_are_read_and_written() {
 "#;
     let _ = run(&bootstrap, &["produce", "t", "--from-json"], values).ok();
     let registry = registry();
-    let words = ["consume", "t", "--registry", &registry, "--format", "%v;"];
-    let Answer { stdout, stderr, success } = run(&bootstrap, &words, "");
+    let args = ["consume", "t", "--registry", &registry, "--format", "%v;"];
+    let ToolOutput { stdout, stderr, success } = run(&bootstrap, &args, "");
     assert_eq!(stdout, "42;{\"id\":1234567890123456789};\0\0\0\0\t?;plain;");
     assert!(success && stderr.contains("schema 9: the registry gives no descriptors"), "{stderr}");
 
@@ -288,7 +288,7 @@ fn values_with_a_schema_are_read_and_written() {
             .failed()
             .contains("t-value")
     );
-    let words = ["consume", "typed", "--registry", &registry, "--format", "%k=%v;%V"];
-    assert_eq!(run(&bootstrap, &words, "").ok(), "k={\"to\":\"K.\"};8");
+    let args = ["consume", "typed", "--registry", &registry, "--format", "%k=%v;%V"];
+    assert_eq!(run(&bootstrap, &args, "").ok(), "k={\"to\":\"K.\"};8");
     broker.stop();
 }

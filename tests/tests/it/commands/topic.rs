@@ -2,14 +2,14 @@
 
 use tests::tool::kcat;
 
-use super::{ask, ask_until, note};
-use crate::against::both;
+use super::{record_cli, run_cli, run_cli_until};
+use crate::against::compare_with_kafka;
 
 #[test]
-fn topics_come_change_and_go() {
-    both(|bootstrap| {
-        let mut said = String::new();
-        for words in [
+fn creates_alters_and_deletes_topics() {
+    compare_with_kafka(|bootstrap| {
+        let mut transcript = String::new();
+        for args in [
             "topic create commands-a commands-b -p 2 -r 1 --set retention.ms=1000000000",
             "topic create commands-a",
             "topic create commands-a --if-not-exists",
@@ -22,30 +22,30 @@ fn topics_come_change_and_go() {
             "topic describe commands-a",
             "topic alter commands-a -p 3 --set cleanup.policy=compact --unset retention.ms",
         ] {
-            note(&mut said, bootstrap, words);
+            record_cli(&mut transcript, bootstrap, args);
         }
-        let _ = ask_until(bootstrap, "topic describe commands-a", "cleanup.policy=compact");
-        let _ = ask_until(bootstrap, "topic offsets commands-a", "2          0      0");
-        for words in [
+        let _ = run_cli_until(bootstrap, "topic describe commands-a", "cleanup.policy=compact");
+        let _ = run_cli_until(bootstrap, "topic offsets commands-a", "2          0      0");
+        for args in [
             "topic describe commands-a commands-b",
             "topic delete commands-a",
             "topic delete commands-a commands-c --yes",
             "topic delete commands-a --dry-run",
             "topic delete commands-a commands-c --if-exists --yes",
         ] {
-            note(&mut said, bootstrap, words);
+            record_cli(&mut transcript, bootstrap, args);
         }
-        said.replace(bootstrap, "BOOTSTRAP")
+        transcript.replace(bootstrap, "BOOTSTRAP")
     });
 }
 
 #[test]
 fn records_are_found_by_time_and_trimmed() {
-    both(|bootstrap| {
-        let mut said = String::new();
-        note(&mut said, bootstrap, "topic create commands-trim -p 2 -r 1");
+    compare_with_kafka(|bootstrap| {
+        let mut transcript = String::new();
+        record_cli(&mut transcript, bootstrap, "topic create commands-trim -p 2 -r 1");
         let _ = kcat(bootstrap, "-P -t commands-trim -p 0", "1\n2\n3\n4\n");
-        for words in [
+        for args in [
             "topic offsets commands-trim",
             "topic offsets commands-trim --at -1h",
             "topic offsets commands-trim --at 2999-01-01 -o json",
@@ -58,11 +58,11 @@ fn records_are_found_by_time_and_trimmed() {
             "topic trim commands-trim --before 3 --partition 0 --yes",
             "topic offsets commands-trim",
         ] {
-            note(&mut said, bootstrap, words);
+            record_cli(&mut transcript, bootstrap, args);
         }
         let left = kcat(bootstrap, "-C -t commands-trim -p 0 -o beginning -e -q", "");
         assert_eq!(left, "4\n");
-        assert!(ask(bootstrap, "topic trim commands-trim --before end --yes").success);
-        said
+        assert!(run_cli(bootstrap, "topic trim commands-trim --before end --yes").success);
+        transcript
     });
 }

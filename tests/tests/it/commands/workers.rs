@@ -9,21 +9,21 @@ use rustix::process::{Pid, Signal, kill_process};
 use tests::barnabas::Node;
 use tests::cluster::wait_until;
 use tests::environment::barnabas_binary;
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 use tests::tool::output_of;
 
-use super::{ask, ask_until};
+use super::{run_cli, run_cli_until};
 
-fn write(bootstrap: &str, words: &str, lines: &[String]) {
+fn write(bootstrap: &str, args: &str, lines: &[String]) {
     let mut command = Command::new(barnabas_binary());
-    command.arg("produce").args(words.split(' ')).args(["-b", bootstrap]);
+    command.arg("produce").args(args.split(' ')).args(["-b", bootstrap]);
     let _ = output_of(&mut command, &(lines.join("\n") + "\n")).ok();
 }
 
 /// Starts a group member whose stdout is a pipe that is not read yet.
-fn join(bootstrap: &str, words: &str) -> Child {
+fn join(bootstrap: &str, args: &str) -> Child {
     let mut command = Command::new(barnabas_binary());
-    command.arg("consume").args(words.split(' ')).args(["-b", bootstrap]);
+    command.arg("consume").args(args.split(' ')).args(["-b", bootstrap]);
     command.stdout(Stdio::piped()).spawn().unwrap()
 }
 
@@ -40,33 +40,33 @@ fn interrupt(child: &mut Child) {
 }
 
 #[test]
-fn each_record_is_for_somebody_and_for_him_alone() {
+fn each_record_goes_to_exactly_one_worker() {
     let node = Node::new().with("group.initial.rebalance.delay.ms", "0");
     let broker = node.start();
     let bootstrap = broker.bootstrap();
-    let _ = ask(&bootstrap, "topic create work -p 2").ok();
+    let _ = run_cli(&bootstrap, "topic create work -p 2").ok();
     // Far more than the capacity of a pipe.
     let work: Vec<String> = (0..600).map(|number| format!("{number:0>1000}")).collect();
     write(&bootstrap, "work -p 0", &work[..300]);
     write(&bootstrap, "work -p 1", &work[300..]);
-    share(&bootstrap, &work);
-    end_unread(&bootstrap, &work);
-    leave_a_pipe(&bootstrap);
-    begin_at_the_end(&bootstrap);
+    check_blocked_worker(&bootstrap, &work);
+    check_interrupt_with_full_pipe(&bootstrap, &work);
+    check_closed_pipe(&bootstrap);
+    check_from_end(&bootstrap);
     broker.stop();
 }
 
 /// A blocked worker does not hold up the others, and its records are not delivered twice.
-fn share(bootstrap: &str, work: &[String]) {
+fn check_blocked_worker(bootstrap: &str, work: &[String]) {
     let mut busy = join(bootstrap, "work -g shared -f");
-    let _ = ask_until(bootstrap, "group describe shared", "work:0");
+    let _ = run_cli_until(bootstrap, "group describe shared", "work:0");
     let mut quick = join(bootstrap, "work -g shared -f");
     let (sender, lines) = channel();
     read(&mut quick, sender.clone());
-    let mut done = vec![lines.recv_timeout(PATIENCE).unwrap()];
+    let mut done = vec![lines.recv_timeout(TEST_TIMEOUT).unwrap()];
     read(&mut busy, sender);
     while done.len() < work.len() {
-        done.push(lines.recv_timeout(PATIENCE).unwrap());
+        done.push(lines.recv_timeout(TEST_TIMEOUT).unwrap());
     }
     interrupt(&mut busy);
     interrupt(&mut quick);
@@ -76,9 +76,9 @@ fn share(bootstrap: &str, work: &[String]) {
 }
 
 /// An interrupted worker exits even if its pipe is full, and leaves unread records to the next worker.
-fn end_unread(bootstrap: &str, work: &[String]) {
+fn check_interrupt_with_full_pipe(bootstrap: &str, work: &[String]) {
     let mut stuck = join(bootstrap, "work -g stuck -f");
-    let _ = ask_until(bootstrap, "group describe stuck", "work:0");
+    let _ = run_cli_until(bootstrap, "group describe stuck", "work:0");
     wait_until("records in the pipe", || {
         (ioctl_fionread(stuck.stdout.as_ref().unwrap()).unwrap() > 0).then_some(())
     });
@@ -86,25 +86,25 @@ fn end_unread(bootstrap: &str, work: &[String]) {
     let mut written = String::new();
     let _ = stuck.stdout.take().unwrap().read_to_string(&mut written).unwrap();
     assert!(written.lines().all(|line| line.len() == 1000) && written.ends_with('\n'));
-    assert_eq!(ask(bootstrap, "consume work -g stuck").ok().lines().count(), work.len());
+    assert_eq!(run_cli(bootstrap, "consume work -g stuck").ok().lines().count(), work.len());
 }
 
 /// Like `head -1`, the reader drains the pipe but uses only one line, so no offset may be committed.
-fn leave_a_pipe(bootstrap: &str) {
+fn check_closed_pipe(bootstrap: &str) {
     write(bootstrap, "letters", &["one".into(), "two".into()]);
     let mut child = join(bootstrap, "letters -g some");
     let mut stdout = BufReader::new(child.stdout.take().unwrap());
     let _ = stdout.read_line(&mut String::new()).unwrap();
     drop(stdout);
     assert!(child.wait().unwrap().success());
-    assert_eq!(ask(bootstrap, "consume letters -g some").ok(), "one\ntwo\n");
+    assert_eq!(run_cli(bootstrap, "consume letters -g some").ok(), "one\ntwo\n");
 }
 
 /// With `--from end`, a record that arrives between two runs is delivered to the second run.
-fn begin_at_the_end(bootstrap: &str) {
+fn check_from_end(bootstrap: &str) {
     let mut child = join(bootstrap, "letters -g new --from end");
-    let _ = ask_until(bootstrap, "group lag new -o json", "\"lag\": 0");
+    let _ = run_cli_until(bootstrap, "group lag new -o json", "\"lag\": 0");
     interrupt(&mut child);
     write(bootstrap, "letters", &["three".into()]);
-    assert_eq!(ask(bootstrap, "consume letters -g new").ok(), "three\n");
+    assert_eq!(run_cli(bootstrap, "consume letters -g new").ok(), "three\n");
 }

@@ -11,8 +11,8 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::coordinator::eventually;
-use tests::process::PATIENCE;
-use tests::tool::{Answer, kcat, run};
+use tests::process::TEST_TIMEOUT;
+use tests::tool::{ToolOutput, kcat, run};
 use tests::topics::create_topic;
 
 const TOPIC: &str = "kept";
@@ -70,7 +70,7 @@ impl Rounds {
                 self.newest.insert((partition, key), value);
             }
         }
-        self.producer.flush(PATIENCE).expect("everything is acknowledged");
+        self.producer.flush(TEST_TIMEOUT).expect("everything is acknowledged");
     }
 
     /// Rolls a new segment with one record, which makes all earlier records cleanable.
@@ -89,8 +89,8 @@ fn keys(numbers: std::ops::Range<u32>) -> impl Iterator<Item = String> + Clone {
 
 /// Consumes the whole topic with kcat and sorts the records by partition and key.
 fn consumed(bootstrap: &str) -> Vec<Record> {
-    let said = kcat(bootstrap, &format!("-C -t {TOPIC} -e -o beginning -f %p|%k|%S|%s\\n"), "");
-    let mut records: Vec<Record> = said
+    let output = kcat(bootstrap, &format!("-C -t {TOPIC} -e -o beginning -f %p|%k|%S|%s\\n"), "");
+    let mut records: Vec<Record> = output
         .lines()
         .map(|line| {
             let [partition, key, size, value] = line.split('|').collect::<Vec<_>>()[..] else {
@@ -131,17 +131,17 @@ fn cleaner_threads(broker: &mut Barnabas) -> usize {
 }
 
 /// Sets a cluster-wide broker config with `kafka-configs`.
-fn alter(bootstrap: &str, setting: &str) -> Answer {
+fn alter(bootstrap: &str, config: &str) -> ToolOutput {
     let arguments = "--alter --entity-type brokers --entity-default --add-config";
-    run("kafka-configs", &format!("--bootstrap-server {bootstrap} {arguments} {setting}"))
+    run("kafka-configs", &format!("--bootstrap-server {bootstrap} {arguments} {config}"))
 }
 
-fn set(bootstrap: &str, setting: &str) {
-    let _ = alter(bootstrap, setting).ok();
+fn set(bootstrap: &str, config: &str) {
+    let _ = alter(bootstrap, config).ok();
 }
 
 #[test]
-fn a_consumer_finds_the_newest_of_each_key_and_no_tombstone_for_ever() {
+fn keeps_latest_values_and_expires_tombstones() {
     let node = node().with("log.cleaner.threads", "2");
     let mut broker = node.start();
     let bootstrap = broker.bootstrap();
@@ -167,7 +167,7 @@ fn a_consumer_finds_the_newest_of_each_key_and_no_tombstone_for_ever() {
 }
 
 #[test]
-fn nothing_is_lost_when_the_broker_is_killed_while_it_cleans() {
+fn kill_during_cleaning_loses_nothing() {
     // At this rate, reading about 300 KB twice takes several seconds.
     let node = node().with("log.cleaner.io.max.bytes.per.second", "150000");
     let broker = node.start();
@@ -200,7 +200,7 @@ fn cleaned_up_to(node: &Node, partition: &str) -> Option<i64> {
 }
 
 #[test]
-fn committed_offsets_outlive_the_compaction_of_their_topic() {
+fn committed_offsets_survive_compaction() {
     let node = node()
         .with("offsets.topic.num.partitions", "1")
         .with("log.roll.ms", "50")
@@ -244,13 +244,13 @@ fn committed_offsets_outlive_the_compaction_of_their_topic() {
 /// Returns the group's row from `kafka-consumer-groups`, with normalized whitespace.
 fn described(bootstrap: &str) -> String {
     let arguments = format!("--bootstrap-server {bootstrap} --describe --group committing");
-    let said = run("kafka-consumer-groups", &arguments).ok();
-    let line = said.lines().find(|line| line.contains(TOPIC)).unwrap_or_default();
+    let output = run("kafka-consumer-groups", &arguments).ok();
+    let line = output.lines().find(|line| line.contains(TOPIC)).unwrap_or_default();
     line.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 #[test]
-fn settings_of_the_cleaners_act_while_the_broker_runs() {
+fn cleaner_configs_apply_dynamically() {
     let node = node().with("log.cleaner.io.max.bytes.per.second", "1");
     let mut broker = node.start();
     let bootstrap = broker.bootstrap();
@@ -272,7 +272,7 @@ fn settings_of_the_cleaners_act_while_the_broker_runs() {
 }
 
 #[test]
-fn nothing_is_compacted_where_the_cleaner_is_off() {
+fn disabled_cleaner_compacts_nothing() {
     let mut broker = node().with("log.cleaner.enable", "false").start();
     let bootstrap = broker.bootstrap();
     let mut rounds = Rounds::new(&bootstrap, 1);
@@ -286,14 +286,14 @@ fn nothing_is_compacted_where_the_cleaner_is_off() {
 
 /// Returns the buffer utilization that the broker has logged for each cleaning.
 fn buffer_utilizations(broker: &mut Barnabas) -> Vec<String> {
-    let said = broker.process().output();
-    let cleanings = said.lines().filter(|line| line.contains("Log cleaner cleaned log kept-0"));
+    let output = broker.process().output();
+    let cleanings = output.lines().filter(|line| line.contains("Log cleaner cleaned log kept-0"));
     let utilization = |line: &str| Some(line.split_once("buffer utilization ")?.1.to_owned());
     cleanings.filter_map(utilization).collect()
 }
 
 #[test]
-fn the_cleaners_use_the_buffer_size_that_was_set_last() {
+fn dedupe_buffer_size_applies_dynamically() {
     const SIZE: &str = "log.cleaner.dedupe.buffer.size";
     let mut broker = node().start();
     let bootstrap = broker.bootstrap();
@@ -316,8 +316,8 @@ fn the_cleaners_use_the_buffer_size_that_was_set_last() {
     set(&bootstrap, &format!("{SIZE}=1200000"));
     clean("8.0%", 1);
 
-    let said = alter(&bootstrap, &format!("{SIZE}=1048576")).failed();
-    assert!(said.contains("must be at least 1MB per cleaner thread"), "{said}");
+    let output = alter(&bootstrap, &format!("{SIZE}=1048576")).failed();
+    assert!(output.contains("must be at least 1MB per cleaner thread"), "{output}");
     clean("8.0%", 2);
 
     // The buffer fills after half of the keys, so a second round is needed.

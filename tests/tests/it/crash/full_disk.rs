@@ -20,16 +20,16 @@ use tests::barnabas::Node;
 use tests::client::Client;
 use tests::disk::LoopDisk;
 use tests::load::produce::Load;
-use tests::numbered::Numbered;
-use tests::process::PATIENCE;
+use tests::numbered::NumberedProducer;
+use tests::process::TEST_TIMEOUT;
 use tests::topics::{create_topic, try_create_topic};
 
 #[test]
-fn a_full_disk_passes_without_a_restart() {
+fn recovers_from_a_full_disk_without_a_restart() {
     let Some(disk) = LoopDisk::new(256) else { return };
     let node = Node::new().on(&disk.path()).with("num.partitions", "3");
     let mut broker = node.start();
-    let mut load = Numbered::new(&node.bootstrap(), "full", 3);
+    let mut load = NumberedProducer::new(&node.bootstrap(), "full", 3);
     load.produce_until_acked(1_000);
 
     let ballast = disk.path().join("ballast");
@@ -37,25 +37,25 @@ fn a_full_disk_passes_without_a_restart() {
     load.produce_until(|_| broker.process().output().contains("is out of space"));
     load.check(&node.bootstrap());
     // The controller has reserved space. A topic must exist later exactly if its creation succeeded.
-    let created = creation(&node.bootstrap(), "while-full");
+    let created = try_create(&node.bootstrap(), "while-full");
 
     fs::remove_file(&ballast).expect("the ballast file exists");
     load.produce_until_acked(1_000);
     load.finish();
     load.check(&node.bootstrap());
-    assert_eq!(creation(&node.bootstrap(), "afterwards"), ErrorCode::None.code());
+    assert_eq!(try_create(&node.bootstrap(), "afterwards"), ErrorCode::None.code());
     broker.kill();
     let broker = node.start();
     load.check(&node.bootstrap());
     let exists = ErrorCode::TopicAlreadyExists.code();
-    assert_eq!(creation(&node.bootstrap(), "afterwards"), exists);
-    let is_there = creation(&node.bootstrap(), "while-full") == exists;
-    assert_eq!(is_there, created == ErrorCode::None.code(), "CreateTopics returned {created}");
+    assert_eq!(try_create(&node.bootstrap(), "afterwards"), exists);
+    let topic_exists = try_create(&node.bootstrap(), "while-full") == exists;
+    assert_eq!(topic_exists, created == ErrorCode::None.code(), "CreateTopics returned {created}");
     broker.stop();
 }
 
 /// Creates a topic and returns the error code.
-fn creation(bootstrap: &str, name: &str) -> i16 {
+fn try_create(bootstrap: &str, name: &str) -> i16 {
     try_create_topic(&mut Client::connect(bootstrap), name, 1, &[]).error_code
 }
 
@@ -80,7 +80,7 @@ const FORTY_MEGABYTES: Load = Load {
 /// Space is freed only through the Kafka API. The ballast also uses the 5 % that ext4 reserves for root, which must be
 /// freed first.
 #[test]
-fn a_full_disk_is_left_by_deleting() {
+fn deleting_data_recovers_a_full_disk() {
     let Some(disk) = LoopDisk::new(256) else { return };
     let node = Node::new().on(&disk.path());
     let mut broker = node.start();
@@ -93,28 +93,28 @@ fn a_full_disk_is_left_by_deleting() {
     }
     fill(&disk.path().join("ballast"));
 
-    let mut refused = 0;
-    while refused < 300 {
-        refused += usize::from(append(&mut client, "kept") != ErrorCode::None.code());
+    let mut rejected = 0;
+    while rejected < 300 {
+        rejected += usize::from(append(&mut client, "kept") != ErrorCode::None.code());
     }
-    let answer = try_create_topic(&mut client, "another", 1, &[]);
-    let says = answer.error_message.as_ref().map(ToString::to_string).unwrap_or_default();
-    assert_eq!(answer.error_code, ErrorCode::KafkaStorageError.code(), "{says}");
-    assert!(says.contains("delete topics"), "{says}");
+    let response = try_create_topic(&mut client, "another", 1, &[]);
+    let message = response.error_message.as_ref().map(ToString::to_string).unwrap_or_default();
+    assert_eq!(response.error_code, ErrorCode::KafkaStorageError.code(), "{message}");
+    assert!(message.contains("delete topics"), "{message}");
     read_in_a_group(&bootstrap, "kept", "first");
 
-    shorten(&mut client, "shortened");
-    append_until_taken(&mut client, "kept");
+    lower_retention(&mut client, "shortened");
+    append_until_accepted(&mut client, "kept");
     fill(&disk.path().join("more-ballast"));
     while append(&mut client, "kept") == ErrorCode::None.code() {}
     delete(&mut client, "deleted");
-    append_until_taken(&mut client, "kept");
+    append_until_accepted(&mut client, "kept");
     read_in_a_group(&bootstrap, "kept", "second");
 
     let _ = broker.process().wait_for_line("More lines like this");
     let lines = broker.process().output();
     let errors = lines.lines().filter(|line| line.contains("ERROR")).count();
-    assert!(errors < 20, "{errors} error lines for {refused} rejected appends:\n{lines}");
+    assert!(errors < 20, "{errors} error lines for {rejected} rejected appends:\n{lines}");
     broker.stop();
 }
 
@@ -131,14 +131,14 @@ fn append(client: &mut Client, topic: &str) -> i16 {
     client.call(9, &request).responses[0].partition_responses[0].error_code
 }
 
-fn append_until_taken(client: &mut Client, topic: &str) {
-    let deadline = Instant::now() + PATIENCE;
+fn append_until_accepted(client: &mut Client, topic: &str) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while append(client, topic) != ErrorCode::None.code() {
         assert!(Instant::now() < deadline, "appends are still rejected");
     }
 }
 
-fn shorten(client: &mut Client, topic: &str) {
+fn lower_retention(client: &mut Client, topic: &str) {
     let config = AlterableConfig {
         name: "retention.bytes".into(),
         value: Some("1000".into()),
@@ -151,15 +151,15 @@ fn shorten(client: &mut Client, topic: &str) {
     };
     let resources = vec![resource];
     let request = incremental_alter_configs::Request { resources, ..Default::default() };
-    let answer = client.call(1, &request);
-    assert_eq!(answer.responses[0].error_code, ErrorCode::None.code(), "{answer:?}");
+    let response = client.call(1, &request);
+    assert_eq!(response.responses[0].error_code, ErrorCode::None.code(), "{response:?}");
 }
 
 fn delete(client: &mut Client, topic: &str) {
     let topics = vec![DeleteTopicState { name: Some(topic.into()), ..Default::default() }];
     let request = delete_topics::Request { topics, timeout_ms: 30_000, ..Default::default() };
-    let answer = client.call(6, &request);
-    assert_eq!(answer.responses[0].error_code, ErrorCode::None.code(), "{answer:?}");
+    let response = client.call(6, &request);
+    assert_eq!(response.responses[0].error_code, ErrorCode::None.code(), "{response:?}");
 }
 
 /// Joins a new group, reads a record and commits its offset.
@@ -172,7 +172,7 @@ fn read_in_a_group(bootstrap: &str, topic: &str, group: &str) {
         .create()
         .expect("the consumer's configuration is valid");
     consumer.subscribe(&[topic]).expect("a subscription");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     let message = loop {
         assert!(Instant::now() < deadline, "the group {group} gets no record");
         if let Some(message) = consumer.poll(Duration::from_secs(1)) {

@@ -5,7 +5,7 @@
 
 use tests::barnabas::Node;
 use tests::environment::rounds;
-use tests::numbered::Numbered;
+use tests::numbered::NumberedProducer;
 
 /// Each system call with the error that it returns.
 const FAULTS: [(&str, &str); 4] =
@@ -17,29 +17,32 @@ const PASSED: usize = 2_000;
 
 /// The broker either continues or exits with an explanation, and loses no acknowledged record.
 #[test]
-fn a_failed_call_loses_nothing() {
-    let mut ended = 0;
+fn failed_system_call_loses_nothing() {
+    let mut exits = 0;
     for round in 0..rounds(FAULTS.len(), 200) {
         let (call, error) = FAULTS[round % FAULTS.len()];
         let number = 1 + (round * 7) % CALLS;
         let node = Node::new().with("num.partitions", "3");
         let plain = node.start();
-        let mut load = Numbered::new(&node.bootstrap(), "injected", 3);
+        let mut load = NumberedProducer::new(&node.bootstrap(), "injected", 3);
         load.produce_until_acked(100);
         load.finish();
         plain.stop();
 
         let inject = format!("inject={call}:error={error}:when={number}");
         let trace = format!("trace={call}");
-        let words = ["strace", "-D", "-f", "-o", "/dev/null", "-e", &trace, "-e", &inject];
-        let node = node.run_by(&words);
+        let wrapper = ["strace", "-D", "-f", "-o", "/dev/null", "-e", &trace, "-e", &inject];
+        let node = node.run_by(&wrapper);
         let mut broker = node.launch();
         let passed = load.acked() + PASSED;
         load.produce_until(|load| load.acked() >= passed || !broker.process().is_running());
         if !broker.process().is_running() {
-            ended += 1;
-            let said = broker.process().output();
-            assert!(said.contains("offline") || said.contains("cannot"), "{call} {number}: {said}");
+            exits += 1;
+            let output = broker.process().output();
+            assert!(
+                output.contains("offline") || output.contains("cannot"),
+                "{call} {number}: {output}"
+            );
         }
         broker.kill();
 
@@ -50,5 +53,5 @@ fn a_failed_call_loses_nothing() {
         load.check(&node.bootstrap());
         broker.stop();
     }
-    assert!(ended > 0, "no failed call was noticed");
+    assert!(exits > 0, "no failed call was noticed");
 }

@@ -4,14 +4,14 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, TopicPartitionList};
 use tests::barnabas::Node;
 use tests::environment::rounds;
-use tests::numbered::Numbered;
-use tests::process::PATIENCE;
+use tests::numbered::NumberedProducer;
+use tests::process::TEST_TIMEOUT;
 
 #[test]
 fn acknowledged_records_survive_kill_9_once() {
     let node = Node::new().with("num.partitions", "3");
     let mut broker = node.start();
-    let mut load = Numbered::new(&node.bootstrap(), "crash", 3);
+    let mut load = NumberedProducer::new(&node.bootstrap(), "crash", 3);
     for _ in 0..rounds(3, 50) {
         load.produce_until_acked(3_000);
         broker.kill();
@@ -29,7 +29,7 @@ fn acknowledged_records_survive_kill_9_once() {
 fn committed_offsets_survive() {
     let node = Node::new();
     let broker = node.start();
-    let mut load = Numbered::new(&node.bootstrap(), "crash", 1);
+    let mut load = NumberedProducer::new(&node.bootstrap(), "crash", 1);
     load.produce_until_acked(1);
     let consumer = || -> BaseConsumer {
         ClientConfig::new()
@@ -44,9 +44,10 @@ fn committed_offsets_survive() {
     broker.kill();
     let broker = node.start();
     let committed = || {
-        let mut asked = TopicPartitionList::new();
-        asked.add_partition("crash", 0);
-        let list = consumer().committed_offsets(asked, PATIENCE).expect("the committed offsets");
+        let mut partitions = TopicPartitionList::new();
+        partitions.add_partition("crash", 0);
+        let list =
+            consumer().committed_offsets(partitions, TEST_TIMEOUT).expect("the committed offsets");
         list.elements()[0].offset()
     };
     assert_eq!(committed(), rdkafka::Offset::Offset(1), "after kill -9");

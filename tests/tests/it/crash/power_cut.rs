@@ -11,11 +11,11 @@ use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::disk::LoopDisk;
 use tests::environment::rounds;
-use tests::numbered::Numbered;
+use tests::numbered::NumberedProducer;
 
 const NONE: i16 = ErrorCode::None.code();
 /// The number of power failures before switching to a new disk, which bounds the time for verification.
-const CUTS_A_DISK: usize = 25;
+const FAILURES_PER_DISK: usize = 25;
 const DISK_MEBIBYTES: u64 = 1024;
 
 /// A node on its own disk.
@@ -40,25 +40,25 @@ impl Machine {
 }
 
 /// Returns a random number below `limit`.
-fn up_to(limit: u64) -> usize {
+fn random_below(limit: u64) -> usize {
     usize::try_from(RandomState::new().build_hasher().finish() % limit).expect("a small number")
 }
 
 /// Calls `round` once per power failure. `init` creates the state that the rounds on one disk share.
-fn cut<L>(
+fn run_power_failures<L>(
     change: impl Fn(Node) -> Node,
-    begin: impl Fn(&Node) -> L,
+    init: impl Fn(&Node) -> L,
     mut round: impl FnMut(&Machine, Barnabas, &mut L) -> Barnabas,
 ) {
     let mut left = rounds(10, 150);
     while left > 0 {
         let Some(machine) = Machine::new(&change) else { return };
         let mut broker = machine.node.start();
-        let mut load = begin(&machine.node);
-        for _ in 0..left.min(CUTS_A_DISK) {
+        let mut load = init(&machine.node);
+        for _ in 0..left.min(FAILURES_PER_DISK) {
             broker = round(&machine, broker, &mut load);
         }
-        left -= left.min(CUTS_A_DISK);
+        left -= left.min(FAILURES_PER_DISK);
         broker.stop();
     }
 }
@@ -72,12 +72,12 @@ fn busy(node: Node) -> Node {
 }
 
 #[test]
-fn acknowledged_records_survive_power_cuts() {
-    cut(
+fn acknowledged_records_survive_power_failures() {
+    run_power_failures(
         busy,
-        |node| Numbered::new(&node.bootstrap(), "power", 3),
+        |node| NumberedProducer::new(&node.bootstrap(), "power", 3),
         |machine, broker, load| {
-            load.produce_until_acked(1 + up_to(2_000));
+            load.produce_until_acked(1 + random_below(2_000));
             let broker = machine.cut_power(broker);
             load.check(&machine.node.bootstrap());
             broker
@@ -89,15 +89,15 @@ fn acknowledged_records_survive_power_cuts() {
 #[derive(Default)]
 struct Topics {
     next: u32,
-    there: BTreeSet<String>,
-    gone: BTreeSet<String>,
+    created: BTreeSet<String>,
+    deleted: BTreeSet<String>,
 }
 
 impl Topics {
     /// Creates or deletes a topic and waits for the response.
     fn change(&mut self, client: &mut Client) {
-        if up_to(3) == 0
-            && let Some(name) = self.there.pop_first()
+        if random_below(3) == 0
+            && let Some(name) = self.created.pop_first()
         {
             let names = vec![name.as_str().into()];
             let request = delete_topics::Request {
@@ -106,11 +106,11 @@ impl Topics {
                 ..Default::default()
             };
             assert_eq!(client.call(5, &request).responses[0].error_code, NONE);
-            self.gone.insert(name);
+            self.deleted.insert(name);
         } else {
             let request = self.create();
             assert_eq!(client.call(7, &request).topics[0].error_code, NONE);
-            self.there.insert(request.topics[0].name.to_string());
+            self.created.insert(request.topics[0].name.to_string());
         }
     }
 
@@ -126,27 +126,27 @@ impl Topics {
     }
 
     fn check(&self, client: &mut Client) {
-        let answer = client.call(12, &metadata::Request { topics: None, ..Default::default() });
-        let found: BTreeSet<String> = answer
+        let response = client.call(12, &metadata::Request { topics: None, ..Default::default() });
+        let found: BTreeSet<String> = response
             .topics
             .iter()
             .filter_map(|topic| Some(topic.name.as_ref()?.to_string()))
             .collect();
-        let lost: Vec<_> = self.there.difference(&found).collect();
+        let lost: Vec<_> = self.created.difference(&found).collect();
         assert!(lost.is_empty(), "created and lost: {lost:?}");
-        let back: Vec<_> = self.gone.intersection(&found).collect();
+        let back: Vec<_> = self.deleted.intersection(&found).collect();
         assert!(back.is_empty(), "deleted topics reappeared: {back:?}");
     }
 }
 
 #[test]
-fn acknowledged_metadata_survives_power_cuts() {
-    cut(
+fn acknowledged_metadata_survives_power_failures() {
+    run_power_failures(
         |node| node.with("metadata.log.max.record.bytes.between.snapshots", "2000"),
         |_| Topics::default(),
         |machine, broker, topics| {
             let mut client = Client::connect(&machine.node.bootstrap());
-            for _ in 0..=up_to(40) {
+            for _ in 0..=random_below(40) {
                 topics.change(&mut client);
             }
             // One more request is in flight when the power fails.
@@ -160,8 +160,8 @@ fn acknowledged_metadata_survives_power_cuts() {
 
 /// The cleaner runs constantly, so that power failures interrupt segment replacement.
 #[test]
-fn the_newest_of_each_key_survives_power_cuts() {
-    cut(
+fn latest_value_of_each_key_survives_power_failures() {
+    run_power_failures(
         |node| {
             busy(node)
                 .with("log.cleanup.policy", "compact")
@@ -169,9 +169,9 @@ fn the_newest_of_each_key_survives_power_cuts() {
                 .with("log.cleaner.backoff.ms", "20")
                 .with("log.cleaner.min.cleanable.ratio", "0.01")
         },
-        |node| Numbered::new(&node.bootstrap(), "newest", 3).with_keys(99),
+        |node| NumberedProducer::new(&node.bootstrap(), "newest", 3).with_keys(99),
         |machine, broker, load| {
-            load.produce_until_acked(1_000 + up_to(3_000));
+            load.produce_until_acked(1_000 + random_below(3_000));
             let broker = machine.cut_power(broker);
             load.check_newest_of_keys(&machine.node.bootstrap());
             broker

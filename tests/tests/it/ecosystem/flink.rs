@@ -12,7 +12,7 @@ use tests::topics::create_topic;
 const COUNT: usize = 1_500;
 
 #[test]
-fn a_job_fails_and_its_broker_is_killed_and_each_number_is_written_once() {
+fn job_and_broker_failures_preserve_exactly_once() {
     let node = Node::new();
     let broker = node.start();
     let bootstrap = node.bootstrap();

@@ -32,7 +32,7 @@ fn java_clients_leave_an_isolated_broker_and_an_unreachable_leader() {
     let properties = [("leader.imbalance.check.interval.seconds", "1")];
     let mut cluster = Cluster::on(Some(network), &properties);
     cluster.start_all();
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     let node = cluster.active_controller(-1);
     let followers: Vec<i32> = NODES.into_iter().filter(|id| *id != node).collect();
     let address = cluster.bootstrap_of(node);
@@ -44,7 +44,7 @@ fn java_clients_leave_an_isolated_broker_and_an_unreachable_leader() {
     let mut command = java(&kafka_libs(), "DefaultClients.java");
     let mut clients = Process::start("Java clients", command.args([address.as_str(), TOPIC]));
     let mut wait_for_progress = |phase: &str| {
-        clients.tell(phase);
+        clients.write_line(phase);
         println!("{}", clients.wait_for_line(&format!("{phase}: longest stalls")));
     };
     let wait_for_failover =
@@ -53,7 +53,7 @@ fn java_clients_leave_an_isolated_broker_and_an_unreachable_leader() {
         NODES
             .into_iter()
             .for_each(|observer| wait_for_leaders(&cluster, observer, |id| id == node));
-        cluster.wait_until_whole();
+        cluster.wait_until_healthy();
     };
     wait_for_failback();
     wait_for_progress("startup");
@@ -61,7 +61,7 @@ fn java_clients_leave_an_isolated_broker_and_an_unreachable_leader() {
     cluster.network().isolate(node);
     wait_for_failover();
     wait_for_progress("isolated broker");
-    cluster.network().mend(node);
+    cluster.network().heal(node);
     wait_for_failback();
     wait_for_progress("end of the isolation");
 

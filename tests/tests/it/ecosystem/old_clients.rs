@@ -1,13 +1,13 @@
 //! Old client releases run the same scenario as the current releases in `clients.rs`.
 
-use crate::clients::converse;
+use crate::clients::run_client_scenario;
 
 #[test]
 fn confluent_kafka() {
-    converse("confluent-kafka-old");
+    run_client_scenario("confluent-kafka-old");
 }
 
 #[test]
 fn java() {
-    converse("java-old");
+    run_client_scenario("java-old");
 }

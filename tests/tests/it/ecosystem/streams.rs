@@ -11,11 +11,7 @@ use tests::word_count::{BROKER_ASSIGNS, WordCount};
 const KILLS: usize = 5;
 
 /// Pauses the application inside a transaction until the coordinator has aborted it.
-fn freeze_for_longer_than_a_transaction(
-    bootstrap: &str,
-    application: &Process,
-    count: &mut WordCount,
-) {
+fn freeze_until_aborted(bootstrap: &str, application: &Process, count: &mut WordCount) {
     wait_until("a transaction that ends while its producer is frozen", || {
         count.feed_until_in_transaction();
         application.signal(Signal::STOP);
@@ -30,7 +26,7 @@ fn freeze_for_longer_than_a_transaction(
 }
 
 #[test]
-fn a_word_count_is_killed_and_frozen_and_counts_each_word_once() {
+fn word_count_is_exact_despite_kills_and_pauses() {
     let node = Node::new().with(ABORT_GRACE_KEY, "100");
     let bootstrap = node.bootstrap();
     let broker = node.start();
@@ -45,7 +41,7 @@ fn a_word_count_is_killed_and_frozen_and_counts_each_word_once() {
     let application = count.start("counter", &["producer.transaction.timeout.ms=3000"]);
     count.feed();
     count.wait_until_counted();
-    freeze_for_longer_than_a_transaction(&bootstrap, &application, &mut count);
+    freeze_until_aborted(&bootstrap, &application, &mut count);
     count.feed();
     count.wait_until_counted();
     application.signal(Signal::TERM);
@@ -55,7 +51,7 @@ fn a_word_count_is_killed_and_frozen_and_counts_each_word_once() {
 }
 
 #[test]
-fn a_word_count_outlives_each_node_of_a_cluster() {
+fn word_count_survives_each_node_failure() {
     let mut cluster = Cluster::start(&[("transaction.state.log.replication.factor", "3")]);
     let directory = tempfile::tempdir().unwrap();
     let mut count = WordCount::new(&cluster.bootstrap(), directory.path());
@@ -69,7 +65,7 @@ fn a_word_count_outlives_each_node_of_a_cluster() {
         count.wait_until_counted();
         cluster.launch(id);
         cluster.wait_until_serving(id);
-        cluster.wait_until_whole();
+        cluster.wait_until_healthy();
     }
     // A second instance takes over some tasks and then returns them.
     let members = |expected: usize| {

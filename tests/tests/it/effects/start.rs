@@ -15,8 +15,8 @@ use tests::topics::create_topic;
 
 /// Builds a batch with a valid header and checksum whose records cannot be decompressed.
 fn garbage() -> Bytes {
-    let packed = BatchBuilder::new().compression(Compression::Gzip, None);
-    let mut bytes = BytesMut::from(batch(packed, b"value"));
+    let compressed = BatchBuilder::new().compression(Compression::Gzip, None);
+    let mut bytes = BytesMut::from(batch(compressed, b"value"));
     bytes[61..].fill(0xff);
     let crc = crc32c(&bytes[21..]);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
@@ -24,19 +24,19 @@ fn garbage() -> Bytes {
 }
 
 #[test]
-fn packed_records_are_looked_into_unless_the_header_is_enough() {
-    for (how, code) in [("full", ErrorCode::InvalidRecord), ("header", ErrorCode::None)] {
-        let broker = Node::new().with("barnabas.validate.compressed", how).start();
+fn compressed_validation_mode_takes_effect() {
+    for (mode, code) in [("full", ErrorCode::InvalidRecord), ("header", ErrorCode::None)] {
+        let broker = Node::new().with("barnabas.validate.compressed", mode).start();
         let mut client = Client::connect(&broker.bootstrap());
         let _ = create_topic(&mut client, TOPIC, 1, &[]);
-        assert_eq!(write(&mut client, TOPIC, garbage()).error_code, code.code(), "{how}");
+        assert_eq!(write(&mut client, TOPIC, garbage()).error_code, code.code(), "{mode}");
         broker.stop();
     }
 }
 
 /// By default the first scrub starts after an hour and is logged only at debug level.
 #[test]
-fn scrubs_begin_and_are_logged_as_configured() {
+fn scrub_interval_and_log_level_take_effect() {
     let node = Node::new()
         .with("barnabas.scrub.interval.ms", "1")
         .with("barnabas.log.level", "info,storage::inspect::scrub=debug");
@@ -47,7 +47,7 @@ fn scrubs_begin_and_are_logged_as_configured() {
 
 /// With the usual test delay, the JoinGroup would already have completed.
 #[test]
-fn the_first_member_of_a_group_waits_for_others() {
+fn initial_rebalance_delay_takes_effect() {
     let broker = Node::new().with("group.initial.rebalance.delay.ms", "1000000").start();
     let mut client = Client::connect(&broker.bootstrap());
     let request = find_coordinator::Request { key: "group".into(), ..Default::default() };
@@ -67,8 +67,8 @@ fn the_first_member_of_a_group_waits_for_others() {
 }
 
 #[test]
-fn a_full_cache_of_sessions_gives_none() {
-    for (slots, is_given) in [("1000", true), ("0", false)] {
+fn full_fetch_session_cache_creates_no_session() {
+    for (slots, has_session) in [("1000", true), ("0", false)] {
         let node = Node::new().with("max.incremental.fetch.session.cache.slots", slots);
         let broker = node.start();
         let mut client = Client::connect(&broker.bootstrap());
@@ -81,14 +81,14 @@ fn a_full_cache_of_sessions_gives_none() {
             session_epoch: 0,
             ..Default::default()
         };
-        assert_eq!(client.call(12, &request).session_id != 0, is_given);
+        assert_eq!(client.call(12, &request).session_id != 0, has_session);
         broker.stop();
     }
 }
 
 /// The default interval is five minutes.
 #[test]
-fn old_segments_are_looked_for_as_often_as_configured() {
+fn retention_check_interval_takes_effect() {
     let node = Node::new().with("log.retention.check.interval.ms", "1");
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
@@ -100,19 +100,19 @@ fn old_segments_are_looked_for_as_often_as_configured() {
 }
 
 #[test]
-fn the_metadata_lies_where_it_is_told_to() {
+fn metadata_log_dir_takes_effect() {
     let node = Node::new();
-    let place = node.scratch().join("metadata");
-    let node = node.with("metadata.log.dir", &place.display().to_string());
+    let dir = node.scratch().join("metadata");
+    let node = node.with("metadata.log.dir", &dir.display().to_string());
     let broker = node.start();
     let folder = "__cluster_metadata-1";
-    assert!(place.join(folder).exists() && !node.data().join(folder).exists());
+    assert!(dir.join(folder).exists() && !node.data().join(folder).exists());
     broker.stop();
 }
 
 /// The default threshold is one megabyte.
 #[test]
-fn a_snapshot_of_the_metadata_comes_after_so_many_bytes() {
+fn metadata_snapshot_threshold_takes_effect() {
     let node = Node::new().with("metadata.log.max.record.bytes.between.snapshots", "1000");
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
@@ -130,17 +130,17 @@ fn a_snapshot_of_the_metadata_comes_after_so_many_bytes() {
 
 /// With `kafka` durability, no response waits for an fsync, so no journal is written.
 #[test]
-fn answers_wait_for_the_journal_only_where_they_promise_durability() {
-    for (promise, is_there) in [("power-loss", true), ("kafka", false)] {
-        let node = Node::new().with("barnabas.durability", promise);
+fn journal_is_used_only_for_power_loss_durability() {
+    for (durability, has_journal) in [("power-loss", true), ("kafka", false)] {
+        let node = Node::new().with("barnabas.durability", durability);
         let broker = node.start();
         let mut client = Client::connect(&broker.bootstrap());
         let _ = create_topic(&mut client, TOPIC, 1, &[]);
         for _ in 0..3 {
-            let answer = produce(&mut client, TOPIC, BatchBuilder::new(), b"value");
-            assert_eq!(answer.error_code, 0);
+            let response = produce(&mut client, TOPIC, BatchBuilder::new(), b"value");
+            assert_eq!(response.error_code, 0);
         }
-        assert_eq!(node.data().join("barnabas-journal").exists(), is_there, "{promise}");
+        assert_eq!(node.data().join("barnabas-journal").exists(), has_journal, "{durability}");
         broker.stop();
     }
 }

@@ -17,7 +17,7 @@ use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, Uuid};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, OF_TRANSACTION, eventually, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE, eventually, wait_for_coordinator};
 use tests::environment::rounds;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
@@ -88,8 +88,8 @@ impl Target {
         let mut client = Client::connect_as(&secured.access(VICTIM), &broker.bootstrap());
         let topic_id = create_topic(&mut client, TOPIC, 100, &[]).topic_id;
         let _ = create_topic(&mut client, VICTIM, 1, &[]);
-        wait_for_coordinator(&mut client, OF_GROUP, TOPIC);
-        wait_for_coordinator(&mut client, OF_TRANSACTION, TOPIC);
+        wait_for_coordinator(&mut client, GROUP_KEY_TYPE, TOPIC);
+        wait_for_coordinator(&mut client, TRANSACTION_KEY_TYPE, TOPIC);
         let attacked = broker.bootstrap();
         let mut target =
             Self { broker, secured, node, attacked, http, topic_id, idle_mib: 0, before_mib: 0 };
@@ -342,11 +342,11 @@ fn small_metadata_and_offset_fetch_requests_do_not_wait_for_the_budget() {
 }
 
 #[test]
-fn a_waiting_fetch_gives_way_and_queued_produce_requests_keep_their_order() {
+fn delayed_fetch_yields_memory_and_produce_order_is_kept() {
     let target = Target::start();
     let mut consumer = waiting_consumer(&target, 3000);
     target.assert_serves_victim();
-    assert!(!consumer.has_answer(), "another principal has a share of its own");
+    assert!(!consumer.has_response(), "another principal has a share of its own");
 
     let mut producer = target.connect(ATTACKER);
     producer.send(9, &padded_produce(5000));

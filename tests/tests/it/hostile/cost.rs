@@ -14,14 +14,14 @@ use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::topics::create_topic;
 
-use super::{GROWTH_MAX_KIB, answer, connect, frame, resident};
+use super::{GROWTH_MAX_KIB, connect, frame, read_response, resident_kib};
 
 /// The number of duplicate entries in a request.
 const TIMES: usize = 20_000;
 
 /// The minimum number of responses to a well-behaved client during an attack. It would get only one or two if the
 /// attack monopolized the worker thread.
-const ANSWERS_MIN: usize = 20;
+const RESPONSES_MIN: usize = 20;
 
 /// Returns a node with 32 MiB for requests and half as much for responses.
 fn small_node() -> Node {
@@ -30,12 +30,12 @@ fn small_node() -> Node {
 }
 
 #[test]
-fn what_a_request_repeats_is_answered_once() {
+fn duplicate_entries_get_one_response_entry() {
     let node = Node::new();
     let mut broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
     let _ = create_topic(&mut client, "wide", 500, &[]);
-    let before = resident(&mut broker);
+    let before = resident_kib(&mut broker);
 
     let topic = MetadataRequestTopic { name: Some("wide".into()), ..Default::default() };
     let request = metadata::Request { topics: Some(vec![topic; TIMES]), ..Default::default() };
@@ -63,18 +63,18 @@ fn what_a_request_repeats_is_answered_once() {
     let request = describe_producers::Request { topics: vec![topic] };
     assert_eq!(client.call(0, &request).topics[0].partitions.len(), 1);
 
-    let grown = resident(&mut broker).saturating_sub(before);
+    let grown = resident_kib(&mut broker).saturating_sub(before);
     assert!(grown < GROWTH_MAX_KIB, "grew by {grown} KiB");
     broker.stop();
 }
 
 /// Every group name has configs, even if the group does not exist.
 #[test]
-fn an_answer_that_grows_too_large_ends_early() {
+fn oversized_response_is_cut_short() {
     let node = small_node();
     let mut broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
-    let before = resident(&mut broker);
+    let before = resident_kib(&mut broker);
     let group = |number: usize| DescribeConfigsResource {
         resource_type: 32,
         resource_name: format!("g{number}").as_str().into(),
@@ -86,7 +86,7 @@ fn an_answer_that_grows_too_large_ends_early() {
     assert_eq!(results.len(), 5 * TIMES);
     assert_eq!(results[0].error_code, ErrorCode::None.code());
     assert_eq!(results[5 * TIMES - 1].error_code, ErrorCode::PolicyViolation.code());
-    let grown = resident(&mut broker).saturating_sub(before);
+    let grown = resident_kib(&mut broker).saturating_sub(before);
     assert!(grown < 2 * GROWTH_MAX_KIB, "grew by {grown} KiB");
     broker.stop();
 }
@@ -114,8 +114,8 @@ fn produced(topic: &str, partitions: i32, records: &bytes::Bytes) -> Vec<u8> {
 }
 
 /// Pipelines `requests`, and counts the responses to another client until the last of them completes.
-fn answers_meanwhile(broker: &Barnabas, requests: &[Vec<u8>]) -> usize {
-    let (is_sent, is_answered) = (AtomicBool::new(false), AtomicBool::new(false));
+fn count_responses_during(broker: &Barnabas, requests: &[Vec<u8>]) -> usize {
+    let (is_sent, is_done) = (AtomicBool::new(false), AtomicBool::new(false));
     let mut attacker = connect(broker);
     let mut writer = attacker.try_clone().expect("a descriptor is free");
     let mut other = connect(broker);
@@ -128,22 +128,22 @@ fn answers_meanwhile(broker: &Barnabas, requests: &[Vec<u8>]) -> usize {
         });
         scope.spawn(|| {
             for _ in requests {
-                assert!(answer(&mut attacker).is_some(), "a valid request gets a response");
+                assert!(read_response(&mut attacker).is_some(), "a valid request gets a response");
             }
-            is_answered.store(true, Ordering::Release);
+            is_done.store(true, Ordering::Release);
         });
-        let mut answers = 0;
-        while !is_answered.load(Ordering::Acquire) {
+        let mut responses = 0;
+        while !is_done.load(Ordering::Acquire) {
             other.write_all(&frame(18, 0, &[])).expect("the broker reads");
-            assert!(answer(&mut other).is_some());
-            answers += usize::from(is_sent.load(Ordering::Acquire));
+            assert!(read_response(&mut other).is_some());
+            responses += usize::from(is_sent.load(Ordering::Acquire));
         }
-        answers
+        responses
     })
 }
 
 #[test]
-fn long_requests_do_not_hold_up_others() {
+fn expensive_requests_do_not_block_other_clients() {
     let node = Node::new().run_by(&["env", "TOKIO_WORKER_THREADS=1"]);
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
@@ -167,8 +167,8 @@ fn long_requests_do_not_hold_up_others() {
         ("deletions of records", (1..2_000).map(deleted).collect()),
         ("a flood of small requests", vec![frame(18, 0, &[]); 100_000]),
     ] {
-        let answers = answers_meanwhile(&broker, &requests);
-        assert!(answers >= ANSWERS_MIN, "{answers} responses during {attack}");
+        let responses = count_responses_during(&broker, &requests);
+        assert!(responses >= RESPONSES_MIN, "{responses} responses during {attack}");
     }
     broker.stop();
 }

@@ -10,11 +10,11 @@ use tests::coordinator::eventually;
 use tests::load::measure::peak_resident_mb;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 use tests::secured::{Secured, password};
 use tests::topics::create_topic;
 
-use crate::page::answer;
+use crate::page::http_request;
 
 const RECORDS: &str = "/api/topics/orders/records";
 
@@ -41,9 +41,9 @@ impl Console {
     }
 
     /// Sends the head of a POST request. `headers` ends with a line break.
-    fn begin(&self, path: &str, headers: &str) -> TcpStream {
+    fn send_head(&self, path: &str, headers: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
         let common = "Host: localhost\r\nConnection: close\r\nContent-Type: application/json";
         let head = format!("POST {path} HTTP/1.1\r\n{common}\r\n{headers}\r\n");
         stream.write_all(head.as_bytes()).unwrap();
@@ -53,14 +53,14 @@ impl Console {
     /// Announces a body and returns the first status. Status 100 means that the broker has started to read the body.
     fn announce(&self, path: &str, cookie: &str, bytes: usize) -> (u16, TcpStream) {
         let headers = format!("{cookie}Content-Length: {bytes}\r\nExpect: 100-continue\r\n");
-        let stream = self.begin(path, &headers);
+        let stream = self.send_head(path, &headers);
         let mut line = String::new();
         BufReader::new(&stream).read_line(&mut line).unwrap();
         (status(&line), stream)
     }
 
     fn post(&self, path: &str, cookie: &str, body: &str) -> String {
-        finish(self.begin(path, &format!("{cookie}Content-Length: {}\r\n", body.len())), body)
+        finish(self.send_head(path, &format!("{cookie}Content-Length: {}\r\n", body.len())), body)
     }
 
     /// Lets `user` read `orders`, and waits until the ACL is in effect.
@@ -77,7 +77,7 @@ impl Console {
         let mut admin = Client::connect_as(&self.secured.admin(), &self.broker.bootstrap());
         let _ = admin.call(3, &create_acls::Request { creations: vec![acl] });
         let headers = format!("{}Host: localhost", self.log_in(user));
-        let describe = || status(&answer(&self.address, "GET /api/topics/orders", &headers));
+        let describe = || status(&http_request(&self.address, "GET /api/topics/orders", &headers));
         eventually(|| (describe() == 200).then_some(())).expect("the ACL takes effect");
     }
 
@@ -113,7 +113,7 @@ fn failed_logins_write_short_log_lines() {
     let longest = console.broker.process().output().lines().map(str::len).max().unwrap();
     assert!(longest < 5000, "a line has {longest} bytes");
     assert_eq!(console.announce("/api/login", "", 2_000_000).0, 413);
-    let chunked = console.begin("/api/login", "Transfer-Encoding: chunked\r\n");
+    let chunked = console.send_head("/api/login", "Transfer-Encoding: chunked\r\n");
     assert_eq!(status(&finish(chunked, &format!("10001\r\n{}", " ".repeat(0x10001)))), 413);
     console.broker.stop();
 }

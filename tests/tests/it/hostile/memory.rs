@@ -8,24 +8,24 @@ use std::time::Duration;
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 
-use super::{GROWTH_MAX_KIB, answer, connect, frame, resident};
+use super::{GROWTH_MAX_KIB, connect, frame, read_response, resident_kib};
 
 /// The number of responses of each size that a well-behaved client must get during an attack.
-const ANSWERS: usize = 50;
+const RESPONSES: usize = 50;
 
 /// The log messages for a frame that is evicted because others need its memory, and for one that times out.
-const GIVES_WAY: &str = "stalled while other connections wait for memory";
-const OVERDUE: &str = "was not completed in time";
+const EVICTED: &str = "stalled while other connections wait for memory";
+const TIMED_OUT: &str = "was not completed in time";
 
 /// Returns the first `len` bytes of a 100 MiB frame.
-fn beginning(len: usize) -> Vec<u8> {
+fn partial_frame(len: usize) -> Vec<u8> {
     let mut bytes = (100_u32 << 20).to_be_bytes().to_vec();
     bytes.resize(len, 0);
     bytes
 }
 
 /// Sends `bytes` on each of many connections, which stay open.
-fn begin(broker: &Barnabas, connections: usize, bytes: &[u8]) -> Vec<TcpStream> {
+fn send_on_many(broker: &Barnabas, connections: usize, bytes: &[u8]) -> Vec<TcpStream> {
     let open = |_| {
         let mut stream = connect(broker);
         stream.write_all(bytes).expect("the socket buffer has space");
@@ -35,50 +35,50 @@ fn begin(broker: &Barnabas, connections: usize, bytes: &[u8]) -> Vec<TcpStream> 
 }
 
 /// Asserts that small and large requests are served during an attack.
-fn serves_meanwhile(broker: &Barnabas, attack: &str) {
+fn assert_serves_during(broker: &Barnabas, attack: &str) {
     let mut other = connect(broker);
     // Bytes after the end of a request are ignored.
     let requests = [frame(18, 0, &[]), frame(18, 0, &vec![0; 1 << 20])];
-    for number in 0..ANSWERS {
+    for number in 0..RESPONSES {
         for request in &requests {
             other.write_all(request).expect("the broker reads");
-            let answer = answer(&mut other);
-            assert!(answer.is_some(), "closed after {number} responses during {attack}");
+            let response = read_response(&mut other);
+            assert!(response.is_some(), "closed after {number} responses during {attack}");
         }
     }
 }
 
 #[test]
-fn frames_that_only_begin_do_not_keep_others_out() {
+fn partial_frames_do_not_block_other_clients() {
     let node = Node::new().with("queued.max.request.bytes", "134217728");
     let mut broker = node.start();
-    let before = resident(&mut broker);
-    let announced = beginning(90_000);
+    let before = resident_kib(&mut broker);
+    let announced = partial_frame(90_000);
     for (attack, connections, bytes) in [
         ("frames of 100 MiB that stop after 90 KB", 61, &announced[..]),
         ("frames that stop after 3 bytes", 1_500, &[0, 0, 1]),
     ] {
-        let held = begin(&broker, connections, bytes);
-        serves_meanwhile(&broker, attack);
+        let held = send_on_many(&broker, connections, bytes);
+        assert_serves_during(&broker, attack);
         drop(held);
     }
-    let grown = resident(&mut broker).saturating_sub(before);
+    let grown = resident_kib(&mut broker).saturating_sub(before);
     assert!(grown < 2 * GROWTH_MAX_KIB, "grew by {grown} KiB");
     broker.stop();
 }
 
 /// The budget fits about 200 of these frames.
 #[test]
-fn frames_that_stand_still_give_way_to_those_that_go_on() {
+fn stalled_frames_are_evicted_for_active_ones() {
     let node = Node::new().with("queued.max.request.bytes", "134217728");
     let mut broker = node.start();
     let attack = "frames that take all the memory";
-    let held = begin(&broker, 400, &beginning(140_000));
+    let held = send_on_many(&broker, 400, &partial_frame(140_000));
     loop {
-        serves_meanwhile(&broker, attack);
+        assert_serves_during(&broker, attack);
         let output = broker.process().output();
-        assert!(!output.contains(OVERDUE), "others had to wait until the attack was over");
-        if output.contains(GIVES_WAY) {
+        assert!(!output.contains(TIMED_OUT), "others had to wait until the attack was over");
+        if output.contains(EVICTED) {
             break;
         }
     }
@@ -93,7 +93,7 @@ fn slow_uploads_do_not_block_large_requests_from_another_principal() {
     let mut broker = node.start();
     // The broker can only read this much by letting the frame exceed the budget.
     let mut slow = connect(&broker);
-    slow.write_all(&beginning(80 << 20)).expect("the broker reads");
+    slow.write_all(&partial_frame(80 << 20)).expect("the broker reads");
     let (stop, stopped) = mpsc::channel::<()>();
     let uploader = std::thread::spawn(move || {
         // This rate is above the broker's minimum, and the frame would last for minutes.
@@ -104,13 +104,13 @@ fn slow_uploads_do_not_block_large_requests_from_another_principal() {
     // The second frame takes the remaining memory and then queues for more.
     let mut queued = connect(&broker);
     queued.set_write_timeout(Some(Duration::from_secs(1))).expect("a positive time");
-    let _ = queued.write_all(&beginning(80 << 20));
+    let _ = queued.write_all(&partial_frame(80 << 20));
 
     let mut other = Client::connect_from(Ipv4Addr::new(127, 0, 0, 2), &broker.bootstrap());
     other.send_bare(&frame(18, 0, &vec![0; 1 << 20])[4..]);
     assert!(other.receive_bare().is_some(), "the broker closed the connection");
     let output = broker.process().output();
-    assert!(!output.contains(OVERDUE), "the request waited until an upload timed out");
+    assert!(!output.contains(TIMED_OUT), "the request waited until an upload timed out");
     drop((stop, queued));
     uploader.join().expect("the uploader does not panic");
     broker.stop();

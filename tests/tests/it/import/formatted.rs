@@ -22,14 +22,14 @@ const DYNAMIC_QUORUM: [(&str, &str); 3] = [
 ];
 
 /// Asserts that the node serves clients and leaves Kafka's files unchanged. Returns its log output.
-fn serves(kafka: &StoppedKafka, node: &Node) -> String {
+fn assert_serves(kafka: &StoppedKafka, node: &Node) -> String {
     let before = contents(kafka);
     let mut broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
     create_topic(&mut client, "letters", 3, &[]);
     let request = protocol_codec::messages::describe_cluster::Request::default();
     assert_eq!(client.call(1, &request).cluster_id.to_string(), CLUSTER_ID);
-    let said = broker.process().output();
+    let output = broker.process().output();
     broker.stop();
     let after = contents(kafka);
     let is_ours = |path: &Path| path.to_string_lossy().contains("__cluster_metadata-1");
@@ -38,29 +38,29 @@ fn serves(kafka: &StoppedKafka, node: &Node) -> String {
     }
     let again = node.start();
     again.stop();
-    said
+    output
 }
 
 #[test]
-fn a_formatted_node_is_taken_over_by_its_first_start() {
-    let words = ["--feature", "group.version=0", "--add-scram"];
+fn formatted_node_is_imported_at_first_startup() {
+    let args = ["--feature", "group.version=0", "--add-scram"];
     let scram = "SCRAM-SHA-256=[name=alice,password=secret]";
     let kafka = StoppedKafka::formatted(
-        &[&words[..], &[scram]].concat(),
+        &[&args[..], &[scram]].concat(),
         &[TWO_DIRS, ("metadata.log.dir", "{directory}/data3")],
     );
     let metadata = kafka.directory().join("data3").display().to_string();
     let node = node_on(&kafka).with("metadata.log.dir", &metadata);
-    let said = serves(&kafka, &node);
+    let output = assert_serves(&kafka, &node);
     for part in
         [CLUSTER_ID, "data2: 0 partitions", "1 SCRAM credentials", "Omitted unsupported feature"]
     {
-        assert!(said.contains(part), "{part} is not in: {said}");
+        assert!(output.contains(part), "{part} is not in: {output}");
     }
 }
 
 #[test]
-fn a_standalone_one_is_imported() {
+fn imports_a_standalone_controller() {
     let kafka = StoppedKafka::formatted(&["--standalone"], &DYNAMIC_QUORUM);
     let [first, _] = log_dirs(kafka.directory());
     let before = contents(&kafka);
@@ -70,19 +70,19 @@ fn a_standalone_one_is_imported() {
     let other = node_on(&kafka).with("node.id", "2");
     let mut broker = other.launch();
     assert!(!broker.process().wait_for_end().success());
-    let said = broker.process().output();
-    assert!(said.contains("belongs to node 1, expected node.id 2"), "{said}");
+    let output = broker.process().output();
+    assert!(output.contains("belongs to node 1, expected node.id 2"), "{output}");
     assert!(contents(&kafka) == before, "nothing is changed");
     let copy = kafka.copy();
     let _ = copy.start().stop();
 
     let _ = import(&first, &[]).ok();
-    let _ = serves(&kafka, &node_on(&kafka));
+    let _ = assert_serves(&kafka, &node_on(&kafka));
 }
 
 /// Without these users, no administrator could authenticate to create others.
 #[test]
-fn three_formatted_nodes_begin_with_the_users_that_the_tool_was_given() {
+fn formatted_cluster_keeps_its_scram_users() {
     let scram = "SCRAM-SHA-256=[name=alice,password=secret]";
     let formatted = NODES.map(|id| {
         let (node, voters) = (id.to_string(), format!("{id}@{{quorum}}"));
@@ -99,16 +99,16 @@ fn three_formatted_nodes_begin_with_the_users_that_the_tool_was_given() {
 }
 
 #[test]
-fn one_of_several_controllers_is_refused() {
+fn rejects_one_of_several_dynamic_controllers() {
     let others = "1@127.0.0.1:9:eGooObXnTI6ljtykzAGztw,2@127.0.0.1:10:wCJL1SCyqp2VZRevwpPmEg";
-    for words in [&["--initial-controllers", others][..], &["--no-initial-controllers"]] {
-        let kafka = StoppedKafka::formatted(words, &DYNAMIC_QUORUM);
+    for args in [&["--initial-controllers", others][..], &["--no-initial-controllers"]] {
+        let kafka = StoppedKafka::formatted(args, &DYNAMIC_QUORUM);
         let before = contents(&kafka);
         let node = node_on(&kafka);
         let mut broker = node.launch();
         assert!(!broker.process().wait_for_end().success());
-        let said = broker.process().output();
-        assert!(said.contains("format --standalone"), "{said}");
+        let output = broker.process().output();
+        assert!(output.contains("format --standalone"), "{output}");
         assert!(contents(&kafka) == before, "nothing is changed");
     }
 }

@@ -10,21 +10,21 @@ use protocol_codec::records::{BatchBuilder, BatchHeader};
 use tests::kafka::StoppedKafka;
 use tests::moving::moving;
 
-use super::{contents, filled, import, server_properties};
+use super::{contents, import, populated, server_properties};
 
 /// Modifies a copy, and asserts that the import fails with all `expected` texts and changes nothing.
-fn refused(doctor: impl FnOnce(&Path), words: &[&str]) {
-    let kafka = filled().kafka.copy();
+fn assert_rejected_after(modify: impl FnOnce(&Path), expected: &[&str]) {
+    let kafka = populated().kafka.copy();
     let properties = server_properties(kafka.directory());
-    doctor(kafka.directory());
-    refused_as_it_is(&kafka, &properties, words);
+    modify(kafka.directory());
+    assert_rejected(&kafka, &properties, expected);
 }
 
-fn refused_as_it_is(kafka: &StoppedKafka, properties: &Path, words: &[&str]) {
+fn assert_rejected(kafka: &StoppedKafka, properties: &Path, expected: &[&str]) {
     let before = contents(kafka);
-    let said = import(properties, &[]).failed();
-    for word in words {
-        assert!(said.contains(word), "{word:?} is not in: {said}");
+    let output = import(properties, &[]).failed();
+    for part in expected {
+        assert!(output.contains(part), "{part:?} is not in: {output}");
     }
     assert!(contents(kafka) == before, "nothing is changed");
 }
@@ -36,8 +36,8 @@ fn replace(file: &Path, from: &str, to: &str) {
 }
 
 #[test]
-fn an_unclean_stop_is_kafkas_to_recover() {
-    refused(
+fn rejects_an_unclean_shutdown() {
+    assert_rejected_after(
         |kafka| {
             fs::remove_file(kafka.join("data2/.kafka_cleanshutdown")).expect("the marker exists")
         },
@@ -46,12 +46,12 @@ fn an_unclean_stop_is_kafkas_to_recover() {
 }
 
 #[test]
-fn foreign_and_old_directories_are_named() {
-    refused(
+fn rejects_foreign_and_zookeeper_directories() {
+    assert_rejected_after(
         |kafka| replace(&kafka.join("data/meta.properties"), "version=1", "version=0"),
         &["data/meta.properties", "ZooKeeper", "KRaft"],
     );
-    refused(
+    assert_rejected_after(
         |kafka| {
             let file = kafka.join("server.properties");
             replace(&file, "node.id=1", "node.id=2");
@@ -59,11 +59,11 @@ fn foreign_and_old_directories_are_named() {
         },
         &["belongs to node 1, expected node.id 2"],
     );
-    refused(
+    assert_rejected_after(
         |kafka| replace(&kafka.join("data2/meta.properties"), "5L6g3nShT", "XXXXXXXXX"),
         &["data2/meta.properties belongs to cluster XXXXXXXXX"],
     );
-    refused(
+    assert_rejected_after(
         |kafka| {
             fs::rename(kafka.join("data/__cluster_metadata-0"), kafka.join("away"))
                 .expect("a folder")
@@ -73,8 +73,8 @@ fn foreign_and_old_directories_are_named() {
 }
 
 #[test]
-fn missing_data_is_named() {
-    refused(
+fn rejects_missing_data() {
+    assert_rejected_after(
         |kafka| {
             let both = format!("{0}/data,{0}/data2", kafka.display());
             let one = format!("{}/data", kafka.display());
@@ -82,11 +82,11 @@ fn missing_data_is_named() {
         },
         &["directory.id", "not among those given"],
     );
-    refused(
+    assert_rejected_after(
         |kafka| fs::remove_dir_all(folder(kafka, "large-0")).expect("a folder"),
         &["large-0 has no folder in any log directory"],
     );
-    refused(
+    assert_rejected_after(
         |kafka| {
             let copy =
                 folder(kafka, "money-1").with_file_name(format!("money-1.{:032x}-future", 7));
@@ -94,7 +94,7 @@ fn missing_data_is_named() {
         },
         &["-future is being moved to another log directory"],
     );
-    refused(
+    assert_rejected_after(
         |kafka| {
             let log = kafka.join("data/__cluster_metadata-0/00000000000000000000.log");
             let bytes = fs::read(&log).expect("the metadata log");
@@ -106,13 +106,13 @@ fn missing_data_is_named() {
 
 /// Returns a partition's folder in whichever log directory Kafka chose.
 fn folder(kafka: &Path, name: &str) -> std::path::PathBuf {
-    let places = ["data", "data2"].map(|dir| kafka.join(dir).join(name));
-    places.into_iter().find(|path| path.is_dir()).expect("the partition has a folder")
+    let candidates = ["data", "data2"].map(|dir| kafka.join(dir).join(name));
+    candidates.into_iter().find(|path| path.is_dir()).expect("the partition has a folder")
 }
 
 /// All problems in the metadata are reported together.
 #[test]
-fn what_the_metadata_says_against_it_is_listed() {
+fn lists_all_unsupported_metadata() {
     let records = [
         (
             MetadataRecord::RegisterBroker(RegisterBrokerRecord {
@@ -140,7 +140,7 @@ fn what_the_metadata_says_against_it_is_listed() {
             0,
         ),
     ];
-    refused(
+    assert_rejected_after(
         |kafka| append(kafka, &records),
         &[
             "broker 2 is registered in addition to node 1",
@@ -174,21 +174,21 @@ fn append(kafka: &Path, records: &[(MetadataRecord, i16)]) {
 }
 
 #[test]
-fn an_import_happens_once() {
-    let kafka = filled().kafka.copy();
+fn rejects_a_second_import() {
+    let kafka = populated().kafka.copy();
     let properties = server_properties(kafka.directory());
     let _ = import(&properties, &[]).ok();
-    refused_as_it_is(&kafka, &properties, &["Barnabas uses this directory already"]);
+    assert_rejected(&kafka, &properties, &["Barnabas uses this directory already"]);
 }
 
 /// Starts Kafka again to leave a transaction open.
 #[test]
-fn open_transactions_are_named() {
-    let kafka = filled().kafka.copy().start();
+fn rejects_open_transactions() {
+    let kafka = populated().kafka.copy().start();
     let _ = moving("open", &kafka.bootstrap());
     let kafka = kafka.stop();
     let properties = server_properties(kafka.directory());
-    refused_as_it_is(
+    assert_rejected(
         &kafka,
         &properties,
         &[

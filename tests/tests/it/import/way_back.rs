@@ -8,23 +8,23 @@ use tests::kafka::StoppedKafka;
 use tests::moving::moving;
 use tests::tool::{kcat, output_of, run, run_with_input};
 
-use super::{filled, import, log_dirs, node_on, server_properties};
-use crate::files::{cut, last_in_the_journal};
+use super::{import, log_dirs, node_on, populated, server_properties};
+use crate::files::{last_journal_write, truncate};
 
 /// The group has committed with a leader epoch that Kafka has not reached, so the Java client would wait for it.
 /// Resetting the offsets removes the epoch.
-fn go_on_with_older_epochs(kafka: &str, group: &str) {
+fn resume_after_epoch_reset(kafka: &str, group: &str) {
     let epochs = group.split('/').filter_map(|part| part.parse::<i32>().ok());
     assert!(epochs.max() > Some(2), "Kafka's epoch is 2 after its second startup: {group}");
-    let what = "--group readers --all-topics --reset-offsets --to-current --execute";
-    let _ = run("kafka-consumer-groups", &format!("--bootstrap-server {kafka} {what}")).ok();
+    let args = "--group readers --all-topics --reset-offsets --to-current --execute";
+    let _ = run("kafka-consumer-groups", &format!("--bootstrap-server {kafka} {args}")).ok();
     let read = moving("go-on", kafka);
     assert!(read.contains("written by Kafka"), "{read}");
 }
 
 #[test]
-fn kafka_starts_again_and_what_is_lost_is_known() {
-    let kafka = filled().kafka.copy();
+fn kafka_keeps_records_but_loses_metadata_changes() {
+    let kafka = populated().kafka.copy();
     let _ = import(&server_properties(kafka.directory()), &[]).ok();
     let node = node_on(&kafka);
     // Each startup after a kill increments the leader epochs.
@@ -40,8 +40,8 @@ fn kafka_starts_again_and_what_is_lost_is_known() {
     produce("plain", "written by Barnabas\n");
     produce("made-here", "in a new topic\n");
     assert!(moving("go-on", &bootstrap).contains("written by Barnabas"));
-    let change = |what: &str| {
-        let _ = run("kafka-topics", &format!("--bootstrap-server {bootstrap} {what}")).ok();
+    let change = |args: &str| {
+        let _ = run("kafka-topics", &format!("--bootstrap-server {bootstrap} {args}")).ok();
     };
     change("--alter --topic money --partitions 3");
     change("--delete --topic empty.one");
@@ -52,44 +52,51 @@ fn kafka_starts_again_and_what_is_lost_is_known() {
     let after = moving("tell", &started.bootstrap());
     // Records and offsets survive, because both brokers use the same logs.
     assert!(after.contains("written by Barnabas"), "{after}");
-    let group = |told: &str| {
-        let line = told.lines().find(|line| line.starts_with("group readers"));
+    let group = |snapshot: &str| {
+        let line = snapshot.lines().find(|line| line.starts_with("group readers"));
         line.map(str::to_owned).expect("the group")
     };
     assert_eq!(group(&after), group(&before));
     // The metadata reverts to its state at Kafka's shutdown.
-    for (line, here, there) in [
+    for (line, in_barnabas, in_kafka) in [
         ("topic made-here", true, false),
         ("offsets money-2", true, false),
         ("topic empty.one", false, true),
     ] {
-        assert_eq!((before.contains(line), after.contains(line)), (here, there), "{line}: {after}");
+        assert_eq!(
+            (before.contains(line), after.contains(line)),
+            (in_barnabas, in_kafka),
+            "{line}: {after}"
+        );
     }
     assert!(after.contains("offsets empty.one-0 0 to 0"), "{after}");
     // Kafka accepts records again for the topics that it knows.
     let arguments = format!("--bootstrap-server {} --topic plain", started.bootstrap());
     let _ = run_with_input("kafka-console-producer", &arguments, "written by Kafka\n").ok();
-    let told = moving("tell", &started.bootstrap());
-    assert!(told.contains("written by Kafka") && told.contains("written by Barnabas"), "{told}");
-    go_on_with_older_epochs(&started.bootstrap(), &group(&after));
+    let snapshot = moving("tell", &started.bootstrap());
+    assert!(
+        snapshot.contains("written by Kafka") && snapshot.contains("written by Barnabas"),
+        "{snapshot}"
+    );
+    resume_after_epoch_reset(&started.bootstrap(), &group(&after));
     // Barnabas refuses to start from its now stale metadata.
     let kafka = started.stop();
     let mut refused = node.launch();
     assert_eq!(refused.process().wait_for_end().code(), Some(1));
-    let said = refused.process().output();
-    assert!(said.contains("Kafka has run on") && said.contains("import again"), "{said}");
+    let output = refused.process().output();
+    assert!(output.contains("Kafka has run on") && output.contains("import again"), "{output}");
     let mut repair = Command::new(barnabas_binary());
     let [metadata_dir, _] = log_dirs(kafka.directory());
-    let said = output_of(repair.args(["storage", "repair"]).arg(metadata_dir), "").failed();
-    assert!(said.contains("Kafka has run on"), "{said}");
+    let output = output_of(repair.args(["storage", "repair"]).arg(metadata_dir), "").failed();
+    assert!(output.contains("Kafka has run on"), "{output}");
 }
 
 /// Starts Kafka and returns which of the values acknowledged by Barnabas it has in `plain-0`.
 fn durable_values(kafka: StoppedKafka) -> Vec<String> {
     let started = kafka.start();
     // Each value appears once per isolation level.
-    let told = moving("tell", &started.bootstrap());
-    let values = told.lines().filter_map(|line| line.split_once(" durable "));
+    let snapshot = moving("tell", &started.bootstrap());
+    let values = snapshot.lines().filter_map(|line| line.split_once(" durable "));
     let values: BTreeSet<String> = values.map(|(_, number)| format!("durable {number}")).collect();
     values.into_iter().collect()
 }
@@ -97,8 +104,8 @@ fn durable_values(kafka: StoppedKafka) -> Vec<String> {
 /// Kafka reads only the partition files. They are complete after `kill -9`, but after a power failure the journal may
 /// hold the only copy of some records, so Barnabas must start and stop once more.
 #[test]
-fn after_a_loss_of_power_the_journal_has_to_be_written_back_first() {
-    let kafka = filled().kafka.copy();
+fn rollback_after_power_failure_needs_a_journal_replay() {
+    let kafka = populated().kafka.copy();
     let _ = import(&server_properties(kafka.directory()), &[]).ok();
     let broker = node_on(&kafka).start();
     let wanted: Vec<String> = (0..4).map(|number| format!("durable {number}")).collect();
@@ -110,9 +117,9 @@ fn after_a_loss_of_power_the_journal_has_to_be_written_back_first() {
 
     let dirs = log_dirs(kafka.directory());
     let dir = dirs.iter().find(|dir| dir.join("plain-0").is_dir()).expect("the partition");
-    let (segment, position) = last_in_the_journal(dir);
+    let (segment, position) = last_journal_write(dir);
     assert!(segment.starts_with(dir.join("plain-0")), "{segment:?}");
-    cut(&segment, position + 7);
+    truncate(&segment, position + 7);
     assert_eq!(durable_values(kafka.copy()), wanted[..3], "Kafka does not read the journal");
     node_on(&kafka).start().stop();
     assert_eq!(durable_values(kafka), wanted, "the journal was replayed");

@@ -13,7 +13,7 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BatchHeader, Compression, Header, ProduceRules, ReadError,
     RecordError, RecordView, TimestampType, validate_produce,
 };
-use tests::numbers::Numbers;
+use tests::numbers::SeededRng;
 
 use super::{java, text};
 
@@ -113,7 +113,7 @@ fn from_bits(header: &BatchHeader, bits: i16) -> protocol_codec::records::Attrib
 }
 
 /// Builds a batch of minimal records with these offset deltas.
-fn counting(kind: Compression, deltas: &[i8]) -> Bytes {
+fn with_offset_deltas(kind: Compression, deltas: &[i8]) -> Bytes {
     let mut records = Vec::new();
     for delta in deltas {
         let delta = ((delta << 1) ^ (delta >> 7)) as u8;
@@ -136,7 +136,7 @@ fn offset_cases(cases: &mut Vec<Case>) {
     for rules in rules_to_try() {
         for kind in Compression::ALL {
             for deltas in deltas {
-                cases.push(Case { rules: rules.clone(), bytes: counting(kind, deltas) });
+                cases.push(Case { rules: rules.clone(), bytes: with_offset_deltas(kind, deltas) });
             }
         }
     }
@@ -190,7 +190,7 @@ fn other_cases(cases: &mut Vec<Case>) {
 
 // Mutates the records before compression, and then the compressed bytes. The batch checksum stays valid.
 fn random_cases(cases: &mut Vec<Case>) {
-    let mut numbers = Numbers::new(42);
+    let mut numbers = SeededRng::new(42);
     for kind in Compression::ALL {
         let bytes = good(kind);
         let header = header_of(&bytes);
@@ -337,23 +337,24 @@ fn compare(case: &Case, kafka: &str) -> Result<&'static str, String> {
 }
 
 #[test]
-fn kafka_validates_alike() {
+fn validation_matches_kafka() {
     let mut cases = Vec::new();
     header_cases(&mut cases);
     other_cases(&mut cases);
     offset_cases(&mut cases);
     trailing_cases(&mut cases);
     random_cases(&mut cases);
-    let answers = java("validate", Some(&encode(&cases)));
-    assert_eq!(answers.lines().count(), cases.len());
+    let results = java("validate", Some(&encode(&cases)));
+    assert_eq!(results.lines().count(), cases.len());
     let mut tally: BTreeMap<&str, usize> = BTreeMap::new();
     let mut differing = String::new();
-    for (at, (case, kafka)) in cases.iter().zip(answers.lines()).enumerate() {
+    for (at, (case, kafka)) in cases.iter().zip(results.lines()).enumerate() {
         match compare(case, kafka) {
-            Ok(how) => *tally.entry(how).or_default() += 1,
-            Err(why) => {
+            Ok(outcome) => *tally.entry(outcome).or_default() += 1,
+            Err(difference) => {
                 let header = BatchHeader::read(&case.bytes);
-                writeln!(differing, "case {at}: Kafka: {kafka}\n  {why}\n  {header:?}").unwrap();
+                writeln!(differing, "case {at}: Kafka: {kafka}\n  {difference}\n  {header:?}")
+                    .unwrap();
             }
         }
     }

@@ -12,7 +12,7 @@ use tests::client::Client;
 use tests::environment::barnabas_binary;
 use tests::tool::{kcat, output_of, run, run_with_input};
 
-use crate::against::{BY_ACLS, both_by_acls};
+use crate::against::{ACL_CONFIGS, compare_with_acls};
 
 fn sorted(text: &str) -> String {
     let mut lines: Vec<&str> =
@@ -24,10 +24,10 @@ fn sorted(text: &str) -> String {
 /// Compares the output of `kafka-acls.sh` for typical operator commands.
 #[test]
 fn kafkas_tool_adds_lists_and_removes() {
-    both_by_acls(|bootstrap| {
+    compare_with_acls(|bootstrap| {
         let acls = |arguments: &str| {
-            let answer = run("kafka-acls", &format!("--bootstrap-server {bootstrap} {arguments}"));
-            format!("{arguments}\n{}", sorted(&answer.ok()))
+            let output = run("kafka-acls", &format!("--bootstrap-server {bootstrap} {arguments}"));
+            format!("{arguments}\n{}", sorted(&output.ok()))
         };
         [
             "--add --allow-principal User:alice --producer --topic tool-acls",
@@ -46,8 +46,8 @@ fn kafkas_tool_adds_lists_and_removes() {
 
 /// Adding or removing a deny ACL affects the next request.
 #[test]
-fn what_is_denied_is_refused_until_it_is_taken_back() {
-    both_by_acls(|bootstrap| {
+fn deny_acl_applies_until_it_is_removed() {
+    compare_with_acls(|bootstrap| {
         let topic = "acls-denied";
         let _ =
             kcat(bootstrap, &format!("-P -t {topic} -X allow.auto.create.topics=true"), "one\n");
@@ -59,9 +59,9 @@ fn what_is_denied_is_refused_until_it_is_taken_back() {
             let arguments = format!(
                 "--bootstrap-server {bootstrap} --topic {topic} --command-property retries=0"
             );
-            let answer = run_with_input("kafka-console-producer", &arguments, "two\n");
-            let said = format!("{}{}", answer.stdout, answer.stderr);
-            said.lines().filter(|line| line.contains("Not authorized")).count()
+            let output = run_with_input("kafka-console-producer", &arguments, "two\n");
+            let text = format!("{}{}", output.stdout, output.stderr);
+            text.lines().filter(|line| line.contains("Not authorized")).count()
         };
         acls("--add");
         let refused = produce();
@@ -72,34 +72,33 @@ fn what_is_denied_is_refused_until_it_is_taken_back() {
 
 /// `barnabas acl check` works against any Kafka-compatible cluster.
 #[test]
-fn the_reason_of_a_refusal_is_found_in_one_command() {
+fn acl_check_explains_a_denial() {
     // Broker configs that Kafka does not expose are irrelevant for a topic that has ACLs.
-    both_by_acls(|bootstrap| {
-        let check = |question: &str| {
+    compare_with_acls(|bootstrap| {
+        let check = |args: &str| {
             let mut command = Command::new(barnabas_binary());
             command.args(["acl", "check", "--bootstrap", bootstrap]);
-            let answer = output_of(command.args(question.split_whitespace()), "");
-            let said =
-                format!("{question}: {}\n{}{}", answer.success, answer.stdout, answer.stderr);
-            said.replace(bootstrap, "BROKER")
+            let output = output_of(command.args(args.split_whitespace()), "");
+            let text = format!("{args}: {}\n{}{}", output.success, output.stdout, output.stderr);
+            text.replace(bootstrap, "BROKER")
         };
         let add = format!(
             "--bootstrap-server {bootstrap} --add --allow-principal User:alice --operation Read \
              --topic acls-check"
         );
         let _ = run("kafka-acls", &add).ok();
-        let questions = [
+        let cases = [
             "--user alice --operation describe --topic acls-check",
             "--user alice --operation Write --topic acls-check",
             "--user User:bob --operation DescribeConfigs --topic acls-check",
         ];
-        questions.map(check).concat()
+        cases.map(check).concat()
     });
 }
 
 #[test]
-fn denials_are_in_the_audit_log_in_kafkas_words() {
-    let node = BY_ACLS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+fn audit_log_has_denials_in_kafkas_format() {
+    let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let mut broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
     let denial = AclCreation {
@@ -111,16 +110,16 @@ fn denials_are_in_the_audit_log_in_kafkas_words() {
         operation: 8,
         permission_type: 2,
     };
-    let made = client.call(3, &create_acls::Request { creations: vec![denial] });
-    assert_eq!(made.results[0].error_code, 0, "{made:?}");
+    let created = client.call(3, &create_acls::Request { creations: vec![denial] });
+    assert_eq!(created.results[0].error_code, 0, "{created:?}");
     let topic = MetadataRequestTopic { name: Some("acls-audit".into()), ..Default::default() };
     let _ = client.call(9, &metadata::Request { topics: Some(vec![topic]), ..Default::default() });
-    let said = broker.process().wait_for_line("Principal = ");
+    let text = broker.process().wait_for_line("Principal = ");
     let line = "Principal = User:ANONYMOUS is Denied operation = DESCRIBE from host = 127.0.0.1 on \
                 resource = Topic:LITERAL:acls-audit for request = Metadata with resourceRefCount = 1 \
                 based on rule MatchingAcl(acl=StandardAcl[resourceType=TOPIC, resourceName=acls-, \
                 patternType=PREFIXED, principal=User:ANONYMOUS, host=127.0.0.0/8, \
                 operation=DESCRIBE, permissionType=DENY])";
-    assert!(said.ends_with(line), "{said}");
+    assert!(text.ends_with(line), "{text}");
     broker.stop();
 }

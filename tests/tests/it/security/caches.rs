@@ -140,12 +140,12 @@ fn fetch_sessions_are_bounded_in_bytes_and_shared_fairly() {
 
     let capacity = fill(&mut alice).len();
     assert!((8..20).contains(&capacity), "{capacity} sessions fit");
-    let of_bob = fill(&mut bob);
-    assert_eq!(of_bob.len(), capacity / 2);
+    let bob_sessions = fill(&mut bob);
+    assert_eq!(bob_sessions.len(), capacity / 2);
     assert!(fill(&mut alice).is_empty());
-    assert!(of_bob.iter().all(|id| resume(&mut bob, *id, 1) == 0));
+    assert!(bob_sessions.iter().all(|id| resume(&mut bob, *id, 1) == 0));
     assert!(setup.metric("bytes", "fetch_sessions") <= 40_000.0);
-    assert_eq!(setup.metric("evictions_total", "fetch_sessions"), of_bob.len() as f64);
+    assert_eq!(setup.metric("evictions_total", "fetch_sessions"), bob_sessions.len() as f64);
     broker.stop();
 }
 

@@ -8,10 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use protocol_codec::messages::metadata;
 use tests::barnabas::Node;
-use tests::client::{Client, ask_as};
+use tests::client::{Client, call_once_as};
 use tests::cluster::{NODES, wait_until};
 use tests::ports::free_port;
-use tests::secured::{Access, Authority, Secured};
+use tests::secured::{Access, Secured, TestCa};
 use tests::tool::{kcat, output_of, run_kcat};
 
 /// Creates a CA, certificates as common tutorials do, and keystores. The password is `secret`.
@@ -68,7 +68,7 @@ fn node(directory: &Path) -> (Node, Vec<String>) {
     let mut protocols = vec!["PLAINTEXT:PLAINTEXT".to_owned()];
     let mut addresses = Vec::new();
     let mut node = node;
-    for (name, keystore, more) in KEYSTORES {
+    for (name, keystore, extra) in KEYSTORES {
         let address = format!("localhost:{}", free_port());
         listeners.push(format!("{name}://{address}"));
         protocols.push(format!("{name}:SSL"));
@@ -76,7 +76,7 @@ fn node(directory: &Path) -> (Node, Vec<String>) {
         let prefix = format!("listener.name.{}.ssl", name.to_lowercase());
         let keystore = directory.join(keystore).display().to_string();
         node = node.with(&format!("{prefix}.keystore.location"), &keystore);
-        for (key, value) in more.split_whitespace().filter_map(|one| one.split_once('=')) {
+        for (key, value) in extra.split_whitespace().filter_map(|pair| pair.split_once('=')) {
             node = node.with(&format!("{prefix}.{key}"), value);
         }
     }
@@ -91,7 +91,7 @@ fn node(directory: &Path) -> (Node, Vec<String>) {
 }
 
 #[test]
-fn keystores_of_every_kind_serve() {
+fn serves_with_every_keystore_format() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path();
     let mut recipes = Command::new("sh");
@@ -99,23 +99,23 @@ fn keystores_of_every_kind_serve() {
     let (node, addresses) = node(path);
     let _running = node.start();
     for ((name, ..), address) in KEYSTORES.iter().zip(&addresses) {
-        let authority = if *name == "ALONE" { "alone.crt" } else { "ca.pem" };
-        let (authority, own) = (path.join(authority), path.join("v1.pem"));
-        let words = format!(
+        let ca = if *name == "ALONE" { "alone.crt" } else { "ca.pem" };
+        let (ca, own) = (path.join(ca), path.join("v1.pem"));
+        let args = format!(
             "-X security.protocol=ssl -X ssl.ca.location={} -X ssl.certificate.location={own} \
              -X ssl.key.location={own} -L",
-            authority.display(),
+            ca.display(),
             own = own.display()
         );
-        let listed = run_kcat(address, &format!("-m 50 {words}"), "");
+        let listed = run_kcat(address, &format!("-m 50 {args}"), "");
         assert!(listed.success, "{name}: {}", listed.stderr);
     }
 }
 
 /// A directory laid out like a Kubernetes secret volume, where an update swaps the `..data` symlink.
-struct Volume<'a>(&'a Path);
+struct SecretVolume<'a>(&'a Path);
 
-impl Volume<'_> {
+impl SecretVolume<'_> {
     fn put(&self, version: &str, pem: &Path) -> PathBuf {
         let (keystore, data) = (self.0.join("node.pem"), self.0.join("..data"));
         fs::create_dir(self.0.join(version)).unwrap();
@@ -131,17 +131,17 @@ impl Volume<'_> {
 }
 
 /// Returns the certificate that a listener currently presents.
-pub(super) fn served(address: &str) -> String {
+pub(super) fn served_certificate(address: &str) -> String {
     let mut openssl = Command::new("openssl");
-    let said = output_of(openssl.args(["s_client", "-connect", address]), "").stdout;
-    let (_, certificate) = said.split_once("-----BEGIN").expect(&said);
+    let output = output_of(openssl.args(["s_client", "-connect", address]), "").stdout;
+    let (_, certificate) = output.split_once("-----BEGIN").expect(&output);
     certificate.split_once("-----END").unwrap().0.to_owned()
 }
 
 /// Sets the flag when it is dropped, including during a panic.
-struct Until<'a>(&'a AtomicBool);
+struct SetOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for Until<'_> {
+impl Drop for SetOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -150,60 +150,62 @@ impl Drop for Until<'_> {
 #[test]
 fn certificates_are_renewed_under_load_without_a_failed_request() {
     let directory = tempfile::tempdir().unwrap();
-    let volume = Volume(directory.path());
+    let volume = SecretVolume(directory.path());
     let secured = Secured::new("SSL");
     let pem = secured.authority().certificate("node").pem();
     let keystore = volume.put("1", &pem);
     let broker =
         secured.node().with("ssl.keystore.location", &keystore.display().to_string()).start();
     let (address, admin) = (broker.bootstrap(), secured.admin());
-    let (ask, renewed) = (metadata::Request::default(), AtomicBool::new(false));
-    let asks_again = |mut client: Client| {
+    let (request, renewed) = (metadata::Request::default(), AtomicBool::new(false));
+    let keep_requesting = |mut client: Client| {
         while !renewed.load(Ordering::Relaxed) {
-            assert_eq!(client.call(12, &ask).brokers.len(), 1);
+            assert_eq!(client.call(12, &request).brokers.len(), 1);
         }
     };
-    let connects_again = || {
+    let keep_connecting = || {
         while !renewed.load(Ordering::Relaxed) {
-            assert_eq!(Client::connect_as(&admin, &address).call(12, &ask).brokers.len(), 1);
+            assert_eq!(Client::connect_as(&admin, &address).call(12, &request).brokers.len(), 1);
         }
     };
     std::thread::scope(|scope| {
-        let _until = Until(&renewed);
-        scope.spawn(|| asks_again(Client::connect_as(&admin, &address)));
-        scope.spawn(connects_again);
-        let before = served(&address);
+        let _guard = SetOnDrop(&renewed);
+        scope.spawn(|| keep_requesting(Client::connect_as(&admin, &address)));
+        scope.spawn(keep_connecting);
+        let before = served_certificate(&address);
         volume.put("2", &secured.authority().issue("node").pem());
-        wait_until("the new certificate is served", || (served(&address) != before).then_some(()));
+        wait_until("the new certificate is served", || {
+            (served_certificate(&address) != before).then_some(())
+        });
     });
 
     // A config change applies immediately, unless the new keystore is invalid.
     let alter = |keystore: &Path| {
-        let words = format!(
+        let args = format!(
             "--alter --entity-type brokers --entity-name 1 \
              --add-config listener.name.ssl.ssl.keystore.location={}",
             keystore.display()
         );
-        admin.run("kafka-configs", &address, &words)
+        admin.run("kafka-configs", &address, &args)
     };
-    let before = served(&address);
+    let before = served_certificate(&address);
     let refused = alter(Path::new("/not/there")).failed();
     assert!(
         refused.contains("SSLFactory failed: listener SSL: cannot read /not/there"),
         "{refused}"
     );
-    assert_eq!(served(&address), before);
+    assert_eq!(served_certificate(&address), before);
     let _ = alter(&secured.authority().issue("node").pem()).ok();
-    assert_ne!(served(&address), before);
+    assert_ne!(served_certificate(&address), before);
     broker.stop();
 }
 
 /// The rotation has three steps: trust both CAs, replace all certificates, and remove the old CA. Nodes use their
 /// current files for connections to each other.
 #[test]
-fn a_cluster_gets_another_authority_while_it_runs() {
+fn cluster_rotates_its_ca_while_running() {
     let (secured, elsewhere) = (Secured::new("SSL"), tempfile::tempdir().unwrap());
-    let new = Authority::new(elsewhere.path());
+    let new = TestCa::new(elsewhere.path());
     let read = |path: PathBuf| fs::read_to_string(path).unwrap();
     let put = |name: &str, content: &str| {
         let path = secured.authority().pem().with_file_name(name);
@@ -215,23 +217,25 @@ fn a_cluster_gets_another_authority_while_it_runs() {
     let mut cluster = secured.cluster();
     cluster.start_all();
     let addresses = NODES.map(|id| cluster.bootstrap_of(id));
-    let on_all = |what: &str, holds: &dyn Fn(&str) -> bool| {
+    let on_all = |description: &str, holds: &dyn Fn(&str) -> bool| {
         for address in &addresses {
-            wait_until(what, || holds(address).then_some(()));
+            wait_until(description, || holds(address).then_some(()));
         }
     };
-    let lets_in = |access: &Access, address: &str| {
-        ask_as(Some(access), address, 12, &metadata::Request::default()).is_some()
+    let can_connect = |access: &Access, address: &str| {
+        call_once_as(Some(access), address, 12, &metadata::Request::default()).is_some()
     };
 
     put("ca.pem", &(read(secured.authority().pem()) + &read(new.pem())));
-    on_all("both CAs are trusted", &|address| lets_in(&bob, address));
-    let before = served(&addresses[0]);
+    on_all("both CAs are trusted", &|address| can_connect(&bob, address));
+    let before = served_certificate(&addresses[0]);
     put("admin.pem", &read(new.issue("admin").pem()));
     put("node.pem", &read(new.issue("node").pem()));
-    on_all("the certificate from the new CA is served", &|address| served(address) != before);
+    on_all("the certificate from the new CA is served", &|address| {
+        served_certificate(address) != before
+    });
     put("ca.pem", &read(new.pem()));
-    on_all("the old CA is no longer trusted", &|address| !lets_in(&alice, address));
+    on_all("the old CA is no longer trusted", &|address| !can_connect(&alice, address));
 
     cluster.kill(NODES[2]);
     cluster.launch(NODES[2]);

@@ -11,51 +11,51 @@ use tests::process::Process;
 use tests::secured::{Access, Secured, password};
 use tests::tool::{kcat, kcat_command, output_of, run_kcat};
 
-use super::certificates::served;
+use super::certificates::served_certificate;
 use crate::against::assert_same;
 
 const CLIENTS: [&str; 5] = ["confluent-kafka", "franz-go", "java", "kafka-python", "sarama"];
 
 /// Runs one of Kafka's tools as the admin user.
-fn admin(secured: &Secured, bootstrap: &str, name: &str, words: &str) {
-    let _ = secured.admin().run(name, bootstrap, words).ok();
+fn admin(secured: &Secured, bootstrap: &str, name: &str, args: &str) {
+    let _ = secured.admin().run(name, bootstrap, args).ok();
 }
 
 /// Creates the user alice with full access to resources whose names start with `letters-`.
-pub(super) fn let_in_alice(secured: &Secured, bootstrap: &str) {
+pub(super) fn create_alice(secured: &Secured, bootstrap: &str) {
     let scram = format!("SCRAM-SHA-512=[password={}]", password("alice"));
-    let make = format!("--alter --entity-type users --entity-name alice --add-config {scram}");
-    admin(secured, bootstrap, "kafka-configs", &make);
+    let create = format!("--alter --entity-type users --entity-name alice --add-config {scram}");
+    admin(secured, bootstrap, "kafka-configs", &create);
     let allow = "--add --allow-principal User:alice --operation All --resource-pattern-type prefixed \
                  --topic letters- --group letters- --transactional-id letters-";
     admin(secured, bootstrap, "kafka-acls", allow);
 }
 
 /// Runs the scenario with every client and returns their transcripts in order.
-fn converse(secured: &Secured, bootstrap: &str) -> String {
-    let_in_alice(secured, bootstrap);
+fn run_clients(secured: &Secured, bootstrap: &str) -> String {
+    create_alice(secured, bootstrap);
     let Access { authority, login, .. } = secured.access("alice");
     let (authority, login) = (authority.expect("TLS"), login.expect("SASL"));
-    let hold = |client: &str| {
+    let run_client = |client: &str| {
         let mut command = Command::new(workspace().join("tests/clients/run"));
         command.env("KAFKA_CA", &authority).env("KAFKA_USER", &login.user);
         command.env("KAFKA_PASSWORD", &login.password);
-        let said = output_of(command.args([client, bootstrap, &format!("letters-{client}")]), "");
-        format!("{client}:\n{}", said.ok())
+        let output = output_of(command.args([client, bootstrap, &format!("letters-{client}")]), "");
+        format!("{client}:\n{}", output.ok())
     };
     thread::scope(|scope| {
-        let talks = CLIENTS.map(|client| scope.spawn(move || hold(client)));
-        talks.map(|talk| talk.join().expect("the client succeeds")).concat()
+        let threads = CLIENTS.map(|client| scope.spawn(move || run_client(client)));
+        threads.map(|handle| handle.join().expect("the client succeeds")).concat()
     })
 }
 
 #[test]
-fn the_worlds_clients_get_in() {
+fn third_party_clients_authenticate() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let broker = secured.node().start();
-    let ours = converse(&secured, &broker.bootstrap());
+    let ours = run_clients(&secured, &broker.bootstrap());
     broker.stop();
-    assert_same(&ours, &converse(&secured, &secured.kafka().bootstrap()));
+    assert_same(&ours, &run_clients(&secured, &secured.kafka().bootstrap()));
 }
 
 /// Returns the last line of the first certificate in a PEM file.
@@ -65,7 +65,7 @@ fn signature(pem: &str) -> &str {
 }
 
 #[test]
-fn who_writes_notices_no_new_certificate() {
+fn certificate_rotation_does_not_affect_a_producer() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let broker = secured.node().start();
     let bootstrap = broker.bootstrap();
@@ -74,7 +74,7 @@ fn who_writes_notices_no_new_certificate() {
     let mut writer = Process::start("kcat", &mut kcat_command(&bootstrap, &write));
     let mut written = 0;
     let mut write_one = || {
-        writer.tell("letter");
+        writer.write_line("letter");
         written += 1;
     };
     write_one();
@@ -84,7 +84,7 @@ fn who_writes_notices_no_new_certificate() {
         write_one();
         // New connections must work too.
         let _ = kcat(&bootstrap, &format!("{access} -L"), "");
-        served(&bootstrap).contains(signature(&new)).then_some(())
+        served_certificate(&bootstrap).contains(signature(&new)).then_some(())
     });
     write_one();
     assert!(writer.wait_for_end().success(), "{}", writer.output());
@@ -94,13 +94,13 @@ fn who_writes_notices_no_new_certificate() {
 }
 
 #[test]
-fn a_user_who_is_deleted_is_out_at_once() {
+fn deleted_user_is_disconnected_immediately() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let mut cluster = secured.cluster();
     cluster.start_all();
     let bootstrap = cluster.bootstrap();
-    let_in_alice(&secured, &bootstrap);
-    let access = secured.access("alice").by("SCRAM-SHA-512").kcat();
+    create_alice(&secured, &bootstrap);
+    let access = secured.access("alice").with_mechanism("SCRAM-SHA-512").kcat();
     let _ = kcat(&bootstrap, &format!("{access} -P -t letters-1"), "one\n");
     let read = format!("-m 50 {access} -C -u -t letters-1 -o beginning");
     let reader = Process::start("kcat", &mut kcat_command(&bootstrap, &read));

@@ -7,12 +7,12 @@ use protocol_codec::wire::Records;
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::configs::{self, GROUP};
-use tests::coordinator::{OF_GROUP, eventually, settled, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, eventually, retry_transient, wait_for_coordinator};
 use tests::load::measure::peak_resident_mb;
 use tests::metrics;
 use tests::ports::free_port;
 use tests::secured::{AUTHORIZER, Secured, password};
-use tests::share_member::{Acknowledge, ShareMember, acquired, begin_at_start};
+use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::topics::create_topic;
 use tests::transactions::Producer;
 
@@ -30,7 +30,7 @@ fn create_queue(admin: &mut Client, topic: &str) {
     let _ = create_topic(admin, topic, 1, &[]);
     let _ = create_topic(admin, &dead_letters, 1, &[ENABLED]);
     configs::set(admin, (GROUP, topic), &[(TOPIC_KEY, &dead_letters), (COPY_KEY, "true")]);
-    begin_at_start(admin, topic);
+    start_from_earliest(admin, topic);
 }
 
 /// Rejects the first `count` records of `topic`.
@@ -211,10 +211,10 @@ fn a_single_sasl_node_finds_the_transaction_that_blocks_a_group() {
     let mut broker = node.start();
     let admin = &mut Client::connect_as(&secured.admin(), &node.bootstrap());
     let _ = create_topic(admin, "t", 1, &[]);
-    wait_for_coordinator(admin, OF_GROUP, "g");
-    let producer = Producer::begin(admin, "writer");
-    assert_eq!(settled(|| producer.add_offsets(admin, 3, "g")), 0);
-    assert_eq!(settled(|| producer.commit_offset(admin, 3, "g", ("t", 1))), 0);
+    wait_for_coordinator(admin, GROUP_KEY_TYPE, "g");
+    let producer = Producer::start(admin, "writer");
+    assert_eq!(retry_transient(|| producer.add_offsets(admin, 3, "g")), 0);
+    assert_eq!(retry_transient(|| producer.commit_offset(admin, 3, "g", ("t", 1))), 0);
     let topic =
         offset_fetch::OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] };
     let request = offset_fetch::Request {

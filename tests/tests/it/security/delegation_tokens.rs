@@ -10,93 +10,93 @@ use std::process::Command;
 use tests::cluster::NODES;
 use tests::environment::{barnabas_binary, workspace};
 use tests::secured::{Access, Secured};
-use tests::tool::{Answer, output_of};
+use tests::tool::{ToolOutput, output_of};
 
-use super::clients::let_in_alice;
+use super::clients::create_alice;
 use crate::import::{import, server_properties};
 
 /// The config key of the secret from which all nodes derive token HMACs.
 const KEY: &str = "delegation.token.secret.key";
 
-fn tokens(bootstrap: &str, access: &Access, words: &str) -> Answer {
-    access.run("kafka-delegation-tokens", bootstrap, words)
+fn tokens(bootstrap: &str, access: &Access, args: &str) -> ToolOutput {
+    access.run("kafka-delegation-tokens", bootstrap, args)
 }
 
-fn topics(bootstrap: &str, access: &Access) -> Answer {
+fn topics(bootstrap: &str, access: &Access) -> ToolOutput {
     access.run("kafka-topics", bootstrap, "--list")
 }
 
 /// Creates a token owned by alice that bob can renew. Returns credentials that use it, and its HMAC.
-fn make(bootstrap: &str, secured: &Secured) -> (Access, String) {
-    let words = "--create --max-life-time-period -1 --renewer-principal User:bob";
-    let made = tokens(bootstrap, &secured.access("alice"), words).ok();
-    let row = made.lines().find(|line| line.contains("User:alice")).expect("a token");
+fn create_token(bootstrap: &str, secured: &Secured) -> (Access, String) {
+    let args = "--create --max-life-time-period -1 --renewer-principal User:bob";
+    let created = tokens(bootstrap, &secured.access("alice"), args).ok();
+    let row = created.lines().find(|line| line.contains("User:alice")).expect("a token");
     let mut columns = row.split_whitespace();
     let (id, hmac) = (columns.next().expect("an id"), columns.next().expect("a secret"));
     (secured.access("alice").with_token(id, hmac), hmac.to_owned())
 }
 
 /// Returns the exception message of a failed tool.
-fn error(answer: Answer) -> String {
-    let said = answer.failed();
-    let line = said.lines().find(|line| line.contains("Exception: ")).unwrap_or(&said);
+fn error(result: ToolOutput) -> String {
+    let output = result.failed();
+    let line = output.lines().find(|line| line.contains("Exception: ")).unwrap_or(&output);
     line.rsplit("Exception: ").next().unwrap_or_default().to_owned()
 }
 
-fn life_of_a_token(bootstrap: &str, secured: &Secured) -> Vec<String> {
+fn token_lifecycle(bootstrap: &str, secured: &Secured) -> Vec<String> {
     let [alice, bob, carol] = ["alice", "bob", "carol"].map(|user| secured.access(user));
-    let (holder, hmac) = make(bootstrap, secured);
-    let mut said = vec![topics(bootstrap, &holder).ok()];
+    let (holder, hmac) = create_token(bootstrap, secured);
+    let mut messages = vec![topics(bootstrap, &holder).ok()];
     // A token cannot be used to create more tokens.
-    said.push(error(tokens(bootstrap, &holder, "--create --max-life-time-period -1")));
-    said.push(error(tokens(bootstrap, &alice, "--renew --renew-time-period -1 --hmac AAAA")));
+    messages.push(error(tokens(bootstrap, &holder, "--create --max-life-time-period -1")));
+    messages.push(error(tokens(bootstrap, &alice, "--renew --renew-time-period -1 --hmac AAAA")));
     let renew = format!("--renew --renew-time-period -1 --hmac {hmac}");
-    said.push(error(tokens(bootstrap, &carol, &renew)));
+    messages.push(error(tokens(bootstrap, &carol, &renew)));
     let _ = tokens(bootstrap, &bob, &renew).ok();
     let described = tokens(bootstrap, &bob, "--describe --owner-principal User:alice").ok();
     assert!(described.contains(&hmac), "{described}");
     let end = format!("--expire --expiry-time-period -1 --hmac {hmac}");
     let _ = tokens(bootstrap, &alice, &end).ok();
-    said.push(error(topics(bootstrap, &holder)));
-    said
+    messages.push(error(topics(bootstrap, &holder)));
+    messages
 }
 
 #[test]
-fn a_token_logs_in_until_it_ends_and_moves_from_kafka() {
+fn token_lifecycle_matches_kafka_and_survives_import() {
     let secured = Secured::new("SASL_PLAINTEXT").with(KEY, "t-hush");
     let broker = secured.node().start();
-    let ours = life_of_a_token(&broker.bootstrap(), &secured);
+    let ours = token_lifecycle(&broker.bootstrap(), &secured);
     broker.stop();
     let kafka = secured.kafka();
-    assert_eq!(ours, life_of_a_token(&kafka.bootstrap(), &secured));
+    assert_eq!(ours, token_lifecycle(&kafka.bootstrap(), &secured));
 
-    let (holder, hmac) = make(&kafka.bootstrap(), &secured);
+    let (holder, hmac) = create_token(&kafka.bootstrap(), &secured);
     let kafka = kafka.stop();
     let imported = import(&server_properties(kafka.directory()), &[]).ok();
     assert!(imported.contains("1 delegation tokens"), "{imported}");
     let data = kafka.directory().join("data").display().to_string();
-    let moved = secured.node().with("log.dirs", &data).start();
-    let _ = topics(&moved.bootstrap(), &holder).ok();
+    let imported_broker = secured.node().with("log.dirs", &data).start();
+    let _ = topics(&imported_broker.bootstrap(), &holder).ok();
     let renew = format!("--renew --renew-time-period -1 --hmac {hmac}");
-    let _ = tokens(&moved.bootstrap(), &secured.access("bob"), &renew).ok();
-    moved.stop();
+    let _ = tokens(&imported_broker.bootstrap(), &secured.access("bob"), &renew).ok();
+    imported_broker.stop();
 }
 
 /// A Go client gets alice's permissions through the token, which also works on other nodes after a full restart.
 #[test]
-fn who_has_a_token_is_its_owner_on_every_node() {
+fn token_acts_as_its_owner_on_every_node() {
     let secured = Secured::new("SASL_SSL").with_authorizer().with(KEY, "t-hush");
     let mut cluster = secured.cluster();
     cluster.start_all();
-    let_in_alice(&secured, &cluster.bootstrap());
-    let (holder, hmac) = make(&cluster.bootstrap_of(1), &secured);
+    create_alice(&secured, &cluster.bootstrap());
+    let (holder, hmac) = create_token(&cluster.bootstrap_of(1), &secured);
     let login = holder.login.as_ref().expect("a token");
     let mut franz_go = Command::new(workspace().join("tests/clients/run"));
     franz_go.env("KAFKA_CA", secured.authority().pem()).env("KAFKA_TOKEN", "");
     franz_go.env("KAFKA_USER", &login.user).env("KAFKA_PASSWORD", &hmac);
     franz_go.args(["franz-go", &cluster.bootstrap_of(2), "letters-token"]);
-    let talked = output_of(&mut franz_go, "").ok();
-    assert!(talked.ends_with("deleted\n"), "{talked}");
+    let transcript = output_of(&mut franz_go, "").ok();
+    assert!(transcript.ends_with("deleted\n"), "{transcript}");
     cluster.stop_together(&NODES);
     cluster.start_all();
     let _ = topics(&cluster.bootstrap_of(3), &holder).ok();

@@ -7,22 +7,22 @@ use tests::secured::Secured;
 use tests::tool::{kcat, run_kcat};
 
 /// Checks that Java, librdkafka and the protocol client work as admin, and that a user without ACLs is denied.
-fn let_in(secured: &Secured, kafka: &Kafka) {
+fn check_access(secured: &Secured, kafka: &Kafka) {
     let (bootstrap, admin) = (kafka.bootstrap(), secured.admin());
     let _ = admin.run("kafka-topics", &bootstrap, "--create --topic letters").ok();
     let _ = kcat(&bootstrap, &format!("{} -P -t letters", admin.kcat()), "one\n");
     let read = format!("{} -C -t letters -e -o beginning", secured.access("alice").kcat());
     let refused = run_kcat(&bootstrap, &read, "").failed();
     assert!(refused.contains("Topic authorization failed"), "{refused}");
-    let said = Client::connect_as(&admin, &bootstrap).call(12, &metadata::Request::default());
-    assert_eq!(said.brokers.len(), 1);
+    let metadata = Client::connect_as(&admin, &bootstrap).call(12, &metadata::Request::default());
+    assert_eq!(metadata.brokers.len(), 1);
 }
 
 #[test]
 fn kafka_with_certificates() {
     for store_type in ["JKS", "PKCS12"] {
         let secured = Secured::new("SSL").with_authorizer().with_stores(store_type);
-        let_in(&secured, &secured.kafka());
+        check_access(&secured, &secured.kafka());
     }
 }
 
@@ -30,8 +30,9 @@ fn kafka_with_certificates() {
 fn kafka_with_passwords() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let kafka = secured.kafka();
-    let_in(&secured, &kafka);
-    let stranger = secured.access("alice").saying("wrong");
-    let refused = run_kcat(&kafka.bootstrap(), &format!("{} -L", stranger.kcat()), "").failed();
+    check_access(&secured, &kafka);
+    let wrong_password = secured.access("alice").with_password("wrong");
+    let refused =
+        run_kcat(&kafka.bootstrap(), &format!("{} -L", wrong_password.kcat()), "").failed();
     assert!(refused.contains("Authentication failed"), "{refused}");
 }

@@ -10,10 +10,10 @@ mod requests;
 mod rows;
 mod rules;
 
-use self::caller::{Answer, Caller};
-use self::rows::Row;
-use self::rules::{Rights, everybody};
-use crate::against::BY_ACLS;
+use self::caller::{Caller, Observation};
+use self::rows::ApiRow;
+use self::rules::{Rights, all_identities};
+use crate::against::ACL_CONFIGS;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{quorum_command, quorum_fetch, quorum_hello, quorum_messages};
 use std::collections::BTreeSet;
@@ -27,48 +27,51 @@ const SHOWN: usize = 30;
 
 /// All responses to one caller for one API version.
 #[derive(Debug)]
-struct Asked {
-    who: String,
+struct ApiResults {
+    caller: String,
     rights: Rights,
     api: &'static str,
     version: i16,
-    answers: Vec<Answer>,
+    responses: Vec<Observation>,
 }
 
 #[test]
-fn whoever_asks_whatever_is_answered_as_by_kafka() {
+fn authorization_matches_kafka_for_every_api() {
     let rows = rows::read();
-    let node = BY_ACLS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+    let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let broker = node.start();
-    let ours = ask_all(&broker.bootstrap(), &rows);
+    let ours = run_matrix(&broker.bootstrap(), &rows);
     broker.stop();
-    let kafka = Kafka::start(BY_ACLS);
-    let theirs = ask_all(&kafka.bootstrap(), &rows);
+    let kafka = Kafka::start(ACL_CONFIGS);
+    let theirs = run_matrix(&kafka.bootstrap(), &rows);
     let mut count = 0;
     let mut differing = Vec::new();
     for (ours, theirs) in ours.iter().zip(&theirs) {
-        count += theirs.answers.len();
-        let pairs = ours.answers.iter().zip(&theirs.answers);
-        differing.extend(pairs.filter_map(|(a, b)| difference(&ours.who, a, b)));
+        count += theirs.responses.len();
+        let pairs = ours.responses.iter().zip(&theirs.responses);
+        differing.extend(pairs.filter_map(|(a, b)| difference(&ours.caller, a, b)));
     }
     assert!(count > 1000, "only {count} requests were sent");
-    complain("responses differ from Kafka's", &differing);
-    complain("permissions in the API table affect no response", &idle(&rows, &ours));
+    assert_none("responses differ from Kafka's", &differing);
+    assert_none(
+        "permissions in the API table affect no response",
+        &ineffective_permissions(&rows, &ours),
+    );
 }
 
 /// A client that reaches the controller listener could otherwise change all metadata.
 #[test]
-fn who_may_not_act_for_the_cluster_takes_no_part_in_the_quorum() {
+fn quorum_apis_require_cluster_action() {
     let controller = format!("127.0.0.1:{}", free_port());
-    let node = BY_ACLS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+    let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
     let listeners = format!("PLAINTEXT://{},CONTROLLER://{controller}", node.bootstrap());
     let node = node
         .with("listeners", &listeners)
         .with("controller.listener.names", "CONTROLLER")
         .with("controller.quorum.voters", &format!("1@{controller}"));
     let broker = node.start();
-    let _ = rules::close(&broker.bootstrap());
-    let answers = |address: [u8; 4]| {
+    let _ = rules::lock_down(&broker.bootstrap());
+    let error_codes = |address: [u8; 4]| {
         let mut client = Client::connect_from(address.into(), &controller);
         [
             client.call(0, &quorum_hello::Request::default()).error_code,
@@ -77,27 +80,27 @@ fn who_may_not_act_for_the_cluster_takes_no_part_in_the_quorum() {
             client.call(0, &quorum_fetch::Request::default()).error_code,
         ]
     };
-    assert_eq!(answers([127, 0, 1, 1]), [ErrorCode::ClusterAuthorizationFailed.code(); 4]);
+    assert_eq!(error_codes([127, 0, 1, 1]), [ErrorCode::ClusterAuthorizationFailed.code(); 4]);
     let other_cluster = ErrorCode::InconsistentClusterId.code();
-    assert_eq!(answers([127, 0, 0, 1]), [0, other_cluster, other_cluster, other_cluster]);
+    assert_eq!(error_codes([127, 0, 0, 1]), [0, other_cluster, other_cluster, other_cluster]);
     broker.stop();
 }
 
-fn complain(what: &str, found: &[String]) {
+fn assert_none(description: &str, found: &[String]) {
     let shown = found[..found.len().min(SHOWN)].join("\n");
-    assert!(found.is_empty(), "{} {what}:\n{shown}", found.len());
+    assert!(found.is_empty(), "{} {description}:\n{shown}", found.len());
 }
 
-fn difference(who: &str, ours: &Answer, theirs: &Answer) -> Option<String> {
-    let only = |one: &Answer, other: &Answer| {
-        one.facts.difference(&other.facts).cloned().collect::<Vec<_>>().join(", ")
+fn difference(caller: &str, ours: &Observation, theirs: &Observation) -> Option<String> {
+    let only = |left: &Observation, other: &Observation| {
+        left.facts.difference(&other.facts).cloned().collect::<Vec<_>>().join(", ")
     };
-    let (question, a, b) = (&ours.question, only(ours, theirs), only(theirs, ours));
-    (a != b).then(|| format!("{who}: {question}\n  Barnabas {a}\n  Kafka    {b}"))
+    let (request, a, b) = (&ours.request, only(ours, theirs), only(theirs, ours));
+    (a != b).then(|| format!("{caller}: {request}\n  Barnabas {a}\n  Kafka    {b}"))
 }
 
 /// Checked only for active groups, whose topics are hidden or auto-created. This test has no active groups.
-const ABOUT_GROUPS_AT_WORK: [&str; 7] = [
+const FOR_ACTIVE_GROUPS: [&str; 7] = [
     "ConsumerGroupDescribe: (Describe, Topic)",
     "DeleteShareGroupOffsets: (Read, Topic)",
     "ShareGroupDescribe: (Describe, Topic)",
@@ -118,67 +121,72 @@ const FOR_DEAD_LETTER_TOPICS: [&str; 6] = [
 ];
 
 /// Returns the permissions in the API table for which neither having only it nor lacking only it changes a response.
-fn idle(rows: &[Row], asked: &[Asked]) -> Vec<String> {
+fn ineffective_permissions(rows: &[ApiRow], results: &[ApiResults]) -> Vec<String> {
     let mut idle = Vec::new();
     for row in rows {
-        for question in &row.questions {
-            let same =
-                |one: Rights, other: Rights| told(asked, row, &one) == told(asked, row, &other);
-            if same(Rights::AllBut(*question), Rights::All)
-                && same(Rights::Only(*question), Rights::None)
+        for permission in &row.permissions {
+            let same = |left: Rights, other: Rights| {
+                revealed(results, row, &left) == revealed(results, row, &other)
+            };
+            if same(Rights::AllBut(*permission), Rights::All)
+                && same(Rights::Only(*permission), Rights::None)
             {
-                idle.push(format!("{}: {question:?}", row.name));
+                idle.push(format!("{}: {permission:?}", row.name));
             }
         }
     }
-    idle.retain(|right| !ABOUT_GROUPS_AT_WORK.contains(&right.as_str()));
+    idle.retain(|right| !FOR_ACTIVE_GROUPS.contains(&right.as_str()));
     idle.retain(|right| !FOR_DEAD_LETTER_TOPICS.contains(&right.as_str()));
     idle
 }
 
 /// Returns the facts that an API revealed to a caller with `rights`, in the versions that all callers use.
-fn told<'a>(
-    asked: &'a [Asked],
-    row: &Row,
+fn revealed<'a>(
+    results: &'a [ApiResults],
+    row: &ApiRow,
     rights: &Rights,
 ) -> Vec<(i16, Vec<&'a BTreeSet<String>>)> {
     let ends = [row.versions.start(), row.versions.end()];
-    let mut told = Vec::new();
-    for one in asked {
-        if one.api == row.name && one.rights == *rights && ends.contains(&&one.version) {
-            told.push((one.version, one.answers.iter().map(|answer| &answer.facts).collect()));
+    let mut facts = Vec::new();
+    for entry in results {
+        if entry.api == row.name && entry.rights == *rights && ends.contains(&&entry.version) {
+            facts.push((
+                entry.version,
+                entry.responses.iter().map(|response| &response.facts).collect(),
+            ));
         }
     }
-    told
+    facts
 }
 
 /// Sends, for each identity, the requests that could depend on its permissions. The long form sends all requests in all
 /// versions. Deletions come last.
-fn ask_all(bootstrap: &str, rows: &[Row]) -> Vec<Asked> {
-    let mut everybody = everybody(rows);
-    rules::prepare(bootstrap, &mut everybody);
+fn run_matrix(bootstrap: &str, rows: &[ApiRow]) -> Vec<ApiResults> {
+    let mut identities = all_identities(rows);
+    rules::prepare(bootstrap, &mut identities);
     let (last, first): (Vec<_>, Vec<_>) =
         rows.iter().partition(|row| row.name.starts_with("Delete"));
     let is_long = rounds(0, 1) == 1;
     let mut all = Vec::new();
-    for who in &everybody {
-        let mut caller = Caller::connect(bootstrap, who);
-        let asks_all = is_long || who.rights == Rights::None;
-        for row in first.iter().chain(&last).filter(|row| is_long || who.rights.matter_to(row)) {
-            for version in versions(row, asks_all) {
-                requests::ask(&mut caller, row.name, version, &who.own);
-                let mut answers = std::mem::take(&mut caller.answers);
-                if row.questions.is_empty() {
+    for identity in &identities {
+        let mut caller = Caller::connect(bootstrap, identity);
+        let all_versions = is_long || identity.rights == Rights::None;
+        for row in first.iter().chain(&last).filter(|row| is_long || identity.rights.matter_to(row))
+        {
+            for version in versions(row, all_versions) {
+                requests::send(&mut caller, row.name, version, &identity.own);
+                let mut responses = std::mem::take(&mut caller.responses);
+                if row.permissions.is_empty() {
                     // This API needs no permission, and other tests compare its content.
                     let is_code = |fact: &String| fact.starts_with("error_code");
-                    answers.iter_mut().for_each(|answer| answer.facts.retain(is_code));
+                    responses.iter_mut().for_each(|response| response.facts.retain(is_code));
                 }
-                all.push(Asked {
-                    who: who.name.clone(),
-                    rights: who.rights.clone(),
+                all.push(ApiResults {
+                    caller: identity.name.clone(),
+                    rights: identity.rights.clone(),
                     api: row.name,
                     version,
-                    answers,
+                    responses,
                 });
             }
         }
@@ -187,9 +195,9 @@ fn ask_all(bootstrap: &str, rows: &[Row]) -> Vec<Asked> {
 }
 
 /// Returns the versions to send: all of them, or only the first and the last.
-fn versions(row: &Row, asks_all: bool) -> Vec<i16> {
+fn versions(row: &ApiRow, all_versions: bool) -> Vec<i16> {
     let (first, last) = (*row.versions.start(), *row.versions.end());
     let mut versions: Vec<i16> = row.versions.clone().rev().collect();
-    versions.retain(|version| asks_all || [first, last].contains(version));
+    versions.retain(|version| all_versions || [first, last].contains(version));
     versions
 }

@@ -1,14 +1,14 @@
 //! The metrics for authentication results and authorizer decisions.
 
 use protocol_codec::messages::metadata;
-use tests::client::{Client, ask, ask_as};
+use tests::client::{Client, call_once, call_once_as};
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
 use tests::secured::Secured;
 use tests::topics::try_create_topic;
 
 #[test]
-fn logins_and_decisions_are_counted() {
+fn authentications_and_decisions_are_counted() {
     let secured = Secured::new("SASL_SSL").with_authorizer();
     let address = format!("127.0.0.1:{}", free_port());
     let node = secured.node().with("barnabas.http.listeners", &format!("http://{address}"));
@@ -27,19 +27,22 @@ fn logins_and_decisions_are_counted() {
 
     let request = metadata::Request::default();
     for _ in 0..2 {
-        assert!(ask_as(Some(&alice.clone().saying("wrong")), &bootstrap, 12, &request).is_none());
+        assert!(
+            call_once_as(Some(&alice.clone().with_password("wrong")), &bootstrap, 12, &request)
+                .is_none()
+        );
     }
-    assert!(ask(&bootstrap, 12, &request).is_none(), "the listener requires TLS");
-    let said = scrape(&address);
-    for (what, mechanism, count) in [
+    assert!(call_once(&bootstrap, 12, &request).is_none(), "the listener requires TLS");
+    let metrics = scrape(&address);
+    for (outcome, mechanism, count) in [
         ("successful_authentication", "PLAIN", 1.0),
         ("failed_authentication", "PLAIN", 2.0),
         ("failed_authentication", "SCRAM-SHA-256", 0.0),
         ("failed_authentication", "SSL", 1.0),
     ] {
-        let name = format!("kafka_server_socket_server_metrics_{what}_total");
+        let name = format!("kafka_server_socket_server_metrics_{outcome}_total");
         let sample = format!("{name}{{listener=\"SASL_SSL\",mechanism=\"{mechanism}\"}}");
-        assert_eq!(value(&said, &sample), Some(count), "{sample}\n{said}");
+        assert_eq!(value(&metrics, &sample), Some(count), "{sample}\n{metrics}");
     }
     broker.stop();
 }

@@ -21,7 +21,7 @@ use tests::environment::barnabas_binary;
 use tests::secured::{AUTHORIZER, Secured};
 use tests::tool;
 
-use crate::page::answer;
+use crate::page::http_request;
 
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 
@@ -47,13 +47,13 @@ impl Provider {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("https://{}/keys", listener.local_addr().unwrap());
         let provider = Self { url, keys: Arc::default() };
-        provider.make_key("first");
+        provider.add_key("first");
         let server = Self { url: provider.url.clone(), keys: provider.keys.clone() };
         std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 let mut tls = rustls::ServerConnection::new(config.clone()).unwrap();
                 let mut stream = rustls::Stream::new(&mut tls, &mut stream);
-                if let Some(request) = read(&mut stream) {
+                if let Some(request) = read_request(&mut stream) {
                     let body = if request.starts_with("POST") {
                         let token = server.token("alice", 600);
                         format!(r#"{{"access_token":"{token}","expires_in":600}}"#)
@@ -72,7 +72,7 @@ impl Provider {
         provider
     }
 
-    fn make_key(&self, kid: &str) {
+    fn add_key(&self, kid: &str) {
         let key = KeyPair::generate_for(&PKCS_ED25519).unwrap();
         self.keys.lock().unwrap().push((kid.to_owned(), key));
     }
@@ -95,11 +95,11 @@ impl Provider {
 }
 
 /// Reads an HTTP request, including its form body.
-fn read(stream: &mut impl std::io::Read) -> Option<String> {
-    let (mut request, mut some) = (String::new(), [0; 4096]);
+fn read_request(stream: &mut impl std::io::Read) -> Option<String> {
+    let (mut request, mut buffer) = (String::new(), [0; 4096]);
     loop {
-        let count = stream.read(&mut some).ok().filter(|count| *count > 0)?;
-        request += &String::from_utf8_lossy(&some[..count]);
+        let count = stream.read(&mut buffer).ok().filter(|count| *count > 0)?;
+        request += &String::from_utf8_lossy(&buffer[..count]);
         if request.ends_with("\r\n\r\n") && request.starts_with("GET")
             || request.contains("grant_type=client_credentials")
         {
@@ -121,8 +121,8 @@ fn jwks(keys: &[(String, KeyPair)]) -> String {
 
 /// Returns a node that accepts only OAUTHBEARER.
 fn node(secured: &Secured, provider: &Provider) -> Node {
-    let authority = secured.authority().pem();
-    let jaas = format!("{MODULE} ssl.truststore.location=\"{}\";", authority.display());
+    let ca = secured.authority().pem();
+    let jaas = format!("{MODULE} ssl.truststore.location=\"{}\";", ca.display());
     let node = Node::new();
     let listeners = format!("SASL_PLAINTEXT://{}", node.bootstrap());
     node.with("listeners", &listeners)
@@ -137,53 +137,53 @@ fn node(secured: &Secured, provider: &Provider) -> Node {
 }
 
 /// Presents a token and returns the first response.
-fn show(client: &mut Client, token: &str) -> sasl_authenticate::Response {
+fn send_token(client: &mut Client, token: &str) -> sasl_authenticate::Response {
     let mechanism = "OAUTHBEARER".into();
     assert_eq!(client.call(1, &sasl_handshake::Request { mechanism }).error_code, 0);
     let message = format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}");
     client.call(2, &sasl_authenticate::Request { auth_bytes: message.into() })
 }
 
-fn gets_in(bootstrap: &str, token: &str) -> bool {
+fn authenticates(bootstrap: &str, token: &str) -> bool {
     let mut client = Client::connect(bootstrap);
-    let answer = show(&mut client, token);
-    if answer.auth_bytes.is_empty() {
-        assert_eq!(answer.error_code, 0, "{answer:?}");
+    let response = send_token(&mut client, token);
+    if response.auth_bytes.is_empty() {
+        assert_eq!(response.error_code, 0, "{response:?}");
         return client.call(1, &metadata::Request::default()).brokers.len() == 1;
     }
     // The broker sends a JSON error, the client acknowledges it, and the broker closes the connection.
-    assert_eq!(&*answer.auth_bytes, br#"{"status":"invalid_token"}"#);
-    let understood = sasl_authenticate::Request { auth_bytes: b"\x01"[..].into() };
-    let answer = client.call(2, &understood);
-    assert_eq!(answer.error_code, ErrorCode::SaslAuthenticationFailed.code());
-    assert_eq!(answer.error_message.as_deref(), Some(r#"{"status":"invalid_token"}"#));
+    assert_eq!(&*response.auth_bytes, br#"{"status":"invalid_token"}"#);
+    let acknowledgement = sasl_authenticate::Request { auth_bytes: b"\x01"[..].into() };
+    let response = client.call(2, &acknowledgement);
+    assert_eq!(response.error_code, ErrorCode::SaslAuthenticationFailed.code());
+    assert_eq!(response.error_message.as_deref(), Some(r#"{"status":"invalid_token"}"#));
     assert!(client.try_call(1, &metadata::Request::default()).is_none());
     false
 }
 
 #[test]
-fn a_token_of_the_provider_lets_in_as_long_as_it_is_valid() {
+fn accepts_provider_tokens_until_they_expire() {
     let secured = Secured::new("SASL_PLAINTEXT");
     let provider = Provider::start(&secured);
     let broker = node(&secured, &provider).start();
     let bootstrap = broker.bootstrap();
     // The broker fetches the keys in the background during startup.
     wait_until("the broker has the provider's keys", || {
-        gets_in(&bootstrap, &provider.token("alice", 60)).then_some(())
+        authenticates(&bootstrap, &provider.token("alice", 60)).then_some(())
     });
-    assert!(!gets_in(&bootstrap, &provider.token("alice", -1)));
-    let stranger = Provider::start(&secured);
-    assert!(!gets_in(&bootstrap, &stranger.token("alice", 60)));
+    assert!(!authenticates(&bootstrap, &provider.token("alice", -1)));
+    let untrusted = Provider::start(&secured);
+    assert!(!authenticates(&bootstrap, &untrusted.token("alice", 60)));
 
     // A token with an unknown key ID triggers a refresh.
-    provider.make_key("second");
+    provider.add_key("second");
     wait_until("the broker has the new key", || {
-        gets_in(&bootstrap, &provider.token("alice", 60)).then_some(())
+        authenticates(&bootstrap, &provider.token("alice", 60)).then_some(())
     });
 
     // The session ends when the token expires.
     let mut client = Client::connect(&bootstrap);
-    let lifetime = show(&mut client, &provider.token("alice", 3)).session_lifetime_ms;
+    let lifetime = send_token(&mut client, &provider.token("alice", 3)).session_lifetime_ms;
     assert!((1..=3000).contains(&lifetime), "{lifetime}");
     wait_until("the connection ends with the token", || {
         client.try_call(1, &metadata::Request::default()).is_none().then_some(())
@@ -201,11 +201,11 @@ fn a_subject_with_extra_white_space_is_not_the_super_user() {
     let broker = node.start();
     let bootstrap = broker.bootstrap();
     wait_until("the broker has the provider's keys", || {
-        gets_in(&bootstrap, &provider.token("admin", 600)).then_some(())
+        authenticates(&bootstrap, &provider.token("admin", 600)).then_some(())
     });
     let describe_users = |subject: &str| {
         let mut client = Client::connect(&bootstrap);
-        assert!(show(&mut client, &provider.token(subject, 600)).auth_bytes.is_empty());
+        assert!(send_token(&mut client, &provider.token(subject, 600)).auth_bytes.is_empty());
         client.call(0, &describe_user_scram_credentials::Request::default()).error_code
     };
     assert_eq!(describe_users("admin"), 0);
@@ -214,20 +214,20 @@ fn a_subject_with_extra_white_space_is_not_the_super_user() {
         assert_eq!(describe_users(subject), denied, "{subject:?}");
     }
     for subject in ["admin ", r"\tadmin", r"admin\u0000"] {
-        assert!(!gets_in(&bootstrap, &provider.token(subject, 600)), "{subject:?}");
+        assert!(!authenticates(&bootstrap, &provider.token(subject, 600)), "{subject:?}");
     }
     broker.stop();
 }
 
 #[test]
-fn clients_and_the_page_log_in_with_tokens() {
+fn clients_and_console_authenticate_with_tokens() {
     let secured = Secured::new("SASL_PLAINTEXT");
     let provider = Provider::start(&secured);
     let node = node(&secured, &provider);
     let mut broker = node.start();
     let bootstrap = broker.bootstrap();
     wait_until("the broker has the provider's keys", || {
-        gets_in(&bootstrap, &provider.token("alice", 60)).then_some(())
+        authenticates(&bootstrap, &provider.token("alice", 60)).then_some(())
     });
     let token = node.scratch().join("token");
     std::fs::write(&token, provider.token("alice", 600)).unwrap();
@@ -255,40 +255,40 @@ fn clients_and_the_page_log_in_with_tokens() {
         command.args(["topic", "list", "-b", &bootstrap, "--command-config"]).arg(&file);
         tool::output_of(&mut command, "").ok()
     };
-    let run = |words: &str| {
+    let run = |args: &str| {
         let mut command = tool::command("kafka-topics");
         command.args(["--bootstrap-server", &bootstrap, "--command-config"]).arg(&file);
-        command.args(words.split(' ')).env("JAVA_TOOL_OPTIONS", &allowed);
+        command.args(args.split(' ')).env("JAVA_TOOL_OPTIONS", &allowed);
         tool::output_of(&mut command, "").ok()
     };
     let _ = run("--create --topic letters");
     assert!(run("--list").contains("letters"));
     assert!(barnabas(&settings).contains("letters"));
-    let authority = secured.authority().pem();
+    let ca = secured.authority().pem();
     let options = format!(
         "clientId=\"letters\" clientSecret=\"hush\" ssl.truststore.location=\"{}\"",
-        authority.display()
+        ca.display()
     );
     settings[2] = format!("sasl.jaas.config={MODULE} {options};");
     settings[4] = format!("sasl.oauthbearer.token.endpoint.url={}", provider.url);
     assert!(barnabas(&settings).contains("letters"));
 
-    let page = broker.process().wait_for_line("Web console: ");
-    let (_, page) = page.split_once("Web console: http://").unwrap();
-    let session = answer(page, "GET /api/session", "Host: localhost");
+    let console = broker.process().wait_for_line("Web console: ");
+    let (_, console) = console.split_once("Web console: http://").unwrap();
+    let session = http_request(console, "GET /api/session", "Host: localhost");
     assert!(session.contains(r#""by_token":true"#), "{session}");
-    let log_in = |token: &str| {
+    let login = |token: &str| {
         let body = format!(r#"{{"password":"{token}"}}"#);
         let length = body.len();
         let head = "Host: localhost\r\nContent-Type: application/json\r\nContent-Length";
-        answer(page, "POST /api/login", &format!("{head}: {length}\r\n\r\n{body}"))
+        http_request(console, "POST /api/login", &format!("{head}: {length}\r\n\r\n{body}"))
     };
-    let refused = log_in(&provider.token("alice", -1));
+    let refused = login(&provider.token("alice", -1));
     assert!(refused.starts_with("HTTP/1.1 401"), "{refused}");
-    let welcome = log_in(&provider.token("alice", 600));
-    let cookie = welcome.split("set-cookie: ").nth(1).and_then(|rest| rest.split(';').next());
+    let accepted = login(&provider.token("alice", 600));
+    let cookie = accepted.split("set-cookie: ").nth(1).and_then(|rest| rest.split(';').next());
     let cookie = format!("Host: localhost\r\nCookie: {}", cookie.expect("a cookie"));
-    assert!(answer(page, "GET /api/topics", &cookie).contains("letters"));
-    assert!(answer(page, "GET /api/session", &cookie).contains(r#""user":"alice""#));
+    assert!(http_request(console, "GET /api/topics", &cookie).contains("letters"));
+    assert!(http_request(console, "GET /api/session", &cookie).contains(r#""user":"alice""#));
     broker.stop();
 }

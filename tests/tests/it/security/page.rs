@@ -20,29 +20,29 @@ const TOOLS: [&str; 5] = [
 ];
 
 /// Installs `barnabas` and Kafka's tools in `directory` under their usual names.
-fn programs(directory: &Path) {
+fn install_programs(directory: &Path) {
     symlink(barnabas_binary(), directory.join("barnabas")).expect("the directory is new");
     for name in TOOLS {
         let command = tool::command(name);
-        let words = std::iter::once(command.get_program()).chain(command.get_args());
-        let words: Vec<String> = words.map(|word| format!("'{}'", word.display())).collect();
+        let args = std::iter::once(command.get_program()).chain(command.get_args());
+        let args: Vec<String> = args.map(|word| format!("'{}'", word.display())).collect();
         let file = directory.join(format!("{name}.sh"));
-        fs::write(&file, format!("#!/bin/sh\nexec {} \"$@\"\n", words.join(" "))).unwrap();
+        fs::write(&file, format!("#!/bin/sh\nexec {} \"$@\"\n", args.join(" "))).unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o755)).unwrap();
     }
 }
 
 #[test]
-fn the_lines_to_copy_work_as_they_stand() {
-    let page = fs::read_to_string(workspace().join("docs/SECURITY.md")).unwrap();
+fn documented_commands_work() {
+    let doc = fs::read_to_string(workspace().join("docs/SECURITY.md")).unwrap();
     let directory = tempfile::tempdir().unwrap();
-    programs(directory.path());
+    install_programs(directory.path());
     // Only the port is changed, because 9092 may be in use.
-    let lines = blocks(&page, "sh").concat().replace(":9092", &format!(":{}", free_port()));
+    let lines = blocks(&doc, "sh").concat().replace(":9092", &format!(":{}", free_port()));
     let script = format!("trap 'kill %1; wait' EXIT\nset -e\n{lines}");
     let path = format!("{}:{}", directory.path().display(), std::env::var("PATH").unwrap());
     let mut bash = Command::new("timeout");
     bash.args(["300", "bash", "-c", &script]).current_dir(directory.path()).env("PATH", path);
-    let said = output_of(&mut bash, "").ok();
-    assert!(said.contains("\nDear Mr. Land Surveyor\n"), "{said}");
+    let output = output_of(&mut bash, "").ok();
+    assert!(output.contains("\nDear Mr. Land Surveyor\n"), "{output}");
 }

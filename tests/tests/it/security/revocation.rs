@@ -10,11 +10,11 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::configs::{self, BROKER};
-use tests::coordinator::{OF_GROUP, eventually, is_passing, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, eventually, is_transient, wait_for_coordinator};
 use tests::ports::free_port;
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 use tests::secured::{Secured, password};
-use tests::share_member::{Acknowledge, ShareMember, acquired, begin_at_start};
+use tests::share_member::{Acknowledge, ShareMember, acquired, start_from_earliest};
 use tests::topics::create_topic;
 
 use super::decompression::{append, plain_batch};
@@ -86,7 +86,7 @@ impl Fixture {
         );
         let before = self.broker.process().output().matches(&line).count();
         send();
-        let _ = self.broker.process().wait_for_nth_line(&line, before, PATIENCE);
+        let _ = self.broker.process().wait_for_nth_line(&line, before, TEST_TIMEOUT);
     }
 
     /// Deletes the ACLs of a resource.
@@ -108,7 +108,7 @@ impl Fixture {
     /// Creates a topic and a share group named `name`, which `user` may read.
     fn create_queue(&mut self, user: &str, name: &str) {
         let _ = create_topic(&mut self.admin, name, 1, &[]);
-        begin_at_start(&mut self.admin, name);
+        start_from_earliest(&mut self.admin, name);
         grant(&mut self.admin, user, Operation::Read, Resource::Topic(name));
         grant(&mut self.admin, user, Operation::Read, Resource::Group(name));
     }
@@ -278,9 +278,10 @@ fn join_request(group: &str, member_id: StrBytes) -> join_group::Request {
 fn start_rebalance(fixture: &mut Fixture, alice: &mut Client, group: &str) -> join_group::Request {
     let (admin, join) = (&mut fixture.admin, join_request(group, StrBytes::default()));
     grant(admin, "alice", Operation::Read, Resource::Group(group));
-    wait_for_coordinator(admin, OF_GROUP, group);
-    let leader =
-        eventually(|| Some(admin.call(3, &join)).filter(|one| !is_passing(one.error_code)));
+    wait_for_coordinator(admin, GROUP_KEY_TYPE, group);
+    let leader = eventually(|| {
+        Some(admin.call(3, &join)).filter(|response| !is_transient(response.error_code))
+    });
     let leader = leader.unwrap();
     alice.send(3, &join);
     let describe = describe_groups::Request { groups: vec![group.into()], ..Default::default() };

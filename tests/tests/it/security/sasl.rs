@@ -12,7 +12,7 @@ use tests::tool::{kcat, run_kcat};
 
 /// One client action.
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum SaslStep {
     Versions(i16),
     Handshake(i16, &'static str),
     Authenticate(i16, &'static str),
@@ -21,12 +21,12 @@ enum Step {
     Metadata,
 }
 
-use Step::{Authenticate, Bare, Handshake, Metadata, Versions};
+use SaslStep::{Authenticate, Bare, Handshake, Metadata, Versions};
 
 const ALICE: &str = "\0alice\0alice-secret";
 
 /// Each exchange runs on its own connection, until the broker closes it.
-const CONVERSATIONS: &[&[Step]] = &[
+const EXCHANGES: &[&[SaslStep]] = &[
     &[Versions(4), Handshake(1, "PLAIN"), Authenticate(2, ALICE), Metadata, Versions(4)],
     &[Handshake(1, "PLAIN"), Authenticate(0, ALICE), Handshake(1, "PLAIN"), Authenticate(2, ALICE)],
     &[Handshake(0, "PLAIN"), Bare(ALICE), Metadata],
@@ -46,53 +46,55 @@ const CONVERSATIONS: &[&[Step]] = &[
 ];
 
 /// Runs the steps and returns a transcript of the responses.
-fn converse(bootstrap: &str, steps: &[Step]) -> String {
+fn run_exchange(bootstrap: &str, steps: &[SaslStep]) -> String {
     let mut client = Client::connect(bootstrap);
-    let mut said = format!("{steps:?}\n");
+    let mut transcript = format!("{steps:?}\n");
     for step in steps {
-        let answer = match *step {
+        let response = match *step {
             Versions(version) => {
                 let request = api_versions::Request {
                     client_software_name: "it".into(),
                     client_software_version: "1".into(),
                     ..Default::default()
                 };
-                client.try_call(version, &request).map(|answer| format!("{}", answer.error_code))
+                client
+                    .try_call(version, &request)
+                    .map(|response| format!("{}", response.error_code))
             }
             Handshake(version, mechanism) => {
                 let request = sasl_handshake::Request { mechanism: mechanism.into() };
-                client.try_call(version, &request).map(|mut answer| {
-                    answer.mechanisms.sort();
-                    format!("{answer:?}")
+                client.try_call(version, &request).map(|mut response| {
+                    response.mechanisms.sort();
+                    format!("{response:?}")
                 })
             }
             Authenticate(version, message) => {
                 let request = sasl_authenticate::Request { auth_bytes: message.as_bytes().into() };
-                client.try_call(version, &request).map(|answer| format!("{answer:?}"))
+                client.try_call(version, &request).map(|response| format!("{response:?}"))
             }
             Bare(message) => {
                 client.send_bare(message.as_bytes());
-                client.receive_bare().map(|answer| format!("{answer:?}"))
+                client.receive_bare().map(|response| format!("{response:?}"))
             }
             Metadata => {
-                let answer = client.try_call(1, &metadata::Request::default());
-                answer.map(|answer| format!("{} brokers", answer.brokers.len()))
+                let response = client.try_call(1, &metadata::Request::default());
+                response.map(|response| format!("{} brokers", response.brokers.len()))
             }
         };
-        match answer {
-            Some(answer) => said += &format!("  {answer}\n"),
-            None => return said + "  closed\n",
+        match response {
+            Some(response) => transcript += &format!("  {response}\n"),
+            None => return transcript + "  closed\n",
         }
     }
-    said
+    transcript
 }
 
 #[test]
-fn clients_are_told_what_kafka_tells_them() {
+fn sasl_responses_match_kafka() {
     let secured = Secured::new("SASL_PLAINTEXT");
     let (broker, kafka) = (secured.node().start(), secured.kafka());
     let all = |bootstrap: String| -> Vec<String> {
-        CONVERSATIONS.iter().map(|steps| converse(&bootstrap, steps)).collect()
+        EXCHANGES.iter().map(|steps| run_exchange(&bootstrap, steps)).collect()
     };
     let (ours, theirs) = (all(broker.bootstrap()), all(kafka.bootstrap()));
     for (ours, theirs) in ours.iter().zip(&theirs) {
@@ -101,14 +103,14 @@ fn clients_are_told_what_kafka_tells_them() {
     broker.stop();
 }
 
-fn log_in(client: &mut Client, user: &str) -> sasl_authenticate::Response {
+fn authenticate(client: &mut Client, user: &str) -> sasl_authenticate::Response {
     let handshake = sasl_handshake::Request { mechanism: "PLAIN".into() };
     assert_eq!(client.call(1, &handshake).error_code, 0);
     let message = format!("\0{user}\0{}", password(user));
     client.call(2, &sasl_authenticate::Request { auth_bytes: message.into() })
 }
 
-fn serves(client: &mut Client) -> bool {
+fn is_served(client: &mut Client) -> bool {
     client.try_call(1, &metadata::Request::default()).is_some()
 }
 
@@ -122,28 +124,28 @@ fn start(properties: &[(&str, &str)]) -> (Node, Barnabas) {
 
 /// Re-authentication (KIP-368).
 #[test]
-fn a_session_ends_unless_he_authenticates_again() {
+fn session_expires_without_reauthentication() {
     let (_node, broker) = start(&[("connections.max.reauth.ms", "1500")]);
-    let mut silent = Client::connect(&broker.bootstrap());
-    assert_eq!(log_in(&mut silent, "alice").session_lifetime_ms, 1500);
-    assert!(serves(&mut silent));
+    let mut expiring = Client::connect(&broker.bootstrap());
+    assert_eq!(authenticate(&mut expiring, "alice").session_lifetime_ms, 1500);
+    assert!(is_served(&mut expiring));
     let mut other = Client::connect(&broker.bootstrap());
-    log_in(&mut other, "alice");
+    authenticate(&mut other, "alice");
     // No event signals the end of the session, so the test must sleep.
     std::thread::sleep(Duration::from_millis(1600));
-    assert!(!serves(&mut silent));
-    assert_eq!(log_in(&mut other, "alice").error_code, 0);
-    assert!(serves(&mut other));
+    assert!(!is_served(&mut expiring));
+    assert_eq!(authenticate(&mut other, "alice").error_code, 0);
+    assert!(is_served(&mut other));
     std::thread::sleep(Duration::from_millis(1100));
-    let refused = log_in(&mut other, "bob");
-    let why = "Cannot change principals during re-authentication from User.alice: User.bob";
-    assert_eq!(refused.error_message.as_deref(), Some(why));
-    assert!(!serves(&mut other));
+    let refused = authenticate(&mut other, "bob");
+    let expected = "Cannot change principals during re-authentication from User.alice: User.bob";
+    assert_eq!(refused.error_message.as_deref(), Some(expected));
+    assert!(!is_served(&mut other));
     broker.stop();
 }
 
 #[test]
-fn strangers_may_not_send_much() {
+fn limits_request_size_before_authentication() {
     let (_node, broker) = start(&[("sasl.server.max.receive.size", "1000")]);
     let large = "x".repeat(1000);
     let request = metadata::Request {
@@ -153,19 +155,19 @@ fn strangers_may_not_send_much() {
         }]),
         ..Default::default()
     };
-    let mut known = Client::connect(&broker.bootstrap());
-    log_in(&mut known, "alice");
-    assert!(known.try_call(1, &request).is_some());
-    let mut stranger = Client::connect(&broker.bootstrap());
+    let mut authenticated = Client::connect(&broker.bootstrap());
+    authenticate(&mut authenticated, "alice");
+    assert!(authenticated.try_call(1, &request).is_some());
+    let mut unauthenticated = Client::connect(&broker.bootstrap());
     let handshake = sasl_handshake::Request { mechanism: "PLAIN".into() };
-    assert!(stranger.try_call(1, &handshake).is_some());
+    assert!(unauthenticated.try_call(1, &handshake).is_some());
     let message = sasl_authenticate::Request { auth_bytes: large.into() };
-    assert!(stranger.try_call(1, &message).is_none());
+    assert!(unauthenticated.try_call(1, &message).is_none());
     broker.stop();
 }
 
 #[test]
-fn whoever_guesses_is_kept_waiting() {
+fn failed_authentication_is_delayed() {
     let (_node, broker) = start(&[("connection.failed.authentication.delay.ms", "86400000")]);
     let mut guessing = Client::connect(&broker.bootstrap());
     let handshake = sasl_handshake::Request { mechanism: "PLAIN".into() };
@@ -173,9 +175,9 @@ fn whoever_guesses_is_kept_waiting() {
     guessing.send(1, &sasl_authenticate::Request { auth_bytes: "\0alice\0wrong".into() });
     // Other clients are served meanwhile.
     let mut alice = Client::connect(&broker.bootstrap());
-    log_in(&mut alice, "alice");
-    assert!(serves(&mut alice));
-    assert!(!guessing.has_answer());
+    authenticate(&mut alice, "alice");
+    assert!(is_served(&mut alice));
+    assert!(!guessing.has_response());
     drop(broker);
 }
 
@@ -193,28 +195,28 @@ fn set(admin: &mut Client, name: &str, value: &str) {
     };
     let request =
         incremental_alter_configs::Request { resources: vec![resource], ..Default::default() };
-    let answer = admin.call(1, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    let response = admin.call(1, &request);
+    assert_eq!(response.responses[0].error_code, 0, "{response:?}");
 }
 
 /// Kafka needs a restart for this.
 #[test]
-fn users_of_plain_come_and_go_while_the_broker_runs() {
+fn plain_users_can_be_changed_dynamically() {
     const KEY: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config";
     let (_node, broker) = start(&[]);
     let [mut admin, mut alice, mut bob] = ["admin", "alice", "bob"].map(|user| {
         let mut client = Client::connect(&broker.bootstrap());
-        log_in(&mut client, user);
+        authenticate(&mut client, user);
         client
     });
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let own = "username=\"node\" password=\"node-secret\" user_node=\"node-secret\"";
     let users = "user_admin=\"admin-secret\" user_bob=\"another\" user_dora=\"dora-secret\"";
     set(&mut admin, KEY, &format!("{module} {own} {users};"));
-    assert!(!serves(&mut alice), "alice was removed");
-    assert!(serves(&mut bob), "a password change keeps existing sessions");
+    assert!(!is_served(&mut alice), "alice was removed");
+    assert!(is_served(&mut bob), "a password change keeps existing sessions");
     let [dora, bob] = ["dora", "bob"]
-        .map(|user| log_in(&mut Client::connect(&broker.bootstrap()), user).error_code);
+        .map(|user| authenticate(&mut Client::connect(&broker.bootstrap()), user).error_code);
     assert_eq!((dora, bob), (0, 58));
     broker.stop();
 }
@@ -235,17 +237,17 @@ fn secured_by(mechanism: &str) -> Secured {
 }
 
 #[test]
-fn nodes_log_in_at_each_other_and_form_a_cluster() {
+fn nodes_authenticate_to_each_other() {
     for secured in [Secured::new("SASL_SSL"), secured_by("SCRAM-SHA-512")] {
         // A short lifetime forces frequent re-authentication.
         let secured = secured.with("connections.max.reauth.ms", "3000");
         let mut cluster = secured.cluster();
         cluster.start_all();
-        let words = format!("{} -t letters", secured.admin().kcat());
+        let args = format!("{} -t letters", secured.admin().kcat());
         for round in 0..3 {
-            let _ = kcat(&cluster.bootstrap(), &format!("{words} -P -X acks=all"), "one\n");
+            let _ = kcat(&cluster.bootstrap(), &format!("{args} -P -X acks=all"), "one\n");
             std::thread::sleep(Duration::from_secs(2));
-            let read = kcat(&cluster.bootstrap(), &format!("{words} -C -e -o beginning"), "");
+            let read = kcat(&cluster.bootstrap(), &format!("{args} -C -e -o beginning"), "");
             assert_eq!(read.lines().count(), round + 1, "{read}");
         }
         cluster.kill(1);
@@ -257,15 +259,15 @@ fn nodes_log_in_at_each_other_and_form_a_cluster() {
 
 /// Deleting it would break all inter-node connections, and the deletion could not be undone.
 #[test]
-fn the_user_of_the_nodes_is_not_deleted_while_they_need_him() {
+fn inter_broker_user_cannot_be_deleted() {
     const MECHANISM: &str = "SCRAM-SHA-512";
     let secured = secured_by(MECHANISM);
     let mut cluster = secured.cluster();
     cluster.start_all();
-    let node = secured.access("node").by(MECHANISM);
-    let alter = |words: &str| {
-        let words = format!("--alter --entity-type users --entity-name node {words}");
-        node.run("kafka-configs", &cluster.bootstrap(), &words)
+    let node = secured.access("node").with_mechanism(MECHANISM);
+    let alter = |args: &str| {
+        let args = format!("--alter --entity-type users --entity-name node {args}");
+        node.run("kafka-configs", &cluster.bootstrap(), &args)
     };
     let _ = alter(&format!("--add-config {MECHANISM}=[password=node-secret]")).ok();
     let refused = alter(&format!("--delete-config {MECHANISM}")).failed();
@@ -275,18 +277,18 @@ fn the_user_of_the_nodes_is_not_deleted_while_they_need_him() {
 
 /// librdkafka and Java authenticate with the nodes' own credentials.
 #[test]
-fn clients_log_in_by_scram() {
+fn clients_authenticate_with_scram() {
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
         let secured = secured_by(mechanism);
         let broker = secured.node().start();
-        let access = secured.access("node").by(mechanism);
+        let access = secured.access("node").with_mechanism(mechanism);
         let _ = kcat(&broker.bootstrap(), &format!("{} -P -t letters", access.kcat()), "one\n");
         let topics = access.run("kafka-topics", &broker.bootstrap(), "--list");
         assert_eq!(topics.ok().trim(), "letters");
-        let refused = access.saying("wrong").kcat();
+        let refused = access.with_password("wrong").kcat();
         let refused = run_kcat(&broker.bootstrap(), &format!("{refused} -L"), "").failed();
-        let why = format!("due to invalid credentials with SASL mechanism {mechanism}");
-        assert!(refused.contains(&why), "{refused}");
+        let expected = format!("due to invalid credentials with SASL mechanism {mechanism}");
+        assert!(refused.contains(&expected), "{refused}");
         broker.stop();
     }
 }

@@ -6,14 +6,14 @@ use std::process::Command;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{describe_configs, incremental_alter_configs, metadata};
 use tests::barnabas::Node;
-use tests::client::{Client, ask_as};
+use tests::client::{Client, call_once_as};
 use tests::configs::BROKER;
 use tests::environment::barnabas_binary;
 use tests::secured::{STORE_PASSWORD, Secured, password};
 use tests::tool::{kcat, output_of, run_kcat};
 
 #[test]
-fn nobody_reads_passwords_in_logs_and_answers() {
+fn passwords_appear_in_no_log_or_response() {
     let secured =
         Secured::new("SASL_SSL").with_stores("PKCS12").with("barnabas.log.level", "trace");
     let node = secured.node().run_by(&["sh", "-c", r#"exec "$@" 2>log"#, "sh"]);
@@ -21,12 +21,14 @@ fn nobody_reads_passwords_in_logs_and_answers() {
     let bootstrap = broker.bootstrap();
     let admin = secured.admin();
     let _ = kcat(&bootstrap, &format!("{} -L", admin.kcat()), "");
-    let wrong = secured.access("alice").saying("wrong-secret").kcat();
+    let wrong = secured.access("alice").with_password("wrong-secret").kcat();
     let _ = run_kcat(&bootstrap, &format!("{wrong} -L"), "").failed();
-    let ask = |words: &str| admin.run("kafka-configs", &bootstrap, words).ok();
-    let _ = ask("--alter --entity-type users --entity-name dora \
-                 --add-config SCRAM-SHA-256=[password=dora-secret]");
-    let described = ask("--describe --all --entity-type brokers --entity-name 1");
+    let configs = |args: &str| admin.run("kafka-configs", &bootstrap, args).ok();
+    let _ = configs(
+        "--alter --entity-type users --entity-name dora \
+                 --add-config SCRAM-SHA-256=[password=dora-secret]",
+    );
+    let described = configs("--describe --all --entity-type brokers --entity-name 1");
     assert!(described.contains("ssl.keystore.password"), "{described}");
     broker.stop();
 
@@ -34,8 +36,8 @@ fn nobody_reads_passwords_in_logs_and_answers() {
     assert!(logged.contains("DEBUG") && logged.contains("alice"), "nothing was logged");
     let secrets = ["node", "admin", "alice", "bob", "dora", "wrong"].map(password);
     for secret in secrets.iter().map(String::as_str).chain([STORE_PASSWORD]) {
-        for said in [&logged, &described] {
-            let line = said.lines().find(|line| line.contains(secret));
+        for text in [&logged, &described] {
+            let line = text.lines().find(|line| line.contains(secret));
             assert!(line.is_none(), "{secret}: {line:?}");
         }
     }
@@ -88,8 +90,10 @@ fn a_provider_reference_in_a_dynamic_config_is_rejected() {
         assert!(message.contains("references are not resolved in dynamic configs"), "{message}");
         assert!(!message.contains("node-secret"), "{message}");
     }
-    let dora = secured.access("dora").saying(REFERENCE);
-    assert!(ask_as(Some(&dora), &broker.bootstrap(), 1, &metadata::Request::default()).is_none());
+    let dora = secured.access("dora").with_password(REFERENCE);
+    assert!(
+        call_once_as(Some(&dora), &broker.bootstrap(), 1, &metadata::Request::default()).is_none()
+    );
     broker.stop();
 }
 
@@ -166,9 +170,9 @@ fn dynamic_passwords_appear_in_no_log_line_response_or_command_output() {
         ..Default::default()
     };
     output += &format!("{:?}", admin.call(4, &describe));
-    let run = |words: &str| {
-        let answer = output_of(Command::new(barnabas_binary()).args(words.split(' ')), "");
-        answer.stdout + &answer.stderr
+    let run = |args: &str| {
+        let result = output_of(Command::new(barnabas_binary()).args(args.split(' ')), "");
+        result.stdout + &result.stderr
     };
     let configs = run(&format!("config get --broker 1 -o json -b {}", broker.bootstrap()));
     assert!(configs.contains("plugin.password"), "{configs}");

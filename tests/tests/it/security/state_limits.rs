@@ -12,7 +12,9 @@ use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ErrorCode, StrBytes};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, OF_SHARE, eventually, settled, wait_for_coordinator};
+use tests::coordinator::{
+    GROUP_KEY_TYPE, SHARE_KEY_TYPE, eventually, retry_transient, wait_for_coordinator,
+};
 use tests::environment::barnabas_binary;
 use tests::member::Member;
 use tests::metrics::{scrape, value};
@@ -57,8 +59,8 @@ impl Setup {
         let broker = self.node.start();
         let (mut alice, bob) = (self.connect("alice"), self.connect("bob"));
         create_topic(&mut alice, "t", partitions, &[]);
-        wait_for_coordinator(&mut alice, OF_GROUP, "any");
-        settled(|| alice.call(4, &list_groups::Request::default()).error_code);
+        wait_for_coordinator(&mut alice, GROUP_KEY_TYPE, "any");
+        retry_transient(|| alice.call(4, &list_groups::Request::default()).error_code);
         (broker, alice, bob)
     }
 
@@ -116,21 +118,25 @@ fn commit(client: &mut Client, group: &str, partitions: &[i32]) -> Vec<i16> {
         topics: vec![topic],
         ..Default::default()
     };
-    client.call(8, &request).topics[0].partitions.iter().map(|one| one.error_code).collect()
+    client.call(8, &request).topics[0]
+        .partitions
+        .iter()
+        .map(|partition| partition.error_code)
+        .collect()
 }
 
 fn init(client: &mut Client, id: &str) -> i16 {
-    Producer::nobody(id).init(client, 4).err().unwrap_or(0)
+    Producer::uninitialized(id).init(client, 4).err().unwrap_or(0)
 }
 
 #[test]
 fn offsets_and_transactional_ids_are_limited_per_principal() {
     let mut setup = Setup::new();
     let (mut broker, mut alice, mut bob) = setup.start(4);
-    let mut producer = Producer::begin(&mut alice, "existing");
+    let mut producer = Producer::start(&mut alice, "existing");
     assert_eq!(commit(&mut alice, "existing", &[0]), [0]);
     let mut member = Member::new("running", "first", "t");
-    member.beat(&mut alice);
+    member.heartbeat(&mut alice);
 
     let count = fill(COMMIT_TOO_LARGE, |n| commit(&mut alice, &format!("g-{n}"), &[0])[0]);
     assert_eq!(groups(&mut alice).len(), count + 2, "the rejected commit created no group");
@@ -142,12 +148,12 @@ fn offsets_and_transactional_ids_are_limited_per_principal() {
     // Existing offsets, groups and transactional IDs still work.
     let too_large = COMMIT_TOO_LARGE;
     assert_eq!(commit(&mut alice, "existing", &[0, 1, 2, 3]), [0, too_large, too_large, too_large]);
-    Member::new("running", "second", "t").beat(&mut alice);
-    assert_eq!(settled(|| producer.add_offsets(&mut alice, 3, "existing")), 0);
+    Member::new("running", "second", "t").heartbeat(&mut alice);
+    assert_eq!(retry_transient(|| producer.add_offsets(&mut alice, 3, "existing")), 0);
     assert_eq!(producer.commit_offset(&mut alice, 3, "existing", ("t", 7)), 0);
     assert_eq!(producer.commit_offset(&mut alice, 3, &padded("g", 0, 2_000), ("t", 7)), too_large);
     assert_eq!(producer.end(&mut alice, 3, true), 0);
-    assert_eq!(settled(|| init(&mut alice, "existing")), 0);
+    assert_eq!(retry_transient(|| init(&mut alice, "existing")), 0);
 
     // Another principal gets a share of the rest, even in the first principal's group.
     assert_eq!(commit(&mut bob, "existing", &[1, 2, 3]), [0, 0, 0]);
@@ -160,8 +166,8 @@ fn offsets_and_transactional_ids_are_limited_per_principal() {
     setup.node.set(LIMIT_KEY, &POOL_BYTES.to_string());
     let broker = setup.node.start();
     let mut alice = setup.connect("alice");
-    assert_eq!(settled(|| commit(&mut alice, "g-0", &[0])[0]), 0);
-    assert_eq!(settled(|| init(&mut alice, "existing")), 0);
+    assert_eq!(retry_transient(|| commit(&mut alice, "g-0", &[0])[0]), 0);
+    assert_eq!(retry_transient(|| init(&mut alice, "existing")), 0);
     assert_eq!(setup.used("retained"), used);
     assert_eq!(commit(&mut alice, "new", &[0]), [too_large]);
 
@@ -177,10 +183,10 @@ fn open_transactions_are_limited_per_principal() {
     let (broker, mut alice, mut bob) = setup.start(1);
     let mut producers = Vec::new();
     let count = fill(ErrorCode::ConcurrentTransactions.code(), |n| {
-        producers.push(Producer::begin(&mut alice, &padded("id", n, 5_000)));
+        producers.push(Producer::start(&mut alice, &padded("id", n, 5_000)));
         producers[n].add_partition(&mut alice, 3, "t")
     });
-    let mut other = Producer::begin(&mut bob, "other");
+    let mut other = Producer::start(&mut bob, "other");
     assert_eq!(other.add_partition(&mut bob, 3, "t"), 0);
     assert_eq!(other.end(&mut bob, 3, false), 0);
 
@@ -214,7 +220,7 @@ fn producer_state_is_limited_per_principal() {
     setup.node.set(LIMIT_KEY, "32000");
     let (mut broker, mut alice, mut bob) = setup.start(1);
     create_topic(&mut alice, "flood", 1, &[]);
-    assert_eq!(settled(|| produce(&mut alice, "t", 1_000, 0)), 0);
+    assert_eq!(retry_transient(|| produce(&mut alice, "t", 1_000, 0)), 0);
     let count = fill(NOT_ENOUGH_REPLICAS, |n| produce(&mut alice, "flood", n as i64, 0));
     assert_eq!((count, setup.used("producers")), (29, 30 * 400));
     let _ = broker.process().wait_for_line("The limit for producer state is reached");
@@ -442,19 +448,19 @@ fn assignments_and_share_partitions_wait_for_free_memory() {
     let mut members = Vec::new();
     let count = fill(1, |n| {
         members.push(Member::matching(&format!("g-{n}"), "member", "t"));
-        members[n].beat(&mut alice);
+        members[n].heartbeat(&mut alice);
         i16::from(members[n].count() == 0)
     });
     assert!(setup.used("active") <= POOL_BYTES * 3 / 4);
     members[0].epoch = -1;
-    members[0].beat(&mut alice);
+    members[0].heartbeat(&mut alice);
     let waiting = &mut members[count];
     assert!(
-        eventually(|| waiting.beat(&mut alice).assignment.filter(|_| waiting.count() > 0))
+        eventually(|| waiting.heartbeat(&mut alice).assignment.filter(|_| waiting.count() > 0))
             .is_some()
     );
 
-    wait_for_coordinator(&mut bob, OF_SHARE, "g:AAAAAAAAAAAAAAAAAAAAAQ:0");
+    wait_for_coordinator(&mut bob, SHARE_KEY_TYPE, "g:AAAAAAAAAAAAAAAAAAAAAQ:0");
     let partitions = (0..PARTITIONS).map(|partition_index| {
         alter::AlterShareGroupOffsetsRequestPartition { partition_index, start_offset: 0 }
     });

@@ -6,7 +6,7 @@ use protocol_codec::messages::streams_group_heartbeat::{
     Request, Subtopology, TopicInfo, Topology,
 };
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, eventually, is_passing, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, eventually, is_transient, wait_for_coordinator};
 use tests::secured::Secured;
 use tests::topics::create_topic;
 
@@ -31,8 +31,9 @@ fn join(client: &mut Client, group: &str) -> String {
         process_id: Some("process".into()),
         ..Default::default()
     };
-    let response =
-        eventually(|| Some(client.call(0, &request)).filter(|one| !is_passing(one.error_code)));
+    let response = eventually(|| {
+        Some(client.call(0, &request)).filter(|response| !is_transient(response.error_code))
+    });
     let response = response.unwrap();
     assert_eq!(response.error_code, 0, "{response:?}");
     response.status.iter().flatten().map(|status| &*status.status_detail).collect()
@@ -47,7 +48,7 @@ fn internal_topics_need_create_permission_and_mutation_quota() {
     let admin = &mut Client::connect_as(&secured.admin(), &broker.bootstrap());
     let alice = &mut Client::connect_as(&secured.access("alice"), &broker.bootstrap());
     let _ = create_topic(admin, "source", 1, &[]);
-    wait_for_coordinator(admin, OF_GROUP, "a");
+    wait_for_coordinator(admin, GROUP_KEY_TYPE, "a");
     grant(admin, "alice", Operation::Describe, Resource::Topic("*"));
     grant(admin, "alice", Operation::Read, Resource::Group("*"));
     let status = join(alice, "a");

@@ -81,23 +81,23 @@ fn is_closed(stream: &mut TcpStream) -> bool {
 }
 
 #[test]
-fn strangers_hold_nobody_up_and_are_named() {
+fn stalled_and_plaintext_clients_do_not_block_others() {
     let secured = Secured::new("SSL");
     let mut broker = secured.node().start();
     // The start of a 512-byte ClientHello that is never completed.
-    let begun = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
+    let partial_hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
     let half_open: Vec<TcpStream> = (0..1000)
         .map(|number| {
             let mut stream = connect(&broker);
             if number % 2 == 0 {
-                stream.write_all(&begun).expect("the broker reads");
+                stream.write_all(&partial_hello).expect("the broker reads");
             }
             stream
         })
         .collect();
     let alice = secured.access("alice").kcat();
-    let said = kcat(&broker.bootstrap(), &format!("{alice}-L"), "");
-    assert!(said.contains("1 brokers"), "{said}");
+    let output = kcat(&broker.bootstrap(), &format!("{alice}-L"), "");
+    assert!(output.contains("1 brokers"), "{output}");
 
     let mut plain = connect(&broker);
     plain.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff]).expect("the broker reads");
@@ -111,7 +111,7 @@ fn strangers_hold_nobody_up_and_are_named() {
 }
 
 #[test]
-fn three_nodes_speak_by_ssl_and_outlive_one() {
+fn tls_cluster_survives_a_node_failure() {
     let secured = Secured::new("SSL");
     let mut cluster = secured.cluster();
     cluster.start_all();
@@ -122,7 +122,7 @@ fn three_nodes_speak_by_ssl_and_outlive_one() {
     let _ = kcat(&cluster.bootstrap(), &produce, "e\n");
     cluster.launch(NODES[0]);
     cluster.wait_until_serving(NODES[0]);
-    cluster.wait_until_whole();
+    cluster.wait_until_healthy();
     let read = format!("{}-C -t letters -o beginning -e -q", alice.kcat());
     assert_eq!(kcat(&cluster.bootstrap(), &read, ""), records() + "e\n");
     cluster.stop_together(&NODES);

@@ -6,7 +6,7 @@ use std::process::Command;
 use tempfile::TempDir;
 use tests::barnabas::{Barnabas, Node};
 use tests::ports::free_port;
-use tests::tool::{Answer, output_of};
+use tests::tool::{ToolOutput, output_of};
 
 /// Creates `trusted.pem` with the CAs, and `NAME.pem` with a key and a certificate for each `issue NAME KEY CA`.
 const CERTIFICATES: &str = r#"
@@ -126,7 +126,7 @@ impl Setup {
 
 impl Listener<'_> {
     /// Runs [`CLIENT`] with options such as `cert=pss tls=1_2`.
-    fn connect(&self, options: &str) -> Answer {
+    fn connect(&self, options: &str) -> ToolOutput {
         let mut python = Command::new("python3");
         python.args(["-c", CLIENT, &format!("port={}", self.port)]);
         output_of(python.args(options.split_whitespace()).current_dir(&self.setup.directory), "")
@@ -134,10 +134,10 @@ impl Listener<'_> {
 
     /// Returns the options with which the client fails, each with its error.
     fn failures(&self, clients: &[&str]) -> Vec<String> {
-        let answers = clients.iter().map(|options| (options, self.connect(options)));
-        let failed = answers.filter(|(_, answer)| !answer.success);
+        let results = clients.iter().map(|options| (options, self.connect(options)));
+        let failed = results.filter(|(_, result)| !result.success);
         failed
-            .map(|(options, answer)| format!("{options}: {:?}", answer.stderr.lines().last()))
+            .map(|(options, result)| format!("{options}: {:?}", result.stderr.lines().last()))
             .collect()
     }
 }

@@ -17,7 +17,7 @@ use rustls::{
     ClientConfig, ClientConnection, RootCertStore, ServerConfig, ServerConnection, StreamOwned,
 };
 use tests::environment::workspace;
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 use tests::secured::Secured;
 use tests::tool::output_of;
 
@@ -85,7 +85,7 @@ fn accepts_client(address: &str, broker_ca: &Path, chain: &Chain) -> bool {
         .with_client_cert_resolver(chain.identity.clone());
     let socket = TcpStream::connect(address).unwrap();
     socket.set_nodelay(true).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let name = socket.peer_addr().unwrap().ip().into();
     let mut stream =
         StreamOwned::new(ClientConnection::new(Arc::new(config), name).unwrap(), socket);

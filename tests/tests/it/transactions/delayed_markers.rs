@@ -8,7 +8,9 @@ use protocol_codec::ApiKey;
 use protocol_codec::messages::{find_coordinator, offset_fetch};
 use tests::client::Client;
 use tests::cluster::{Cluster, wait_until};
-use tests::coordinator::{OF_GROUP, OF_TRANSACTION, is_passing, settled, wait_for_coordinator};
+use tests::coordinator::{
+    GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE, is_transient, retry_transient, wait_for_coordinator,
+};
 use tests::proxy::Proxy;
 use tests::topics::create_topic_on;
 use tests::transactions::{Producer, describe};
@@ -38,11 +40,11 @@ impl Setup {
         let advertised = format!("PLAINTEXT://{}", proxy.address());
         cluster.configure(LEADER, "advertised.listeners", &advertised);
         cluster.start_all();
-        cluster.wait_until_whole();
+        cluster.wait_until_healthy();
         let mut client = Client::connect(&cluster.bootstrap_of(COORDINATOR));
         create_topic_on(&mut client, TOPIC, &[LEADER]);
-        let id = key_on(&mut client, OF_TRANSACTION, COORDINATOR);
-        let producer = Producer::begin(&mut client, &id);
+        let id = key_on(&mut client, TRANSACTION_KEY_TYPE, COORDINATOR);
+        let producer = Producer::start(&mut client, &id);
         assert_eq!(cluster.leader(TOPIC, 0, -1), LEADER);
         Self { cluster, proxy, producer }
     }
@@ -55,7 +57,7 @@ impl Setup {
     fn coordinator(&self) -> Client {
         let id = &self.producer.transactional_id;
         let node = wait_until("a transaction coordinator", || {
-            Some(find_coordinator(&mut self.connect(LEADER), OF_TRANSACTION, id))
+            Some(find_coordinator(&mut self.connect(LEADER), TRANSACTION_KEY_TYPE, id))
                 .filter(|id| *id >= 0)
         });
         self.connect(node)
@@ -63,10 +65,13 @@ impl Setup {
 
     /// Opens a transaction with one record.
     fn produce(&mut self) {
-        assert_eq!(settled(|| self.producer.add_partition(&mut self.coordinator(), 3, TOPIC)), 0);
+        assert_eq!(
+            retry_transient(|| self.producer.add_partition(&mut self.coordinator(), 3, TOPIC)),
+            0
+        );
         let mut leader = self.connect(LEADER);
         let records = [(1_700_000_000_000, b"v".to_vec())];
-        assert_eq!(settled(|| self.producer.append(&mut leader, 11, TOPIC, &records)), 0);
+        assert_eq!(retry_transient(|| self.producer.append(&mut leader, 11, TOPIC, &records)), 0);
     }
 
     /// Ends the transaction and waits until its markers are written.
@@ -75,7 +80,7 @@ impl Setup {
             let mut coordinator = self.coordinator();
             self.producer.end(&mut coordinator, 3, commit)
         };
-        assert_eq!(settled(end), 0);
+        assert_eq!(retry_transient(end), 0);
         let _ = describe(&mut self.coordinator(), &self.producer.transactional_id);
     }
 
@@ -129,7 +134,7 @@ fn committed_offset(client: &mut Client, group: &str) -> i64 {
     };
     wait_until("the group coordinator has loaded", || {
         let response = client.call(7, &request);
-        (!is_passing(response.error_code))
+        (!is_transient(response.error_code))
             .then(|| response.topics[0].partitions[0].committed_offset)
     })
 }
@@ -148,7 +153,7 @@ fn a_delayed_marker_does_not_commit_the_next_transaction() {
     // The coordinator changes. In the second round the partition already has a marker of the new one.
     setup.cluster.stop(COORDINATOR);
     setup.cluster.start_all();
-    setup.cluster.wait_until_whole();
+    setup.cluster.wait_until_healthy();
     for _ in 0..2 {
         setup.produce();
         setup.assert_open_transaction_survives_old_markers();
@@ -158,15 +163,15 @@ fn a_delayed_marker_does_not_commit_the_next_transaction() {
     setup.produce();
     setup.cluster.stop(LEADER);
     setup.cluster.start_all();
-    setup.cluster.wait_until_whole();
+    setup.cluster.wait_until_healthy();
     setup.assert_open_transaction_survives_old_markers();
 
     // After a failover the partition has a later leader epoch.
     setup.produce();
     setup.cluster.kill(LEADER);
-    setup.cluster.wait_until_missed(LEADER);
+    setup.cluster.wait_until_fenced(LEADER);
     setup.cluster.start_all();
-    setup.cluster.wait_until_whole();
+    setup.cluster.wait_until_healthy();
     setup.assert_open_transaction_survives_old_markers();
 }
 
@@ -174,12 +179,15 @@ fn a_delayed_marker_does_not_commit_the_next_transaction() {
 fn a_delayed_marker_does_not_commit_the_offsets_of_the_next_transaction() {
     let mut setup = Setup::start();
     let (mut coordinator, mut leader) = (setup.connect(COORDINATOR), setup.connect(LEADER));
-    let group = key_on(&mut leader, OF_GROUP, LEADER);
+    let group = key_on(&mut leader, GROUP_KEY_TYPE, LEADER);
     let mut send_offset = |producer: &Producer, offset| {
-        assert_eq!(settled(|| producer.add_offsets(&mut coordinator, 3, &group)), 0);
-        assert_eq!(settled(|| producer.commit_offset(&mut leader, 3, &group, (TOPIC, offset))), 0);
+        assert_eq!(retry_transient(|| producer.add_offsets(&mut coordinator, 3, &group)), 0);
+        assert_eq!(
+            retry_transient(|| producer.commit_offset(&mut leader, 3, &group, (TOPIC, offset))),
+            0
+        );
     };
-    setup.cluster.wait_until_whole();
+    setup.cluster.wait_until_healthy();
     send_offset(&setup.producer, 10);
     setup.proxy.withhold_next();
     setup.end(true);

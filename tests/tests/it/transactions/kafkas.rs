@@ -4,7 +4,7 @@ use protocol_codec::messages::list_offsets;
 use protocol_codec::records::BatchBuilder;
 use protocol_codec::{ErrorCode, Uuid};
 use tests::client::Client;
-use tests::coordinator::{eventually, settled};
+use tests::coordinator::{eventually, retry_transient};
 use tests::topics::create_topic;
 use tests::transactions::{self, produce_request};
 
@@ -18,17 +18,17 @@ const LARGE: usize = 300_000;
 
 /// The transaction protocol version of a producer.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Begin {
+pub(super) enum TxnProtocol {
     /// The producer adds partitions itself and keeps one epoch for all transactions.
-    Classic,
+    V1,
     /// The leader adds partitions, and each transaction has its own epoch (KIP-890).
-    Bumping,
+    V2,
 }
 
 /// One transactional producer.
 pub(super) struct Producer {
-    begin: Begin,
-    known: transactions::Producer,
+    protocol: TxnProtocol,
+    inner: transactions::Producer,
 }
 
 /// A connection to Kafka and the topic that is written to.
@@ -42,8 +42,8 @@ pub(super) struct Transactions {
 /// Appends a non-transactional record.
 pub(super) fn plain(client: &mut Client, topic: &str) {
     let records = records(FIRST_TIME, &[5]);
-    let answer = client.call(11, &produce_request(BatchBuilder::new(), (topic, &[0]), &records));
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, NONE);
+    let response = client.call(11, &produce_request(BatchBuilder::new(), (topic, &[0]), &records));
+    assert_eq!(response.responses[0].partition_responses[0].error_code, NONE);
 }
 
 /// Builds records of these sizes whose timestamps are out of order.
@@ -68,38 +68,38 @@ impl Transactions {
 
     /// Returns the log end offset, or `None` if the partition is not served yet.
     fn end(&mut self) -> Option<i64> {
-        let answer = self.client.call(5, &super::list_offsets(-1, 0));
+        let response = self.client.call(5, &super::list_offsets(-1, 0));
         let partition: &list_offsets::ListOffsetsPartitionResponse =
-            &answer.topics[0].partitions[0];
+            &response.topics[0].partitions[0];
         (partition.error_code == NONE).then_some(partition.offset)
     }
 
-    fn producer(&mut self, id: &str, begin: Begin) -> Producer {
-        Producer { begin, known: transactions::Producer::begin(&mut self.client, id) }
+    fn producer(&mut self, id: &str, protocol: TxnProtocol) -> Producer {
+        Producer { protocol, inner: transactions::Producer::start(&mut self.client, id) }
     }
 
     /// Adds the partition to the transaction if the protocol requires it.
-    fn begin(&mut self, producer: &Producer) {
-        if producer.begin == Begin::Classic {
-            let add = || producer.known.add_partition(&mut self.client, 3, self.topic);
-            assert_eq!(settled(add), NONE);
+    fn add_partition(&mut self, producer: &Producer) {
+        if producer.protocol == TxnProtocol::V1 {
+            let add = || producer.inner.add_partition(&mut self.client, 3, self.topic);
+            assert_eq!(retry_transient(add), NONE);
         }
     }
 
     /// Appends one batch of the producer's transaction.
     fn write(&mut self, producer: &mut Producer, sizes: &[usize]) {
-        let version = if producer.begin == Begin::Bumping { 12 } else { 11 };
+        let version = if producer.protocol == TxnProtocol::V2 { 12 } else { 11 };
         let records = records(self.time, sizes);
-        let append = || producer.known.append(&mut self.client, version, self.topic, &records);
-        assert_eq!(settled(append), NONE);
+        let append = || producer.inner.append(&mut self.client, version, self.topic, &records);
+        assert_eq!(retry_transient(append), NONE);
         self.time += 4;
     }
 
     /// Ends the transaction and waits for its marker.
     fn end_transaction(&mut self, producer: &mut Producer, committed: bool) {
         let before = self.end();
-        let version = if producer.begin == Begin::Bumping { 5 } else { 3 };
-        assert_eq!(producer.known.end(&mut self.client, version, committed), NONE);
+        let version = if producer.protocol == TxnProtocol::V2 { 5 } else { 3 };
+        assert_eq!(producer.inner.end(&mut self.client, version, committed), NONE);
         let ended = eventually(|| (self.end() > before).then_some(()));
         assert!(ended.is_some(), "the marker was never written");
     }
@@ -109,13 +109,13 @@ impl Transactions {
 pub(super) fn write(transactions: &mut Transactions) {
     let topic = transactions.topic;
     plain(&mut transactions.client, topic);
-    let mut one = transactions.producer("one", Begin::Classic);
-    let mut two = transactions.producer("two", Begin::Bumping);
-    let mut three = transactions.producer("three", Begin::Classic);
-    let mut four = transactions.producer("four", Begin::Bumping);
+    let mut one = transactions.producer("one", TxnProtocol::V1);
+    let mut two = transactions.producer("two", TxnProtocol::V2);
+    let mut three = transactions.producer("three", TxnProtocol::V1);
+    let mut four = transactions.producer("four", TxnProtocol::V2);
 
     // Two overlapping transactions, of which the later one ends first.
-    transactions.begin(&one);
+    transactions.add_partition(&one);
     transactions.write(&mut one, &[10, 20]);
     transactions.write(&mut two, &[LARGE, 10]);
     plain(&mut transactions.client, topic);
@@ -123,10 +123,10 @@ pub(super) fn write(transactions: &mut Transactions) {
     transactions.end_transaction(&mut two, false);
     transactions.end_transaction(&mut one, true);
     // A transaction that is aborted several segments after it started.
-    transactions.begin(&three);
+    transactions.add_partition(&three);
     transactions.write(&mut three, &[LARGE]);
     for committed in [true, false, true, false] {
-        transactions.begin(&one);
+        transactions.add_partition(&one);
         transactions.write(&mut one, &[LARGE, 30]);
         transactions.write(&mut two, &[LARGE]);
         transactions.end_transaction(&mut one, committed);
@@ -136,10 +136,10 @@ pub(super) fn write(transactions: &mut Transactions) {
     plain(&mut transactions.client, topic);
     // A transaction that stays open, followed by others.
     transactions.write(&mut four, &[10, 10]);
-    transactions.begin(&three);
+    transactions.add_partition(&three);
     transactions.write(&mut three, &[LARGE]);
     transactions.end_transaction(&mut three, false);
-    transactions.begin(&one);
+    transactions.add_partition(&one);
     transactions.write(&mut one, &[10]);
     transactions.end_transaction(&mut one, true);
     plain(&mut transactions.client, topic);

@@ -9,7 +9,7 @@ use protocol_codec::messages::{delete_topics, describe_producers, list_offsets, 
 use protocol_codec::{ErrorCode, Uuid};
 use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, eventually, settled, wait_for_coordinator};
+use tests::coordinator::{GROUP_KEY_TYPE, eventually, retry_transient, wait_for_coordinator};
 use tests::environment::barnabas_binary;
 use tests::ports::free_port;
 use tests::tool::{output_of, run};
@@ -17,7 +17,7 @@ use tests::topics::create_topic;
 use tests::transactions::{Producer, TIMEOUT_MS};
 
 use super::request as fetch_request;
-use crate::against::wire;
+use crate::against::compare_responses;
 
 /// A past timestamp, so that a transaction with this record counts as late.
 const LONG_AGO: i64 = 1_700_000_000_000;
@@ -48,8 +48,8 @@ fn stable_offset(client: &mut Client, group: &str, topic: &str) -> Result<i64, i
         require_stable: true,
         ..Default::default()
     };
-    let answer = client.call(7, &request);
-    let partition = &answer.topics[0].partitions[0];
+    let response = client.call(7, &request);
+    let partition = &response.topics[0].partitions[0];
     let offset = partition.committed_offset;
     if partition.error_code == 0 { Ok(offset) } else { Err(partition.error_code) }
 }
@@ -58,9 +58,9 @@ fn metrics(address: &str) -> String {
     let mut stream = TcpStream::connect(address).expect("the listener is open");
     write!(stream, "GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         .expect("the broker reads");
-    let mut said = String::new();
-    stream.read_to_string(&mut said).expect("a response");
-    said
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    response
 }
 
 fn assert_lines(text: &str, lines: &[&str]) {
@@ -70,38 +70,39 @@ fn assert_lines(text: &str, lines: &[&str]) {
 }
 
 /// Fetches both topics with `read_committed` until the log and the metrics name the blocking transactions.
-fn assert_said_for_whom_readers_wait(
+fn assert_blocked_readers_reported(
     client: &mut Client,
     broker: &mut Barnabas,
     address: &str,
     producer_id: i64,
 ) {
-    let said = eventually(|| {
+    let log = eventually(|| {
         for topic in ["hanging", "open"] {
             let mut read = fetch_request(topic, Uuid::ZERO, 0, 1, 1_000);
             (read.min_bytes, read.max_wait_ms) = (1, 100);
             assert_eq!(client.call(12, &read).responses[0].partitions[0].last_stable_offset, 0);
         }
-        let said = broker.process().output();
+        let log = broker.process().output();
         let lines =
-            said.lines().filter(|line| line.contains("A read_committed consumer is blocked by"));
+            log.lines().filter(|line| line.contains("A read_committed consumer is blocked by"));
         let lines: Vec<_> = lines.map(str::to_owned).collect();
         (lines.len() >= 2).then_some(lines)
     });
-    let said = said.expect("the log names the blocking transactions");
-    let of_producer = format!("producer_id={producer_id}");
-    for words in [
-        ["INFO", "partition=open-0", "transactional_id=writer", "aborted_in_s=", &of_producer],
-        ["WARN", "partition=hanging-0", "barnabas txn open", "client_id=", &of_producer],
+    let log = log.expect("the log names the blocking transactions");
+    let producer_field = format!("producer_id={producer_id}");
+    for parts in [
+        ["INFO", "partition=open-0", "transactional_id=writer", "aborted_in_s=", &producer_field],
+        ["WARN", "partition=hanging-0", "barnabas txn open", "client_id=", &producer_field],
     ] {
-        let is_it = |line: &&String| words.iter().all(|word| line.contains(word));
-        assert_eq!(said.iter().filter(is_it).count(), 1, "{words:?} is not in: {said:?}");
+        let matches = |line: &&String| parts.iter().all(|word| line.contains(word));
+        assert_eq!(log.iter().filter(matches).count(), 1, "{parts:?} is not in: {log:?}");
     }
     let metrics = metrics(address);
     for (topic, id) in [("hanging", ""), ("open", "writer")] {
-        let of_partition = format!("topic=\"{topic}\",partition=\"0\"");
-        let of_holder = format!("transactional_id=\"{id}\",producer_id=\"{producer_id}\"");
-        let sample = format!("barnabas_readers_held_back_seconds{{{of_partition},{of_holder}}} ");
+        let partition_labels = format!("topic=\"{topic}\",partition=\"0\"");
+        let holder_labels = format!("transactional_id=\"{id}\",producer_id=\"{producer_id}\"");
+        let sample =
+            format!("barnabas_readers_held_back_seconds{{{partition_labels},{holder_labels}}} ");
         let seconds = metrics.lines().find_map(|line| line.strip_prefix(&sample)?.parse().ok());
         assert!(
             seconds.is_some_and(|seconds: f64| seconds >= 5.0),
@@ -111,7 +112,7 @@ fn assert_said_for_whom_readers_wait(
 }
 
 #[test]
-fn who_hangs_and_who_waits_is_seen_and_ended() {
+fn hanging_and_blocking_transactions_are_reported_and_aborted() {
     let address = format!("127.0.0.1:{}", free_port());
     // With verification enabled, a client could not create a hanging transaction.
     let node = Node::new()
@@ -123,34 +124,34 @@ fn who_hangs_and_who_waits_is_seen_and_ended() {
     for topic in ["hanging", "open"] {
         let _ = create_topic(client, topic, 1, &[]);
     }
-    wait_for_coordinator(client, OF_GROUP, "readers");
-    let producer = &mut Producer::begin(client, "writer");
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "readers");
+    let producer = &mut Producer::start(client, "writer");
     append(client, producer, "hanging");
     producer.sequence = 0;
     assert_eq!(producer.add_partition(client, 3, "open"), 0);
     append(client, producer, "open");
     assert_eq!(producer.add_offsets(client, 3, "readers"), 0);
-    assert_eq!(settled(|| producer.commit_offset(client, 3, "readers", ("open", 1))), 0);
+    assert_eq!(retry_transient(|| producer.commit_offset(client, 3, "readers", ("open", 1))), 0);
     let stable = |client: &mut Client| ["hanging", "open"].map(|t| last_stable_offset(client, t));
     assert_eq!(stable(client), [0, 0]);
 
-    let told = eventually(|| {
+    let log_line = eventually(|| {
         let unstable = ErrorCode::UnstableOffsetCommit.code();
         assert_eq!(stable_offset(client, "readers", "open"), Err(unstable));
-        let said = broker.process().output();
-        said.lines()
+        let log = broker.process().output();
+        log.lines()
             .find(|line| line.contains("A group's offsets are blocked by an open transaction"))
             .map(str::to_owned)
     });
-    let told = told.expect("the log names the blocking transaction");
+    let log_line = log_line.expect("the log names the blocking transaction");
     for word in ["group=readers", "offset=\"open-0\"", "transactional_id=writer"] {
-        assert!(told.contains(word), "{word} is not in: {told}");
+        assert!(log_line.contains(word), "{word} is not in: {log_line}");
     }
-    let seconds = told.split_once("aborted_in_s=").map(|(_, rest)| rest);
+    let seconds = log_line.split_once("aborted_in_s=").map(|(_, rest)| rest);
     let seconds = seconds.and_then(|rest| rest.split_whitespace().next()?.parse().ok());
     let default_grace_s = 10;
     let expected = 1..=TIMEOUT_MS / 1_000 + default_grace_s;
-    assert!(seconds.is_some_and(|seconds| expected.contains(&seconds)), "{told}");
+    assert!(seconds.is_some_and(|seconds| expected.contains(&seconds)), "{log_line}");
     assert_lines(
         &metrics(&address),
         &[
@@ -158,7 +159,7 @@ fn who_hangs_and_who_waits_is_seen_and_ended() {
             "kafka_server_replicamanager_partitionswithlatetransactionscount 2",
         ],
     );
-    assert_said_for_whom_readers_wait(client, &mut broker, &address, producer.id);
+    assert_blocked_readers_reported(client, &mut broker, &address, producer.id);
 
     let tool = |arguments: &str| {
         run("kafka-transactions", &format!("--bootstrap-server {bootstrap} {arguments}")).ok()
@@ -170,9 +171,9 @@ fn who_hangs_and_who_waits_is_seen_and_ended() {
         !found.contains("open"),
         "a transaction that its coordinator knows is not hanging: {found}"
     );
-    let ours = |words: &str| {
+    let ours = |args: &str| {
         let mut command = Command::new(barnabas_binary());
-        output_of(command.arg("txn").args(words.split(' ')).args(["-b", &bootstrap]), "").ok()
+        output_of(command.arg("txn").args(args.split(' ')).args(["-b", &bootstrap]), "").ok()
     };
     let found = ours("open");
     assert!(found.contains("(hangs)") && found.contains("writer"), "{found}");
@@ -187,13 +188,13 @@ fn who_hangs_and_who_waits_is_seen_and_ended() {
 
 /// A client never commits the offset after a marker, so the lag must not count markers.
 #[test]
-fn who_has_read_all_is_not_behind_and_a_deleted_topic_holds_back_nobody() {
+fn lag_ignores_markers_and_deleted_topic_does_not_block_commit() {
     let address = format!("127.0.0.1:{}", free_port());
     let node = Node::new().with("barnabas.http.listeners", &format!("http://{address}"));
     let broker = node.start();
     let client = &mut Client::connect(&broker.bootstrap());
-    wait_for_coordinator(client, OF_GROUP, "readers");
-    let producer = &mut Producer::begin(client, "writer");
+    wait_for_coordinator(client, GROUP_KEY_TYPE, "readers");
+    let producer = &mut Producer::start(client, "writer");
     for topic in ["stays", "goes"] {
         let _ = create_topic(client, topic, 1, &[]);
         assert_eq!(producer.add_partition(client, 3, topic), 0);
@@ -201,7 +202,7 @@ fn who_has_read_all_is_not_behind_and_a_deleted_topic_holds_back_nobody() {
         append(client, producer, topic);
     }
     assert_eq!(producer.add_offsets(client, 3, "readers"), 0);
-    assert_eq!(settled(|| producer.commit_offset(client, 3, "readers", ("stays", 1))), 0);
+    assert_eq!(retry_transient(|| producer.commit_offset(client, 3, "readers", ("stays", 1))), 0);
     let delete = delete_topics::Request { topic_names: vec!["goes".into()], ..Default::default() };
     assert_eq!(client.call(5, &delete).responses[0].error_code, 0);
     assert_eq!(producer.end(client, 3, true), 0);
@@ -223,28 +224,31 @@ fn who_has_read_all_is_not_behind_and_a_deleted_topic_holds_back_nobody() {
 
 /// Compares DescribeProducers with Kafka.
 #[test]
-fn producers_of_a_partition_before_and_after_the_end() {
-    wire(|session| {
+fn describes_producers_during_and_after_a_transaction() {
+    compare_responses(|session| {
         let topic = "operators-producers";
         let _ = session.topic(topic, 1);
         let partition =
             describe_producers::TopicRequest { name: topic.into(), partition_indexes: vec![0] };
         let describe = describe_producers::Request { topics: vec![partition] };
-        let mut producer = Producer::begin(&mut session.client, "operators-producers");
+        let mut producer = Producer::start(&mut session.client, "operators-producers");
         session.mask(format!("producer_id: {}", producer.id), "producer_id: ID");
         for committed in [true, false] {
-            assert_eq!(settled(|| producer.add_partition(&mut session.client, 3, topic)), 0);
+            assert_eq!(
+                retry_transient(|| producer.add_partition(&mut session.client, 3, topic)),
+                0
+            );
             append(&mut session.client, &mut producer, topic);
-            let _ = session.ask(0, &describe);
+            let _ = session.call(0, &describe);
             assert_eq!(producer.end(&mut session.client, 3, committed), 0);
             // Kafka completes the transaction after it has responded.
-            let over = eventually(|| {
-                let answer = session.client.call(0, &describe);
-                let known = &answer.topics[0].partitions[0].active_producers;
-                (known[0].current_txn_start_offset == -1).then_some(known[0].last_timestamp)
+            let ended_at = eventually(|| {
+                let response = session.client.call(0, &describe);
+                let producers = &response.topics[0].partitions[0].active_producers;
+                (producers[0].current_txn_start_offset == -1).then_some(producers[0].last_timestamp)
             });
-            session.mask(over.expect("transactions end"), "WHEN IT ENDED");
-            let _ = session.ask(0, &describe);
+            session.mask(ended_at.expect("transactions end"), "WHEN IT ENDED");
+            let _ = session.call(0, &describe);
         }
     });
 }

@@ -3,10 +3,10 @@
 
 use protocol_codec::ErrorCode;
 use tests::client::Client;
-use tests::coordinator::{OF_TRANSACTION, settled, wait_for_coordinator};
+use tests::coordinator::{TRANSACTION_KEY_TYPE, retry_transient, wait_for_coordinator};
 use tests::transactions::{Producer, describe};
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 
 const TOPIC: &str = "orders";
 const GROUP: &str = "orders";
@@ -25,26 +25,26 @@ const STATES: [State; 5] =
 
 /// The transaction protocol version that the ID has used so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum TxnProtocol {
     /// The producer adds partitions itself and keeps one epoch for all transactions.
-    Classic,
+    V1,
     /// Leaders add partitions, and each transaction has its own epoch (KIP-890). The producer has bumped its epoch once
     /// with InitProducerId.
-    Bumping,
+    V2,
 }
 
 /// The caller's producer ID and epoch, relative to the current producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Caller {
-    Itself,
+    Current,
     Older,
     Newer,
-    Stranger,
-    Nobody,
+    OtherProducerId,
+    NoProducerId,
 }
 
 const CALLERS: [Caller; 5] =
-    [Caller::Itself, Caller::Older, Caller::Newer, Caller::Stranger, Caller::Nobody];
+    [Caller::Current, Caller::Older, Caller::Newer, Caller::OtherProducerId, Caller::NoProducerId];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Call {
@@ -79,28 +79,33 @@ const CALLS: [(Call, i16); 17] = [
 ];
 
 /// Drives a new transactional ID to `state` and returns its producer.
-fn bring(client: &mut Client, transactional_id: &str, state: State, way: Way) -> Producer {
+fn drive_to(
+    client: &mut Client,
+    transactional_id: &str,
+    state: State,
+    protocol: TxnProtocol,
+) -> Producer {
     if state == State::Unknown {
-        wait_for_coordinator(client, OF_TRANSACTION, transactional_id);
-        return Producer { id: 1 << 40, epoch: 1, ..Producer::nobody(transactional_id) };
+        wait_for_coordinator(client, TRANSACTION_KEY_TYPE, transactional_id);
+        return Producer { id: 1 << 40, epoch: 1, ..Producer::uninitialized(transactional_id) };
     }
-    let first = Producer::begin(client, transactional_id);
-    let mut producer = match way {
+    let first = Producer::start(client, transactional_id);
+    let mut producer = match protocol {
         // The second producer fences the first.
-        Way::Classic => Producer::begin(client, transactional_id),
-        Way::Bumping => first.init(client, 5).expect("the epoch is bumped"),
+        TxnProtocol::V1 => Producer::start(client, transactional_id),
+        TxnProtocol::V2 => first.init(client, 5).expect("the epoch is bumped"),
     };
     if state != State::Empty {
-        let begun = settled(|| match way {
-            Way::Classic => producer.add_partition(client, 3, TOPIC),
-            Way::Bumping => producer.append(client, 12, TOPIC, &[(0, b"v".to_vec())]),
+        let code = retry_transient(|| match protocol {
+            TxnProtocol::V1 => producer.add_partition(client, 3, TOPIC),
+            TxnProtocol::V2 => producer.append(client, 12, TOPIC, &[(0, b"v".to_vec())]),
         });
-        assert_eq!(begun, 0);
+        assert_eq!(code, 0);
     }
     if matches!(state, State::CompleteCommit | State::CompleteAbort) {
         let committed = state == State::CompleteCommit;
-        let version = if way == Way::Classic { 4 } else { 5 };
-        assert_eq!(settled(|| producer.end(client, version, committed)), 0);
+        let version = if protocol == TxnProtocol::V1 { 4 } else { 5 };
+        assert_eq!(retry_transient(|| producer.end(client, version, committed)), 0);
         let _ = describe(client, transactional_id);
     }
     producer
@@ -109,11 +114,11 @@ fn bring(client: &mut Client, transactional_id: &str, state: State, way: Way) ->
 fn caller(producer: &Producer, caller: Caller) -> Producer {
     let Producer { id, epoch, .. } = *producer;
     let (id, epoch) = match caller {
-        Caller::Itself => (id, epoch),
+        Caller::Current => (id, epoch),
         Caller::Older => (id, epoch - 1),
         Caller::Newer => (id, epoch + 1),
-        Caller::Stranger => (id + 1_000_000, epoch),
-        Caller::Nobody => (-1, -1),
+        Caller::OtherProducerId => (id + 1_000_000, epoch),
+        Caller::NoProducerId => (-1, -1),
     };
     Producer { id, epoch, ..producer.clone() }
 }
@@ -121,54 +126,54 @@ fn caller(producer: &Producer, caller: Caller) -> Producer {
 /// Sends the call and describes its result in a deterministic form.
 fn call(
     client: &mut Client,
-    known: &Producer,
-    by: &mut Producer,
-    what: Call,
+    current: &Producer,
+    producer_used: &mut Producer,
+    operation: Call,
     version: i16,
 ) -> String {
-    let mut told = None;
-    let code = settled(|| match what {
-        Call::Init => match by.init(client, version) {
+    let mut outcome = None;
+    let code = retry_transient(|| match operation {
+        Call::Init => match producer_used.init(client, version) {
             Ok(producer) => {
-                told = Some(relative(known, producer.id, producer.epoch));
+                outcome = Some(relative(current, producer.id, producer.epoch));
                 0
             }
             Err(code) => code,
         },
-        Call::AddPartition => by.add_partition(client, version, TOPIC),
-        Call::AddOffsets => by.add_offsets(client, version, GROUP),
-        Call::Produce => by.append(client, version, TOPIC, &[(0, b"v".to_vec())]),
-        Call::CommitOffset => by.commit_offset(client, version, GROUP, (TOPIC, 7)),
+        Call::AddPartition => producer_used.add_partition(client, version, TOPIC),
+        Call::AddOffsets => producer_used.add_offsets(client, version, GROUP),
+        Call::Produce => producer_used.append(client, version, TOPIC, &[(0, b"v".to_vec())]),
+        Call::CommitOffset => producer_used.commit_offset(client, version, GROUP, (TOPIC, 7)),
         Call::Commit | Call::Abort => {
-            let code = by.end(client, version, what == Call::Commit);
+            let code = producer_used.end(client, version, operation == Call::Commit);
             if code == 0 {
-                told = Some(relative(known, by.id, by.epoch));
+                outcome = Some(relative(current, producer_used.id, producer_used.epoch));
             }
             code
         }
     });
-    told.unwrap_or_else(|| ErrorCode::from_code(code).expect("an error of Kafka").name().into())
+    outcome.unwrap_or_else(|| ErrorCode::from_code(code).expect("an error of Kafka").name().into())
 }
 
-fn relative(known: &Producer, id: i64, epoch: i16) -> String {
-    if id == known.id { format!("epoch {epoch}") } else { format!("another, epoch {epoch}") }
+fn relative(current: &Producer, id: i64, epoch: i16) -> String {
+    if id == current.id { format!("epoch {epoch}") } else { format!("another, epoch {epoch}") }
 }
 
 /// Returns whether the case is a difference listed in docs/COMPATIBILITY.md, or one that no client produces.
 fn is_different_on_purpose(
-    (state, way): (State, Way),
-    who: Caller,
-    what: Call,
+    (state, protocol): (State, TxnProtocol),
+    role: Caller,
+    operation: Call,
     version: i16,
 ) -> bool {
     let is_over = matches!(state, State::CompleteCommit | State::CompleteAbort);
-    match (what, who) {
+    match (operation, role) {
         // Kafka aborts the open transaction even for a producer with the wrong epoch. Barnabas only fences it.
         (Call::Init, Caller::Older | Caller::Newer) => state == State::Ongoing,
         // Kafka accepts transactional records without a producer ID as non-transactional.
-        (Call::Produce, Caller::Nobody) => true,
+        (Call::Produce, Caller::NoProducerId) => true,
         // Kafka treats a request with the previous epoch as a retry by the current producer.
-        (Call::Commit | Call::Abort, Caller::Older) if way == Way::Classic => {
+        (Call::Commit | Call::Abort, Caller::Older) if protocol == TxnProtocol::V1 => {
             is_over && version == 5
         }
         // Flink repeats such a commit after a restart, and Kafka Streams commits transactions that have timed out.
@@ -181,36 +186,42 @@ fn is_different_on_purpose(
     }
 }
 
-fn ask(session: &mut Session, (state, way): (State, Way), who: Caller, what: Call, version: i16) {
+fn run_case(
+    session: &mut Session,
+    (state, protocol): (State, TxnProtocol),
+    role: Caller,
+    operation: Call,
+    version: i16,
+) {
     let client = &mut session.client;
-    let transactional_id = format!("{way:?}-{state:?}-{who:?}-{what:?}-{version}");
-    let known = bring(client, &transactional_id, state, way);
-    let mut by = caller(&known, who);
-    let answer = call(client, &known, &mut by, what, version);
+    let transactional_id = format!("{protocol:?}-{state:?}-{role:?}-{operation:?}-{version}");
+    let current = drive_to(client, &transactional_id, state, protocol);
+    let mut producer_used = caller(&current, role);
+    let result = call(client, &current, &mut producer_used, operation, version);
     let after = describe(client, &transactional_id);
-    let producer = relative(&known, after.producer_id, after.producer_epoch);
+    let producer = relative(&current, after.producer_id, after.producer_epoch);
     let topics: Vec<_> = after.topics.iter().map(|topic| &*topic.topic).collect();
     let state = &after.transaction_state;
-    session.line(&format!("{transactional_id}: {answer}, then {state:?} {topics:?} of {producer}"));
+    session.line(&format!("{transactional_id}: {result}, then {state:?} {topics:?} of {producer}"));
 }
 
 /// Returns each stable state with each protocol. `Unknown` has no history, so it appears only once.
-fn states() -> impl Iterator<Item = (State, Way)> {
-    let classic = STATES.map(|state| (state, Way::Classic));
-    let begun = STATES.into_iter().filter(|state| *state != State::Unknown);
-    classic.into_iter().chain(begun.map(|state| (state, Way::Bumping)))
+fn states() -> impl Iterator<Item = (State, TxnProtocol)> {
+    let classic = STATES.map(|state| (state, TxnProtocol::V1));
+    let initialized = STATES.into_iter().filter(|state| *state != State::Unknown);
+    classic.into_iter().chain(initialized.map(|state| (state, TxnProtocol::V2)))
 }
 
 #[test]
-fn every_call_in_every_state_is_answered_as_kafka_does() {
-    wire(|session| {
+fn every_call_in_every_state_matches_kafka() {
+    compare_responses(|session| {
         let _ = session.topic(TOPIC, 1);
         session.wait_for_coordinator(GROUP);
-        for (state, way) in states() {
-            for who in CALLERS {
-                for (what, version) in CALLS {
-                    if !is_different_on_purpose((state, way), who, what, version) {
-                        ask(session, (state, way), who, what, version);
+        for (state, protocol) in states() {
+            for role in CALLERS {
+                for (operation, version) in CALLS {
+                    if !is_different_on_purpose((state, protocol), role, operation, version) {
+                        run_case(session, (state, protocol), role, operation, version);
                     }
                 }
             }

@@ -9,7 +9,9 @@ use tests::barnabas::{Barnabas, Node};
 use tests::client::Client;
 use tests::clock::Clock;
 use tests::cluster::wait_until;
-use tests::coordinator::{OF_GROUP, OF_TRANSACTION, eventually, settled, wait_for_coordinator};
+use tests::coordinator::{
+    GROUP_KEY_TYPE, TRANSACTION_KEY_TYPE, eventually, retry_transient, wait_for_coordinator,
+};
 use tests::environment::rounds;
 use tests::topics::create_topic;
 use tests::transactions::{ABORT_GRACE_KEY, Producer, describe};
@@ -32,15 +34,15 @@ fn write(client: &mut Client, producer: &mut Producer) {
 }
 
 /// Appends one record in a version in which the leader adds the partition.
-fn write_at_once(client: &mut Client, producer: &mut Producer) {
+fn write_v2(client: &mut Client, producer: &mut Producer) {
     assert_eq!(producer.append(client, 12, TOPIC, &[(0, b"v".to_vec())]), NONE);
 }
 
 /// Fetches from `offset` with `read_committed`. Returns the last stable offset and the size of the records.
 fn poll(client: &mut Client, offset: i64) -> (i64, usize) {
     let request = super::request(TOPIC, Uuid::ZERO, offset, 1, 1_000_000);
-    let answer = client.call(12, &request);
-    let partition = &answer.responses[0].partitions[0];
+    let response = client.call(12, &request);
+    let partition = &response.responses[0].partitions[0];
     assert_eq!(partition.error_code, NONE, "{partition:?}");
     let Some(Records::Memory(bytes)) = &partition.records else { panic!("{partition:?}") };
     (partition.last_stable_offset, bytes.len())
@@ -48,10 +50,10 @@ fn poll(client: &mut Client, offset: i64) -> (i64, usize) {
 
 /// Kafka makes clients retry while markers are written, and exposes the records only afterwards.
 #[test]
-fn transactions_in_a_row_wait_for_nothing_and_are_seen_at_once() {
+fn consecutive_transactions_need_no_retry_and_are_visible() {
     let node = Node::new();
     let (broker, mut client) = start(&node);
-    let mut producer = Producer::begin(&mut client, "row");
+    let mut producer = Producer::start(&mut client, "row");
     let mut end = 0;
     for number in 0..rounds(200, 1_000) {
         // The first half uses the older protocol, and the second half one epoch per transaction (KIP-890).
@@ -59,7 +61,7 @@ fn transactions_in_a_row_wait_for_nothing_and_are_seen_at_once() {
         if version == 4 {
             write(&mut client, &mut producer);
         } else {
-            write_at_once(&mut client, &mut producer);
+            write_v2(&mut client, &mut producer);
         }
         assert_eq!(producer.end(&mut client, version, true), NONE);
         let (stable, bytes) = poll(&mut client, end);
@@ -74,25 +76,25 @@ fn transactions_in_a_row_wait_for_nothing_and_are_seen_at_once() {
 /// Flink finds unused transactional IDs by their epoch 0. After a crash, another process commits the checkpointed
 /// producer ID and epoch, possibly twice, and with an older EndTxn version than the producer used.
 #[test]
-fn a_transaction_of_a_checkpoint_is_committed_by_another_process_after_a_crash() {
+fn checkpointed_transaction_commits_after_a_crash() {
     let node = Node::new();
     let (broker, mut client) = start(&node);
-    let mut producer = Producer::begin(&mut client, "sink-0-1");
+    let mut producer = Producer::start(&mut client, "sink-0-1");
     assert_eq!(producer.epoch, 0);
-    write_at_once(&mut client, &mut producer);
+    write_v2(&mut client, &mut producer);
     broker.kill();
 
     let broker = node.start();
     let mut client = Client::connect(&broker.bootstrap());
-    wait_for_coordinator(&mut client, OF_TRANSACTION, "sink-0-1");
+    wait_for_coordinator(&mut client, TRANSACTION_KEY_TYPE, "sink-0-1");
     let filter = list_transactions::Request {
         producer_id_filters: vec![producer.id],
         state_filters: vec!["Ongoing".into()],
         ..Default::default()
     };
     let listed = eventually(|| {
-        let answer = client.call(1, &filter);
-        (answer.error_code == NONE).then_some(answer.transaction_states)
+        let response = client.call(1, &filter);
+        (response.error_code == NONE).then_some(response.transaction_states)
     });
     let listed = listed.expect("the coordinator loads");
     assert_eq!(listed.len(), 1);
@@ -108,17 +110,17 @@ fn a_transaction_of_a_checkpoint_is_committed_by_another_process_after_a_crash()
     assert_eq!(producer.end(&mut client, 4, false), ErrorCode::InvalidTxnState.code());
     let (stable, bytes) = poll(&mut client, 0);
     assert!(stable == 2 && bytes > 0, "{stable} {bytes}");
-    assert_ne!(Producer::begin(&mut client, "sink-0-1").epoch, 0);
-    assert_eq!(Producer::begin(&mut client, "sink-0-2").epoch, 0);
+    assert_ne!(Producer::start(&mut client, "sink-0-1").epoch, 0);
+    assert_eq!(Producer::start(&mut client, "sink-0-2").epoch, 0);
     broker.stop();
 }
 
 #[test]
-fn a_producer_that_asks_again_for_its_epoch_is_fenced_by_a_rival_only() {
+fn epoch_bump_can_be_retried_until_fenced() {
     let node = Node::new();
     let (broker, mut client) = start(&node);
     for version in [3, 5] {
-        let mut producer = Producer::begin(&mut client, "again");
+        let mut producer = Producer::start(&mut client, "again");
         write(&mut client, &mut producer);
         // Two connections simulate a lost response and a retry.
         let mut first = Client::connect(&broker.bootstrap());
@@ -127,7 +129,7 @@ fn a_producer_that_asks_again_for_its_epoch_is_fenced_by_a_rival_only() {
         let mut next = producer.init(&mut client, version).expect("the bump can be retried");
         assert_eq!(next, lost);
         write(&mut client, &mut next);
-        let _rival = Producer::begin(&mut client, "again");
+        let _rival = Producer::start(&mut client, "again");
         assert_eq!(next.end(&mut client, 4, true), ErrorCode::ProducerFenced.code());
         assert!(next.init(&mut client, version).is_err());
     }
@@ -144,9 +146,9 @@ fn an_idle_transactional_id_expires() {
         .with("transactional.id.expiration.ms", "3600000")
         .with("transaction.remove.expired.transaction.cleanup.interval.ms", "10");
     let (broker, mut client) = start(&node);
-    let mut open = Producer::begin(&mut client, "open");
+    let mut open = Producer::start(&mut client, "open");
     write(&mut client, &mut open);
-    let mut idle = Producer::begin(&mut client, "idle");
+    let mut idle = Producer::start(&mut client, "idle");
     write(&mut client, &mut idle);
     assert_eq!(idle.end(&mut client, 4, true), NONE);
     assert_eq!(&*describe(&mut client, "idle").transaction_state, "CompleteCommit");
@@ -170,17 +172,17 @@ fn an_idle_transactional_id_expires() {
 
 /// Offsets in an open transaction block the next reader until the transaction times out.
 #[test]
-fn the_next_process_goes_on_when_the_transaction_of_a_dead_one_times_out() {
+fn transaction_timeout_releases_pending_offsets() {
     let node = Node::new().with(ABORT_GRACE_KEY, "100");
     let (broker, mut client) = start(&node);
-    wait_for_coordinator(&mut client, OF_TRANSACTION, "dead");
-    let nobody = Producer::nobody("dead");
-    let dead = eventually(|| nobody.init_with_timeout(&mut client, 4, 1_000).ok());
+    wait_for_coordinator(&mut client, TRANSACTION_KEY_TYPE, "dead");
+    let uninitialized = Producer::uninitialized("dead");
+    let dead = eventually(|| uninitialized.init_with_timeout(&mut client, 4, 1_000).ok());
     let mut dead = dead.expect("the coordinator loads");
     assert_eq!(dead.add_offsets(&mut client, 3, GROUP), NONE);
-    wait_for_coordinator(&mut client, OF_GROUP, GROUP);
+    wait_for_coordinator(&mut client, GROUP_KEY_TYPE, GROUP);
     let commit = || dead.commit_offset(&mut client, 3, GROUP, (TOPIC, 7));
-    assert_eq!(settled(commit), NONE);
+    assert_eq!(retry_transient(commit), NONE);
     let topic =
         offset_fetch::OffsetFetchRequestTopic { name: TOPIC.into(), partition_indexes: vec![0] };
     let request = offset_fetch::Request {
@@ -190,8 +192,8 @@ fn the_next_process_goes_on_when_the_transaction_of_a_dead_one_times_out() {
         ..Default::default()
     };
     let offset = eventually(|| {
-        let answer = client.call(7, &request);
-        let partition = &answer.topics[0].partitions[0];
+        let response = client.call(7, &request);
+        let partition = &response.topics[0].partitions[0];
         (partition.error_code == NONE).then_some(partition.committed_offset)
     });
     assert_eq!(offset, Some(-1));
@@ -205,9 +207,9 @@ fn the_next_process_goes_on_when_the_transaction_of_a_dead_one_times_out() {
 fn a_commit_within_the_grace_period_succeeds() {
     let node = Node::new().with(ABORT_GRACE_KEY, "600000");
     let (broker, mut client) = start(&node);
-    wait_for_coordinator(&mut client, OF_TRANSACTION, "late");
+    wait_for_coordinator(&mut client, TRANSACTION_KEY_TYPE, "late");
     let producer =
-        eventually(|| Producer::nobody("late").init_with_timeout(&mut client, 4, 1).ok());
+        eventually(|| Producer::uninitialized("late").init_with_timeout(&mut client, 4, 1).ok());
     let mut producer = producer.expect("the coordinator loads");
     write(&mut client, &mut producer);
     let started_ms = describe(&mut client, "late").transaction_start_time_ms;

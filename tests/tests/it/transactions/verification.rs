@@ -6,11 +6,11 @@ use protocol_codec::messages::produce;
 use protocol_codec::records::BatchBuilder;
 use tests::barnabas::Node;
 use tests::client::Client;
-use tests::coordinator::{eventually, is_passing, settled};
+use tests::coordinator::{eventually, is_transient, retry_transient};
 use tests::topics::create_topic;
 use tests::transactions::{Producer, describe, produce_request};
 
-use crate::against::{Session, wire};
+use crate::against::{Session, compare_responses};
 
 const TOPIC: &str = "verification";
 
@@ -21,8 +21,8 @@ const READ_TOPIC: &str = "verification-read";
 
 const GROUP: &str = "verification";
 
-fn begin(session: &mut Session, transactional_id: &str) -> Producer {
-    let producer = Producer::begin(&mut session.client, transactional_id);
+fn init_producer(session: &mut Session, transactional_id: &str) -> Producer {
+    let producer = Producer::start(&mut session.client, transactional_id);
     session.note(&format!("epoch of {transactional_id}"), &producer.epoch);
     producer
 }
@@ -33,16 +33,16 @@ fn record(by: &Producer, topic: &str, partition: i32, sequence: i32) -> produce:
 }
 
 /// Produces a record and records the response.
-fn send(session: &mut Session, what: &str, version: i16, request: &produce::Request) {
-    let answer = eventually(|| {
-        let mut answer = session.client.call(version, request);
-        let partition = answer.responses.remove(0).partition_responses.remove(0);
+fn send(session: &mut Session, label: &str, version: i16, request: &produce::Request) {
+    let response = eventually(|| {
+        let mut response = session.client.call(version, request);
+        let partition = response.responses.remove(0).partition_responses.remove(0);
         Some(partition).filter(|partition| {
-            !is_passing(partition.error_code)
+            !is_transient(partition.error_code)
                 && !is_for_another_version(partition.error_code, version)
         })
     });
-    session.note(&format!("{what}, Produce {version}"), &answer);
+    session.note(&format!("{label}, Produce {version}"), &response);
 }
 
 /// Kafka batches the verifications of concurrent producers and maps their errors for the Produce version of the first one.
@@ -53,48 +53,54 @@ fn is_for_another_version(error_code: i16, version: i16) -> bool {
 
 fn add(session: &mut Session, producer: &Producer, topic: &str, partition: i32) {
     let add = || producer.add_partitions(&mut session.client, 3, topic, &[partition]);
-    let code = settled(add);
+    let code = retry_transient(add);
     session.note("AddPartitionsToTxn", &code);
 }
 
 fn commit(session: &mut Session, producer: &mut Producer) {
-    let code = settled(|| producer.end(&mut session.client, 4, true));
+    let code = retry_transient(|| producer.end(&mut session.client, 4, true));
     session.note("EndTxn", &code);
     // Kafka responds before it has written the markers.
     let _ = describe(&mut session.client, &producer.transactional_id);
 }
 
 /// Commits an offset of a group within the producer's transaction.
-fn read(session: &mut Session, what: &str, producer: &Producer, version: i16, offset: i64) {
+fn commit_offset(
+    session: &mut Session,
+    label: &str,
+    producer: &Producer,
+    version: i16,
+    offset: i64,
+) {
     let commit =
         || producer.commit_offset(&mut session.client, version, GROUP, (READ_TOPIC, offset));
-    let code = settled(commit);
-    session.note(&format!("{what}, TxnOffsetCommit {version}"), &code);
+    let code = retry_transient(commit);
+    session.note(&format!("{label}, TxnOffsetCommit {version}"), &code);
 }
 
 /// Five batches are in flight, as with the Java producer. Only the first needs verification, but the later ones,
 /// including a non-transactional batch, must wait for it.
 #[test]
-fn batches_keep_their_order_while_a_coordinator_is_asked() {
-    wire(|session| {
+fn batches_keep_their_order_during_verification() {
+    compare_responses(|session| {
         let _ = session.topic(ORDERED_TOPIC, 1);
         for (id, version) in [("ordered-11", 11), ("ordered-12", 12)] {
-            let producer = begin(session, id);
+            let producer = init_producer(session, id);
             if version < 12 {
                 add(session, &producer, ORDERED_TOPIC, 0);
             }
             let plain = [(1_700_000_000_000, b"plain".to_vec())];
             let plain = produce_request(BatchBuilder::new(), (ORDERED_TOPIC, &[0]), &plain);
-            let of_producer = |sequence| record(&producer, ORDERED_TOPIC, 0, sequence);
-            let mut requests: Vec<_> = (0..5).map(of_producer).collect();
+            let transactional = |sequence| record(&producer, ORDERED_TOPIC, 0, sequence);
+            let mut requests: Vec<_> = (0..5).map(transactional).collect();
             requests.insert(1, plain);
             let mut connection = session.connect();
             for request in &requests {
                 connection.send(version, request);
             }
             for number in 0..requests.len() {
-                let answer = connection.receive::<produce::Request>(version);
-                session.note(&format!("{number} of {id}"), &answer);
+                let response = connection.receive::<produce::Request>(version);
+                session.note(&format!("{number} of {id}"), &response);
             }
         }
     });
@@ -102,30 +108,30 @@ fn batches_keep_their_order_while_a_coordinator_is_asked() {
 
 /// Otherwise such a commit would never be completed, and the group's next member would wait forever.
 #[test]
-fn offsets_are_committed_only_in_a_transaction_that_goes_on() {
-    wire(|session| {
+fn offset_commit_requires_an_ongoing_transaction() {
+    compare_responses(|session| {
         let _ = session.topic(READ_TOPIC, 1);
         session.wait_for_coordinator(GROUP);
         for (id, version) in [("three", 3), ("four", 4), ("five", 5)] {
-            let mut producer = begin(session, id);
+            let mut producer = init_producer(session, id);
             if version < 5 {
-                read(session, "not added", &producer, version, 1);
-                let code = settled(|| producer.add_offsets(&mut session.client, 3, GROUP));
+                commit_offset(session, "not added", &producer, version, 1);
+                let code = retry_transient(|| producer.add_offsets(&mut session.client, 3, GROUP));
                 session.note("AddOffsetsToTxn", &code);
             }
-            read(session, "added", &producer, version, 2);
-            read(session, "the next one", &producer, version, 3);
+            commit_offset(session, "added", &producer, version, 2);
+            commit_offset(session, "the next one", &producer, version, 3);
             commit(session, &mut producer);
             if version < 5 {
-                read(session, "after the end", &producer, version, 4);
+                commit_offset(session, "after the end", &producer, version, 4);
             }
-            let newer = begin(session, id);
-            read(session, "fenced", &producer, version, 5);
-            for (what, other) in [
+            let newer = init_producer(session, id);
+            commit_offset(session, "fenced", &producer, version, 5);
+            for (label, other) in [
                 ("another's id", Producer { id: 999_999, ..newer.clone() }),
                 ("an unknown id", Producer { transactional_id: "nobody".into(), ..newer }),
             ] {
-                read(session, what, &other, version, 6);
+                commit_offset(session, label, &other, version, 6);
             }
         }
     });
@@ -133,25 +139,25 @@ fn offsets_are_committed_only_in_a_transaction_that_goes_on() {
 
 /// As with older brokers, the transaction then stays open until an operator aborts it.
 #[test]
-fn nobody_is_asked_where_that_is_switched_off() {
+fn verification_can_be_disabled() {
     let key = "transaction.partition.verification.enable";
     let broker = Node::new().with(key, "false").start();
     let mut client = Client::connect(&broker.bootstrap());
     let _ = create_topic(&mut client, TOPIC, 1, &[]);
-    let producer = Producer { id: 7, epoch: 0, ..Producer::nobody("nobody") };
-    let answer = client.call(11, &record(&producer, TOPIC, 0, 0));
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let producer = Producer { id: 7, epoch: 0, ..Producer::uninitialized("nobody") };
+    let response = client.call(11, &record(&producer, TOPIC, 0, 0));
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
     broker.stop();
 }
 
 #[test]
-fn a_transaction_begins_where_its_coordinator_says_so() {
-    wire(|session| {
+fn produce_requires_the_partition_in_the_transaction() {
+    compare_responses(|session| {
         let _ = session.topic(TOPIC, 3);
         for (id, version) in [("nine", 9), ("ten", 10), ("eleven", 11)] {
             let record =
                 |by: &Producer, partition, sequence| record(by, TOPIC, partition, sequence);
-            let mut producer = begin(session, id);
+            let mut producer = init_producer(session, id);
             send(session, "not added", version, &record(&producer, 0, 0));
             add(session, &producer, TOPIC, 1);
             send(session, "added", version, &record(&producer, 1, 0));
@@ -161,18 +167,18 @@ fn a_transaction_begins_where_its_coordinator_says_so() {
             commit(session, &mut producer);
             send(session, "after the end", version, &record(&producer, 1, 2));
             send(session, "after the end, out of order", version, &record(&producer, 1, 7));
-            let newer = begin(session, id);
+            let newer = init_producer(session, id);
             send(session, "fenced", version, &record(&producer, 1, 2));
             send(session, "fenced elsewhere", version, &record(&producer, 2, 0));
             send(session, "a new epoch", version, &record(&newer, 1, 0));
-            let by_nobody = produce::Request { transactional_id: None, ..record(&newer, 0, 0) };
-            send(session, "no id", version, &by_nobody);
-            for (what, other) in [
+            let without_id = produce::Request { transactional_id: None, ..record(&newer, 0, 0) };
+            send(session, "no id", version, &without_id);
+            for (label, other) in [
                 ("another's id", Producer { id: 999_999, ..newer.clone() }),
                 ("a later epoch", Producer { epoch: 7, ..newer.clone() }),
                 ("an unknown id", Producer { transactional_id: "nobody".into(), ..newer }),
             ] {
-                send(session, what, version, &record(&other, 0, 0));
+                send(session, label, version, &record(&other, 0, 0));
             }
         }
     });

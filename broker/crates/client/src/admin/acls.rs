@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use controller::acl::{
-    ALLOW, ANY, AclBinding, AclBindingFilter, OPERATIONS, PREFIXED, RESOURCE_TYPES, word,
+    ALLOW, ANY, AclBinding, AclBindingFilter, OPERATIONS, PREFIXED, RESOURCE_TYPES, code_name,
 };
 use protocol_codec::messages::create_acls::AclCreation;
 use protocol_codec::messages::delete_acls::DeleteAclsFilter;
 use protocol_codec::messages::{create_acls, delete_acls, describe_acls};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, ClusterError, To, check};
+use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
 /// An ACL with names instead of protocol codes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -36,7 +36,7 @@ impl From<&AclBinding> for Acl {
             principal: acl.principal.to_string(),
             allows: acl.permission_type == ALLOW,
             operation: operation_name(acl.operation),
-            resource: word(RESOURCE_TYPES, acl.resource_type).to_lowercase(),
+            resource: code_name(RESOURCE_TYPES, acl.resource_type).to_lowercase(),
             name: acl.resource_name.to_string(),
             is_prefixed: acl.pattern_type == PREFIXED,
             host: acl.host.to_string(),
@@ -50,7 +50,7 @@ pub fn operation_name(code: i8) -> String {
         let (first, rest) = part.split_at(part.len().min(1));
         first.to_owned() + &rest.to_lowercase()
     };
-    word(OPERATIONS, code).split('_').map(pascal).collect()
+    code_name(OPERATIONS, code).split('_').map(pascal).collect()
 }
 
 /// Returns a filter that matches every ACL.
@@ -77,7 +77,7 @@ pub fn exactly(acl: &AclBinding) -> AclBindingFilter {
     }
 }
 
-fn request(filter: &AclBindingFilter) -> describe_acls::Request {
+fn describe_request(filter: &AclBindingFilter) -> describe_acls::Request {
     let text = |text: &Option<Arc<str>>| text.as_deref().map(Into::into);
     describe_acls::Request {
         resource_type_filter: filter.resource_type,
@@ -90,9 +90,9 @@ fn request(filter: &AclBindingFilter) -> describe_acls::Request {
     }
 }
 
-fn read(answer: &describe_acls::Response) -> Result<Vec<AclBinding>, ClusterError> {
-    check(answer.error_code, answer.error_message.as_deref())?;
-    let acls = answer.resources.iter().flat_map(|resource| {
+fn parse_response(response: &describe_acls::Response) -> Result<Vec<AclBinding>, ClusterError> {
+    check(response.error_code, response.error_message.as_deref())?;
+    let acls = response.resources.iter().flat_map(|resource| {
         resource.acls.iter().map(|acl| AclBinding {
             resource_type: resource.resource_type,
             resource_name: Arc::from(&*resource.resource_name),
@@ -114,8 +114,8 @@ pub async fn find(
     cluster: &Cluster,
     filter: &AclBindingFilter,
 ) -> Result<Vec<AclBinding>, ClusterError> {
-    let request = request(filter);
-    cluster.persist(|| async { read(&cluster.ask(To::Any, &request).await?) }).await
+    let request = describe_request(filter);
+    cluster.retry(|| async { parse_response(&cluster.send(SendTo::Any, &request).await?) }).await
 }
 
 /// Creates ACLs. Existing ones are unchanged.
@@ -133,12 +133,12 @@ pub async fn add(cluster: &Cluster, acls: &[AclBinding]) -> Result<(), ClusterEr
         permission_type: acl.permission_type,
     };
     let request = create_acls::Request { creations: acls.iter().map(creation).collect() };
-    let ask = || async {
-        let answer = cluster.ask(To::Controller, &request).await?;
-        let mut all = answer.results.iter();
-        all.try_for_each(|one| check(one.error_code, one.error_message.as_deref()))
+    let attempt = || async {
+        let response = cluster.send(SendTo::Controller, &request).await?;
+        let mut all = response.results.iter();
+        all.try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 /// Deletes all ACLs that match any of `filters`.
@@ -157,10 +157,10 @@ pub async fn remove(cluster: &Cluster, filters: &[AclBindingFilter]) -> Result<(
         permission_type: filter.permission_type,
     };
     let request = delete_acls::Request { filters: filters.iter().map(filter).collect() };
-    let ask = || async {
-        let answer = cluster.ask(To::Controller, &request).await?;
-        let mut all = answer.filter_results.iter();
-        all.try_for_each(|one| check(one.error_code, one.error_message.as_deref()))
+    let attempt = || async {
+        let response = cluster.send(SendTo::Controller, &request).await?;
+        let mut all = response.filter_results.iter();
+        all.try_for_each(|result| check(result.error_code, result.error_message.as_deref()))
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }

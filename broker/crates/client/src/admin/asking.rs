@@ -11,21 +11,21 @@ pub(super) async fn by_leader(
     cluster: &Cluster,
     partitions: &[TopicPartition],
 ) -> Result<BTreeMap<i32, Vec<TopicPartition>>, ClusterError> {
-    let topics: BTreeSet<&str> = partitions.iter().map(|one| &*one.topic).collect();
-    let said = cluster.metadata(Some(&Vec::from_iter(topics))).await?;
+    let topics: BTreeSet<&str> = partitions.iter().map(|entry| &*entry.topic).collect();
+    let metadata = cluster.metadata(Some(&Vec::from_iter(topics))).await?;
     let mut leaders: HashMap<(&str, i32), i32> = HashMap::new();
-    for topic in &said.topics {
-        let led = topic.partitions.iter().filter(|one| one.leader_id >= 0);
+    for topic in &metadata.topics {
+        let led = topic.partitions.iter().filter(|entry| entry.leader_id >= 0);
         let name = topic.name.as_deref().unwrap_or_default();
-        leaders.extend(led.map(|one| ((name, one.partition_index), one.leader_id)));
+        leaders.extend(led.map(|entry| ((name, entry.partition_index), entry.leader_id)));
     }
-    let mut found: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
+    let mut grouped: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
     for partition in partitions {
         if let Some(leader) = leaders.get(&(&*partition.topic, partition.partition)) {
-            found.entry(*leader).or_default().push(partition.clone());
+            grouped.entry(*leader).or_default().push(partition.clone());
         }
     }
-    Ok(found)
+    Ok(grouped)
 }
 
 /// Groups partition indexes by topic, as most requests expect them.
@@ -33,8 +33,8 @@ pub(super) fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> BTreeMap<&'a str, Vec<i32>> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-    for one in partitions {
-        topics.entry(&one.topic).or_default().push(one.partition);
+    for entry in partitions {
+        topics.entry(&entry.topic).or_default().push(entry.partition);
     }
     topics
 }

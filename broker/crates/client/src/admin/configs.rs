@@ -12,14 +12,14 @@ use protocol_codec::messages::incremental_alter_configs::{AlterConfigsResource, 
 use protocol_codec::messages::{describe_configs, incremental_alter_configs};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, ClusterError, To, check};
+use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
 /// The maximum number of topics in one DescribeConfigs request.
-const TOPICS_AT_ONCE: usize = 1_000;
+const TOPICS_PER_REQUEST: usize = 1_000;
 
 /// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Resource {
+pub enum ConfigTarget {
     Topic(String),
     Broker(i32),
     /// The cluster-wide default for brokers.
@@ -33,7 +33,7 @@ pub struct Config {
     pub name: String,
     /// `None` if the config is unset or sensitive.
     pub value: Option<String>,
-    pub source: Source,
+    pub source: ConfigValueSource,
     #[serde(rename = "sensitive")]
     pub is_sensitive: bool,
     #[serde(rename = "read_only")]
@@ -43,7 +43,7 @@ pub struct Config {
 /// The origin of a config value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Source {
+pub enum ConfigValueSource {
     Topic,
     /// A dynamic per-broker config.
     Broker,
@@ -58,13 +58,13 @@ pub enum Source {
 
 /// An operation of IncrementalAlterConfigs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum AlterConfigOp {
     Set(String, String),
     /// Reverts the key to its inherited or default value.
     Unset(String),
 }
 
-impl Resource {
+impl ConfigTarget {
     /// Returns the resource type and name for the protocol.
     fn code(&self) -> (i8, StrBytes) {
         let (kind, name) = match self {
@@ -77,15 +77,15 @@ impl Resource {
     }
 
     /// Returns where to send config requests. Only a broker itself knows its static configs.
-    fn knower(&self) -> To<'static> {
+    fn destination(&self) -> SendTo<'static> {
         match self {
-            Self::Broker(id) => To::Broker(*id),
-            Self::Topic(_) | Self::AllBrokers | Self::Group(_) => To::Any,
+            Self::Broker(id) => SendTo::Broker(*id),
+            Self::Topic(_) | Self::AllBrokers | Self::Group(_) => SendTo::Any,
         }
     }
 }
 
-impl fmt::Display for Resource {
+impl fmt::Display for ConfigTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Topic(name) => write!(f, "topic {name}"),
@@ -96,7 +96,7 @@ impl fmt::Display for Resource {
     }
 }
 
-impl Source {
+impl ConfigValueSource {
     /// Converts the `config_source` code of the protocol.
     fn from_code(code: i8) -> Self {
         match code {
@@ -111,12 +111,12 @@ impl Source {
     }
 
     /// Returns whether the value is set on `resource` itself and not inherited.
-    pub fn is_own(self, resource: &Resource) -> bool {
+    pub fn is_own(self, resource: &ConfigTarget) -> bool {
         match resource {
-            Resource::Topic(_) => self == Self::Topic,
-            Resource::Broker(_) => self == Self::Broker,
-            Resource::AllBrokers => self == Self::AllBrokers,
-            Resource::Group(_) => self == Self::Group,
+            ConfigTarget::Topic(_) => self == Self::Topic,
+            ConfigTarget::Broker(_) => self == Self::Broker,
+            ConfigTarget::AllBrokers => self == Self::AllBrokers,
+            ConfigTarget::Group(_) => self == Self::Group,
         }
     }
 }
@@ -125,37 +125,40 @@ impl Source {
 ///
 /// # Errors
 /// The DescribeConfigs request failed.
-pub async fn describe(cluster: &Cluster, resource: &Resource) -> Result<Vec<Config>, ClusterError> {
+pub async fn describe(
+    cluster: &Cluster,
+    resource: &ConfigTarget,
+) -> Result<Vec<Config>, ClusterError> {
     let (resource_type, resource_name) = resource.code();
-    let asked = DescribeConfigsResource { resource_type, resource_name, configuration_keys: None };
-    let request = describe_configs::Request { resources: vec![asked], ..Default::default() };
-    let ask = || async {
-        let answer = cluster.ask(resource.knower(), &request).await?;
+    let wanted = DescribeConfigsResource { resource_type, resource_name, configuration_keys: None };
+    let request = describe_configs::Request { resources: vec![wanted], ..Default::default() };
+    let attempt = || async {
+        let response = cluster.send(resource.destination(), &request).await?;
         let mut configs = Vec::new();
-        for result in answer.results {
+        for result in response.results {
             check(result.error_code, result.error_message.as_deref())
-                .map_err(|error| error.about(resource))?;
+                .map_err(|error| error.with_context(resource))?;
             configs.extend(result.configs.into_iter().map(config));
         }
         Ok(configs)
     };
-    let mut configs = cluster.persist(ask).await?;
-    configs.sort_by(|one, other| one.name.cmp(&other.name));
+    let mut configs = cluster.retry(attempt).await?;
+    configs.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(configs)
 }
 
-fn config(said: DescribeConfigsResourceResult) -> Config {
+fn config(entry: DescribeConfigsResourceResult) -> Config {
     Config {
-        name: said.name.to_string(),
-        value: said.value.map(|value| value.to_string()),
-        source: Source::from_code(said.config_source),
-        is_sensitive: said.is_sensitive,
-        is_read_only: said.read_only,
+        name: entry.name.to_string(),
+        value: entry.value.map(|value| value.to_string()),
+        source: ConfigValueSource::from_code(entry.config_source),
+        is_sensitive: entry.is_sensitive,
+        is_read_only: entry.read_only,
     }
 }
 
 /// Returns the value of one config, or `None` if it is unset or cannot be read.
-pub async fn value(cluster: &Cluster, resource: &Resource, key: &str) -> Option<String> {
+pub async fn value(cluster: &Cluster, resource: &ConfigTarget, key: &str) -> Option<String> {
     describe(cluster, resource).await.ok()?.into_iter().find(|config| config.name == key)?.value
 }
 
@@ -163,23 +166,23 @@ pub async fn value(cluster: &Cluster, resource: &Resource, key: &str) -> Option<
 ///
 /// # Errors
 /// A DescribeConfigs request failed.
-pub async fn of_topics(
+pub async fn describe_for_topics(
     cluster: &Cluster,
     topics: &[&str],
     key: &str,
 ) -> Result<HashMap<String, Config>, ClusterError> {
     let mut found = HashMap::new();
-    for some in topics.chunks(TOPICS_AT_ONCE) {
+    for chunk in topics.chunks(TOPICS_PER_REQUEST) {
         let resource = |name: &&str| DescribeConfigsResource {
             resource_type: ConfigResourceType::Topic.code(),
             resource_name: (*name).into(),
             configuration_keys: Some(vec![key.into()]),
         };
-        let resources = some.iter().map(resource).collect();
+        let resources = chunk.iter().map(resource).collect();
         let request = describe_configs::Request { resources, ..Default::default() };
-        let answer = cluster.persist(|| cluster.ask(To::Any, &request)).await?;
-        found.extend(answer.results.into_iter().filter_map(|mut one| {
-            Some((one.resource_name.to_string(), config(one.configs.pop()?)))
+        let response = cluster.retry(|| cluster.send(SendTo::Any, &request)).await?;
+        found.extend(response.results.into_iter().filter_map(|mut result| {
+            Some((result.resource_name.to_string(), config(result.configs.pop()?)))
         }));
     }
     Ok(found)
@@ -191,20 +194,20 @@ pub async fn of_topics(
 /// The request failed or the change was rejected.
 pub async fn alter(
     cluster: &Cluster,
-    resource: &Resource,
-    changes: &[Change],
+    resource: &ConfigTarget,
+    changes: &[AlterConfigOp],
     is_dry_run: bool,
 ) -> Result<(), ClusterError> {
     let resources = vec![altered(resource, changes)];
     let request = incremental_alter_configs::Request { resources, validate_only: is_dry_run };
-    let ask = || async {
-        let answer = cluster.ask(resource.knower(), &request).await?;
-        answer.responses.iter().try_for_each(|one| {
-            check(one.error_code, one.error_message.as_deref())
-                .map_err(|error| error.about(resource))
+    let attempt = || async {
+        let response = cluster.send(resource.destination(), &request).await?;
+        response.responses.iter().try_for_each(|result| {
+            check(result.error_code, result.error_message.as_deref())
+                .map_err(|error| error.with_context(resource))
         })
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 /// Changes configs of several resources, none of which may be a single broker.
@@ -213,32 +216,32 @@ pub async fn alter(
 /// The first rejection. Other resources may have been changed.
 pub async fn alter_each(
     cluster: &Cluster,
-    changes: &[(Resource, Vec<Change>)],
+    changes: &[(ConfigTarget, Vec<AlterConfigOp>)],
 ) -> Result<(), ClusterError> {
     let resources = changes.iter().map(|(resource, changes)| altered(resource, changes)).collect();
     let request = incremental_alter_configs::Request { resources, validate_only: false };
-    let ask = || async {
-        let answer = cluster.ask(To::Any, &request).await?;
-        answer.responses.iter().try_for_each(|one| {
-            check(one.error_code, one.error_message.as_deref())
-                .map_err(|error| error.about(&one.resource_name))
+    let attempt = || async {
+        let response = cluster.send(SendTo::Any, &request).await?;
+        response.responses.iter().try_for_each(|result| {
+            check(result.error_code, result.error_message.as_deref())
+                .map_err(|error| error.with_context(&result.resource_name))
         })
     };
-    if changes.is_empty() { Ok(()) } else { cluster.persist(ask).await }
+    if changes.is_empty() { Ok(()) } else { cluster.retry(attempt).await }
 }
 
-fn altered(resource: &Resource, changes: &[Change]) -> AlterConfigsResource {
+fn altered(resource: &ConfigTarget, changes: &[AlterConfigOp]) -> AlterConfigsResource {
     let (resource_type, resource_name) = resource.code();
     let configs = changes.iter().map(alterable).collect();
     AlterConfigsResource { resource_type, resource_name, configs }
 }
 
-fn alterable(change: &Change) -> AlterableConfig {
+fn alterable(change: &AlterConfigOp) -> AlterableConfig {
     const SET: i8 = 0;
     const DELETE: i8 = 1;
     let (name, config_operation, value) = match change {
-        Change::Set(name, value) => (name, SET, Some(value.as_str().into())),
-        Change::Unset(name) => (name, DELETE, None),
+        AlterConfigOp::Set(name, value) => (name, SET, Some(value.as_str().into())),
+        AlterConfigOp::Unset(name) => (name, DELETE, None),
     };
     AlterableConfig { name: name.as_str().into(), config_operation, value }
 }

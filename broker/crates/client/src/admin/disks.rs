@@ -25,24 +25,24 @@ pub struct Disk {
 
 /// Returns the log directories by broker ID. A list is empty if the broker is unreachable or the user lacks Describe
 /// permission on the cluster.
-pub async fn of_brokers(
+pub async fn describe(
     cluster: &Cluster,
     brokers: impl IntoIterator<Item = i32>,
 ) -> BTreeMap<i32, Vec<Disk>> {
     let no_topics = || describe_log_dirs::Request { topics: Some(Vec::new()) };
     let requests = brokers.into_iter().map(|id| (id, no_topics())).collect();
-    let told = |bytes: i64| Some(bytes).filter(|bytes| *bytes >= 0);
+    let if_known = |bytes: i64| Some(bytes).filter(|bytes| *bytes >= 0);
     let hung = ErrorCode::RequestTimedOut.code();
-    let disk = |one: describe_log_dirs::DescribeLogDirsResult| Disk {
-        directory: one.log_dir.to_string(),
-        total_bytes: told(one.total_bytes),
-        usable_bytes: told(one.usable_bytes),
-        is_offline: ![0, hung].contains(&one.error_code),
-        is_hung: one.error_code == hung,
+    let disk = |result: describe_log_dirs::DescribeLogDirsResult| Disk {
+        directory: result.log_dir.to_string(),
+        total_bytes: if_known(result.total_bytes),
+        usable_bytes: if_known(result.usable_bytes),
+        is_offline: ![0, hung].contains(&result.error_code),
+        is_hung: result.error_code == hung,
     };
-    let answers = cluster.ask_each(requests).await.into_iter();
-    let disks = answers.map(|(id, answer)| {
-        let directories = answer.into_iter().flat_map(|answer| answer.results);
+    let responses = cluster.send_to_each(requests).await.into_iter();
+    let disks = responses.map(|(id, response)| {
+        let directories = response.into_iter().flat_map(|response| response.results);
         (id, directories.map(disk).collect())
     });
     disks.collect()

@@ -13,7 +13,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use serde::Serialize;
 use storage::TopicPartition;
 
-use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
+use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 
 pub use self::changes::{commit, delete};
 pub use self::lag::{GroupLag, PartitionLag, TopicLag, committed, lag};
@@ -57,12 +57,12 @@ pub struct GroupDescription {
     pub state: String,
     /// The name of the partition assignor.
     pub assignor: String,
-    pub members: Vec<Member>,
+    pub members: Vec<MemberDescription>,
 }
 
 /// A group member and its assignment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Member {
+pub struct MemberDescription {
     pub member: String,
     /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
@@ -77,7 +77,10 @@ const DEAD: &str = "Dead";
 
 impl GroupDescription {
     /// Returns the members assigned to a partition. A share group can have several.
-    pub fn readers(&self, partition: &TopicPartition) -> impl Iterator<Item = &Member> {
+    pub fn assignees(
+        &self,
+        partition: &TopicPartition,
+    ) -> impl Iterator<Item = &MemberDescription> {
         self.members.iter().filter(|member| {
             let assigned = member.assigned.get(&*partition.topic);
             assigned.is_some_and(|numbers| numbers.contains(&partition.partition))
@@ -93,7 +96,7 @@ impl GroupDescription {
     }
 
     /// Returns whether the group exists. Offsets can be committed for a group that does not exist yet.
-    pub fn is_there(&self) -> bool {
+    pub fn exists(&self) -> bool {
         self.state != DEAD
     }
 }
@@ -103,28 +106,30 @@ impl GroupDescription {
 /// # Errors
 /// Fails if any broker does not respond, because its groups would be missing.
 pub async fn list(cluster: &Cluster) -> Result<Vec<GroupListing>, ClusterError> {
-    let ask = || async {
+    let attempt = || async {
         let request = list_groups::Request::default();
         let requests = cluster.brokers().into_iter().map(|id| (id, request.clone())).collect();
         let mut groups = BTreeMap::new();
-        for answer in cluster.ask_each(requests).await.into_values() {
-            let answer = answer?;
-            check(answer.error_code, None)?;
+        for response in cluster.send_to_each(requests).await.into_values() {
+            let response = response?;
+            check(response.error_code, None)?;
             // Two brokers may list a group whose coordinator has just moved.
-            groups.extend(answer.groups.iter().map(|one| (one.group_id.to_string(), listing(one))));
+            groups.extend(
+                response.groups.iter().map(|group| (group.group_id.to_string(), listing(group))),
+            );
         }
         Ok(groups.into_values().collect())
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
-fn listing(said: &list_groups::ListedGroup) -> GroupListing {
-    let told = |text: &StrBytes| Some(text.to_string()).filter(|text| !text.is_empty());
+fn listing(entry: &list_groups::ListedGroup) -> GroupListing {
+    let non_empty = |text: &StrBytes| Some(text.to_string()).filter(|text| !text.is_empty());
     GroupListing {
-        group: said.group_id.to_string(),
-        kind: told(&said.group_type).map(|kind| kind.to_lowercase()),
-        state: told(&said.group_state),
-        protocol: said.protocol_type.to_string(),
+        group: entry.group_id.to_string(),
+        kind: non_empty(&entry.group_type).map(|kind| kind.to_lowercase()),
+        state: non_empty(&entry.group_state),
+        protocol: entry.protocol_type.to_string(),
     }
 }
 
@@ -133,17 +138,17 @@ fn listing(said: &list_groups::ListedGroup) -> GroupListing {
 /// # Errors
 /// The coordinator is unreachable or rejects the request.
 pub async fn describe(cluster: &Cluster, group: &str) -> Result<GroupDescription, ClusterError> {
-    let mut described = cluster.persist(|| describe_consumer(cluster, group)).await;
-    if is_other(&described) {
-        described = cluster.persist(|| describe_classic(cluster, group)).await;
+    let mut described = cluster.retry(|| describe_consumer(cluster, group)).await;
+    if is_wrong_type(&described) {
+        described = cluster.retry(|| describe_classic(cluster, group)).await;
     }
-    if is_other(&described) {
-        described = cluster.persist(|| share::describe(cluster, group)).await;
+    if is_wrong_type(&described) {
+        described = cluster.retry(|| share::describe(cluster, group)).await;
     }
-    if is_other(&described) {
-        described = cluster.persist(|| streams::describe(cluster, group)).await;
+    if is_wrong_type(&described) {
+        described = cluster.retry(|| streams::describe(cluster, group)).await;
     }
-    if is_other(&described) {
+    if is_wrong_type(&described) {
         return Ok(GroupDescription {
             group: group.to_owned(),
             kind: None,
@@ -156,7 +161,7 @@ pub async fn describe(cluster: &Cluster, group: &str) -> Result<GroupDescription
 }
 
 /// Returns whether the describe call failed because the group has another type or the cluster lacks the API.
-fn is_other(described: &Result<GroupDescription, ClusterError>) -> bool {
+fn is_wrong_type(described: &Result<GroupDescription, ClusterError>) -> bool {
     let Err(error) = described else { return false };
     let code = error.code();
     let is_unknown =
@@ -191,24 +196,26 @@ async fn describe_consumer(
 ) -> Result<GroupDescription, ClusterError> {
     let group_ids = vec![group.into()];
     let request = consumer_group_describe::Request { group_ids, ..Default::default() };
-    let answer = cluster.ask(To::Coordinator(Coordinated::Group, group), &request).await?;
-    let said = answer.groups.into_iter().next().unwrap_or_default();
-    check(said.error_code, said.error_message.as_deref()).map_err(|error| about(error, group))?;
-    let member = |said: consumer_group_describe::Member| Member {
-        member: said.member_id.to_string(),
-        instance: said.instance_id.map(|id| id.to_string()),
-        client_id: said.client_id.to_string(),
-        host: host(&said.client_host),
-        assigned: (said.assignment.topic_partitions.into_iter())
-            .map(|one| (one.topic_name.to_string(), one.partitions))
+    let response =
+        cluster.send(SendTo::Coordinator(CoordinatorKeyType::Group, group), &request).await?;
+    let described = response.groups.into_iter().next().unwrap_or_default();
+    check(described.error_code, described.error_message.as_deref())
+        .map_err(|error| with_group_context(error, group))?;
+    let member = |entry: consumer_group_describe::Member| MemberDescription {
+        member: entry.member_id.to_string(),
+        instance: entry.instance_id.map(|id| id.to_string()),
+        client_id: entry.client_id.to_string(),
+        host: host(&entry.client_host),
+        assigned: (entry.assignment.topic_partitions.into_iter())
+            .map(|topic| (topic.topic_name.to_string(), topic.partitions))
             .collect(),
     };
     Ok(GroupDescription {
         group: group.to_owned(),
         kind: Some(GroupKind::Consumer),
-        state: said.group_state.to_string(),
-        assignor: said.assignor_name.to_string(),
-        members: said.members.into_iter().map(member).collect(),
+        state: described.group_state.to_string(),
+        assignor: described.assignor_name.to_string(),
+        members: described.members.into_iter().map(member).collect(),
     })
 }
 
@@ -218,37 +225,39 @@ async fn describe_classic(
     group: &str,
 ) -> Result<GroupDescription, ClusterError> {
     let request = describe_groups::Request { groups: vec![group.into()], ..Default::default() };
-    let answer = cluster.ask(To::Coordinator(Coordinated::Group, group), &request).await?;
-    let said = answer.groups.into_iter().next().unwrap_or_default();
-    check(said.error_code, said.error_message.as_deref()).map_err(|error| about(error, group))?;
-    let member = |said: describe_groups::DescribedGroupMember| {
+    let response =
+        cluster.send(SendTo::Coordinator(CoordinatorKeyType::Group, group), &request).await?;
+    let described = response.groups.into_iter().next().unwrap_or_default();
+    check(described.error_code, described.error_message.as_deref())
+        .map_err(|error| with_group_context(error, group))?;
+    let member = |entry: describe_groups::DescribedGroupMember| {
         // Members of other protocols, such as Connect's workers, read no partitions.
-        let assigned = decode_with_version::<ConsumerProtocolAssignment>(said.member_assignment);
+        let assigned = decode_with_version::<ConsumerProtocolAssignment>(entry.member_assignment);
         let assigned = assigned.map(|(assigned, _)| assigned.assigned_partitions);
-        Member {
-            member: said.member_id.to_string(),
-            instance: said.group_instance_id.map(|id| id.to_string()),
-            client_id: said.client_id.to_string(),
-            host: host(&said.client_host),
+        MemberDescription {
+            member: entry.member_id.to_string(),
+            instance: entry.group_instance_id.map(|id| id.to_string()),
+            client_id: entry.client_id.to_string(),
+            host: host(&entry.client_host),
             assigned: (assigned.unwrap_or_default().into_iter())
-                .map(|one| (one.topic.to_string(), one.partitions))
+                .map(|topic| (topic.topic.to_string(), topic.partitions))
                 .collect(),
         }
     };
     Ok(GroupDescription {
         group: group.to_owned(),
-        kind: Some(GroupKind::Classic).filter(|_| &*said.group_state != DEAD),
-        state: said.group_state.to_string(),
-        assignor: said.protocol_data.to_string(),
-        members: said.members.into_iter().map(member).collect(),
+        kind: Some(GroupKind::Classic).filter(|_| &*described.group_state != DEAD),
+        state: described.group_state.to_string(),
+        assignor: described.protocol_data.to_string(),
+        members: described.members.into_iter().map(member).collect(),
     })
 }
 
 /// Strips the leading slash that Java puts before an address.
-fn host(said: &str) -> String {
-    said.trim_start_matches('/').to_owned()
+fn host(address: &str) -> String {
+    address.trim_start_matches('/').to_owned()
 }
 
-fn about(error: ClusterError, group: &str) -> ClusterError {
-    error.about(&format!("group {group}"))
+fn with_group_context(error: ClusterError, group: &str) -> ClusterError {
+    error.with_context(&format!("group {group}"))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol_codec::codes::place::{EARLIEST, LATEST};
+use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::messages::delete_records;
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::TopicPartition;
@@ -17,7 +17,7 @@ pub type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// A symbolic offset that ListOffsets resolves for each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum At {
+pub enum OffsetSpec {
     /// The log start offset.
     Start,
     /// The high watermark.
@@ -31,7 +31,7 @@ pub enum At {
 /// A target position in a partition, as given by the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
-    At(At),
+    At(OffsetSpec),
     Offset(i64),
     /// A number of records relative to the current offset. Negative values move backward.
     Shift(i64),
@@ -44,34 +44,34 @@ pub enum Position {
 pub async fn find(
     cluster: &Cluster,
     partitions: &[TopicPartition],
-    at: At,
+    spec: OffsetSpec,
 ) -> Result<Offsets, ClusterError> {
-    let mut found = cluster.persist(|| find_now(cluster, partitions, at)).await?;
+    let mut found = cluster.retry(|| find_once(cluster, partitions, spec)).await?;
     let is_older =
         |(partition, offset): (&TopicPartition, &i64)| (*offset < 0).then(|| partition.clone());
     let older: Vec<TopicPartition> = found.iter().filter_map(is_older).collect();
     if !older.is_empty() {
-        found.extend(cluster.persist(|| find_now(cluster, &older, At::End)).await?);
+        found.extend(cluster.retry(|| find_once(cluster, &older, OffsetSpec::End)).await?);
     }
     Ok(found)
 }
 
 /// Makes one attempt. The offset is -1 if all records are older than the given time.
-pub(super) async fn find_now(
+pub(super) async fn find_once(
     cluster: &Cluster,
     partitions: &[TopicPartition],
-    at: At,
+    spec: OffsetSpec,
 ) -> Result<Offsets, ClusterError> {
-    let (time, isolation) = match at {
-        At::Start => (EARLIEST, Isolation::ReadUncommitted),
-        At::End => (LATEST, Isolation::ReadUncommitted),
-        At::CommittedEnd => (LATEST, Isolation::ReadCommitted),
-        At::Time(time) => (time.max(0), Isolation::ReadUncommitted),
+    let (time, isolation) = match spec {
+        OffsetSpec::Start => (EARLIEST, Isolation::ReadUncommitted),
+        OffsetSpec::End => (LATEST, Isolation::ReadUncommitted),
+        OffsetSpec::CommittedEnd => (LATEST, Isolation::ReadCommitted),
+        OffsetSpec::Time(time) => (time.max(0), Isolation::ReadUncommitted),
     };
     let leaders = by_leader(cluster, partitions).await?.into_iter();
-    let timed = |led: Vec<TopicPartition>| led.into_iter().map(|one| (one, time)).collect();
-    let asked = leaders.map(|(leader, led)| (leader, timed(led))).collect();
-    list(cluster, &asked, isolation).await
+    let timed = |led: Vec<TopicPartition>| led.into_iter().map(|entry| (entry, time)).collect();
+    let targets = leaders.map(|(leader, led)| (leader, timed(led))).collect();
+    list(cluster, &targets, isolation).await
 }
 
 impl Position {
@@ -87,41 +87,41 @@ impl Position {
         current: &Offsets,
     ) -> Result<Offsets, ClusterError> {
         let (starts, ends) = tokio::try_join!(
-            find(cluster, partitions, At::Start),
-            find(cluster, partitions, At::End),
+            find(cluster, partitions, OffsetSpec::Start),
+            find(cluster, partitions, OffsetSpec::End),
         )?;
-        if let Some(orphan) = partitions.iter().find(|one| !ends.contains_key(one)) {
-            return Err(not_led(orphan));
+        if let Some(leaderless) = partitions.iter().find(|entry| !ends.contains_key(entry)) {
+            return Err(no_leader_error(leaderless));
         }
-        let wanted = match self {
-            Self::At(At::Start) => starts.clone(),
-            Self::At(At::End) => ends.clone(),
+        let targets = match self {
+            Self::At(OffsetSpec::Start) => starts.clone(),
+            Self::At(OffsetSpec::End) => ends.clone(),
             Self::At(time) => find(cluster, partitions, time).await?,
             Self::Offset(offset) => {
-                if let Some(why) = beyond(offset, &ends) {
+                if let Some(reason) = past_end_message(offset, &ends) {
                     let code = ErrorCode::OffsetOutOfRange;
-                    return Err(ClusterError::Refused { code, message: Some(why) });
+                    return Err(ClusterError::Refused { code, message: Some(reason) });
                 }
-                ends.keys().map(|one| (one.clone(), offset)).collect()
+                ends.keys().map(|entry| (entry.clone(), offset)).collect()
             }
             Self::Shift(records) => {
-                let shifted = |(one, start): (&TopicPartition, &i64)| {
-                    let from = current.get(one).unwrap_or(start);
-                    (one.clone(), from.saturating_add(records))
+                let shifted = |(entry, start): (&TopicPartition, &i64)| {
+                    let from = current.get(entry).unwrap_or(start);
+                    (entry.clone(), from.saturating_add(records))
                 };
                 starts.iter().map(shifted).collect()
             }
         };
-        let within = |(one, offset): (TopicPartition, i64)| {
-            let (start, end) = (starts.get(&one).copied()?, ends.get(&one).copied()?);
-            Some((one, offset.min(end).max(start)))
+        let within = |(entry, offset): (TopicPartition, i64)| {
+            let (start, end) = (starts.get(&entry).copied()?, ends.get(&entry).copied()?);
+            Some((entry, offset.min(end).max(start)))
         };
-        Ok(wanted.into_iter().filter_map(within).collect())
+        Ok(targets.into_iter().filter_map(within).collect())
     }
 }
 
 /// Returns an error message if `offset` is past the end of any partition.
-fn beyond(offset: i64, ends: &Offsets) -> Option<String> {
+fn past_end_message(offset: i64, ends: &Offsets) -> Option<String> {
     let (partition, end) = ends.iter().find(|(_, end)| **end < offset)?;
     Some(format!(
         "offset {offset} is past the end of {partition} (end offset {end}); use end to select the end offset"
@@ -129,7 +129,7 @@ fn beyond(offset: i64, ends: &Offsets) -> Option<String> {
 }
 
 /// Returns the error for a partition without a leader.
-pub(super) fn not_led(partition: &TopicPartition) -> ClusterError {
+pub(super) fn no_leader_error(partition: &TopicPartition) -> ClusterError {
     let message = Some(format!("{partition}: the partition has no leader"));
     ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message }
 }
@@ -139,25 +139,26 @@ pub(super) fn not_led(partition: &TopicPartition) -> ClusterError {
 /// # Errors
 /// The error of the first partition that failed. Others may have been trimmed. Retrying is safe.
 pub async fn trim(cluster: &Cluster, before: &Offsets) -> Result<Offsets, ClusterError> {
-    cluster.persist(|| trim_once(cluster, before)).await
+    cluster.retry(|| trim_once(cluster, before)).await
 }
 
 async fn trim_once(cluster: &Cluster, before: &Offsets) -> Result<Offsets, ClusterError> {
     let partitions: Vec<TopicPartition> = before.keys().cloned().collect();
     let leaders = by_leader(cluster, &partitions).await?;
-    let led = |partition: &TopicPartition| leaders.values().flatten().any(|one| one == partition);
-    if let Some(orphan) = partitions.iter().find(|partition| !led(partition)) {
-        return Err(not_led(orphan));
+    let led =
+        |partition: &TopicPartition| leaders.values().flatten().any(|entry| entry == partition);
+    if let Some(leaderless) = partitions.iter().find(|partition| !led(partition)) {
+        return Err(no_leader_error(leaderless));
     }
     let request = |(leader, led): (&i32, &Vec<TopicPartition>)| (*leader, delete(led, before));
     let requests = leaders.iter().map(request).collect();
     let mut starts = Offsets::new();
-    for answer in cluster.ask_each(requests).await.into_values() {
-        for topic in answer?.topics {
-            for one in topic.partitions {
-                let partition = TopicPartition::new(&*topic.name, one.partition_index);
-                check(one.error_code, None).map_err(|error| error.about(&partition))?;
-                starts.insert(partition, one.low_watermark);
+    for response in cluster.send_to_each(requests).await.into_values() {
+        for topic in response?.topics {
+            for entry in topic.partitions {
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                check(entry.error_code, None).map_err(|error| error.with_context(&partition))?;
+                starts.insert(partition, entry.low_watermark);
             }
         }
     }
@@ -184,9 +185,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_offset_that_has_not_been_is_none() {
+    fn rejects_offset_past_the_end() {
         let ends = [(0, 19), (1, 7)].map(|(id, end)| (TopicPartition::new("letters", id), end));
-        let beyond = |offset| beyond(offset, &Offsets::from(ends.clone()));
+        let beyond = |offset| past_end_message(offset, &Offsets::from(ends.clone()));
         assert_eq!(beyond(7), None);
         assert!(
             beyond(8).unwrap().starts_with("offset 8 is past the end of letters-1 (end offset 7)")

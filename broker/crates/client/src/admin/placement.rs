@@ -20,9 +20,9 @@ use storage::TopicPartition;
 use super::TIMEOUT_MS;
 use super::asking::by_topic;
 use crate::ClientError;
-use crate::cluster::{Cluster, ClusterError, To, check};
+use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
-pub use self::plan::{Broker, Goal, PlanError, lost_racks, plan};
+pub use self::plan::{BrokerInfo, PlanError, PlanGoal, lost_racks, plan};
 
 /// The replicas of each partition, preferred leader first.
 pub type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
@@ -31,19 +31,19 @@ pub type Replicas = BTreeMap<TopicPartition, Vec<i32>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
     /// The unfenced brokers.
-    pub brokers: Vec<Broker>,
+    pub brokers: Vec<BrokerInfo>,
     /// For a partition that is being reassigned, these are the target replicas.
     pub replicas: Replicas,
     /// The current leaders. Leaderless partitions are omitted.
     pub leaders: BTreeMap<TopicPartition, i32>,
-    pub moves: BTreeMap<TopicPartition, Move>,
+    pub reassignments: BTreeMap<TopicPartition, Reassignment>,
     /// The names of the internal topics.
     pub internal: BTreeSet<String>,
 }
 
 /// An ongoing partition reassignment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Move {
+pub struct Reassignment {
     pub topic: String,
     pub partition: i32,
     /// The target replicas.
@@ -56,13 +56,13 @@ pub struct Move {
 
 impl Placement {
     /// Returns the replicas that a partition had before its ongoing reassignment, if any.
-    pub fn holders(&self, partition: &TopicPartition) -> Vec<i32> {
-        let mut holders = self.replicas.get(partition).cloned().unwrap_or_default();
-        if let Some(going) = self.moves.get(partition) {
-            holders.retain(|id| !going.adding.contains(id));
-            holders.extend(&going.removing);
+    pub fn original_replicas(&self, partition: &TopicPartition) -> Vec<i32> {
+        let mut replicas = self.replicas.get(partition).cloned().unwrap_or_default();
+        if let Some(reassignment) = self.reassignments.get(partition) {
+            replicas.retain(|id| !reassignment.adding.contains(id));
+            replicas.extend(&reassignment.removing);
         }
-        holders
+        replicas
     }
 }
 
@@ -70,50 +70,51 @@ impl Placement {
 ///
 /// # Errors
 /// A Metadata or ListPartitionReassignments request fails.
-pub async fn look(cluster: &Cluster) -> Result<Placement, ClusterError> {
-    let moves = moves(cluster).await?;
-    let said = cluster.persist(|| cluster.metadata(None)).await?;
-    let broker = |one: &protocol_codec::messages::metadata::MetadataResponseBroker| Broker {
-        id: one.node_id,
-        rack: one.rack.as_ref().map(ToString::to_string),
+pub async fn describe(cluster: &Cluster) -> Result<Placement, ClusterError> {
+    let reassignments = list_reassignments(cluster).await?;
+    let metadata = cluster.retry(|| cluster.metadata(None)).await?;
+    let broker = |entry: &protocol_codec::messages::metadata::MetadataResponseBroker| BrokerInfo {
+        id: entry.node_id,
+        rack: entry.rack.as_ref().map(ToString::to_string),
         is_fenced: false,
     };
-    let brokers = said.brokers.iter().map(broker).collect();
+    let brokers = metadata.brokers.iter().map(broker).collect();
     let mut placement = Placement { brokers, ..Placement::default() };
-    for topic in &said.topics {
+    for topic in &metadata.topics {
         let name = topic.name.as_deref().unwrap_or_default();
         if topic.is_internal {
             placement.internal.insert(name.to_owned());
         }
-        for one in &topic.partitions {
-            let partition = TopicPartition::new(name, one.partition_index);
-            if one.leader_id >= 0 {
-                placement.leaders.insert(partition.clone(), one.leader_id);
+        for entry in &topic.partitions {
+            let partition = TopicPartition::new(name, entry.partition_index);
+            if entry.leader_id >= 0 {
+                placement.leaders.insert(partition.clone(), entry.leader_id);
             }
-            let going = moves.get(&partition).map(|going| going.replicas.clone());
-            let replicas = going.unwrap_or_else(|| one.replica_nodes.clone());
+            let reassignment =
+                reassignments.get(&partition).map(|reassignment| reassignment.replicas.clone());
+            let replicas = reassignment.unwrap_or_else(|| entry.replica_nodes.clone());
             placement.replicas.insert(partition, replicas);
         }
     }
-    Ok(Placement { moves, ..placement })
+    Ok(Placement { reassignments, ..placement })
 }
 
 /// Returns the fenced brokers, which a Metadata response omits. Kafka before 4.0 does not report them.
 ///
 /// # Errors
 /// The DescribeCluster request fails.
-pub async fn fenced_brokers(cluster: &Cluster) -> Result<Vec<Broker>, ClusterError> {
+pub async fn fenced_brokers(cluster: &Cluster) -> Result<Vec<BrokerInfo>, ClusterError> {
     let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let response = match cluster.persist(|| cluster.ask(To::Any, &request)).await {
+    let response = match cluster.retry(|| cluster.send(SendTo::Any, &request)).await {
         Err(ClusterError::Call(ClientError::Encode(EncodeError::NotInVersion { .. }))) => {
             return Ok(Vec::new());
         }
         response => response?,
     };
     check(response.error_code, response.error_message.as_deref())?;
-    let fenced = response.brokers.iter().filter(|one| one.is_fenced).map(|one| Broker {
-        id: one.broker_id,
-        rack: one.rack.as_ref().map(ToString::to_string),
+    let fenced = response.brokers.iter().filter(|entry| entry.is_fenced).map(|entry| BrokerInfo {
+        id: entry.broker_id,
+        rack: entry.rack.as_ref().map(ToString::to_string),
         is_fenced: true,
     });
     Ok(fenced.collect())
@@ -123,73 +124,75 @@ pub async fn fenced_brokers(cluster: &Cluster) -> Result<Vec<Broker>, ClusterErr
 ///
 /// # Errors
 /// The ListPartitionReassignments request fails.
-pub async fn moves(cluster: &Cluster) -> Result<BTreeMap<TopicPartition, Move>, ClusterError> {
+pub async fn list_reassignments(
+    cluster: &Cluster,
+) -> Result<BTreeMap<TopicPartition, Reassignment>, ClusterError> {
     let request = list_partition_reassignments::Request { timeout_ms: TIMEOUT_MS, topics: None };
-    let ask_one = async |to| {
-        let answer = cluster.ask(to, &request).await?;
-        check(answer.error_code, answer.error_message.as_deref())?;
-        Ok(answer.topics)
+    let send_to = async |to| {
+        let response = cluster.send(to, &request).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        Ok(response.topics)
     };
     // Any broker can respond, except before Kafka 4, where the request must go to the controller.
-    let ask = || async {
-        match ask_one(To::Any).await {
+    let attempt = || async {
+        match send_to(SendTo::Any).await {
             Err(ClusterError::Refused { code: ErrorCode::NotController, .. }) => {
-                ask_one(To::Controller).await
+                send_to(SendTo::Controller).await
             }
-            answered => answered,
+            result => result,
         }
     };
-    let mut moves = BTreeMap::new();
-    for topic in cluster.persist(ask).await? {
-        for one in topic.partitions {
-            let partition = TopicPartition::new(&*topic.name, one.partition_index);
+    let mut reassignments = BTreeMap::new();
+    for topic in cluster.retry(attempt).await? {
+        for entry in topic.partitions {
+            let partition = TopicPartition::new(&*topic.name, entry.partition_index);
             // The response lists all current replicas, including those being removed.
-            let mut replicas = one.replicas;
-            replicas.retain(|id| !one.removing_replicas.contains(id));
-            let going = Move {
+            let mut replicas = entry.replicas;
+            replicas.retain(|id| !entry.removing_replicas.contains(id));
+            let reassignment = Reassignment {
                 topic: topic.name.to_string(),
-                partition: one.partition_index,
+                partition: entry.partition_index,
                 replicas,
-                adding: one.adding_replicas,
-                removing: one.removing_replicas,
+                adding: entry.adding_replicas,
+                removing: entry.removing_replicas,
             };
-            moves.insert(partition, going);
+            reassignments.insert(partition, reassignment);
         }
     }
-    Ok(moves)
+    Ok(reassignments)
 }
 
 /// Returns the brokers whose offline replicas block these reassignments.
 ///
 /// # Errors
 /// The Metadata request fails.
-pub async fn missed(
+pub async fn blocking_brokers(
     cluster: &Cluster,
-    moves: &BTreeMap<TopicPartition, Move>,
+    reassignments: &BTreeMap<TopicPartition, Reassignment>,
 ) -> Result<BTreeSet<i32>, ClusterError> {
-    let topics: BTreeSet<&str> = moves.keys().map(|one| &*one.topic).collect();
+    let topics: BTreeSet<&str> = reassignments.keys().map(|entry| &*entry.topic).collect();
     let topics = Vec::from_iter(topics);
-    let said = cluster.persist(|| cluster.metadata(Some(&topics))).await?;
-    let mut missed = BTreeSet::new();
-    for topic in &said.topics {
+    let metadata = cluster.retry(|| cluster.metadata(Some(&topics))).await?;
+    let mut offline = BTreeSet::new();
+    for topic in &metadata.topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        for one in &topic.partitions {
-            let partition = TopicPartition::new(name, one.partition_index);
-            let Some(going) = moves.get(&partition) else { continue };
-            let is_in_sync = |id: &i32| one.isr_nodes.contains(id);
-            let needed = if one.leader_id < 0 {
+        for entry in &topic.partitions {
+            let partition = TopicPartition::new(name, entry.partition_index);
+            let Some(reassignment) = reassignments.get(&partition) else { continue };
+            let is_in_sync = |id: &i32| entry.isr_nodes.contains(id);
+            let needed = if entry.leader_id < 0 {
                 // There is no leader to replicate from.
-                &one.replica_nodes
-            } else if !going.replicas.iter().any(is_in_sync) {
+                &entry.replica_nodes
+            } else if !reassignment.replicas.iter().any(is_in_sync) {
                 // One target replica must be in sync before the old replicas are removed.
-                &going.replicas
+                &reassignment.replicas
             } else {
-                &going.adding
+                &reassignment.adding
             };
-            missed.extend(needed.iter().filter(|id| one.offline_replicas.contains(id)));
+            offline.extend(needed.iter().filter(|id| entry.offline_replicas.contains(id)));
         }
     }
-    Ok(missed)
+    Ok(offline)
 }
 
 /// Starts reassigning partitions to the given replicas. `None` cancels a partition's reassignment.
@@ -198,13 +201,13 @@ pub async fn missed(
 /// The error of the first rejected partition. The other reassignments may have started.
 pub async fn reassign(
     cluster: &Cluster,
-    wanted: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
+    targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>,
 ) -> Result<(), ClusterError> {
     let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
-    for (partition, replicas) in wanted {
+    for (partition, replicas) in targets {
         let (partition_index, replicas) = (partition.partition, replicas.clone());
-        let one = ReassignablePartition { partition_index, replicas };
-        topics.entry(&partition.topic).or_default().push(one);
+        let entry = ReassignablePartition { partition_index, replicas };
+        topics.entry(&partition.topic).or_default().push(entry);
     }
     let topic = |(name, partitions): (&str, _)| ReassignableTopic { name: name.into(), partitions };
     let request = alter_partition_reassignments::Request {
@@ -212,28 +215,28 @@ pub async fn reassign(
         allow_replication_factor_change: true,
         topics: topics.into_iter().map(topic).collect(),
     };
-    let ask = || async {
-        let answer = cluster.ask(To::Controller, &request).await?;
-        check(answer.error_code, answer.error_message.as_deref())?;
-        for topic in answer.responses {
-            for one in topic.partitions {
+    let attempt = || async {
+        let response = cluster.send(SendTo::Controller, &request).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        for topic in response.responses {
+            for entry in topic.partitions {
                 // The reassignment completed before it could be cancelled.
-                if one.error_code == ErrorCode::NoReassignmentInProgress.code() {
+                if entry.error_code == ErrorCode::NoReassignmentInProgress.code() {
                     continue;
                 }
-                let partition = TopicPartition::new(&*topic.name, one.partition_index);
-                check(one.error_code, one.error_message.as_deref())
-                    .map_err(|error| error.about(&partition))?;
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                check(entry.error_code, entry.error_message.as_deref())
+                    .map_err(|error| error.with_context(&partition))?;
             }
         }
         Ok(())
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 /// The type of a leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Election {
+pub enum ElectionType {
     /// Elects the first replica, if it is in sync.
     Preferred = 0,
     /// Elects any live replica when no in-sync replica is available.
@@ -246,7 +249,7 @@ pub enum Election {
 /// The ElectLeaders request as a whole fails.
 pub async fn elect(
     cluster: &Cluster,
-    election: Election,
+    election: ElectionType,
     partitions: &BTreeSet<TopicPartition>,
 ) -> Result<BTreeMap<TopicPartition, Result<(), ClusterError>>, ClusterError> {
     let topic = |(topic, partitions): (&str, Vec<i32>)| elect_leaders::TopicPartitions {
@@ -258,20 +261,23 @@ pub async fn elect(
         topic_partitions: Some(by_topic(partitions).into_iter().map(topic).collect()),
         timeout_ms: TIMEOUT_MS,
     };
-    let ask = || async {
-        let answer = cluster.ask(To::Controller, &request).await?;
-        check(answer.error_code, None)?;
-        Ok(answer.replica_election_results)
+    let attempt = || async {
+        let response = cluster.send(SendTo::Controller, &request).await?;
+        check(response.error_code, None)?;
+        Ok(response.replica_election_results)
     };
     let mut elected = BTreeMap::new();
-    for topic in cluster.persist(ask).await? {
-        for one in topic.partition_result {
-            let partition = TopicPartition::new(&*topic.topic, one.partition_id);
+    for topic in cluster.retry(attempt).await? {
+        for entry in topic.partition_result {
+            let partition = TopicPartition::new(&*topic.topic, entry.partition_id);
             // The partition already has the desired leader.
-            let is_done = one.error_code == ErrorCode::ElectionNotNeeded.code();
-            let result =
-                if is_done { Ok(()) } else { check(one.error_code, one.error_message.as_deref()) };
-            let result = result.map_err(|error| error.about(&partition));
+            let is_done = entry.error_code == ErrorCode::ElectionNotNeeded.code();
+            let result = if is_done {
+                Ok(())
+            } else {
+                check(entry.error_code, entry.error_message.as_deref())
+            };
+            let result = result.map_err(|error| error.with_context(&partition));
             elected.insert(partition, result);
         }
     }

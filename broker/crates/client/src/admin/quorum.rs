@@ -4,7 +4,7 @@ use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_quorum::{self, ReplicaState};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, ClusterError, To, check};
+use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
 /// The state of the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -16,13 +16,13 @@ pub struct Quorum {
     pub high_watermark: i64,
     /// The active controller's clock at the time of the response, in ms since the Unix epoch.
     pub clock_ms: Option<i64>,
-    pub voters: Vec<Member>,
-    pub observers: Vec<Member>,
+    pub voters: Vec<QuorumMember>,
+    pub observers: Vec<QuorumMember>,
 }
 
 /// A voter or observer of the metadata quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Member {
+pub struct QuorumMember {
     pub id: i32,
     /// The number of committed metadata entries that this member lacks.
     pub behind: i64,
@@ -31,20 +31,20 @@ pub struct Member {
 }
 
 /// A member without contact for longer counts as offline. Healthy members respond several times in this period.
-const SILENT_MS_MAX: i64 = 1_000;
+const CONTACT_TIMEOUT_MS: i64 = 1_000;
 
 /// A voter that lags by more entries is not ready for an election.
-const BEHIND_MAX: i64 = 100;
+const LAG_MAX: i64 = 100;
 
-impl Member {
+impl QuorumMember {
     /// Returns whether the member was recently in contact with the active controller.
-    pub fn is_heard(&self) -> bool {
-        self.silent_ms.is_some_and(|silent_ms| silent_ms <= SILENT_MS_MAX)
+    pub fn is_online(&self) -> bool {
+        self.silent_ms.is_some_and(|silent_ms| silent_ms <= CONTACT_TIMEOUT_MS)
     }
 
     /// Returns whether the member has caught up, except for entries in flight.
-    pub fn is_current(&self) -> bool {
-        self.behind <= BEHIND_MAX
+    pub fn is_caught_up(&self) -> bool {
+        self.behind <= LAG_MAX
     }
 }
 
@@ -60,28 +60,30 @@ pub fn request() -> describe_quorum::Request {
 ///
 /// # Errors
 /// The response has an error code or no partition.
-pub fn read(mut said: describe_quorum::Response) -> Result<Quorum, ClusterError> {
-    check(said.error_code, said.error_message.as_deref())?;
-    let found = said.topics.pop().and_then(|mut topic| topic.partitions.pop());
-    let silent = ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
-    let found = found.ok_or(silent)?;
-    check(found.error_code, found.error_message.as_deref())?;
+pub fn read(mut response: describe_quorum::Response) -> Result<Quorum, ClusterError> {
+    check(response.error_code, response.error_message.as_deref())?;
+    let partition = response.topics.pop().and_then(|mut topic| topic.partitions.pop());
+    let empty_response =
+        ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
+    let partition = partition.ok_or(empty_response)?;
+    check(partition.error_code, partition.error_message.as_deref())?;
     // The active controller reports the current time as its own last fetch time.
-    let active = found.current_voters.iter().find(|voter| voter.replica_id == found.leader_id);
+    let active =
+        partition.current_voters.iter().find(|voter| voter.replica_id == partition.leader_id);
     let clock_ms = active.map(|active| active.last_fetch_timestamp).filter(|ms| *ms >= 0);
-    let member = |one: &ReplicaState| Member {
-        id: one.replica_id,
-        behind: (found.high_watermark - one.log_end_offset).max(0),
-        silent_ms: (one.last_fetch_timestamp >= 0)
-            .then(|| (clock_ms.unwrap_or(-1) - one.last_fetch_timestamp).max(0)),
+    let member = |replica: &ReplicaState| QuorumMember {
+        id: replica.replica_id,
+        behind: (partition.high_watermark - replica.log_end_offset).max(0),
+        silent_ms: (replica.last_fetch_timestamp >= 0)
+            .then(|| (clock_ms.unwrap_or(-1) - replica.last_fetch_timestamp).max(0)),
     };
     Ok(Quorum {
-        leader: (found.leader_id >= 0).then_some(found.leader_id),
-        leader_epoch: found.leader_epoch,
-        high_watermark: found.high_watermark,
+        leader: (partition.leader_id >= 0).then_some(partition.leader_id),
+        leader_epoch: partition.leader_epoch,
+        high_watermark: partition.high_watermark,
         clock_ms,
-        voters: found.current_voters.iter().map(member).collect(),
-        observers: found.observers.iter().map(member).collect(),
+        voters: partition.current_voters.iter().map(member).collect(),
+        observers: partition.observers.iter().map(member).collect(),
     })
 }
 
@@ -90,5 +92,5 @@ pub fn read(mut said: describe_quorum::Response) -> Result<Quorum, ClusterError>
 /// # Errors
 /// The DescribeQuorum request fails.
 pub async fn describe(cluster: &Cluster) -> Result<Quorum, ClusterError> {
-    cluster.persist(|| async { read(cluster.ask(To::Any, &request()).await?) }).await
+    cluster.retry(|| async { read(cluster.send(SendTo::Any, &request()).await?) }).await
 }

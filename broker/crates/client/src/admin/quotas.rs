@@ -7,7 +7,7 @@ use protocol_codec::messages::describe_client_quotas::ComponentData;
 use protocol_codec::messages::{alter_client_quotas, describe_client_quotas};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, ClusterError, To, check};
+use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
 /// A quota entity: a name for each of `user`, `client-id` and `ip` that applies. `None` is the default entity.
 pub type Entity = BTreeMap<String, Option<String>>;
@@ -22,7 +22,7 @@ pub struct Quota {
 
 /// A filter on one component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Match {
+pub enum EntityFilter {
     Named(String),
     /// The default entity, which applies where no specific quota is set.
     Default,
@@ -36,36 +36,36 @@ pub enum Match {
 /// The DescribeClientQuotas request fails.
 pub async fn find(
     cluster: &Cluster,
-    of: &[(&str, Match)],
+    filters: &[(&str, EntityFilter)],
     is_exact: bool,
 ) -> Result<Vec<Quota>, ClusterError> {
-    let component = |(kind, name): &(&str, Match)| {
+    let component = |(kind, name): &(&str, EntityFilter)| {
         let (match_type, name) = match name {
-            Match::Named(name) => (0, Some(name.as_str().into())),
-            Match::Default => (1, None),
-            Match::Any => (2, None),
+            EntityFilter::Named(name) => (0, Some(name.as_str().into())),
+            EntityFilter::Default => (1, None),
+            EntityFilter::Any => (2, None),
         };
         ComponentData { entity_type: (*kind).into(), match_type, r#match: name }
     };
-    let components = of.iter().map(component).collect();
+    let components = filters.iter().map(component).collect();
     let request = describe_client_quotas::Request { components, strict: is_exact };
-    let ask = || async {
-        let answer = cluster.ask(To::Any, &request).await?;
-        check(answer.error_code, answer.error_message.as_deref())?;
-        Ok(answer.entries.unwrap_or_default())
+    let attempt = || async {
+        let response = cluster.send(SendTo::Any, &request).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        Ok(response.entries.unwrap_or_default())
     };
-    let quota = |one: describe_client_quotas::EntryData| {
+    let quota = |item: describe_client_quotas::EntryData| {
         let name = |name: protocol_codec::StrBytes| name.to_string();
         let part = |part: describe_client_quotas::EntityData| {
             (part.entity_type.to_string(), part.entity_name.map(name))
         };
-        let value = |one: describe_client_quotas::ValueData| (one.key.to_string(), one.value);
+        let value = |item: describe_client_quotas::ValueData| (item.key.to_string(), item.value);
         Quota {
-            entity: one.entity.into_iter().map(part).collect(),
-            values: one.values.into_iter().map(value).collect(),
+            entity: item.entity.into_iter().map(part).collect(),
+            values: item.values.into_iter().map(value).collect(),
         }
     };
-    Ok(cluster.persist(ask).await?.into_iter().map(quota).collect())
+    Ok(cluster.retry(attempt).await?.into_iter().map(quota).collect())
 }
 
 /// Sets quotas of an entity. A value of `None` removes the quota.
@@ -91,10 +91,10 @@ pub async fn alter(
         ops: changes.iter().map(op).collect(),
     };
     let request = alter_client_quotas::Request { entries: vec![entry], validate_only: false };
-    let ask = || async {
-        let answer = cluster.ask(To::Controller, &request).await?;
-        let mut all = answer.entries.iter();
-        all.try_for_each(|one| check(one.error_code, one.error_message.as_deref()))
+    let attempt = || async {
+        let response = cluster.send(SendTo::Controller, &request).await?;
+        let mut all = response.entries.iter();
+        all.try_for_each(|item| check(item.error_code, item.error_message.as_deref()))
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }

@@ -16,8 +16,8 @@ use crate::registry::SchemaRef;
 
 /// A key or value to write as JSON.
 #[derive(Clone, Copy, Debug)]
-pub enum Shown<'a> {
-    AsItIs(Option<&'a [u8]>),
+pub enum FieldView<'a> {
+    Raw(Option<&'a [u8]>),
     /// JSON that was decoded with a schema.
     Json(&'a str),
 }
@@ -27,7 +27,7 @@ pub fn write(
     out: &mut Vec<u8>,
     topic: &str,
     record: &ConsumerRecord<'_>,
-    shown: (Shown<'_>, Shown<'_>),
+    shown: (FieldView<'_>, FieldView<'_>),
 ) {
     write_open(out, topic, record, shown);
     out.push(b'}');
@@ -39,15 +39,15 @@ pub fn write_with_schemas(
     out: &mut Vec<u8>,
     topic: &str,
     record: &ConsumerRecord<'_>,
-    shown: (Shown<'_>, Shown<'_>),
-    (of_key, of_value): (Option<SchemaRef>, Option<SchemaRef>),
+    shown: (FieldView<'_>, FieldView<'_>),
+    (key_schema, value_schema): (Option<SchemaRef>, Option<SchemaRef>),
 ) {
     write_open(out, topic, record, shown);
     // Serializing strings and numbers to memory cannot fail.
     out.extend_from_slice(b",\"key_schema\":");
-    let _ = serde_json::to_writer(&mut *out, &of_key);
+    let _ = serde_json::to_writer(&mut *out, &key_schema);
     out.extend_from_slice(b",\"value_schema\":");
-    let _ = serde_json::to_writer(&mut *out, &of_value);
+    let _ = serde_json::to_writer(&mut *out, &value_schema);
     out.push(b'}');
 }
 
@@ -55,7 +55,7 @@ fn write_open(
     out: &mut Vec<u8>,
     topic: &str,
     record: &ConsumerRecord<'_>,
-    (key, value): (Shown<'_>, Shown<'_>),
+    (key, value): (FieldView<'_>, FieldView<'_>),
 ) {
     let ConsumerRecord { partition, offset, timestamp_ms, .. } = record;
     out.extend_from_slice(b"{\"topic\":");
@@ -65,12 +65,12 @@ fn write_open(
         out,
         ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp_ms},\"key\":"
     );
-    shown(out, key);
+    write_field(out, key);
     out.extend_from_slice(b",\"value\":");
-    shown(out, value);
+    write_field(out, value);
     out.extend_from_slice(b",\"headers\":[");
-    for (at, header) in record.headers.enumerate() {
-        out.extend_from_slice(if at == 0 { b"{\"key\":" } else { b",{\"key\":" });
+    for (index, header) in record.headers.enumerate() {
+        out.extend_from_slice(if index == 0 { b"{\"key\":" } else { b",{\"key\":" });
         bytes(out, Some(header.key));
         out.extend_from_slice(b",\"value\":");
         bytes(out, header.value);
@@ -79,17 +79,17 @@ fn write_open(
     out.push(b']');
 }
 
-fn shown(out: &mut Vec<u8>, field: Shown<'_>) {
+fn write_field(out: &mut Vec<u8>, field: FieldView<'_>) {
     match field {
-        Shown::AsItIs(field) => bytes(out, field),
-        Shown::Json(json) => out.extend_from_slice(json.as_bytes()),
+        FieldView::Raw(field) => bytes(out, field),
+        FieldView::Json(json) => out.extend_from_slice(json.as_bytes()),
     }
 }
 
 fn bytes(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     match bytes.map(std::str::from_utf8) {
         None => out.extend_from_slice(b"null"),
-        Some(Ok(said)) => text(out, said),
+        Some(Ok(string)) => text(out, string),
         Some(Err(_)) => {
             out.extend_from_slice(b"{\"base64\":\"");
             let encoded = BASE64_STANDARD.encode(bytes.unwrap_or_default());
@@ -181,9 +181,9 @@ impl<'de> Visitor<'de> for BytesVisitor {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
         if map.next_key::<Cow<'de, str>>()?.is_none_or(|key| key != "base64") {
-            let why = "expected a string, found an object; use --registry to encode it with a schema, \
+            let message = "expected a string, found an object; use --registry to encode it with a schema, \
                  or jq '.value |= tojson' to convert it to a string";
-            return Err(A::Error::custom(why));
+            return Err(A::Error::custom(message));
         }
         let encoded: Cow<'de, str> = map.next_value()?;
         let decoded = BASE64_STANDARD.decode(encoded.as_bytes()).map_err(A::Error::custom)?;
@@ -212,7 +212,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_record_is_the_same_behind_its_json(
+        fn record_round_trips_through_json(
             key in field(),
             value in field(),
             headers in proptest::collection::vec((any::<Vec<u8>>(), field()), 0..4),
@@ -234,7 +234,7 @@ mod tests {
                 headers: record.headers,
             };
             let mut line = Vec::new();
-            let shown = (Shown::AsItIs(record.key), Shown::AsItIs(record.value));
+            let shown = (FieldView::Raw(record.key), FieldView::Raw(record.value));
             write(&mut line, "t", &record, shown);
             prop_assert!(!line.contains(&b'\n'));
             let read: JsonRecord<'_> = serde_json::from_slice(&line).unwrap();
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_by_hand_needs_a_value_only() {
+    fn only_value_is_required() {
         let read = |text| serde_json::from_str::<JsonRecord<'_>>(text).map_err(|e| e.to_string());
         let elsewhere = r#"{"value":"v","topic":"t","partition":1,"offset":2}"#;
         assert_eq!(read(elsewhere).unwrap().value.unwrap().0, &b"v"[..]);

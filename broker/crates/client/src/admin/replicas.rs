@@ -12,7 +12,7 @@ use crate::cluster::Cluster;
 
 /// An out-of-sync replica on an unfenced broker, which should be catching up.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Lacking {
+pub struct LaggingReplica {
     pub topic: String,
     pub partition: i32,
     pub broker: i32,
@@ -33,40 +33,44 @@ pub fn missing<'a>(
 }
 
 /// Returns up to `limit` out-of-sync replicas from a Metadata response, sorted by partition.
-pub async fn lacking(cluster: &Cluster, said: &metadata::Response, most: usize) -> Vec<Lacking> {
-    let serves = |id: &&i32| said.brokers.iter().any(|one| one.node_id == **id);
-    let mut places = Vec::new();
-    for topic in &said.topics {
+pub async fn lagging(
+    cluster: &Cluster,
+    metadata: &metadata::Response,
+    limit: usize,
+) -> Vec<LaggingReplica> {
+    let is_unfenced = |id: &&i32| metadata.brokers.iter().any(|entry| entry.node_id == **id);
+    let mut replicas = Vec::new();
+    for topic in &metadata.topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        for one in &topic.partitions {
-            let partition = TopicPartition::new(name, one.partition_index);
-            let missing = one.replica_nodes.iter().filter(|id| !one.isr_nodes.contains(id));
-            let missing = missing.filter(serves);
-            places.extend(missing.map(|id| (partition.clone(), *id, one.leader_id)));
+        for entry in &topic.partitions {
+            let partition = TopicPartition::new(name, entry.partition_index);
+            let missing = entry.replica_nodes.iter().filter(|id| !entry.isr_nodes.contains(id));
+            let missing = missing.filter(is_unfenced);
+            replicas.extend(missing.map(|id| (partition.clone(), *id, entry.leader_id)));
         }
     }
-    places.sort();
-    places.truncate(most);
-    let sizes = sizes(cluster, &places).await;
+    replicas.sort();
+    replicas.truncate(limit);
+    let sizes = sizes(cluster, &replicas).await;
     let size =
         |broker: i32, partition: &TopicPartition| sizes.get(&(broker, partition.clone())).copied();
-    let lacking = places.into_iter().map(|(place, broker, leader)| Lacking {
-        bytes: size(broker, &place),
-        leader_bytes: size(leader, &place),
-        topic: place.topic.to_string(),
-        partition: place.partition,
+    let lagging = replicas.into_iter().map(|(partition, broker, leader)| LaggingReplica {
+        bytes: size(broker, &partition),
+        leader_bytes: size(leader, &partition),
+        topic: partition.topic.to_string(),
+        partition: partition.partition,
         broker,
     });
-    lacking.collect()
+    lagging.collect()
 }
 
 /// Returns replica sizes by broker and partition. Brokers that fail to respond are omitted.
 async fn sizes(
     cluster: &Cluster,
-    places: &[(TopicPartition, i32, i32)],
+    replicas: &[(TopicPartition, i32, i32)],
 ) -> BTreeMap<(i32, TopicPartition), i64> {
     let mut wanted: BTreeMap<i32, BTreeSet<&TopicPartition>> = BTreeMap::new();
-    for (partition, follower, leader) in places {
+    for (partition, follower, leader) in replicas {
         for broker in [follower, leader].into_iter().filter(|id| **id >= 0) {
             wanted.entry(*broker).or_default().insert(partition);
         }
@@ -78,13 +82,15 @@ async fn sizes(
     };
     let requests = wanted.into_iter().map(|(id, partitions)| (id, request(partitions))).collect();
     let mut sizes = BTreeMap::new();
-    for (broker, answer) in cluster.ask_each(requests).await {
-        let topics =
-            answer.into_iter().flat_map(|answer| answer.results).flat_map(|one| one.topics);
+    for (broker, response) in cluster.send_to_each(requests).await {
+        let topics = response
+            .into_iter()
+            .flat_map(|response| response.results)
+            .flat_map(|entry| entry.topics);
         for topic in topics {
-            for one in topic.partitions.iter().filter(|one| !one.is_future_key) {
-                let partition = TopicPartition::new(&*topic.name, one.partition_index);
-                sizes.insert((broker, partition), one.partition_size);
+            for entry in topic.partitions.iter().filter(|entry| !entry.is_future_key) {
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                sizes.insert((broker, partition), entry.partition_size);
             }
         }
     }

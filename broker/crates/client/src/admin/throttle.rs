@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::TopicPartition;
 
-use super::configs::{self, Change, Resource};
+use super::configs::{self, AlterConfigOp, ConfigTarget};
 use super::placement::{self, Placement, Replicas};
 use crate::cluster::{Cluster, ClusterError};
 
@@ -23,40 +23,41 @@ const REPLICAS: [&str; 2] =
 ///
 /// # Errors
 /// Altering a topic or broker config fails.
-pub async fn limit(
+pub async fn apply(
     cluster: &Cluster,
-    now: &Placement,
+    current: &Placement,
     planned: &Replicas,
     bytes_per_second: u64,
 ) -> Result<(), ClusterError> {
-    let (topics, brokers) = limits(now, planned);
+    let (topics, brokers) = throttled_replicas(current, planned);
     let named = |(topic, lists): (&str, [String; 2])| {
-        let named = REPLICAS.iter().zip(lists).map(|(key, list)| Change::Set((*key).into(), list));
-        (Resource::Topic(topic.to_owned()), named.collect())
+        let named =
+            REPLICAS.iter().zip(lists).map(|(key, list)| AlterConfigOp::Set((*key).into(), list));
+        (ConfigTarget::Topic(topic.to_owned()), named.collect())
     };
     let named: Vec<_> = topics.into_iter().map(named).collect();
     configs::alter_each(cluster, &named).await?;
-    let rates = RATES.map(|key| Change::Set(key.to_owned(), bytes_per_second.to_string()));
-    for id in brokers.into_iter().filter(|id| now.brokers.iter().any(|one| one.id == *id)) {
-        configs::alter(cluster, &Resource::Broker(id), &rates, false).await?;
+    let rates = RATES.map(|key| AlterConfigOp::Set(key.to_owned(), bytes_per_second.to_string()));
+    for id in brokers.into_iter().filter(|id| current.brokers.iter().any(|entry| entry.id == *id)) {
+        configs::alter(cluster, &ConfigTarget::Broker(id), &rates, false).await?;
     }
     Ok(())
 }
 
 /// Returns the throttled replica lists of each topic and the brokers involved, including ongoing reassignments of the
 /// same topics.
-fn limits<'a>(
-    now: &'a Placement,
+fn throttled_replicas<'a>(
+    current: &'a Placement,
     planned: &'a Replicas,
 ) -> (BTreeMap<&'a str, [String; 2]>, BTreeSet<i32>) {
-    let concerned: BTreeSet<&str> = planned.keys().map(|one| &*one.topic).collect();
-    let is_concerned = |one: &&TopicPartition| concerned.contains(&*one.topic);
-    let moving = now.moves.keys().filter(is_concerned).chain(planned.keys());
+    let concerned: BTreeSet<&str> = planned.keys().map(|entry| &*entry.topic).collect();
+    let is_concerned = |entry: &&TopicPartition| concerned.contains(&*entry.topic);
+    let moving = current.reassignments.keys().filter(is_concerned).chain(planned.keys());
     let mut topics: BTreeMap<&str, [String; 2]> = BTreeMap::new();
     let mut brokers = BTreeSet::new();
     for partition in moving.collect::<BTreeSet<_>>() {
-        let from = now.holders(partition);
-        let to = planned.get(partition).or(now.replicas.get(partition)).into_iter().flatten();
+        let from = current.original_replicas(partition);
+        let to = planned.get(partition).or(current.replicas.get(partition)).into_iter().flatten();
         let to: Vec<i32> = to.filter(|id| !from.contains(id)).copied().collect();
         if to.is_empty() {
             continue;
@@ -77,11 +78,16 @@ fn limits<'a>(
 ///
 /// # Errors
 /// The DescribeConfigs request fails.
-pub async fn limited(cluster: &Cluster, topics: &[&str]) -> Result<Vec<String>, ClusterError> {
+pub async fn throttled_topics(
+    cluster: &Cluster,
+    topics: &[&str],
+) -> Result<Vec<String>, ClusterError> {
     let mut limited = BTreeSet::new();
     for key in REPLICAS {
-        let configs = configs::of_topics(cluster, topics, key).await?;
-        let own = configs.into_iter().filter(|(_, one)| one.source == configs::Source::Topic);
+        let configs = configs::describe_for_topics(cluster, topics, key).await?;
+        let own = configs
+            .into_iter()
+            .filter(|(_, entry)| entry.source == configs::ConfigValueSource::Topic);
         limited.extend(own.map(|(topic, _)| topic));
     }
     Ok(limited.into_iter().collect())
@@ -92,18 +98,18 @@ pub async fn limited(cluster: &Cluster, topics: &[&str]) -> Result<Vec<String>, 
 ///
 /// # Errors
 /// Listing the reassignments, or describing or altering a config, fails.
-pub async fn lift(cluster: &Cluster, topics: &[&str]) -> Result<(), ClusterError> {
-    let unset = |keys: [&str; 2]| keys.map(|key| Change::Unset(key.to_owned()));
-    let limited = limited(cluster, topics).await?.into_iter();
+pub async fn remove(cluster: &Cluster, topics: &[&str]) -> Result<(), ClusterError> {
+    let unset = |keys: [&str; 2]| keys.map(|key| AlterConfigOp::Unset(key.to_owned()));
+    let limited = throttled_topics(cluster, topics).await?.into_iter();
     let limited: Vec<_> =
-        limited.map(|topic| (Resource::Topic(topic), unset(REPLICAS).to_vec())).collect();
+        limited.map(|topic| (ConfigTarget::Topic(topic), unset(REPLICAS).to_vec())).collect();
     configs::alter_each(cluster, &limited).await?;
-    let moves = placement::moves(cluster).await?;
-    if moves.keys().any(|one| !topics.contains(&&*one.topic)) {
+    let moves = placement::list_reassignments(cluster).await?;
+    if moves.keys().any(|entry| !topics.contains(&&*entry.topic)) {
         return Ok(());
     }
     for id in cluster.brokers() {
-        configs::alter(cluster, &Resource::Broker(id), &unset(RATES), false).await?;
+        configs::alter(cluster, &ConfigTarget::Broker(id), &unset(RATES), false).await?;
     }
     Ok(())
 }
@@ -111,12 +117,12 @@ pub async fn lift(cluster: &Cluster, topics: &[&str]) -> Result<(), ClusterError
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::placement::Move;
+    use crate::admin::placement::Reassignment;
 
     #[test]
-    fn who_has_a_partition_sends_it_to_who_has_it_not() {
+    fn throttles_source_and_destination_replicas() {
         let partition = |number| TopicPartition::new("letters", number);
-        let going = Move {
+        let reassignment = Reassignment {
             topic: "letters".to_owned(),
             partition: 1,
             replicas: vec![1, 3],
@@ -124,13 +130,13 @@ mod tests {
             removing: vec![2],
         };
         let replicas = [(0, vec![1, 2]), (1, vec![1, 3]), (2, vec![1, 2])];
-        let now = Placement {
+        let current = Placement {
             replicas: replicas.map(|(number, ids)| (partition(number), ids)).into(),
-            moves: [(partition(1), going)].into(),
+            reassignments: [(partition(1), reassignment)].into(),
             ..Placement::default()
         };
         let planned = [(partition(0), vec![3, 1]), (partition(2), vec![2, 1])].into();
-        let (topics, brokers) = limits(&now, &planned);
+        let (topics, brokers) = throttled_replicas(&current, &planned);
         assert_eq!(topics["letters"], ["0:1,0:2,1:1,1:2", "0:3,1:3"]);
         assert_eq!(brokers, [1, 2, 3].into(), "partition 2 only changes its leader");
     }

@@ -12,8 +12,8 @@ use serde::Serialize;
 use storage::TopicPartition;
 
 use super::asking::{by_leader, by_topic};
-use super::configs::{self, Resource};
-use super::offsets::{self, At};
+use super::configs::{self, ConfigTarget};
+use super::offsets::{self, OffsetSpec};
 use crate::cluster::{Cluster, ClusterError, check};
 
 pub use self::changes::{CreatedTopic, NewTopic, create, delete, set_partitions};
@@ -62,9 +62,9 @@ pub struct PartitionDescription {
 /// # Errors
 /// The Metadata request fails.
 pub async fn list(cluster: &Cluster) -> Result<Vec<TopicListing>, ClusterError> {
-    let answer = cluster.persist(|| cluster.metadata(None)).await?;
-    let mut topics: Vec<TopicListing> = answer.topics.iter().filter_map(listing).collect();
-    topics.sort_by(|one, other| one.name.cmp(&other.name));
+    let response = cluster.retry(|| cluster.metadata(None)).await?;
+    let mut topics: Vec<TopicListing> = response.topics.iter().filter_map(listing).collect();
+    topics.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(topics)
 }
 
@@ -89,27 +89,27 @@ pub async fn describe(
     let topics = existing(cluster, names).await?;
     let partitions = partitions_of(&topics);
     let (starts, ends, sizes) = tokio::try_join!(
-        offsets::find(cluster, &partitions, At::Start),
-        offsets::find(cluster, &partitions, At::End),
+        offsets::find(cluster, &partitions, OffsetSpec::Start),
+        offsets::find(cluster, &partitions, OffsetSpec::End),
         sizes(cluster, &partitions),
     )?;
     let mut described = Vec::new();
     for topic in &topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        let partition = |said: &MetadataResponsePartition| {
-            let partition = TopicPartition::new(name, said.partition_index);
+        let partition = |entry: &MetadataResponsePartition| {
+            let partition = TopicPartition::new(name, entry.partition_index);
             PartitionDescription {
-                partition: said.partition_index,
-                leader: Some(said.leader_id).filter(|id| *id >= 0),
-                replicas: said.replica_nodes.clone(),
-                in_sync: said.isr_nodes.clone(),
+                partition: entry.partition_index,
+                leader: Some(entry.leader_id).filter(|id| *id >= 0),
+                replicas: entry.replica_nodes.clone(),
+                in_sync: entry.isr_nodes.clone(),
                 start_offset: starts.get(&partition).copied(),
                 end_offset: ends.get(&partition).copied(),
                 size_bytes: sizes.get(&partition).copied(),
             }
         };
         let mut partitions: Vec<_> = topic.partitions.iter().map(partition).collect();
-        partitions.sort_by_key(|one| one.partition);
+        partitions.sort_by_key(|item| item.partition);
         described.push(TopicDescription {
             name: name.to_owned(),
             id: Some(topic.topic_id).filter(|id| !id.is_zero()).map(|id| id.to_string()),
@@ -132,7 +132,7 @@ pub async fn partitions(
     Ok(partitions_of(&existing(cluster, names).await?))
 }
 
-async fn partitions_now(
+async fn partitions_once(
     cluster: &Cluster,
     names: &[&str],
 ) -> Result<Vec<TopicPartition>, ClusterError> {
@@ -142,7 +142,7 @@ async fn partitions_now(
 fn partitions_of(topics: &[MetadataResponseTopic]) -> Vec<TopicPartition> {
     let of = |topic: &MetadataResponseTopic| {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
-        let numbers = topic.partitions.iter().map(|one| one.partition_index);
+        let numbers = topic.partitions.iter().map(|item| item.partition_index);
         numbers.map(move |number| TopicPartition::new(&*name, number)).collect::<Vec<_>>()
     };
     let mut partitions: Vec<TopicPartition> = topics.iter().flat_map(of).collect();
@@ -155,18 +155,18 @@ async fn existing(
     cluster: &Cluster,
     names: &[&str],
 ) -> Result<Vec<MetadataResponseTopic>, ClusterError> {
-    let error = match cluster.persist(|| metadata(cluster, names)).await {
+    let error = match cluster.retry(|| metadata(cluster, names)).await {
         Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => error,
-        said => return said,
+        result => return result,
     };
-    Err(perhaps_misspelt(cluster, names, error).await?)
+    Err(with_suggestion(cluster, names, error).await?)
 }
 
 /// Adds a spelling suggestion to an unknown-topic error, if a similar topic exists.
 ///
 /// # Errors
 /// Listing the topics fails.
-pub async fn perhaps_misspelt(
+pub async fn with_suggestion(
     cluster: &Cluster,
     names: &[&str],
     error: ClusterError,
@@ -174,8 +174,8 @@ pub async fn perhaps_misspelt(
     let all = list(cluster).await?;
     let known = || all.iter().map(|topic| topic.name.as_str());
     let missing = names.iter().find(|name| known().all(|known| known != **name));
-    let meant = missing.and_then(|name| Some((name, nearest(name, known())?)));
-    Ok(match (meant, error) {
+    let suggestion = missing.and_then(|name| Some((name, nearest(name, known())?)));
+    Ok(match (suggestion, error) {
         (Some((name, near)), ClusterError::Refused { code, .. }) => {
             let message = Some(format!("topic {name} does not exist; did you mean {near}?"));
             ClusterError::Refused { code, message }
@@ -200,12 +200,13 @@ async fn metadata(
     let mut topics = cluster.metadata(Some(names)).await?.topics;
     for topic in &topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        check(topic.error_code, None).map_err(|error| error.about(&format!("topic {name}")))?;
+        check(topic.error_code, None)
+            .map_err(|error| error.with_context(&format!("topic {name}")))?;
     }
-    let place = |topic: &MetadataResponseTopic| {
+    let position = |topic: &MetadataResponseTopic| {
         names.iter().position(|name| topic.name.as_deref() == Some(name))
     };
-    topics.sort_by_key(place);
+    topics.sort_by_key(position);
     Ok(topics)
 }
 
@@ -214,11 +215,11 @@ async fn own_configs(
     cluster: &Cluster,
     name: &str,
 ) -> Result<Option<BTreeMap<String, Option<String>>>, ClusterError> {
-    let topic = Resource::Topic(name.to_owned());
+    let topic = ConfigTarget::Topic(name.to_owned());
     match configs::describe(cluster, &topic).await {
         Ok(all) => {
-            let own = all.into_iter().filter(|one| one.source.is_own(&topic));
-            Ok(Some(own.map(|one| (one.name, one.value)).collect()))
+            let own = all.into_iter().filter(|item| item.source.is_own(&topic));
+            Ok(Some(own.map(|item| (item.name, item.value)).collect()))
         }
         Err(error) if is_forbidden(&error) => Ok(None),
         Err(error) => Err(error),
@@ -245,11 +246,11 @@ pub async fn sizes(
     };
     let requests = leaders.iter().map(request).collect();
     let mut sizes = HashMap::new();
-    for answer in cluster.ask_each(requests).await.into_values().flatten() {
-        for topic in answer.results.into_iter().flat_map(|directory| directory.topics) {
-            let current = topic.partitions.iter().filter(|one| !one.is_future_key);
-            sizes.extend(current.map(|one| {
-                (TopicPartition::new(&*topic.name, one.partition_index), one.partition_size)
+    for response in cluster.send_to_each(requests).await.into_values().flatten() {
+        for topic in response.results.into_iter().flat_map(|directory| directory.topics) {
+            let current = topic.partitions.iter().filter(|item| !item.is_future_key);
+            sizes.extend(current.map(|item| {
+                (TopicPartition::new(&*topic.name, item.partition_index), item.partition_size)
             }));
         }
     }

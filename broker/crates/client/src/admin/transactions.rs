@@ -15,7 +15,7 @@ use serde::Serialize;
 use storage::TopicPartition;
 
 use super::asking::{by_leader, by_topic};
-use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
+use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 
 /// A transactional ID in a listing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -60,25 +60,25 @@ pub struct OpenTransaction {
 /// # Errors
 /// Fails if any broker does not respond, because its IDs would be missing.
 pub async fn list(cluster: &Cluster) -> Result<Vec<TransactionListing>, ClusterError> {
-    let ask = || async {
+    let attempt = || async {
         let request = list_transactions::Request { duration_filter: -1, ..Default::default() };
         let requests = cluster.brokers().into_iter().map(|id| (id, request.clone())).collect();
-        let mut found = BTreeMap::new();
-        for answer in cluster.ask_each(requests).await.into_values() {
-            let answer = answer?;
-            check(answer.error_code, None)?;
-            for one in answer.transaction_states {
+        let mut transactions = BTreeMap::new();
+        for response in cluster.send_to_each(requests).await.into_values() {
+            let response = response?;
+            check(response.error_code, None)?;
+            for entry in response.transaction_states {
                 let listing = TransactionListing {
-                    transactional_id: one.transactional_id.to_string(),
-                    state: one.transaction_state.to_string(),
-                    producer_id: one.producer_id,
+                    transactional_id: entry.transactional_id.to_string(),
+                    state: entry.transaction_state.to_string(),
+                    producer_id: entry.producer_id,
                 };
-                found.insert(listing.transactional_id.clone(), listing);
+                transactions.insert(listing.transactional_id.clone(), listing);
             }
         }
-        Ok(found.into_values().collect())
+        Ok(transactions.into_values().collect())
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 /// Describes a transactional ID.
@@ -87,25 +87,26 @@ pub async fn list(cluster: &Cluster) -> Result<Vec<TransactionListing>, ClusterE
 /// The ID is unknown or the request fails.
 pub async fn describe(cluster: &Cluster, id: &str) -> Result<Transaction, ClusterError> {
     let request = describe_transactions::Request { transactional_ids: vec![id.into()] };
-    let ask = || async {
-        let to = To::Coordinator(Coordinated::TransactionalId, id);
-        let answer = cluster.ask(to, &request).await?.transaction_states.pop();
-        let silent = ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
-        let one = answer.ok_or(silent)?;
-        check(one.error_code, None)
-            .map_err(|error| error.about(&format!("transactional id {id}")))?;
-        Ok(one)
+    let attempt = || async {
+        let to = SendTo::Coordinator(CoordinatorKeyType::TransactionalId, id);
+        let response = cluster.send(to, &request).await?.transaction_states.pop();
+        let empty_response =
+            ClusterError::Refused { code: ErrorCode::UnknownServerError, message: None };
+        let entry = response.ok_or(empty_response)?;
+        check(entry.error_code, None)
+            .map_err(|error| error.with_context(&format!("transactional id {id}")))?;
+        Ok(entry)
     };
-    let one = cluster.persist(ask).await?;
+    let entry = cluster.retry(attempt).await?;
     let partitions =
-        one.topics.into_iter().map(|topic| (topic.topic.to_string(), topic.partitions));
+        entry.topics.into_iter().map(|topic| (topic.topic.to_string(), topic.partitions));
     Ok(Transaction {
-        transactional_id: one.transactional_id.to_string(),
-        state: one.transaction_state.to_string(),
-        producer_id: one.producer_id,
-        producer_epoch: one.producer_epoch,
-        timeout_ms: one.transaction_timeout_ms,
-        started_ms: Some(one.transaction_start_time_ms).filter(|ms| *ms >= 0),
+        transactional_id: entry.transactional_id.to_string(),
+        state: entry.transaction_state.to_string(),
+        producer_id: entry.producer_id,
+        producer_epoch: entry.producer_epoch,
+        timeout_ms: entry.transaction_timeout_ms,
+        started_ms: Some(entry.transaction_start_time_ms).filter(|ms| *ms >= 0),
         partitions: partitions.collect(),
     })
 }
@@ -122,12 +123,12 @@ pub async fn abort(cluster: &Cluster, id: &str) -> Result<(), ClusterError> {
         transaction_timeout_ms: TIMEOUT_MS,
         ..Default::default()
     };
-    let ask = || async {
-        let to = To::Coordinator(Coordinated::TransactionalId, id);
-        check(cluster.ask(to, &request).await?.error_code, None)
-            .map_err(|error| error.about(&format!("transactional id {id}")))
+    let attempt = || async {
+        let to = SendTo::Coordinator(CoordinatorKeyType::TransactionalId, id);
+        check(cluster.send(to, &request).await?.error_code, None)
+            .map_err(|error| error.with_context(&format!("transactional id {id}")))
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 /// Returns the open transactions in these partitions.
@@ -138,38 +139,39 @@ pub async fn open(
     cluster: &Cluster,
     partitions: &[TopicPartition],
 ) -> Result<Vec<OpenTransaction>, ClusterError> {
-    let mut found = cluster.persist(|| open_now(cluster, partitions)).await?;
-    if found.is_empty() {
-        return Ok(found);
+    let mut transactions = cluster.retry(|| open_once(cluster, partitions)).await?;
+    if transactions.is_empty() {
+        return Ok(transactions);
     }
     // Query the coordinators after the partitions, so that a new transaction is not mistaken for a hanging one.
-    let mut of_producers = BTreeMap::new();
-    let producers: BTreeSet<i64> = found.iter().map(|one| one.producer_id).collect();
+    let mut by_producer = BTreeMap::new();
+    let producers: BTreeSet<i64> = transactions.iter().map(|entry| entry.producer_id).collect();
     for listed in
-        list(cluster).await?.into_iter().filter(|one| producers.contains(&one.producer_id))
+        list(cluster).await?.into_iter().filter(|entry| producers.contains(&entry.producer_id))
     {
-        let one = describe(cluster, &listed.transactional_id).await?;
-        of_producers.insert(one.producer_id, one);
+        let entry = describe(cluster, &listed.transactional_id).await?;
+        by_producer.insert(entry.producer_id, entry);
     }
-    for one in &mut found {
-        let known = of_producers.get(&one.producer_id).filter(|known| {
-            known.partitions.get(&one.topic).is_some_and(|all| all.contains(&one.partition))
+    for entry in &mut transactions {
+        let known = by_producer.get(&entry.producer_id).filter(|known| {
+            known.partitions.get(&entry.topic).is_some_and(|all| all.contains(&entry.partition))
         });
-        one.transactional_id = known.map(|known| known.transactional_id.clone());
+        entry.transactional_id = known.map(|known| known.transactional_id.clone());
     }
-    if found.iter().any(|one| one.transactional_id.is_none()) {
+    if transactions.iter().any(|entry| entry.transactional_id.is_none()) {
         // A transaction that has ended in the meantime is not hanging either.
-        let still = cluster.persist(|| open_now(cluster, partitions)).await?;
-        let place = |one: &OpenTransaction| {
-            (one.topic.clone(), one.partition, one.producer_id, one.start_offset)
+        let still = cluster.retry(|| open_once(cluster, partitions)).await?;
+        let key = |entry: &OpenTransaction| {
+            (entry.topic.clone(), entry.partition, entry.producer_id, entry.start_offset)
         };
-        let still: BTreeSet<_> = still.iter().map(place).collect();
-        found.retain(|one| one.transactional_id.is_some() || still.contains(&place(one)));
+        let still: BTreeSet<_> = still.iter().map(key).collect();
+        transactions
+            .retain(|entry| entry.transactional_id.is_some() || still.contains(&key(entry)));
     }
-    Ok(found)
+    Ok(transactions)
 }
 
-async fn open_now(
+async fn open_once(
     cluster: &Cluster,
     partitions: &[TopicPartition],
 ) -> Result<Vec<OpenTransaction>, ClusterError> {
@@ -183,21 +185,23 @@ async fn open_now(
         (*leader, describe_producers::Request { topics })
     };
     let requests = leaders.iter().map(request).collect();
-    let mut found = Vec::new();
-    for answer in cluster.ask_each(requests).await.into_values() {
-        for topic in answer?.topics {
-            for one in topic.partitions {
-                let partition = TopicPartition::new(&*topic.name, one.partition_index);
-                check(one.error_code, one.error_message.as_deref())
-                    .map_err(|error| error.about(&partition))?;
-                let open =
-                    one.active_producers.iter().filter(|one| one.current_txn_start_offset >= 0);
-                found.extend(open.map(|producer| open_transaction(&partition, producer)));
+    let mut transactions = Vec::new();
+    for response in cluster.send_to_each(requests).await.into_values() {
+        for topic in response?.topics {
+            for entry in topic.partitions {
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                check(entry.error_code, entry.error_message.as_deref())
+                    .map_err(|error| error.with_context(&partition))?;
+                let open = entry
+                    .active_producers
+                    .iter()
+                    .filter(|entry| entry.current_txn_start_offset >= 0);
+                transactions.extend(open.map(|producer| open_transaction(&partition, producer)));
             }
         }
     }
-    found.sort_by(|one, other| (&one.topic, one.partition).cmp(&(&other.topic, other.partition)));
-    Ok(found)
+    transactions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    Ok(transactions)
 }
 
 fn open_transaction(partition: &TopicPartition, producer: &ProducerState) -> OpenTransaction {
@@ -234,14 +238,17 @@ pub async fn abort_hanging(cluster: &Cluster, open: &OpenTransaction) -> Result<
         ..Default::default()
     };
     let request = write_txn_markers::Request { markers: vec![marker] };
-    let ask = || async {
+    let attempt = || async {
         let leaders = by_leader(cluster, std::slice::from_ref(&partition)).await?;
-        let nobody = ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message: None };
-        let leader = *leaders.keys().next().ok_or(nobody)?;
-        let answer = cluster.ask(To::Broker(leader), &request).await?;
-        let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+        let no_leader =
+            ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message: None };
+        let leader = *leaders.keys().next().ok_or(no_leader)?;
+        let response = cluster.send(SendTo::Broker(leader), &request).await?;
+        let topics = response.markers.iter().flat_map(|marker| &marker.topics);
         let mut all = topics.flat_map(|topic| &topic.partitions);
-        all.try_for_each(|one| check(one.error_code, None).map_err(|error| error.about(&partition)))
+        all.try_for_each(|entry| {
+            check(entry.error_code, None).map_err(|error| error.with_context(&partition))
+        })
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }

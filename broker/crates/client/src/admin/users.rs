@@ -10,7 +10,7 @@ use protocol_codec::messages::alter_user_scram_credentials::{
 use protocol_codec::messages::describe_user_scram_credentials::{self, UserName};
 use serde::Serialize;
 
-use crate::cluster::{Cluster, ClusterError, To, check};
+use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
 /// A user with SCRAM credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -33,27 +33,27 @@ pub struct Credential {
 pub async fn list(cluster: &Cluster, name: Option<&str>) -> Result<Vec<User>, ClusterError> {
     let users = name.map(|name| vec![UserName { name: name.into() }]);
     let request = describe_user_scram_credentials::Request { users };
-    let ask = || async {
-        let answer = cluster.ask(To::Any, &request).await?;
-        check(answer.error_code, answer.error_message.as_deref())?;
-        Ok(answer.results)
+    let attempt = || async {
+        let response = cluster.send(SendTo::Any, &request).await?;
+        check(response.error_code, response.error_message.as_deref())?;
+        Ok(response.results)
     };
-    let credential = |one: &describe_user_scram_credentials::CredentialInfo| Credential {
-        mechanism: ScramMechanism::from_code(one.mechanism)
+    let credential = |entry: &describe_user_scram_credentials::CredentialInfo| Credential {
+        mechanism: ScramMechanism::from_code(entry.mechanism)
             .map_or("UNKNOWN", ScramMechanism::name)
             .to_owned(),
-        iterations: one.iterations,
+        iterations: entry.iterations,
     };
     // An unknown user is returned with a per-user error code.
-    let found = cluster.persist(ask).await?.into_iter().filter(|one| one.error_code == 0);
-    let user = |one: describe_user_scram_credentials::DescribeUserScramCredentialsResult| {
-        let mut credentials: Vec<_> = one.credential_infos.iter().map(credential).collect();
+    let found = cluster.retry(attempt).await?.into_iter().filter(|entry| entry.error_code == 0);
+    let user = |entry: describe_user_scram_credentials::DescribeUserScramCredentialsResult| {
+        let mut credentials: Vec<_> = entry.credential_infos.iter().map(credential).collect();
         // Apache Kafka returns the credentials in arbitrary order.
-        credentials.sort_by(|one, other| one.mechanism.cmp(&other.mechanism));
-        User { name: one.user.to_string(), credentials }
+        credentials.sort_by(|a, b| a.mechanism.cmp(&b.mechanism));
+        User { name: entry.user.to_string(), credentials }
     };
     let mut users: Vec<User> = found.map(user).collect();
-    users.sort_by(|one, other| one.name.cmp(&other.name));
+    users.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(users)
 }
 
@@ -101,10 +101,10 @@ async fn alter(
     deletions: Vec<ScramCredentialDeletion>,
 ) -> Result<(), ClusterError> {
     let request = alter_user_scram_credentials::Request { deletions, upsertions };
-    let ask = || async {
-        let answer = cluster.ask(To::Controller, &request).await?;
-        let mut all = answer.results.iter();
-        all.try_for_each(|one| check(one.error_code, one.error_message.as_deref()))
+    let attempt = || async {
+        let response = cluster.send(SendTo::Controller, &request).await?;
+        let mut all = response.results.iter();
+        all.try_for_each(|entry| check(entry.error_code, entry.error_message.as_deref()))
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }

@@ -11,7 +11,7 @@ use crate::ClientError;
 pub enum ClusterError {
     /// No bootstrap server or known broker is reachable. Holds the error for each address.
     #[error("no broker is reachable{}", reasons(.0))]
-    NobodyAnswers(Vec<(Address, ClientError)>),
+    NoBrokerReachable(Vec<(Address, ClientError)>),
     /// A call to one specific broker failed.
     #[error(transparent)]
     Call(#[from] ClientError),
@@ -21,7 +21,7 @@ pub enum ClusterError {
     #[error("the broker at {broker} does not support {api:?}")]
     Unsupported { api: ApiKey, broker: Address },
     /// The response contains an error code.
-    #[error("{}", .message.as_deref().unwrap_or(words(.code)))]
+    #[error("{}", .message.as_deref().unwrap_or(default_message(.code)))]
     Refused { code: ErrorCode, message: Option<String> },
 }
 
@@ -36,10 +36,10 @@ impl ClusterError {
 
     /// Prefixes the message with the affected resource, which brokers often omit.
     #[must_use]
-    pub fn about(self, subject: &impl std::fmt::Display) -> Self {
+    pub fn with_context(self, subject: &impl std::fmt::Display) -> Self {
         match self {
             Self::Refused { code, message } => {
-                let message = message.as_deref().unwrap_or(words(&code));
+                let message = message.as_deref().unwrap_or(default_message(&code));
                 Self::Refused { code, message: Some(format!("{subject}: {message}")) }
             }
             other => other,
@@ -48,31 +48,31 @@ impl ClusterError {
 
     /// Returns whether a retry may succeed. Unlike in Kafka's clients, an unknown topic is not retriable, so that the
     /// user sees the error immediately.
-    pub fn is_passing(&self) -> bool {
+    pub fn is_retriable(&self) -> bool {
         match self {
             Self::Refused { code: ErrorCode::UnknownTopicOrPartition, .. } => false,
             Self::Refused { code, .. } => code.is_retriable(),
             Self::Call(ClientError::Encode(_) | ClientError::Decode(_)) => false,
             Self::Call(_) => true,
-            Self::NobodyAnswers(_) | Self::NoSuchBroker(_) | Self::Unsupported { .. } => false,
+            Self::NoBrokerReachable(_) | Self::NoSuchBroker(_) | Self::Unsupported { .. } => false,
         }
     }
 
     /// Like [`Self::is_transient`], but also true for an unknown topic. Use it for a topic that existed earlier,
     /// because a restarted broker may have stale metadata.
-    pub fn may_pass_later(&self) -> bool {
-        self.is_of_unknown_topic() || self.is_for_a_moment()
+    pub fn is_transient_or_unknown_topic(&self) -> bool {
+        self.is_unknown_topic() || self.is_transient()
     }
 
     /// Like [`Self::is_retriable`], but also true if brokers are unreachable. Use it once the cluster has responded
     /// before.
-    pub fn is_for_a_moment(&self) -> bool {
-        let is_away = matches!(self, Self::NobodyAnswers(_) | Self::NoSuchBroker(_));
-        is_away || self.is_passing()
+    pub fn is_transient(&self) -> bool {
+        let is_unreachable = matches!(self, Self::NoBrokerReachable(_) | Self::NoSuchBroker(_));
+        is_unreachable || self.is_retriable()
     }
 
     /// Returns whether a broker reported an unknown topic name or ID.
-    pub fn is_of_unknown_topic(&self) -> bool {
+    pub fn is_unknown_topic(&self) -> bool {
         let code = self.code();
         matches!(code, Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId))
     }
@@ -95,7 +95,7 @@ pub fn check(code: i16, message: Option<&str>) -> Result<(), ClusterError> {
 }
 
 /// Returns a message for common error codes that arrive without one.
-fn words(code: &ErrorCode) -> &'static str {
+fn default_message(code: &ErrorCode) -> &'static str {
     match code {
         ErrorCode::UnknownTopicOrPartition => "the topic or partition does not exist",
         ErrorCode::UnknownTopicId => "the topic was deleted",
@@ -121,11 +121,13 @@ fn words(code: &ErrorCode) -> &'static str {
 
 fn reasons(failures: &[(Address, ClientError)]) -> String {
     let mut out = String::new();
-    for (at, (address, error)) in failures.iter().enumerate() {
-        let separator = if at == 0 { ": " } else { "; " };
+    for (index, (address, error)) in failures.iter().enumerate() {
+        let separator = if index == 0 { ": " } else { "; " };
         // Writing to a string cannot fail.
         let _ = match error {
-            ClientError::Unreachable { why, .. } => write!(out, "{separator}{address}: {why}"),
+            ClientError::Unreachable { reason: why, .. } => {
+                write!(out, "{separator}{address}: {why}")
+            }
             other => write!(out, "{separator}{other}"),
         };
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{Request, sasl_authenticate, sasl_handshake};
 
-use super::{Connection, End};
+use super::{CloseReason, Connection};
 use crate::{decode, encode};
 
 /// All brokers since Kafka 2.2 support these versions.
@@ -21,108 +21,114 @@ const AUTHENTICATE_VERSION: i16 = 1;
 
 /// A SASL authentication failure.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum LoginError {
+pub(super) enum SaslError {
     #[error(transparent)]
-    End(#[from] End),
-    #[error("authentication as {user} failed: {why}")]
-    Refused { user: String, why: String },
+    Closed(#[from] CloseReason),
+    #[error("authentication as {user} failed: {reason}")]
+    Refused { user: String, reason: String },
     #[error("failed to authenticate the server: {0}")]
-    Stranger(String),
+    InvalidServer(String),
 }
 
 /// Authenticates on an idle connection. Returns the session lifetime, or `None` if it is unlimited.
-pub(super) async fn log_in(
+pub(super) async fn authenticate(
     connection: &mut Connection,
     identity: &SaslIdentity,
     client_id: &str,
-) -> Result<Option<Duration>, LoginError> {
-    let mut peer = Peer { connection, identity, client_id };
-    peer.handshake().await?;
+) -> Result<Option<Duration>, SaslError> {
+    let mut exchange = SaslExchange { connection, identity, client_id };
+    exchange.handshake().await?;
     let lifetime_ms = match identity.mechanism {
         SaslMechanism::Plain => {
             let message = plain::client_message(&identity.user, &identity.password);
-            peer.say(message).await?.session_lifetime_ms
+            exchange.send_token(message).await?.session_lifetime_ms
         }
-        SaslMechanism::ScramSha256 => peer.prove(ScramMechanism::Sha256).await?,
-        SaslMechanism::ScramSha512 => peer.prove(ScramMechanism::Sha512).await?,
-        SaslMechanism::OauthBearer => peer.show_token().await?,
+        SaslMechanism::ScramSha256 => exchange.scram(ScramMechanism::Sha256).await?,
+        SaslMechanism::ScramSha512 => exchange.scram(ScramMechanism::Sha512).await?,
+        SaslMechanism::OauthBearer => exchange.oauth_bearer().await?,
     };
     let lifetime = u64::try_from(lifetime_ms).ok().filter(|ms| *ms > 0);
     Ok(lifetime.map(Duration::from_millis))
 }
 
-struct Peer<'a> {
+struct SaslExchange<'a> {
     connection: &'a mut Connection,
     identity: &'a SaslIdentity,
     client_id: &'a str,
 }
 
-impl Peer<'_> {
-    async fn handshake(&mut self) -> Result<(), LoginError> {
+impl SaslExchange<'_> {
+    async fn handshake(&mut self) -> Result<(), SaslError> {
         let mechanism = self.identity.mechanism.name();
         let request = sasl_handshake::Request { mechanism: mechanism.into() };
-        let answer = self.ask(HANDSHAKE_VERSION, &request).await?;
-        if answer.error_code == 0 {
+        let response = self.call(HANDSHAKE_VERSION, &request).await?;
+        if response.error_code == 0 {
             return Ok(());
         }
-        let has: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
+        let enabled: Vec<&str> = response.mechanisms.iter().map(|name| &**name).collect();
         Err(self.refused(format!(
             "mechanism {mechanism} is not enabled; the broker offers {}",
-            has.join(", ")
+            enabled.join(", ")
         )))
     }
 
     /// Runs SCRAM, which also authenticates the server.
-    async fn prove(&mut self, mechanism: ScramMechanism) -> Result<i64, LoginError> {
+    async fn scram(&mut self, mechanism: ScramMechanism) -> Result<i64, SaslError> {
         let SaslIdentity { user, password, .. } = self.identity;
         let client = ScramClient::new(mechanism, user, password, &salt::random());
-        let client = if self.identity.is_by_token { client.by_token() } else { client };
-        let challenge = self.say(client.first()).await?.auth_bytes;
-        let (proof, expected) = client.answer(&challenge).map_err(LoginError::Stranger)?;
-        let answer = self.say(proof).await?;
-        if !expected.is(&answer.auth_bytes) {
-            return Err(LoginError::Stranger("the SCRAM server signature is invalid".to_owned()));
+        let client =
+            if self.identity.is_delegation_token { client.with_token_auth() } else { client };
+        let challenge = self.send_token(client.first()).await?.auth_bytes;
+        let (proof, expected) = client.respond(&challenge).map_err(SaslError::InvalidServer)?;
+        let response = self.send_token(proof).await?;
+        if !expected.matches(&response.auth_bytes) {
+            return Err(SaslError::InvalidServer(
+                "the SCRAM server signature is invalid".to_owned(),
+            ));
         }
-        Ok(answer.session_lifetime_ms)
+        Ok(response.session_lifetime_ms)
     }
 
     /// Runs OAUTHBEARER (RFC 7628). The server sends a JSON error first and fails only after the client acknowledges
     /// it.
-    async fn show_token(&mut self) -> Result<i64, LoginError> {
+    async fn oauth_bearer(&mut self) -> Result<i64, SaslError> {
         const ACKNOWLEDGED: u8 = 1;
         let message = format!("n,,\u{1}auth=Bearer {}\u{1}\u{1}", self.identity.password);
-        let answer = self.say(message.into_bytes()).await?;
-        if answer.auth_bytes.is_empty() {
-            return Ok(answer.session_lifetime_ms);
+        let response = self.send_token(message.into_bytes()).await?;
+        if response.auth_bytes.is_empty() {
+            return Ok(response.session_lifetime_ms);
         }
-        self.say(vec![ACKNOWLEDGED]).await?;
-        Err(self.refused(String::from_utf8_lossy(&answer.auth_bytes).into_owned()))
+        self.send_token(vec![ACKNOWLEDGED]).await?;
+        Err(self.refused(String::from_utf8_lossy(&response.auth_bytes).into_owned()))
     }
 
-    async fn say(&mut self, message: Vec<u8>) -> Result<sasl_authenticate::Response, LoginError> {
+    async fn send_token(
+        &mut self,
+        message: Vec<u8>,
+    ) -> Result<sasl_authenticate::Response, SaslError> {
         let request = sasl_authenticate::Request { auth_bytes: Bytes::from(message) };
-        let answer = self.ask(AUTHENTICATE_VERSION, &request).await?;
-        if answer.error_code == 0 {
-            return Ok(answer);
+        let response = self.call(AUTHENTICATE_VERSION, &request).await?;
+        if response.error_code == 0 {
+            return Ok(response);
         }
-        let code = || format!("{:?}", ErrorCode::from_code(answer.error_code));
-        let why = answer.error_message.as_deref().map_or_else(code, str::to_owned);
-        Err(self.refused(why))
+        let code = || format!("{:?}", ErrorCode::from_code(response.error_code));
+        let reason = response.error_message.as_deref().map_or_else(code, str::to_owned);
+        Err(self.refused(reason))
     }
 
-    async fn ask<R: Request>(
+    async fn call<R: Request>(
         &mut self,
         version: i16,
         request: &R,
-    ) -> Result<R::Response, LoginError> {
-        let stranger = |error: &dyn std::fmt::Display| LoginError::Stranger(error.to_string());
-        let request = encode(version, 0, self.client_id, request).map_err(|e| stranger(&e))?;
-        let answer = self.connection.exchange(request).await?;
-        decode::<R>(version, answer).map_err(|e| stranger(&e))
+    ) -> Result<R::Response, SaslError> {
+        let invalid = |error: &dyn std::fmt::Display| SaslError::InvalidServer(error.to_string());
+        let request = encode(version, 0, self.client_id, request).map_err(|e| invalid(&e))?;
+        let response = self.connection.exchange(request).await?;
+        decode::<R>(version, response).map_err(|e| invalid(&e))
     }
 
-    fn refused(&self, why: String) -> LoginError {
+    fn refused(&self, reason: String) -> SaslError {
         // A console user chooses this name without credentials, and the error is logged.
-        LoginError::Refused { user: self.identity.user.chars().take(256).collect(), why }
+        SaslError::Refused { user: self.identity.user.chars().take(256).collect(), reason }
     }
 }

@@ -76,21 +76,21 @@ impl Fetched {
     /// # Errors
     /// A batch is malformed or has a wrong checksum.
     pub fn read(
-        said: PartitionData,
+        data: PartitionData,
         (from, until): (i64, Option<i64>),
         isolation: Isolation,
     ) -> Result<Self, UnreadableRecords> {
-        let partition = said.partition_index;
-        let bytes = match said.records {
+        let partition = data.partition_index;
+        let bytes = match data.records {
             Some(Records::Memory(bytes)) => bytes,
             _ => Bytes::new(),
         };
-        let aborted = said.aborted_transactions.unwrap_or_default();
+        let aborted = data.aborted_transactions.unwrap_or_default();
         let mut aborted: Vec<(i64, i64)> =
-            aborted.iter().map(|one| (one.first_offset, one.producer_id)).collect();
+            aborted.iter().map(|txn| (txn.first_offset, txn.producer_id)).collect();
         // Descending order, so that `pop` returns the earliest transaction.
-        aborted.sort_unstable_by(|one, other| other.cmp(one));
-        let mut ends_in_vain = HashSet::new();
+        aborted.sort_unstable_by(|a, b| b.cmp(a));
+        let mut aborted_producers = HashSet::new();
         let mut this = Self::deleted(partition, from, from);
         this.until = until;
         for batch in split_batches(bytes) {
@@ -104,16 +104,16 @@ impl Fetched {
             while let Some((_, producer)) =
                 aborted.pop_if(|(first_offset, _)| *first_offset <= header.last_offset())
             {
-                ends_in_vain.insert(producer);
+                aborted_producers.insert(producer);
             }
             let is_control = header.attributes.is_control();
             if is_control {
                 // The marker ends the transaction. The producer's next one may commit.
-                ends_in_vain.remove(&header.producer_id);
+                aborted_producers.remove(&header.producer_id);
             }
             let is_aborted = isolation == Isolation::ReadCommitted
                 && header.attributes.is_transactional()
-                && ends_in_vain.contains(&header.producer_id);
+                && aborted_producers.contains(&header.producer_id);
             if !is_control && !is_aborted && header.last_offset() >= from {
                 batch.view().verify_checksum()?;
                 this.batches.push(batch);
@@ -215,12 +215,13 @@ impl<'a> RecordReader<'a> {
                 return Err(MalformedRecord::RecordCount(header.records_count).into());
             }
             let kind = header.attributes.compression()?;
-            let room = if kind == Compression::None {
+            let remaining = if kind == Compression::None {
                 usize::MAX
             } else {
                 self.limit - self.finished_bytes
             };
-            self.current = Some((header, Decompressor::new(kind, batch.view().payload(), room)?));
+            self.current =
+                Some((header, Decompressor::new(kind, batch.view().payload(), remaining)?));
             self.records_left = header.records_count;
         }
     }

@@ -29,16 +29,16 @@ use tokio::time::sleep;
 
 use self::range::{Subscriber, assign};
 use crate::ClientError;
-use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
+use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 use crate::topic::Topic;
 
 /// The session timeout (`session.timeout.ms`).
-const SESSION_TIME: Duration = Duration::from_secs(10);
+const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
 
-const HEARTBEAT_PAUSE: Duration = Duration::from_secs(3);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The time that a member has to rejoin during a rebalance. Equals Kafka's default `max.poll.interval.ms`.
-const REBALANCE_TIME: Duration = Duration::from_secs(300);
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
 
 const PROTOCOL_TYPE: &str = "consumer";
 const PROTOCOL: &str = "range";
@@ -49,7 +49,7 @@ const SUBSCRIPTION_VERSION: i16 = 0;
 /// The last versions that take a single group, a single member and topic names, respectively.
 const OFFSET_FETCH_VERSION: i16 = 7;
 const LEAVE_GROUP_VERSION: i16 = 2;
-const OFFSET_COMMIT_VERSION_OF_NAMES: i16 = 9;
+const OFFSET_COMMIT_NAMES_VERSION: i16 = 9;
 
 /// A consumer group member. It leaves the group on [`Self::leave`], or one session timeout after it is dropped.
 ///
@@ -63,7 +63,7 @@ pub struct Member {
     generation: i32,
     partitions: Vec<i32>,
     /// Whether the current generation has ended.
-    is_over: watch::Receiver<bool>,
+    needs_rejoin: watch::Receiver<bool>,
     heartbeat: JoinHandle<()>,
 }
 
@@ -73,7 +73,7 @@ impl Member {
     /// # Errors
     /// The coordinator is unreachable or rejects the member.
     pub async fn join(cluster: &Cluster, group: &str, topic: &str) -> Result<Self, ClusterError> {
-        Self::enter(cluster.clone(), group.into(), topic.into(), StrBytes::default()).await
+        Self::join_as(cluster.clone(), group.into(), topic.into(), StrBytes::default()).await
     }
 
     /// Joins the next generation after [`Self::wait_for_rebalance`]. `self` keeps sending heartbeats meanwhile.
@@ -82,30 +82,34 @@ impl Member {
     /// See [`Self::join`].
     pub async fn rejoin(&self) -> Result<Self, ClusterError> {
         let cluster = self.cluster.clone();
-        Self::enter(cluster, self.group.clone(), self.topic.clone(), self.id.clone()).await
+        Self::join_as(cluster, self.group.clone(), self.topic.clone(), self.id.clone()).await
     }
 
-    async fn enter(
+    async fn join_as(
         cluster: Cluster,
         group: Arc<str>,
         topic: StrBytes,
         mut id: StrBytes,
     ) -> Result<Self, ClusterError> {
         loop {
-            let entered = cluster.persist(|| share(&cluster, &group, &topic, &id)).await;
-            match entered {
-                Ok(Entered::Share { member, generation, partitions, shared_out }) => {
-                    let (over, is_over) = watch::channel(false);
-                    let beat = heartbeat::Request {
+            let outcome = cluster.retry(|| join_and_sync(&cluster, &group, &topic, &id)).await;
+            match outcome {
+                Ok(JoinOutcome::Assigned { member, generation, partitions, partition_counts }) => {
+                    let (rejoin_tx, needs_rejoin) = watch::channel(false);
+                    let request = heartbeat::Request {
                         group_id: StrBytes::from(&*group),
                         generation_id: generation,
                         member_id: member.clone(),
                         group_instance_id: None,
                     };
-                    let leading = notice_new_partitions(cluster.clone(), shared_out, over.clone());
-                    let beating = keep_alive(cluster.clone(), beat, over);
+                    let watcher = watch_partition_counts(
+                        cluster.clone(),
+                        partition_counts,
+                        rejoin_tx.clone(),
+                    );
+                    let heartbeats = send_heartbeats(cluster.clone(), request, rejoin_tx);
                     let heartbeat = tokio::spawn(async {
-                        tokio::join!(beating, leading);
+                        tokio::join!(heartbeats, watcher);
                     });
                     return Ok(Self {
                         cluster,
@@ -114,11 +118,11 @@ impl Member {
                         id: member,
                         generation,
                         partitions,
-                        is_over,
+                        needs_rejoin,
                         heartbeat,
                     });
                 }
-                Ok(Entered::Again(member)) => id = member,
+                Ok(JoinOutcome::Rejoin(member)) => id = member,
                 // Other members may take longer to rejoin than the request timeout.
                 Err(ClusterError::Call(ClientError::Disconnected { .. })) => {}
                 Err(error) => return Err(error),
@@ -132,9 +136,9 @@ impl Member {
     }
 
     /// Waits until a rebalance starts. The caller should then commit its offsets.
-    pub async fn over(&self) {
+    pub async fn wait_for_rebalance(&self) {
         // The heartbeat task sets the flag before it exits.
-        let _ = self.is_over.clone().wait_for(|is_over| *is_over).await;
+        let _ = self.needs_rejoin.clone().wait_for(|needs_rejoin| *needs_rejoin).await;
     }
 
     /// Returns the committed offsets of the assigned partitions that have one.
@@ -151,20 +155,20 @@ impl Member {
             topics: Some(vec![topic]),
             ..Default::default()
         };
-        let ask = || async {
-            let to = To::Coordinator(Coordinated::Group, &self.group);
-            let answer = self.cluster.ask_up_to(OFFSET_FETCH_VERSION, to, &request).await?;
-            check(answer.error_code, None)?;
+        let attempt = || async {
+            let to = SendTo::Coordinator(CoordinatorKeyType::Group, &self.group);
+            let response = self.cluster.send_up_to(OFFSET_FETCH_VERSION, to, &request).await?;
+            check(response.error_code, None)?;
             let mut committed = BTreeMap::new();
-            for one in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
-                check(one.error_code, None)?;
-                if one.committed_offset >= 0 {
-                    committed.insert(one.partition_index, one.committed_offset);
+            for entry in response.topics.into_iter().flat_map(|topic| topic.partitions) {
+                check(entry.error_code, None)?;
+                if entry.committed_offset >= 0 {
+                    committed.insert(entry.partition_index, entry.committed_offset);
                 }
             }
             Ok(committed)
         };
-        self.cluster.persist(ask).await
+        self.cluster.retry(attempt).await
     }
 
     /// Commits offsets by topic ID where possible, so that they never apply to a recreated topic.
@@ -185,7 +189,7 @@ impl Member {
             committed_metadata: Some(StrBytes::default()),
             ..Default::default()
         };
-        let newest = if topic.id == Uuid::ZERO { OFFSET_COMMIT_VERSION_OF_NAMES } else { i16::MAX };
+        let newest = if topic.id == Uuid::ZERO { OFFSET_COMMIT_NAMES_VERSION } else { i16::MAX };
         let topic = OffsetCommitRequestTopic {
             name: topic.name.clone(),
             topic_id: topic.id,
@@ -198,13 +202,13 @@ impl Member {
             topics: vec![topic],
             ..Default::default()
         };
-        let ask = || async {
-            let to = To::Coordinator(Coordinated::Group, &self.group);
-            let answer = self.cluster.ask_up_to(newest, to, &request).await?;
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions.try_for_each(|one| check(one.error_code, None))
+        let attempt = || async {
+            let to = SendTo::Coordinator(CoordinatorKeyType::Group, &self.group);
+            let response = self.cluster.send_up_to(newest, to, &request).await?;
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+            partitions.try_for_each(|entry| check(entry.error_code, None))
         };
-        self.cluster.persist(ask).await
+        self.cluster.retry(attempt).await
     }
 
     /// Leaves the group, which reassigns the partitions immediately.
@@ -217,9 +221,9 @@ impl Member {
             member_id: self.id.clone(),
             members: Vec::new(),
         };
-        let to = To::Coordinator(Coordinated::Group, &self.group);
-        let answer = self.cluster.ask_up_to(LEAVE_GROUP_VERSION, to, &request).await?;
-        check(answer.error_code, None)
+        let to = SendTo::Coordinator(CoordinatorKeyType::Group, &self.group);
+        let response = self.cluster.send_up_to(LEAVE_GROUP_VERSION, to, &request).await?;
+        check(response.error_code, None)
     }
 }
 
@@ -232,25 +236,25 @@ impl Drop for Member {
 type PartitionCounts = BTreeMap<StrBytes, usize>;
 
 /// The outcome of one JoinGroup and SyncGroup round.
-enum Entered {
-    Share {
+enum JoinOutcome {
+    Assigned {
         member: StrBytes,
         generation: i32,
         partitions: Vec<i32>,
         /// The partition counts that the assignment was based on. Empty unless this member is the leader.
-        shared_out: PartitionCounts,
+        partition_counts: PartitionCounts,
     },
     /// The member must join again with this member ID.
-    Again(StrBytes),
+    Rejoin(StrBytes),
 }
 
-async fn share(
+async fn join_and_sync(
     cluster: &Cluster,
     group: &str,
     topic: &StrBytes,
     id: &StrBytes,
-) -> Result<Entered, ClusterError> {
-    let to = To::Coordinator(Coordinated::Group, group);
+) -> Result<JoinOutcome, ClusterError> {
+    let to = SendTo::Coordinator(CoordinatorKeyType::Group, group);
     let subscription =
         ConsumerProtocolSubscription { topics: vec![topic.clone()], ..Default::default() };
     let metadata = encode_with_version(&subscription, SUBSCRIPTION_VERSION);
@@ -258,23 +262,23 @@ async fn share(
     let millis = |time: Duration| i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
     let request = join_group::Request {
         group_id: group.into(),
-        session_timeout_ms: millis(SESSION_TIME),
-        rebalance_timeout_ms: millis(REBALANCE_TIME),
+        session_timeout_ms: millis(SESSION_TIMEOUT),
+        rebalance_timeout_ms: millis(REBALANCE_TIMEOUT),
         member_id: id.clone(),
         protocol_type: PROTOCOL_TYPE.into(),
         protocols: vec![JoinGroupRequestProtocol { name: PROTOCOL.into(), metadata }],
         ..Default::default()
     };
-    let joined = cluster.ask(to, &request).await?;
+    let joined = cluster.send(to, &request).await?;
     match ErrorCode::from_code(joined.error_code) {
-        Some(ErrorCode::MemberIdRequired) => return Ok(Entered::Again(joined.member_id)),
-        Some(ErrorCode::UnknownMemberId) => return Ok(Entered::Again(StrBytes::default())),
+        Some(ErrorCode::MemberIdRequired) => return Ok(JoinOutcome::Rejoin(joined.member_id)),
+        Some(ErrorCode::UnknownMemberId) => return Ok(JoinOutcome::Rejoin(StrBytes::default())),
         _ => check(joined.error_code, None)?,
     }
     let member = joined.member_id;
-    let leads = joined.leader == member && !joined.skip_assignment;
-    let (assignments, shared_out) =
-        if leads { assign_all(cluster, joined.members).await? } else { Default::default() };
+    let is_leader = joined.leader == member && !joined.skip_assignment;
+    let (assignments, partition_counts) =
+        if is_leader { assign_all(cluster, joined.members).await? } else { Default::default() };
     let request = sync_group::Request {
         group_id: group.into(),
         generation_id: joined.generation_id,
@@ -284,12 +288,12 @@ async fn share(
         protocol_name: Some(PROTOCOL.into()),
         assignments,
     };
-    let synced = cluster.ask(to, &request).await?;
+    let synced = cluster.send(to, &request).await?;
     match ErrorCode::from_code(synced.error_code) {
         Some(ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration) => {
-            return Ok(Entered::Again(member));
+            return Ok(JoinOutcome::Rejoin(member));
         }
-        Some(ErrorCode::UnknownMemberId) => return Ok(Entered::Again(StrBytes::default())),
+        Some(ErrorCode::UnknownMemberId) => return Ok(JoinOutcome::Rejoin(StrBytes::default())),
         _ => check(synced.error_code, None)?,
     }
     let assignment = if synced.assignment.is_empty() {
@@ -297,9 +301,14 @@ async fn share(
     } else {
         decode_with_version(synced.assignment).map_err(ClientError::from)?.0
     };
-    let own = assignment.assigned_partitions.into_iter().filter(|one| one.topic == *topic);
-    let partitions = own.flat_map(|one| one.partitions).collect();
-    Ok(Entered::Share { member, generation: joined.generation_id, partitions, shared_out })
+    let own = assignment.assigned_partitions.into_iter().filter(|entry| entry.topic == *topic);
+    let partitions = own.flat_map(|entry| entry.partitions).collect();
+    Ok(JoinOutcome::Assigned {
+        member,
+        generation: joined.generation_id,
+        partitions,
+        partition_counts,
+    })
 }
 
 /// Computes the assignment as the group leader. Also returns the partition count of each subscribed topic.
@@ -317,7 +326,7 @@ async fn assign_all(
         });
     }
     let mut partitions = PartitionCounts::new();
-    for name in subscribers.iter().flat_map(|one| &one.topics) {
+    for name in subscribers.iter().flat_map(|entry| &entry.topics) {
         if !partitions.contains_key(name) {
             partitions.insert(name.clone(), partition_count(cluster, name).await?);
         }
@@ -337,26 +346,26 @@ async fn assign_all(
 /// # Errors
 /// The metadata is unavailable. Treating that as 0 would leave the whole group without partitions.
 async fn partition_count(cluster: &Cluster, topic: &str) -> Result<usize, ClusterError> {
-    match cluster.persist(|| Topic::find(cluster, topic)).await {
+    match cluster.retry(|| Topic::find(cluster, topic)).await {
         Ok(topic) => Ok(topic.leaders.len()),
         Err(ClusterError::Refused { code, .. }) if !code.is_retriable() => Ok(0),
-        Err(error) if error.is_of_unknown_topic() => Ok(0),
+        Err(error) if error.is_unknown_topic() => Ok(0),
         Err(error) => Err(error),
     }
 }
 
 /// Triggers a rebalance when a topic has more partitions than the leader assigned.
-async fn notice_new_partitions(
+async fn watch_partition_counts(
     cluster: Cluster,
-    shared_out: PartitionCounts,
-    over: watch::Sender<bool>,
+    partition_counts: PartitionCounts,
+    rejoin_tx: watch::Sender<bool>,
 ) {
-    while !shared_out.is_empty() {
+    while !partition_counts.is_empty() {
         sleep(cluster.metadata_age_max()).await;
-        for (topic, count) in &shared_out {
+        for (topic, count) in &partition_counts {
             // A failed lookup is repeated in the next round.
             if partition_count(&cluster, topic).await.is_ok_and(|now| now > *count) {
-                over.send_replace(true);
+                rejoin_tx.send_replace(true);
                 return;
             }
         }
@@ -365,23 +374,27 @@ async fn notice_new_partitions(
 
 /// Sends heartbeats until the coordinator rejects the member. They continue during a rebalance, because the member may
 /// need time to finish processing.
-async fn keep_alive(cluster: Cluster, beat: heartbeat::Request, over: watch::Sender<bool>) {
-    let ask = || async {
-        let to = To::Coordinator(Coordinated::Group, &beat.group_id);
-        let answer = cluster.ask(to, &beat).await?;
-        check(answer.error_code, None)
+async fn send_heartbeats(
+    cluster: Cluster,
+    request: heartbeat::Request,
+    rejoin_tx: watch::Sender<bool>,
+) {
+    let attempt = || async {
+        let to = SendTo::Coordinator(CoordinatorKeyType::Group, &request.group_id);
+        let response = cluster.send(to, &request).await?;
+        check(response.error_code, None)
     };
     loop {
-        sleep(HEARTBEAT_PAUSE).await;
-        let answered = cluster.persist(ask).await;
-        match answered.err().and_then(|error| error.code()) {
+        sleep(HEARTBEAT_INTERVAL).await;
+        let result = cluster.retry(attempt).await;
+        match result.err().and_then(|error| error.code()) {
             // Success, or a connection error that the next heartbeat retries.
             None => {}
             Some(ErrorCode::RebalanceInProgress) => {
-                over.send_replace(true);
+                rejoin_tx.send_replace(true);
             }
             Some(_) => {
-                over.send_replace(true);
+                rejoin_tx.send_replace(true);
                 return;
             }
         }

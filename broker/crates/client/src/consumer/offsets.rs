@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use protocol_codec::codes::place::{EARLIEST, LATEST};
+use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use storage::TopicPartition;
 
 use crate::cluster::{Cluster, ClusterError};
 use crate::list_offsets;
-use crate::list_offsets::Asked;
 use crate::list_offsets::Isolation;
+use crate::list_offsets::OffsetQueries;
 use crate::topic::Topic;
 
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum SeekPosition {
     /// The log start offset.
     Start,
     /// The offset after the last readable record.
@@ -33,40 +33,45 @@ pub enum Place {
 pub async fn find(
     cluster: &Cluster,
     topic: &Topic,
-    places: &[(i32, Place)],
+    positions: &[(i32, SeekPosition)],
     isolation: Isolation,
 ) -> Result<BTreeMap<i32, i64>, ClusterError> {
-    let needs_start = |place: &Place| matches!(place, Place::Start | Place::Last(_));
-    let needs_end = |place: &Place| !matches!(place, Place::Start);
-    let which = |needs: &dyn Fn(&Place) -> bool, time: i64| -> Vec<(i32, i64)> {
-        places.iter().filter(|(_, place)| needs(place)).map(|(id, _)| (*id, time)).collect()
+    let needs_start =
+        |position: &SeekPosition| matches!(position, SeekPosition::Start | SeekPosition::Last(_));
+    let needs_end = |position: &SeekPosition| !matches!(position, SeekPosition::Start);
+    let select = |needs: &dyn Fn(&SeekPosition) -> bool, time: i64| -> Vec<(i32, i64)> {
+        positions
+            .iter()
+            .filter(|(_, position)| needs(position))
+            .map(|(id, _)| (*id, time))
+            .collect()
     };
-    let times = places.iter().filter_map(|(id, place)| match place {
-        Place::Time(time) => Some((*id, *time)),
+    let times = positions.iter().filter_map(|(id, position)| match position {
+        SeekPosition::Time(time) => Some((*id, *time)),
         _ => None,
     });
     let times = list(cluster, topic, times.collect(), isolation).await?;
-    let starts = list(cluster, topic, which(&needs_start, EARLIEST), isolation).await?;
-    let ends = list(cluster, topic, which(&needs_end, LATEST), isolation).await?;
-    let known = |of: &HashMap<i32, i64>, id: i32| of.get(&id).copied().unwrap_or(0);
-    let offset = |(id, place): &(i32, Place)| {
-        let offset = match place {
-            Place::Start => known(&starts, *id),
-            Place::End => known(&ends, *id),
-            Place::Last(count) => {
-                let back = known(&ends, *id).saturating_sub_unsigned(*count);
-                back.max(known(&starts, *id))
+    let starts = list(cluster, topic, select(&needs_start, EARLIEST), isolation).await?;
+    let ends = list(cluster, topic, select(&needs_end, LATEST), isolation).await?;
+    let lookup = |offsets: &HashMap<i32, i64>, id: i32| offsets.get(&id).copied().unwrap_or(0);
+    let offset = |(id, position): &(i32, SeekPosition)| {
+        let offset = match position {
+            SeekPosition::Start => lookup(&starts, *id),
+            SeekPosition::End => lookup(&ends, *id),
+            SeekPosition::Last(count) => {
+                let back = lookup(&ends, *id).saturating_sub_unsigned(*count);
+                back.max(lookup(&starts, *id))
             }
-            Place::Offset(offset) => known(&ends, *id).min(*offset),
-            Place::Time(_) => match known(&times, *id) {
+            SeekPosition::Offset(offset) => lookup(&ends, *id).min(*offset),
+            SeekPosition::Time(_) => match lookup(&times, *id) {
                 // All records are older than the timestamp.
-                none if none < 0 => known(&ends, *id),
+                none if none < 0 => lookup(&ends, *id),
                 offset => offset,
             },
         };
         (*id, offset)
     };
-    Ok(places.iter().map(offset).collect())
+    Ok(positions.iter().map(offset).collect())
 }
 
 /// Sends ListOffsets for timestamps or the special values `EARLIEST` and `LATEST`.
@@ -76,11 +81,11 @@ async fn list(
     wanted: Vec<(i32, i64)>,
     isolation: Isolation,
 ) -> Result<HashMap<i32, i64>, ClusterError> {
-    let mut asked = Asked::new();
+    let mut queries = OffsetQueries::new();
     for (number, time) in wanted {
         let partition = TopicPartition::new(&*topic.name, number);
-        asked.entry(topic.leader(number)?).or_default().push((partition, time));
+        queries.entry(topic.leader(number)?).or_default().push((partition, time));
     }
-    let found = list_offsets::list(cluster, &asked, isolation).await?;
-    Ok(found.into_iter().map(|(one, offset)| (one.partition, offset)).collect())
+    let found = list_offsets::list(cluster, &queries, isolation).await?;
+    Ok(found.into_iter().map(|(key, offset)| (key.partition, offset)).collect())
 }

@@ -11,17 +11,17 @@ use protocol_codec::wire::Records;
 use super::group::Member;
 use super::*;
 use crate::admin::topics::set_partitions;
-use crate::cluster::{Route, Seed, To};
+use crate::cluster::{Route, Seed, SendTo};
 use crate::producer::{Acks, Producer, ProducerConfig, ProducerRecord};
 use crate::{ClientConfig, Security};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn cluster(node: &TestNode) -> Cluster {
-    cluster_as(node, ClientConfig::default()).await
+    cluster_with(node, ClientConfig::default()).await
 }
 
-async fn cluster_as(node: &TestNode, config: ClientConfig) -> Cluster {
+async fn cluster_with(node: &TestNode, config: ClientConfig) -> Cluster {
     let address = Address::new(node.address().ip().to_string(), node.address().port());
     let seed = Seed { address, security: Security::default() };
     Cluster::connect(&[seed], Route::Advertised, config).await.unwrap()
@@ -41,12 +41,17 @@ async fn create(cluster: &Cluster, topic: &str, partitions: i32, configs: &[(&st
     };
     let request =
         create_topics::Request { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    let answer = cluster.ask(To::Controller, &request).await.unwrap();
-    assert_eq!(answer.topics[0].error_code, 0);
+    let response = cluster.send(SendTo::Controller, &request).await.unwrap();
+    assert_eq!(response.topics[0].error_code, 0);
 }
 
 fn config(compression: Compression) -> ProducerConfig {
-    ProducerConfig { acks: Acks::All, compression, compression_level: None, patience: PATIENCE }
+    ProducerConfig {
+        acks: Acks::All,
+        compression,
+        compression_level: None,
+        delivery_timeout: RETRY_TIMEOUT,
+    }
 }
 
 /// Produces each number as both the value and the timestamp of a record.
@@ -54,9 +59,9 @@ async fn produce(
     cluster: &Cluster,
     topic: &str,
     numbers: std::ops::Range<i64>,
-    of: ProducerConfig,
+    config: ProducerConfig,
 ) {
-    let mut producer = Producer::open(cluster, topic, of).await.unwrap();
+    let mut producer = Producer::open(cluster, topic, config).await.unwrap();
     let count = u64::try_from(numbers.end - numbers.start).unwrap();
     for number in numbers {
         let value = format!("{number:0>1000}");
@@ -71,20 +76,21 @@ async fn produce(
         producer.send(&record).await.unwrap();
     }
     let written = producer.finish().await.unwrap();
-    assert_eq!(written.iter().map(|one| one.records).sum::<u64>(), count);
+    assert_eq!(written.iter().map(|partition| partition.records).sum::<u64>(), count);
     assert_eq!(producer.acknowledged(), count);
 }
 
 /// Returns the sorted numbers of the records in the range.
-async fn read(cluster: &Cluster, topic: &str, from: Place, until: Place) -> Vec<i64> {
+async fn read(cluster: &Cluster, topic: &str, from: SeekPosition, until: SeekPosition) -> Vec<i64> {
     let topic = Topic::find(cluster, topic).await.unwrap();
     let isolation = Isolation::ReadCommitted;
-    let places = |place| topic.leaders.keys().map(|id| (*id, place)).collect::<Vec<_>>();
-    let from = find(cluster, &topic, &places(from), isolation).await.unwrap();
-    let until = find(cluster, &topic, &places(until), isolation).await.unwrap();
-    let sections =
-        from.iter().map(|(id, from)| (*id, Section { from: *from, until: until.get(id).copied() }));
-    let mut consumer = Consumer::new(cluster, topic.clone(), sections, isolation, PATIENCE);
+    let positions = |position| topic.leaders.keys().map(|id| (*id, position)).collect::<Vec<_>>();
+    let from = find(cluster, &topic, &positions(from), isolation).await.unwrap();
+    let until = find(cluster, &topic, &positions(until), isolation).await.unwrap();
+    let ranges = from
+        .iter()
+        .map(|(id, from)| (*id, FetchRange { from: *from, until: until.get(id).copied() }));
+    let mut consumer = Consumer::new(cluster, topic.clone(), ranges, isolation, RETRY_TIMEOUT);
     let mut numbers = Vec::new();
     while let Some(fetched) = consumer.next().await.unwrap() {
         for mut records in fetched.iter().map(Fetched::records) {
@@ -101,16 +107,19 @@ async fn read(cluster: &Cluster, topic: &str, from: Place, until: Place) -> Vec<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_written_is_read_from_anywhere_to_anywhere() {
+async fn consumer_reads_between_any_two_positions() {
     let node = TestNode::start(&[]).await;
     let cluster = cluster(&node).await;
     create(&cluster, "plain", 3, &[]).await;
     produce(&cluster, "plain", 0..5000, config(Compression::None)).await;
     let all: Vec<i64> = (0..5000).collect();
-    assert_eq!(read(&cluster, "plain", Place::Start, Place::End).await, all);
-    assert_eq!(read(&cluster, "plain", Place::Last(1), Place::End).await.len(), 3);
-    assert_eq!(read(&cluster, "plain", Place::Offset(7), Place::Offset(9)).await.len(), 6);
-    assert!(read(&cluster, "plain", Place::End, Place::End).await.is_empty());
+    assert_eq!(read(&cluster, "plain", SeekPosition::Start, SeekPosition::End).await, all);
+    assert_eq!(read(&cluster, "plain", SeekPosition::Last(1), SeekPosition::End).await.len(), 3);
+    assert_eq!(
+        read(&cluster, "plain", SeekPosition::Offset(7), SeekPosition::Offset(9)).await.len(),
+        6
+    );
+    assert!(read(&cluster, "plain", SeekPosition::End, SeekPosition::End).await.is_empty());
 
     // Batches that exceed `max.message.bytes` are split until they fit.
     create(&cluster, "small", 1, &[("max.message.bytes", "20000")]).await;
@@ -120,12 +129,15 @@ async fn what_was_written_is_read_from_anywhere_to_anywhere() {
         produce(&cluster, "small", numbers, config(codec)).await;
     }
     let some: Vec<i64> = (500..1500).collect();
-    assert_eq!(read(&cluster, "small", Place::Time(500), Place::Time(1500)).await, some);
+    assert_eq!(
+        read(&cluster, "small", SeekPosition::Time(500), SeekPosition::Time(1500)).await,
+        some
+    );
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_cannot_write_hears_why() {
+async fn producer_reports_errors() {
     let node = TestNode::start(&["auto.create.topics.enable=false"]).await;
     let cluster = cluster(&node).await;
     let open = Producer::open(&cluster, "missing", config(Compression::None)).await;
@@ -152,7 +164,7 @@ async fn who_cannot_write_hears_why() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_of_a_group_share_a_topic_and_go_on_where_it_was() {
+async fn group_members_split_partitions_and_resume_from_commits() {
     let node = TestNode::start(&["group.initial.rebalance.delay.ms=0"]).await;
     let cluster = cluster(&node).await;
     create(&cluster, "shared", 3, &[]).await;
@@ -162,15 +174,15 @@ async fn members_of_a_group_share_a_topic_and_go_on_where_it_was() {
     let topic = Topic::find(&cluster, "shared").await.unwrap();
     first.commit(&topic, &BTreeMap::from([(2, 7)])).await.unwrap();
     let other = async {
-        first.over().await;
+        first.wait_for_rebalance().await;
         first.rejoin().await.unwrap()
     };
-    let of_second = self::cluster(&node).await;
-    let (first, second) = tokio::join!(other, Member::join(&of_second, "castle", "shared"));
+    let second_cluster = self::cluster(&node).await;
+    let (first, second) = tokio::join!(other, Member::join(&second_cluster, "castle", "shared"));
     let second = second.unwrap();
-    let mut shares = [first.partitions(), second.partitions()].concat();
-    shares.sort_unstable();
-    assert_eq!(shares, [0, 1, 2]);
+    let mut assigned = [first.partitions(), second.partitions()].concat();
+    assigned.sort_unstable();
+    assert_eq!(assigned, [0, 1, 2]);
     assert_eq!(first.partitions().len().abs_diff(second.partitions().len()), 1);
     first.leave().await.unwrap();
     second.leave().await.unwrap();
@@ -180,23 +192,23 @@ async fn members_of_a_group_share_a_topic_and_go_on_where_it_was() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn partitions_that_a_topic_gets_later_are_read_too() {
+async fn added_partitions_are_consumed() {
     let node = TestNode::start(&["group.initial.rebalance.delay.ms=0"]).await;
     let metadata_age_max = Duration::from_millis(20);
     let config = ClientConfig { metadata_age_max, ..Default::default() };
-    let cluster = cluster_as(&node, config.clone()).await;
+    let cluster = cluster_with(&node, config.clone()).await;
     create(&cluster, "growing", 1, &[]).await;
     let topic = Topic::find(&cluster, "growing").await.unwrap();
-    let end = [(0, Section { from: 0, until: None })];
-    let consumer = Consumer::new(&cluster, topic, end, Isolation::default(), PATIENCE);
-    let mut consumer = consumer.following().of_all_partitions();
-    let of_member = cluster_as(&node, config).await;
-    let member = Member::join(&of_member, "castle", "growing").await.unwrap();
+    let end = [(0, FetchRange { from: 0, until: None })];
+    let consumer = Consumer::new(&cluster, topic, end, Isolation::default(), RETRY_TIMEOUT);
+    let mut consumer = consumer.following().with_new_partitions();
+    let member_cluster = cluster_with(&node, config).await;
+    let member = Member::join(&member_cluster, "castle", "growing").await.unwrap();
     assert_eq!(member.partitions(), [0]);
 
     set_partitions(&cluster, "growing", 3, false).await.unwrap();
     // The member is the group leader, so it must detect the new partitions itself.
-    member.over().await;
+    member.wait_for_rebalance().await;
     assert_eq!(member.rejoin().await.unwrap().partitions(), [0, 1, 2]);
     let mut producer =
         Producer::open(&cluster, "growing", self::config(Compression::None)).await.unwrap();
@@ -219,7 +231,7 @@ async fn partitions_that_a_topic_gets_later_are_read_too() {
 }
 
 #[test]
-fn what_decompresses_to_too_much_is_read_in_parts() {
+fn decompression_limit_stops_the_reader() {
     let batch = |base_offset| {
         let mut batch = BatchBuilder::new().base_offset(base_offset);
         batch = batch.compression(Compression::Zstd, None);
@@ -281,22 +293,22 @@ async fn delete(cluster: &Cluster, topic: &str) {
     const BY_NAME: i16 = 5;
     let topic_names = vec![topic.into()];
     let request = delete_topics::Request { topic_names, timeout_ms: 30_000, ..Default::default() };
-    let answer = cluster.ask_up_to(BY_NAME, To::Controller, &request).await.unwrap();
-    assert_eq!(answer.responses[0].error_code, 0);
+    let response = cluster.send_up_to(BY_NAME, SendTo::Controller, &request).await.unwrap();
+    assert_eq!(response.responses[0].error_code, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_follows_a_topic_hears_that_it_is_gone() {
+async fn following_consumer_fails_when_topic_is_deleted() {
     let node = TestNode::start(&["auto.create.topics.enable=false"]).await;
     let cluster = cluster(&node).await;
     let follow = async |topic: &str| {
         create(&cluster, topic, 1, &[]).await;
         produce(&cluster, topic, 0..10, config(Compression::None)).await;
         let topic = Topic::find(&cluster, topic).await.unwrap();
-        let sections = [(0, Section { from: 0, until: None })];
+        let ranges = [(0, FetchRange { from: 0, until: None })];
         let isolation = Isolation::default();
         let mut consumer =
-            Consumer::new(&cluster, topic, sections, isolation, PATIENCE).following();
+            Consumer::new(&cluster, topic, ranges, isolation, RETRY_TIMEOUT).following();
         assert_eq!(consumer.next().await.unwrap().unwrap().len(), 1);
         consumer
     };

@@ -18,7 +18,7 @@ pub struct Latencies {
 
 impl Latencies {
     /// Records one sample for each start time in `since`.
-    pub fn end(&self, since: &[Instant], now: Instant) {
+    pub fn record(&self, since: &[Instant], now: Instant) {
         let mut counts = self.counts.lock();
         for since in since {
             let took = now.saturating_duration_since(*since).as_micros();
@@ -28,10 +28,10 @@ impl Latencies {
     }
 
     /// Returns the quantile `per_mille` / 1000, or `None` if there are no samples.
-    pub fn of_thousand(&self, share: u64) -> Option<Duration> {
+    pub fn quantile(&self, per_mille: u64) -> Option<Duration> {
         let counts = self.counts.lock();
         let all: u64 = counts.values().sum();
-        let wanted = (all.saturating_mul(share)).div_ceil(1000).max(1);
+        let wanted = (all.saturating_mul(per_mille)).div_ceil(1000).max(1);
         let mut seen = 0;
         let reached = counts.iter().find(|(_, count)| {
             seen += **count;
@@ -55,16 +55,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_are_found_and_long_ones_rounded() {
+    fn computes_quantiles_and_truncates_large_values() {
         let start = Instant::now();
         let latencies = Latencies::default();
-        assert_eq!(latencies.of_thousand(500), None);
+        assert_eq!(latencies.quantile(500), None);
         for ms in 1..=1000 {
-            latencies.end(&[start], start + Duration::from_millis(ms));
+            latencies.record(&[start], start + Duration::from_millis(ms));
         }
-        let of = |share| latencies.of_thousand(share).map(|took| took.as_millis());
+        let quantile = |per_mille| latencies.quantile(per_mille).map(|took| took.as_millis());
         assert_eq!(
-            [of(0), of(500), of(990), of(999), of(1000)],
+            [quantile(0), quantile(500), quantile(990), quantile(999), quantile(1000)],
             [1, 500, 990, 999, 1000].map(Some)
         );
         assert_eq!([rounded(0), rounded(999), rounded(123_456)], [0, 999, 123_000]);

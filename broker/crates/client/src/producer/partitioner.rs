@@ -20,11 +20,11 @@ pub(super) struct Partitioner {
 
 impl Partitioner {
     /// `seed` selects the first sticky partition, so that producers do not all start with the same one.
-    pub(super) fn new(topic: &Topic, anywhere: usize) -> Self {
+    pub(super) fn new(topic: &Topic, seed: usize) -> Self {
         let led = topic.leaders.iter().filter(|(_, leader)| leader.is_some());
         let available: Vec<i32> = led.map(|(partition, _)| *partition).collect();
         let partitions = i32::try_from(topic.leaders.len()).unwrap_or(i32::MAX);
-        let current = anywhere % available.len().max(1);
+        let current = seed % available.len().max(1);
         Self { partitions, available, current, bytes: 0 }
     }
 
@@ -41,7 +41,7 @@ impl Partitioner {
     }
 }
 
-pub(super) fn anywhere() -> usize {
+pub(super) fn random_seed() -> usize {
     RandomState::new().hash_one(()) as usize
 }
 
@@ -74,7 +74,7 @@ mod tests {
 
     use super::*;
 
-    fn of(leaders: &[Option<i32>]) -> Partitioner {
+    fn with_leaders(leaders: &[Option<i32>]) -> Partitioner {
         let leaders = (0..).zip(leaders.iter().copied()).collect();
         Partitioner::new(&Topic { name: "t".into(), id: Uuid::ZERO, leaders }, 0)
     }
@@ -95,15 +95,15 @@ mod tests {
     }
 
     #[test]
-    fn a_key_has_its_partition_whoever_leads_it() {
+    fn key_partition_does_not_depend_on_leaders() {
         let expected = (murmur2(b"abc") & i32::MAX) % 3;
-        assert_eq!(of(&[Some(1); 3]).choose(Some(b"abc"), 1), expected);
-        assert_eq!(of(&[None; 3]).choose(Some(b"abc"), 1), expected);
+        assert_eq!(with_leaders(&[Some(1); 3]).choose(Some(b"abc"), 1), expected);
+        assert_eq!(with_leaders(&[None; 3]).choose(Some(b"abc"), 1), expected);
     }
 
     #[test]
-    fn records_without_a_key_stay_together_and_move_on() {
-        let mut partitioner = of(&[Some(1), None, Some(1)]);
+    fn keyless_records_are_sticky_and_rotate() {
+        let mut partitioner = with_leaders(&[Some(1), None, Some(1)]);
         let chosen: Vec<i32> = (0..6).map(|_| partitioner.choose(None, 10_000)).collect();
         assert_eq!(chosen, [0, 0, 2, 2, 0, 0]);
     }

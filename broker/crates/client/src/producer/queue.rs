@@ -18,21 +18,21 @@ const HEADER_OVERHEAD_MAX: usize = 10;
 
 #[derive(Debug)]
 pub(super) struct Queue {
-    waiting: Mutex<Waiting>,
+    state: Mutex<QueueState>,
     changed: Notify,
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct QueueState {
     /// The size limit of a batch before compression.
     batch_bytes_max: usize,
-    batches: VecDeque<Loose>,
+    batches: VecDeque<OpenBatch>,
     is_closed: bool,
 }
 
 /// A batch that may still grow.
 #[derive(Debug, Default)]
-pub(super) struct Loose {
+pub(super) struct OpenBatch {
     pub(super) builder: BatchBuilder,
     /// The buffer memory that its records hold until they are acknowledged.
     pub(super) charged: usize,
@@ -42,14 +42,14 @@ pub(super) struct Loose {
 
 impl Queue {
     pub(super) fn new(batch_bytes_max: usize) -> Self {
-        let waiting = Waiting { batch_bytes_max, batches: VecDeque::new(), is_closed: false };
-        Self { waiting: Mutex::new(waiting), changed: Notify::new() }
+        let state = QueueState { batch_bytes_max, batches: VecDeque::new(), is_closed: false };
+        Self { state: Mutex::new(state), changed: Notify::new() }
     }
 
     /// Lowers the size limit for future batches.
     pub(super) fn limit(&self, batch_bytes: usize) {
-        let mut waiting = self.waiting.lock();
-        waiting.batch_bytes_max = waiting.batch_bytes_max.min(batch_bytes);
+        let mut state = self.state.lock();
+        state.batch_bytes_max = state.batch_bytes_max.min(batch_bytes);
     }
 
     pub(super) fn append(
@@ -58,22 +58,22 @@ impl Queue {
         charged: u32,
         since: Option<Instant>,
     ) -> Result<(), BuildError> {
-        let mut waiting = self.waiting.lock();
-        let room = waiting.batch_bytes_max.saturating_sub(size(record));
-        let fits = |last: &Loose| last.builder.uncompressed_size() <= room;
+        let mut state = self.state.lock();
+        let space = state.batch_bytes_max.saturating_sub(size(record));
+        let fits = |last: &OpenBatch| last.builder.uncompressed_size() <= space;
         // A new batch wakes the sender, because it is either the first one or follows a full one.
-        let is_news = !waiting.batches.back().is_some_and(fits);
-        if is_news {
-            waiting.batches.push_back(Loose::default());
+        let is_new_batch = !state.batches.back().is_some_and(fits);
+        if is_new_batch {
+            state.batches.push_back(OpenBatch::default());
         }
-        if let Some(last) = waiting.batches.back_mut() {
+        if let Some(last) = state.batches.back_mut() {
             let ProducerRecord { timestamp_ms, key, value, headers, .. } = *record;
             last.builder.append(timestamp_ms, key, value, headers)?;
             last.charged += charged as usize;
             last.since.extend(since);
         }
-        drop(waiting);
-        if is_news {
+        drop(state);
+        if is_new_batch {
             self.changed.notify_one();
         }
         Ok(())
@@ -81,21 +81,21 @@ impl Queue {
 
     /// Marks the end of the input.
     pub(super) fn close(&self) {
-        self.waiting.lock().is_closed = true;
+        self.state.lock().is_closed = true;
         self.changed.notify_one();
     }
 
     /// Removes the oldest batch. With `only_full`, a batch that can still grow stays queued.
-    pub(super) fn take(&self, has_to_be_full: bool) -> Option<Loose> {
-        let mut waiting = self.waiting.lock();
-        let is_full = waiting.batches.len() > 1 || waiting.is_closed;
-        if has_to_be_full && !is_full { None } else { waiting.batches.pop_front() }
+    pub(super) fn take(&self, only_full: bool) -> Option<OpenBatch> {
+        let mut state = self.state.lock();
+        let is_full = state.batches.len() > 1 || state.is_closed;
+        if only_full && !is_full { None } else { state.batches.pop_front() }
     }
 
     /// Returns whether the queue is closed and empty.
-    pub(super) fn has_ended(&self) -> bool {
-        let waiting = self.waiting.lock();
-        waiting.is_closed && waiting.batches.is_empty()
+    pub(super) fn is_finished(&self) -> bool {
+        let state = self.state.lock();
+        state.is_closed && state.batches.is_empty()
     }
 
     /// Waits until a batch is started or the queue is closed. Only the sender task may call it.
@@ -108,6 +108,7 @@ impl Queue {
 pub(super) fn size(record: &ProducerRecord<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers = record.headers.iter();
-    let headers = headers.map(|one| HEADER_OVERHEAD_MAX + one.key.len() + length(one.value));
+    let headers =
+        headers.map(|header| HEADER_OVERHEAD_MAX + header.key.len() + length(header.value));
     RECORD_OVERHEAD_MAX + length(record.key) + length(record.value) + headers.sum::<usize>()
 }

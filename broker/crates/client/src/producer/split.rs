@@ -28,12 +28,12 @@ pub(super) fn split(
         return Ok(None);
     }
     let middle = count / 2;
-    let begin = |sequence: i32| {
+    let new_builder = |sequence: i32| {
         let builder = BatchBuilder::new().compression(compression, level);
         builder.producer(header.producer_id, header.producer_epoch, sequence)
     };
-    let mut first = begin(header.base_sequence);
-    let mut second = begin(increment_sequence(header.base_sequence, middle));
+    let mut first = new_builder(header.base_sequence);
+    let mut second = new_builder(increment_sequence(header.base_sequence, middle));
     for record in records.iter().flatten() {
         let half = if record.offset_delta < middle { &mut first } else { &mut second };
         let headers: Vec<Header<'_>> = record.headers.collect();
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_halves_have_the_records_and_numbers_of_the_whole() {
+    fn halves_keep_records_and_sequence_numbers() {
         let mut builder = BatchBuilder::new().producer(7, 1, i32::MAX);
         for number in 0..5_u8 {
             let header = Header { key: b"h", value: Some(&[number]) };

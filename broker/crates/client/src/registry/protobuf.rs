@@ -70,7 +70,7 @@ impl ProtobufSchema {
             file.dependency = pool.files().map(|file| file.name().to_owned()).collect();
             (file.public_dependency, file.weak_dependency) = Default::default();
             (file.service, file.extension, file.source_code_info) = Default::default();
-            file.enum_type.iter_mut().for_each(|one| one.reserved_range.clear());
+            file.enum_type.iter_mut().for_each(|enum_type| enum_type.reserved_range.clear());
             // The library does not support editions. Like proto2, they track field presence by default.
             file.syntax = file.syntax.filter(|syntax| syntax == "proto3");
             let package = check_name(file.package())?.to_owned();
@@ -157,7 +157,7 @@ fn prepare(
     message.extension.clear();
     // The library collects one error for each pair of a number and a reserved range that contains it.
     message.reserved_range.clear();
-    message.enum_type.iter_mut().for_each(|one| one.reserved_range.clear());
+    message.enum_type.iter_mut().for_each(|enum_type| enum_type.reserved_range.clear());
     for field in &mut message.field {
         // The library copies the name into the error of each field that conflicts with it.
         check_name(field.name())?;

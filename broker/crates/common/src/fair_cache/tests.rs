@@ -4,7 +4,7 @@ use super::*;
 
 type Cache = FairCache<u32, ()>;
 
-const LIMITS: Limits = Limits {
+const LIMITS: CacheLimits = CacheLimits {
     name: "test",
     entries: 100,
     bytes: 1_000_000,
@@ -42,7 +42,7 @@ fn principals_converge_to_equal_shares_of_either_limit() {
 
 #[test]
 fn the_least_recently_used_entry_of_the_largest_owner_is_evicted() {
-    let mut cache = Cache::new(Limits { entries: 4, ..LIMITS });
+    let mut cache = Cache::new(CacheLimits { entries: 4, ..LIMITS });
     for (key, user) in (0..).zip(["b", "a", "a", "a"]) {
         assert_eq!(insert(&mut cache, user, key, 1_000, key.into()), granted(&[]));
     }
@@ -69,7 +69,7 @@ fn a_large_request_evicts_nothing_from_smaller_owners() {
 
 #[test]
 fn a_new_entry_can_replace_the_oldest_entry_of_its_owner() {
-    let mut cache = Cache::new(Limits { entries: 3, replaces_own: true, ..LIMITS });
+    let mut cache = Cache::new(CacheLimits { entries: 3, replaces_own: true, ..LIMITS });
     for (key, user) in (0..).zip(["b", "a", "a"]) {
         assert_eq!(insert(&mut cache, user, key, 1_000, key.into()), granted(&[]));
     }

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_forges_no_line() {
+    fn line_breaks_in_names_are_escaped() {
         let written = Written::default();
         let sink = written.clone();
         let lines = tracing_subscriber::fmt().with_ansi(false).without_time();

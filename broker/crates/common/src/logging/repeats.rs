@@ -27,7 +27,7 @@ use crate::principal::Principal;
 const WINDOW: Duration = Duration::from_secs(10);
 
 /// Large enough to list the affected partitions when startup finds corruption in many of them.
-const DIFFERENT_LINES_MAX: usize = 100;
+const DISTINCT_LINES_MAX: usize = 100;
 
 /// The number of clients that are tracked separately in a window. Further clients share one limit.
 const CLIENTS_MAX: usize = 1000;
@@ -51,7 +51,7 @@ pub struct Client {
 }
 
 /// Runs `log`, which logs one line, under the rate limit of `client`. This also limits a line of level INFO.
-pub fn about(client: Client, log: impl FnOnce()) {
+pub fn for_client(client: Client, log: impl FnOnce()) {
     CLIENT.set(Some(client));
     log();
     CLIENT.set(None);
@@ -59,68 +59,68 @@ pub fn about(client: Client, log: impl FnOnce()) {
 
 /// The layer that suppresses repeated lines. It must wrap all layers that write lines.
 #[derive(Debug)]
-pub(super) struct Repeats(Arc<Shared>);
+pub(super) struct RepeatFilter(Arc<FilterState>);
 
 #[derive(Debug, Default)]
-struct Shared {
+struct FilterState {
     /// Bounded by the number of call sites plus [`CLIENTS_MAX`].
-    places: Mutex<HashMap<Source, Place>>,
+    windows: Mutex<HashMap<LineSource, LimitWindow>>,
     hashes: RandomState,
     wake: Condvar,
 }
 
 /// A call site and, optionally, a client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct Source {
-    place: Identifier,
+struct LineSource {
+    call_site: Identifier,
     client: Option<Client>,
 }
 
 #[derive(Debug)]
-struct Place {
+struct LimitWindow {
     metadata: &'static Metadata<'static>,
     since: Instant,
     /// Hashes of the logged lines, because names chosen by clients can be long.
     shown: HashSet<u64>,
     shown_bytes: usize,
-    held_back: Option<HeldBack>,
+    suppressed: Option<Suppressed>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct HeldBack {
+struct Suppressed {
     count: u64,
     /// One of the suppressed lines.
     example: String,
 }
 
-impl Source {
+impl LineSource {
     fn is_anonymous(&self) -> bool {
         static ANONYMOUS: LazyLock<Principal> = LazyLock::new(Principal::anonymous);
         self.client.as_ref().is_some_and(|client| client.principal == *ANONYMOUS)
     }
 }
 
-impl Place {
+impl LimitWindow {
     fn is_full(&self) -> bool {
-        self.shown.len() >= DIFFERENT_LINES_MAX || self.shown_bytes >= BYTES_MAX
+        self.shown.len() >= DISTINCT_LINES_MAX || self.shown_bytes >= BYTES_MAX
     }
 }
 
-impl Repeats {
+impl RepeatFilter {
     /// Starts the thread that logs the counts.
     ///
     /// # Errors
     /// The thread cannot be started.
     pub(super) fn start() -> io::Result<Self> {
-        let shared = Arc::new(Shared::default());
+        let shared = Arc::new(FilterState::default());
         let counts = Arc::clone(&shared);
         let name = "log-repeats".to_owned();
-        std::thread::Builder::new().name(name).spawn(move || counts.say_counts())?;
+        std::thread::Builder::new().name(name).spawn(move || counts.log_counts())?;
         Ok(Self(shared))
     }
 }
 
-impl<S: Subscriber> Layer<S> for Repeats {
+impl<S: Subscriber> Layer<S> for RepeatFilter {
     fn event_enabled(&self, event: &Event<'_>, _context: Context<'_, S>) -> bool {
         let metadata = event.metadata();
         let client = CLIENT.take();
@@ -130,8 +130,8 @@ impl<S: Subscriber> Layer<S> for Repeats {
         if is_count || *metadata.level() > limited_from {
             return true;
         }
-        let source = Source { place: metadata.callsite(), client };
-        if self.0.is_held_back(&source) {
+        let source = LineSource { call_site: metadata.callsite(), client };
+        if self.0.try_suppress(&source) {
             return false;
         }
         let mut line = Line::default();
@@ -140,70 +140,72 @@ impl<S: Subscriber> Layer<S> for Repeats {
     }
 }
 
-impl Shared {
+impl FilterState {
     /// Counts a line without formatting it if its source has reached the limit. One request can cause 100,000 lines,
     /// and formatting them would dominate its cost.
-    fn is_held_back(&self, source: &Source) -> bool {
-        let mut places = self.places.lock();
-        let Some(place) = places.get_mut(source) else { return false };
-        if !place.is_full() {
+    fn try_suppress(&self, source: &LineSource) -> bool {
+        let mut windows = self.windows.lock();
+        let Some(window) = windows.get_mut(source) else { return false };
+        if !window.is_full() {
             return false;
         }
-        place.held_back.as_mut().map(|held_back| held_back.count += 1).is_some()
+        window.suppressed.as_mut().map(|suppressed| suppressed.count += 1).is_some()
     }
 
     fn is_new(
         &self,
-        mut source: Source,
+        mut source: LineSource,
         metadata: &'static Metadata<'static>,
         line: String,
         now: Instant,
     ) -> bool {
         let hash = self.hashes.hash_one(&line);
-        let mut places = self.places.lock();
-        let anonymous = || places.keys().filter(|source| source.is_anonymous()).count();
-        if !places.contains_key(&source)
-            && (places.len() >= CLIENTS_MAX
+        let mut windows = self.windows.lock();
+        let anonymous = || windows.keys().filter(|source| source.is_anonymous()).count();
+        if !windows.contains_key(&source)
+            && (windows.len() >= CLIENTS_MAX
                 || source.is_anonymous() && anonymous() >= ANONYMOUS_CLIENTS_MAX)
         {
             source.client = None;
         }
-        if places.is_empty() {
+        if windows.is_empty() {
             // The thread has no deadline yet, and this window will be the first to end.
             self.wake.notify_one();
         }
-        let place = places.entry(source).or_insert_with(|| Place {
+        let window = windows.entry(source).or_insert_with(|| LimitWindow {
             metadata,
             since: now,
             shown: HashSet::new(),
             shown_bytes: 0,
-            held_back: None,
+            suppressed: None,
         });
-        if !place.is_full() && place.shown.insert(hash) {
-            place.shown_bytes += line.len();
+        if !window.is_full() && window.shown.insert(hash) {
+            window.shown_bytes += line.len();
             return true;
         }
-        let count = place.held_back.take().map_or(0, |held_back| held_back.count) + 1;
-        place.held_back = Some(HeldBack { count, example: line });
+        let count = window.suppressed.take().map_or(0, |suppressed| suppressed.count) + 1;
+        window.suppressed = Some(Suppressed { count, example: line });
         false
     }
 
     /// Removes the expired windows and returns their suppressed lines. The next line starts a new window.
-    fn take_over(&self, now: Instant) -> Vec<(&'static Metadata<'static>, HeldBack)> {
-        let is_over = |_: &Source, place: &mut Place| now >= place.since + WINDOW;
-        let over = self.places.lock().extract_if(is_over).collect::<Vec<_>>();
-        over.into_iter().filter_map(|(_, place)| Some((place.metadata, place.held_back?))).collect()
+    fn take_expired(&self, now: Instant) -> Vec<(&'static Metadata<'static>, Suppressed)> {
+        let is_over = |_: &LineSource, window: &mut LimitWindow| now >= window.since + WINDOW;
+        let over = self.windows.lock().extract_if(is_over).collect::<Vec<_>>();
+        over.into_iter()
+            .filter_map(|(_, window)| Some((window.metadata, window.suppressed?)))
+            .collect()
     }
 
-    fn say_counts(&self) {
+    fn log_counts(&self) {
         loop {
-            let mut places = self.places.lock();
-            match places.values().map(|place| place.since + WINDOW).min() {
-                Some(over) => drop(self.wake.wait_until(&mut places, over)),
-                None => self.wake.wait(&mut places),
+            let mut windows = self.windows.lock();
+            match windows.values().map(|window| window.since + WINDOW).min() {
+                Some(over) => drop(self.wake.wait_until(&mut windows, over)),
+                None => self.wake.wait(&mut windows),
             }
-            drop(places);
-            for (metadata, HeldBack { count, example }) in self.take_over(Instant::now()) {
+            drop(windows);
+            for (metadata, Suppressed { count, example }) in self.take_expired(Instant::now()) {
                 let seconds = WINDOW.as_secs();
                 match *metadata.level() {
                     Level::ERROR => {
@@ -264,8 +266,8 @@ mod tests {
 
     #[test]
     fn equal_lines_become_one_and_a_count() {
-        let (seen, shared) = (Seen::default(), Arc::new(Shared::default()));
-        let repeats = Repeats(Arc::clone(&shared));
+        let (seen, shared) = (Seen::default(), Arc::new(FilterState::default()));
+        let repeats = RepeatFilter(Arc::clone(&shared));
         let subscriber = tracing_subscriber::registry().with(seen.clone()).with(repeats);
         let before = Instant::now();
         tracing::subscriber::with_default(subscriber, || {
@@ -279,48 +281,54 @@ mod tests {
         let lines = seen.0.lock();
         let count = |part: &str| lines.iter().filter(|line| line.contains(part)).count();
         assert_eq!(count("Append failed"), 2);
-        assert_eq!(count("All different"), DIFFERENT_LINES_MAX);
+        assert_eq!(count("All different"), DISTINCT_LINES_MAX);
         assert_eq!(count("Not a fault"), 500);
         assert_eq!(count("Denied"), 1);
 
-        assert!(shared.take_over(before).is_empty());
+        assert!(shared.take_expired(before).is_empty());
         let over = Instant::now() + WINDOW;
-        let mut counts: Vec<_> = shared.take_over(over).into_iter().map(|(_, held)| held).collect();
+        let mut counts: Vec<_> =
+            shared.take_expired(over).into_iter().map(|(_, held)| held).collect();
         counts.sort_by_key(|held| held.count);
-        let held = |count, example: &str| HeldBack { count, example: example.to_owned() };
+        let held = |count, example: &str| Suppressed { count, example: example.to_owned() };
         let different = held(400, "All different number=100");
         let denied = held(499, "Denied");
         assert_eq!(counts, [different, held(498, "Append failed partition=1"), denied]);
-        assert!(shared.take_over(over).is_empty());
+        assert!(shared.take_expired(over).is_empty());
     }
 
     #[test]
-    fn who_is_denied_much_hides_no_other() {
-        let (seen, shared) = (Seen::default(), Arc::new(Shared::default()));
-        let subscriber = tracing_subscriber::registry().with(seen.clone()).with(Repeats(shared));
-        let deny = |name: &str, what: usize| {
+    fn noisy_client_does_not_hide_others() {
+        let (seen, shared) = (Seen::default(), Arc::new(FilterState::default()));
+        let subscriber =
+            tracing_subscriber::registry().with(seen.clone()).with(RepeatFilter(shared));
+        let deny = |name: &str, resource: usize| {
             let client = Client { principal: Principal::user(name), host: [10, 0, 0, 1].into() };
-            about(client, || tracing::info!(target: audit::TARGET, "{name} is denied {what}"));
+            for_client(
+                client,
+                || tracing::info!(target: audit::TARGET, "{name} is denied {resource}"),
+            );
         };
         tracing::subscriber::with_default(subscriber, || {
-            (0..500).for_each(|what| deny("mallory", what));
+            (0..500).for_each(|resource| deny("mallory", resource));
             deny("bob", 1);
             (0..2 * CLIENTS_MAX).for_each(|number| deny(&format!("user-{number}"), 1));
         });
         let lines = seen.0.lock();
         let count = |part: &str| lines.iter().filter(|line| line.contains(part)).count();
-        assert_eq!(count("mallory"), DIFFERENT_LINES_MAX);
+        assert_eq!(count("mallory"), DISTINCT_LINES_MAX);
         assert_eq!(count("bob"), 1);
-        assert_eq!(count("user-"), CLIENTS_MAX - 2 + DIFFERENT_LINES_MAX);
+        assert_eq!(count("user-"), CLIENTS_MAX - 2 + DISTINCT_LINES_MAX);
     }
 
     #[test]
     fn many_addresses_and_long_names_do_not_flood_the_log() {
-        let (seen, shared) = (Seen::default(), Arc::new(Shared::default()));
-        let subscriber = tracing_subscriber::registry().with(seen.clone()).with(Repeats(shared));
+        let (seen, shared) = (Seen::default(), Arc::new(FilterState::default()));
+        let subscriber =
+            tracing_subscriber::registry().with(seen.clone()).with(RepeatFilter(shared));
         let log = |principal, host: u8, text: &str| {
             let client = Client { principal, host: [10, 0, 0, host].into() };
-            about(client, || tracing::info!("{host} {text}"));
+            for_client(client, || tracing::info!("{host} {text}"));
         };
         tracing::subscriber::with_default(subscriber, || {
             (0..=255).for_each(|host| log(Principal::anonymous(), host, "anonymous"));
@@ -330,7 +338,7 @@ mod tests {
         });
         let lines = seen.0.lock();
         let count = |part: &str| lines.iter().filter(|line| line.contains(part)).count();
-        assert_eq!(count("anonymous"), ANONYMOUS_CLIENTS_MAX + DIFFERENT_LINES_MAX);
+        assert_eq!(count("anonymous"), ANONYMOUS_CLIENTS_MAX + DISTINCT_LINES_MAX);
         assert_eq!(count("long"), BYTES_MAX.div_ceil(4007));
     }
 }

@@ -37,8 +37,8 @@ struct Ends {
 impl fmt::Write for Ends {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         let is_head_full = self.omitted > 0 || !self.tail.is_empty();
-        let room = if is_head_full { 0 } else { HEAD_BYTES - self.head.len() };
-        let (head, rest) = text.split_at(text.floor_char_boundary(room));
+        let capacity = if is_head_full { 0 } else { HEAD_BYTES - self.head.len() };
+        let (head, rest) = text.split_at(text.floor_char_boundary(capacity));
         self.head.push_str(head);
         let excess = (self.tail.len() + rest.len()).saturating_sub(TAIL_BYTES);
         let from_tail = self.tail.ceil_char_boundary(excess);

@@ -45,11 +45,11 @@ impl Exposition {
         labels: Labels<'_>,
         value: u64,
     ) {
-        self.amount(name, help, labels, value as f64);
+        self.float_counter(name, help, labels, value as f64);
     }
 
     /// Adds a floating-point counter sample, such as seconds.
-    pub fn amount(
+    pub fn float_counter(
         &mut self,
         name: &'static str,
         help: &'static str,
@@ -100,7 +100,13 @@ impl Exposition {
     }
 
     /// Adds a sample that a client has pushed. `name` must already be a valid metric name.
-    pub fn foreign(&mut self, name: String, kind: &'static str, labels: Labels<'_>, value: f64) {
+    pub fn client_metric(
+        &mut self,
+        name: String,
+        kind: &'static str,
+        labels: Labels<'_>,
+        value: f64,
+    ) {
         let new = || Family { kind, help: "Pushed by clients.", samples: String::new() };
         let written = name.clone();
         self.families.entry(name.into()).or_insert_with(new).sample(&written, "", labels, value);
@@ -162,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_of_one_name_stand_together() {
+    fn samples_are_grouped_by_name() {
         let mut out = Exposition::default();
         out.counter("b_total", "B.", &[("topic", "x")], 1);
         out.gauge("a", "A.", &[], 0.5);

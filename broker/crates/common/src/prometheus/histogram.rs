@@ -25,7 +25,7 @@ pub struct Histogram {
 
 /// A snapshot of the bucket counts.
 #[derive(Debug, Clone)]
-pub struct Counts {
+pub struct HistogramSnapshot {
     counts: [u64; BUCKETS],
     pub sum_us: u64,
 }
@@ -45,19 +45,19 @@ impl Histogram {
         self.sum_us.fetch_add(us, Relaxed);
     }
 
-    pub fn counts(&self) -> Counts {
+    pub fn counts(&self) -> HistogramSnapshot {
         let counts = array::from_fn(|at| self.counts[at].load(Relaxed));
-        Counts { counts, sum_us: self.sum_us.load(Relaxed) }
+        HistogramSnapshot { counts, sum_us: self.sum_us.load(Relaxed) }
     }
 }
 
-impl Default for Counts {
+impl Default for HistogramSnapshot {
     fn default() -> Self {
         Self { counts: [0; BUCKETS], sum_us: 0 }
     }
 }
 
-impl Counts {
+impl HistogramSnapshot {
     pub fn total(&self) -> u64 {
         self.counts.iter().sum()
     }
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_follow_each_other_and_hold_their_values() {
+    fn buckets_are_contiguous_and_precise() {
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
         for at in 0..BUCKETS {
             assert_eq!(bucket(upper_end(at)), at);

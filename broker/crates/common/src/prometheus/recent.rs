@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 const WINDOW: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-pub struct Recent {
+pub struct RateCounter {
     count: AtomicU64,
     marks: Mutex<Marks>,
 }
@@ -23,10 +23,10 @@ struct Marks {
     newer: (Instant, u64),
 }
 
-impl Recent {
+impl RateCounter {
     pub fn new(now: Instant) -> Self {
-        let begin = (now, 0);
-        let marks = Mutex::new(Marks { older: begin, newer: begin });
+        let start = (now, 0);
+        let marks = Mutex::new(Marks { older: start, newer: start });
         Self { count: AtomicU64::new(0), marks }
     }
 
@@ -60,20 +60,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rate_tells_of_now_and_not_of_last_week() {
-        let begin = Instant::now();
-        let at = |seconds| begin + Duration::from_secs(seconds);
-        let recent = Recent::new(begin);
-        let add = |times: u64| (0..times).for_each(|_| recent.add_one());
+    fn rate_covers_only_recent_events() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let counter = RateCounter::new(start);
+        let add = |times: u64| (0..times).for_each(|_| counter.add_one());
         add(60);
-        assert_eq!([1, 15, 30].map(|second| recent.per_second(at(second))), [2.0; 3]);
+        assert_eq!([1, 15, 30].map(|second| counter.per_second(at(second))), [2.0; 3]);
         add(30);
-        assert_eq!(recent.per_second(at(45)), 2.0, "90 in 45 s");
-        assert_eq!(recent.per_second(at(60)), 1.0, "30 in the last 30 s");
-        assert_eq!([90, 120].map(|second| recent.per_second(at(second))), [0.0; 2]);
+        assert_eq!(counter.per_second(at(45)), 2.0, "90 in 45 s");
+        assert_eq!(counter.per_second(at(60)), 1.0, "30 in the last 30 s");
+        assert_eq!([90, 120].map(|second| counter.per_second(at(second))), [0.0; 2]);
         // There was no scrape for an hour.
         add(36);
-        assert_eq!(recent.per_second(at(120 + 3600)), 0.01);
-        assert_eq!(recent.count(), 126);
+        assert_eq!(counter.per_second(at(120 + 3600)), 0.01);
+        assert_eq!(counter.count(), 126);
     }
 }

@@ -1,13 +1,13 @@
 //! Validates dynamic broker configs: which keys can change at runtime, at which level, and whether the resulting
 //! configuration is consistent.
 
-use super::{AlterError, Configs, InvalidRequest};
+use super::{AlterConfigError, Configs, InvalidRequest};
 use crate::live::{LISTENER_KEYS, can_change};
 use crate::settings::{Origin, Setting, Settings, broker_key};
 use crate::table;
-use crate::table::{ConfigKey, Kind, UpdateMode};
+use crate::table::{ConfigKey, ConfigType, UpdateMode};
 use crate::value;
-use crate::value::names_one_twice;
+use crate::value::has_duplicates;
 use crate::{BrokerConfig, ConfigError};
 
 impl BrokerConfig {
@@ -17,13 +17,13 @@ impl BrokerConfig {
     /// A key cannot change at runtime or at that level, a value is invalid, or values contradict each other.
     pub fn validate_broker_configs(
         &self,
-        one_broker: bool,
+        per_broker: bool,
         configs: &Configs<'_>,
-    ) -> Result<(), AlterError> {
+    ) -> Result<(), AlterConfigError> {
         let read_only =
             |name: &&str| broker_key(name).is_some_and(|key| key.update == UpdateMode::ReadOnly);
-        none_of(configs, read_only, "Cannot update these configs dynamically")?;
-        none_of(
+        reject_matching(configs, read_only, "Cannot update these configs dynamically")?;
+        reject_matching(
             configs,
             |name| needs_listener_prefix(name),
             "These security configs can be dynamically updated only per-listener using the \
@@ -34,19 +34,19 @@ impl BrokerConfig {
                 check_value(key, name, text)?;
             }
         }
-        if !one_broker {
-            none_of(
+        if !per_broker {
+            reject_matching(
                 configs,
                 |name| is_per_broker(name),
                 "Cannot update these configs at default cluster level, broker id must be specified",
             )?;
         }
-        none_of(
+        reject_matching(
             configs,
             |name| LISTENER_KEYS.contains(name),
             "Changing listeners requires a restart in this release",
         )?;
-        self.still_sound(one_broker, configs)
+        self.validate_merged(per_broker, configs)
     }
 
     /// Returns the configuration after a change of this broker's dynamic configs. With `replaces`, `changes` replaces
@@ -54,7 +54,7 @@ impl BrokerConfig {
     ///
     /// # Errors
     /// [`ConfigError`] if the resulting configs contradict each other.
-    pub fn changed<'a>(
+    pub fn with_broker_changes<'a>(
         &self,
         replaces: bool,
         changes: impl IntoIterator<Item = (&'a str, Option<&'a str>)>,
@@ -75,36 +75,40 @@ impl BrokerConfig {
     }
 
     /// Checks that the whole configuration would still be valid after the change.
-    fn still_sound(&self, one_broker: bool, configs: &Configs<'_>) -> Result<(), AlterError> {
+    fn validate_merged(
+        &self,
+        per_broker: bool,
+        configs: &Configs<'_>,
+    ) -> Result<(), AlterConfigError> {
         let setting = |text: &str| Setting { value: text.to_owned(), origin: Origin::Dynamic };
         let changed: Settings = configs
             .iter()
             .filter(|(name, _)| broker_key(name).is_none_or(can_change))
             .map(|(name, text)| ((*name).to_owned(), setting(text)))
             .collect();
-        let (default, broker) = if one_broker {
+        let (default, broker) = if per_broker {
             ((*self.layers.dynamic_default).clone(), changed)
         } else {
             (changed, (*self.layers.dynamic_broker).clone())
         };
-        let sound = self.with_dynamic(default, broker);
-        let sound = sound
+        let merged = self.with_dynamic(default, broker);
+        let merged = merged
             .map_err(|error| InvalidRequest(error.to_string().replace("dynamic config: ", "")))?;
         for name in ["max.connections", "max.connection.creation.rate"] {
-            if sound.number(name) == Some(0) {
-                return Err(cannot_follow(&format!("Invalid {name} 0")));
+            if merged.number(name) == Some(0) {
+                return Err(reconfiguration_error(&format!("Invalid {name} 0")));
             }
         }
         let reporters = configs.get(REPORTERS).map(|text| value::split_list(text));
         if reporters.is_some_and(|classes| classes.iter().any(|class| class != JMX_REPORTER)) {
-            return Err(cannot_follow(
+            return Err(reconfiguration_error(
                 "Validation of dynamic config update of Set(metric.reporters) failed with class \
                  class kafka.server.DynamicMetricsReporters",
             ));
         }
         for name in THREADS {
-            if let (Some(now), Some(wanted)) = (self.number(name), sound.number(name)) {
-                check_threads(name, now, wanted)?;
+            if let (Some(current), Some(requested)) = (self.number(name), merged.number(name)) {
+                check_threads(name, current, requested)?;
             }
         }
         Ok(())
@@ -131,11 +135,11 @@ const THREADS: [&str; 10] = [
 ];
 
 /// Checks that a thread count is at least half and at most double its current value, as Kafka does.
-fn check_threads(name: &str, now: i64, wanted: i64) -> Result<(), AlterError> {
+fn check_threads(name: &str, current: i64, requested: i64) -> Result<(), AlterConfigError> {
     let is_cleaner = name == "log.cleaner.threads";
-    let (fewer, more) = (wanted < now / 2, wanted > now.saturating_mul(2));
-    let (cleaners, others) = match wanted {
-        _ if wanted == now => return Ok(()),
+    let (fewer, more) = (requested < current / 2, requested > current.saturating_mul(2));
+    let (cleaners, others) = match requested {
+        _ if requested == current => return Ok(()),
         0 if is_cleaner => {
             return Err(InvalidRequest("Log cleaner threads should be at least 1".to_owned()));
         }
@@ -143,59 +147,59 @@ fn check_threads(name: &str, now: i64, wanted: i64) -> Result<(), AlterError> {
         _ if more => ("increased to more than double", "not be greater than double"),
         _ => return Ok(()),
     };
-    Err(cannot_follow(&if is_cleaner {
-        format!("Log cleaner threads cannot be {cleaners} the current value {now}")
+    Err(reconfiguration_error(&if is_cleaner {
+        format!("Log cleaner threads cannot be {cleaners} the current value {current}")
     } else {
         format!(
-            "Dynamic thread count update validation failed for {name}={wanted}, value should \
-             {others} the current value {now}"
+            "Dynamic thread count update validation failed for {name}={requested}, value should \
+             {others} the current value {current}"
         )
     }))
 }
 
 /// Wraps a reconfiguration failure in the text of Kafka's `ConfigException`.
-fn cannot_follow(why: &str) -> AlterError {
+fn reconfiguration_error(reason: &str) -> AlterConfigError {
     InvalidRequest(format!(
-        "Invalid value org.apache.kafka.common.config.ConfigException: {why} for configuration \
+        "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration \
          Invalid dynamic configuration"
     ))
 }
 
 /// Validates one value in isolation.
-fn check_value(key: &ConfigKey, name: &str, text: &str) -> Result<(), AlterError> {
+fn check_value(key: &ConfigKey, name: &str, text: &str) -> Result<(), AlterConfigError> {
     // Kafka allows duplicate list elements in a file but not in a request, except for `config.providers`.
-    if key.kind == Kind::List && key.name != "config.providers" && names_one_twice(text) {
-        let sentence = format!("Configuration '{}' values must not be duplicated.", key.name);
-        return Err(InvalidRequest(sentence));
+    if key.kind == ConfigType::List && key.name != "config.providers" && has_duplicates(text) {
+        let message = format!("Configuration '{}' values must not be duplicated.", key.name);
+        return Err(InvalidRequest(message));
     }
     // Kafka's message names the key without its listener prefix.
     let value = value::parse(key, key.name, text);
-    let value = value.map_err(|invalid| InvalidRequest(invalid.sentence))?;
+    let value = value.map_err(|invalid| InvalidRequest(invalid.message))?;
     let changed = Some(value.to_string().as_str()) != key.default;
-    if key.kind == Kind::Class && changed {
-        let (name, why) = (key.name, format!("Class {text} could not be found."));
+    if key.kind == ConfigType::Class && changed {
+        let (name, reason) = (key.name, format!("Class {text} could not be found."));
         return Err(InvalidRequest(format!(
-            "Invalid value {text} for configuration {name}: {why}"
+            "Invalid value {text} for configuration {name}: {reason}"
         )));
     }
     if key.is_unsupported_protection(&value.to_string()) {
-        let why = "this security config is not supported yet";
-        return Err(InvalidRequest(format!("{name}: {why}")));
+        let reason = "this security config is not supported yet";
+        return Err(InvalidRequest(format!("{name}: {reason}")));
     }
     Ok(())
 }
 
 /// Rejects the configs whose names match `forbidden`.
-fn none_of(
+fn reject_matching(
     configs: &Configs<'_>,
     forbidden: impl Fn(&&str) -> bool,
-    why: &str,
-) -> Result<(), AlterError> {
+    reason: &str,
+) -> Result<(), AlterConfigError> {
     let names: Vec<&str> = configs.keys().copied().filter(|name| forbidden(name)).collect();
     if names.is_empty() {
         return Ok(());
     }
-    Err(InvalidRequest(format!("{why}: [{}]", names.join(", "))))
+    Err(InvalidRequest(format!("{reason}: [{}]", names.join(", "))))
 }
 
 /// Returns whether the key configures a key store or trust store, which must be set per listener.

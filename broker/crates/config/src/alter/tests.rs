@@ -7,16 +7,16 @@ fn config() -> BrokerConfig {
     BrokerConfig::load(&Sources::default()).unwrap().config
 }
 
-fn config_error(result: Result<(), AlterError>) -> String {
+fn config_error(result: Result<(), AlterConfigError>) -> String {
     match result {
-        Err(InvalidConfig(sentence)) => sentence,
+        Err(InvalidConfig(message)) => message,
         other => panic!("not INVALID_CONFIG: {other:?}"),
     }
 }
 
-fn request_error(result: Result<(), AlterError>) -> String {
+fn request_error(result: Result<(), AlterConfigError>) -> String {
     match result {
-        Err(InvalidRequest(sentence)) => sentence,
+        Err(InvalidRequest(message)) => message,
         other => panic!("not INVALID_REQUEST: {other:?}"),
     }
 }
@@ -26,7 +26,7 @@ fn topic_configs() {
     let check =
         |pairs: &[(&str, &str)]| config().validate_topic_configs(&pairs.iter().copied().collect());
     assert_eq!(check(&[("retention.ms", "5"), ("cleanup.policy", "compact,delete")]), Ok(()));
-    for (pairs, sentence) in [
+    for (pairs, message) in [
         (&[("bogus", "1")][..], "Unknown topic config name: bogus"),
         (
             &[("retention.ms", "zz")],
@@ -42,14 +42,14 @@ fn topic_configs() {
              Topic cannot be configured with remote log storage.",
         ),
     ] {
-        assert_eq!(config_error(check(pairs)), sentence);
+        assert_eq!(config_error(check(pairs)), message);
     }
 }
 
 #[test]
 fn broker_configs() {
-    let check = |one: bool, name: &str, text: &str| {
-        config().validate_broker_configs(one, &[(name, text)].into())
+    let check = |per_broker: bool, name: &str, text: &str| {
+        config().validate_broker_configs(per_broker, &[(name, text)].into())
     };
     for (name, text) in [
         ("message.max.bytes", "2000000"),
@@ -63,7 +63,7 @@ fn broker_configs() {
         assert_eq!(check(false, name, text), Ok(()), "{name}");
     }
     assert_eq!(check(true, "ssl.client.auth", "none"), Ok(()));
-    for (one, name, text, sentence) in [
+    for (per_broker, name, text, message) in [
         (true, "num.partitions", "3", "Cannot update these configs dynamically: [num.partitions]"),
         (
             false,
@@ -113,7 +113,7 @@ fn broker_configs() {
              Class com.example.Builder could not be found.",
         ),
     ] {
-        assert_eq!(request_error(check(one, name, text)), sentence);
+        assert_eq!(request_error(check(per_broker, name, text)), message);
     }
     assert!(check(true, "metric.reporters", "com.example.Reporter").is_err());
     assert!(check(true, "listeners", "PLAINTEXT://:1").is_err());
@@ -126,7 +126,7 @@ fn group_configs() {
         |name: &str, text: &str| config().validate_group_configs("g", &[(name, text)].into());
     assert_eq!(check("consumer.session.timeout.ms", "50000"), Ok(()));
     assert_eq!(check("share.isolation.level", "read_committed"), Ok(()));
-    for (name, text, sentence) in [
+    for (name, text, message) in [
         (
             "consumer.session.timeout.ms",
             "1",
@@ -154,7 +154,7 @@ fn group_configs() {
             "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'",
         ),
     ] {
-        assert_eq!(config_error(check(name, text)), sentence);
+        assert_eq!(config_error(check(name, text)), message);
     }
     let default = config().validate_group_configs("", &Configs::new());
     assert_eq!(request_error(default), "Default group resources are not allowed.");
@@ -187,8 +187,8 @@ fn lists_and_broker_names() {
     assert!(is_list(Scope::Topic, "cleanup.policy"));
     assert!(!is_list(Scope::Topic, "retention.ms"));
     assert_eq!(list_default(Scope::Broker, "log.cleanup.policy"), Some("delete"));
-    assert_eq!(must_be_this_broker("1", 1, CONFIGS_OF_ANOTHER), Ok(()));
+    assert_eq!(check_is_local_broker("1", 1, WRONG_BROKER_FOR_CONFIGS), Ok(()));
     for other in ["", "7", "-1", "x"] {
-        assert!(must_be_this_broker(other, 1, CONFIGS_OF_ANOTHER).is_err(), "{other:?}");
+        assert!(check_is_local_broker(other, 1, WRONG_BROKER_FOR_CONFIGS).is_err(), "{other:?}");
     }
 }

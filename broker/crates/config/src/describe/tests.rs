@@ -25,7 +25,7 @@ fn line(entries: &[ConfigEntry], name: &str) -> String {
         entry.source,
         flag(entry.is_read_only, "ro"),
         flag(entry.is_sensitive, "secret"),
-        entry.kind.map_or("UNKNOWN", Kind::name),
+        entry.kind.map_or("UNKNOWN", ConfigType::name),
         synonyms.join(", ")
     )
 }
@@ -107,7 +107,7 @@ fn topic_entries() {
 }
 
 #[test]
-fn an_internal_topic_key_shows_only_when_it_is_set() {
+fn internal_topic_key_is_shown_only_when_set() {
     let live = live(&[]);
     let set = [("internal.segment.bytes", "100")].into();
     assert_eq!(

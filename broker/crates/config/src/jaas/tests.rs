@@ -15,14 +15,14 @@ fn cases() -> impl Iterator<Item = (String, &'static str)> {
     cases.into_iter()
 }
 
-fn in_kafkas_words(error: &JaasError) -> String {
+fn kafka_message(error: &JaasError) -> String {
     match error {
         JaasError::NoModule => "Login module not specified in JAAS config".to_owned(),
         JaasError::SeveralModules(count) => {
             format!("JAAS config property contains {count} login modules, should be 1 module")
         }
         JaasError::NoFlag => "Login module control flag not specified in JAAS config".to_owned(),
-        JaasError::FlagIsNoText => {
+        JaasError::FlagNotText => {
             "Login module control flag is not available in the JAAS config".to_owned()
         }
         JaasError::UnknownFlag(flag) => {
@@ -35,7 +35,7 @@ fn in_kafkas_words(error: &JaasError) -> String {
 }
 
 #[test]
-fn kafka_reads_the_same() {
+fn matches_kafka_parser() {
     let mut count = 0;
     for (text, expected) in cases() {
         let read = match LoginModules::parse(&text) {
@@ -43,7 +43,7 @@ fn kafka_reads_the_same() {
                 let LoginModule { class, options } = &modules[0];
                 format!("{class} {options:?}")
             }
-            Err(why) => format!("! {}", in_kafkas_words(&why)),
+            Err(error) => format!("! {}", kafka_message(&error)),
         };
         assert_eq!(read, expected, "{text}");
         count += 1;
@@ -52,7 +52,7 @@ fn kafka_reads_the_same() {
 }
 
 #[test]
-fn a_file_has_sections() {
+fn parses_file_sections() {
     let text = r#"
         // For clients.
         KafkaServer {

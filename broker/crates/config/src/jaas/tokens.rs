@@ -14,24 +14,24 @@ pub(super) enum Token {
     Text(String),
     /// An unquoted number, which is not valid as text.
     Number,
-    Sign(char),
+    Symbol(char),
 }
 
 pub(super) struct Tokens<'a> {
     chars: Peekable<Chars<'a>>,
     /// An additional character that is treated as a letter.
-    also_letter: Option<char>,
+    extra_letter: Option<char>,
 }
 
 impl<'a> Tokens<'a> {
     /// Tokenizes a `sasl.jaas.config` value.
-    pub(super) fn of_property(text: &'a str) -> Self {
-        Self { chars: text.chars().peekable(), also_letter: None }
+    pub(super) fn for_property(text: &'a str) -> Self {
+        Self { chars: text.chars().peekable(), extra_letter: None }
     }
 
     /// Tokenizes a JAAS file. The JDK's file parser treats `*` as a letter.
-    pub(super) fn of_file(text: &'a str) -> Self {
-        Self { chars: text.chars().peekable(), also_letter: Some('*') }
+    pub(super) fn for_file(text: &'a str) -> Self {
+        Self { chars: text.chars().peekable(), extra_letter: Some('*') }
     }
 
     pub(super) fn next(&mut self) -> Token {
@@ -40,13 +40,13 @@ impl<'a> Tokens<'a> {
             let Some(first) = self.chars.next() else { return Token::End };
             match first {
                 '-' if !self.chars.peek().is_some_and(|c| matches!(c, '.' | '0'..='9')) => {
-                    return Token::Sign('-');
+                    return Token::Symbol('-');
                 }
                 '-' | '.' | '0'..='9' => return self.number(first),
                 '"' | '\'' => return Token::Text(self.quoted(first)),
                 '/' => self.skip_comment(),
                 letter if self.is_letter(letter) => return Token::Text(self.word(letter)),
-                sign => return Token::Sign(sign),
+                symbol => return Token::Symbol(symbol),
             }
         }
     }
@@ -54,13 +54,13 @@ impl<'a> Tokens<'a> {
     fn is_letter(&self, c: char) -> bool {
         c.is_ascii_alphabetic()
             || matches!(c, '-' | '_' | '$' | '\u{a0}'..)
-            || self.also_letter == Some(c)
+            || self.extra_letter == Some(c)
     }
 
     fn word(&mut self, first: char) -> String {
         let mut word = String::from(first);
         while let Some(&c) = self.chars.peek()
-            && (self.is_letter(c) || is_of_number(c))
+            && (self.is_letter(c) || is_number_char(c))
         {
             word.push(c);
             self.chars.next();
@@ -130,6 +130,6 @@ impl<'a> Tokens<'a> {
     }
 }
 
-fn is_of_number(c: char) -> bool {
+fn is_number_char(c: char) -> bool {
     matches!(c, '-' | '.' | '0'..='9')
 }

@@ -14,13 +14,13 @@ fn load(more: &[&str]) -> Result<(OauthConfig, Vec<String>), String> {
     ];
     let overrides = all.iter().chain(more).map(|given| (*given).to_owned()).collect();
     let sources = Sources { overrides, ..Sources::default() };
-    let loaded = BrokerConfig::load(&sources).map_err(|why| why.to_string())?;
+    let loaded = BrokerConfig::load(&sources).map_err(|error| error.to_string())?;
     let config = loaded.config.sasl.oauth().next().cloned();
     Ok((config.ok_or("no OAUTHBEARER config")?, loaded.warnings))
 }
 
 #[test]
-fn the_keys_of_a_listener_say_how_tokens_are_checked() {
+fn reads_listener_oauth_config() {
     let jaas = format!(
         "listener.name.a.oauthbearer.sasl.jaas.config={MODULE} ssl.truststore.location=\"/ca.pem\";"
     );
@@ -39,7 +39,7 @@ fn the_keys_of_a_listener_say_how_tokens_are_checked() {
     ])
     .unwrap();
     let truststore = StoreConfig {
-        place: StorePlace::File("/ca.pem".into()),
+        source: StoreSource::File("/ca.pem".into()),
         password: None,
         key_password: None,
     };
@@ -52,8 +52,8 @@ fn the_keys_of_a_listener_say_how_tokens_are_checked() {
             sub_claim_name: "email".to_owned(),
         },
         keys: KeySource::Url { url: "https://idp/keys".to_owned(), truststore: Some(truststore) },
-        pace: Pace {
-            refresh: Duration::from_millis(7),
+        refresh: JwksRefresh {
+            interval: Duration::from_millis(7),
             backoff: Duration::from_millis(8),
             backoff_max: Duration::from_millis(9),
         },
@@ -67,34 +67,34 @@ const ANY_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience=true";
 const ANY_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer=true";
 
 #[test]
-fn what_is_not_verified_is_asked_for_and_warned_of() {
-    let said = load(&[URL, ANY_ISSUER]).unwrap_err();
-    assert!(said.contains("requires \"sasl.oauthbearer.expected.audience\""), "{said}");
-    let said = load(&[URL, ANY_AUDIENCE]).unwrap_err();
-    assert!(said.contains("requires \"sasl.oauthbearer.expected.issuer\""), "{said}");
+fn unverified_claims_need_opt_in_and_warn() {
+    let message = load(&[URL, ANY_ISSUER]).unwrap_err();
+    assert!(message.contains("requires \"sasl.oauthbearer.expected.audience\""), "{message}");
+    let message = load(&[URL, ANY_AUDIENCE]).unwrap_err();
+    assert!(message.contains("requires \"sasl.oauthbearer.expected.issuer\""), "{message}");
     let (config, warnings) = load(&[URL, ANY_AUDIENCE, ANY_ISSUER]).unwrap();
     assert!(matches!(config, OauthConfig::Signed { keys: KeySource::File(_), .. }));
-    let said = warnings.join("\n");
-    assert!(said.contains("with any aud claim") && said.contains("with any iss claim"));
+    let message = warnings.join("\n");
+    assert!(message.contains("with any aud claim") && message.contains("with any iss claim"));
 }
 
 /// Kafka, in contrast, accepts unsigned tokens by default.
 #[test]
-fn unsigned_tokens_are_taken_only_where_that_is_asked_for() {
+fn unsigned_tokens_need_opt_in() {
     let jaas =
         |option: &str| format!("listener.name.a.oauthbearer.sasl.jaas.config={MODULE} {option};");
     for given in [&[][..], &[&*jaas("")]] {
-        let said = load(given).unwrap_err();
-        assert!(said.contains("needs the JWKS of the identity provider"), "{said}");
+        let message = load(given).unwrap_err();
+        assert!(message.contains("needs the JWKS of the identity provider"), "{message}");
     }
     let class = "listener.name.a.oauthbearer.sasl.server.callback.handler.class=org.apache.kafka.common.\
                  security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
     for given in [&*jaas("unsecuredLoginStringClaim_sub=\"admin\""), class] {
         let (config, warnings) = load(&[given]).unwrap();
         assert!(matches!(config, OauthConfig::Unsecured(_)), "{config:?}");
-        let said = warnings.join("\n");
-        assert!(said.contains("accepts unsigned OAUTHBEARER tokens"), "{said}");
+        let message = warnings.join("\n");
+        assert!(message.contains("accepts unsigned OAUTHBEARER tokens"), "{message}");
     }
-    let said = load(&["sasl.server.callback.handler.class=com.example.Mine"]).unwrap_err();
-    assert!(said.contains("Java classes cannot be loaded"), "{said}");
+    let message = load(&["sasl.server.callback.handler.class=com.example.Mine"]).unwrap_err();
+    assert!(message.contains("Java classes cannot be loaded"), "{message}");
 }

@@ -6,16 +6,16 @@ use fancy_regex::Regex;
 
 /// `allowed.paths`: only files under these paths may be read. An empty list allows all files.
 #[derive(Debug)]
-pub(super) struct Paths(Vec<PathBuf>);
+pub(super) struct AllowedPaths(Vec<PathBuf>);
 
 /// `allowlist.pattern`: it must match the whole variable name. `None` allows all variables.
 #[derive(Debug)]
-pub(super) struct Names(Option<Regex>);
+pub(super) struct AllowedNames(Option<Regex>);
 
-impl Paths {
+impl AllowedPaths {
     pub(super) fn parse(given: &str) -> Result<Self, String> {
         let path = |text: &str| {
-            let path = normal(Path::new(text.trim()));
+            let path = normalize(Path::new(text.trim()));
             if !path.is_absolute() {
                 return Err(format!("{} is not absolute", path.display()));
             }
@@ -30,7 +30,7 @@ impl Paths {
 
     /// Reads a file, if its path is allowed.
     pub(super) fn read(&self, path: &str) -> Result<String, String> {
-        let file = if self.0.is_empty() { PathBuf::from(path) } else { normal(Path::new(path)) };
+        let file = if self.0.is_empty() { PathBuf::from(path) } else { normalize(Path::new(path)) };
         if !self.0.is_empty() && !self.0.iter().any(|allowed| file.starts_with(allowed)) {
             let allowed: Vec<String> =
                 self.0.iter().map(|path| path.display().to_string()).collect();
@@ -41,21 +41,21 @@ impl Paths {
 }
 
 /// Removes `.` and `..` lexically. Symlinks are not resolved, because the operator may have created them on purpose.
-fn normal(path: &Path) -> PathBuf {
-    let mut normal = PathBuf::new();
+fn normalize(path: &Path) -> PathBuf {
+    let mut normalized = PathBuf::new();
     for part in path.components() {
         match part {
             Component::CurDir => {}
-            Component::ParentDir if normal.file_name().is_some() => {
-                let _ = normal.pop();
+            Component::ParentDir if normalized.file_name().is_some() => {
+                let _ = normalized.pop();
             }
-            part => normal.push(part),
+            part => normalized.push(part),
         }
     }
-    normal
+    normalized
 }
 
-impl Names {
+impl AllowedNames {
     pub(super) fn parse(given: &str) -> Result<Self, String> {
         if given.is_empty() {
             return Ok(Self(None));

@@ -4,9 +4,9 @@ use super::*;
 use crate::{BrokerConfig, Sources};
 
 const LISTENER: &str = "listeners=SASL_PLAINTEXT://localhost:9092";
-const BETWEEN: &str = "security.inter.broker.protocol=SASL_PLAINTEXT";
+const INTER_BROKER: &str = "security.inter.broker.protocol=SASL_PLAINTEXT";
 const PLAIN: &str = "sasl.enabled.mechanisms=PLAIN";
-const BETWEEN_PLAIN: &str = "sasl.mechanism.inter.broker.protocol=PLAIN";
+const BROKER_PLAIN: &str = "sasl.mechanism.inter.broker.protocol=PLAIN";
 const USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required \
     username=\"admin\" password=\"1\" user_admin=\"1\" user_alice=\"2\";";
@@ -14,14 +14,14 @@ const USERS: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
 fn load(overrides: &[&str]) -> Result<SaslConfig, String> {
     let overrides = overrides.iter().map(|given| (*given).to_owned()).collect();
     let sources = Sources { overrides, ..Sources::default() };
-    BrokerConfig::load(&sources).map(|loaded| loaded.config.sasl).map_err(|why| why.to_string())
+    BrokerConfig::load(&sources).map(|loaded| loaded.config.sasl).map_err(|error| error.to_string())
 }
 
 #[test]
-fn plain_has_its_users_and_its_own_name() {
-    let sasl = load(&[LISTENER, BETWEEN, PLAIN, BETWEEN_PLAIN, USERS]).unwrap();
+fn reads_plain_users_and_node_credentials() {
+    let sasl = load(&[LISTENER, INTER_BROKER, PLAIN, BROKER_PLAIN, USERS]).unwrap();
     let listener = sasl.listener("SASL_PLAINTEXT").unwrap();
-    assert_eq!(listener.nodes, sasl.to_brokers);
+    assert_eq!(listener.node_identity, sasl.to_brokers);
     let [plain] = &listener.mechanisms[..] else { panic!("{sasl:?}") };
     assert_eq!((plain.mechanism, plain.max_reauth), (SaslMechanism::Plain, None));
     assert_eq!(plain.jaas.plain_users().collect::<Vec<_>>(), ["admin", "alice"]);
@@ -29,15 +29,15 @@ fn plain_has_its_users_and_its_own_name() {
     assert_eq!((&*identity.user, &*identity.password), ("admin", "1"));
     assert!(!format!("{sasl:?}").contains("password"));
     let fewer = USERS.replace("user_alice=\"2\"", "");
-    let fewer = load(&[LISTENER, BETWEEN, PLAIN, BETWEEN_PLAIN, &fewer]).unwrap();
+    let fewer = load(&[LISTENER, INTER_BROKER, PLAIN, BROKER_PLAIN, &fewer]).unwrap();
     assert_eq!(sasl.users_missing_in(&fewer), [("SASL_PLAINTEXT", "alice")]);
     assert_eq!(fewer.users_missing_in(&sasl), []);
 }
 
 #[test]
-fn a_session_may_end_by_listener_and_mechanism() {
+fn reauth_interval_is_per_listener_and_mechanism() {
     let ms = |more: &[&str]| {
-        let all = [&[LISTENER, BETWEEN, PLAIN, BETWEEN_PLAIN, USERS], more].concat();
+        let all = [&[LISTENER, INTER_BROKER, PLAIN, BROKER_PLAIN, USERS], more].concat();
         let sasl = load(&all).unwrap();
         sasl.listener("SASL_PLAINTEXT").unwrap().mechanisms[0]
             .max_reauth
@@ -53,18 +53,18 @@ fn a_session_may_end_by_listener_and_mechanism() {
 }
 
 #[test]
-fn each_mistake_has_its_sentence() {
-    let all = [LISTENER, BETWEEN, PLAIN, BETWEEN_PLAIN, USERS];
-    let with = |at: usize, instead: &'static str| {
+fn each_invalid_config_has_a_specific_error() {
+    let all = [LISTENER, INTER_BROKER, PLAIN, BROKER_PLAIN, USERS];
+    let with = |at: usize, replacement: &'static str| {
         let mut all = all.to_vec();
-        all[at] = instead;
+        all[at] = replacement;
         load(&all).unwrap_err()
     };
     const NONE: &str = "log.dirs=/tmp/none";
     const EMPTY: &str = "listener.name.sasl_plaintext.plain.sasl.jaas.config=\
         org.apache.kafka.common.security.plain.PlainLoginModule required \
         username=\"admin\" password=\"\" user_admin=\"1\";";
-    for (at, instead, said) in [
+    for (at, replacement, expected) in [
         (2, NONE, "GSSAPI (Kerberos, the default) is not implemented yet"),
         (2, "sasl.enabled.mechanisms=PLAIN,GSSAPI", "GSSAPI"),
         (2, "sasl.enabled.mechanisms=SCRAM-SHA-256", "the list must contain PLAIN"),
@@ -81,31 +81,31 @@ fn each_mistake_has_its_sentence() {
             "expected the flag `required`",
         ),
     ] {
-        let sentence = with(at, instead);
-        assert!(sentence.contains(said), "{instead}: {sentence}");
+        let message = with(at, replacement);
+        assert!(message.contains(expected), "{replacement}: {message}");
     }
-    let nobody = USERS.split(" user_").next().unwrap().to_owned() + ";";
-    let nobody = [LISTENER, BETWEEN, PLAIN, BETWEEN_PLAIN, &nobody];
-    let sentence = load(&nobody).unwrap_err();
-    assert!(sentence.contains("PLAIN on listener SASL_PLAINTEXT has no users;"), "{sentence}");
-    let sentence = load(&[&nobody[..], &["sasl.jaas.config=a.B required;"]].concat()).unwrap_err();
-    assert!(sentence.contains("without the listener and mechanism prefix"), "{sentence}");
+    let no_users = USERS.split(" user_").next().unwrap().to_owned() + ";";
+    let no_users = [LISTENER, INTER_BROKER, PLAIN, BROKER_PLAIN, &no_users];
+    let message = load(&no_users).unwrap_err();
+    assert!(message.contains("PLAIN on listener SASL_PLAINTEXT has no users;"), "{message}");
+    let message = load(&[&no_users[..], &["sasl.jaas.config=a.B required;"]].concat()).unwrap_err();
+    assert!(message.contains("without the listener and mechanism prefix"), "{message}");
 }
 
 #[test]
-fn who_is_alone_logs_in_nowhere() {
+fn single_node_needs_no_inter_broker_credentials() {
     assert_eq!(load(&[LISTENER, PLAIN, USERS]).unwrap().to_brokers, None);
     let others = [
         "listeners=SASL_PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093",
         "controller.quorum.voters=1@a:9093,2@b:9093,3@c:9093",
         "listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
     ];
-    let sentence = load(&[&others[..], &[PLAIN, USERS]].concat()).unwrap_err();
-    assert!(sentence.contains("sasl.mechanism.inter.broker.protocol"), "{sentence}");
+    let message = load(&[&others[..], &[PLAIN, USERS]].concat()).unwrap_err();
+    assert!(message.contains("sasl.mechanism.inter.broker.protocol"), "{message}");
 }
 
 #[test]
-fn a_controller_may_have_no_login_for_brokers() {
+fn controller_only_node_needs_no_broker_credentials() {
     let controller = [
         "process.roles=controller",
         "listeners=CONTROLLER://localhost:9093",
@@ -114,13 +114,13 @@ fn a_controller_may_have_no_login_for_brokers() {
         "inter.broker.listener.name=SASL_PLAINTEXT",
     ];
     assert_eq!(load(&controller).unwrap().to_brokers, None);
-    let login = [BETWEEN, PLAIN, BETWEEN_PLAIN, USERS];
+    let login = [INTER_BROKER, PLAIN, BROKER_PLAIN, USERS];
     assert!(load(&[&controller[..], &login].concat()).unwrap().to_brokers.is_some());
 }
 
 /// Docker images and systemd units pass the JAAS file through `KAFKA_OPTS`.
 #[test]
-fn users_may_stand_in_a_jaas_file() {
+fn reads_users_from_jaas_file() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("kafka_server_jaas.conf");
     let module = USERS.split_once('=').unwrap().1;
@@ -130,7 +130,7 @@ fn users_may_stand_in_a_jaas_file() {
     let option = format!("-Xmx1g -Djava.security.auth.login.config={}", file.display());
     let load = |mechanism: &str| {
         let enabled = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256";
-        let overrides = [LISTENER, BETWEEN, enabled].map(str::to_owned).to_vec();
+        let overrides = [LISTENER, INTER_BROKER, enabled].map(str::to_owned).to_vec();
         let mechanism = format!("sasl.mechanism.inter.broker.protocol={mechanism}");
         let sources = Sources {
             overrides: [overrides, vec![mechanism]].concat(),
@@ -162,7 +162,7 @@ fn a_custom_callback_handler_prevents_startup() {
                 "listener.name.sasl_plaintext.{mechanism}.sasl.server.callback.handler.class={class}"
             );
             let enabled = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512";
-            load(&[LISTENER, BETWEEN, enabled, BETWEEN_PLAIN, USERS, &handler])
+            load(&[LISTENER, INTER_BROKER, enabled, BROKER_PLAIN, USERS, &handler])
         };
         assert!(with(built_in).is_ok());
         let error = with("com.example.Ldap").unwrap_err();

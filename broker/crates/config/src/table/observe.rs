@@ -5,7 +5,7 @@ use super::row::{ConfigKey, int, list, long, string};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
-    list("config.providers").default("").cluster_wide().acted(
+    list("config.providers").default("").cluster_wide().implemented(
         "Names of providers for ${provider:path:key} references in static configs. Each needs \
          config.providers.NAME.class. References in dynamic configs are rejected."),
     int("kafka.metrics.polling.interval.secs").default("10").min(1)
@@ -22,6 +22,6 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The finest level of metrics that Kafka records."),
     long("metrics.sample.window.ms").default("30000").min(1).not_applicable(reasons::JAVA_METRICS,
         "The duration of one sample of Kafka's metrics."),
-    int("telemetry.max.bytes").default("1048576").min(1).acted(
+    int("telemetry.max.bytes").default("1048576").min(1).implemented(
         "The maximum size of the metrics that a client can push in one request."),
 ];

@@ -1,67 +1,67 @@
 //! The Barnabas-specific keys. All of them are implemented.
 
-use super::row::{ConfigKey, Valid, boolean, list, long, password, string};
+use super::row::{ConfigKey, Validator, boolean, list, long, password, string};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
-    password("barnabas.add.scram").acted(
+    password("barnabas.add.scram").implemented(
         "SCRAM users to create when this controller starts, as a comma-separated list of \
          SCRAM-SHA-512=[name=admin,password=secret]. Users that already exist or were deleted are \
          not changed."),
-    string("barnabas.durability").default("power-loss").one_of(&["power-loss", "kafka"]).acted(
+    string("barnabas.durability").default("power-loss").one_of(&["power-loss", "kafka"]).implemented(
         "The guarantee of an acks=all response. power-loss: with a single in-sync replica, the \
          records are fsynced first. kafka: the records are in the page cache, as in Kafka."),
-    list("barnabas.http.listeners").default("http://127.0.0.1:9644").acted(
+    list("barnabas.http.listeners").default("http://127.0.0.1:9644").implemented(
         "The addresses of the web console and /metrics, as http://host:port. http://:9644 binds \
          all interfaces. https://host:port uses ssl.keystore.location or \
          listener.name.https.ssl.keystore.location. An empty list disables HTTP."),
-    list("barnabas.http.names").default("").acted(
+    list("barnabas.http.names").default("").implemented(
         "Additional hostnames under which browsers reach the web console, such as that of a \
          reverse proxy. IP addresses, localhost and the hosts of advertised.listeners are always \
          allowed."),
-    password("barnabas.http.registry.url").acted(
+    password("barnabas.http.registry.url").implemented(
         "The schema registry that the web console uses to decode Avro, Protobuf and JSON Schema \
          records, as http://host:port or https://user:password@host."),
-    boolean("barnabas.http.write").default("false").acted(
+    boolean("barnabas.http.write").default("false").implemented(
         "Whether unauthenticated users can make changes in the web console. Authenticated users \
          always have the same permissions as through the Kafka API."),
-    string("barnabas.jaas.file").acted(
+    string("barnabas.jaas.file").implemented(
         "A JAAS file with KafkaServer { ... }; sections, for SASL listeners that have no \
          sasl.jaas.config. KAFKA_OPTS=-Djava.security.auth.login.config=FILE also sets it."),
-    string("barnabas.log.format").default("text").one_of(&["text", "json"]).acted(
+    string("barnabas.log.format").default("text").one_of(&["text", "json"]).implemented(
         "The format of the log lines on stderr."),
-    string("barnabas.log.level").default("info").valid(Valid::LogLevels).acted(
+    string("barnabas.log.level").default("info").valid(Validator::LogLevels).implemented(
         "The log level (off, error, warn, info, debug, trace), or per-module levels such as \
          info,broker::group=debug."),
-    long("barnabas.metadata.max.config.bytes").default("33554432").min(1).acted(
+    long("barnabas.metadata.max.config.bytes").default("33554432").min(1).implemented(
         "The maximum size of all topic configs, and separately of all group configs. A config counts as its \
          resource name, key and value plus 96 bytes. Set it on the controllers, and keep their \
          socket.request.max.bytes above the size of a metadata snapshot."),
     // The maximum keeps the removal of all tokens of a deleted user within one metadata log entry (8 MiB).
-    long("barnabas.metadata.max.delegation.token.bytes").default("16777216").range(1, 67_108_864).acted(
+    long("barnabas.metadata.max.delegation.token.bytes").default("16777216").range(1, 67_108_864).implemented(
         "The maximum size of all delegation tokens. A typical token counts as 400 bytes, and one requester can \
          use three quarters of the space that the others leave. Set it on the controllers."),
-    long("barnabas.metadata.max.partitions.per.broker").default("50000").min(1).acted(
+    long("barnabas.metadata.max.partitions.per.broker").default("50000").min(1).implemented(
         "Limits the partitions of the cluster, not counting replicas, to this number times the number of \
          registered brokers. Internal topics are always created. Set it on the controllers."),
-    long("barnabas.scrub.bytes.per.second").default("8388608").min(1).acted(
+    long("barnabas.scrub.bytes.per.second").default("8388608").min(1).implemented(
         "The read rate of the scrub, across all log directories."),
-    long("barnabas.scrub.interval.ms").default("604800000").min(-1).acted(
+    long("barnabas.scrub.interval.ms").default("604800000").min(-1).implemented(
         "The time between two scrubs. A scrub verifies every sealed file against its checksum in \
          barnabas-sealed and logs corruption. The first scrub runs an hour after startup, or \
          after this interval if it is shorter. -1 disables scrubbing."),
-    long("barnabas.session.cache.max.bytes").default("268435456").min(1).acted(
+    long("barnabas.session.cache.max.bytes").default("268435456").min(1).implemented(
         "The maximum memory for each of these: the fetch sessions of consumers (about 300 bytes per partition), \
          share sessions, and loaded share partitions (about 1 KiB each). Principals share each of them fairly."),
-    long("barnabas.shutdown.redirect.ms").default("3000").min(0).acted(
+    long("barnabas.shutdown.redirect.ms").default("3000").min(0).implemented(
         "How long a broker in controlled shutdown stays in the metadata and redirects its clients to the \
          new leaders and coordinators. It stops sooner if no client is connected or no other broker is left."),
-    long("barnabas.state.max.bytes").default("-1").min(-1).acted(
+    long("barnabas.state.max.bytes").default("-1").min(-1).implemented(
         "The memory for the groups, members, offsets, share partitions and transactions that this broker \
          coordinates. Producer state may use half as much in addition. \
          Principals share it fairly, and only requests that add state fail at the limit. -1 is a \
          quarter of the memory of the machine or the container."),
-    string("barnabas.validate.compressed").default("full").one_of(&["full", "header"]).acted(
+    string("barnabas.validate.compressed").default("full").one_of(&["full", "header"]).implemented(
         "How compressed batches are validated. full: every record, as in Kafka. header: only the \
          batch header and its checksum."),
 ];

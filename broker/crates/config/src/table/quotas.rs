@@ -12,16 +12,16 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("alter.log.dirs.replication.quota.window.size.seconds").default("1").min(1)
         .not_implemented(reasons::DIRECTORY_MOVES,
         "The duration of one sample for the quota on moving replicas between log directories."),
-    int("controller.quota.window.num").default("11").min(1).acted(
+    int("controller.quota.window.num").default("11").min(1).implemented(
         "The number of samples for the controller mutation quota."),
-    int("controller.quota.window.size.seconds").default("1").min(1).acted(
+    int("controller.quota.window.size.seconds").default("1").min(1).implemented(
         "The duration of one sample for the controller mutation quota."),
-    long("follower.replication.throttled.rate").min(0).cluster_wide().internal().acted(
+    long("follower.replication.throttled.rate").min(0).cluster_wide().internal().implemented(
         "The maximum bytes per second that the throttled replicas on this broker fetch in total."),
-    long("leader.replication.throttled.rate").min(0).cluster_wide().internal().acted(
+    long("leader.replication.throttled.rate").min(0).cluster_wide().internal().implemented(
         "The maximum bytes per second that throttled followers fetch from this broker in total."),
-    int("quota.window.num").default("11").min(1).acted("The number of samples for client quotas."),
-    int("quota.window.size.seconds").default("1").min(1).acted(
+    int("quota.window.num").default("11").min(1).implemented("The number of samples for client quotas."),
+    int("quota.window.size.seconds").default("1").min(1).implemented(
         "The duration of one sample for client quotas."),
     long("replica.alter.log.dirs.io.max.bytes.per.second").min(0).cluster_wide().internal()
         .not_implemented(reasons::DIRECTORY_MOVES,

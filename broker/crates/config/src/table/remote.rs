@@ -1,7 +1,7 @@
 //! Keys for tiered storage.
 
 use super::reasons;
-use super::row::{ConfigKey, Valid, boolean, double, int, long, string};
+use super::row::{ConfigKey, Validator, boolean, double, int, long, string};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
@@ -69,7 +69,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .not_implemented(reasons::TIERED_STORAGE,
         "The initial backoff before a remote log task is retried."),
     double("remote.log.manager.task.retry.jitter").default("0.2")
-        .valid(Valid::BetweenDoubles(0.0, 0.5)).internal().not_implemented(reasons::TIERED_STORAGE,
+        .valid(Validator::BetweenDoubles(0.0, 0.5)).internal().not_implemented(reasons::TIERED_STORAGE,
         "The jitter of the backoff before a remote log task is retried."),
     int("remote.log.manager.thread.pool.size").default("2").min(1)
         .not_implemented(reasons::TIERED_STORAGE,
@@ -79,14 +79,14 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The maximum size of the custom metadata of one remote segment."),
     string("remote.log.metadata.manager.class.name")
         .default("org.apache.kafka.server.log.remote.metadata.storage.TopicBasedRemoteLogMetadataManager")
-        .valid(Valid::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
+        .valid(Validator::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
         "The class that keeps the metadata of remote segments."),
     string("remote.log.metadata.manager.class.path").not_implemented(reasons::TIERED_STORAGE,
         "The class path of the remote log metadata manager."),
     string("remote.log.metadata.manager.impl.prefix").default("rlmm.config.")
-        .valid(Valid::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
+        .valid(Validator::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
         "The prefix of the configs passed to the remote log metadata manager."),
-    string("remote.log.metadata.manager.listener.name").valid(Valid::NonEmpty)
+    string("remote.log.metadata.manager.listener.name").valid(Validator::NonEmpty)
         .not_implemented(reasons::TIERED_STORAGE,
         "The listener through which the metadata manager connects."),
     int("remote.log.reader.max.pending.tasks").default("100").min(1)
@@ -95,13 +95,13 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("remote.log.reader.threads").default("10").min(1).cluster_wide()
         .not_implemented(reasons::TIERED_STORAGE,
         "The number of threads that read from the remote tier."),
-    string("remote.log.storage.manager.class.name").valid(Valid::NonEmpty)
+    string("remote.log.storage.manager.class.name").valid(Validator::NonEmpty)
         .not_implemented(reasons::TIERED_STORAGE,
         "The class that stores segments in the remote tier."),
     string("remote.log.storage.manager.class.path").not_implemented(reasons::TIERED_STORAGE,
         "The class path of the remote storage manager."),
     string("remote.log.storage.manager.impl.prefix").default("rsm.config.")
-        .valid(Valid::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
+        .valid(Validator::NonEmpty).not_implemented(reasons::TIERED_STORAGE,
         "The prefix of the configs passed to the remote storage manager."),
     boolean("remote.log.storage.system.enable").default("false")
         .not_implemented(reasons::TIERED_STORAGE,

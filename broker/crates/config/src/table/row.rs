@@ -5,7 +5,7 @@
 
 /// The data type of a config, as in Kafka's `ConfigDef.Type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum ConfigType {
     Boolean,
     Short,
     Int,
@@ -20,7 +20,7 @@ pub enum Kind {
     Password,
 }
 
-impl Kind {
+impl ConfigType {
     /// Returns Kafka's name of the type, as in "Not a number of type INT".
     pub fn name(self) -> &'static str {
         match self {
@@ -54,7 +54,7 @@ impl Kind {
 
 /// The constraint on a config value, in addition to its type.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub enum Valid {
+pub enum Validator {
     Any,
     AtLeast(i64),
     Between(i64, i64),
@@ -98,24 +98,24 @@ impl UpdateMode {
 
 /// How this release supports a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Treatment {
+pub enum Support {
     /// The value has the effect that Kafka's documentation promises.
-    Acted,
+    Implemented,
     /// The key tunes something that only Kafka's implementation has. Setting it logs a warning.
     NotApplicable,
     /// The key belongs to a feature that Barnabas does not have yet. Setting it logs a warning.
     NotImplemented,
     /// The key enables a security feature that is not implemented. A value that enables it prevents startup.
-    Protects,
+    Rejected,
 }
 
-impl Treatment {
+impl Support {
     /// Returns the label of a key that is accepted and ignored, or `None` for any other key.
     pub fn ignored_label(self) -> Option<&'static str> {
         match self {
             Self::NotApplicable => Some("not applicable"),
             Self::NotImplemented => Some("not implemented yet"),
-            Self::Acted | Self::Protects => None,
+            Self::Implemented | Self::Rejected => None,
         }
     }
 }
@@ -124,18 +124,18 @@ impl Treatment {
 #[derive(Debug, Clone, Copy)]
 pub struct ConfigKey {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: ConfigType,
     /// `None` is Kafka's `null`.
     pub default: Option<&'static str>,
     /// Kafka does not start without this key. Barnabas uses a built-in value instead.
     pub required: bool,
-    pub valid: Valid,
+    pub validator: Validator,
     pub update: UpdateMode,
     /// For a topic or group key, the broker keys that hold its default, highest precedence first.
     pub broker_defaults: &'static [&'static str],
     /// Not shown unless set, as in Kafka.
     pub internal: bool,
-    pub treatment: Treatment,
+    pub support: Support,
     /// Why the key is ignored. It is empty unless the key is not applicable or not implemented.
     pub reason: &'static str,
     /// For [`Support::Rejected`], the values other than the default that match the built-in behavior.
@@ -144,58 +144,58 @@ pub struct ConfigKey {
 }
 
 pub(super) const fn boolean(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::Boolean)
+    ConfigKey::new(name, ConfigType::Boolean)
 }
 pub(super) const fn short(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::Short)
+    ConfigKey::new(name, ConfigType::Short)
 }
 pub(super) const fn int(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::Int)
+    ConfigKey::new(name, ConfigType::Int)
 }
 pub(super) const fn long(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::Long)
+    ConfigKey::new(name, ConfigType::Long)
 }
 pub(super) const fn double(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::Double)
+    ConfigKey::new(name, ConfigType::Double)
 }
 pub(super) const fn string(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::String)
+    ConfigKey::new(name, ConfigType::String)
 }
 pub(super) const fn list(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::List)
+    ConfigKey::new(name, ConfigType::List)
 }
 pub(super) const fn class(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::Class)
+    ConfigKey::new(name, ConfigType::Class)
 }
 pub(super) const fn password(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Kind::Password)
+    ConfigKey::new(name, ConfigType::Password)
 }
 
 impl ConfigKey {
     /// Returns whether the value must never be displayed.
     pub fn is_sensitive(&self) -> bool {
-        self.kind == Kind::Password
+        self.kind == ConfigType::Password
     }
 
     /// Returns whether `value` enables a security feature that Barnabas does not have.
     pub fn is_unsupported_protection(&self, value: &str) -> bool {
         let mut supported = self.default.iter().chain(self.equivalents);
-        self.treatment == Treatment::Protects
+        self.support == Support::Rejected
             && !value.is_empty()
             && !supported.any(|supported| supported.eq_ignore_ascii_case(value))
     }
 
-    const fn new(name: &'static str, kind: Kind) -> Self {
+    const fn new(name: &'static str, kind: ConfigType) -> Self {
         Self {
             name,
             kind,
             default: None,
             required: false,
-            valid: Valid::Any,
+            validator: Validator::Any,
             update: UpdateMode::ReadOnly,
             broker_defaults: &[],
             internal: false,
-            treatment: Treatment::NotImplemented,
+            support: Support::NotImplemented,
             reason: "",
             equivalents: &[],
             doc: "",
@@ -210,18 +210,18 @@ impl ConfigKey {
         self.required = true;
         self
     }
-    pub(super) const fn valid(mut self, valid: Valid) -> Self {
-        self.valid = valid;
+    pub(super) const fn valid(mut self, valid: Validator) -> Self {
+        self.validator = valid;
         self
     }
-    pub(super) const fn min(self, least: i64) -> Self {
-        self.valid(Valid::AtLeast(least))
+    pub(super) const fn min(self, min: i64) -> Self {
+        self.valid(Validator::AtLeast(min))
     }
-    pub(super) const fn range(self, least: i64, most: i64) -> Self {
-        self.valid(Valid::Between(least, most))
+    pub(super) const fn range(self, min: i64, max: i64) -> Self {
+        self.valid(Validator::Between(min, max))
     }
     pub(super) const fn one_of(self, words: &'static [&'static str]) -> Self {
-        self.valid(Valid::OneOf(words))
+        self.valid(Validator::OneOf(words))
     }
     pub(super) const fn per_broker(mut self) -> Self {
         self.update = UpdateMode::PerBroker;
@@ -243,22 +243,22 @@ impl ConfigKey {
         self.internal = true;
         self
     }
-    pub(super) const fn acted(self, doc: &'static str) -> Self {
-        self.treated(Treatment::Acted, doc)
+    pub(super) const fn implemented(self, doc: &'static str) -> Self {
+        self.with_support(Support::Implemented, doc)
     }
     pub(super) const fn not_applicable(mut self, reason: &'static str, doc: &'static str) -> Self {
         self.reason = reason;
-        self.treated(Treatment::NotApplicable, doc)
+        self.with_support(Support::NotApplicable, doc)
     }
     pub(super) const fn not_implemented(mut self, reason: &'static str, doc: &'static str) -> Self {
         self.reason = reason;
-        self.treated(Treatment::NotImplemented, doc)
+        self.with_support(Support::NotImplemented, doc)
     }
-    pub(super) const fn protects(self, doc: &'static str) -> Self {
-        self.treated(Treatment::Protects, doc)
+    pub(super) const fn rejected(self, doc: &'static str) -> Self {
+        self.with_support(Support::Rejected, doc)
     }
-    const fn treated(mut self, treatment: Treatment, doc: &'static str) -> Self {
-        self.treatment = treatment;
+    const fn with_support(mut self, support: Support, doc: &'static str) -> Self {
+        self.support = support;
         self.doc = doc;
         self
     }

@@ -2,37 +2,37 @@
 
 use super::reasons;
 use super::row::{
-    ConfigKey, Valid, boolean, class, double, int, list, long, password, short, string,
+    ConfigKey, Validator, boolean, class, double, int, list, long, password, short, string,
 };
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
-    class("alter.config.policy.class.name").protects(
+    class("alter.config.policy.class.name").rejected(
         "A class that validates every config change."),
-    string("authorizer.class.name").default("").acted(
+    string("authorizer.class.name").default("").implemented(
         "Set this to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs. If \
          it is empty, all operations are allowed."),
-    class("client.quota.callback.class").protects(
+    class("client.quota.callback.class").rejected(
         "A class that decides which quota applies to a client."),
-    class("create.topic.policy.class.name").protects(
+    class("create.topic.policy.class.name").rejected(
         "A class that validates every request to create a topic."),
-    long("delegation.token.expiry.check.interval.ms").default("3600000").min(1).acted(
+    long("delegation.token.expiry.check.interval.ms").default("3600000").min(1).implemented(
         "How often expired delegation tokens are removed."),
-    long("delegation.token.expiry.time.ms").default("86400000").min(1).acted(
+    long("delegation.token.expiry.time.ms").default("86400000").min(1).implemented(
         "How long a delegation token is valid before it must be renewed."),
-    long("delegation.token.max.lifetime.ms").default("604800000").min(1).acted(
+    long("delegation.token.max.lifetime.ms").default("604800000").min(1).implemented(
         "The maximum lifetime of a delegation token, including renewals."),
-    password("delegation.token.secret.key").acted(
+    password("delegation.token.secret.key").implemented(
         "The secret key that generates and verifies delegation tokens. It must be the same on all nodes."),
     class("principal.builder.class")
         .default("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")
-        .per_broker().protects(
+        .per_broker().rejected(
         "The class that turns an authenticated connection into a principal."),
     class("sasl.client.callback.handler.class").not_applicable(reasons::JAVA_LOGIN,
         "The class that handles SASL callbacks of inter-broker connections."),
-    list("sasl.enabled.mechanisms").default("GSSAPI").per_broker().acted(
+    list("sasl.enabled.mechanisms").default("GSSAPI").per_broker().implemented(
         "SASL mechanisms that clients may use."),
-    password("sasl.jaas.config").per_broker().acted(
+    password("sasl.jaas.config").per_broker().implemented(
         "The JAAS config of a SASL mechanism. For a listener it needs a prefix: \
          listener.name.LISTENER.MECHANISM.sasl.jaas.config."),
     string("sasl.kerberos.kinit.cmd").default("/usr/bin/kinit").per_broker()
@@ -76,16 +76,16 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "The maximum backoff between login attempts at an identity provider."),
     long("sasl.login.retry.backoff.ms").default("100").not_implemented(reasons::OAUTH_CLIENT,
         "The initial backoff between login attempts at an identity provider."),
-    string("sasl.mechanism.controller.protocol").default("GSSAPI").acted(
+    string("sasl.mechanism.controller.protocol").default("GSSAPI").implemented(
         "The SASL mechanism for connections to controllers."),
-    string("sasl.mechanism.inter.broker.protocol").default("GSSAPI").per_broker().acted(
+    string("sasl.mechanism.inter.broker.protocol").default("GSSAPI").per_broker().implemented(
         "The SASL mechanism for inter-broker connections."),
-    boolean("sasl.oauthbearer.allow.unverified.audience").default("false").acted(
+    boolean("sasl.oauthbearer.allow.unverified.audience").default("false").implemented(
         "Whether tokens are accepted without verifying their audience (aud)."),
-    boolean("sasl.oauthbearer.allow.unverified.issuer").default("false").acted(
+    boolean("sasl.oauthbearer.allow.unverified.issuer").default("false").implemented(
         "Whether tokens are accepted without verifying their issuer (iss)."),
     string("sasl.oauthbearer.assertion.algorithm").default("RS256")
-        .valid(Valid::OneOfIgnoreCase(&["ES256", "RS256"])).not_implemented(reasons::OAUTH_CLIENT,
+        .valid(Validator::OneOfIgnoreCase(&["ES256", "RS256"])).not_implemented(reasons::OAUTH_CLIENT,
         "Signature algorithm of the OAuth client assertion."),
     string("sasl.oauthbearer.assertion.claim.aud").not_implemented(reasons::OAUTH_CLIENT,
         "Audience claim of the OAuth client assertion."),
@@ -116,18 +116,18 @@ pub(super) const KEYS: &[ConfigKey] = &[
     password("sasl.oauthbearer.client.credentials.client.secret")
         .not_implemented(reasons::OAUTH_CLIENT,
         "Client secret of the OAuth client credentials grant."),
-    int("sasl.oauthbearer.clock.skew.seconds").default("30").acted(
+    int("sasl.oauthbearer.clock.skew.seconds").default("30").implemented(
         "The allowed clock skew when tokens are validated."),
-    list("sasl.oauthbearer.expected.audience").default("").acted(
+    list("sasl.oauthbearer.expected.audience").default("").implemented(
         "The accepted audiences. A token must contain at least one of them."),
-    string("sasl.oauthbearer.expected.issuer").acted("The issuer a token must have."),
-    long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("3600000").acted(
+    string("sasl.oauthbearer.expected.issuer").implemented("The issuer a token must have."),
+    long("sasl.oauthbearer.jwks.endpoint.refresh.ms").default("3600000").implemented(
         "How often the JWKS of the identity provider is refreshed."),
-    long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms").default("10000").acted(
+    long("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms").default("10000").implemented(
         "The maximum backoff between attempts to fetch the JWKS."),
-    long("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms").default("100").acted(
+    long("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms").default("100").implemented(
         "The initial backoff between attempts to fetch the JWKS."),
-    string("sasl.oauthbearer.jwks.endpoint.url").acted(
+    string("sasl.oauthbearer.jwks.endpoint.url").implemented(
         "The URL of the identity provider's JWKS."),
     class("sasl.oauthbearer.jwt.retriever.class")
         .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever")
@@ -136,64 +136,64 @@ pub(super) const KEYS: &[ConfigKey] = &[
     class("sasl.oauthbearer.jwt.validator.class")
         .default("org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator")
         .equivalent(&["org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator"])
-        .protects(
+        .rejected(
         "The class that validates tokens. Only Kafka's DefaultJwtValidator and \
          BrokerJwtValidator are built in."),
     string("sasl.oauthbearer.scope").not_implemented(reasons::OAUTH_CLIENT,
         "The scope requested with the OAuth client credentials grant."),
-    string("sasl.oauthbearer.scope.claim.name").default("scope").acted(
+    string("sasl.oauthbearer.scope.claim.name").default("scope").implemented(
         "The claim that holds the scope."),
-    string("sasl.oauthbearer.sub.claim.name").default("sub").acted(
+    string("sasl.oauthbearer.sub.claim.name").default("sub").implemented(
         "The claim that holds the subject."),
     string("sasl.oauthbearer.token.endpoint.url").not_implemented(reasons::OAUTH_CLIENT,
         "The URL of the identity provider's token endpoint."),
-    class("sasl.server.callback.handler.class").acted(
+    class("sasl.server.callback.handler.class").implemented(
         "The class that handles SASL server callbacks. Only Kafka's own handlers are accepted."),
-    int("sasl.server.max.receive.size").default("524288").acted(
+    int("sasl.server.max.receive.size").default("524288").implemented(
         "The maximum size of a SASL message before authentication."),
     string("security.inter.broker.protocol").default("PLAINTEXT")
-        .one_of(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]).acted(
+        .one_of(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]).implemented(
         "The security protocol between brokers, if inter.broker.listener.name is not set."),
-    string("security.providers").protects(
+    string("security.providers").rejected(
         "Java security providers, which can replace the verification of certificates."),
-    boolean("ssl.allow.dn.changes").default("false").acted(
+    boolean("ssl.allow.dn.changes").default("false").implemented(
         "Whether a reloaded certificate may have a different distinguished name."),
-    boolean("ssl.allow.san.changes").default("false").acted(
+    boolean("ssl.allow.san.changes").default("false").implemented(
         "Whether a reloaded certificate may omit subject alternative names of the old one."),
-    list("ssl.cipher.suites").default("").per_broker().acted("TLS cipher suites that may be used."),
+    list("ssl.cipher.suites").default("").per_broker().implemented("TLS cipher suites that may be used."),
     string("ssl.client.auth").default("none").one_of(&["required", "requested", "none"])
-        .per_broker().acted("Whether clients must present a certificate."),
-    list("ssl.enabled.protocols").default("TLSv1.2,TLSv1.3").per_broker().acted(
+        .per_broker().implemented("Whether clients must present a certificate."),
+    list("ssl.enabled.protocols").default("TLSv1.2,TLSv1.3").per_broker().implemented(
         "TLS versions that may be used."),
-    string("ssl.endpoint.identification.algorithm").default("https").per_broker().acted(
+    string("ssl.endpoint.identification.algorithm").default("https").per_broker().implemented(
         "How a server's hostname is verified against its certificate. An empty value disables verification."),
-    class("ssl.engine.factory.class").per_broker().protects("The class that creates TLS engines."),
-    password("ssl.key.password").per_broker().acted("Password of the private key."),
+    class("ssl.engine.factory.class").per_broker().rejected("The class that creates TLS engines."),
+    password("ssl.key.password").per_broker().implemented("Password of the private key."),
     string("ssl.keymanager.algorithm").default("SunX509").per_broker()
-        .equivalent(&["NewSunX509", "PKIX"]).protects(
+        .equivalent(&["NewSunX509", "PKIX"]).rejected(
         "Java's key manager algorithm. SunX509, NewSunX509 and PKIX are accepted."),
-    password("ssl.keystore.certificate.chain").per_broker().acted(
+    password("ssl.keystore.certificate.chain").per_broker().implemented(
         "The certificate chain, as PEM text."),
-    password("ssl.keystore.key").per_broker().acted("The private key, as PEM text."),
-    string("ssl.keystore.location").per_broker().acted("The keystore file, with the private key and the certificate."),
-    password("ssl.keystore.password").per_broker().acted("The password of the keystore file."),
-    string("ssl.keystore.type").default("JKS").per_broker().acted("Ignored: JKS, PKCS12 and PEM are detected from the file's contents."),
-    string("ssl.principal.mapping.rules").default("DEFAULT").acted(
+    password("ssl.keystore.key").per_broker().implemented("The private key, as PEM text."),
+    string("ssl.keystore.location").per_broker().implemented("The keystore file, with the private key and the certificate."),
+    password("ssl.keystore.password").per_broker().implemented("The password of the keystore file."),
+    string("ssl.keystore.type").default("JKS").per_broker().implemented("Ignored: JKS, PKCS12 and PEM are detected from the file's contents."),
+    string("ssl.principal.mapping.rules").default("DEFAULT").implemented(
         "Rules that map the distinguished name of a certificate to a username."),
     string("ssl.protocol").default("TLSv1.3").per_broker().not_applicable(reasons::JAVA_TLS_CONTEXT,
         "The protocol of Java's SSLContext."),
-    string("ssl.provider").per_broker().equivalent(&["SunJSSE"]).protects(
+    string("ssl.provider").per_broker().equivalent(&["SunJSSE"]).rejected(
         "Java's TLS provider, which can restrict the algorithms, as in FIPS mode. SunJSSE is \
          accepted."),
     string("ssl.secure.random.implementation").per_broker().not_applicable(reasons::JAVA_RANDOM,
         "Java's random number generator."),
     string("ssl.trustmanager.algorithm").default("PKIX").per_broker()
-        .equivalent(&["SunPKIX", "SunX509", "X509"]).protects(
+        .equivalent(&["SunPKIX", "SunX509", "X509"]).rejected(
         "Java's trust manager algorithm, which decides which certificates are trusted. PKIX, \
          SunPKIX, SunX509 and X509 are accepted."),
-    password("ssl.truststore.certificates").per_broker().acted(
+    password("ssl.truststore.certificates").per_broker().implemented(
         "Trusted certificates, as PEM text."),
-    string("ssl.truststore.location").per_broker().acted("The truststore file, with the trusted certificates."),
-    password("ssl.truststore.password").per_broker().acted("The password of the truststore file."),
-    string("ssl.truststore.type").default("JKS").per_broker().acted("Ignored: JKS, PKCS12 and PEM are detected from the file's contents."),
+    string("ssl.truststore.location").per_broker().implemented("The truststore file, with the trusted certificates."),
+    password("ssl.truststore.password").per_broker().implemented("The password of the truststore file."),
+    string("ssl.truststore.type").default("JKS").per_broker().implemented("Ignored: JKS, PKCS12 and PEM are detected from the file's contents."),
 ];

@@ -8,7 +8,7 @@ use super::*;
 use crate::value;
 
 #[test]
-fn every_default_is_accepted_by_its_own_rule() {
+fn every_default_is_valid() {
     for scope in SCOPES {
         for key in keys(scope) {
             if let Some(default) = key.default {
@@ -40,20 +40,20 @@ fn names_are_unique_and_sorted_within_their_file() {
 /// Formats a row as Kafka's config reference does.
 fn row_text(scope: Scope, key: &ConfigKey) -> String {
     let words = |list: &[&str]| format!("[{}]", list.join(", "));
-    let valid = match key.valid {
-        Valid::Any | Valid::NonEmptyList => String::new(),
-        Valid::AtLeast(least) => format!("[{least},...]"),
-        Valid::Between(least, most) => format!("[{least},...,{most}]"),
-        Valid::BetweenDoubles(least, most) => format!("[{least},...,{most}]"),
-        Valid::OneOf(list) => words(list),
-        Valid::OneOfIgnoreCase(list) => format!("(case insensitive) {}", words(list)),
-        Valid::GzipLevel => "[1,...,9] or -1".to_owned(),
-        Valid::NonEmpty => "non-empty string".to_owned(),
-        Valid::ThrottledReplicas => {
+    let valid = match key.validator {
+        Validator::Any | Validator::NonEmptyList => String::new(),
+        Validator::AtLeast(min) => format!("[{min},...]"),
+        Validator::Between(min, max) => format!("[{min},...,{max}]"),
+        Validator::BetweenDoubles(min, max) => format!("[{min},...,{max}]"),
+        Validator::OneOf(list) => words(list),
+        Validator::OneOfIgnoreCase(list) => format!("(case insensitive) {}", words(list)),
+        Validator::GzipLevel => "[1,...,9] or -1".to_owned(),
+        Validator::NonEmpty => "non-empty string".to_owned(),
+        Validator::ThrottledReplicas => {
             "[partitionId]:[brokerId],[partitionId]:[brokerId],...".to_owned()
         }
-        Valid::LogLevels => "levels".to_owned(),
-        Valid::OffsetReset => "[latest, earliest, by_duration:PnDTnHnMn.nS]".to_owned(),
+        Validator::LogLevels => "levels".to_owned(),
+        Validator::OffsetReset => "[latest, earliest, by_duration:PnDTnHnMn.nS]".to_owned(),
     };
     let default = if key.required { "(required)" } else { key.default.unwrap_or("null") };
     let update = if scope == Scope::Broker { key.update.name() } else { "" };
@@ -76,22 +76,24 @@ fn hash(text: &str) -> u64 {
 /// The rows were compared with the config definitions of Kafka 4.4.0, and the hash detects later changes. After an
 /// intentional change, compare the row with Kafka again and update the hash.
 #[test]
-fn the_table_is_kafkas() {
-    let of_authorizer = |key: &ConfigKey| AUTHORIZER_KEYS.iter().any(|own| own.name == key.name);
-    let is_kafkas = |key: &&ConfigKey| !key.name.starts_with(OWN_PREFIX) && !of_authorizer(key);
-    let kafkas = |scope| keys(scope).filter(is_kafkas);
-    let counts = SCOPES.map(|scope| kafkas(scope).count());
+fn table_matches_kafka() {
+    let is_authorizer_key =
+        |key: &ConfigKey| AUTHORIZER_KEYS.iter().any(|own| own.name == key.name);
+    let is_kafka_key =
+        |key: &&ConfigKey| !key.name.starts_with(OWN_PREFIX) && !is_authorizer_key(key);
+    let kafka_keys = |scope| keys(scope).filter(is_kafka_key);
+    let counts = SCOPES.map(|scope| kafka_keys(scope).count());
     assert_eq!(counts, [382, 38, 27, 3], "broker, topic, group, client metrics");
     let mut rows: Vec<String> = [Scope::Broker, Scope::Topic, Scope::Group]
         .into_iter()
-        .flat_map(|scope| kafkas(scope).map(move |key| row_text(scope, key)))
+        .flat_map(|scope| kafka_keys(scope).map(move |key| row_text(scope, key)))
         .collect();
     rows.sort();
     assert_eq!(hash(&rows.join("\n")), 6_639_399_496_601_693_956);
 }
 
 #[test]
-fn every_key_says_what_it_does_and_falls_back_to_keys_there_are() {
+fn every_key_has_description_and_valid_fallbacks() {
     for scope in SCOPES {
         for key in keys(scope) {
             assert!(key.doc.ends_with('.') && key.doc.len() > 10, "{}: {}", key.name, key.doc);
@@ -105,13 +107,13 @@ fn every_key_says_what_it_does_and_falls_back_to_keys_there_are() {
 #[test]
 fn exactly_the_ignored_keys_have_a_reason() {
     for key in SCOPES.into_iter().flat_map(keys) {
-        let is_ignored = key.treatment.ignored_label().is_some();
+        let is_ignored = key.support.ignored_label().is_some();
         assert_eq!(key.reason.ends_with('.'), is_ignored, "{}", key.name);
     }
 }
 
 #[test]
-fn synonyms_count_in_order() {
+fn synonyms_are_in_precedence_order() {
     let retention = ["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
     for name in retention {
         assert_eq!(broker_synonyms(name), retention);

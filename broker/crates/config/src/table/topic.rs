@@ -1,52 +1,52 @@
 //! Topic config keys, each with the broker keys that hold its default.
 
 use super::reasons;
-use super::row::{ConfigKey, Valid, boolean, double, int, list, long, string};
+use super::row::{ConfigKey, Validator, boolean, double, int, list, long, string};
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
     list("cleanup.policy").default("delete").one_of(&["compact", "delete"])
-        .falls_back_to(&["log.cleanup.policy"]).acted(
+        .falls_back_to(&["log.cleanup.policy"]).implemented(
         "How old records are removed. delete removes old segments, and compact keeps the last \
          record of each key. Both can be combined. An empty list retains everything."),
-    int("compression.gzip.level").default("-1").valid(Valid::GzipLevel)
-        .falls_back_to(&["compression.gzip.level"]).acted(
+    int("compression.gzip.level").default("-1").valid(Validator::GzipLevel)
+        .falls_back_to(&["compression.gzip.level"]).implemented(
         "The compression level when the broker compresses with gzip. -1 is the codec's default."),
     int("compression.lz4.level").default("9").range(1, 17)
         .falls_back_to(&["compression.lz4.level"]).not_applicable(reasons::LZ4_LEVEL,
         "The compression level when the broker compresses with lz4."),
     string("compression.type").default("producer")
         .one_of(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"])
-        .falls_back_to(&["compression.type"]).acted(
+        .falls_back_to(&["compression.type"]).implemented(
         "The codec of stored batches. producer keeps the producer's codec, and any other value recompresses."),
     int("compression.zstd.level").default("3").range(-131_072, 22)
-        .falls_back_to(&["compression.zstd.level"]).acted(
+        .falls_back_to(&["compression.zstd.level"]).implemented(
         "The compression level when the broker compresses with zstd."),
     long("delete.retention.ms").default("86400000").min(0)
-        .falls_back_to(&["log.cleaner.delete.retention.ms"]).acted(
+        .falls_back_to(&["log.cleaner.delete.retention.ms"]).implemented(
         "How long a compacted topic retains tombstones. They are retained longer while a replica \
          is out of sync."),
-    boolean("errors.deadletterqueue.group.enable").default("false").acted(
+    boolean("errors.deadletterqueue.group.enable").default("false").implemented(
         "Whether share groups may use this topic as a DLQ."),
     long("file.delete.delay.ms").default("60000").min(0)
-        .falls_back_to(&["log.segment.delete.delay.ms"]).acted(
+        .falls_back_to(&["log.segment.delete.delay.ms"]).implemented(
         "How long the files of a deleted segment stay on disk."),
     long("flush.messages").default("9223372036854775807").min(1)
-        .falls_back_to(&["log.flush.interval.messages"]).acted(
+        .falls_back_to(&["log.flush.interval.messages"]).implemented(
         "The log is fsynced after this many records."),
     long("flush.ms").default("9223372036854775807").min(0)
-        .falls_back_to(&["log.flush.interval.ms", "log.flush.scheduler.interval.ms"]).acted(
+        .falls_back_to(&["log.flush.interval.ms", "log.flush.scheduler.interval.ms"]).implemented(
         "The maximum time between an append and the fsync of the log."),
     list("follower.replication.throttled.replicas").default("")
-        .valid(Valid::ThrottledReplicas).acted(
+        .valid(Validator::ThrottledReplicas).implemented(
         "The replicas to throttle on the follower side, as partition:broker, or * for all."),
     int("index.interval.bytes").default("4096").min(0)
-        .falls_back_to(&["log.index.interval.bytes"]).acted(
+        .falls_back_to(&["log.index.interval.bytes"]).implemented(
         "The number of record bytes between two entries of the offset index."),
-    int("internal.segment.bytes").internal().acted(
+    int("internal.segment.bytes").internal().implemented(
         "A segment size that may be below the usual minimum, for tests."),
     list("leader.replication.throttled.replicas").default("")
-        .valid(Valid::ThrottledReplicas).acted(
+        .valid(Validator::ThrottledReplicas).implemented(
         "The replicas to throttle on the leader side, as partition:broker, or * for all."),
     long("local.retention.bytes").default("-2").min(-2)
         .falls_back_to(&["log.local.retention.bytes"]).not_implemented(reasons::TIERED_STORAGE,
@@ -55,32 +55,32 @@ pub(super) const KEYS: &[ConfigKey] = &[
         .falls_back_to(&["log.local.retention.ms"]).not_implemented(reasons::TIERED_STORAGE,
         "How long records of a tiered log are retained locally. -2 uses retention.ms."),
     long("max.compaction.lag.ms").default("9223372036854775807").min(1)
-        .falls_back_to(&["log.cleaner.max.compaction.lag.ms"]).acted(
+        .falls_back_to(&["log.cleaner.max.compaction.lag.ms"]).implemented(
         "The maximum time before a record of a compacted topic is compacted."),
     int("max.decompressed.message.bytes").default("2147483639").range(1, 2_147_483_639)
-        .falls_back_to(&["max.decompressed.message.bytes"]).acted(
+        .falls_back_to(&["max.decompressed.message.bytes"]).implemented(
         "The maximum decompressed size of a record in a compressed batch."),
     int("max.message.bytes").default("1048588").min(0)
-        .falls_back_to(&["message.max.bytes"]).acted(
+        .falls_back_to(&["message.max.bytes"]).implemented(
         "The maximum size of a record batch, as sent by the producer."),
     long("message.timestamp.after.max.ms").default("3600000").min(0)
-        .falls_back_to(&["log.message.timestamp.after.max.ms"]).acted(
+        .falls_back_to(&["log.message.timestamp.after.max.ms"]).implemented(
         "How far a record's timestamp can be ahead of the broker's clock."),
     long("message.timestamp.before.max.ms").default("9223372036854775807").min(0)
-        .falls_back_to(&["log.message.timestamp.before.max.ms"]).acted(
+        .falls_back_to(&["log.message.timestamp.before.max.ms"]).implemented(
         "How far a record's timestamp can be behind the broker's clock."),
     string("message.timestamp.type").default("CreateTime")
         .one_of(&["CreateTime", "LogAppendTime"])
-        .falls_back_to(&["log.message.timestamp.type"]).acted(
+        .falls_back_to(&["log.message.timestamp.type"]).implemented(
         "The source of record timestamps: the producer (CreateTime) or the broker (LogAppendTime)."),
     double("min.cleanable.dirty.ratio").default("0.5")
-        .valid(Valid::BetweenDoubles(0.0, 1.0))
-        .falls_back_to(&["log.cleaner.min.cleanable.ratio"]).acted(
+        .valid(Validator::BetweenDoubles(0.0, 1.0))
+        .falls_back_to(&["log.cleaner.min.cleanable.ratio"]).implemented(
         "The minimum ratio of dirty bytes to total bytes at which the log is compacted."),
     long("min.compaction.lag.ms").default("0").min(0)
-        .falls_back_to(&["log.cleaner.min.compaction.lag.ms"]).acted(
+        .falls_back_to(&["log.cleaner.min.compaction.lag.ms"]).implemented(
         "The minimum time before a record of a compacted topic can be compacted."),
-    int("min.insync.replicas").default("1").min(1).falls_back_to(&["min.insync.replicas"]).acted(
+    int("min.insync.replicas").default("1").min(1).falls_back_to(&["min.insync.replicas"]).implemented(
         "The minimum ISR size at which a partition accepts writes with acks=all."),
     boolean("preallocate").default("false").falls_back_to(&["log.preallocate"])
         .not_applicable(reasons::PREALLOCATE,
@@ -98,22 +98,22 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Whether the remote data is deleted when tiered storage is disabled."),
     boolean("remote.storage.enable").default("false").not_implemented(reasons::TIERED_STORAGE,
         "Whether old segments go to the remote tier. The value true is rejected."),
-    long("retention.bytes").default("-1").falls_back_to(&["log.retention.bytes"]).acted(
+    long("retention.bytes").default("-1").falls_back_to(&["log.retention.bytes"]).implemented(
         "The size of a partition's log above which old segments are deleted. -1 means unlimited."),
     long("retention.ms").default("604800000").min(-1)
-        .falls_back_to(&["log.retention.ms", "log.retention.minutes", "log.retention.hours"]).acted(
+        .falls_back_to(&["log.retention.ms", "log.retention.minutes", "log.retention.hours"]).implemented(
         "How long records are retained. -1 means unlimited."),
     int("segment.bytes").default("1073741824").min(1_048_576)
-        .falls_back_to(&["log.segment.bytes"]).acted("The maximum size of a segment file."),
+        .falls_back_to(&["log.segment.bytes"]).implemented("The maximum size of a segment file."),
     int("segment.index.bytes").default("10485760").min(4)
-        .falls_back_to(&["log.index.size.max.bytes"]).acted("The maximum size of an index file."),
+        .falls_back_to(&["log.index.size.max.bytes"]).implemented("The maximum size of an index file."),
     long("segment.jitter.ms").default("0").min(0)
-        .falls_back_to(&["log.roll.jitter.ms", "log.roll.jitter.hours"]).acted(
+        .falls_back_to(&["log.roll.jitter.ms", "log.roll.jitter.hours"]).implemented(
         "The maximum random jitter subtracted from segment.ms, so that logs do not all roll at once."),
     long("segment.ms").default("604800000").min(1)
-        .falls_back_to(&["log.roll.ms", "log.roll.hours"]).acted(
+        .falls_back_to(&["log.roll.ms", "log.roll.hours"]).implemented(
         "A segment is rolled after this time even if it is not full."),
     boolean("unclean.leader.election.enable").default("false")
-        .falls_back_to(&["unclean.leader.election.enable"]).acted(
+        .falls_back_to(&["unclean.leader.election.enable"]).implemented(
         "Whether a replica outside the ISR can become leader, which can lose records."),
 ];

@@ -18,7 +18,7 @@ fn broker(name: &str, text: &str) -> Result<String, String> {
 }
 
 #[test]
-fn refusals_are_in_kafkas_words() {
+fn error_messages_match_kafka() {
     for (name, text, reason) in [
         ("retention.ms", "x", "Not a number of type LONG"),
         ("retention.ms", "-2", "Value must be at least -1"),
@@ -28,10 +28,10 @@ fn refusals_are_in_kafkas_words() {
         ("message.timestamp.type", "Now", "String must be one of: CreateTime, LogAppendTime"),
         ("compression.gzip.level", "0", "Value must be between 1 and 9 or equal to -1"),
     ] {
-        let sentence = format!("Invalid value {text} for configuration {name}: {reason}");
-        assert_eq!(topic(name, text).unwrap_err(), sentence);
+        let message = format!("Invalid value {text} for configuration {name}: {reason}");
+        assert_eq!(topic(name, text).unwrap_err(), message);
     }
-    for (name, text, sentence) in [
+    for (name, text, message) in [
         (
             "cleanup.policy",
             "compact,shred",
@@ -51,7 +51,7 @@ fn refusals_are_in_kafkas_words() {
              in the following format: [partitionId]:[brokerId],[partitionId]:[brokerId],...",
         ),
     ] {
-        assert_eq!(topic(name, text).unwrap_err(), sentence);
+        assert_eq!(topic(name, text).unwrap_err(), message);
     }
     assert_eq!(
         broker("log.dirs", "").unwrap_err(),
@@ -66,7 +66,7 @@ fn refusals_are_in_kafkas_words() {
 }
 
 #[test]
-fn values_are_read_leniently_and_shown_in_one_form() {
+fn parses_leniently_and_normalizes() {
     assert_eq!(topic("retention.ms", " 5 ").unwrap(), "5");
     assert_eq!(topic("retention.ms", "+5").unwrap(), "5");
     assert_eq!(topic("preallocate", "TRUE").unwrap(), "true");

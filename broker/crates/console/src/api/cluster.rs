@@ -4,51 +4,51 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use broker_client::admin::placement;
-use broker_client::admin::placement::Move;
+use broker_client::admin::placement::Reassignment;
 use broker_client::admin::quorum;
 use broker_client::admin::quorum::Quorum;
 use broker_client::admin::replicas;
-use broker_client::admin::replicas::Lacking;
+use broker_client::admin::replicas::LaggingReplica;
 use serde::Serialize;
 
 use super::ApiError;
-use super::nodes::{Node, nodes};
-use super::overview::Health;
-use crate::visitor::Visitor;
+use super::nodes::{BrokerSummary, nodes};
+use super::overview::PartitionHealth;
+use crate::visitor::ConsoleUser;
 
 /// The maximum number of reassignments, and of lagging replicas, in a response.
-const NAMED_MAX: usize = 50;
+const LISTED_MAX: usize = 50;
 
 #[derive(Debug, Serialize)]
 pub(super) struct ClusterView {
-    brokers: Vec<Node>,
+    brokers: Vec<BrokerSummary>,
     /// `None` if the user is not authorized.
     quorum: Option<Quorum>,
     #[serde(flatten)]
-    health: Health,
+    health: PartitionHealth,
     /// Out-of-sync replicas.
-    lacking: Vec<Lacking>,
+    lacking: Vec<LaggingReplica>,
     /// Ongoing reassignments. `None` if the user is not authorized.
-    moves: Option<Vec<Move>>,
+    moves: Option<Vec<Reassignment>>,
     moves_count: usize,
 }
 
-pub(super) async fn cluster(visitor: Visitor) -> Result<Json<ClusterView>, ApiError> {
-    let cluster = &visitor.cluster;
-    let said = cluster.persist(|| cluster.metadata(None)).await?;
+pub(super) async fn cluster(user: ConsoleUser) -> Result<Json<ClusterView>, ApiError> {
+    let cluster = &user.cluster;
+    let metadata = cluster.retry(|| cluster.metadata(None)).await?;
     let (brokers, quorum, moves, lacking) = tokio::join!(
-        nodes(cluster, &said),
+        nodes(cluster, &metadata),
         quorum::describe(cluster),
-        placement::moves(cluster),
-        replicas::lacking(cluster, &said, NAMED_MAX),
+        placement::list_reassignments(cluster),
+        replicas::lagging(cluster, &metadata, LISTED_MAX),
     );
     let moves = moves.ok();
     Ok(Json(ClusterView {
         brokers,
         quorum: quorum.ok(),
-        health: Health::of(&said, moves.as_ref().unwrap_or(&BTreeMap::new())),
+        health: PartitionHealth::of(&metadata, moves.as_ref().unwrap_or(&BTreeMap::new())),
         lacking,
         moves_count: moves.as_ref().map_or(0, BTreeMap::len),
-        moves: moves.map(|moves| moves.into_values().take(NAMED_MAX).collect()),
+        moves: moves.map(|moves| moves.into_values().take(LISTED_MAX).collect()),
     }))
 }

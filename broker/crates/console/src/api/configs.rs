@@ -5,62 +5,62 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::Path;
 use broker_client::admin::configs;
-use broker_client::admin::configs::{Change, Config, Resource};
+use broker_client::admin::configs::{AlterConfigOp, Config, ConfigTarget};
 use broker_client::cluster::Cluster;
 use broker_config::table;
 use broker_config::table::Scope;
 use serde::Serialize;
 
 use super::ApiError;
-use crate::visitor::{Editor, Visitor};
+use crate::visitor::{ConsoleUser, Editor};
 
 #[derive(Debug, Serialize)]
-pub(super) struct Explained {
+pub(super) struct DocumentedConfig {
     #[serde(flatten)]
     config: Config,
     documentation: Option<&'static str>,
 }
 
 /// The new value of each config. `None` removes the override.
-type Wanted = BTreeMap<String, Option<String>>;
+type ConfigUpdates = BTreeMap<String, Option<String>>;
 
-pub(super) async fn of_topic(
-    visitor: Visitor,
+pub(super) async fn describe_topic(
+    user: ConsoleUser,
     Path(name): Path<String>,
-) -> Result<Json<Vec<Explained>>, ApiError> {
-    describe(&visitor.cluster, Resource::Topic(name), Scope::Topic).await
+) -> Result<Json<Vec<DocumentedConfig>>, ApiError> {
+    describe(&user.cluster, ConfigTarget::Topic(name), Scope::Topic).await
 }
 
-pub(super) async fn of_broker(
-    visitor: Visitor,
+pub(super) async fn describe_broker(
+    user: ConsoleUser,
     Path(id): Path<i32>,
-) -> Result<Json<Vec<Explained>>, ApiError> {
-    describe(&visitor.cluster, Resource::Broker(id), Scope::Broker).await
+) -> Result<Json<Vec<DocumentedConfig>>, ApiError> {
+    describe(&user.cluster, ConfigTarget::Broker(id), Scope::Broker).await
 }
 
 pub(super) async fn alter_topic(
     Editor(cluster): Editor,
     Path(name): Path<String>,
-    Json(wanted): Json<Wanted>,
+    Json(updates): Json<ConfigUpdates>,
 ) -> Result<Json<()>, ApiError> {
-    alter(&cluster, Resource::Topic(name), wanted).await
+    alter(&cluster, ConfigTarget::Topic(name), updates).await
 }
 
 pub(super) async fn alter_broker(
     Editor(cluster): Editor,
     Path(id): Path<i32>,
-    Json(wanted): Json<Wanted>,
+    Json(updates): Json<ConfigUpdates>,
 ) -> Result<Json<()>, ApiError> {
-    alter(&cluster, Resource::Broker(id), wanted).await
+    alter(&cluster, ConfigTarget::Broker(id), updates).await
 }
 
 async fn describe(
     cluster: &Cluster,
-    resource: Resource,
+    resource: ConfigTarget,
     scope: Scope,
-) -> Result<Json<Vec<Explained>>, ApiError> {
+) -> Result<Json<Vec<DocumentedConfig>>, ApiError> {
     let configs = configs::describe(cluster, &resource).await?;
-    let explain = |config: Config| Explained {
+    let explain = |config: Config| DocumentedConfig {
         documentation: table::find(scope, &config.name).map(|key| key.doc),
         config,
     };
@@ -69,14 +69,14 @@ async fn describe(
 
 async fn alter(
     cluster: &Cluster,
-    resource: Resource,
-    wanted: Wanted,
+    resource: ConfigTarget,
+    updates: ConfigUpdates,
 ) -> Result<Json<()>, ApiError> {
     let change = |(key, value): (String, Option<String>)| match value {
-        Some(value) => Change::Set(key, value),
-        None => Change::Unset(key),
+        Some(value) => AlterConfigOp::Set(key, value),
+        None => AlterConfigOp::Unset(key),
     };
-    let changes: Vec<Change> = wanted.into_iter().map(change).collect();
+    let changes: Vec<AlterConfigOp> = updates.into_iter().map(change).collect();
     configs::alter(cluster, &resource, &changes, false).await?;
     Ok(Json(()))
 }

@@ -8,37 +8,37 @@ use axum::Json;
 use axum::extract::Query;
 use axum::http::StatusCode;
 use broker_client::admin::configs;
-use broker_client::admin::configs::{Config, Resource};
+use broker_client::admin::configs::{Config, ConfigTarget};
 use broker_client::admin::groups;
 use broker_client::admin::groups::{GroupDescription, GroupLag, GroupListing};
-use broker_client::admin::offsets::{At, Position};
+use broker_client::admin::offsets::{OffsetSpec, Position};
 use broker_client::admin::topics;
 use serde::{Deserialize, Serialize};
 use storage::TopicPartition;
 
 use super::{ApiError, number};
-use crate::visitor::{Editor, Visitor};
+use crate::visitor::{ConsoleUser, Editor};
 
 /// The page size. It is small because the lag of each group is fetched.
 const GROUPS_MAX: usize = 50;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Which {
+pub(super) struct GroupListQuery {
     search: String,
     from: usize,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Groups {
+pub(super) struct GroupList {
     /// The matching groups, starting at index `from`.
-    groups: Vec<Row>,
+    groups: Vec<GroupRow>,
     matching: usize,
     all: usize,
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct GroupRow {
     #[serde(flatten)]
     group: GroupListing,
     lag: Option<i64>,
@@ -47,12 +47,12 @@ struct Row {
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Named {
+pub(super) struct GroupQuery {
     group: String,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Group {
+pub(super) struct GroupDetails {
     #[serde(flatten)]
     described: GroupDescription,
     lag: Option<GroupLag>,
@@ -61,7 +61,7 @@ pub(super) struct Group {
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Seek {
+pub(super) struct ResetOffsetsRequest {
     group: String,
     /// `start`, `end`, an offset, or `@` followed by milliseconds since the Unix epoch.
     to: String,
@@ -73,7 +73,7 @@ pub(super) struct Seek {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Move {
+pub(super) struct OffsetChange {
     topic: String,
     partition: i32,
     committed_offset: Option<i64>,
@@ -81,58 +81,59 @@ pub(super) struct Move {
 }
 
 pub(super) async fn list(
-    visitor: Visitor,
-    Query(which): Query<Which>,
-) -> Result<Json<Groups>, ApiError> {
-    let mut groups = groups::list(&visitor.cluster).await?;
+    user: ConsoleUser,
+    Query(query): Query<GroupListQuery>,
+) -> Result<Json<GroupList>, ApiError> {
+    let mut groups = groups::list(&user.cluster).await?;
     let all = groups.len();
-    let search = which.search.to_lowercase();
-    groups.retain(|one| one.group.to_lowercase().contains(&search));
+    let search = query.search.to_lowercase();
+    groups.retain(|entry| entry.group.to_lowercase().contains(&search));
     let matching = groups.len();
-    let seen: Vec<GroupListing> = groups.into_iter().skip(which.from).take(GROUPS_MAX).collect();
-    let read = seen.iter().filter(|one| one.reads_partitions());
-    let names: Vec<String> = read.map(|one| one.group.clone()).collect();
+    let page: Vec<GroupListing> = groups.into_iter().skip(query.from).take(GROUPS_MAX).collect();
+    let read = page.iter().filter(|entry| entry.reads_partitions());
+    let names: Vec<String> = read.map(|entry| entry.group.clone()).collect();
     // The lag is omitted if the user may describe a group but not its topics.
-    let lags = groups::lag(&visitor.cluster, &names).await.unwrap_or_default();
+    let lags = groups::lag(&user.cluster, &names).await.unwrap_or_default();
     let lags: BTreeMap<String, GroupLag> =
-        lags.into_iter().map(|one| (one.group.clone(), one)).collect();
+        lags.into_iter().map(|entry| (entry.group.clone(), entry)).collect();
     let row = |group: GroupListing| {
         let lag = lags.get(&group.group);
-        let unserved = lag.is_some_and(|one| one.unserved().next().is_some());
-        Row { lag: lag.and_then(|one| one.lag), unserved, group }
+        let unserved = lag.is_some_and(|entry| entry.leaderless().next().is_some());
+        GroupRow { lag: lag.and_then(|entry| entry.lag), unserved, group }
     };
-    Ok(Json(Groups { groups: seen.into_iter().map(row).collect(), matching, all }))
+    Ok(Json(GroupList { groups: page.into_iter().map(row).collect(), matching, all }))
 }
 
 pub(super) async fn describe(
-    visitor: Visitor,
-    Query(Named { group }): Query<Named>,
-) -> Result<Json<Group>, ApiError> {
-    let described = groups::describe(&visitor.cluster, &group).await?;
-    let lag = groups::lag(&visitor.cluster, std::slice::from_ref(&group)).await?.into_iter().next();
-    if !lag.as_ref().is_some_and(GroupLag::is_there) {
-        return Err(ApiError::missing(format!("group {group} does not exist")));
+    user: ConsoleUser,
+    Query(GroupQuery { group }): Query<GroupQuery>,
+) -> Result<Json<GroupDetails>, ApiError> {
+    let described = groups::describe(&user.cluster, &group).await?;
+    let lag = groups::lag(&user.cluster, std::slice::from_ref(&group)).await?.into_iter().next();
+    if !lag.as_ref().is_some_and(GroupLag::exists) {
+        return Err(ApiError::not_found(format!("group {group} does not exist")));
     }
     // The user may be allowed to describe a group but not its configs.
-    let resource = Resource::Group(group);
-    let mut configs = configs::describe(&visitor.cluster, &resource).await.unwrap_or_default();
-    configs.retain(|one| one.source.is_own(&resource));
-    Ok(Json(Group { described, lag, configs }))
+    let resource = ConfigTarget::Group(group);
+    let mut configs = configs::describe(&user.cluster, &resource).await.unwrap_or_default();
+    configs.retain(|entry| entry.source.is_own(&resource));
+    Ok(Json(GroupDetails { described, lag, configs }))
 }
 
 pub(super) async fn seek(
     Editor(cluster): Editor,
-    Json(seek): Json<Seek>,
-) -> Result<Json<Vec<Move>>, ApiError> {
+    Json(seek): Json<ResetOffsetsRequest>,
+) -> Result<Json<Vec<OffsetChange>>, ApiError> {
     let described = groups::describe(&cluster, &seek.group).await?;
     if !described.members.is_empty() {
         let members: Vec<String> = described
             .members
             .iter()
-            .map(|one| format!("{} at {}", one.client_id, one.host))
+            .map(|entry| format!("{} at {}", entry.client_id, entry.host))
             .collect();
-        let why = format!("the group has active members; stop them first: {}", members.join(", "));
-        return Err(ApiError::new(StatusCode::CONFLICT, why));
+        let message =
+            format!("the group has active members; stop them first: {}", members.join(", "));
+        return Err(ApiError::new(StatusCode::CONFLICT, message));
     }
     let committed = groups::committed(&cluster, &described).await?;
     let partitions: Vec<TopicPartition> = match &seek.topic {
@@ -140,24 +141,24 @@ pub(super) async fn seek(
         None => committed.keys().cloned().collect(),
     };
     if partitions.is_empty() {
-        let why = format!("group {} has no committed offsets; specify a topic", seek.group);
-        return Err(ApiError::bad(why));
+        let message = format!("group {} has no committed offsets; specify a topic", seek.group);
+        return Err(ApiError::bad_request(message));
     }
     let to = match (seek.to.as_str(), seek.to.strip_prefix('@')) {
-        ("start", _) => Position::At(At::Start),
-        ("end", _) => Position::At(At::End),
-        (_, Some(time)) => Position::At(At::Time(number(time)?)),
+        ("start", _) => Position::At(OffsetSpec::Start),
+        ("end", _) => Position::At(OffsetSpec::End),
+        (_, Some(time)) => Position::At(OffsetSpec::Time(number(time)?)),
         (offset, None) => Position::Offset(number(offset)?),
     };
-    let moved = to.find(&cluster, &partitions, &committed).await?;
+    let offsets = to.find(&cluster, &partitions, &committed).await?;
     if !seek.dry_run {
-        groups::commit(&cluster, &described, &moved).await?;
+        groups::commit(&cluster, &described, &offsets).await?;
     }
-    let one = |(place, new_offset): (&TopicPartition, &i64)| Move {
-        topic: place.topic.to_string(),
-        partition: place.partition,
-        committed_offset: committed.get(place).copied(),
+    let change = |(partition, new_offset): (&TopicPartition, &i64)| OffsetChange {
+        topic: partition.topic.to_string(),
+        partition: partition.partition,
+        committed_offset: committed.get(partition).copied(),
         new_offset: *new_offset,
     };
-    Ok(Json(moved.iter().map(one).collect()))
+    Ok(Json(offsets.iter().map(change).collect()))
 }

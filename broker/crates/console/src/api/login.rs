@@ -10,21 +10,21 @@ use broker_server::broker::Broker;
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::connections::Ends;
-use crate::visitor::{Standing, Visitors};
+use crate::connections::ConnectionAddrs;
+use crate::visitor::{ConsoleUsers, LoginStatus};
 
 /// The response to the console's first request.
 #[derive(Debug, Serialize)]
-pub(super) struct Session {
+pub(super) struct SessionResponse {
     node_id: i32,
     cluster_id: Option<String>,
     version: &'static str,
     #[serde(flatten)]
-    standing: Standing,
+    standing: LoginStatus,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Login {
+pub(super) struct LoginRequest {
     /// Optional when the password is a token.
     #[serde(default)]
     user: String,
@@ -33,32 +33,32 @@ pub(super) struct Login {
 
 pub(super) async fn session(
     State(broker): State<Arc<Broker>>,
-    State(visitors): State<Arc<Visitors>>,
-    ends: Ends,
+    State(users): State<Arc<ConsoleUsers>>,
+    endpoints: ConnectionAddrs,
     headers: HeaderMap,
-) -> Json<Session> {
-    Json(Session {
+) -> Json<SessionResponse> {
+    Json(SessionResponse {
         node_id: broker.node_id(),
         cluster_id: broker.identity().cluster_id().map(ToString::to_string),
         version: env!("CARGO_PKG_VERSION"),
-        standing: visitors.standing(&headers, ends),
+        standing: users.login_status(&headers, endpoints),
     })
 }
 
 pub(super) async fn log_in(
-    State(visitors): State<Arc<Visitors>>,
-    ends: Ends,
-    Json(login): Json<Login>,
+    State(users): State<Arc<ConsoleUsers>>,
+    endpoints: ConnectionAddrs,
+    Json(login): Json<LoginRequest>,
 ) -> Result<impl IntoResponse, ApiError> {
-    let cookie = visitors.log_in(ends, login.user, login.password).await?;
+    let cookie = users.log_in(endpoints, login.user, login.password).await?;
     Ok(([(header::SET_COOKIE, cookie)], Json(())))
 }
 
 pub(super) async fn log_out(
-    State(visitors): State<Arc<Visitors>>,
-    ends: Ends,
+    State(users): State<Arc<ConsoleUsers>>,
+    endpoints: ConnectionAddrs,
     headers: HeaderMap,
 ) -> Json<()> {
-    visitors.log_out(&headers, ends);
+    users.log_out(&headers, endpoints);
     Json(())
 }

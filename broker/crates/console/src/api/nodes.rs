@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use broker_client::admin::disks;
 use broker_client::admin::disks::Disk;
-use broker_client::cluster::{Cluster, To, check};
+use broker_client::cluster::{Cluster, SendTo, check};
 use protocol_codec::messages::{describe_cluster, metadata};
 use serde::Serialize;
 
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Node {
+pub(super) struct BrokerSummary {
     id: i32,
     host: String,
     port: i32,
@@ -25,11 +25,11 @@ pub(super) struct Node {
 }
 
 /// Summarizes all registered brokers, including fenced ones if the cluster reports them.
-pub(super) async fn nodes(cluster: &Cluster, said: &metadata::Response) -> Vec<Node> {
-    let serving = said.brokers.iter().map(|one| one.node_id);
+pub(super) async fn nodes(cluster: &Cluster, metadata: &metadata::Response) -> Vec<BrokerSummary> {
+    let unfenced = metadata.brokers.iter().map(|broker| broker.node_id);
     let (mut nodes, mut disks) =
-        tokio::join!(known(cluster, said), disks::of_brokers(cluster, serving));
-    for partition in said.topics.iter().flat_map(|topic| &topic.partitions) {
+        tokio::join!(registered_brokers(cluster, metadata), disks::describe(cluster, unfenced));
+    for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
         if let Some(leader) = nodes.get_mut(&partition.leader_id) {
             leader.leads += 1;
         }
@@ -40,31 +40,38 @@ pub(super) async fn nodes(cluster: &Cluster, said: &metadata::Response) -> Vec<N
         }
     }
     for (id, node) in &mut nodes {
-        node.controller = *id == said.controller_id;
+        node.controller = *id == metadata.controller_id;
         node.disks = disks.remove(id).unwrap_or_default();
     }
     nodes.into_values().collect()
 }
 
-async fn known(cluster: &Cluster, said: &metadata::Response) -> BTreeMap<i32, Node> {
-    let serving = said.brokers.iter().map(|one| Node {
-        id: one.node_id,
-        host: one.host.to_string(),
-        port: one.port,
-        rack: one.rack.as_ref().map(ToString::to_string),
-        ..Node::default()
+async fn registered_brokers(
+    cluster: &Cluster,
+    metadata: &metadata::Response,
+) -> BTreeMap<i32, BrokerSummary> {
+    let unfenced = metadata.brokers.iter().map(|broker| BrokerSummary {
+        id: broker.node_id,
+        host: broker.host.to_string(),
+        port: broker.port,
+        rack: broker.rack.as_ref().map(ToString::to_string),
+        ..BrokerSummary::default()
     });
-    let mut nodes: BTreeMap<i32, Node> = serving.map(|one| (one.id, one)).collect();
+    let mut nodes: BTreeMap<i32, BrokerSummary> =
+        unfenced.map(|broker| (broker.id, broker)).collect();
     let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let answer = cluster.ask(To::Any, &request).await;
-    let answer = answer.and_then(|answer| check(answer.error_code, None).map(|()| answer));
-    for one in answer.into_iter().flat_map(|answer| answer.brokers).filter(|one| one.is_fenced) {
-        let node = nodes.entry(one.broker_id).or_insert_with(|| Node {
-            id: one.broker_id,
-            host: one.host.to_string(),
-            port: one.port,
-            rack: one.rack.map(|rack| rack.to_string()),
-            ..Node::default()
+    let response = cluster.send(SendTo::Any, &request).await;
+    let response =
+        response.and_then(|response| check(response.error_code, None).map(|()| response));
+    for broker in
+        response.into_iter().flat_map(|response| response.brokers).filter(|broker| broker.is_fenced)
+    {
+        let node = nodes.entry(broker.broker_id).or_insert_with(|| BrokerSummary {
+            id: broker.broker_id,
+            host: broker.host.to_string(),
+            port: broker.port,
+            rack: broker.rack.map(|rack| rack.to_string()),
+            ..BrokerSummary::default()
         });
         node.fenced = true;
     }

@@ -9,21 +9,21 @@ use broker_client::admin::topics::{CreatedTopic, NewTopic, TopicDescription, Top
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::visitor::{Editor, Visitor};
+use crate::visitor::{ConsoleUser, Editor};
 
 /// The page size of the topic list.
 const TOPICS_MAX: usize = 200;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Which {
+pub(super) struct TopicListQuery {
     search: String,
     internal: bool,
     from: usize,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Topics {
+pub(super) struct TopicList {
     /// The matching topics, starting at index `from`.
     topics: Vec<TopicListing>,
     matching: usize,
@@ -31,7 +31,7 @@ pub(super) struct Topics {
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Wish {
+pub(super) struct CreateTopicRequest {
     name: String,
     partitions: Option<i32>,
     replication_factor: Option<i16>,
@@ -40,33 +40,33 @@ pub(super) struct Wish {
 }
 
 pub(super) async fn list(
-    visitor: Visitor,
-    Query(which): Query<Which>,
-) -> Result<Json<Topics>, ApiError> {
-    let mut topics = topics::list(&visitor.cluster).await?;
-    topics.retain(|topic| which.internal || !topic.is_internal);
+    user: ConsoleUser,
+    Query(query): Query<TopicListQuery>,
+) -> Result<Json<TopicList>, ApiError> {
+    let mut topics = topics::list(&user.cluster).await?;
+    topics.retain(|topic| query.internal || !topic.is_internal);
     let all = topics.len();
-    let search = which.search.to_lowercase();
+    let search = query.search.to_lowercase();
     topics.retain(|topic| topic.name.to_lowercase().contains(&search));
     let matching = topics.len();
-    let topics = topics.into_iter().skip(which.from).take(TOPICS_MAX).collect();
-    Ok(Json(Topics { topics, matching, all }))
+    let topics = topics.into_iter().skip(query.from).take(TOPICS_MAX).collect();
+    Ok(Json(TopicList { topics, matching, all }))
 }
 
 pub(super) async fn describe(
-    visitor: Visitor,
+    user: ConsoleUser,
     Path(name): Path<String>,
 ) -> Result<Json<TopicDescription>, ApiError> {
-    let described = topics::describe(&visitor.cluster, &[&name]).await?;
-    let missing = || ApiError::missing(format!("topic {name} does not exist"));
+    let described = topics::describe(&user.cluster, &[&name]).await?;
+    let missing = || ApiError::not_found(format!("topic {name} does not exist"));
     described.into_iter().next().map(Json).ok_or_else(missing)
 }
 
 pub(super) async fn create(
     Editor(cluster): Editor,
-    Json(wish): Json<Wish>,
+    Json(request): Json<CreateTopicRequest>,
 ) -> Result<Json<CreatedTopic>, ApiError> {
-    let Wish { name, partitions, replication_factor, configs } = wish;
+    let CreateTopicRequest { name, partitions, replication_factor, configs } = request;
     let topic = NewTopic { name, partitions, replication_factor, configs };
     Ok(Json(topics::create(&cluster, &topic, false).await?))
 }

@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::StatusCode;
 use broker_client::admin::records::JsonRecord;
-use broker_client::cluster::{Cluster, To, check};
+use broker_client::cluster::{Cluster, SendTo, check};
 use broker_client::producer::{Acks, ProduceError, Producer, ProducerConfig, ProducerRecord};
 use broker_common::clock::Clock;
 use broker_security::Operation;
@@ -16,23 +16,23 @@ use serde::{Deserialize as _, Serialize};
 use serde_json::Value;
 
 use super::ApiError;
-use crate::Site;
+use crate::HttpState;
 use crate::limits;
 use crate::limits::{BODY_BYTES_MAX, RECORD_BODY_BYTES_MAX};
-use crate::visitor::{Editor, Visitor};
+use crate::visitor::{ConsoleUser, Editor};
 
 /// The total time for producing the record, including retries.
-const PATIENCE: Duration = Duration::from_secs(10);
+const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Serialize)]
-pub(super) struct Written {
+pub(super) struct ProducedRecord {
     partition: i32,
     offset: Option<i64>,
 }
 
 /// Parses a record. Fails if the JSON is not a valid record or refers to a schema.
-fn read(said: &Value) -> Result<JsonRecord<'_>, String> {
-    let record = JsonRecord::deserialize(said).map_err(|error| error.to_string())?;
+fn parse_record(json: &Value) -> Result<JsonRecord<'_>, String> {
+    let record = JsonRecord::deserialize(json).map_err(|error| error.to_string())?;
     if record.key_schema.is_some() || record.value_schema.is_some() {
         return Err(
             "key_schema and value_schema are not supported here; use barnabas produce TOPIC \
@@ -51,8 +51,9 @@ async fn authorize_large_body(cluster: &Cluster, topic: &str) -> Result<(), ApiE
         include_topic_authorized_operations: true,
         ..Default::default()
     };
-    let described = cluster.ask(To::Any, &request).await?.topics.pop().unwrap_or_default();
-    check(described.error_code, None).map_err(|error| error.about(&format!("topic {topic}")))?;
+    let described = cluster.send(SendTo::Any, &request).await?.topics.pop().unwrap_or_default();
+    check(described.error_code, None)
+        .map_err(|error| error.with_context(&format!("topic {topic}")))?;
     if described.topic_authorized_operations & (1 << Operation::Write.code()) == 0 {
         let message = format!("the user does not have the Write permission on topic {topic}");
         return Err(ApiError::new(StatusCode::FORBIDDEN, message));
@@ -61,46 +62,46 @@ async fn authorize_large_body(cluster: &Cluster, topic: &str) -> Result<(), ApiE
 }
 
 pub(super) async fn write(
-    State(site): State<Site>,
+    State(state): State<HttpState>,
     Editor(cluster): Editor,
-    Visitor { user, .. }: Visitor,
+    ConsoleUser { user, .. }: ConsoleUser,
     Path(topic): Path<String>,
     request: Request,
-) -> Result<Json<Written>, ApiError> {
+) -> Result<Json<ProducedRecord>, ApiError> {
     let bytes = limits::body_bytes(&request, RECORD_BODY_BYTES_MAX)?;
     let _permit = if bytes > BODY_BYTES_MAX {
         authorize_large_body(&cluster, &topic).await?;
-        Some(site.limits.large_bodies.acquire(&user.unwrap_or_default(), bytes)?)
+        Some(state.limits.large_bodies.acquire(&user.unwrap_or_default(), bytes)?)
     } else {
         None
     };
     let request = limits::read_body(request, bytes).await?;
-    let Json(said) = Json::<Value>::from_request(request, &())
+    let Json(json) = Json::<Value>::from_request(request, &())
         .await
         .map_err(|rejection| ApiError::new(rejection.status(), rejection.body_text()))?;
-    let wanted = read(&said).map_err(ApiError::bad)?;
+    let parsed = parse_record(&json).map_err(ApiError::bad_request)?;
     let record = ProducerRecord {
-        partition: wanted.partition,
-        timestamp_ms: wanted.timestamp.unwrap_or_else(|| Clock::new().wall_ms()),
-        key: wanted.key.as_ref().map(|key| &*key.0),
-        value: wanted.value.as_ref().map(|value| &*value.0),
-        headers: &wanted.headers(),
+        partition: parsed.partition,
+        timestamp_ms: parsed.timestamp.unwrap_or_else(|| Clock::new().wall_ms()),
+        key: parsed.key.as_ref().map(|key| &*key.0),
+        value: parsed.value.as_ref().map(|value| &*value.0),
+        headers: &parsed.headers(),
     };
     let config = ProducerConfig {
         acks: Acks::All,
         compression: Compression::None,
         compression_level: None,
-        patience: PATIENCE,
+        delivery_timeout: PRODUCE_TIMEOUT,
     };
     let refused = |error: ProduceError| match error {
         ProduceError::Cluster(error) | ProduceError::Partition { error, .. } => error.into(),
-        ProduceError::Build(error) => ApiError::bad(error.to_string()),
+        ProduceError::Build(error) => ApiError::bad_request(error.to_string()),
     };
     let mut producer = Producer::open(&cluster, &topic, config).await?;
     producer.send(&record).await.map_err(refused)?;
     let written = producer.finish().await.map_err(refused)?;
-    let one = written.first().ok_or_else(|| ApiError::bad("no record was written"))?;
-    Ok(Json(Written { partition: one.partition, offset: one.last_batch }))
+    let first = written.first().ok_or_else(|| ApiError::bad_request("no record was written"))?;
+    Ok(Json(ProducedRecord { partition: first.partition, offset: first.last_batch }))
 }
 
 #[cfg(test)]
@@ -110,9 +111,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_schema_would_have_to_write_is_refused() {
-        let why = read(&json!({"value": "seven", "value_schema": 7})).unwrap_err();
-        assert!(why.contains("--registry"), "{why}");
-        assert_eq!(read(&json!({"value": "seven", "value_schema": null})).unwrap().key, None);
+    fn rejects_record_with_schema() {
+        let error = parse_record(&json!({"value": "seven", "value_schema": 7})).unwrap_err();
+        assert!(error.contains("--registry"), "{error}");
+        assert_eq!(
+            parse_record(&json!({"value": "seven", "value_schema": null})).unwrap().key,
+            None
+        );
     }
 }

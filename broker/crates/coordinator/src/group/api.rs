@@ -15,18 +15,18 @@ use tokio::time::timeout;
 
 use super::GroupCoordinator;
 use super::describe;
-use super::described::Described;
-use super::event::{Answer, Client, Event, Join, OffsetFetch, Token, TxnCommit};
+use super::described::GroupDescription;
+use super::event::{ClientInfo, Event, GroupResponse, JoinRequest, OffsetFetch, Token, TxnCommit};
 use super::offsets;
 use crate::runtime::owned::owned_str;
-use crate::runtime::{Reply, parked};
+use crate::runtime::{Reply, await_reply};
 
 impl GroupCoordinator {
     /// Handles JoinGroup, which may wait for the other members. `member_id_suffix` is a UUID for a new member's ID.
     pub async fn join_group(
         &self,
         version: i16,
-        client: Client,
+        client: ClientInfo,
         member_id_suffix: StrBytes,
         mut request: join_group::Request,
     ) -> join_group::Response {
@@ -43,11 +43,11 @@ impl GroupCoordinator {
         } else {
             // Copy the ID, so that a long wait does not keep the request frame in memory.
             let group_id = owned_str(&request.group_id);
-            let join = Box::new(Join { request, version, client, member_id_suffix });
+            let join = Box::new(JoinRequest { request, version, client, member_id_suffix });
             let waiter = self.submit(&group_id, |token| Event::Join(token, join));
-            match parked(waiter).await {
-                Ok(Answer::Join(response)) => *response,
-                other => join_error(StrBytes::default(), unexpected(other)),
+            match await_reply(waiter).await {
+                Ok(GroupResponse::Join(response)) => *response,
+                other => join_error(StrBytes::default(), reply_error(other)),
             }
         };
         // "No protocol" is null since version 7, and empty before.
@@ -71,28 +71,32 @@ impl GroupCoordinator {
         } else {
             let group_id = owned_str(&request.group_id);
             let waiter = self.submit(&group_id, |token| Event::Sync(token, request));
-            match parked(waiter).await {
-                Ok(Answer::Sync(response)) => return response,
-                other => unexpected(other),
+            match await_reply(waiter).await {
+                Ok(GroupResponse::Sync(response)) => return response,
+                other => reply_error(other),
             }
         };
         sync_group::Response { error_code: error.into(), ..Default::default() }
     }
 
     /// Submits a heartbeat of a KIP-848 style group. The response may wait for a running assignor.
-    pub(super) async fn beat(
+    pub(super) async fn submit_heartbeat(
         &self,
         group_id: StrBytes,
         member_id: StrBytes,
         event: impl FnOnce(Token) -> Event,
-    ) -> Reply<Answer> {
+    ) -> Reply<GroupResponse> {
         let waiter = self.submit(&group_id, event);
         if matches!(waiter, Err(ErrorCode::CoordinatorNotAvailable)) {
             // Keep the member's session alive although the log accepts no writes.
             let id = group_id.clone();
-            drop(self.ask(&group_id, |token| Event::Heard { token, group_id: id, member_id }));
+            drop(self.submit_read(&group_id, |token| Event::RenewSession {
+                token,
+                group_id: id,
+                member_id,
+            }));
         }
-        parked(waiter).await
+        await_reply(waiter).await
     }
 
     /// Handles a heartbeat of the classic protocol.
@@ -101,12 +105,12 @@ impl GroupCoordinator {
             ErrorCode::InvalidGroupId
         } else {
             let group_id = request.group_id.clone();
-            let waiter = self.ask(&group_id, |token| Event::Heartbeat(token, request));
-            match parked(waiter).await {
-                Ok(Answer::Heartbeat(response)) => return response,
+            let waiter = self.submit_read(&group_id, |token| Event::Heartbeat(token, request));
+            match await_reply(waiter).await {
+                Ok(GroupResponse::Heartbeat(response)) => return response,
                 // Treat the member as alive while the group is loading.
                 Err(ErrorCode::CoordinatorLoadInProgress) => ErrorCode::None,
-                other => unexpected(other),
+                other => reply_error(other),
             }
         };
         heartbeat::Response { error_code: error.into(), ..Default::default() }
@@ -127,9 +131,9 @@ impl GroupCoordinator {
         } else {
             let group_id = request.group_id.clone();
             let waiter = self.submit(&group_id, |token| Event::Leave(token, request));
-            match parked(waiter).await {
-                Ok(Answer::Leave(response)) => response,
-                other => leave_error(unexpected(other)),
+            match await_reply(waiter).await {
+                Ok(GroupResponse::Leave(response)) => response,
+                other => leave_error(reply_error(other)),
             }
         };
         if version >= 3 {
@@ -148,13 +152,14 @@ impl GroupCoordinator {
     ) -> offset_commit::Response {
         let group_id = request.group_id.clone();
         // Keep the partitions for an error response.
-        let asked = offset_commit::Request { topics: request.topics.clone(), ..Default::default() };
+        let partitions =
+            offset_commit::Request { topics: request.topics.clone(), ..Default::default() };
         let waiter = self.submit(&group_id, |token| Event::OffsetCommit(token, version, request));
         // A timeout is safe here: the record may still be written, but a retried commit is idempotent.
-        let answer = timeout(self.config().offsets_commit_timeout, parked(waiter)).await;
-        match answer.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) {
-            Ok(Answer::OffsetCommit(response)) => response,
-            other => offsets::commit::error_response(&asked, unexpected(other)),
+        let reply = timeout(self.config().offsets_commit_timeout, await_reply(waiter)).await;
+        match reply.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable)) {
+            Ok(GroupResponse::OffsetCommit(response)) => response,
+            other => offsets::commit::error_response(&partitions, reply_error(other)),
         }
     }
 
@@ -168,12 +173,12 @@ impl GroupCoordinator {
     ) -> Result<offset_commit::Response, VerificationGuard> {
         let group_id = commit.request.group_id.clone();
         let topics = commit.request.topics.clone();
-        let asked = offset_commit::Request { topics, ..Default::default() };
+        let partitions = offset_commit::Request { topics, ..Default::default() };
         let waiter = self.submit(&group_id, |token| Event::TxnOffsetCommit(token, commit));
-        match parked(waiter).await {
-            Ok(Answer::OffsetCommit(response)) => Ok(response),
-            Ok(Answer::Unverified(guard)) => Err(guard),
-            other => Ok(offsets::commit::error_response(&asked, unexpected(other))),
+        match await_reply(waiter).await {
+            Ok(GroupResponse::OffsetCommit(response)) => Ok(response),
+            Ok(GroupResponse::Unverified(guard)) => Err(guard),
+            other => Ok(offsets::commit::error_response(&partitions, reply_error(other))),
         }
     }
 
@@ -182,7 +187,7 @@ impl GroupCoordinator {
         &self,
         partition: i32,
         end: EndTransaction,
-    ) -> Result<oneshot::Receiver<Reply<Answer>>, ErrorCode> {
+    ) -> Result<oneshot::Receiver<Reply<GroupResponse>>, ErrorCode> {
         self.submit_to(partition, |token| Event::EndTransaction(token, end))
     }
 
@@ -194,16 +199,16 @@ impl GroupCoordinator {
         let mut waiters = Vec::with_capacity(groups.len());
         for group in groups {
             let group_id = group.group_id.clone();
-            let waiter = self.ask(&group_id, |token| Event::OffsetFetch(token, group));
+            let waiter = self.submit_read(&group_id, |token| Event::OffsetFetch(token, group));
             waiters.push((group_id, waiter));
         }
         let mut responses = Vec::with_capacity(waiters.len());
         for (group_id, waiter) in waiters {
-            responses.push(match parked(waiter).await {
-                Ok(Answer::OffsetFetch(response)) => response,
+            responses.push(match await_reply(waiter).await {
+                Ok(GroupResponse::OffsetFetch(response)) => response,
                 other => {
                     // Consumers before 3.9 do not retry OffsetFetch after COORDINATOR_NOT_AVAILABLE.
-                    let error = match unexpected(other) {
+                    let error = match reply_error(other) {
                         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotCoordinator,
                         error => error,
                     };
@@ -226,9 +231,9 @@ impl GroupCoordinator {
         }
         let group_id = request.group_id.clone();
         let waiter = self.submit(&group_id, |token| Event::OffsetDelete(token, request));
-        match parked(waiter).await {
-            Ok(Answer::OffsetDelete(response)) => response,
-            other => offsets::delete::error_response(unexpected(other)),
+        match await_reply(waiter).await {
+            Ok(GroupResponse::OffsetDelete(response)) => response,
+            other => offsets::delete::error_response(reply_error(other)),
         }
     }
 
@@ -239,28 +244,28 @@ impl GroupCoordinator {
         group_ids: Vec<StrBytes>,
     ) -> Vec<describe_groups::DescribedGroup> {
         let event = |token, ids| Event::DescribeGroups(token, version, ids);
-        let described = |answer| match answer {
-            Answer::DescribeGroups(groups) => Some(groups),
+        let described = |response| match response {
+            GroupResponse::DescribeGroups(groups) => Some(groups),
             _ => None,
         };
         self.describe_each(group_ids, event, described).await
     }
 
     /// Describes each group through its shard, in request order.
-    pub(super) async fn describe_each<D: Described>(
+    pub(super) async fn describe_each<D: GroupDescription>(
         &self,
         group_ids: Vec<StrBytes>,
         event: impl Fn(Token, Vec<StrBytes>) -> Event,
-        described: impl Fn(Answer) -> Option<Vec<D>>,
+        described: impl Fn(GroupResponse) -> Option<Vec<D>>,
     ) -> Vec<D> {
         let submit = |group_id: StrBytes| {
-            let waiter = self.ask(&group_id, |token| event(token, vec![group_id.clone()]));
+            let waiter = self.submit_read(&group_id, |token| event(token, vec![group_id.clone()]));
             (group_id, waiter)
         };
         let waiters: Vec<_> = group_ids.into_iter().map(submit).collect();
         let mut groups = Vec::with_capacity(waiters.len());
         for (group_id, waiter) in waiters {
-            match parked(waiter).await.map(&described) {
+            match await_reply(waiter).await.map(&described) {
                 Ok(Some(found)) => groups.extend(found),
                 Ok(None) => groups.push(D::refused(group_id, ErrorCode::UnknownServerError)),
                 Err(error) => groups.push(D::refused(group_id, error)),
@@ -275,17 +280,17 @@ impl GroupCoordinator {
             error_code: error.into(),
             ..Default::default()
         };
-        let waiters = match self.ask_all(Event::ListGroups) {
+        let waiters = match self.submit_read_all(Event::ListGroups) {
             Ok(waiters) => waiters,
             Err(code) => return error(code),
         };
         let mut groups = Vec::new();
         for waiter in waiters {
-            match parked(Ok(waiter)).await {
-                Ok(Answer::ListGroups(listed)) => groups.extend(listed),
+            match await_reply(Ok(waiter)).await {
+                Ok(GroupResponse::ListGroups(listed)) => groups.extend(listed),
                 // The partition has just moved to another broker, which lists its groups.
                 Err(ErrorCode::NotCoordinator) => {}
-                other => return error(unexpected(other)),
+                other => return error(reply_error(other)),
             }
         }
         list_groups::Response { groups, ..Default::default() }
@@ -304,9 +309,9 @@ impl GroupCoordinator {
         let waiters: Vec<_> = group_ids.into_iter().map(submit).collect();
         let mut results = Vec::with_capacity(waiters.len());
         for (group_id, waiter) in waiters {
-            match parked(waiter).await {
-                Ok(Answer::DeleteGroups(deleted)) => results.extend(deleted),
-                other => results.push(describe::delete_result(&group_id, unexpected(other))),
+            match await_reply(waiter).await {
+                Ok(GroupResponse::DeleteGroups(deleted)) => results.extend(deleted),
+                other => results.push(describe::delete_result(&group_id, reply_error(other))),
             }
         }
         results
@@ -314,7 +319,7 @@ impl GroupCoordinator {
 }
 
 /// Returns the error code for a failed reply or a response of the wrong type.
-pub(super) fn unexpected(reply: Reply<Answer>) -> ErrorCode {
+pub(super) fn reply_error(reply: Reply<GroupResponse>) -> ErrorCode {
     match reply {
         Err(error) => error,
         Ok(_) => ErrorCode::UnknownServerError,

@@ -30,16 +30,16 @@ pub type Assignment = BTreeMap<StrBytes, Arc<Partitions>>;
 
 /// The input of an assignor.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Group {
+pub struct GroupSpec {
     /// By member id.
-    pub members: BTreeMap<StrBytes, Member>,
+    pub members: BTreeMap<StrBytes, MemberSpec>,
     /// The subscribed topics, and possibly others. A missing topic has no partitions.
-    pub topics: BTreeMap<Uuid, Topic>,
+    pub topics: BTreeMap<Uuid, TopicSpec>,
 }
 
-impl Group {
+impl GroupSpec {
     /// Returns the subscribed topics, or `None` if the members' subscriptions differ.
-    fn common_topics(&self) -> Option<BTreeMap<Uuid, &Topic>> {
+    fn common_topics(&self) -> Option<BTreeMap<Uuid, &TopicSpec>> {
         let mut subscriptions = self.members.values().map(|member| &member.topics);
         let first = subscriptions.next()?;
         let topic = |id| self.topics.get(id).map(|topic| (*id, topic));
@@ -49,7 +49,7 @@ impl Group {
 
 /// A member as an assignor sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Member {
+pub struct MemberSpec {
     /// `group.instance.id` of a static member.
     pub instance_id: Option<StrBytes>,
     pub rack: Option<StrBytes>,
@@ -61,7 +61,7 @@ pub struct Member {
 
 /// A topic as an assignor sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Topic {
+pub struct TopicSpec {
     pub partition_count: i32,
     /// The racks of each partition's replicas. Empty if no member has a rack.
     pub racks: Vec<BTreeSet<StrBytes>>,
@@ -69,12 +69,12 @@ pub struct Topic {
     pub withheld: BTreeSet<i32>,
 }
 
-impl Topic {
+impl TopicSpec {
     fn partitions(&self) -> impl Iterator<Item = i32> {
         (0..self.partition_count).filter(|partition| !self.withheld.contains(partition))
     }
 
-    fn has(&self, partition: i32) -> bool {
+    fn is_assignable(&self, partition: i32) -> bool {
         (0..self.partition_count).contains(&partition) && !self.withheld.contains(&partition)
     }
 
@@ -86,11 +86,11 @@ impl Topic {
 /// Runs a server-side assignor.
 pub trait Assign {
     /// Returns the target assignment of `group`.
-    fn assign(self, group: &Group) -> Assignment;
+    fn assign(self, group: &GroupSpec) -> Assignment;
 }
 
 impl Assign for Assignor {
-    fn assign(self, group: &Group) -> Assignment {
+    fn assign(self, group: &GroupSpec) -> Assignment {
         match self {
             Self::Uniform => uniform::assign(group),
             Self::Range => range::assign(group),
@@ -100,6 +100,6 @@ impl Assign for Assignor {
 }
 
 /// Returns `partitions`, reusing the member's `Arc` if they are unchanged.
-fn keep(member: &Member, partitions: Partitions) -> Arc<Partitions> {
+fn reuse_if_unchanged(member: &MemberSpec, partitions: Partitions) -> Arc<Partitions> {
     if *member.assigned == partitions { member.assigned.clone() } else { Arc::new(partitions) }
 }

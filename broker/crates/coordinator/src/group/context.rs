@@ -11,9 +11,9 @@ use protocol_codec::messages::{heartbeat, join_group, sync_group};
 use super::GroupConfig;
 use super::charges::Charges;
 use super::classic::group::ClassicGroup;
-use super::classic::member::Member;
-use super::event::{Answer, Now, Outcome, Token};
-use super::record::{Record, STRING_BYTES_MAX};
+use super::classic::member::ClassicMember;
+use super::event::{GroupResponse, Now, Outcome, Token};
+use super::record::{GroupRecord, STRING_BYTES_MAX};
 use super::timer::{TimerKey, Timers};
 use crate::group::metrics::GroupEvent;
 use crate::runtime::machine::MachineRecord as _;
@@ -35,7 +35,7 @@ pub(crate) struct Context<'a> {
 impl Context<'_> {
     /// Adds `times` to the metric of `event`.
     pub(super) fn count(&self, event: GroupEvent, times: usize) {
-        self.config.metrics.note(event, times);
+        self.config.metrics.record(event, times);
     }
 
     /// Sets the member's session to expire in `timeout_ms`.
@@ -49,7 +49,7 @@ impl Context<'_> {
         self.timers.set(key, self.now.ms.saturating_add(i64::from(timeout_ms.max(0))));
     }
 
-    pub(super) fn renew_session(&mut self, group_id: &StrBytes, member: &Member) {
+    pub(super) fn renew_session(&mut self, group_id: &StrBytes, member: &ClassicMember) {
         self.set_session(group_id, &member.id, member.session_timeout_ms);
     }
 
@@ -73,13 +73,13 @@ impl Context<'_> {
     }
 
     /// Returns whether an offset record fits in a batch. It always does unless `message.max.bytes` is small.
-    pub(super) fn takes_offset(&self, record: &Record) -> bool {
+    pub(super) fn offset_fits(&self, record: &GroupRecord) -> bool {
         let max = self.config.record_bytes_max;
         max >= OFFSET_BYTES_MAX || record.batch_size() <= max
     }
 
     pub(super) fn reply_join(&mut self, token: Token, response: join_group::Response) {
-        self.out.reply(token, Answer::Join(Box::new(response)));
+        self.out.reply(token, GroupResponse::Join(Box::new(response)));
     }
 
     pub(super) fn reply_join_error(
@@ -98,12 +98,12 @@ impl Context<'_> {
 
     pub(super) fn reply_sync_error(&mut self, token: Token, error: ErrorCode) {
         let response = sync_group::Response { error_code: error.into(), ..Default::default() };
-        self.out.reply(token, Answer::Sync(response));
+        self.out.reply(token, GroupResponse::Sync(response));
     }
 
     pub(super) fn reply_heartbeat(&mut self, token: Token, error: ErrorCode) {
         let response = heartbeat::Response { error_code: error.into(), ..Default::default() };
-        self.out.reply(token, Answer::Heartbeat(response));
+        self.out.reply(token, GroupResponse::Heartbeat(response));
     }
 
     /// Completes a SyncGroup with the member's assignment.
@@ -119,12 +119,12 @@ impl Context<'_> {
             assignment,
             ..Default::default()
         };
-        self.out.reply(token, Answer::Sync(response));
+        self.out.reply(token, GroupResponse::Sync(response));
     }
 
     /// Cancels a removed member's session and fails its pending requests with `UNKNOWN_MEMBER_ID`. A live client
     /// rejoins as a new member.
-    pub(super) fn dismiss(&mut self, group_id: &StrBytes, mut member: Member) {
+    pub(super) fn on_member_removed(&mut self, group_id: &StrBytes, mut member: ClassicMember) {
         self.cancel_session(group_id, &member.id);
         if let Some(token) = member.awaiting_join.take() {
             self.reply_join_error(token, &StrBytes::default(), ErrorCode::UnknownMemberId);
@@ -135,6 +135,6 @@ impl Context<'_> {
     }
 }
 
-fn group_record(group: &ClassicGroup) -> Record {
-    Record::group(&group.id, Some(group.to_record(|member| member.assignment.clone())))
+fn group_record(group: &ClassicGroup) -> GroupRecord {
+    GroupRecord::group(&group.id, Some(group.to_record(|member| member.assignment.clone())))
 }

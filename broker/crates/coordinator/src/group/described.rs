@@ -13,7 +13,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 const CONSUMER_PROTOCOL_VERSION: i16 = 0;
 
 /// The `DescribedGroup` of any describe API.
-pub trait Described: Sized {
+pub trait GroupDescription: Sized {
     /// Builds an error entry.
     fn refused(group_id: StrBytes, error: ErrorCode) -> Self;
     /// Builds an error entry with a message.
@@ -49,7 +49,7 @@ pub fn classic_member(
 
 macro_rules! described {
     ($($api:ident),*) => {
-        $(impl Described for $api::DescribedGroup {
+        $(impl GroupDescription for $api::DescribedGroup {
             fn refused(group_id: StrBytes, error: ErrorCode) -> Self {
                 Self { group_id, error_code: error.into(), ..Self::default() }
             }

@@ -16,19 +16,19 @@ use protocol_codec::messages::{
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use storage::{EndTransaction, Verification, VerificationGuard};
 
-use super::consumer::heartbeat::Beat;
+use super::consumer::heartbeat::ConsumerHeartbeat;
 use super::kind::Group;
-use super::order::{Order, Solution};
-use super::record::Record;
+use super::order::{BackgroundTask, TaskResult};
+use super::record::GroupRecord;
 use super::share;
-use super::share::group::States;
-use super::share::states::{Begun, Deletion, StatesError};
+use super::share::group::StatePartitions;
+use super::share::states::{Deletion, InitializedPartition, StatesError};
 use super::streams;
 pub use crate::runtime::{Now, Token};
 
 /// The client that sent a JoinGroup or a KIP-848 style heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Client {
+pub struct ClientInfo {
     /// The request header's client id; empty if there was none.
     pub id: StrBytes,
     /// The peer's address as Kafka prints it: `/127.0.0.1`.
@@ -44,10 +44,10 @@ pub struct DeletedTopic {
 
 /// A JoinGroup request and its context.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Join {
+pub struct JoinRequest {
     pub request: join_group::Request,
     pub version: i16,
-    pub client: Client,
+    pub client: ClientInfo,
     /// The UUID that ends the member ID, if a new member needs one.
     pub member_id_suffix: StrBytes,
 }
@@ -55,7 +55,7 @@ pub struct Join {
 /// An input of the group state machine. Timers use [`crate::coordinator::StateMachine::on_time`] instead.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    Join(Token, Box<Join>),
+    Join(Token, Box<JoinRequest>),
     Sync(Token, sync_group::Request),
     Heartbeat(Token, heartbeat::Request),
     Leave(Token, leave_group::Request),
@@ -67,17 +67,17 @@ pub enum Event {
     DescribeGroups(Token, i16, Vec<StrBytes>),
     ListGroups(Token),
     DeleteGroups(Token, Vec<StrBytes>),
-    ConsumerHeartbeat(Token, Box<Beat>),
+    ConsumerHeartbeat(Token, Box<ConsumerHeartbeat>),
     DescribeConsumers(Token, Vec<StrBytes>),
     /// Renews a member's session while the coordinator cannot write.
-    Heard {
+    RenewSession {
         token: Token,
         group_id: StrBytes,
         member_id: StrBytes,
     },
-    StreamsHeartbeat(Token, Box<streams::heartbeat::Beat>),
+    StreamsHeartbeat(Token, Box<streams::heartbeat::StreamsHeartbeat>),
     DescribeStreams(Token, Vec<StrBytes>),
-    ShareHeartbeat(Token, Box<share::heartbeat::Beat>),
+    ShareHeartbeat(Token, Box<share::heartbeat::ShareHeartbeat>),
     DescribeShares(Token, Vec<StrBytes>),
     /// Reads a share group's partition metadata. With `is_change`, the group must be empty.
     ShareStates {
@@ -86,16 +86,16 @@ pub enum Event {
         is_change: bool,
     },
     /// Records the deletion of a share group's state for these topics.
-    ForgetShares(Token, StrBytes, Vec<Uuid>, Deletion),
+    DeleteShares(Token, StrBytes, Vec<Uuid>, Deletion),
     /// An operator is about to reset a share group's start offsets in these partitions.
-    RaiseShareEpoch(Token, StrBytes, BTreeSet<(Uuid, i32)>),
+    BumpShareEpoch(Token, StrBytes, BTreeSet<(Uuid, i32)>),
     /// Records that an offset reset has initialized these share partitions.
-    BeginShares(Token, StrBytes, Vec<Begun>),
+    InitializeShares(Token, StrBytes, Vec<InitializedPartition>),
     /// A background task finished. `result` is `None` if it failed.
-    Solved {
+    TaskDone {
         group_id: StrBytes,
         epoch: i32,
-        solution: Option<Solution>,
+        result: Option<TaskResult>,
     },
     /// Offsets that take effect when the producer's transaction commits.
     TxnOffsetCommit(Token, TxnCommit),
@@ -111,10 +111,10 @@ impl Event {
             Event::ConsumerHeartbeat(..)
             | Event::ShareHeartbeat(..)
             | Event::StreamsHeartbeat(..)
-            | Event::ForgetShares(..)
-            | Event::RaiseShareEpoch(..)
-            | Event::BeginShares(..)
-            | Event::Solved { .. } => true,
+            | Event::DeleteShares(..)
+            | Event::BumpShareEpoch(..)
+            | Event::InitializeShares(..)
+            | Event::TaskDone { .. } => true,
             // In a KIP-848 style group, this comes from a classic member or an admin client.
             Event::Leave(_, request) => {
                 groups.get(&request.group_id).is_some_and(|group| group.classic().is_none())
@@ -129,7 +129,7 @@ impl Event {
             | Event::ListGroups(..)
             | Event::DeleteGroups(..)
             | Event::DescribeConsumers(..)
-            | Event::Heard { .. }
+            | Event::RenewSession { .. }
             | Event::DescribeStreams(..)
             | Event::DescribeShares(..)
             | Event::ShareStates { .. }
@@ -166,14 +166,14 @@ pub struct OffsetFetch {
 
 /// A StreamsGroupHeartbeat response and the internal topics to create.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct StreamsAnswer {
+pub struct StreamsResponse {
     pub response: streams_group_heartbeat::Response,
     pub missing: Vec<TopicInfo>,
 }
 
 /// The response of the group state machine to an [`Event`].
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum GroupResponse {
     Join(Box<join_group::Response>),
     Sync(sync_group::Response),
     Heartbeat(heartbeat::Response),
@@ -188,15 +188,15 @@ pub enum Answer {
     DeleteGroups(Vec<delete_groups::DeletableGroupResult>),
     ConsumerHeartbeat(consumer_group_heartbeat::Response),
     DescribeConsumers(Vec<consumer_group_describe::DescribedGroup>),
-    StreamsHeartbeat(Box<StreamsAnswer>),
+    StreamsHeartbeat(Box<StreamsResponse>),
     DescribeStreams(Vec<streams_group_describe::DescribedGroup>),
     ShareHeartbeat(share_group_heartbeat::Response),
     DescribeShares(Vec<share_group_describe::DescribedGroup>),
     /// The group epoch and the group's share partitions.
-    ShareStates(Result<(i32, States), StatesError>),
+    ShareStates(Result<(i32, StatePartitions), StatesError>),
     /// Fails if the marker is fenced or a duplicate.
     TransactionEnded(Result<(), ErrorCode>),
 }
 
 /// The outcome of one event of the group state machine.
-pub type Outcome = crate::runtime::Outcome<Record, Answer, Order>;
+pub type Outcome = crate::runtime::EventOutcome<GroupRecord, GroupResponse, BackgroundTask>;

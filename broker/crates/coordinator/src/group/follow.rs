@@ -13,13 +13,14 @@ impl GroupCoordinator {
     /// Applies a metadata delta on broker `node_id`, without blocking. Call it for every delta, after the replicas have
     /// applied it.
     pub fn apply(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
-        self.follow_leaders(delta, image, node_id);
-        let gone = delta.topics_deleted.iter().filter(|(_, topic)| &*topic.name != OFFSETS_TOPIC);
-        let gone: Vec<DeletedTopic> = gone
+        self.on_metadata_update(delta, image, node_id);
+        let deleted =
+            delta.topics_deleted.iter().filter(|(_, topic)| &*topic.name != OFFSETS_TOPIC);
+        let deleted: Vec<DeletedTopic> = deleted
             .map(|(id, topic)| DeletedTopic { name: StrBytes::from(&*topic.name), id: *id })
             .collect();
-        if !gone.is_empty() {
-            self.tell_all(|| Event::TopicsDeleted(gone.clone()));
+        if !deleted.is_empty() {
+            self.notify_all(|| Event::TopicsDeleted(deleted.clone()));
         }
     }
 }
@@ -53,7 +54,7 @@ mod tests {
         }
 
         /// Returns the immediate error of a request for a group in this partition.
-        fn told(&self, partition: i32) -> ErrorCode {
+        fn submit_error(&self, partition: i32) -> ErrorCode {
             let mut ids = (0..).map(|n| format!("group-{n}"));
             let id = ids.find(|id| self.coordinator.partition_for(id) == partition).unwrap();
             let event = |token| Event::DescribeGroups(token, 6, vec![id.as_str().into()]);
@@ -66,12 +67,12 @@ mod tests {
     }
 
     #[test]
-    fn leadership_and_deletion_are_followed() {
+    fn follows_leader_changes_and_topic_deletion() {
         let clock = Arc::new(|| Now { ms: 0, wall_ms: 0 });
         let log = Arc::new(MemoryLog::default());
         let coordinator = GroupCoordinator::new(GroupConfig::default(), log, clock);
         let mut cluster = Cluster { image: Arc::default(), coordinator };
-        assert_eq!(cluster.told(0), ErrorCode::NotCoordinator);
+        assert_eq!(cluster.submit_error(0), ErrorCode::NotCoordinator);
 
         let topic_id = Uuid::ONE;
         cluster.change(&[
@@ -87,8 +88,8 @@ mod tests {
                 registration: registration(ELSEWHERE),
             },
         ]);
-        assert_eq!(cluster.told(0), ErrorCode::None);
-        assert_eq!(cluster.told(1), ErrorCode::NotCoordinator);
+        assert_eq!(cluster.submit_error(0), ErrorCode::None);
+        assert_eq!(cluster.submit_error(1), ErrorCode::NotCoordinator);
 
         let lead = |partition_id, leader| {
             let leader = Some(leader);
@@ -96,10 +97,10 @@ mod tests {
             MetadataRecord::PartitionChange(change)
         };
         cluster.change(&[lead(0, ELSEWHERE), lead(1, HERE)]);
-        assert_eq!(cluster.told(0), ErrorCode::NotCoordinator);
-        assert_eq!(cluster.told(1), ErrorCode::None);
+        assert_eq!(cluster.submit_error(0), ErrorCode::NotCoordinator);
+        assert_eq!(cluster.submit_error(1), ErrorCode::None);
 
         cluster.change(&[MetadataRecord::RemoveTopic { topic_id }]);
-        assert_eq!(cluster.told(1), ErrorCode::NotCoordinator);
+        assert_eq!(cluster.submit_error(1), ErrorCode::NotCoordinator);
     }
 }

@@ -8,7 +8,7 @@ use super::consumer::group::{Consumer, ConsumerGroup};
 use super::consumer::record;
 use super::modern::group::ModernGroup;
 use super::modern::protocol::Protocol;
-use super::record::Record;
+use super::record::GroupRecord;
 use super::share;
 use super::share::group::{Share, ShareGroup};
 use super::streams;
@@ -152,7 +152,7 @@ impl Group {
     }
 
     /// Returns whether a KIP-848 style group may replace this one. Pending members then join the new group.
-    pub(crate) fn gives_way(&self) -> bool {
+    pub(crate) fn is_replaceable(&self) -> bool {
         matches!(self, Group::Classic(group) if group.is_in(GroupState::Empty))
     }
 
@@ -196,11 +196,11 @@ impl Group {
         match self {
             Group::Classic(group) => {
                 let is_simple = group.protocol_type.is_none();
-                let knows_what_it_reads =
+                let knows_subscriptions =
                     group.uses_consumer_protocol() && group.subscribed_topics.is_some();
                 is_simple
                     || group.is_in(GroupState::Empty)
-                    || (group.is_in(GroupState::Stable) && knows_what_it_reads)
+                    || (group.is_in(GroupState::Stable) && knows_subscriptions)
             }
             Group::Consumer(_) | Group::Share(_) | Group::Streams(_) => true,
         }
@@ -221,9 +221,9 @@ impl Group {
     }
 
     /// Returns the tombstones that delete the group.
-    pub(crate) fn tombstones(&self) -> Vec<Record> {
+    pub(crate) fn tombstones(&self) -> Vec<GroupRecord> {
         match self {
-            Group::Classic(group) => vec![Record::group(&group.id, None)],
+            Group::Classic(group) => vec![GroupRecord::group(&group.id, None)],
             Group::Consumer(group) => record::tombstones(group),
             Group::Streams(group) => streams::record::tombstones(group),
             Group::Share(group) => share::record::tombstones(group),

@@ -41,49 +41,49 @@ use super::charges::{Change, Charges};
 use super::classic::group::ClassicGroup;
 use super::classic::{rebalance, session};
 use super::consumer::group::ConsumerGroup;
-use super::event::{Answer, Event, Now, Outcome};
+use super::event::{Event, GroupResponse, Now, Outcome};
 use super::kind::Group;
-use super::modern::leaving::watch;
-use super::offsets::producers::Producers;
+use super::modern::leaving::start_timers;
+use super::offsets::producers::ProducerCache;
 use super::offsets::{self, Offsets};
-use super::order::Order;
-use super::record::Record;
+use super::order::BackgroundTask;
+use super::record::GroupRecord;
 use super::share::group::ShareGroup;
 use super::streams::group::StreamsGroup;
 use super::timer::{TimerKey, Timers};
 use super::view::GroupView;
 use crate::runtime::budget::Owner;
 use crate::runtime::owned::owned_str;
-use crate::runtime::{Limits, StateMachine};
+use crate::runtime::{StateMachine, TopicLimits};
 
 /// The groups and offsets of one partition of `__consumer_offsets`.
 #[derive(Debug)]
-pub struct Machine {
+pub struct GroupMachine {
     config: Arc<GroupConfig>,
     /// The only source of topics, brokers and configs for the groups.
     image: Arc<MetadataImage>,
     /// Ordered, like the offsets, so that the same events always produce the same records.
     groups: BTreeMap<StrBytes, Group>,
     offsets: Offsets,
-    producers: Producers,
+    producers: ProducerCache,
     /// Transactions that are being verified before their first commit in this partition.
     verifications: Verifications,
     timers: Timers,
     charges: Charges,
 }
 
-impl StateMachine for Machine {
+impl StateMachine for GroupMachine {
     const TOPIC: &'static str = OFFSETS_TOPIC;
 
     type Config = GroupConfig;
-    type Record = Record;
+    type Record = GroupRecord;
     type Event = Event;
-    type Answer = Answer;
-    type Order = Order;
+    type Response = GroupResponse;
+    type Task = BackgroundTask;
 
-    fn limits(config: &GroupConfig) -> Limits {
+    fn limits(config: &GroupConfig) -> TopicLimits {
         let partition_count = config.offsets_topic_partitions;
-        Limits { partition_count, batch_bytes_max: config.record_bytes_max }
+        TopicLimits { partition_count, batch_bytes_max: config.record_bytes_max }
     }
 
     fn new(config: Arc<GroupConfig>) -> Self {
@@ -93,35 +93,37 @@ impl StateMachine for Machine {
             image: Arc::default(),
             groups: BTreeMap::new(),
             offsets: Offsets::default(),
-            producers: Producers::default(),
+            producers: ProducerCache::default(),
             verifications: Verifications::default(),
             timers: Timers::default(),
         }
     }
 
-    fn replay(&mut self, record: &Record) {
+    fn replay(&mut self, record: &GroupRecord) {
         match record {
-            Record::Offset { key, value: Some(value) } => {
+            GroupRecord::Offset { key, value: Some(value) } => {
                 self.group_entry(&key.group);
                 self.offsets.commit(key, value);
             }
-            Record::Offset { key, value: None } => self.offsets.delete(key),
-            Record::Group { key, value: Some(value) } => {
+            GroupRecord::Offset { key, value: None } => self.offsets.delete(key),
+            GroupRecord::Group { key, value: Some(value) } => {
                 self.group_entry(&key.group).become_classic().replay(value);
             }
-            Record::Group { key, value: None } => self.forget_group(&key.group),
-            Record::Modern { key, value } => self.replay_modern(key, value.as_ref()),
+            GroupRecord::Group { key, value: None } => self.remove_group(&key.group),
+            GroupRecord::Modern { key, value } => self.replay_modern(key, value.as_ref()),
         }
     }
 
-    fn replay_pending(&mut self, producer_id: i64, producer_epoch: i16, record: Record) {
+    fn replay_pending(&mut self, producer_id: i64, producer_epoch: i16, record: GroupRecord) {
         match record {
-            Record::Offset { key, value: Some(value) } => {
+            GroupRecord::Offset { key, value: Some(value) } => {
                 self.group_entry(&key.group);
                 self.offsets.commit_pending((producer_id, producer_epoch), &key, &value);
             }
             // Transactions never write these records, so they take effect immediately.
-            Record::Offset { value: None, .. } | Record::Group { .. } | Record::Modern { .. } => {
+            GroupRecord::Offset { value: None, .. }
+            | GroupRecord::Group { .. }
+            | GroupRecord::Modern { .. } => {
                 self.replay(&record);
             }
         }
@@ -136,7 +138,7 @@ impl StateMachine for Machine {
         }
     }
 
-    fn learn(&mut self, now: Now, image: &Arc<MetadataImage>) {
+    fn on_metadata(&mut self, now: Now, image: &Arc<MetadataImage>) {
         if image.last_applied < self.image.last_applied {
             return;
         }
@@ -152,9 +154,9 @@ impl StateMachine for Machine {
         let mut ctx = context!(self, now, &mut out);
         for group in self.groups.values() {
             match group {
-                Group::Consumer(group) => watch(&mut ctx, group),
-                Group::Streams(group) => watch(&mut ctx, group),
-                Group::Share(group) => watch(&mut ctx, group),
+                Group::Consumer(group) => start_timers(&mut ctx, group),
+                Group::Streams(group) => start_timers(&mut ctx, group),
+                Group::Share(group) => start_timers(&mut ctx, group),
                 Group::Classic(_) => {}
             }
         }
@@ -204,7 +206,7 @@ impl StateMachine for Machine {
     }
 }
 
-impl Machine {
+impl GroupMachine {
     #[allow(clippy::too_many_lines, reason = "one arm for each event")]
     fn dispatch(&mut self, now: Now, event: Event) -> Outcome {
         let mut out = Outcome::default();
@@ -237,43 +239,52 @@ impl Machine {
             }
             Event::DescribeConsumers(token, group_ids) => {
                 let describe = |group: &ConsumerGroup| group.describe(&self.config, &self.image);
-                out.reply(token, Answer::DescribeConsumers(self.describe(&group_ids, describe)));
+                out.reply(
+                    token,
+                    GroupResponse::DescribeConsumers(self.describe(&group_ids, describe)),
+                );
             }
-            Event::Heard { token, group_id, member_id } => {
-                self.hear(now, &mut out, &group_id, &member_id);
-                out.reply(token, Answer::Heartbeat(heartbeat::Response::default()));
+            Event::RenewSession { token, group_id, member_id } => {
+                self.renew_session(now, &mut out, &group_id, &member_id);
+                out.reply(token, GroupResponse::Heartbeat(heartbeat::Response::default()));
             }
             Event::StreamsHeartbeat(token, beat) => {
                 self.streams_heartbeat(now, &mut out, token, &beat);
             }
             Event::DescribeStreams(token, group_ids) => {
                 let described = self.describe(&group_ids, StreamsGroup::describe);
-                out.reply(token, Answer::DescribeStreams(described));
+                out.reply(token, GroupResponse::DescribeStreams(described));
             }
             Event::ShareHeartbeat(token, beat) => {
                 self.share_heartbeat(now, &mut out, token, &beat);
             }
             Event::DescribeShares(token, group_ids) => {
                 let describe = |group: &ShareGroup| group.describe(&self.image);
-                out.reply(token, Answer::DescribeShares(self.describe(&group_ids, describe)));
+                out.reply(
+                    token,
+                    GroupResponse::DescribeShares(self.describe(&group_ids, describe)),
+                );
             }
             Event::ShareStates { token, group_id, is_change } => {
-                out.reply(token, Answer::ShareStates(self.share_states(&group_id, is_change)));
+                out.reply(
+                    token,
+                    GroupResponse::ShareStates(self.share_states(&group_id, is_change)),
+                );
             }
-            Event::ForgetShares(token, group_id, topics, deletion) => {
-                let states = self.forget_shares(now, &mut out, &group_id, &topics, deletion);
-                out.reply(token, Answer::ShareStates(states));
+            Event::DeleteShares(token, group_id, topics, deletion) => {
+                let states = self.delete_shares(now, &mut out, &group_id, &topics, deletion);
+                out.reply(token, GroupResponse::ShareStates(states));
             }
-            Event::RaiseShareEpoch(token, group_id, partitions) => {
-                let states = self.raise_share_epoch(now, &mut out, &group_id, &partitions);
-                out.reply(token, Answer::ShareStates(states));
+            Event::BumpShareEpoch(token, group_id, partitions) => {
+                let states = self.bump_share_epoch(now, &mut out, &group_id, &partitions);
+                out.reply(token, GroupResponse::ShareStates(states));
             }
-            Event::BeginShares(token, group_id, places) => {
-                let states = self.begin_shares(now, &mut out, &group_id, &places);
-                out.reply(token, Answer::ShareStates(states));
+            Event::InitializeShares(token, group_id, partitions) => {
+                let states = self.initialize_shares(now, &mut out, &group_id, &partitions);
+                out.reply(token, GroupResponse::ShareStates(states));
             }
-            Event::Solved { group_id, epoch, solution } => {
-                self.solved(now, &mut out, &group_id, epoch, solution);
+            Event::TaskDone { group_id, epoch, result } => {
+                self.on_task_result(now, &mut out, &group_id, epoch, result);
             }
             Event::TopicsDeleted(topics) => {
                 let mut ctx = context!(self, now, &mut out);
@@ -327,14 +338,18 @@ impl Machine {
         self.groups.entry(owned_str(group_id)).or_insert_with_key(Group::simple)
     }
 
-    fn forget_group(&mut self, group_id: &StrBytes) {
+    fn remove_group(&mut self, group_id: &StrBytes) {
         self.timers.cancel(&TimerKey::Assignment { group: group_id.clone() });
         self.timers.cancel(&TimerKey::InitialRebalance { group: group_id.clone() });
         match self.groups.remove(group_id) {
-            Some(Group::Classic(group)) => self.forget_classic(&group),
-            Some(Group::Consumer(group)) => self.forget_members(&group.id, group.members.keys()),
-            Some(Group::Streams(group)) => self.forget_members(&group.id, group.members.keys()),
-            Some(Group::Share(group)) => self.forget_members(&group.id, group.members.keys()),
+            Some(Group::Classic(group)) => self.cancel_classic_timers(&group),
+            Some(Group::Consumer(group)) => {
+                self.cancel_member_timers(&group.id, group.members.keys())
+            }
+            Some(Group::Streams(group)) => {
+                self.cancel_member_timers(&group.id, group.members.keys())
+            }
+            Some(Group::Share(group)) => self.cancel_member_timers(&group.id, group.members.keys()),
             None => {}
         }
         let has_offsets = self.offsets.group(group_id).is_some()
@@ -346,7 +361,7 @@ impl Machine {
     }
 
     /// Cancels the member timers of a KIP-848 style group.
-    fn forget_members<'a>(
+    fn cancel_member_timers<'a>(
         &mut self,
         group_id: &StrBytes,
         members: impl Iterator<Item = &'a StrBytes>,
@@ -358,7 +373,7 @@ impl Machine {
         }
     }
 
-    fn forget_classic(&mut self, group: &ClassicGroup) {
+    fn cancel_classic_timers(&mut self, group: &ClassicGroup) {
         self.timers.cancel(&TimerKey::Join { group: group.id.clone() });
         self.timers.cancel(&TimerKey::Sync { group: group.id.clone() });
         for member in group.members.keys().chain(&group.pending_join) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use broker_common::prometheus::exposition::Exposition;
-use broker_common::prometheus::recent::Recent;
+use broker_common::prometheus::recent::RateCounter;
 
 /// An event that the group coordinator counts. The discriminant indexes [`COUNTED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,15 +26,15 @@ pub enum GroupEvent {
 type Names = [(&'static str, &'static str); 2];
 
 macro_rules! counted {
-    ($name:literal, $what:literal) => {
+    ($name:literal, $help:literal) => {
         [
             (
                 concat!("kafka_server_group_coordinator_metrics_", $name, "_rate"),
-                concat!($what, " a second."),
+                concat!($help, " per second."),
             ),
             (
                 concat!("kafka_server_group_coordinator_metrics_", $name, "_count"),
-                concat!($what, "."),
+                concat!($help, "."),
             ),
         ]
     };
@@ -52,18 +52,18 @@ const COUNTED: [Names; 7] = [
 
 /// Event counts since startup, across all partitions that this node has coordinated.
 #[derive(Debug)]
-pub struct GroupMetrics([Recent; COUNTED.len()]);
+pub struct GroupMetrics([RateCounter; COUNTED.len()]);
 
 impl Default for GroupMetrics {
     fn default() -> Self {
         let now = Instant::now();
-        Self(COUNTED.map(|_| Recent::new(now)))
+        Self(COUNTED.map(|_| RateCounter::new(now)))
     }
 }
 
 impl GroupMetrics {
     /// Counts `times` occurrences of `event`.
-    pub fn note(&self, event: GroupEvent, times: usize) {
+    pub fn record(&self, event: GroupEvent, times: usize) {
         if let Some(count) = self.0.get(event as usize) {
             count.add(times as u64);
         }
@@ -80,7 +80,7 @@ impl GroupMetrics {
 
 /// A group protocol: its name, the name of its group count metric, and its possible states.
 #[derive(Debug, Clone, Copy)]
-pub struct Protocol {
+pub struct ProtocolMetrics {
     pub name: &'static str,
     pub metric: &'static str,
     pub states: &'static [&'static str],
@@ -101,9 +101,9 @@ impl GroupGauges {
     }
 
     /// Writes the group counts for `protocols`, and the offset count.
-    pub fn collect(&self, protocols: &[Protocol], out: &mut Exposition) {
+    pub fn collect(&self, protocols: &[ProtocolMetrics], out: &mut Exposition) {
         let count = |protocol, state| self.groups.get(&(protocol, state)).copied().unwrap_or(0);
-        for Protocol { name, metric, states } in protocols {
+        for ProtocolMetrics { name, metric, states } in protocols {
             let mut all = 0;
             for state in *states {
                 let groups = count(name, state);
@@ -148,7 +148,12 @@ impl GroupGauges {
 }
 
 /// Writes the number of a coordinator's active and loading partitions.
-pub fn coordinated(out: &mut Exposition, name: &'static str, active: usize, loading: usize) {
+pub fn coordinator_partitions(
+    out: &mut Exposition,
+    name: &'static str,
+    active: usize,
+    loading: usize,
+) {
     for (state, partitions) in [("active", active), ("loading", loading)] {
         let help = "Partitions of the coordinator's topic that this node leads.";
         out.gauge(name, help, &[("state", state)], partitions as f64);

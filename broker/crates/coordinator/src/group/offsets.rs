@@ -17,7 +17,7 @@ use protocol_codec::coordinator_records::consumer_offsets::{OffsetCommitKey, Off
 use protocol_codec::{StrBytes, Uuid};
 
 pub use self::commit::error_response;
-use self::pending::{PendingOffsets, Place};
+use self::pending::{OffsetKey, PendingOffsets};
 use super::size;
 use crate::runtime::budget::Size;
 use crate::runtime::owned::owned_str;
@@ -42,11 +42,11 @@ pub(crate) struct CommittedOffset {
     pub(crate) topic_id: Uuid,
     /// The position among the log's commits. The later commit wins, even if the earlier one's transaction commits after
     /// it.
-    number: u64,
+    sequence: u64,
 }
 
 impl CommittedOffset {
-    fn from_record(record: &OffsetCommitValue, number: u64) -> Self {
+    fn from_record(record: &OffsetCommitValue, sequence: u64) -> Self {
         Self {
             offset: record.offset,
             leader_epoch: record.leader_epoch,
@@ -54,7 +54,7 @@ impl CommittedOffset {
             commit_timestamp_ms: record.commit_timestamp,
             expire_timestamp_ms: record.expire_timestamp,
             topic_id: record.topic_id,
-            number,
+            sequence,
         }
     }
 
@@ -98,13 +98,16 @@ impl Offsets {
     pub(crate) fn measure(&self, group_id: &str) -> Size {
         let committed = self.group(group_id).into_iter().flatten().map(|(topic, offsets)| {
             size::offset_topic(topic)
-                + offsets.values().map(|one| size::offset(&one.metadata)).sum()
+                + offsets.values().map(|offset| size::offset(&offset.metadata)).sum()
         });
-        committed.chain(self.pending_of(group_id).map(|place| self.pending_size(place))).sum()
+        committed.chain(self.pending_of(group_id).map(|key| self.pending_size(key))).sum()
     }
 
     /// Returns the keys of a group's pending transactional offsets.
-    pub(crate) fn pending_of<'o>(&'o self, group_id: &'o str) -> impl Iterator<Item = &'o Place> {
+    pub(crate) fn pending_of<'o>(
+        &'o self,
+        group_id: &'o str,
+    ) -> impl Iterator<Item = &'o OffsetKey> {
         self.pending.of_group(group_id)
     }
 
@@ -114,25 +117,25 @@ impl Offsets {
     }
 
     /// Returns the keys of all pending transactional offsets.
-    pub(crate) fn pending(&self) -> impl Iterator<Item = &Place> {
-        self.pending.places()
+    pub(crate) fn pending(&self) -> impl Iterator<Item = &OffsetKey> {
+        self.pending.keys()
     }
 
     /// Returns a producer that has a pending offset for `key`.
-    pub(crate) fn holder(&self, place: &Place) -> Option<i64> {
-        self.pending.holder(place)
+    pub(crate) fn pending_producer(&self, key: &OffsetKey) -> Option<i64> {
+        self.pending.first_producer(key)
     }
 
-    pub(crate) fn is_pending(&self, place: &Place) -> bool {
-        self.pending.at(place).next().is_some()
+    pub(crate) fn is_pending(&self, key: &OffsetKey) -> bool {
+        self.pending.at(key).next().is_some()
     }
 
     /// Returns the committed and the pending offsets for `key`.
-    pub(crate) fn at(&self, place: &Place) -> impl Iterator<Item = &CommittedOffset> {
-        let (group_id, topic, partition) = place;
+    pub(crate) fn at(&self, key: &OffsetKey) -> impl Iterator<Item = &CommittedOffset> {
+        let (group_id, topic, partition) = key;
         let committed = self.by_group.get(group_id).and_then(|topics| topics.get(topic));
         let committed = committed.and_then(|partitions| partitions.get(partition));
-        committed.into_iter().chain(self.pending.at(place))
+        committed.into_iter().chain(self.pending.at(key))
     }
 
     /// Replays a non-transactional commit.
@@ -149,25 +152,26 @@ impl Offsets {
         value: &OffsetCommitValue,
     ) {
         let offset = self.next(value);
-        let place = (owned_str(&key.group), owned_str(&key.topic), key.partition);
+        let pending_key = (owned_str(&key.group), owned_str(&key.topic), key.partition);
         let size = |offset: &CommittedOffset| {
             size::pending_offset(&key.group, &key.topic, &offset.metadata)
         };
         let added = size(&offset);
-        let replaced = self.pending.put(producer, place, offset);
+        let replaced = self.pending.put(producer, pending_key, offset);
         self.resize(&key.group, replaced.as_ref().map_or(Size::ZERO, size), added);
     }
 
     /// Replays a tombstone, which also removes pending offsets for the key.
     pub(crate) fn delete(&mut self, key: &OffsetCommitKey) {
         let OffsetCommitKey { group, topic, partition } = key;
-        let place = (group.clone(), topic.clone(), *partition);
-        self.resize(group, self.pending_size(&place), Size::ZERO);
-        self.pending.remove(&place);
+        let pending_key = (group.clone(), topic.clone(), *partition);
+        self.resize(group, self.pending_size(&pending_key), Size::ZERO);
+        self.pending.remove(&pending_key);
         let Some(topics) = self.by_group.get_mut(group) else { return };
         let Some(partitions) = topics.get_mut(topic) else { return };
-        let mut freed =
-            partitions.remove(partition).map_or(Size::ZERO, |one| size::offset(&one.metadata));
+        let mut freed = partitions
+            .remove(partition)
+            .map_or(Size::ZERO, |offset| size::offset(&offset.metadata));
         if partitions.is_empty() {
             topics.remove(topic);
             freed += size::offset_topic(topic);
@@ -192,9 +196,9 @@ impl Offsets {
         groups
     }
 
-    fn pending_size(&self, place: &Place) -> Size {
-        let offsets = self.pending.at(place);
-        offsets.map(|offset| size::pending_offset(&place.0, &place.1, &offset.metadata)).sum()
+    fn pending_size(&self, key: &OffsetKey) -> Size {
+        let offsets = self.pending.at(key);
+        offsets.map(|offset| size::pending_offset(&key.0, &key.1, &offset.metadata)).sum()
     }
 
     fn resize(&mut self, group_id: &StrBytes, freed: Size, added: Size) {
@@ -233,10 +237,10 @@ impl Offsets {
             }
         };
         let freed = match partitions.entry(partition) {
-            Entry::Occupied(known) if known.get().number > offset.number => return,
-            Entry::Occupied(mut known) => size::offset(&known.insert(offset).metadata),
-            Entry::Vacant(place) => {
-                place.insert(offset);
+            Entry::Occupied(existing) if existing.get().sequence > offset.sequence => return,
+            Entry::Occupied(mut existing) => size::offset(&existing.insert(offset).metadata),
+            Entry::Vacant(entry) => {
+                entry.insert(offset);
                 Size::ZERO
             }
         };

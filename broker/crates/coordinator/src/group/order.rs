@@ -14,37 +14,37 @@ use protocol_codec::{StrBytes, Uuid};
 use super::assignor;
 use super::assignor::Assign as _;
 use super::pattern;
-use super::share::states::Errand;
+use super::share::states::ShareStateUpdate;
 use super::streams::assignor as tasks;
 use crate::runtime::owned::owned_str;
 
 /// A task that a group has scheduled.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Order {
+pub struct BackgroundTask {
     pub group_id: StrBytes,
     /// The group epoch that the task's input belongs to.
     pub epoch: i32,
-    pub question: Question,
+    pub spec: TaskSpec,
 }
 
 /// The kind and input of a background task.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Question {
+pub enum TaskSpec {
     /// Assigns partitions to members.
-    Partitions(Assignor, Box<assignor::Group>),
+    Partitions(Assignor, Box<assignor::GroupSpec>),
     /// Assigns tasks to the members of a streams group.
-    Tasks(Box<tasks::Group>),
+    Tasks(Box<tasks::StreamsGroupSpec>),
     /// Resolves each regex to the topics that its subscriber may describe.
-    Topics { expressions: Vec<(StrBytes, Viewer)>, image: Arc<MetadataImage> },
+    Topics { expressions: Vec<(StrBytes, Subscriber)>, image: Arc<MetadataImage> },
     /// Initializes share partitions at their share coordinators.
-    Errand(Errand),
+    ShareState(ShareStateUpdate),
 }
 
 /// The client whose ACLs apply when the broker resolves a regex subscription.
 #[derive(Debug, Clone)]
-pub struct Viewer(pub RequestContext);
+pub struct Subscriber(pub RequestContext);
 
-impl Viewer {
+impl Subscriber {
     /// Copies the client's identity out of a request.
     pub fn new(context: &RequestContext) -> Self {
         let client_id = context.client_id.as_ref().map(owned_str);
@@ -57,46 +57,48 @@ impl Viewer {
     }
 }
 
-impl PartialEq for Viewer {
+impl PartialEq for Subscriber {
     fn eq(&self, other: &Self) -> bool {
         self.0.connection.id == other.0.connection.id
     }
 }
 
 /// The matching topics of each regex.
-pub type Matches = BTreeMap<StrBytes, BTreeSet<StrBytes>>;
+pub type RegexMatches = BTreeMap<StrBytes, BTreeSet<StrBytes>>;
 
 /// The result of a background task.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Solution {
+pub enum TaskResult {
     Partitions(assignor::Assignment),
     Tasks(tasks::Assignment),
     /// The matches and the version of the metadata that they are based on.
-    Topics(Matches, i64),
+    Topics(RegexMatches, i64),
     /// The share partitions that were initialized.
-    Begun(Vec<(Uuid, i32)>),
+    Initialized(Vec<(Uuid, i32)>),
 }
 
-impl Question {
+impl TaskSpec {
     /// Runs a CPU-bound task. `may_describe` returns whether a client may describe a topic.
-    pub fn solve(self, sees: impl Fn(&Viewer, &str) -> bool) -> Solution {
+    pub fn run(self, may_describe: impl Fn(&Subscriber, &str) -> bool) -> TaskResult {
         match self {
-            Question::Partitions(assignor, group) => Solution::Partitions(assignor.assign(&group)),
-            Question::Tasks(group) => Solution::Tasks(tasks::assign(&group)),
-            Question::Topics { expressions, image } => {
+            TaskSpec::Partitions(assignor, group) => {
+                TaskResult::Partitions(assignor.assign(&group))
+            }
+            TaskSpec::Tasks(group) => TaskResult::Tasks(tasks::assign(&group)),
+            TaskSpec::Topics { expressions, image } => {
                 let names = image.topics.iter().map(|topic| &topic.name);
                 let mut matches =
-                    pattern::resolve(expressions.iter().map(|one| one.0.clone()), names);
-                let matches = expressions.iter().map(|(expression, viewer)| {
+                    pattern::resolve(expressions.iter().map(|entry| entry.0.clone()), names);
+                let matches = expressions.iter().map(|(expression, subscriber)| {
                     let topics = matches.remove(expression).unwrap_or_default().into_iter();
-                    let seen = topics.filter(|topic| sees(viewer, topic));
-                    (expression.clone(), seen.map(|topic| StrBytes::from(&*topic)).collect())
+                    let visible = topics.filter(|topic| may_describe(subscriber, topic));
+                    (expression.clone(), visible.map(|topic| StrBytes::from(&*topic)).collect())
                 });
                 let version = i64::try_from(image.last_applied.index).unwrap_or(i64::MAX);
-                Solution::Topics(matches.collect(), version)
+                TaskResult::Topics(matches.collect(), version)
             }
             // This task needs network I/O, so the caller runs it asynchronously.
-            Question::Errand(_) => Solution::Begun(Vec::new()),
+            TaskSpec::ShareState(_) => TaskResult::Initialized(Vec::new()),
         }
     }
 }

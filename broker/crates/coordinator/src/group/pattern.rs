@@ -19,7 +19,8 @@ pub fn resolve<'a>(
     // A compiled expression can take megabytes, so only one exists at a time.
     let resolve_one = |expression: StrBytes| {
         let pattern = Pattern::new(&expression).ok();
-        let matches = |topic: &&Arc<str>| pattern.as_ref().is_some_and(|one| one.matches(topic));
+        let matches =
+            |topic: &&Arc<str>| pattern.as_ref().is_some_and(|regex| regex.matches(topic));
         let matching: BTreeSet<_> = topics.iter().copied().filter(matches).cloned().collect();
         (expression, matching)
     };
@@ -31,7 +32,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_names_match_internal_ones_too() {
+    fn matches_whole_names_including_internal_topics() {
         let topics = ["orders", "orders-eu", "my-orders", "__consumer_offsets"].map(Arc::from);
         let expressions = ["orders.*", "orders", ".*", "("].map(StrBytes::from);
         let matches = resolve(expressions, &topics);

@@ -29,7 +29,7 @@ const OFFSET_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 
 /// A record of `__consumer_offsets`.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Record {
+pub enum GroupRecord {
     /// A committed offset, or its tombstone.
     Offset { key: OffsetCommitKey, value: Option<OffsetCommitValue> },
     /// A generation of a classic group, or the group's tombstone.
@@ -38,10 +38,10 @@ pub enum Record {
     Modern { key: Key, value: Option<Value> },
 }
 
-impl Record {
+impl GroupRecord {
     pub(super) fn group(group_id: &StrBytes, value: Option<GroupMetadataValue>) -> Self {
         let key = GroupMetadataKey { group: group_id.clone() };
-        Record::Group { key, value }
+        GroupRecord::Group { key, value }
     }
 
     pub(super) fn offset(
@@ -51,28 +51,28 @@ impl Record {
         value: Option<OffsetCommitValue>,
     ) -> Self {
         let key = OffsetCommitKey { group: group_id.clone(), topic: topic.clone(), partition };
-        Record::Offset { key, value }
+        GroupRecord::Offset { key, value }
     }
 }
 
-impl MachineRecord for Record {
+impl MachineRecord for GroupRecord {
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         match self {
-            Record::Offset { key, value } => {
+            GroupRecord::Offset { key, value } => {
                 let encode = |value: &OffsetCommitValue| {
                     Value::OffsetCommit(value.clone()).encode(offset_value_version(value))
                 };
                 let value = value.as_ref().map(encode).transpose()?;
                 Ok((Key::OffsetCommit(key.clone()).encode()?, value))
             }
-            Record::Group { key, value } => {
+            GroupRecord::Group { key, value } => {
                 let encode = |value: &GroupMetadataValue| {
                     Value::GroupMetadata(value.clone()).encode(GROUP_VALUE_VERSION)
                 };
                 let value = value.as_ref().map(encode).transpose()?;
                 Ok((Key::GroupMetadata(key.clone()).encode()?, value))
             }
-            Record::Modern { key, value } => {
+            GroupRecord::Modern { key, value } => {
                 let value = value.as_ref().map(|value| value.encode(MODERN_VALUE_VERSION));
                 Ok((key.encode()?, value.transpose()?))
             }
@@ -88,20 +88,20 @@ impl MachineRecord for Record {
         let value = value.map(|value| Value::decode(record_type, value)).transpose()?;
         Ok(Some(match (key, value) {
             (Key::OffsetCommit(key), Some(Value::OffsetCommit(value))) => {
-                Record::Offset { key, value: Some(value) }
+                GroupRecord::Offset { key, value: Some(value) }
             }
-            (Key::OffsetCommit(key), _) => Record::Offset { key, value: None },
+            (Key::OffsetCommit(key), _) => GroupRecord::Offset { key, value: None },
             (Key::LegacyOffsetCommit(key), Some(Value::LegacyOffsetCommit(value))) => {
-                Record::Offset { key: legacy_key(key), value: Some(legacy_value(value)) }
+                GroupRecord::Offset { key: legacy_key(key), value: Some(legacy_value(value)) }
             }
             (Key::LegacyOffsetCommit(key), _) => {
-                Record::Offset { key: legacy_key(key), value: None }
+                GroupRecord::Offset { key: legacy_key(key), value: None }
             }
             (Key::GroupMetadata(key), Some(Value::GroupMetadata(value))) => {
-                Record::Group { key, value: Some(value) }
+                GroupRecord::Group { key, value: Some(value) }
             }
-            (Key::GroupMetadata(key), _) => Record::Group { key, value: None },
-            (key, value) => Record::Modern { key, value },
+            (Key::GroupMetadata(key), _) => GroupRecord::Group { key, value: None },
+            (key, value) => GroupRecord::Modern { key, value },
         }))
     }
 }
@@ -144,14 +144,14 @@ mod tests {
             commit_timestamp: 1000,
             ..OffsetCommitValue::default()
         };
-        let record = Record::offset(&text("g"), &text("t"), 3, Some(value));
+        let record = GroupRecord::offset(&text("g"), &text("t"), 3, Some(value));
         let (key, value) = record.encode().unwrap();
         assert_eq!(&key[..], b"\0\x01\0\x01g\0\x01t\0\0\0\x03");
         assert_eq!(
             &value.clone().unwrap()[..],
             b"\0\x04\0\0\0\0\0\0\0\x2a\0\0\0\x07\x02m\0\0\0\0\0\0\x03\xe8\0"
         );
-        assert_eq!(Record::decode(key, value).unwrap(), Some(record));
+        assert_eq!(GroupRecord::decode(key, value).unwrap(), Some(record));
     }
 
     #[test]
@@ -162,7 +162,7 @@ mod tests {
             expire_timestamp: 2000,
             ..OffsetCommitValue::default()
         };
-        let record = Record::offset(&text("g"), &text("t"), 3, Some(value));
+        let record = GroupRecord::offset(&text("g"), &text("t"), 3, Some(value));
         let (_, value) = record.encode().unwrap();
         assert_eq!(
             &value.unwrap()[..],
@@ -180,35 +180,36 @@ mod tests {
             current_state_timestamp: 1000,
             members: Vec::new(),
         };
-        let record = Record::group(&text("g"), Some(value));
+        let record = GroupRecord::group(&text("g"), Some(value));
         let (key, value) = record.encode().unwrap();
         assert_eq!(&key[..], b"\0\x02\0\x01g");
         assert_eq!(
             &value.clone().unwrap()[..],
             b"\0\x03\0\x08consumer\0\0\0\x05\xff\xff\xff\xff\0\0\0\0\0\0\x03\xe8\0\0\0\0"
         );
-        assert_eq!(Record::decode(key, value).unwrap(), Some(record));
+        assert_eq!(GroupRecord::decode(key, value).unwrap(), Some(record));
     }
 
     #[test]
     fn tombstones_and_records_of_later_releases() {
-        let record = Record::group(&text("g"), None);
+        let record = GroupRecord::group(&text("g"), None);
         let (key, value) = record.encode().unwrap();
         assert_eq!(value, None);
-        assert_eq!(Record::decode(key, None).unwrap(), Some(record));
-        let newer = Record::decode(Bytes::from_static(b"\0\x03\0\x01g"), None).unwrap().unwrap();
+        assert_eq!(GroupRecord::decode(key, None).unwrap(), Some(record));
+        let newer =
+            GroupRecord::decode(Bytes::from_static(b"\0\x03\0\x01g"), None).unwrap().unwrap();
         assert_eq!(newer.encode().unwrap(), (Bytes::from_static(b"\0\x03\0\x01g"), None));
         // An unknown record type.
-        assert_eq!(Record::decode(Bytes::from_static(b"\0\x63"), None).unwrap(), None);
-        assert!(Record::decode(Bytes::from_static(b"\0\x02\0\x09g"), None).is_err());
+        assert_eq!(GroupRecord::decode(Bytes::from_static(b"\0\x63"), None).unwrap(), None);
+        assert!(GroupRecord::decode(Bytes::from_static(b"\0\x02\0\x09g"), None).is_err());
     }
 
     #[test]
-    fn a_record_of_the_first_version_is_read() {
+    fn decodes_legacy_offset_record() {
         let key = Bytes::from_static(b"\0\0\0\x01g\0\x01t\0\0\0\x03");
         let value = Bytes::from_static(b"\0\0\0\0\0\0\0\0\0\x2a\0\x01m\0\0\0\0\0\0\x03\xe8");
-        let Some(Record::Offset { key, value: Some(value) }) =
-            Record::decode(key, Some(value)).unwrap()
+        let Some(GroupRecord::Offset { key, value: Some(value) }) =
+            GroupRecord::decode(key, Some(value)).unwrap()
         else {
             panic!("an offset");
         };

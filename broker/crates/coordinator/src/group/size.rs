@@ -12,10 +12,10 @@ use protocol_codec::{StrBytes, Uuid};
 use super::classic::group::ClassicGroup;
 use super::consumer::group::ConsumerGroup;
 use super::consumer::member::Subscription;
-use super::event::Join;
+use super::event::JoinRequest;
 use super::kind::Group;
 use super::modern::group::ModernGroup;
-use super::modern::progress::Parts;
+use super::modern::progress::PartitionSet;
 use super::modern::protocol::Protocol;
 use super::streams::member::TaskKey;
 use super::streams::topology::Topology;
@@ -68,13 +68,13 @@ pub(super) fn topology(topology: &Topology) -> Size {
     let subtopologies = topology.subtopologies.iter().map(|part| {
         let internal = part.state_changelog_topics.iter().chain(&part.repartition_source_topics);
         let internal = internal.map(|topic| {
-            let configs = topic.topic_configs.iter().flat_map(|one| [&one.key, &one.value]);
+            let configs = topic.topic_configs.iter().flat_map(|item| [&item.key, &item.value]);
             strings(configs.chain([&topic.name]))
         });
-        let copartitioned = part.copartition_groups.iter().map(|one| {
-            let indexes = one.source_topics.len()
-                + one.source_topic_regex.len()
-                + one.repartition_source_topics.len();
+        let copartitioned = part.copartition_groups.iter().map(|item| {
+            let indexes = item.source_topics.len()
+                + item.source_topic_regex.len()
+                + item.repartition_source_topics.len();
             128 + 2 * indexes
         });
         let names = part.source_topics.iter().chain(&part.repartition_sink_topics);
@@ -89,14 +89,20 @@ pub(super) fn of_group(group: &Group) -> Size {
     let contents = match group {
         Group::Classic(group) => classic_group(group),
         Group::Consumer(group) => {
-            let patterns = group.own.patterns.values().map(|matches| topic_names(&matches.topics));
+            let patterns =
+                group.specific.patterns.values().map(|matches| topic_names(&matches.topics));
             members(group) + patterns.sum()
         }
         Group::Streams(group) => {
-            members(group) + group.own.topology.as_deref().map_or(Size::ZERO, topology)
+            members(group) + group.specific.topology.as_deref().map_or(Size::ZERO, topology)
         }
         Group::Share(group) => {
-            let topics = group.own.states.begun.values().chain(group.own.states.beginning.values());
+            let topics = group
+                .specific
+                .states
+                .initialized
+                .values()
+                .chain(group.specific.states.initializing.values());
             let count = topics.map(|topic| topic.partitions.len()).sum();
             members(group) + share_partitions(&group.id, count)
         }
@@ -122,7 +128,7 @@ pub(super) fn classic_assignment<'a>(assignments: impl Iterator<Item = &'a Bytes
 
 /// Returns the active bytes of a target assignment, including the current assignment that the members will reach.
 pub(super) fn target_assignment<'a, K: AssignedSize + 'a>(
-    targets: impl Iterator<Item = &'a Arc<Parts<K>>>,
+    targets: impl Iterator<Item = &'a Arc<PartitionSet<K>>>,
 ) -> usize {
     let parts = targets.flat_map(|target| target.iter());
     parts.map(|(key, parts)| parts.len() * key.bytes_per_part()).sum()
@@ -130,23 +136,24 @@ pub(super) fn target_assignment<'a, K: AssignedSize + 'a>(
 
 /// A member can delay a revocation, so the members may hold more than the target assignment.
 fn modern_assignment<P: Protocol>(group: &ModernGroup<P>) -> usize {
-    let progress = group.members.values().map(|member| &member.progress);
-    let held = progress.flat_map(|progress| progress.assigned.iter().chain(&progress.revoking));
+    let current = group.members.values().map(|member| &member.assignment);
+    let held = current.flat_map(|current| current.assigned.iter().chain(&current.revoking));
     let held: usize = held.map(|(key, parts)| parts.len() * key.bytes_per_part()).sum();
     held.max(target_assignment(group.targets.values()))
 }
 
 /// Returns by how much a JoinGroup request grows a classic group. `None` stands for an empty group.
-pub(super) fn join_growth(group: Option<&ClassicGroup>, join: &Join) -> Size {
-    let Join { request, client, .. } = join;
-    let offered = classic_protocols(request.protocols.iter().map(|one| (&one.name, &one.metadata)));
-    let known = group.and_then(|group| {
+pub(super) fn join_growth(group: Option<&ClassicGroup>, join: &JoinRequest) -> Size {
+    let JoinRequest { request, client, .. } = join;
+    let offered =
+        classic_protocols(request.protocols.iter().map(|item| (&item.name, &item.metadata)));
+    let existing = group.and_then(|group| {
         let static_id =
             request.group_instance_id.as_ref().and_then(|id| group.static_members.get(id));
         group.members.get(static_id.unwrap_or(&request.member_id))
     });
-    if let Some(known) = known {
-        let before = known.protocols.iter().map(|one| (&one.name, &one.metadata));
+    if let Some(existing) = existing {
+        let before = existing.protocols.iter().map(|item| (&item.name, &item.metadata));
         return offered.saturating_sub(classic_protocols(before));
     }
     let is_pending = group.is_some_and(|group| group.pending_join.contains(&request.member_id));
@@ -176,10 +183,10 @@ pub(super) fn upgrade_growth(classic: &ClassicGroup, upgraded: &ConsumerGroup) -
 }
 
 fn classic_group(group: &ClassicGroup) -> Size {
-    let members = group.members.values().map(|one| {
-        let names = one.instance_id.iter().chain([&one.client.id, &one.client.host]);
-        let protocols = one.protocols.iter().map(|protocol| (&protocol.name, &protocol.metadata));
-        member(one.id.len()) + Size::active(strings(names)) + classic_protocols(protocols)
+    let members = group.members.values().map(|item| {
+        let names = item.instance_id.iter().chain([&item.client.id, &item.client.host]);
+        let protocols = item.protocols.iter().map(|protocol| (&protocol.name, &protocol.metadata));
+        member(item.id.len()) + Size::active(strings(names)) + classic_protocols(protocols)
     });
     let pending = group.pending_join.iter().map(|id| Size::active(512 + id.len()));
     protocol_type(group.protocol_type.as_deref().unwrap_or_default()) + members.chain(pending).sum()
@@ -218,9 +225,11 @@ pub(super) fn member_growth<M: MemberSize>(
 
 fn members<P: Protocol>(group: &ModernGroup<P>) -> Size {
     let mut counted = HashSet::new();
-    let members = group.members.iter().map(|(id, one)| {
-        let topics = one.said.topics().filter(|topics| counted.insert(Arc::as_ptr(topics)));
-        member(id.len()) + one.said.size() + topics.map_or(Size::ZERO, |one| topic_names(one))
+    let members = group.members.iter().map(|(id, item)| {
+        let topics = item.metadata.topics().filter(|topics| counted.insert(Arc::as_ptr(topics)));
+        member(id.len())
+            + item.metadata.size()
+            + topics.map_or(Size::ZERO, |item| topic_names(item))
     });
     members.sum()
 }
@@ -257,7 +266,7 @@ impl MemberSize for Subscription {
     }
 }
 
-impl MemberSize for share::group::Said {
+impl MemberSize for share::group::ShareMemberMetadata {
     fn size(&self) -> Size {
         Size::active(strings(self.rack_id.iter().chain([&self.client_id, &self.client_host])))
     }
@@ -267,7 +276,7 @@ impl MemberSize for share::group::Said {
     }
 }
 
-impl MemberSize for streams::member::Said {
+impl MemberSize for streams::member::StreamsMemberMetadata {
     fn size(&self) -> Size {
         let names = [&self.client_id, &self.client_host, &self.process_id].into_iter();
         let names = names.chain(&self.instance_id).chain(&self.rack_id);

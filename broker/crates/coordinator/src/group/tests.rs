@@ -15,7 +15,7 @@ use protocol_codec::messages::{
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use tokio::time::Instant;
 
-use super::event::{Client, DeletedTopic, Event, OffsetFetch};
+use super::event::{ClientInfo, DeletedTopic, Event, OffsetFetch};
 use super::*;
 use crate::runtime::log::memory::MemoryLog;
 use crate::runtime::log::{AppendError, CoordinatorLog, ReplayError};
@@ -26,12 +26,12 @@ mod replicas;
 
 const GROUP: &str = "g";
 
-struct Rig {
+struct Fixture {
     coordinator: GroupCoordinator,
     next_suffix: AtomicU64,
 }
 
-impl Rig {
+impl Fixture {
     /// A coordinator that leads the partition of [`GROUP`] and has loaded it.
     async fn start<L: CoordinatorLog + 'static>(log: &Arc<L>) -> Self {
         Self::start_with(log, GroupConfig::default()).await
@@ -46,10 +46,10 @@ impl Rig {
         let shared_log: Arc<dyn CoordinatorLog> = Arc::clone(log) as _;
         let coordinator = GroupCoordinator::new(config, shared_log, clock);
         tokio::spawn(coordinator.clone().run());
-        let rig = Self { coordinator, next_suffix: AtomicU64::new(1) };
-        rig.coordinator.elected(rig.partition(), 0);
-        rig.until_loaded().await;
-        rig
+        let fixture = Self { coordinator, next_suffix: AtomicU64::new(1) };
+        fixture.coordinator.elected(fixture.partition(), 0);
+        fixture.until_loaded().await;
+        fixture
     }
 
     fn partition(&self) -> i32 {
@@ -89,7 +89,7 @@ impl Rig {
             ..Default::default()
         };
         let suffix = self.next_suffix.fetch_add(1, Ordering::Relaxed);
-        let client = Client { id: "c".into(), host: "/127.0.0.1".into() };
+        let client = ClientInfo { id: "c".into(), host: "/127.0.0.1".into() };
         self.coordinator.join_group(5, client, suffix.to_string().into(), request).await
     }
 
@@ -167,11 +167,11 @@ fn new_log() -> Arc<MemoryLog> {
 
 #[tokio::test(start_paused = true)]
 async fn a_member_joins_works_and_leaves() {
-    let rig = Rig::start(&new_log()).await;
-    let member = rig.stable_member().await;
+    let fixture = Fixture::start(&new_log()).await;
+    let member = fixture.stable_member().await;
     assert_eq!((member.generation_id, &*member.leader), (1, &*member.member_id));
-    assert_eq!(rig.heartbeat(&member).await, 0);
-    assert_eq!(rig.state().await, "Stable");
+    assert_eq!(fixture.heartbeat(&member).await, 0);
+    assert_eq!(fixture.state().await, "Stable");
     let identity =
         leave_group::MemberIdentity { member_id: member.member_id, ..Default::default() };
     let request = leave_group::Request {
@@ -179,43 +179,43 @@ async fn a_member_joins_works_and_leaves() {
         members: vec![identity],
         ..Default::default()
     };
-    let left = rig.coordinator.leave_group(5, request).await;
+    let left = fixture.coordinator.leave_group(5, request).await;
     assert_eq!((left.error_code, left.members[0].error_code), (0, 0));
-    assert_eq!(rig.state().await, "Empty");
+    assert_eq!(fixture.state().await, "Empty");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_does_not_lead_says_so() {
-    let rig = Rig::start(&new_log()).await;
-    rig.coordinator.resigned(rig.partition());
-    assert_eq!(rig.join("").await.error_code, ErrorCode::NotCoordinator.code());
-    assert_eq!(rig.commit(1).await, ErrorCode::NotCoordinator.code());
+async fn non_leader_returns_not_coordinator() {
+    let fixture = Fixture::start(&new_log()).await;
+    fixture.coordinator.resigned(fixture.partition());
+    assert_eq!(fixture.join("").await.error_code, ErrorCode::NotCoordinator.code());
+    assert_eq!(fixture.commit(1).await, ErrorCode::NotCoordinator.code());
     let member = join_group::Response { member_id: "m".into(), ..Default::default() };
-    assert_eq!(rig.heartbeat(&member).await, ErrorCode::NotCoordinator.code());
-    assert_eq!(rig.list().await, list_groups::Response::default());
+    assert_eq!(fixture.heartbeat(&member).await, ErrorCode::NotCoordinator.code());
+    assert_eq!(fixture.list().await, list_groups::Response::default());
 }
 
 #[tokio::test(start_paused = true)]
-async fn while_loading_a_member_is_taken_for_alive_and_the_rest_has_to_wait() {
-    let rig = Rig::start(&new_log()).await;
-    assert_eq!(rig.commit(0).await, 0);
-    rig.coordinator.elected(rig.partition(), 1);
+async fn only_heartbeats_succeed_while_loading() {
+    let fixture = Fixture::start(&new_log()).await;
+    assert_eq!(fixture.commit(0).await, 0);
+    fixture.coordinator.elected(fixture.partition(), 1);
     let loading = ErrorCode::CoordinatorLoadInProgress.code();
-    assert_eq!(rig.commit(1).await, loading);
-    assert_eq!(rig.list().await.error_code, loading);
+    assert_eq!(fixture.commit(1).await, loading);
+    assert_eq!(fixture.list().await.error_code, loading);
     let member = join_group::Response { member_id: "m".into(), ..Default::default() };
-    assert_eq!(rig.heartbeat(&member).await, 0);
-    rig.until_loaded().await;
-    assert_eq!(rig.commit(1).await, 0);
+    assert_eq!(fixture.heartbeat(&member).await, 0);
+    fixture.until_loaded().await;
+    assert_eq!(fixture.commit(1).await, 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn nothing_is_answered_before_it_is_durable() {
+async fn responses_wait_for_durability() {
     let log = new_log();
-    let rig = Rig::start(&log).await;
+    let fixture = Fixture::start(&log).await;
     log.hold();
-    let mut commit = Box::pin(rig.commit(42));
-    let mut fetch = Box::pin(rig.fetch());
+    let mut commit = Box::pin(fixture.commit(42));
+    let mut fetch = Box::pin(fixture.fetch());
     tokio::select! {
         biased;
         _ = &mut commit => panic!("responded before the batch was durable"),
@@ -227,12 +227,13 @@ async fn nothing_is_answered_before_it_is_durable() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_comes_during_a_write_is_the_next_batch() {
+async fn commits_during_a_write_form_one_batch() {
     let log = new_log();
-    let rig = Rig::start(&log).await;
+    let fixture = Fixture::start(&log).await;
     log.hold();
-    let commits =
-        async { tokio::join!(rig.commit(1), rig.commit(2), rig.commit(3), rig.commit(4)) };
+    let commits = async {
+        tokio::join!(fixture.commit(1), fixture.commit(2), fixture.commit(3), fixture.commit(4))
+    };
     let release = async {
         while log.release_one() {
             tokio::task::yield_now().await
@@ -240,69 +241,69 @@ async fn what_comes_during_a_write_is_the_next_batch() {
     };
     let (errors, ()) = tokio::join!(biased; commits, release);
     assert_eq!(errors, (0, 0, 0, 0));
-    assert_eq!(log.batches(rig.partition()).len(), 2);
-    assert_eq!(rig.fetch().await, 4);
+    assert_eq!(log.batches(fixture.partition()).len(), 2);
+    assert_eq!(fixture.fetch().await, 4);
 }
 
 /// The record is still written, which is safe because a retried commit is idempotent.
 #[tokio::test(start_paused = true)]
-async fn an_offset_commit_is_awaited_as_long_as_configured() {
+async fn offset_commit_times_out_as_configured() {
     let log = new_log();
     let sources = Sources {
         overrides: vec!["offsets.commit.timeout.ms=7000".to_owned()],
         ..Sources::default()
     };
     let config = GroupConfig::new(&BrokerConfig::load(&sources).unwrap().config);
-    let rig = Rig::start_with(&log, config).await;
+    let fixture = Fixture::start_with(&log, config).await;
     log.hold();
     let release_after = async |seconds| {
         tokio::time::sleep(Duration::from_secs(seconds)).await;
         assert!(log.release_one());
     };
-    assert_eq!(tokio::join!(rig.commit(1), release_after(6)).0, 0);
-    let given_up = tokio::join!(rig.commit(2), release_after(8)).0;
-    assert_eq!(given_up, ErrorCode::CoordinatorNotAvailable.code());
-    assert_eq!(rig.fetch().await, 2);
+    assert_eq!(tokio::join!(fixture.commit(1), release_after(6)).0, 0);
+    let timed_out = tokio::join!(fixture.commit(2), release_after(8)).0;
+    assert_eq!(timed_out, ErrorCode::CoordinatorNotAvailable.code());
+    assert_eq!(fixture.fetch().await, 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_a_failed_write_the_state_is_what_the_log_says() {
+async fn failed_write_reloads_state_from_log() {
     let log = new_log();
-    let rig = Rig::start(&log).await;
-    assert_eq!(rig.commit(1).await, 0);
+    let fixture = Fixture::start(&log).await;
+    assert_eq!(fixture.commit(1).await, 0);
     log.fail_next(AppendError::NotReplicated);
-    assert_eq!(rig.commit(2).await, ErrorCode::CoordinatorNotAvailable.code());
-    rig.until_loaded().await;
-    assert_eq!(rig.fetch().await, 1);
-    assert_eq!(rig.commit(3).await, 0);
-    assert_eq!(rig.fetch().await, 3);
+    assert_eq!(fixture.commit(2).await, ErrorCode::CoordinatorNotAvailable.code());
+    fixture.until_loaded().await;
+    assert_eq!(fixture.fetch().await, 1);
+    assert_eq!(fixture.commit(3).await, 0);
+    assert_eq!(fixture.fetch().await, 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restart_finds_groups_and_offsets() {
+async fn restart_restores_groups_and_offsets() {
     let log = new_log();
     let member = {
-        let rig = Rig::start(&log).await;
-        let member = rig.stable_member().await;
-        rig.coordinator.stop();
-        assert_eq!(rig.heartbeat(&member).await, ErrorCode::CoordinatorNotAvailable.code());
+        let fixture = Fixture::start(&log).await;
+        let member = fixture.stable_member().await;
+        fixture.coordinator.stop();
+        assert_eq!(fixture.heartbeat(&member).await, ErrorCode::CoordinatorNotAvailable.code());
         member
     };
-    let rig = Rig::start(&log).await;
-    assert_eq!(rig.state().await, "Stable");
-    assert_eq!(rig.heartbeat(&member).await, 0);
-    assert_eq!(&rig.sync(&member).await.assignment[..], b"all");
+    let fixture = Fixture::start(&log).await;
+    assert_eq!(fixture.state().await, "Stable");
+    assert_eq!(fixture.heartbeat(&member).await, 0);
+    assert_eq!(&fixture.sync(&member).await.assignment[..], b"all");
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_waits_to_join_is_told_when_leadership_goes() {
-    let rig = Rig::start(&new_log()).await;
-    let refused = rig.join("").await;
+async fn pending_join_fails_when_leadership_moves() {
+    let fixture = Fixture::start(&new_log()).await;
+    let refused = fixture.join("").await;
     let resign = async {
         tokio::task::yield_now().await;
-        rig.coordinator.resigned(rig.partition());
+        fixture.coordinator.resigned(fixture.partition());
     };
-    let (joined, ()) = tokio::join!(rig.join(&refused.member_id), resign);
+    let (joined, ()) = tokio::join!(fixture.join(&refused.member_id), resign);
     assert_eq!(joined.error_code, ErrorCode::NotCoordinator.code());
 }
 
@@ -313,32 +314,32 @@ async fn offsets_are_kept_as_long_as_configured() {
     let overrides = overrides.map(String::from).to_vec();
     let sources = Sources { overrides, ..Sources::default() };
     let config = GroupConfig::new(&BrokerConfig::load(&sources).unwrap().config);
-    let rig = Rig::start_with(&new_log(), config).await;
-    assert_eq!(rig.commit(5).await, 0);
+    let fixture = Fixture::start_with(&new_log(), config).await;
+    assert_eq!(fixture.commit(5).await, 0);
     tokio::time::sleep(Duration::from_secs(118)).await;
-    assert_eq!(rig.fetch().await, 5);
+    assert_eq!(fixture.fetch().await, 5);
     tokio::time::sleep(Duration::from_secs(4)).await;
-    assert_eq!(rig.fetch().await, -1);
+    assert_eq!(fixture.fetch().await, -1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_not_heard_of_is_removed() {
-    let rig = Rig::start(&new_log()).await;
-    let member = rig.stable_member().await;
+async fn expired_session_removes_member() {
+    let fixture = Fixture::start(&new_log()).await;
+    let member = fixture.stable_member().await;
     tokio::time::sleep(Duration::from_millis(9_900)).await;
-    assert_eq!(rig.heartbeat(&member).await, 0);
+    assert_eq!(fixture.heartbeat(&member).await, 0);
     tokio::time::sleep(Duration::from_millis(9_900)).await;
-    assert_eq!(rig.state().await, "Stable");
+    assert_eq!(fixture.state().await, "Stable");
     tokio::time::sleep(Duration::from_millis(200)).await;
-    assert_eq!(rig.state().await, "Empty");
-    assert_eq!(rig.heartbeat(&member).await, ErrorCode::UnknownMemberId.code());
+    assert_eq!(fixture.state().await, "Empty");
+    assert_eq!(fixture.heartbeat(&member).await, ErrorCode::UnknownMemberId.code());
 }
 
 #[tokio::test(start_paused = true)]
-async fn empty_ids_and_odd_timeouts_are_refused_at_the_door() {
-    let rig = Rig::start(&new_log()).await;
+async fn rejects_empty_ids_and_invalid_timeouts() {
+    let fixture = Fixture::start(&new_log()).await;
     let invalid = ErrorCode::InvalidGroupId.code();
-    let coordinator = &rig.coordinator;
+    let coordinator = &fixture.coordinator;
     let beat = heartbeat::Request::default();
     assert_eq!(coordinator.heartbeat(beat).await.error_code, invalid);
     assert_eq!(coordinator.sync_group(3, sync_group::Request::default()).await.error_code, invalid);
@@ -350,7 +351,7 @@ async fn empty_ids_and_odd_timeouts_are_refused_at_the_door() {
         let group_id = StrBytes::from(GROUP);
         let request = join_group::Request { group_id, session_timeout_ms, ..Default::default() };
         let response =
-            coordinator.join_group(version, Client::default(), "1".into(), request).await;
+            coordinator.join_group(version, ClientInfo::default(), "1".into(), request).await;
         assert_eq!(response.error_code, ErrorCode::InvalidSessionTimeout.code());
         let expected_name = (version < 7).then(StrBytes::default);
         assert_eq!(response.protocol_name, expected_name);
@@ -359,12 +360,12 @@ async fn empty_ids_and_odd_timeouts_are_refused_at_the_door() {
 
 #[tokio::test(start_paused = true)]
 async fn metrics_see_groups_members_and_offsets() {
-    let rig = Rig::start(&new_log()).await;
-    assert_eq!(rig.commit(42).await, 0);
-    let member = rig.stable_member().await;
-    assert_eq!(rig.heartbeat(&member).await, 0);
+    let fixture = Fixture::start(&new_log()).await;
+    assert_eq!(fixture.commit(42).await, 0);
+    let member = fixture.stable_member().await;
+    assert_eq!(fixture.heartbeat(&member).await, 0);
     let mut seen = Vec::new();
-    rig.coordinator.visit(|group| {
+    fixture.coordinator.visit(|group| {
         let committed = group.committed().flat_map(|(topic, partitions)| {
             partitions.map(move |(index, offset)| format!("{topic}-{index}={offset}"))
         });

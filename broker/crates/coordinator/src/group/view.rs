@@ -5,13 +5,13 @@ use protocol_codec::StrBytes;
 use super::GroupCoordinator;
 use super::classic::state::GroupState;
 use super::kind::Group;
-use super::modern::state::State;
+use super::modern::state::ModernGroupState;
 use super::offsets::GroupOffsets;
-use crate::group::metrics::Protocol;
+use crate::group::metrics::ProtocolMetrics;
 
 /// Each group type with its metric and its states.
-pub const PROTOCOLS: [Protocol; 4] = [
-    Protocol {
+pub const PROTOCOLS: [ProtocolMetrics; 4] = [
+    ProtocolMetrics {
         name: "classic",
         metric: "kafka_server_group_coordinator_metrics_classic_group_count",
         states: &[
@@ -21,31 +21,31 @@ pub const PROTOCOLS: [Protocol; 4] = [
             GroupState::Stable.name(),
         ],
     },
-    Protocol {
+    ProtocolMetrics {
         name: "consumer",
         metric: "kafka_server_group_coordinator_metrics_consumer_group_count",
         states: &[
-            State::Empty.name(),
-            State::Assigning.name(),
-            State::Reconciling.name(),
-            State::Stable.name(),
+            ModernGroupState::Empty.name(),
+            ModernGroupState::Assigning.name(),
+            ModernGroupState::Reconciling.name(),
+            ModernGroupState::Stable.name(),
         ],
     },
-    Protocol {
+    ProtocolMetrics {
         name: "streams",
         metric: "kafka_server_group_coordinator_metrics_streams_group_count",
         states: &[
-            State::Empty.name(),
-            State::NotReady.name(),
-            State::Assigning.name(),
-            State::Reconciling.name(),
-            State::Stable.name(),
+            ModernGroupState::Empty.name(),
+            ModernGroupState::NotReady.name(),
+            ModernGroupState::Assigning.name(),
+            ModernGroupState::Reconciling.name(),
+            ModernGroupState::Stable.name(),
         ],
     },
-    Protocol {
+    ProtocolMetrics {
         name: "share",
         metric: "kafka_server_group_coordinator_metrics_share_group_count",
-        states: &[State::Empty.name(), State::Stable.name()],
+        states: &[ModernGroupState::Empty.name(), ModernGroupState::Stable.name()],
     },
 ];
 
@@ -63,12 +63,17 @@ impl GroupCoordinator {
     }
 
     /// Returns a producer whose open transaction has a pending offset for this group and partition.
-    pub fn holder(&self, group: &StrBytes, topic: &StrBytes, partition: i32) -> Option<i64> {
-        let (place, mut holder) = ((group.clone(), topic.clone(), partition), None);
+    pub fn pending_producer(
+        &self,
+        group: &StrBytes,
+        topic: &StrBytes,
+        partition: i32,
+    ) -> Option<i64> {
+        let (key, mut producer) = ((group.clone(), topic.clone(), partition), None);
         self.visit_machines(|machine| {
-            holder = holder.or_else(|| machine.offsets().holder(&place));
+            producer = producer.or_else(|| machine.offsets().pending_producer(&key));
         });
-        holder
+        producer
     }
 }
 

@@ -19,13 +19,13 @@ use super::log::CoordinatorLog;
 use super::machine::{Now, StateMachine, Token};
 use super::partition_for;
 use super::shard::{Access, NEVER, Reply, Shard, ShardNumber};
-use super::shared::{Shared, Slot};
+use super::shared::{RuntimeState, ShardSlot};
 
 /// Waits without a timeout for a shard's reply, which may depend on other members or on the disk.
 ///
 /// Kafka limits every such wait with `offsets.commit.timeout.ms`. A request that times out although its record is
 /// written makes the client repeat the operation, which is only safe for offset commits.
-pub async fn parked<A>(waiter: Result<oneshot::Receiver<Reply<A>>, ErrorCode>) -> Reply<A> {
+pub async fn await_reply<A>(waiter: Result<oneshot::Receiver<Reply<A>>, ErrorCode>) -> Reply<A> {
     // A shard replies to every request, even when it closes.
     waiter?.await.unwrap_or(Err(ErrorCode::NotCoordinator))
 }
@@ -35,7 +35,7 @@ pub type CoordinatorClock = Arc<dyn Fn() -> Now + Send + Sync>;
 
 /// The limits of a coordinator's internal topic.
 #[derive(Debug, Clone, Copy)]
-pub struct Limits {
+pub struct TopicLimits {
     /// The number of partitions that the topic is created with.
     pub partition_count: i32,
     /// The maximum batch size that the topic accepts.
@@ -44,18 +44,18 @@ pub struct Limits {
 
 /// A background task and the shard that scheduled it.
 #[derive(Debug, Clone)]
-pub struct Ordered<O> {
+pub struct ShardTask<O> {
     pub partition: i32,
     /// The leader epoch in which the task was scheduled.
     pub epoch: i32,
     /// The shard that scheduled the task. A reloaded partition schedules its tasks again.
     pub shard: ShardNumber,
-    pub order: O,
+    pub task: O,
 }
 
 /// Runs a state machine for each partition of an internal topic that this broker leads.
 pub struct CoordinatorRuntime<M: StateMachine> {
-    shared: Arc<Shared<M>>,
+    shared: Arc<RuntimeState<M>>,
     /// See [`CoordinatorRuntime::on_behalf_of`].
     requester: Owner,
 }
@@ -75,7 +75,7 @@ impl<M: StateMachine> fmt::Debug for CoordinatorRuntime<M> {
 impl<M: StateMachine> CoordinatorRuntime<M> {
     /// Creates a coordinator that leads no partitions.
     pub fn new(config: M::Config, log: Arc<dyn CoordinatorLog>, clock: CoordinatorClock) -> Self {
-        Self { shared: Arc::new(Shared::new(config, log, clock)), requester: None }
+        Self { shared: Arc::new(RuntimeState::new(config, log, clock)), requester: None }
     }
 
     /// Returns a handle to the same coordinator that charges the state of its requests to `principal`.
@@ -105,15 +105,15 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         let mut slots = self.shared.slots.write();
         match slots.get(&partition) {
             Some(slot) if slot.epoch() >= epoch => return,
-            Some(Slot::Active(shard)) => shard.close(ErrorCode::NotCoordinator),
-            Some(Slot::Loading { .. }) | None => {}
+            Some(ShardSlot::Active(shard)) => shard.close(ErrorCode::NotCoordinator),
+            Some(ShardSlot::Loading { .. }) | None => {}
         }
-        slots.insert(partition, Slot::Loading { epoch });
+        slots.insert(partition, ShardSlot::Loading { epoch });
         drop(slots);
         if self.shared.log.is_empty(partition) {
             // Skip the load queue, so that the first request in a new cluster does not have to retry.
             let machine = M::new(Arc::clone(&self.shared.config));
-            self.shared.serve(partition, epoch, machine);
+            self.shared.activate(partition, epoch, machine);
         } else {
             self.shared.queue_load(partition, epoch);
         }
@@ -122,7 +122,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     /// Unloads a partition that this broker no longer leads. Pending requests get `NOT_COORDINATOR`.
     pub fn resigned(&self, partition: i32) {
         let slot = self.shared.slots.write().remove(&partition);
-        if let Some(Slot::Active(shard)) = slot {
+        if let Some(ShardSlot::Active(shard)) = slot {
             shard.close(ErrorCode::NotCoordinator);
         }
     }
@@ -133,17 +133,17 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     }
 
     /// Passes a metadata image to all state machines, including those loaded later.
-    pub(crate) fn tell_metadata(&self, image: &Arc<MetadataImage>) {
+    pub(crate) fn update_metadata(&self, image: &Arc<MetadataImage>) {
         *self.shared.image.lock() = Arc::clone(image);
         for shard in self.shared.active_shards() {
-            shard.learn(self.shared.now(), image);
+            shard.on_metadata(self.shared.now(), image);
         }
     }
 
     /// Sends an event that has no reply to every shard.
-    pub fn tell_all(&self, event: impl Fn() -> M::Event) {
+    pub fn notify_all(&self, event: impl Fn() -> M::Event) {
         for shard in self.shared.active_shards() {
-            shard.tell(self.shared.now(), event());
+            shard.notify(self.shared.now(), event());
         }
     }
 
@@ -157,7 +157,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     /// Returns the numbers of active and loading partitions.
     pub fn partitions(&self) -> (usize, usize) {
         let slots = self.shared.slots.read();
-        let active = slots.values().filter(|slot| matches!(slot, Slot::Active(_))).count();
+        let active = slots.values().filter(|slot| matches!(slot, ShardSlot::Active(_))).count();
         (active, slots.len() - active)
     }
 
@@ -166,44 +166,44 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         self.shared.is_stopped.store(true, Ordering::Release);
         let slots = std::mem::take(&mut *self.shared.slots.write());
         for slot in slots.into_values() {
-            if let Slot::Active(shard) = slot {
+            if let ShardSlot::Active(shard) = slot {
                 shard.close(ErrorCode::NotCoordinator);
             }
         }
         self.shared.wake.notify.notify_one();
-        self.shared.has_orders.notify_one();
+        self.shared.has_tasks.notify_one();
     }
 
     /// Waits for background tasks, or returns none after [`CoordinatorRuntime::stop`]. Supports only one caller.
     ///
     /// The tasks of a closed shard are dropped. The next load of the partition schedules them again.
-    pub async fn orders(&self) -> Vec<Ordered<M::Order>> {
+    pub async fn next_tasks(&self) -> Vec<ShardTask<M::Task>> {
         while !self.shared.is_stopped.load(Ordering::Acquire) {
             let shards = self.shared.active_shards();
-            let of_shard = |shard: &Arc<Shard<M>>| {
+            let take_tasks = |shard: &Arc<Shard<M>>| {
                 let (partition, epoch) = (shard.partition(), shard.epoch());
-                let (shard, orders) = (shard.number(), shard.take_orders().into_iter());
-                orders.map(move |order| Ordered { partition, epoch, shard, order })
+                let (shard, tasks) = (shard.number(), shard.take_tasks().into_iter());
+                tasks.map(move |task| ShardTask { partition, epoch, shard, task })
             };
-            let orders: Vec<_> = shards.iter().flat_map(of_shard).collect();
-            if !orders.is_empty() {
-                return orders;
+            let tasks: Vec<_> = shards.iter().flat_map(take_tasks).collect();
+            if !tasks.is_empty() {
+                return tasks;
             }
-            self.shared.has_orders.notified().await;
+            self.shared.has_tasks.notified().await;
         }
         Vec::new()
     }
 
     /// Sends an event that has no reply to this shard instance, if it is still active.
-    pub fn tell(&self, partition: i32, shard: ShardNumber, event: M::Event) {
-        if let Some(shard) = self.shared.numbered(partition, shard) {
-            shard.tell(self.shared.now(), event);
+    pub fn notify(&self, partition: i32, shard: ShardNumber, event: M::Event) {
+        if let Some(shard) = self.shared.shard_with_number(partition, shard) {
+            shard.notify(self.shared.now(), event);
         }
     }
 
     /// Returns whether this shard instance is still active. If not, its tasks are obsolete.
-    pub fn serves(&self, partition: i32, shard: ShardNumber) -> bool {
-        self.shared.numbered(partition, shard).is_some()
+    pub fn is_active(&self, partition: i32, shard: ShardNumber) -> bool {
+        self.shared.shard_with_number(partition, shard).is_some()
     }
 
     /// Submits an event that may write to the shard of `partition`.
@@ -211,7 +211,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         &self,
         partition: i32,
         event: impl FnOnce(Token) -> M::Event,
-    ) -> Result<oneshot::Receiver<Reply<M::Answer>>, ErrorCode> {
+    ) -> Result<oneshot::Receiver<Reply<M::Response>>, ErrorCode> {
         let shard = self.shared.shard(partition)?;
         shard.submit(self.shared.now(), Access::Write, self.requester.clone(), event)
     }
@@ -250,26 +250,26 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         &self,
         id: &str,
         event: impl FnOnce(Token) -> M::Event,
-    ) -> Result<oneshot::Receiver<Reply<M::Answer>>, ErrorCode> {
+    ) -> Result<oneshot::Receiver<Reply<M::Response>>, ErrorCode> {
         self.submit_to(self.partition_for(id), event)
     }
 
     /// Submits a read-only event to the shard of `id`.
-    pub(crate) fn ask(
+    pub(crate) fn submit_read(
         &self,
         id: &str,
         event: impl FnOnce(Token) -> M::Event,
-    ) -> Result<oneshot::Receiver<Reply<M::Answer>>, ErrorCode> {
+    ) -> Result<oneshot::Receiver<Reply<M::Response>>, ErrorCode> {
         let shard = self.shared.shard(self.partition_for(id))?;
         shard.submit(self.shared.now(), Access::Read, None, event)
     }
 
     /// Submits a read-only event to every shard. Fails if a shard is still loading.
-    pub fn ask_all(
+    pub fn submit_read_all(
         &self,
         event: impl Fn(Token) -> M::Event,
-    ) -> Result<Vec<oneshot::Receiver<Reply<M::Answer>>>, ErrorCode> {
-        let is_loading = |slot: &Slot<M>| matches!(slot, Slot::Loading { .. });
+    ) -> Result<Vec<oneshot::Receiver<Reply<M::Response>>>, ErrorCode> {
+        let is_loading = |slot: &ShardSlot<M>| matches!(slot, ShardSlot::Loading { .. });
         if self.shared.slots.read().values().any(is_loading) {
             return Err(ErrorCode::CoordinatorLoadInProgress);
         }

@@ -14,13 +14,19 @@ use super::{CoordinatorRuntime, StateMachine};
 impl<M: StateMachine> CoordinatorRuntime<M> {
     /// Applies a metadata delta on the broker `node_id`, without blocking. Call it for every delta, after the replicas
     /// have applied it.
-    pub fn follow_leaders(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
-        if concerns_machines(delta, image) {
-            self.tell_metadata(image);
+    pub fn on_metadata_update(
+        &self,
+        delta: &MetadataDelta,
+        image: &Arc<MetadataImage>,
+        node_id: i32,
+    ) {
+        if affects_machines(delta, image) {
+            self.update_metadata(image);
         }
-        let is_ours = |topic: &&TopicImage| &*topic.name == M::TOPIC;
-        for gone in delta.topics_deleted.values().map(|topic| &**topic).filter(is_ours) {
-            for (partition, _) in gone.numbered_partitions() {
+        let is_internal_topic = |topic: &&TopicImage| &*topic.name == M::TOPIC;
+        for deleted in delta.topics_deleted.values().map(|topic| &**topic).filter(is_internal_topic)
+        {
+            for (partition, _) in deleted.numbered_partitions() {
                 self.resigned(partition);
             }
         }
@@ -40,13 +46,13 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
 
 /// Returns whether a delta affects the state machines: topics, replica assignments, brokers, features, group or broker
 /// configs, or security. Leader and ISR changes are frequent and do not.
-fn concerns_machines(delta: &MetadataDelta, image: &MetadataImage) -> bool {
+fn affects_machines(delta: &MetadataDelta, image: &MetadataImage) -> bool {
     let has_moved = |(topic_id, partitions): (&Uuid, &BTreeSet<i32>)| {
         let replicas = |image: &MetadataImage, partition| {
             let topic = image.topics.by_id(topic_id);
-            topic.and_then(|topic| topic.partition(partition).map(|one| one.replicas.clone()))
+            topic.and_then(|topic| topic.partition(partition).map(|entry| entry.replicas.clone()))
         };
-        partitions.iter().any(|one| replicas(&delta.previous, *one) != replicas(image, *one))
+        partitions.iter().any(|entry| replicas(&delta.previous, *entry) != replicas(image, *entry))
     };
     let is_for_groups =
         |kind| matches!(kind, ConfigResourceType::Group | ConfigResourceType::Broker);

@@ -10,7 +10,7 @@ use tracing::{error, info};
 use super::load::load;
 use super::log::ReplayError;
 use super::machine::StateMachine;
-use super::shared::Shared;
+use super::shared::RuntimeState;
 
 /// The backoff after a failed load.
 const RELOAD_DELAY_MS: i64 = 10_000;
@@ -27,7 +27,7 @@ pub(super) struct Loads {
     pub(super) retry: VecDeque<(i64, i32, i32)>,
 }
 
-impl<M: StateMachine> Shared<M> {
+impl<M: StateMachine> RuntimeState<M> {
     pub(super) fn queue_load(&self, partition: i32, epoch: i32) {
         self.loads.lock().queue.push_back((partition, epoch));
         self.wake.notify.notify_one();
@@ -79,7 +79,7 @@ impl<M: StateMachine> Shared<M> {
                         now.ms.saturating_sub(started.ms)
                     );
                 }
-                self.serve(partition, epoch, machine);
+                self.activate(partition, epoch, machine);
             }
             Err(ReplayError::NotLeader) => {
                 let mut slots = self.slots.write();
@@ -87,11 +87,11 @@ impl<M: StateMachine> Shared<M> {
                     slots.remove(&partition);
                 }
             }
-            Err(error) => self.load_later(partition, epoch, &error),
+            Err(error) => self.schedule_retry(partition, epoch, &error),
         }
     }
 
-    pub(super) fn load_later(&self, partition: i32, epoch: i32, error: &dyn fmt::Display) {
+    pub(super) fn schedule_retry(&self, partition: i32, epoch: i32, error: &dyn fmt::Display) {
         error!("Failed to load {}-{partition}: {error}", M::TOPIC);
         let at_ms = self.now().ms.saturating_add(RELOAD_DELAY_MS);
         self.loads.lock().retry.push_back((at_ms, partition, epoch));

@@ -22,7 +22,7 @@ pub enum AppendError {
     Storage(String),
     /// The append was dropped without a result, because of a panic. This is a bug.
     #[error("it is unknown whether the batch was written")]
-    Unanswered,
+    OutcomeUnknown,
     /// The coordinator panicked before it built the batch. This is a bug.
     #[error("the coordinator has panicked")]
     Panicked,
@@ -34,7 +34,7 @@ impl AppendError {
         match self {
             AppendError::NotLeader
             | AppendError::Storage(_)
-            | AppendError::Unanswered
+            | AppendError::OutcomeUnknown
             | AppendError::Panicked => ErrorCode::NotCoordinator,
             AppendError::NotReplicated => ErrorCode::CoordinatorNotAvailable,
         }

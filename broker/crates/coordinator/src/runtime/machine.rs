@@ -13,7 +13,7 @@ use protocol_codec::records::header::BATCH_OVERHEAD;
 use protocol_codec::wire::{DecodeError, EncodeError};
 use storage::EndTransaction;
 
-use super::Limits;
+use super::TopicLimits;
 use super::budget::Owner;
 
 /// The time of an event on the monotonic clock and the wall clock.
@@ -31,17 +31,17 @@ pub struct Token(pub u64);
 
 /// The result of one event. Replies and background tasks are released after the records are committed.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Outcome<R, A, O = Infallible> {
+pub struct EventOutcome<R, A, O = Infallible> {
     pub records: Vec<R>,
     pub replies: Vec<(Token, A)>,
     /// Background work outside this partition. See [`super::CoordinatorRuntime::next_tasks`].
-    pub orders: Vec<O>,
-    pub entry: Entry,
+    pub tasks: Vec<O>,
+    pub entry: EntryKind,
 }
 
 /// How an outcome is written to the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Entry {
+pub enum EntryKind {
     /// Non-transactional records, which take effect immediately.
     #[default]
     Records,
@@ -52,20 +52,23 @@ pub enum Entry {
 }
 
 /// The outcome type of the state machine `M`.
-pub type OutcomeOf<M> =
-    Outcome<<M as StateMachine>::Record, <M as StateMachine>::Answer, <M as StateMachine>::Order>;
+pub type OutcomeOf<M> = EventOutcome<
+    <M as StateMachine>::Record,
+    <M as StateMachine>::Response,
+    <M as StateMachine>::Task,
+>;
 
-impl<R, A, O> Outcome<R, A, O> {
+impl<R, A, O> EventOutcome<R, A, O> {
     /// Adds the response to the request `token`.
-    pub fn reply(&mut self, token: Token, answer: A) {
-        self.replies.push((token, answer));
+    pub fn reply(&mut self, token: Token, response: A) {
+        self.replies.push((token, response));
     }
 }
 
-impl<R, A, O> Default for Outcome<R, A, O> {
+impl<R, A, O> Default for EventOutcome<R, A, O> {
     fn default() -> Self {
-        let entry = Entry::default();
-        Self { records: Vec::new(), replies: Vec::new(), orders: Vec::new(), entry }
+        let entry = EntryKind::default();
+        Self { records: Vec::new(), replies: Vec::new(), tasks: Vec::new(), entry }
     }
 }
 
@@ -105,11 +108,11 @@ pub trait StateMachine: Sized + Send + 'static {
     type Config: Send + Sync + 'static;
     type Record: MachineRecord;
     type Event: Send;
-    type Answer: Send + 'static;
-    type Order: Send + 'static;
+    type Response: Send + 'static;
+    type Task: Send + 'static;
 
     /// Returns the partition count and the batch size limit of the internal topic.
-    fn limits(config: &Self::Config) -> Limits;
+    fn limits(config: &Self::Config) -> TopicLimits;
 
     /// Creates the state of an empty partition.
     fn new(config: Arc<Self::Config>) -> Self;
@@ -125,7 +128,7 @@ pub trait StateMachine: Sized + Send + 'static {
 
     /// Applies a metadata image, before [`StateMachine::on_loaded`] and after each change that [`super::follow`]
     /// reports. It cannot write records, so any resulting work is scheduled as immediately due.
-    fn learn(&mut self, _now: Now, _image: &Arc<MetadataImage>) {}
+    fn on_metadata(&mut self, _now: Now, _image: &Arc<MetadataImage>) {}
 
     /// Called once, after the whole log has been replayed and before the first event.
     fn on_loaded(&mut self, now: Now) -> OutcomeOf<Self>;

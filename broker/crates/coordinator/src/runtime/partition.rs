@@ -23,7 +23,7 @@ mod tests {
 
     /// Values printed by `"...".hashCode()` of a JDK 17.
     #[test]
-    fn hash_code_equals_javas() {
+    fn hash_code_matches_java() {
         let table = [
             ("", 0),
             ("a", 97),

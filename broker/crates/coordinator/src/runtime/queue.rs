@@ -10,50 +10,50 @@ use protocol_codec::records::BatchBuilder;
 use protocol_codec::records::header::NO_SEQUENCE;
 
 use super::log::{AppendError, Write};
-use super::machine::{Entry, MachineRecord, Now, Outcome, OutcomeOf, StateMachine, Token};
+use super::machine::{EntryKind, EventOutcome, MachineRecord, Now, OutcomeOf, StateMachine, Token};
 
 /// The limit on a shard's queued bytes. Above it, requests get a retriable error.
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
 pub(super) struct WriteQueue<M: StateMachine> {
     batch_bytes_max: usize,
-    in_flight: Option<Due<M>>,
+    in_flight: Option<Deferred<M>>,
     waiting: VecDeque<PendingBatch<M>>,
     /// The total size of the batches in `waiting`.
     bytes: usize,
 }
 
 /// The replies and tasks to release when a batch is committed.
-pub(super) struct Due<M: StateMachine> {
-    pub(super) replies: Vec<(Token, M::Answer)>,
-    pub(super) orders: Vec<M::Order>,
+pub(super) struct Deferred<M: StateMachine> {
+    pub(super) replies: Vec<(Token, M::Response)>,
+    pub(super) tasks: Vec<M::Task>,
 }
 
 /// Records that are written together.
 struct PendingBatch<M: StateMachine> {
-    entry: Entry,
+    entry: EntryKind,
     builder: BatchBuilder,
     bytes: usize,
-    due: Due<M>,
+    deferred: Deferred<M>,
 }
 
-impl<M: StateMachine> Default for Due<M> {
+impl<M: StateMachine> Default for Deferred<M> {
     fn default() -> Self {
-        Self { replies: Vec::new(), orders: Vec::new() }
+        Self { replies: Vec::new(), tasks: Vec::new() }
     }
 }
 
-impl<M: StateMachine> Due<M> {
+impl<M: StateMachine> Deferred<M> {
     fn extend(&mut self, other: Self) {
         self.replies.extend(other.replies);
-        self.orders.extend(other.orders);
+        self.tasks.extend(other.tasks);
     }
 }
 
 impl<M: StateMachine> WriteQueue<M> {
     /// Creates a queue that treats the replayed records as in flight, because some may be uncommitted.
     pub(super) fn after_replay(batch_bytes_max: usize) -> Self {
-        let in_flight = Some(Due::default());
+        let in_flight = Some(Deferred::default());
         Self { batch_bytes_max, in_flight, waiting: VecDeque::new(), bytes: 0 }
     }
 
@@ -62,26 +62,30 @@ impl<M: StateMachine> WriteQueue<M> {
     }
 
     /// Queues an outcome. Returns its replies and tasks if no write is pending.
-    pub(super) fn push(&mut self, outcome: OutcomeOf<M>, now: Now) -> Result<Due<M>, AppendError> {
-        let Outcome { records, replies, orders, entry } = outcome;
-        if matches!(entry, Entry::End(_)) {
+    pub(super) fn push(
+        &mut self,
+        outcome: OutcomeOf<M>,
+        now: Now,
+    ) -> Result<Deferred<M>, AppendError> {
+        let EventOutcome { records, replies, tasks, entry } = outcome;
+        if matches!(entry, EntryKind::End(_)) {
             self.waiting.push_back(PendingBatch::new(entry));
         }
         for record in &records {
             self.push_record(entry, record, now)?;
         }
-        let due = Due { replies, orders };
-        let last = self.waiting.back_mut().map(|batch| &mut batch.due);
+        let deferred = Deferred { replies, tasks };
+        let last = self.waiting.back_mut().map(|batch| &mut batch.deferred);
         match last.or(self.in_flight.as_mut()) {
-            Some(last) => last.extend(due),
-            None => return Ok(due),
+            Some(last) => last.extend(deferred),
+            None => return Ok(deferred),
         }
-        Ok(Due::default())
+        Ok(Deferred::default())
     }
 
     fn push_record(
         &mut self,
-        entry: Entry,
+        entry: EntryKind,
         record: &M::Record,
         now: Now,
     ) -> Result<(), AppendError> {
@@ -109,10 +113,10 @@ impl<M: StateMachine> WriteQueue<M> {
         }
         let batch = self.waiting.pop_front()?;
         self.bytes -= batch.bytes;
-        self.in_flight = Some(batch.due);
+        self.in_flight = Some(batch.deferred);
         Some(match batch.entry {
-            Entry::End(end) => Ok(Write::End(end)),
-            Entry::Records | Entry::InTransaction { .. } => {
+            EntryKind::End(end) => Ok(Write::End(end)),
+            EntryKind::Records | EntryKind::InTransaction { .. } => {
                 let built = batch.builder.build();
                 built.map(Write::Batch).map_err(|error| AppendError::Storage(error.to_string()))
             }
@@ -120,19 +124,19 @@ impl<M: StateMachine> WriteQueue<M> {
     }
 
     /// Marks the in-flight batch as committed and returns its replies and tasks.
-    pub(super) fn written(&mut self) -> Due<M> {
+    pub(super) fn written(&mut self) -> Deferred<M> {
         self.in_flight.take().unwrap_or_default()
     }
 }
 
 impl<M: StateMachine> PendingBatch<M> {
-    fn new(entry: Entry) -> Self {
+    fn new(entry: EntryKind) -> Self {
         let builder = match entry {
-            Entry::InTransaction { producer_id, producer_epoch } => BatchBuilder::new()
+            EntryKind::InTransaction { producer_id, producer_epoch } => BatchBuilder::new()
                 .producer(producer_id, producer_epoch, NO_SEQUENCE)
                 .transactional(true),
-            Entry::Records | Entry::End(_) => BatchBuilder::new(),
+            EntryKind::Records | EntryKind::End(_) => BatchBuilder::new(),
         };
-        Self { entry, builder, bytes: 0, due: Due::default() }
+        Self { entry, builder, bytes: 0, deferred: Deferred::default() }
     }
 }

@@ -14,15 +14,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use broker_common::callback::surely_called;
+use broker_common::callback::always_called;
 use controller::MetadataImage;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::ErrorCode;
-use storage::attempt;
+use storage::catch_panic;
 use tokio::sync::oneshot;
 use tracing::{debug, error};
 
-use self::inner::Inner;
+use self::inner::ShardState;
 use super::budget::Owner;
 use super::log::{AppendDone, AppendError, CoordinatorLog, Write};
 use super::machine::{Now, OutcomeOf, StateMachine, Token};
@@ -40,7 +40,7 @@ pub(super) trait ShardOwner: Send + Sync {
     /// The shard failed and must be reloaded.
     fn shard_failed(&self, partition: i32, epoch: i32);
     /// The shard has new background tasks.
-    fn has_ordered(&self);
+    fn tasks_ready(&self);
 }
 
 /// Distinguishes a shard from earlier shards of the same partition, even in the same leader epoch.
@@ -49,7 +49,7 @@ pub struct ShardNumber(pub(super) u64);
 
 /// The identity of a shard and its batch size limit.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ShardAt {
+pub(super) struct ShardInfo {
     pub(super) partition: i32,
     pub(super) epoch: i32,
     pub(super) number: ShardNumber,
@@ -57,13 +57,13 @@ pub(super) struct ShardAt {
 }
 
 pub(super) struct Shard<M: StateMachine> {
-    at: ShardAt,
+    info: ShardInfo,
     log: Arc<dyn CoordinatorLog>,
     owner: Arc<dyn ShardOwner>,
     deadline_ms: AtomicI64,
     /// Events without a reply, queued until the log accepts writes.
-    told: Mutex<Vec<M::Event>>,
-    inner: Mutex<Inner<M>>,
+    notifications: Mutex<Vec<M::Event>>,
+    inner: Mutex<ShardState<M>>,
 }
 
 /// Whether an event may write to the log.
@@ -75,48 +75,48 @@ pub(super) enum Access {
 
 impl<M: StateMachine> fmt::Debug for Shard<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shard").field("at", &self.at).finish_non_exhaustive()
+        f.debug_struct("Shard").field("info", &self.info).finish_non_exhaustive()
     }
 }
 
 impl<M: StateMachine> Shard<M> {
     /// Starts a shard with a state machine that has replayed the whole log.
     pub(super) fn start(
-        at: ShardAt,
+        info: ShardInfo,
         machine: M,
         log: Arc<dyn CoordinatorLog>,
         owner: Arc<dyn ShardOwner>,
         now: Now,
     ) -> Arc<Self> {
-        let inner = Inner::new(machine, at.batch_bytes_max);
+        let inner = ShardState::new(machine, info.batch_bytes_max);
         let shard = Arc::new(Self {
-            at,
+            info,
             log,
             owner,
             deadline_ms: AtomicI64::new(NEVER),
-            told: Mutex::new(Vec::new()),
+            notifications: Mutex::new(Vec::new()),
             inner: Mutex::new(inner),
         });
         shard.run(now, |machine| machine.on_loaded(now));
-        shard.log.when_committed(at.partition, at.epoch, shard.appended());
+        shard.log.when_committed(info.partition, info.epoch, shard.append_callback());
         shard
     }
 
     pub(super) fn partition(&self) -> i32 {
-        self.at.partition
+        self.info.partition
     }
 
     pub(super) fn epoch(&self) -> i32 {
-        self.at.epoch
+        self.info.epoch
     }
 
     pub(super) fn number(&self) -> ShardNumber {
-        self.at.number
+        self.info.number
     }
 
     /// Returns when [`Shard::tick`] is due. Under min ISR there is no deadline: the ISR change wakes the timer task.
     pub(super) fn deadline_ms(&self) -> i64 {
-        if self.log.has_enough_in_sync(self.at.partition) {
+        if self.log.has_enough_in_sync(self.info.partition) {
             self.deadline_ms.load(Ordering::Acquire)
         } else {
             NEVER
@@ -135,8 +135,8 @@ impl<M: StateMachine> Shard<M> {
         access: Access,
         requester: Owner,
         event: impl FnOnce(Token) -> M::Event,
-    ) -> Result<oneshot::Receiver<Reply<M::Answer>>, ErrorCode> {
-        let has_enough_in_sync = self.log.has_enough_in_sync(self.at.partition);
+    ) -> Result<oneshot::Receiver<Reply<M::Response>>, ErrorCode> {
+        let has_enough_in_sync = self.log.has_enough_in_sync(self.info.partition);
         let (sender, receiver) = oneshot::channel();
         let mut inner = self.inner.lock();
         if inner.writes.is_full() || (access == Access::Write && !has_enough_in_sync) {
@@ -150,41 +150,41 @@ impl<M: StateMachine> Shard<M> {
         });
         if !has_enough_in_sync {
             // Reject the request if it would wait for the in-flight write. A heartbeat has still renewed its session.
-            self.inner.lock().refuse(Some(token), ErrorCode::CoordinatorNotAvailable);
+            self.inner.lock().reject(Some(token), ErrorCode::CoordinatorNotAvailable);
         }
         Ok(receiver)
     }
 
     /// Queues an event that has no reply, and handles it if the log accepts writes.
-    pub(super) fn tell(self: &Arc<Self>, now: Now, event: M::Event) {
-        self.told.lock().push(event);
+    pub(super) fn notify(self: &Arc<Self>, now: Now, event: M::Event) {
+        self.notifications.lock().push(event);
         // Check the ISR after queueing. Otherwise the `tick` for an ISR expansion could run in between and miss the
         // event.
-        self.hear(now);
+        self.handle_notifications(now);
     }
 
     /// Passes a metadata image to [`StateMachine::on_metadata`].
-    pub(super) fn learn(self: &Arc<Self>, now: Now, image: &Arc<MetadataImage>) {
+    pub(super) fn on_metadata(self: &Arc<Self>, now: Now, image: &Arc<MetadataImage>) {
         self.run(now, |machine| {
-            machine.learn(now, image);
+            machine.on_metadata(now, image);
             OutcomeOf::<M>::default()
         });
     }
 
     /// Handles deferred events and expired timers.
     pub(super) fn tick(self: &Arc<Self>, now: Now) {
-        self.hear(now);
+        self.handle_notifications(now);
         if self.deadline_ms() <= now.ms {
             self.run(now, |machine| machine.on_time(now));
         }
     }
 
-    fn hear(self: &Arc<Self>, now: Now) {
-        if !self.log.has_enough_in_sync(self.at.partition) {
+    fn handle_notifications(self: &Arc<Self>, now: Now) {
+        if !self.log.has_enough_in_sync(self.info.partition) {
             return;
         }
-        let told = std::mem::take(&mut *self.told.lock());
-        for event in told {
+        let notifications = std::mem::take(&mut *self.notifications.lock());
+        for event in notifications {
             self.run(now, |machine| machine.handle(now, event));
         }
     }
@@ -197,13 +197,13 @@ impl<M: StateMachine> Shard<M> {
     }
 
     /// Takes the tasks that were released since the last call.
-    pub(super) fn take_orders(&self) -> Vec<M::Order> {
-        std::mem::take(&mut self.inner.lock().orders)
+    pub(super) fn take_tasks(&self) -> Vec<M::Task> {
+        std::mem::take(&mut self.inner.lock().tasks)
     }
 
     /// Closes the shard after a leader change or at shutdown.
     pub(super) fn close(&self, error: ErrorCode) {
-        self.inner.lock().end(error);
+        self.inner.lock().close(error);
         self.deadline_ms.store(NEVER, Ordering::Release);
     }
 
@@ -214,9 +214,9 @@ impl<M: StateMachine> Shard<M> {
     /// Runs one step of the state machine. `request` is the request that caused it, if any.
     fn run_locked(
         self: &Arc<Self>,
-        mut inner: MutexGuard<'_, Inner<M>>,
+        mut inner: MutexGuard<'_, ShardState<M>>,
         now: Now,
-        asker: Option<Token>,
+        request: Option<Token>,
         step: impl FnOnce(&mut M) -> OutcomeOf<M>,
     ) {
         let deadline_ms = match inner.step(now, step) {
@@ -224,23 +224,23 @@ impl<M: StateMachine> Shard<M> {
             Err(error) => {
                 if error == AppendError::Panicked {
                     // A retriable error would make the client resend the request and cause the same panic.
-                    inner.refuse(asker, ErrorCode::UnknownServerError);
+                    inner.reject(request, ErrorCode::UnknownServerError);
                 }
                 return self.fail(inner, &error);
             }
         };
         let next = inner.writes.next();
-        let has_orders = !inner.orders.is_empty();
+        let has_tasks = !inner.tasks.is_empty();
         // Update under the lock, or an earlier step could overwrite this deadline.
         let has_moved = self.deadline_ms.swap(deadline_ms, Ordering::AcqRel) != deadline_ms;
         drop(inner);
         if has_moved {
             self.owner.deadline_moved(deadline_ms);
         }
-        if has_orders {
-            self.owner.has_ordered();
+        if has_tasks {
+            self.owner.tasks_ready();
         }
-        self.append(next, asker);
+        self.append(next, request);
     }
 
     /// Starts the next write, if there is one. `request` is the request that the current thread is handling.
@@ -250,20 +250,20 @@ impl<M: StateMachine> Shard<M> {
             Some(Err(error)) => return self.fail(self.inner.lock(), &error),
             None => return,
         };
-        let ShardAt { partition, epoch, .. } = self.at;
-        let done = self.appended();
+        let ShardInfo { partition, epoch, .. } = self.info;
+        let done = self.append_callback();
         // A panic drops `done`, which closes the shard. The caller continues.
-        attempt(format_args!("an append to {}", M::TOPIC), || match request {
+        catch_panic(format_args!("an append to {}", M::TOPIC), || match request {
             Some(_) => self.log.append_for_request(partition, epoch, write, done),
             None => self.log.append(partition, epoch, write, done),
         });
     }
 
     /// Returns the callback for the completion of the in-flight write.
-    fn appended(self: &Arc<Self>) -> AppendDone {
+    fn append_callback(self: &Arc<Self>) -> AppendDone {
         let shard = Arc::clone(self);
-        Box::new(surely_called(move |result: Option<Result<(), AppendError>>| {
-            shard.on_appended(result.unwrap_or(Err(AppendError::Unanswered)));
+        Box::new(always_called(move |result: Option<Result<(), AppendError>>| {
+            shard.on_appended(result.unwrap_or(Err(AppendError::OutcomeUnknown)));
         }))
     }
 
@@ -272,34 +272,34 @@ impl<M: StateMachine> Shard<M> {
         if let Err(error) = result {
             return self.fail(inner, &error);
         }
-        let due = inner.writes.written();
-        inner.deliver(due);
+        let deferred = inner.writes.written();
+        inner.deliver(deferred);
         let next = inner.writes.next();
-        let has_orders = !inner.orders.is_empty();
+        let has_tasks = !inner.tasks.is_empty();
         drop(inner);
-        if has_orders {
-            self.owner.has_ordered();
+        if has_tasks {
+            self.owner.tasks_ready();
         }
         self.append(next, None);
     }
 
-    fn fail(&self, mut inner: MutexGuard<'_, Inner<M>>, error: &AppendError) {
+    fn fail(&self, mut inner: MutexGuard<'_, ShardState<M>>, error: &AppendError) {
         let was_alive = inner.machine.is_some();
         if was_alive {
             inner.failure = Some(error.clone());
         }
-        inner.end(error.error_code());
+        inner.close(error.error_code());
         drop(inner);
         self.deadline_ms.store(NEVER, Ordering::Release);
         if was_alive {
-            let (topic, partition) = (M::TOPIC, self.at.partition);
+            let (topic, partition) = (M::TOPIC, self.info.partition);
             if *error == AppendError::NotLeader {
                 // This is normal during a leader change, and the metadata update follows shortly.
                 debug!("{topic}-{partition}: {error}");
             } else {
                 error!("{topic}-{partition}: {error}; reloading the partition");
             }
-            self.owner.shard_failed(self.at.partition, self.at.epoch);
+            self.owner.shard_failed(self.info.partition, self.info.epoch);
         }
     }
 }

@@ -9,13 +9,13 @@ use parking_lot::{Mutex, RwLock};
 use protocol_codec::ErrorCode;
 use tokio::sync::Notify;
 
-use super::coordinator::{CoordinatorClock, Limits};
+use super::coordinator::{CoordinatorClock, TopicLimits};
 use super::loading::Loads;
 use super::log::{AppendError, CoordinatorLog};
 use super::machine::{Now, StateMachine};
-use super::shard::{NEVER, Shard, ShardAt, ShardNumber, ShardOwner};
+use super::shard::{NEVER, Shard, ShardInfo, ShardNumber, ShardOwner};
 
-pub(super) struct Shared<M: StateMachine> {
+pub(super) struct RuntimeState<M: StateMachine> {
     pub(super) config: Arc<M::Config>,
     pub(super) batch_bytes_max: usize,
     pub(super) log: Arc<dyn CoordinatorLog>,
@@ -23,50 +23,50 @@ pub(super) struct Shared<M: StateMachine> {
     pub(super) partition_count: AtomicI32,
     /// The latest metadata image. The state machines may not have applied it yet.
     pub(super) image: Mutex<Arc<MetadataImage>>,
-    pub(super) slots: RwLock<HashMap<i32, Slot<M>>>,
+    pub(super) slots: RwLock<HashMap<i32, ShardSlot<M>>>,
     pub(super) loads: Mutex<Loads>,
-    pub(super) wake: Wake,
-    pub(super) has_orders: Notify,
+    pub(super) wake: TimerWaker,
+    pub(super) has_tasks: Notify,
     /// The number of shards started so far.
-    pub(super) shards: AtomicU64,
+    pub(super) shards_started: AtomicU64,
     pub(super) is_stopped: AtomicBool,
 }
 
 /// A partition that this broker leads.
-pub(super) enum Slot<M: StateMachine> {
+pub(super) enum ShardSlot<M: StateMachine> {
     Loading { epoch: i32 },
     Active(Arc<Shard<M>>),
 }
 
 /// Wakes the timer task.
-pub(super) struct Wake {
+pub(super) struct TimerWaker {
     /// The deadline that the task is sleeping until.
     pub(super) armed_ms: AtomicI64,
     pub(super) notify: Notify,
 }
 
-impl<M: StateMachine> Slot<M> {
+impl<M: StateMachine> ShardSlot<M> {
     pub(super) fn epoch(&self) -> i32 {
         match self {
-            Slot::Loading { epoch } => *epoch,
-            Slot::Active(shard) => shard.epoch(),
+            ShardSlot::Loading { epoch } => *epoch,
+            ShardSlot::Active(shard) => shard.epoch(),
         }
     }
 
     pub(super) fn is_loading(&self, epoch: i32) -> bool {
-        matches!(self, Slot::Loading { epoch: wanted } if *wanted == epoch)
+        matches!(self, ShardSlot::Loading { epoch: wanted } if *wanted == epoch)
     }
 }
 
-impl<M: StateMachine> Shared<M> {
+impl<M: StateMachine> RuntimeState<M> {
     pub(super) fn new(
         config: M::Config,
         log: Arc<dyn CoordinatorLog>,
         clock: CoordinatorClock,
     ) -> Self {
-        let Limits { partition_count, batch_bytes_max } = M::limits(&config);
+        let TopicLimits { partition_count, batch_bytes_max } = M::limits(&config);
         let partition_count = AtomicI32::new(partition_count.max(1));
-        let wake = Wake { armed_ms: AtomicI64::new(NEVER), notify: Notify::new() };
+        let wake = TimerWaker { armed_ms: AtomicI64::new(NEVER), notify: Notify::new() };
         Self {
             config: Arc::new(config),
             batch_bytes_max,
@@ -77,8 +77,8 @@ impl<M: StateMachine> Shared<M> {
             slots: RwLock::new(HashMap::new()),
             loads: Mutex::new(Loads::default()),
             wake,
-            has_orders: Notify::new(),
-            shards: AtomicU64::new(0),
+            has_tasks: Notify::new(),
+            shards_started: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
         }
     }
@@ -92,21 +92,25 @@ impl<M: StateMachine> Shared<M> {
             return Err(ErrorCode::CoordinatorNotAvailable);
         }
         match self.slots.read().get(&partition) {
-            Some(Slot::Active(shard)) => Ok(Arc::clone(shard)),
-            Some(Slot::Loading { .. }) => Err(ErrorCode::CoordinatorLoadInProgress),
+            Some(ShardSlot::Active(shard)) => Ok(Arc::clone(shard)),
+            Some(ShardSlot::Loading { .. }) => Err(ErrorCode::CoordinatorLoadInProgress),
             None => Err(ErrorCode::NotCoordinator),
         }
     }
 
-    pub(super) fn numbered(&self, partition: i32, number: ShardNumber) -> Option<Arc<Shard<M>>> {
+    pub(super) fn shard_with_number(
+        &self,
+        partition: i32,
+        number: ShardNumber,
+    ) -> Option<Arc<Shard<M>>> {
         self.shard(partition).ok().filter(|shard| shard.number() == number)
     }
 
     pub(super) fn active_shards(&self) -> Vec<Arc<Shard<M>>> {
         let slots = self.slots.read();
         let active = slots.values().filter_map(|slot| match slot {
-            Slot::Active(shard) => Some(Arc::clone(shard)),
-            Slot::Loading { .. } => None,
+            ShardSlot::Active(shard) => Some(Arc::clone(shard)),
+            ShardSlot::Loading { .. } => None,
         });
         active.collect()
     }
@@ -124,13 +128,13 @@ impl<M: StateMachine> Shared<M> {
     }
 
     /// Activates a loaded state machine, unless leadership changed during the load.
-    pub(super) fn serve(self: &Arc<Self>, partition: i32, epoch: i32, mut machine: M) {
+    pub(super) fn activate(self: &Arc<Self>, partition: i32, epoch: i32, mut machine: M) {
         let image = self.image.lock().clone();
-        machine.learn(self.now(), &image);
-        let number = ShardNumber(self.shards.fetch_add(1, Ordering::Relaxed));
-        let at = ShardAt { partition, epoch, number, batch_bytes_max: self.batch_bytes_max };
+        machine.on_metadata(self.now(), &image);
+        let number = ShardNumber(self.shards_started.fetch_add(1, Ordering::Relaxed));
+        let info = ShardInfo { partition, epoch, number, batch_bytes_max: self.batch_bytes_max };
         let owner: Arc<dyn ShardOwner> = Arc::clone(self) as _;
-        let shard = Shard::start(at, machine, Arc::clone(&self.log), owner, self.now());
+        let shard = Shard::start(info, machine, Arc::clone(&self.log), owner, self.now());
         let mut slots = self.slots.write();
         // Check under the lock, so that a shard that fails later is already in `slots` and gets reloaded.
         match shard.failure() {
@@ -142,13 +146,13 @@ impl<M: StateMachine> Shared<M> {
             }
             Some(error) => {
                 drop(slots);
-                return self.load_later(partition, epoch, &error);
+                return self.schedule_retry(partition, epoch, &error);
             }
         }
         if slots.get(&partition).is_some_and(|slot| slot.is_loading(epoch)) {
-            slots.insert(partition, Slot::Active(Arc::clone(&shard)));
+            slots.insert(partition, ShardSlot::Active(Arc::clone(&shard)));
             // The shard may have scheduled tasks before it was in `slots`.
-            self.has_orders.notify_one();
+            self.has_tasks.notify_one();
         } else {
             shard.close(ErrorCode::NotCoordinator);
         }
@@ -156,15 +160,15 @@ impl<M: StateMachine> Shared<M> {
         // A concurrent metadata update may have missed this shard.
         let newest = self.image.lock().clone();
         if !Arc::ptr_eq(&newest, &image) {
-            shard.learn(self.now(), &newest);
+            shard.on_metadata(self.now(), &newest);
         }
         self.wake.notify.notify_one();
     }
 }
 
-impl<M: StateMachine> ShardOwner for Shared<M> {
-    fn has_ordered(&self) {
-        self.has_orders.notify_one();
+impl<M: StateMachine> ShardOwner for RuntimeState<M> {
+    fn tasks_ready(&self) {
+        self.has_tasks.notify_one();
     }
 
     fn deadline_moved(&self, at_ms: i64) {
@@ -176,8 +180,8 @@ impl<M: StateMachine> ShardOwner for Shared<M> {
     fn shard_failed(&self, partition: i32, epoch: i32) {
         let mut slots = self.slots.write();
         match slots.get(&partition) {
-            Some(Slot::Active(shard)) if shard.epoch() == epoch => {
-                slots.insert(partition, Slot::Loading { epoch });
+            Some(ShardSlot::Active(shard)) if shard.epoch() == epoch => {
+                slots.insert(partition, ShardSlot::Loading { epoch });
             }
             Some(_) | None => return,
         }

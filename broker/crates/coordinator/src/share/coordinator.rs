@@ -29,15 +29,15 @@ use broker_config::BrokerConfig;
 use controller::MetadataImage;
 use protocol_codec::ErrorCode;
 
-use self::event::{Answer, Event, Outcome, Question, Refusal, Summary};
-use self::record::{Change, Known, Record, UNREAD};
+use self::event::{Event, Outcome, Refusal, StateRequest, StateResponse, StateSummary};
+use self::record::{ShareSnapshot, ShareStateRecord, StateChange, UNREAD};
 use self::stamp::Stamp;
 use super::key::ShareKey;
-use super::state::{KeptState, NO_OFFSET, kept};
-use crate::runtime::{CoordinatorRuntime, Limits, Now, StateMachine};
+use super::state::{NO_OFFSET, PersistedState, persisted_state};
+use crate::runtime::{CoordinatorRuntime, Now, StateMachine, TopicLimits};
 
 /// The state of all share partitions whose coordinator is this broker.
-pub type ShareCoordinator = CoordinatorRuntime<Machine>;
+pub type ShareCoordinator = CoordinatorRuntime<ShareStateMachine>;
 
 /// The config of the share coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,58 +63,65 @@ impl ShareCoordinatorConfig {
 
 /// The share partition states in one partition of `__share_group_state`.
 #[derive(Debug, Default)]
-pub struct Machine {
-    states: HashMap<ShareKey, Known>,
+pub struct ShareStateMachine {
+    states: HashMap<ShareKey, ShareSnapshot>,
     /// The keys whose latest record is a Kafka update instead of a snapshot.
-    in_parts: HashSet<ShareKey>,
+    needs_snapshot: HashSet<ShareKey>,
     image: Arc<MetadataImage>,
     /// The keys of deleted topics, whose state is to be removed.
     orphans: Vec<ShareKey>,
 }
 
-impl StateMachine for Machine {
+impl StateMachine for ShareStateMachine {
     const TOPIC: &'static str = SHARE_STATE_TOPIC;
 
     type Config = ShareCoordinatorConfig;
-    type Record = Record;
+    type Record = ShareStateRecord;
     type Event = Event;
-    type Answer = Answer;
-    type Order = std::convert::Infallible;
+    type Response = StateResponse;
+    type Task = std::convert::Infallible;
 
-    fn limits(config: &ShareCoordinatorConfig) -> Limits {
+    fn limits(config: &ShareCoordinatorConfig) -> TopicLimits {
         let partition_count = config.topic_partitions;
-        Limits { partition_count, batch_bytes_max: config.record_bytes_max }
+        TopicLimits { partition_count, batch_bytes_max: config.record_bytes_max }
     }
 
     fn new(_config: Arc<ShareCoordinatorConfig>) -> Self {
         Self::default()
     }
 
-    fn replay(&mut self, record: &Record) {
-        if !self.in_parts.is_empty() {
-            self.in_parts.remove(&record.key);
+    fn replay(&mut self, record: &ShareStateRecord) {
+        if !self.needs_snapshot.is_empty() {
+            self.needs_snapshot.remove(&record.key);
         }
         match &record.change {
-            Change::Whole(known) => _ = self.states.insert(record.key.clone(), known.clone()),
-            Change::Part(part) => {
-                if let Some(known) = self.states.get_mut(&record.key) {
-                    known.leader_epoch = part.leader_epoch;
-                    known.take(&part.state);
-                    self.in_parts.insert(record.key.clone());
+            StateChange::Snapshot(snapshot) => {
+                _ = self.states.insert(record.key.clone(), snapshot.clone())
+            }
+            StateChange::Update(update) => {
+                if let Some(snapshot) = self.states.get_mut(&record.key) {
+                    snapshot.leader_epoch = update.leader_epoch;
+                    snapshot.merge(&update.state);
+                    self.needs_snapshot.insert(record.key.clone());
                 }
             }
-            Change::Gone => _ = self.states.remove(&record.key),
+            StateChange::Tombstone => _ = self.states.remove(&record.key),
         }
     }
 
     /// No transaction writes to this topic.
-    fn replay_pending(&mut self, _producer_id: i64, _producer_epoch: i16, record: Record) {
+    fn replay_pending(
+        &mut self,
+        _producer_id: i64,
+        _producer_epoch: i16,
+        record: ShareStateRecord,
+    ) {
         self.replay(&record);
     }
 
     fn replay_end(&mut self, _producer_id: i64, _committed: bool) {}
 
-    fn learn(&mut self, _now: Now, image: &Arc<MetadataImage>) {
+    fn on_metadata(&mut self, _now: Now, image: &Arc<MetadataImage>) {
         self.image = Arc::clone(image);
         let is_orphan = |key: &&ShareKey| image.topics.by_id(&key.topic_id).is_none();
         self.orphans = self.states.keys().filter(is_orphan).cloned().collect();
@@ -122,10 +129,10 @@ impl StateMachine for Machine {
 
     fn on_loaded(&mut self, now: Now) -> Outcome {
         let mut out = Outcome::default();
-        for key in std::mem::take(&mut self.in_parts) {
-            if let Some(known) = self.states.get(&key) {
-                let whole = Change::Whole(known.next(now.wall_ms));
-                self.change(&mut out, &key, whole);
+        for key in std::mem::take(&mut self.needs_snapshot) {
+            if let Some(snapshot) = self.states.get(&key) {
+                let change = StateChange::Snapshot(snapshot.next(now.wall_ms));
+                self.change(&mut out, &key, change);
             }
         }
         out
@@ -133,9 +140,9 @@ impl StateMachine for Machine {
 
     fn handle(&mut self, now: Now, event: Event) -> Outcome {
         let mut out = Outcome::default();
-        let Event { token, key, question, stamp } = event;
-        let answer = self.answer(now, &mut out, &key, question, stamp);
-        out.reply(token, answer);
+        let Event { token, key, request, stamp } = event;
+        let response = self.handle_request(now, &mut out, &key, request, stamp);
+        out.reply(token, response);
         out
     }
 
@@ -147,52 +154,52 @@ impl StateMachine for Machine {
         let mut out = Outcome::default();
         for key in std::mem::take(&mut self.orphans) {
             if self.states.contains_key(&key) {
-                self.change(&mut out, &key, Change::Gone);
+                self.change(&mut out, &key, StateChange::Tombstone);
             }
         }
         out
     }
 }
 
-impl Machine {
-    fn answer(
+impl ShareStateMachine {
+    fn handle_request(
         &mut self,
         now: Now,
         out: &mut Outcome,
         key: &ShareKey,
-        question: Question,
+        request: StateRequest,
         stamp: Option<Stamp>,
-    ) -> Answer {
+    ) -> StateResponse {
         // As in Kafka, a read or write of an uninitialized share partition does not reveal whether the topic exists.
-        let is_begun = self.states.contains_key(key)
-            || !matches!(question, Question::Read { .. } | Question::Write { .. });
+        let checks_topic = self.states.contains_key(key)
+            || !matches!(request, StateRequest::Read { .. } | StateRequest::Write { .. });
         let topic = self.image.topics.by_id(&key.topic_id);
-        if is_begun && topic.and_then(|topic| topic.partition(key.partition)).is_none() {
-            return question.refused(ErrorCode::UnknownTopicOrPartition.into());
+        if checks_topic && topic.and_then(|topic| topic.partition(key.partition)).is_none() {
+            return request.error_response(ErrorCode::UnknownTopicOrPartition.into());
         }
-        match self.compare_stamp(key, &question, stamp) {
-            Some(Ordering::Less) => return question.refused(Refusal::DELAYED),
-            Some(Ordering::Equal) if !matches!(question, Question::Read { .. }) => {
-                return Answer::Done(Ok(()));
+        match self.compare_stamp(key, &request, stamp) {
+            Some(Ordering::Less) => return request.error_response(Refusal::DELAYED),
+            Some(Ordering::Equal) if !matches!(request, StateRequest::Read { .. }) => {
+                return StateResponse::Done(Ok(()));
             }
             Some(Ordering::Equal | Ordering::Greater) | None => {}
         }
-        match question {
-            Question::Initialize { state_epoch, start_offset } => {
-                Answer::Done(self.initialize(now, out, key, state_epoch, start_offset, stamp))
+        match request {
+            StateRequest::Initialize { state_epoch, start_offset } => StateResponse::Done(
+                self.initialize(now, out, key, state_epoch, start_offset, stamp),
+            ),
+            StateRequest::Read { leader_epoch } => {
+                StateResponse::State(self.read(now, out, key, leader_epoch, stamp))
             }
-            Question::Read { leader_epoch } => {
-                Answer::State(self.read(now, out, key, leader_epoch, stamp))
-            }
-            Question::Write { state_epoch, leader_epoch, state } => {
-                Answer::Done(self.write(now, out, key, (state_epoch, leader_epoch), &state, stamp))
-            }
-            Question::Summarize => Answer::Summary(Ok(self.summary(key))),
-            Question::Delete => {
+            StateRequest::Write { state_epoch, leader_epoch, state } => StateResponse::Done(
+                self.write(now, out, key, (state_epoch, leader_epoch), &state, stamp),
+            ),
+            StateRequest::Summarize => StateResponse::Summary(Ok(self.summary(key))),
+            StateRequest::Delete => {
                 if self.states.contains_key(key) {
-                    self.change(out, key, Change::Gone);
+                    self.change(out, key, StateChange::Tombstone);
                 }
-                Answer::Done(Ok(()))
+                StateResponse::Done(Ok(()))
             }
         }
     }
@@ -202,16 +209,16 @@ impl Machine {
     fn compare_stamp(
         &self,
         key: &ShareKey,
-        question: &Question,
+        request: &StateRequest,
         stamp: Option<Stamp>,
     ) -> Option<Ordering> {
-        let known = self.states.get(key)?;
-        let last = match question {
-            Question::Initialize { .. } | Question::Delete => known.group_stamp,
-            Question::Read { leader_epoch } | Question::Write { leader_epoch, .. } => {
-                known.leader_stamp.filter(|_| known.leader_epoch == *leader_epoch)
+        let snapshot = self.states.get(key)?;
+        let last = match request {
+            StateRequest::Initialize { .. } | StateRequest::Delete => snapshot.group_stamp,
+            StateRequest::Read { leader_epoch } | StateRequest::Write { leader_epoch, .. } => {
+                snapshot.leader_stamp.filter(|_| snapshot.leader_epoch == *leader_epoch)
             }
-            Question::Summarize => None,
+            StateRequest::Summarize => None,
         };
         Some(stamp?.cmp(&last?))
     }
@@ -227,15 +234,15 @@ impl Machine {
         stamp: Option<Stamp>,
     ) -> Result<(), Refusal> {
         let before = self.states.get(key);
-        if before.is_some_and(|known| known.state_epoch > state_epoch) {
+        if before.is_some_and(|snapshot| snapshot.state_epoch > state_epoch) {
             return Err(Refusal::OLD_STATE);
         }
-        let mut known = Known::new(now.wall_ms, state_epoch, start_offset);
-        known.group_stamp = stamp;
+        let mut snapshot = ShareSnapshot::new(now.wall_ms, state_epoch, start_offset);
+        snapshot.group_stamp = stamp;
         if let Some(before) = before {
-            known.snapshot_epoch = before.snapshot_epoch.wrapping_add(1);
+            snapshot.snapshot_epoch = before.snapshot_epoch.wrapping_add(1);
         }
-        self.change(out, key, Change::Whole(known));
+        self.change(out, key, StateChange::Snapshot(snapshot));
         Ok(())
     }
 
@@ -247,21 +254,22 @@ impl Machine {
         key: &ShareKey,
         leader_epoch: i32,
         stamp: Option<Stamp>,
-    ) -> Result<(i32, KeptState), Refusal> {
-        let known = self.states.get(key).ok_or(Refusal::READS_NOTHING)?;
-        if known.leader_epoch > leader_epoch {
+    ) -> Result<(i32, PersistedState), Refusal> {
+        let snapshot = self.states.get(key).ok_or(Refusal::UNINITIALIZED_READ)?;
+        if snapshot.leader_epoch > leader_epoch {
             return Err(Refusal::OLD_LEADER);
         }
-        let state = kept(known.start_offset, known.complete_count, &known.records);
-        let answer = (known.state_epoch, state);
+        let state =
+            persisted_state(snapshot.start_offset, snapshot.complete_count, &snapshot.records);
+        let response = (snapshot.state_epoch, state);
         // The stamp is stored so that an earlier write cannot change what the leader has just read.
-        if known.leader_epoch < leader_epoch || known.leader_stamp < stamp {
-            let mut known = known.next(now.wall_ms);
-            known.leader_stamp = stamp;
-            known.leader_epoch = leader_epoch;
-            self.change(out, key, Change::Whole(known));
+        if snapshot.leader_epoch < leader_epoch || snapshot.leader_stamp < stamp {
+            let mut snapshot = snapshot.next(now.wall_ms);
+            snapshot.leader_stamp = stamp;
+            snapshot.leader_epoch = leader_epoch;
+            self.change(out, key, StateChange::Snapshot(snapshot));
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn write(
@@ -270,55 +278,55 @@ impl Machine {
         out: &mut Outcome,
         key: &ShareKey,
         (state_epoch, leader_epoch): (i32, i32),
-        state: &KeptState,
+        state: &PersistedState,
         stamp: Option<Stamp>,
     ) -> Result<(), Refusal> {
-        let known = self.states.get(key).ok_or(Refusal::WRITES_NOWHERE)?;
-        if known.leader_epoch > leader_epoch {
+        let snapshot = self.states.get(key).ok_or(Refusal::UNINITIALIZED_WRITE)?;
+        if snapshot.leader_epoch > leader_epoch {
             return Err(Refusal::OLD_LEADER);
         }
         // A recreated group reuses its epochs, so the leader must also have read this state.
-        if known.state_epoch > state_epoch || known.leader_epoch == UNREAD {
+        if snapshot.state_epoch > state_epoch || snapshot.leader_epoch == UNREAD {
             return Err(Refusal::OLD_STATE);
         }
-        let mut known = known.next(now.wall_ms);
-        known.state_epoch = state_epoch;
-        known.leader_epoch = leader_epoch;
-        known.leader_stamp = stamp;
-        known.take(state);
-        self.change(out, key, Change::Whole(known));
+        let mut snapshot = snapshot.next(now.wall_ms);
+        snapshot.state_epoch = state_epoch;
+        snapshot.leader_epoch = leader_epoch;
+        snapshot.leader_stamp = stamp;
+        snapshot.merge(state);
+        self.change(out, key, StateChange::Snapshot(snapshot));
         Ok(())
     }
 
-    fn summary(&self, key: &ShareKey) -> Summary {
-        let unknown = || Summary {
+    fn summary(&self, key: &ShareKey) -> StateSummary {
+        let unknown = || StateSummary {
             state_epoch: 0,
             leader_epoch: 0,
             start_offset: NO_OFFSET,
             complete_count: -1,
         };
-        self.states.get(key).map_or_else(unknown, Summary::from)
+        self.states.get(key).map_or_else(unknown, StateSummary::from)
     }
 
     /// Returns the summary of every initialized share partition.
-    pub fn summaries(&self) -> impl Iterator<Item = (&ShareKey, Summary)> {
-        self.states.iter().map(|(key, known)| (key, known.into()))
+    pub fn summaries(&self) -> impl Iterator<Item = (&ShareKey, StateSummary)> {
+        self.states.iter().map(|(key, snapshot)| (key, snapshot.into()))
     }
 
-    fn change(&mut self, out: &mut Outcome, key: &ShareKey, change: Change) {
-        let record = Record { key: key.clone(), change };
+    fn change(&mut self, out: &mut Outcome, key: &ShareKey, change: StateChange) {
+        let record = ShareStateRecord { key: key.clone(), change };
         self.replay(&record);
         out.records.push(record);
     }
 }
 
-impl From<&Known> for Summary {
-    fn from(known: &Known) -> Self {
+impl From<&ShareSnapshot> for StateSummary {
+    fn from(snapshot: &ShareSnapshot) -> Self {
         Self {
-            state_epoch: known.state_epoch,
-            leader_epoch: known.leader_epoch.max(0),
-            start_offset: known.start_offset,
-            complete_count: known.complete_count,
+            state_epoch: snapshot.state_epoch,
+            leader_epoch: snapshot.leader_epoch.max(0),
+            start_offset: snapshot.start_offset,
+            complete_count: snapshot.complete_count,
         }
     }
 }
@@ -340,11 +348,11 @@ impl Refusal {
             "The coordinator has already applied a later request for this share partition.",
         ),
     };
-    const READS_NOTHING: Self = Self {
+    const UNINITIALIZED_READ: Self = Self {
         error: ErrorCode::InvalidRequest,
         message: Some("Read operation on uninitialized share partition not allowed."),
     };
-    const WRITES_NOWHERE: Self = Self {
+    const UNINITIALIZED_WRITE: Self = Self {
         error: ErrorCode::InvalidRequest,
         message: Some("Write operation on uninitialized share partition not allowed."),
     };

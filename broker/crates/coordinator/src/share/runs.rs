@@ -6,58 +6,62 @@ use std::collections::BTreeMap;
 
 /// A map from offsets to values that stores equal neighbors as one range.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Runs<T> {
+pub struct OffsetRanges<T> {
     /// The last offset and the value of each range, by first offset.
-    rows: BTreeMap<i64, (i64, T)>,
+    ranges: BTreeMap<i64, (i64, T)>,
 }
 
 /// An inclusive range of offsets with one value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Run<T> {
+pub struct OffsetRange<T> {
     pub first: i64,
     pub last: i64,
     pub value: T,
 }
 
-impl<T> Run<T> {
+impl<T> OffsetRange<T> {
     /// Returns the number of offsets.
     pub fn count(&self) -> i64 {
         self.last - self.first + 1
     }
 }
 
-impl<T> Default for Runs<T> {
+impl<T> Default for OffsetRanges<T> {
     fn default() -> Self {
-        Self { rows: BTreeMap::new() }
+        Self { ranges: BTreeMap::new() }
     }
 }
 
-impl<T: Clone + PartialEq> Runs<T> {
+impl<T: Clone + PartialEq> OffsetRanges<T> {
     /// Returns whether no offset has a value.
     pub fn is_empty(&self) -> bool {
-        self.rows.is_empty()
+        self.ranges.is_empty()
     }
 
     /// Returns the number of ranges.
     pub fn count(&self) -> usize {
-        self.rows.len()
+        self.ranges.len()
     }
 
     /// Returns all ranges in offset order.
-    pub fn iter(&self) -> impl Iterator<Item = Run<&T>> {
-        self.rows.iter().map(|(first, (last, value))| Run { first: *first, last: *last, value })
+    pub fn iter(&self) -> impl Iterator<Item = OffsetRange<&T>> {
+        self.ranges.iter().map(|(first, (last, value))| OffsetRange {
+            first: *first,
+            last: *last,
+            value,
+        })
     }
 
     /// Returns the ranges that overlap `first..=last`, clipped to it.
-    pub fn between(&self, first: i64, last: i64) -> impl Iterator<Item = Run<&T>> {
-        let before = self.rows.range(..first).next_back();
-        let reaches_in = before.filter(|(_, (its_last, _))| *its_last >= first);
-        let inside = (first <= last).then(|| self.rows.range(first..=last));
-        let rows =
+    pub fn between(&self, first: i64, last: i64) -> impl Iterator<Item = OffsetRange<&T>> {
+        let before = self.ranges.range(..first).next_back();
+        let reaches_in = before.filter(|(_, (range_last, _))| *range_last >= first);
+        let inside = (first <= last).then(|| self.ranges.range(first..=last));
+        let ranges =
             reaches_in.filter(|_| first <= last).into_iter().chain(inside.into_iter().flatten());
-        rows.map(move |(its_first, (its_last, value))| Run {
-            first: (*its_first).max(first),
-            last: (*its_last).min(last),
+        ranges.map(move |(range_first, (range_last, value))| OffsetRange {
+            first: (*range_first).max(first),
+            last: (*range_last).min(last),
             value,
         })
     }
@@ -67,42 +71,42 @@ impl<T: Clone + PartialEq> Runs<T> {
         if first > last {
             return;
         }
-        self.cut_before(first);
-        self.cut_before(last.saturating_add(1));
-        while let Some((at, _)) = self.rows.range(first..=last).next() {
+        self.split_at(first);
+        self.split_at(last.saturating_add(1));
+        while let Some((at, _)) = self.ranges.range(first..=last).next() {
             let at = *at;
-            self.rows.remove(&at);
+            self.ranges.remove(&at);
         }
         let (mut first, mut last) = (first, last);
-        if let Some((before, (its_last, its_value))) = self.rows.range(..first).next_back()
-            && its_last.saturating_add(1) == first
-            && *its_value == value
+        if let Some((before, (range_last, range_value))) = self.ranges.range(..first).next_back()
+            && range_last.saturating_add(1) == first
+            && *range_value == value
         {
             first = *before;
         }
-        if let Some((its_last, its_value)) = self.rows.get(&last.saturating_add(1))
-            && *its_value == value
+        if let Some((range_last, range_value)) = self.ranges.get(&last.saturating_add(1))
+            && *range_value == value
         {
-            let (after, its_last) = (last.saturating_add(1), *its_last);
-            self.rows.remove(&after);
-            last = its_last;
+            let (after, range_last) = (last.saturating_add(1), *range_last);
+            self.ranges.remove(&after);
+            last = range_last;
         }
-        self.rows.insert(first, (last, value));
+        self.ranges.insert(first, (last, value));
     }
 
     /// Removes all offsets below `offset`.
-    pub fn forget_before(&mut self, offset: i64) {
-        self.cut_before(offset);
-        self.rows = self.rows.split_off(&offset);
+    pub fn remove_before(&mut self, offset: i64) {
+        self.split_at(offset);
+        self.ranges = self.ranges.split_off(&offset);
     }
 
     /// Splits the range that contains `offset`, so that a range starts there.
-    fn cut_before(&mut self, offset: i64) {
-        let Some((_, (last, value))) = self.rows.range_mut(..offset).next_back() else { return };
+    fn split_at(&mut self, offset: i64) {
+        let Some((_, (last, value))) = self.ranges.range_mut(..offset).next_back() else { return };
         if *last >= offset {
             let rest = (*last, value.clone());
             *last = offset - 1;
-            self.rows.insert(offset, rest);
+            self.ranges.insert(offset, rest);
         }
     }
 }
@@ -111,32 +115,32 @@ impl<T: Clone + PartialEq> Runs<T> {
 mod tests {
     use super::*;
 
-    fn rows(runs: &Runs<char>) -> Vec<(i64, i64, char)> {
-        runs.iter().map(|run| (run.first, run.last, *run.value)).collect()
+    fn ranges(map: &OffsetRanges<char>) -> Vec<(i64, i64, char)> {
+        map.iter().map(|range| (range.first, range.last, *range.value)).collect()
     }
 
     #[test]
-    fn rows_are_cut_and_joined() {
-        let mut runs = Runs::default();
-        runs.set(10, 19, 'a');
-        runs.set(13, 14, 'b');
-        assert_eq!(rows(&runs), [(10, 12, 'a'), (13, 14, 'b'), (15, 19, 'a')]);
-        let between: Vec<_> = runs.between(12, 15).map(|run| (run.first, run.last)).collect();
+    fn ranges_are_split_and_merged() {
+        let mut map = OffsetRanges::default();
+        map.set(10, 19, 'a');
+        map.set(13, 14, 'b');
+        assert_eq!(ranges(&map), [(10, 12, 'a'), (13, 14, 'b'), (15, 19, 'a')]);
+        let between: Vec<_> = map.between(12, 15).map(|range| (range.first, range.last)).collect();
         assert_eq!(between, [(12, 12), (13, 14), (15, 15)]);
-        assert_eq!(runs.between(12, 11).count(), 0);
-        runs.set(13, 14, 'a');
-        assert_eq!(rows(&runs), [(10, 19, 'a')]);
-        runs.forget_before(15);
-        assert_eq!(rows(&runs), [(15, 19, 'a')]);
-        runs.set(20, 20, 'a');
-        runs.set(5, 4, 'c');
-        assert_eq!(rows(&runs), [(15, 20, 'a')]);
+        assert_eq!(map.between(12, 11).count(), 0);
+        map.set(13, 14, 'a');
+        assert_eq!(ranges(&map), [(10, 19, 'a')]);
+        map.remove_before(15);
+        assert_eq!(ranges(&map), [(15, 19, 'a')]);
+        map.set(20, 20, 'a');
+        map.set(5, 4, 'c');
+        assert_eq!(ranges(&map), [(15, 20, 'a')]);
     }
 
     #[test]
-    fn rows_say_what_single_offsets_would() {
+    fn matches_a_map_of_single_offsets() {
         let mut single: BTreeMap<i64, u32> = BTreeMap::new();
-        let mut runs = Runs::default();
+        let mut map = OffsetRanges::default();
         let mut state = 7_u32;
         let mut draw = |below: u32| {
             state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -146,17 +150,19 @@ mod tests {
             let first = i64::from(draw(60));
             let last = first + i64::from(draw(12));
             let value = draw(3);
-            runs.set(first, last, value);
+            map.set(first, last, value);
             single.extend((first..=last).map(|offset| (offset, value)));
             if draw(40) == 0 {
                 let offset = i64::from(draw(30));
-                runs.forget_before(offset);
+                map.remove_before(offset);
                 single = single.split_off(&offset);
             }
-            let all = runs.iter().flat_map(|run| (run.first..=run.last).map(|at| (at, *run.value)));
+            let all = map
+                .iter()
+                .flat_map(|range| (range.first..=range.last).map(|at| (at, *range.value)));
             assert!(all.eq(single.iter().map(|(at, value)| (*at, *value))));
             let (from, to) = (i64::from(draw(70)), i64::from(draw(70)));
-            let some = runs.between(from, to).map(|run| run.count()).sum::<i64>();
+            let some = map.between(from, to).map(|range| range.count()).sum::<i64>();
             assert_eq!(some, single.keys().filter(|at| (from..=to).contains(*at)).count() as i64);
         }
     }

@@ -1,6 +1,6 @@
 //! The persisted state of a share partition, as stored in `__share_group_state`.
 
-use super::runs::Runs;
+use super::runs::OffsetRanges;
 
 /// The persisted delivery state of a record. Acquisitions are not persisted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub struct StateBatch {
 
 /// A share partition's state from its start offset on. Offsets outside the batches have no recorded state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct KeptState {
+pub struct PersistedState {
     pub start_offset: i64,
     /// The number of completed records after the start offset, or -1 if unknown.
     pub complete_count: i32,
@@ -93,13 +93,17 @@ macro_rules! batches_of {
 pub use batches_of;
 
 /// The persisted state and delivery count of each offset.
-pub type KeptRuns = Runs<(RecordState, i16)>;
+pub type PersistedRanges = OffsetRanges<(RecordState, i16)>;
 
 /// Builds a [`PersistedState`] with one batch per range.
-pub fn kept(start_offset: i64, complete_count: i32, runs: &KeptRuns) -> KeptState {
-    let batches = runs.iter().map(|run| {
-        let (state, deliveries) = *run.value;
-        StateBatch { first: run.first, last: run.last, state, deliveries }
+pub fn persisted_state(
+    start_offset: i64,
+    complete_count: i32,
+    ranges: &PersistedRanges,
+) -> PersistedState {
+    let batches = ranges.iter().map(|range| {
+        let (state, deliveries) = *range.value;
+        StateBatch { first: range.first, last: range.last, state, deliveries }
     });
-    KeptState { start_offset, complete_count, batches: batches.collect() }
+    PersistedState { start_offset, complete_count, batches: batches.collect() }
 }

@@ -28,17 +28,17 @@ use std::sync::Arc;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::{ErrorCode, StrBytes};
 
-use self::event::{Answer, Event, Markers, Now, Outcome};
-use self::known::Known;
-use self::record::Record;
-use self::state::{Claim, Producer, Transaction, TransactionState};
-use self::view::Census;
+use self::event::{Event, MarkerTask, Now, Outcome, TxnResponse};
+use self::known::TransactionStore;
+use self::record::TxnRecord;
+use self::state::{ProducerIdAndEpoch, ProducerMatch, Transaction, TransactionState};
+use self::view::StateCounts;
 use super::TransactionConfig;
 use crate::runtime::budget::Owner;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
 use crate::runtime::timer::Timers;
-use crate::runtime::{Limits, StateMachine};
+use crate::runtime::{StateMachine, TopicLimits};
 
 /// How long a request waits for the markers of a decided transaction, which are slow only if a partition is
 /// unavailable. Kafka does not wait at all, so this must stay below short client timeouts such as 3 s.
@@ -53,15 +53,15 @@ struct TooLarge;
 
 /// The transactional IDs of one partition of `__transaction_state`.
 #[derive(Debug)]
-pub struct Machine {
+pub struct TransactionMachine {
     pub(super) config: Arc<TransactionConfig>,
-    pub(super) transactions: Known,
+    pub(super) transactions: TransactionStore,
     /// Requests that wait for their ID's transaction to complete.
     parked: BTreeMap<StrBytes, Vec<Event>>,
     /// The IDs whose transaction is complete in memory but not yet in the log.
     pub(super) unwritten: BTreeSet<StrBytes>,
     pub(super) timers: Timers<TimerKey>,
-    pub(super) census: Census,
+    pub(super) state_counts: StateCounts,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -71,38 +71,39 @@ pub(super) enum TimerKey {
     /// A transaction was loaded in a Prepare state.
     Resume(StrBytes),
     /// The wait of parked requests times out.
-    Patience(StrBytes),
+    ParkTimeout(StrBytes),
     /// Writes the deferred Complete records.
-    Finished,
+    WriteCompleted,
     /// The periodic expiration of idle IDs.
     Cleanup,
 }
 
-impl StateMachine for Machine {
+impl StateMachine for TransactionMachine {
     const TOPIC: &'static str = TRANSACTION_STATE_TOPIC;
 
     type Config = TransactionConfig;
-    type Record = Record;
+    type Record = TxnRecord;
     type Event = Event;
-    type Answer = Answer;
-    type Order = Markers;
+    type Response = TxnResponse;
+    type Task = MarkerTask;
 
-    fn limits(config: &TransactionConfig) -> Limits {
+    fn limits(config: &TransactionConfig) -> TopicLimits {
         let partition_count = config.topic_partitions;
-        Limits { partition_count, batch_bytes_max: config.record_bytes_max }
+        TopicLimits { partition_count, batch_bytes_max: config.record_bytes_max }
     }
 
     fn new(config: Arc<TransactionConfig>) -> Self {
-        let (transactions, parked) = (Known::new(Arc::clone(&config.budget)), BTreeMap::new());
-        let (unwritten, timers, census) = Default::default();
-        Self { config, transactions, parked, unwritten, timers, census }
+        let (transactions, parked) =
+            (TransactionStore::new(Arc::clone(&config.budget)), BTreeMap::new());
+        let (unwritten, timers, state_counts) = Default::default();
+        Self { config, transactions, parked, unwritten, timers, state_counts }
     }
 
-    fn replay(&mut self, record: &Record) {
+    fn replay(&mut self, record: &TxnRecord) {
         let id = &record.transactional_id;
         let state = |transaction: &Transaction| transaction.state;
-        let before = self.transactions.get(id).map(|known| known.state);
-        self.census.moved(before, record.transaction.as_ref().map(state));
+        let before = self.transactions.get(id).map(|current| current.state);
+        self.state_counts.moved(before, record.transaction.as_ref().map(state));
         match &record.transaction {
             Some(transaction) => self.transactions.set(id, transaction),
             None => self.transactions.remove(id),
@@ -110,7 +111,7 @@ impl StateMachine for Machine {
     }
 
     /// No transaction writes to this topic.
-    fn replay_pending(&mut self, _producer_id: i64, _producer_epoch: i16, record: Record) {
+    fn replay_pending(&mut self, _producer_id: i64, _producer_epoch: i16, record: TxnRecord) {
         self.replay(&record);
     }
 
@@ -126,9 +127,9 @@ impl StateMachine for Machine {
                 }
                 TransactionState::Ongoing => {
                     let timeout_ms = i64::from(transaction.timeout_ms);
-                    let gone_ms = now.wall_ms.saturating_sub(transaction.started_ms);
+                    let elapsed_ms = now.wall_ms.saturating_sub(transaction.started_ms);
                     // Clamp, so that a clock that was set back does not extend the timeout.
-                    let left_ms = timeout_ms.saturating_sub(gone_ms).clamp(0, timeout_ms.max(0));
+                    let left_ms = timeout_ms.saturating_sub(elapsed_ms).clamp(0, timeout_ms.max(0));
                     // The grace period starts again, because the producer could not commit during the failover.
                     let at_ms = self.abort_deadline_ms(now, left_ms);
                     self.timers.set(TimerKey::Timeout(id.clone()), at_ms);
@@ -164,8 +165,8 @@ impl StateMachine for Machine {
             match timer {
                 TimerKey::Timeout(id) => self.time_out(now, &mut out, &id),
                 TimerKey::Resume(id) => self.resume(&mut out, &id),
-                TimerKey::Patience(id) => self.give_up(&mut out, &id),
-                TimerKey::Finished => self.write_finished(&mut out),
+                TimerKey::ParkTimeout(id) => self.expire_parked(&mut out, &id),
+                TimerKey::WriteCompleted => self.write_completed(&mut out),
                 TimerKey::Cleanup => self.clean_up(now, &mut out),
             }
         }
@@ -174,31 +175,31 @@ impl StateMachine for Machine {
     }
 }
 
-impl Machine {
+impl TransactionMachine {
     pub(super) fn step(&mut self, now: Now, out: &mut Outcome, event: Event) {
         match event {
             Event::Init(token, init) => self.init(now, out, token, init),
-            Event::Add(token, add) if self.is_being_finished(&add) => {
+            Event::Add(token, add) if self.is_completing(&add) => {
                 let id = add.transactional_id.clone();
                 self.park(now, &id, Event::Add(token, add));
             }
-            Event::AddNow(token, add) if self.is_being_finished(&add) => {
-                out.reply(token, Answer::Done(ErrorCode::ConcurrentTransactions));
+            Event::AddNow(token, add) if self.is_completing(&add) => {
+                out.reply(token, TxnResponse::Done(ErrorCode::ConcurrentTransactions));
             }
             Event::Add(token, add) | Event::AddNow(token, add) => self.add(now, out, token, add),
-            Event::Verify(token, asked) => {
-                out.reply(token, Answer::Missing(self.missing(&asked)));
+            Event::Verify(token, request) => {
+                out.reply(token, TxnResponse::Missing(self.missing(&request)));
             }
             Event::End(token, end) => self.end(now, out, token, end),
-            Event::Finished { transactional_id, producer } => {
-                self.finished(now, out, &transactional_id, producer);
+            Event::MarkersWritten { transactional_id, producer } => {
+                self.complete(now, out, &transactional_id, producer);
             }
             Event::Describe(token, ids) => {
                 let described = ids.iter().map(|id| self.describe(id)).collect();
-                out.reply(token, Answer::Described(described));
+                out.reply(token, TxnResponse::Described(described));
             }
             Event::List(token, filter) => {
-                out.reply(token, Answer::Listed(self.list(now, &filter)));
+                out.reply(token, TxnResponse::Listed(self.list(now, &filter)));
             }
         }
     }
@@ -212,13 +213,13 @@ impl Machine {
     pub(super) fn of_producer(
         &self,
         transactional_id: &StrBytes,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
     ) -> Result<Cow<'_, Transaction>, ErrorCode> {
-        let known = self.transactions.get(transactional_id);
-        let known = known.ok_or(ErrorCode::InvalidProducerIdMapping)?;
-        match known.claim(producer)? {
-            Claim::Current => Ok(known),
-            Claim::Repeated => Err(ErrorCode::ProducerFenced),
+        let current = self.transactions.get(transactional_id);
+        let current = current.ok_or(ErrorCode::InvalidProducerIdMapping)?;
+        match current.match_producer(producer)? {
+            ProducerMatch::Current => Ok(current),
+            ProducerMatch::Previous => Err(ErrorCode::ProducerFenced),
         }
     }
 
@@ -232,7 +233,7 @@ impl Machine {
         id: &StrBytes,
         next: Transaction,
     ) -> Result<(), TooLarge> {
-        let record = Record { transactional_id: owned_str(id), transaction: Some(next) };
+        let record = TxnRecord { transactional_id: owned_str(id), transaction: Some(next) };
         if record.batch_size().saturating_add(ENDING_BYTES_MAX) > self.config.record_bytes_max {
             return Err(TooLarge);
         }
@@ -242,11 +243,11 @@ impl Machine {
 
     /// Writes and applies the new state of an ID.
     pub(super) fn write(&mut self, out: &mut Outcome, id: &StrBytes, next: Transaction) {
-        let record = Record { transactional_id: owned_str(id), transaction: Some(next) };
+        let record = TxnRecord { transactional_id: owned_str(id), transaction: Some(next) };
         self.write_record(out, record);
     }
 
-    fn write_record(&mut self, out: &mut Outcome, record: Record) {
+    fn write_record(&mut self, out: &mut Outcome, record: TxnRecord) {
         self.unwritten.remove(&record.transactional_id);
         self.replay(&record);
         out.records.push(record);
@@ -257,13 +258,13 @@ impl Machine {
         let parked = self.parked.entry(owned_str(id)).or_default();
         if parked.is_empty() {
             let at_ms = now.ms.saturating_add(MARKER_WAIT_MS);
-            self.timers.set(TimerKey::Patience(owned_str(id)), at_ms);
+            self.timers.set(TimerKey::ParkTimeout(owned_str(id)), at_ms);
         }
         parked.push(event);
     }
 
     pub(super) fn take_parked(&mut self, id: &StrBytes) -> Vec<Event> {
-        self.timers.cancel(&TimerKey::Patience(id.clone()));
+        self.timers.cancel(&TimerKey::ParkTimeout(id.clone()));
         self.parked.remove(id).unwrap_or_default()
     }
 }
@@ -273,10 +274,10 @@ pub(super) fn markers(
     id: &StrBytes,
     transaction: &Transaction,
     decision: state::Decision,
-) -> Markers {
-    Markers {
+) -> MarkerTask {
+    MarkerTask {
         transactional_id: id.clone(),
-        producer: transaction.ending(),
+        producer: transaction.marker_producer(),
         decision,
         version: transaction.version,
         partitions: transaction.partitions.clone(),

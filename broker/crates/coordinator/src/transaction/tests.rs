@@ -9,9 +9,9 @@ use protocol_codec::ErrorCode;
 use storage::TransactionVersion;
 
 use super::TransactionConfig;
-use super::event::{Add, Answer, End, Event, Init, Now, Outcome, Token};
-use super::machine::{MARKER_WAIT_MS, Machine};
-use super::state::{Decision, EPOCH_LAST, Partitions, Producer, TransactionState};
+use super::event::{AddPartitions, EndTxn, Event, InitProducer, Now, Outcome, Token, TxnResponse};
+use super::machine::{MARKER_WAIT_MS, TransactionMachine};
+use super::state::{Decision, EPOCH_LAST, Partitions, ProducerIdAndEpoch, TransactionState};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::MachineRecord;
 
@@ -25,24 +25,24 @@ const WEEK_MS: i64 = 7 * 24 * 3_600_000;
 /// A state machine with its log and its output.
 struct World {
     config: Arc<TransactionConfig>,
-    machine: Machine,
-    log: Vec<super::machine::record::Record>,
+    machine: TransactionMachine,
+    log: Vec<super::machine::record::TxnRecord>,
     now: Now,
     tokens: u64,
-    answers: Vec<(Token, Answer)>,
+    responses: Vec<(Token, TxnResponse)>,
     /// The marker tasks that have not run yet.
-    orders: Vec<super::event::Markers>,
+    tasks: Vec<super::event::MarkerTask>,
 }
 
 impl World {
     fn new() -> Self {
         let (now, log) = (Now { ms: 0, wall_ms: 1_000_000 }, Vec::new());
-        let (answers, orders) = (Vec::new(), Vec::new());
-        let machine = Machine::new(config());
-        Self { config: config(), machine, log, now, tokens: 0, answers, orders }
+        let (responses, tasks) = (Vec::new(), Vec::new());
+        let machine = TransactionMachine::new(config());
+        Self { config: config(), machine, log, now, tokens: 0, responses, tasks }
     }
 
-    fn take(&mut self, outcome: Outcome) {
+    fn apply(&mut self, outcome: Outcome) {
         for record in &outcome.records {
             assert!(
                 record.batch_size() <= self.config.record_bytes_max,
@@ -50,93 +50,101 @@ impl World {
             );
             let (key, value) = record.encode().unwrap();
             assert_eq!(
-                super::machine::record::Record::decode(key, value).unwrap().as_ref(),
+                super::machine::record::TxnRecord::decode(key, value).unwrap().as_ref(),
                 Some(record)
             );
         }
         self.log.extend(outcome.records);
-        self.answers.extend(outcome.replies);
-        self.orders.extend(outcome.orders);
+        self.responses.extend(outcome.replies);
+        self.tasks.extend(outcome.tasks);
     }
 
     /// Handles an event. Returns its response, or its token if the request is parked.
-    fn ask(&mut self, event: impl FnOnce(Token) -> Event) -> Result<Answer, Token> {
+    fn submit(&mut self, event: impl FnOnce(Token) -> Event) -> Result<TxnResponse, Token> {
         self.tokens += 1;
         let token = Token(self.tokens);
         let outcome = self.machine.handle(self.now, event(token));
-        self.take(outcome);
-        self.answer(token).ok_or(token)
+        self.apply(outcome);
+        self.take_response(token).ok_or(token)
     }
 
-    fn answer(&mut self, token: Token) -> Option<Answer> {
-        let index = self.answers.iter().position(|(to, _)| *to == token)?;
-        Some(self.answers.remove(index).1)
+    fn take_response(&mut self, token: Token) -> Option<TxnResponse> {
+        let index = self.responses.iter().position(|(to, _)| *to == token)?;
+        Some(self.responses.remove(index).1)
     }
 
-    fn init(&mut self, producer: Option<Producer>) -> Result<Answer, Token> {
+    fn init(&mut self, producer: Option<ProducerIdAndEpoch>) -> Result<TxnResponse, Token> {
         let (transactional_id, timeout_ms) = (ID.into(), TIMEOUT_MS);
         let new_producer_id = Some(7 + i64::try_from(self.tokens).unwrap());
-        let init = Init { transactional_id, timeout_ms, producer, new_producer_id };
-        self.ask(|token| Event::Init(token, init))
+        let init = InitProducer { transactional_id, timeout_ms, producer, new_producer_id };
+        self.submit(|token| Event::Init(token, init))
     }
 
-    fn begin(&mut self) -> Producer {
-        let Ok(Answer::Producer(Ok(producer))) = self.init(None) else {
+    fn new_producer(&mut self) -> ProducerIdAndEpoch {
+        let Ok(TxnResponse::Producer(Ok(producer))) = self.init(None) else {
             panic!("InitProducerId failed")
         };
         producer
     }
 
-    fn add(&mut self, producer: Producer, partition: i32) -> Result<Answer, Token> {
-        self.ask(|token| Event::Add(token, add_to(producer, partition)))
+    fn add(&mut self, producer: ProducerIdAndEpoch, partition: i32) -> Result<TxnResponse, Token> {
+        self.submit(|token| Event::Add(token, add_to(producer, partition)))
     }
 
     /// Adds a partition as its leader would.
-    fn add_now(&mut self, producer: Producer, partition: i32) -> Result<Answer, Token> {
-        self.ask(|token| Event::AddNow(token, add_to(producer, partition)))
+    fn add_now(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        partition: i32,
+    ) -> Result<TxnResponse, Token> {
+        self.submit(|token| Event::AddNow(token, add_to(producer, partition)))
     }
 
     /// Ends the transaction without an epoch bump, as older clients do.
-    fn end(&mut self, producer: Producer, decision: Decision) -> Result<Answer, Token> {
+    fn end(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        decision: Decision,
+    ) -> Result<TxnResponse, Token> {
         self.end_as(TransactionVersion::default(), producer, decision)
     }
 
     fn end_as(
         &mut self,
         version: TransactionVersion,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
         decision: Decision,
-    ) -> Result<Answer, Token> {
+    ) -> Result<TxnResponse, Token> {
         let new_producer_id = Some(7 + i64::try_from(self.tokens).unwrap());
         let transactional_id = ID.into();
-        let end = End { transactional_id, producer, decision, version, new_producer_id };
-        self.ask(|token| Event::End(token, end))
+        let end = EndTxn { transactional_id, producer, decision, version, new_producer_id };
+        self.submit(|token| Event::End(token, end))
     }
 
     /// Completes all marker tasks.
     fn finish(&mut self) {
-        for markers in std::mem::take(&mut self.orders) {
+        for markers in std::mem::take(&mut self.tasks) {
             let (transactional_id, producer) = (markers.transactional_id, markers.producer);
-            let event = Event::Finished { transactional_id, producer };
+            let event = Event::MarkersWritten { transactional_id, producer };
             let outcome = self.machine.handle(self.now, event);
-            self.take(outcome);
+            self.apply(outcome);
         }
     }
 
-    fn pass(&mut self, ms: i64) {
+    fn advance(&mut self, ms: i64) {
         self.now = Now { ms: self.now.ms + ms, wall_ms: self.now.wall_ms + ms };
         let outcome = self.machine.on_time(self.now);
-        self.take(outcome);
+        self.apply(outcome);
     }
 
     /// Fails over to a new machine that replays the log.
     fn restart(&mut self) {
-        self.machine = Machine::new(self.config.clone());
+        self.machine = TransactionMachine::new(self.config.clone());
         self.log.iter().for_each(|record| self.machine.replay(record));
-        self.orders.clear();
+        self.tasks.clear();
         let outcome = self.machine.on_loaded(self.now);
-        self.take(outcome);
-        self.pass(0);
+        self.apply(outcome);
+        self.advance(0);
     }
 
     fn state(&self) -> TransactionState {
@@ -144,9 +152,9 @@ impl World {
     }
 }
 
-fn add_to(producer: Producer, partition: i32) -> Add {
+fn add_to(producer: ProducerIdAndEpoch, partition: i32) -> AddPartitions {
     let partitions = Partitions::from([("a".into(), BTreeSet::from([partition]))]);
-    Add { transactional_id: ID.into(), producer, partitions }
+    AddPartitions { transactional_id: ID.into(), producer, partitions }
 }
 
 fn config() -> Arc<TransactionConfig> {
@@ -162,26 +170,26 @@ fn config() -> Arc<TransactionConfig> {
     })
 }
 
-const DONE: Result<Answer, Token> = Ok(Answer::Done(ErrorCode::None));
+const DONE: Result<TxnResponse, Token> = Ok(TxnResponse::Done(ErrorCode::None));
 
 /// A successful InitProducerId or EndTxn response.
-fn goes_on(producer: Producer) -> Result<Answer, Token> {
-    Ok(Answer::Producer(Ok(producer)))
+fn succeeded(producer: ProducerIdAndEpoch) -> Result<TxnResponse, Token> {
+    Ok(TxnResponse::Producer(Ok(producer)))
 }
 
-fn fenced(error: ErrorCode) -> Result<Answer, Token> {
-    Ok(Answer::Producer(Err(error)))
+fn fenced(error: ErrorCode) -> Result<TxnResponse, Token> {
+    Ok(TxnResponse::Producer(Err(error)))
 }
 
-fn refused(error: ErrorCode) -> Result<Answer, Token> {
-    Ok(Answer::Done(error))
+fn refused(error: ErrorCode) -> Result<TxnResponse, Token> {
+    Ok(TxnResponse::Done(error))
 }
 
 #[test]
-fn a_transaction_is_answered_when_all_partitions_know() {
+fn end_txn_waits_for_all_markers() {
     for decision in [Decision::Commit, Decision::Abort] {
         let mut world = World::new();
-        let producer = world.begin();
+        let producer = world.new_producer();
         assert_eq!(producer.epoch, 0);
         assert_eq!(world.add(producer, 0), DONE);
         assert_eq!(world.add(producer, 1), DONE);
@@ -190,52 +198,52 @@ fn a_transaction_is_answered_when_all_partitions_know() {
         assert_eq!(world.log.len(), written, "nothing is written twice");
 
         let waiting = world.end(producer, decision).unwrap_err();
-        let told = &world.orders[0];
-        assert_eq!((told.producer, told.decision), (producer, decision));
-        assert_eq!(told.partitions["a"], BTreeSet::from([0, 1]));
+        let markers = &world.tasks[0];
+        assert_eq!((markers.producer, markers.decision), (producer, decision));
+        assert_eq!(markers.partitions["a"], BTreeSet::from([0, 1]));
         // The next transaction waits for this one.
         let next = world.add(producer, 5).unwrap_err();
         world.finish();
-        assert_eq!(world.answer(waiting), goes_on(producer).ok());
-        assert_eq!(world.answer(next), DONE.ok());
+        assert_eq!(world.take_response(waiting), succeeded(producer).ok());
+        assert_eq!(world.take_response(next), DONE.ok());
         assert_eq!(world.state(), TransactionState::Ongoing);
     }
 }
 
 #[test]
-fn wrong_calls_get_kafkas_errors() {
+fn invalid_requests_get_kafka_errors() {
     let mut world = World::new();
-    let stranger = Producer { id: 99, epoch: 0 };
-    assert_eq!(world.add(stranger, 0), refused(ErrorCode::InvalidProducerIdMapping));
-    let old = world.begin();
+    let unknown = ProducerIdAndEpoch { id: 99, epoch: 0 };
+    assert_eq!(world.add(unknown, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    let old = world.new_producer();
     assert_eq!(world.end(old, Decision::Commit), fenced(ErrorCode::InvalidTxnState));
-    let producer = world.begin();
-    assert_eq!(world.add(stranger, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    let producer = world.new_producer();
+    assert_eq!(world.add(unknown, 0), refused(ErrorCode::InvalidProducerIdMapping));
     assert_eq!(world.add(old, 0), refused(ErrorCode::ProducerFenced));
     assert_eq!(world.end(old, Decision::Abort), fenced(ErrorCode::ProducerFenced));
-    assert_eq!(world.init(Some(old)), Ok(Answer::Producer(Err(ErrorCode::ProducerFenced))));
+    assert_eq!(world.init(Some(old)), Ok(TxnResponse::Producer(Err(ErrorCode::ProducerFenced))));
     assert_eq!(world.add(producer, 0), DONE);
     assert!(world.end(producer, Decision::Commit).is_err());
     let other = world.end(producer, Decision::Abort).unwrap_err();
     world.finish();
-    assert_eq!(world.answer(other), fenced(ErrorCode::InvalidTxnState).ok());
+    assert_eq!(world.take_response(other), fenced(ErrorCode::InvalidTxnState).ok());
     let again = world.end(producer, Decision::Commit);
-    assert_eq!(again, goes_on(producer), "a retried commit succeeds");
+    assert_eq!(again, succeeded(producer), "a retried commit succeeds");
     assert_eq!(world.end(producer, Decision::Abort), fenced(ErrorCode::InvalidTxnState));
 }
 
 /// If the log rejected the record, the whole partition would be reloaded.
 #[test]
-fn what_no_record_holds_is_refused_alone() {
+fn oversized_record_fails_only_its_request() {
     let mut world = World::new();
-    let init = Init {
+    let init = InitProducer {
         transactional_id: "\u{fffd}".repeat(11_000).into(),
         timeout_ms: TIMEOUT_MS,
         producer: None,
         new_producer_id: Some(1),
     };
-    let answer = world.ask(|token| Event::Init(token, init));
-    assert_eq!(answer, fenced(ErrorCode::InvalidRequest));
+    let response = world.submit(|token| Event::Init(token, init));
+    assert_eq!(response, fenced(ErrorCode::InvalidRequest));
 
     // Each name length gives a different final record size.
     for length in 200..249 {
@@ -246,45 +254,50 @@ fn what_no_record_holds_is_refused_alone() {
             ..(*config()).clone()
         });
         world.restart();
-        let producer = world.begin();
+        let producer = world.new_producer();
         let mut add = |number: i32| {
             let topic = format!("{number:0length$}").into();
             let partitions = Partitions::from([(topic, BTreeSet::from([0]))]);
-            let add = Add { transactional_id: ID.into(), producer, partitions };
-            world.ask(|token| Event::Add(token, add))
+            let add = AddPartitions { transactional_id: ID.into(), producer, partitions };
+            world.submit(|token| Event::Add(token, add))
         };
         let refused_at = (0..).find(|number| add(*number) != DONE).unwrap();
         assert_eq!(add(refused_at), refused(ErrorCode::UnknownServerError));
         assert_eq!(add(0), DONE, "the transaction is still ongoing");
         let waiting = world.end_as(EPOCH_PER_TRANSACTION, producer, Decision::Commit).unwrap_err();
-        assert!((6..10).contains(&world.orders[0].partitions.len()));
+        assert!((6..10).contains(&world.tasks[0].partitions.len()));
         world.finish();
-        assert!(matches!(world.answer(waiting), Some(Answer::Producer(Ok(_)))));
+        assert!(matches!(world.take_response(waiting), Some(TxnResponse::Producer(Ok(_)))));
     }
 }
 
 /// Confluent's librdkafka#3928: the first response is lost, and the retry was fatal.
 #[test]
-fn a_producer_that_begins_anew_is_not_fenced_by_itself_but_by_a_rival() {
+fn init_retry_is_fenced_only_by_another_producer() {
     let mut world = World::new();
-    let old = world.begin();
+    let old = world.new_producer();
     assert_eq!(world.add(old, 0), DONE);
     let first = world.init(Some(old)).unwrap_err();
     let again = world.init(Some(old)).unwrap_err();
-    assert_eq!(world.orders[0].decision, Decision::Abort);
-    assert_eq!(world.orders[0].producer.epoch, old.epoch + 1, "late requests are fenced");
+    assert_eq!(world.tasks[0].decision, Decision::Abort);
+    assert_eq!(world.tasks[0].producer.epoch, old.epoch + 1, "late requests are fenced");
     world.finish();
-    let new = Producer { epoch: old.epoch + 1, ..old };
-    assert_eq!(world.answer(first), Some(Answer::Producer(Ok(new))));
-    assert_eq!(world.answer(again), Some(Answer::Producer(Ok(new))));
+    let new = ProducerIdAndEpoch { epoch: old.epoch + 1, ..old };
+    assert_eq!(world.take_response(first), Some(TxnResponse::Producer(Ok(new))));
+    assert_eq!(world.take_response(again), Some(TxnResponse::Producer(Ok(new))));
 
     assert_eq!(world.add(new, 0), DONE);
     let rival = world.init(None).unwrap_err();
     let fenced = world.init(Some(new)).unwrap_err();
     world.finish();
-    let Some(Answer::Producer(Ok(rival))) = world.answer(rival) else { panic!("no rival") };
+    let Some(TxnResponse::Producer(Ok(rival))) = world.take_response(rival) else {
+        panic!("no rival")
+    };
     assert!(rival.epoch > new.epoch);
-    assert_eq!(world.answer(fenced), Some(Answer::Producer(Err(ErrorCode::ProducerFenced))));
+    assert_eq!(
+        world.take_response(fenced),
+        Some(TxnResponse::Producer(Err(ErrorCode::ProducerFenced)))
+    );
     assert_eq!(world.add(new, 0), refused(ErrorCode::ProducerFenced));
 }
 
@@ -298,15 +311,15 @@ fn a_transaction_is_aborted_after_its_timeout_and_the_grace_period() {
         (Some(timeout_ms + 7), ABORTED_AFTER_MS + 7),
     ] {
         let mut world = World::new();
-        let producer = world.begin();
+        let producer = world.new_producer();
         assert_eq!(world.add(producer, 0), DONE);
         if let Some(loaded_at_ms) = loaded_at_ms {
-            world.pass(loaded_at_ms);
+            world.advance(loaded_at_ms);
             world.restart();
         }
-        world.pass(aborted_at_ms - 1 - world.now.ms);
+        world.advance(aborted_at_ms - 1 - world.now.ms);
         assert_eq!(world.state(), TransactionState::Ongoing);
-        world.pass(1);
+        world.advance(1);
         assert_eq!(world.state(), TransactionState::Prepare(Decision::Abort));
         world.finish();
         assert_eq!(world.end(producer, Decision::Commit), fenced(ErrorCode::ProducerFenced));
@@ -314,115 +327,115 @@ fn a_transaction_is_aborted_after_its_timeout_and_the_grace_period() {
 }
 
 #[test]
-fn what_was_decided_goes_on_after_a_restart() {
+fn prepared_transaction_resumes_after_restart() {
     let mut world = World::new();
-    let producer = world.begin();
+    let producer = world.new_producer();
     assert_eq!(world.add(producer, 3), DONE);
     assert!(world.end(producer, Decision::Commit).is_err());
-    let told = world.orders.clone();
+    let markers = world.tasks.clone();
     let written = world.log.len();
     world.restart();
-    assert_eq!(world.orders, told);
+    assert_eq!(world.tasks, markers);
     assert_eq!(world.log.len(), written + 1, "the markers wait for a record of the new epoch");
     let again = world.end(producer, Decision::Commit).unwrap_err();
     world.finish();
-    assert_eq!(world.answer(again), goes_on(producer).ok());
+    assert_eq!(world.take_response(again), succeeded(producer).ok());
 }
 
 #[test]
-fn who_waits_for_a_leader_that_is_away_is_answered_in_time() {
+fn parked_requests_time_out_without_markers() {
     let mut world = World::new();
-    let producer = world.begin();
+    let producer = world.new_producer();
     assert_eq!(world.add(producer, 0), DONE);
     let ending = world.end(producer, Decision::Commit).unwrap_err();
     let next = world.add(producer, 0).unwrap_err();
     let rival = world.init(None).unwrap_err();
-    world.pass(MARKER_WAIT_MS);
-    assert_eq!(world.answer(ending), goes_on(producer).ok(), "the decision is final");
-    assert_eq!(world.answer(next), refused(ErrorCode::ConcurrentTransactions).ok());
-    let busy = Answer::Producer(Err(ErrorCode::ConcurrentTransactions));
-    assert_eq!(world.answer(rival), Some(busy));
+    world.advance(MARKER_WAIT_MS);
+    assert_eq!(world.take_response(ending), succeeded(producer).ok(), "the decision is final");
+    assert_eq!(world.take_response(next), refused(ErrorCode::ConcurrentTransactions).ok());
+    let busy = TxnResponse::Producer(Err(ErrorCode::ConcurrentTransactions));
+    assert_eq!(world.take_response(rival), Some(busy));
     assert_eq!(world.state(), TransactionState::Prepare(Decision::Commit));
 }
 
 /// The leader's connection carries the responses for all transactions in order, so one wait would block them all.
 #[test]
-fn the_leader_of_a_partition_is_never_kept_waiting() {
+fn partition_leader_is_never_parked() {
     let mut world = World::new();
-    let producer = world.begin();
+    let producer = world.new_producer();
     assert_eq!(world.add_now(producer, 0), DONE);
     assert!(world.end(producer, Decision::Commit).is_err());
     assert_eq!(world.add_now(producer, 0), refused(ErrorCode::ConcurrentTransactions));
-    let stranger = Producer { id: producer.id + 1, ..producer };
-    assert_eq!(world.add_now(stranger, 0), refused(ErrorCode::InvalidProducerIdMapping));
+    let unknown = ProducerIdAndEpoch { id: producer.id + 1, ..producer };
+    assert_eq!(world.add_now(unknown, 0), refused(ErrorCode::InvalidProducerIdMapping));
     world.finish();
     assert_eq!(world.add_now(producer, 0), DONE);
 }
 
 #[test]
-fn when_its_epochs_are_used_up_an_id_goes_on_with_another_producer_id() {
+fn exhausted_epochs_switch_to_new_producer_id() {
     let mut world = World::new();
-    let first = world.begin();
+    let first = world.new_producer();
     let mut producer = first;
     while producer.id == first.id {
         let last = producer;
-        let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else {
+        let Ok(TxnResponse::Producer(Ok(next))) = world.init(Some(last)) else {
             panic!("InitProducerId failed")
         };
         assert_eq!(
             world.init(Some(last)),
-            Ok(Answer::Producer(Ok(next))),
+            Ok(TxnResponse::Producer(Ok(next))),
             "a retry gets the same epoch"
         );
         producer = next;
     }
     assert_eq!(producer.epoch, 0);
-    assert_eq!(world.init(Some(first)), Ok(Answer::Producer(Err(ErrorCode::ProducerFenced))));
+    assert_eq!(world.init(Some(first)), Ok(TxnResponse::Producer(Err(ErrorCode::ProducerFenced))));
 }
 
 /// Otherwise no epoch would be left to fence the producer.
 #[test]
 fn the_last_epoch_is_given_to_no_producer() {
     let mut world = World::new();
-    let mut last = world.begin();
+    let mut last = world.new_producer();
     while last.epoch < i16::MAX - 1 {
-        let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else {
+        let Ok(TxnResponse::Producer(Ok(next))) = world.init(Some(last)) else {
             panic!("InitProducerId failed")
         };
         last = next;
     }
     assert_eq!(world.add(last, 0), DONE);
-    world.pass(ABORTED_AFTER_MS);
+    world.advance(ABORTED_AFTER_MS);
     world.finish();
-    let Ok(Answer::Producer(Ok(next))) = world.init(Some(last)) else {
+    let Ok(TxnResponse::Producer(Ok(next))) = world.init(Some(last)) else {
         panic!("InitProducerId failed")
     };
     assert_eq!((next.epoch, next.id != last.id), (0, true));
     assert_eq!(
         world.init(Some(last)),
-        Ok(Answer::Producer(Ok(next))),
+        Ok(TxnResponse::Producer(Ok(next))),
         "a retry gets the same epoch"
     );
     assert_eq!(world.add(next, 0), DONE);
-    world.pass(ABORTED_AFTER_MS);
+    world.advance(ABORTED_AFTER_MS);
     assert_eq!(world.state(), TransactionState::Prepare(Decision::Abort));
 }
 
 #[test]
 fn an_idle_id_expires_unless_its_transaction_is_unfinished() {
     let mut world = World::new();
-    let producer = world.begin();
-    world.pass(WEEK_MS - 1);
+    let producer = world.new_producer();
+    world.advance(WEEK_MS - 1);
     assert_eq!(world.add(producer, 0), DONE);
     assert!(world.end(producer, Decision::Commit).is_err());
-    world.pass(WEEK_MS);
+    world.advance(WEEK_MS);
     assert_eq!(world.state(), TransactionState::Prepare(Decision::Commit));
     world.finish();
-    world.pass(WEEK_MS - 1);
+    world.advance(WEEK_MS - 1);
     // The next check is one cleanup interval after the last one.
-    world.pass(3_600_000 - 1);
+    world.advance(3_600_000 - 1);
     assert_eq!(world.state(), TransactionState::Complete(Decision::Commit));
-    world.pass(1);
+    world.advance(1);
     assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));
     world.restart();
     assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));

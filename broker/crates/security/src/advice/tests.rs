@@ -14,15 +14,15 @@ const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule req
 
 /// Returns one existing user with the password `hush`, and one deleted user.
 fn users() -> ScramImage {
-    let there = first_users::parse("SCRAM-SHA-512=[name=scram,password=hush]").unwrap();
+    let existing = first_users::parse("SCRAM-SHA-512=[name=scram,password=hush]").unwrap();
     let removed = MetadataRecord::RemoveUserScramCredential { user: "gone".into(), mechanism: 2 };
-    let records = [MetadataRecord::UserScramCredential(there[0].credential()), removed];
+    let records = [MetadataRecord::UserScramCredential(existing[0].credential()), removed];
     let position = LogPosition { index: 1, term: 1 };
     apply(&MetadataImage::default(), position, &records).unwrap().scram
 }
 
 /// Returns the warnings for a node with these overrides.
-fn said(more: &[&str]) -> String {
+fn warnings(more: &[&str]) -> String {
     advice(&config(more), &NodeTls::default(), &users()).join("\n")
 }
 
@@ -42,61 +42,65 @@ fn config(more: &[&str]) -> BrokerConfig {
         jaas("clients"),
         jaas("controller"),
     ];
-    overrides.extend(more.iter().map(|one| (*one).to_owned()));
+    overrides.extend(more.iter().map(|entry| (*entry).to_owned()));
     BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config
 }
 
 #[test]
-fn a_cluster_that_would_not_form_is_told_the_line_that_mends_it() {
-    let missing = said(&[AUTHORIZER, "super.users=User:admin"]);
+fn warns_if_node_is_not_a_super_user() {
+    let missing = warnings(&[AUTHORIZER, "super.users=User:admin"]);
     assert!(missing.contains("authenticates as User:node on listener CLIENTS"), "{missing}");
     assert!(missing.contains("on listener CONTROLLER"), "{missing}");
     assert!(missing.contains("super.users=User:admin;User:node"), "{missing}");
-    assert_eq!(said(&[AUTHORIZER, "super.users=User:admin;User:node"]), "");
-    assert_eq!(said(&["super.users=User:admin"]), "", "without an authorizer it does not matter");
+    assert_eq!(warnings(&[AUTHORIZER, "super.users=User:admin;User:node"]), "");
+    assert_eq!(
+        warnings(&["super.users=User:admin"]),
+        "",
+        "without an authorizer it does not matter"
+    );
     let open =
         "listener.security.protocol.map=CLIENTS:SASL_PLAINTEXT,OPEN:PLAINTEXT,CONTROLLER:PLAINTEXT";
-    let anonymous = said(&[AUTHORIZER, "super.users=User:node", open]);
+    let anonymous = warnings(&[AUTHORIZER, "super.users=User:node", open]);
     assert!(anonymous.contains("as User:ANONYMOUS on listener CONTROLLER"), "{anonymous}");
 }
 
 /// Such a node would wait for its peers forever, although it can reach them.
 #[test]
-fn a_node_that_does_not_listen_to_others_of_its_name_is_found_out() {
-    let unknown = |more: &[&str]| unknown_here(&config(more), &NodeTls::default());
+fn detects_unauthorized_quorum_principal() {
+    let unknown = |more: &[&str]| unauthorized_quorum_principal(&config(more), &NodeTls::default());
     assert_eq!(unknown(&[AUTHORIZER, "super.users=User:admin"]), Some(Principal::user("node")));
     assert_eq!(unknown(&[AUTHORIZER, "super.users=User:admin;User:node"]), None);
     assert_eq!(unknown(&[]), None);
 }
 
 #[test]
-fn acls_that_protect_nothing_are_named() {
-    let said = said(&[AUTHORIZER, "super.users=User:node;User:ANONYMOUS"]);
+fn warns_about_anonymous_super_user() {
+    let output = warnings(&[AUTHORIZER, "super.users=User:node;User:ANONYMOUS"]);
     assert!(
-        said.contains("any client that can reach OPEN://localhost:9095 has full access"),
-        "{said}"
+        output.contains("any client that can reach OPEN://localhost:9095 has full access"),
+        "{output}"
     );
 }
 
 #[test]
-fn super_users_as_whom_nobody_can_log_in_are_named() {
+fn warns_about_super_users_without_credentials() {
     let users = "super.users=User:node;User:admin;User:scram;User:ghost";
-    let plain = said(&[AUTHORIZER, users]);
+    let plain = warnings(&[AUTHORIZER, users]);
     assert!(plain.contains("no client can authenticate as User:ghost, User:scram"), "{plain}");
     assert!(plain.contains("Add user_ghost="), "{plain}");
     const SCRAM: &str = "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-512";
-    let scram = said(&[AUTHORIZER, users, SCRAM]);
+    let scram = warnings(&[AUTHORIZER, users, SCRAM]);
     assert!(scram.contains("no client can authenticate as User:ghost:"), "{scram}");
     assert!(scram.contains("Set barnabas.add.scram=SCRAM-SHA-512=[name=ghost,"), "{scram}");
     let first = "barnabas.add.scram=SCRAM-SHA-512=[name=ghost,password=boo]";
-    assert_eq!(said(&[AUTHORIZER, users, SCRAM, first]), "");
-    let gone = said(&[AUTHORIZER, "super.users=User:node;User:gone", SCRAM]);
+    assert_eq!(warnings(&[AUTHORIZER, users, SCRAM, first]), "");
+    let gone = warnings(&[AUTHORIZER, "super.users=User:node;User:gone", SCRAM]);
     assert!(gone.contains("add another user to super.users and barnabas.add.scram"), "{gone}");
 }
 
 #[test]
-fn first_users_whom_the_cluster_knows_otherwise_are_named() {
-    let first = |user: &str| said(&[&format!("barnabas.add.scram=SCRAM-SHA-512=[{user}]")]);
+fn warns_about_stale_bootstrap_users() {
+    let first = |user: &str| warnings(&[&format!("barnabas.add.scram=SCRAM-SHA-512=[{user}]")]);
     assert_eq!(first("name=scram,password=hush"), "");
     assert_eq!(first("name=new,password=x"), "");
     let changed = first("name=scram,password=old");
@@ -106,8 +110,8 @@ fn first_users_whom_the_cluster_knows_otherwise_are_named() {
 }
 
 #[test]
-fn passwords_that_can_be_read_on_the_way_are_said() {
+fn warns_about_cleartext_passwords() {
     let local = "listeners=CLIENTS://:9092,OPEN://localhost:9095,CONTROLLER://localhost:9093";
-    assert!(said(&[local]).contains("sends passwords in cleartext"));
-    assert_eq!(said(&[]), "");
+    assert!(warnings(&[local]).contains("sends passwords in cleartext"));
+    assert_eq!(warnings(&[]), "");
 }

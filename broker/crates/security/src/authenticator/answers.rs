@@ -9,19 +9,19 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use super::{Authenticator, HandshakeError};
 use crate::context::ConnectionInfo;
-use crate::sasl::exchange::{Framing, Now, Progress};
-use crate::sasl::mechanism::Refusal;
+use crate::sasl::exchange::{Framing, Now, SaslProgress};
+use crate::sasl::mechanism::AuthFailure;
 
 /// The first SaslHandshake version after which SASL messages are wrapped in SaslAuthenticate (KIP-152).
 const VERSION_WITH_AUTHENTICATE: i16 = 1;
 
 /// A response, and whether to close the connection after it.
 #[derive(Debug)]
-pub enum Ending<R> {
+pub enum SaslReply<R> {
     /// The connection stays open.
-    Open(R),
+    KeepOpen(R),
     /// The connection is closed once the response is sent.
-    Last(R),
+    Close(R),
 }
 
 /// Handles a SaslHandshake request, in which the client selects a mechanism.
@@ -30,31 +30,32 @@ pub async fn handshake(
     client: &ConnectionInfo,
     version: i16,
     request: sasl_handshake::Request,
-) -> Ending<sasl_handshake::Response> {
+) -> SaslReply<sasl_handshake::Response> {
     let framing =
         if version < VERSION_WITH_AUTHENTICATE { Framing::Bare } else { Framing::Requests };
     let mechanisms = || {
         let names = authenticator.mechanisms(&client.listener);
         names.into_iter().map(StrBytes::from).collect()
     };
-    match authenticator.begin(client, &request.mechanism, framing) {
-        Ok(()) => {
-            Ending::Open(sasl_handshake::Response { mechanisms: mechanisms(), error_code: 0 })
-        }
-        Err(HandshakeError::IllegalState) => Ending::Open(illegal_state()),
-        Err(HandshakeError::OutOfTurn) => {
-            let refusal =
-                Refusal::silent("the client sent a second handshake during authentication");
-            authenticator.report(client, &request.mechanism, &refusal);
-            authenticator.hold_back().await;
-            Ending::Last(illegal_state())
+    match authenticator.start_exchange(client, &request.mechanism, framing) {
+        Ok(()) => SaslReply::KeepOpen(sasl_handshake::Response {
+            mechanisms: mechanisms(),
+            error_code: 0,
+        }),
+        Err(HandshakeError::IllegalState) => SaslReply::KeepOpen(illegal_state()),
+        Err(HandshakeError::AlreadyInProgress) => {
+            let rejection =
+                AuthFailure::private("the client sent a second handshake during authentication");
+            authenticator.log_failure(client, &request.mechanism, &rejection);
+            authenticator.delay_failure().await;
+            SaslReply::Close(illegal_state())
         }
         Err(HandshakeError::UnsupportedMechanism) => {
-            let why = "the mechanism is not enabled on this listener (sasl.enabled.mechanisms)";
-            authenticator.report(client, &request.mechanism, &Refusal::silent(why));
-            authenticator.hold_back().await;
+            let reason = "the mechanism is not enabled on this listener (sasl.enabled.mechanisms)";
+            authenticator.log_failure(client, &request.mechanism, &AuthFailure::private(reason));
+            authenticator.delay_failure().await;
             let error_code = ErrorCode::UnsupportedSaslMechanism.into();
-            Ending::Last(sasl_handshake::Response { error_code, mechanisms: mechanisms() })
+            SaslReply::Close(sasl_handshake::Response { error_code, mechanisms: mechanisms() })
         }
     }
 }
@@ -70,26 +71,26 @@ pub async fn authenticate(
     client: &ConnectionInfo,
     wall_ms: i64,
     request: sasl_authenticate::Request,
-) -> Ending<sasl_authenticate::Response> {
+) -> SaslReply<sasl_authenticate::Response> {
     match step(authenticator, client, wall_ms, &request.auth_bytes).await {
-        None => Ending::Open(sasl_authenticate::Response {
+        None => SaslReply::KeepOpen(sasl_authenticate::Response {
             error_code: ErrorCode::IllegalSaslState.into(),
             error_message: Some(
                 "SaslAuthenticate request received after successful authentication".into(),
             ),
             ..Default::default()
         }),
-        Some(Ok(progress)) => Ending::Open(sasl_authenticate::Response {
+        Some(Ok(progress)) => SaslReply::KeepOpen(sasl_authenticate::Response {
             session_lifetime_ms: progress
-                .known
-                .and_then(|known| known.lifetime)
+                .authenticated
+                .and_then(|session| session.lifetime)
                 .map_or(0, |lifetime| i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX)),
-            auth_bytes: progress.answer.into(),
+            auth_bytes: progress.response.into(),
             ..Default::default()
         }),
-        Some(Err(told)) => Ending::Last(sasl_authenticate::Response {
+        Some(Err(client_message)) => SaslReply::Close(sasl_authenticate::Response {
             error_code: ErrorCode::SaslAuthenticationFailed.into(),
-            error_message: Some(told.into()),
+            error_message: Some(client_message.into()),
             ..Default::default()
         }),
     }
@@ -104,7 +105,7 @@ pub async fn bare_message(
     message: &[u8],
 ) -> Option<Vec<u8>> {
     let progress = step(authenticator, client, wall_ms, message).await?.ok()?;
-    Some(progress.answer)
+    Some(progress.response)
 }
 
 /// Runs one step of the mechanism. An error holds the message for the client, and the details are logged.
@@ -113,22 +114,22 @@ async fn step(
     client: &ConnectionInfo,
     wall_ms: i64,
     message: &[u8],
-) -> Option<Result<Progress, String>> {
+) -> Option<Result<SaslProgress, String>> {
     let now = Now { instant: Instant::now(), wall_ms };
-    let (mechanism, is_known) = {
+    let (mechanism, is_authenticated) = {
         let exchange = client.exchange()?.lock();
-        (exchange.mechanism()?, exchange.is_known())
+        (exchange.mechanism()?, exchange.is_authenticated())
     };
-    let refusal = match authenticator.step(client, message, now)? {
+    let rejection = match authenticator.step(client, message, now)? {
         Ok(progress) => return Some(Ok(progress)),
-        Err(refusal) => refusal,
+        Err(rejection) => rejection,
     };
-    authenticator.report(client, mechanism.name(), &refusal);
-    authenticator.hold_back().await;
-    let again = if is_known { "re-authentication" } else { "authentication" };
-    Some(Err(refusal.told.unwrap_or_else(|| {
+    authenticator.log_failure(client, mechanism.name(), &rejection);
+    authenticator.delay_failure().await;
+    let phase = if is_authenticated { "re-authentication" } else { "authentication" };
+    Some(Err(rejection.client_message.unwrap_or_else(|| {
         format!(
-            "Authentication failed during {again} due to invalid credentials with SASL mechanism \
+            "Authentication failed during {phase} due to invalid credentials with SASL mechanism \
              {mechanism}"
         )
     })))

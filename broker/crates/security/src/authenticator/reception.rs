@@ -12,19 +12,19 @@ use protocol_codec::messages::{Message, Request, sasl_authenticate, sasl_handsha
 use protocol_codec::wire::Reader;
 
 use super::Authenticator;
-use super::answers::{self, Ending};
+use super::answers::{self, SaslReply};
 use crate::context::ConnectionInfo;
-use crate::sasl::exchange::Frame;
+use crate::sasl::exchange::FrameKind;
 
 /// The result of passing a frame through the SASL exchange.
 #[derive(Debug)]
-pub enum Received {
+pub enum FrameOutcome {
     /// The frame is an ordinary request, which the caller handles.
     Request(Bytes),
     /// The frame was part of the exchange. Send this response.
-    Answered(Bytes),
+    Respond(Bytes),
     /// Authentication failed. Send this response and close the connection.
-    Refused(Bytes),
+    Reject(Bytes),
 }
 
 /// Handles a frame if it is part of the SASL exchange, and otherwise returns it.
@@ -35,47 +35,52 @@ pub async fn receive(
     authenticator: &Arc<Authenticator>,
     client: &ConnectionInfo,
     frame: Bytes,
-) -> io::Result<Received> {
-    let Some(exchange) = client.exchange() else { return Ok(Received::Request(frame)) };
+) -> io::Result<FrameOutcome> {
+    let Some(exchange) = client.exchange() else { return Ok(FrameOutcome::Request(frame)) };
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let wall_ms = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
-    if authenticator.admit(exchange, &frame, || wall_ms).map_err(io::Error::other)? == Frame::Bare {
-        let answer = answers::bare_message(authenticator, client, wall_ms, &frame).await;
-        let answer = answer.ok_or_else(|| io::Error::other("authentication failed"))?;
-        let length = u32::try_from(answer.len()).unwrap_or(u32::MAX);
-        return Ok(Received::Answered([&length.to_be_bytes(), &answer[..]].concat().into()));
+    if authenticator.admit(exchange, &frame, || wall_ms).map_err(io::Error::other)?
+        == FrameKind::Bare
+    {
+        let reply = answers::bare_message(authenticator, client, wall_ms, &frame).await;
+        let reply = reply.ok_or_else(|| io::Error::other("authentication failed"))?;
+        let length = u32::try_from(reply.len()).unwrap_or(u32::MAX);
+        return Ok(FrameOutcome::Respond([&length.to_be_bytes(), &reply[..]].concat().into()));
     }
     let mut reader = Reader::new(frame.clone());
     let header = RequestHeader::decode(&mut reader).map_err(io::Error::other)?;
     let version = header.api_version;
     if !header.api_key.versions().contains(&version) {
-        return Ok(Received::Request(frame));
+        return Ok(FrameOutcome::Request(frame));
     }
     match header.api_key {
         ApiKey::SaslHandshake => {
             let request = sasl_handshake::Request::decode(&mut reader, version);
             let request = request.map_err(io::Error::other)?;
-            let answer = answers::handshake(authenticator, client, version, request).await;
-            encode::<sasl_handshake::Request>(&header, answer)
+            let reply = answers::handshake(authenticator, client, version, request).await;
+            encode::<sasl_handshake::Request>(&header, reply)
         }
         ApiKey::SaslAuthenticate => {
             let request = sasl_authenticate::Request::decode(&mut reader, version);
             let request = request.map_err(io::Error::other)?;
-            let answer = answers::authenticate(authenticator, client, wall_ms, request).await;
-            encode::<sasl_authenticate::Request>(&header, answer)
+            let reply = answers::authenticate(authenticator, client, wall_ms, request).await;
+            encode::<sasl_authenticate::Request>(&header, reply)
         }
-        _ => Ok(Received::Request(frame)),
+        _ => Ok(FrameOutcome::Request(frame)),
     }
 }
 
-fn encode<R: Request>(header: &RequestHeader, answer: Ending<R::Response>) -> io::Result<Received> {
+fn encode<R: Request>(
+    header: &RequestHeader,
+    reply: SaslReply<R::Response>,
+) -> io::Result<FrameOutcome> {
     let encode = |response| {
         let (version, id) = (header.api_version, header.correlation_id);
         let encoded = encode_response::<R>(BytesMut::new(), version, id, &response);
         encoded.map(|encoded| encoded.buf.freeze()).map_err(io::Error::other)
     };
-    Ok(match answer {
-        Ending::Open(response) => Received::Answered(encode(response)?),
-        Ending::Last(last) => Received::Refused(encode(last)?),
+    Ok(match reply {
+        SaslReply::KeepOpen(response) => FrameOutcome::Respond(encode(response)?),
+        SaslReply::Close(last) => FrameOutcome::Reject(encode(last)?),
     })
 }

@@ -26,7 +26,7 @@ use crate::sasl::scram::ScramUsers;
 pub(super) const ITERATIONS: NonZeroU32 = NonZeroU32::new(ScramMechanism::ITERATIONS_MIN).unwrap();
 
 /// The shape of a credential that Kafka's tools create by default.
-const USUAL: ScramShape =
+const DEFAULT_SHAPE: ScramShape =
     ScramShape { iterations: ITERATIONS.get().cast_signed(), salt_bytes: None };
 
 /// The maximum number of credential shapes to imitate. Each costs one HMAC per authentication.
@@ -37,13 +37,13 @@ const SHAPES_MAX: usize = 100;
 ///
 /// Without the configured user, nodes that use SCRAM could not form the quorum that creates the first users.
 #[derive(Debug)]
-pub(super) struct KnownUsers {
+pub(super) struct ListenerUsers {
     pub(super) authenticator: Arc<Authenticator>,
     pub(super) listener: Arc<str>,
-    pub(super) own: Option<SaslIdentity>,
+    pub(super) node_identity: Option<SaslIdentity>,
 }
 
-impl ScramUsers for KnownUsers {
+impl ScramUsers for ListenerUsers {
     fn user(&self, mechanism: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
         let login = |credential| Login {
             principal: Principal::user(name),
@@ -51,12 +51,12 @@ impl ScramUsers for KnownUsers {
             credential,
         };
         let image = self.authenticator.image.load();
-        if let Some(known) = image.scram.get(name, mechanism.code()) {
+        if let Some(stored) = image.scram.get(name, mechanism.code()) {
             let keys = ScramKeys {
-                salt: known.salt.clone(),
-                iterations: u32::try_from(known.iterations).unwrap_or(0),
-                stored_key: known.stored_key.clone(),
-                server_key: known.server_key.clone(),
+                salt: stored.salt.clone(),
+                iterations: u32::try_from(stored.iterations).unwrap_or(0),
+                stored_key: stored.stored_key.clone(),
+                server_key: stored.server_key.clone(),
             };
             let credential = Credential::Scram { user: name.into(), mechanism: mechanism.code() };
             return Some((keys, login(credential)));
@@ -64,16 +64,16 @@ impl ScramUsers for KnownUsers {
         let is_own = |own: &&SaslIdentity| {
             own.user == name && !image.scram.is_removed(name, mechanism.code())
         };
-        let own = self.own.as_ref().filter(is_own)?;
-        let asked = self.authenticator.decoys.of(&image, mechanism, name);
-        let keys = self.authenticator.own_keys.of(mechanism, own, asked);
+        let own = self.node_identity.as_ref().filter(is_own)?;
+        let parameters = self.authenticator.decoys.for_user(&image, mechanism, name);
+        let keys = self.authenticator.own_keys.get(mechanism, own, parameters);
         let listener = (&*self.listener).into();
         Some((keys, login(Credential::Configured { listener, user: name.into() })))
     }
 
     fn token(&self, mechanism: ScramMechanism, id: &str) -> Option<(ScramKeys, Login)> {
         let config = self.authenticator.config.load();
-        let secret = TokenSecret::of_sasl(&config)?;
+        let secret = TokenSecret::from_sasl(&config)?;
         let image = self.authenticator.image.load();
         let token = image.delegation_tokens.get(id)?;
         if delegation_tokens::is_orphaned(token, &image, &config) {
@@ -86,9 +86,9 @@ impl ScramUsers for KnownUsers {
         let image = self.authenticator.image.load();
         let decoys = &self.authenticator.decoys;
         let SaltParameters { salt, iterations } = if is_token {
-            decoys.of_token(&image, name)
+            decoys.for_token(&image, name)
         } else {
-            decoys.of(&image, mechanism, name)
+            decoys.for_user(&image, mechanism, name)
         };
         ScramKeys::from_salted_password(mechanism, &salt, salt.clone(), iterations.get())
     }
@@ -104,12 +104,12 @@ pub(super) struct SaltParameters {
 #[derive(Debug)]
 pub(super) struct Decoys {
     /// A random key, used until the metadata contains a broker.
-    alone: hmac::Key,
+    local_key: hmac::Key,
 }
 
 impl Default for Decoys {
     fn default() -> Self {
-        Self { alone: key(salt::random().as_bytes()) }
+        Self { local_key: key(salt::random().as_bytes()) }
     }
 }
 
@@ -119,35 +119,40 @@ impl Decoys {
         // directory ID is random, known to all nodes, and visible only with Describe on the cluster, which also allows
         // listing the users.
         let shared = image.brokers.iter().find_map(|broker| broker.log_dirs.iter().min());
-        shared.map_or_else(|| self.alone.clone(), |id| key(id.as_bytes()))
+        shared.map_or_else(|| self.local_key.clone(), |id| key(id.as_bytes()))
     }
 
     /// Imitates a delegation token, which has the same salt for both mechanisms.
-    fn of_token(&self, image: &MetadataImage, id: &str) -> SaltParameters {
+    fn for_token(&self, image: &MetadataImage, id: &str) -> SaltParameters {
         let digest = hmac::sign(&self.key(image), format!("token {id}").as_bytes());
         let salt = digest.as_ref().iter().copied().take(delegation_tokens::SALT_BYTES).collect();
         SaltParameters { salt, iterations: ITERATIONS }
     }
 
-    fn of(&self, image: &MetadataImage, mechanism: ScramMechanism, name: &str) -> SaltParameters {
+    fn for_user(
+        &self,
+        image: &MetadataImage,
+        mechanism: ScramMechanism,
+        name: &str,
+    ) -> SaltParameters {
         let key = self.key(image);
-        let secret = |of: &str, shape: &ScramShape| {
+        let secret = |label: &str, shape: &ScramShape| {
             let ScramShape { iterations, salt_bytes } = shape;
-            let look = format!("{iterations} {}", salt_bytes.unwrap_or(0));
-            hmac::sign(&key, format!("{look} {of} {name}").as_bytes())
+            let shape_label = format!("{iterations} {}", salt_bytes.unwrap_or(0));
+            hmac::sign(&key, format!("{shape_label} {label} {name}").as_bytes())
         };
         // A decoy must have the shape of a real credential, or the shape would reveal which users exist. Rendezvous
         // hashing picks the shape, so adding or removing one changes few decoys, and those change completely, as after
         // a password change. The choice ignores the mechanism, because a real user's two credentials usually have the
         // same shape.
-        let likes = |shape: &ScramShape| secret("likes", shape).as_ref().to_vec();
+        let rank = |shape: &ScramShape| secret("likes", shape).as_ref().to_vec();
         let shapes = image.scram.shapes(mechanism.code()).take(SHAPES_MAX);
-        let shape = shapes.max_by_key(likes).unwrap_or(USUAL);
+        let shape = shapes.max_by_key(rank).unwrap_or(DEFAULT_SHAPE);
         let part = |part: usize| {
             secret(&format!("salt {} {part}", mechanism.name()), &shape).as_ref().to_vec()
         };
         let salt = match shape.salt_bytes {
-            None => salt::text_of(&part(0)).into_bytes(),
+            None => salt::from_digest(&part(0)).into_bytes(),
             Some(bytes) => (0..).flat_map(part).take(bytes).collect(),
         };
         let iterations = u32::try_from(shape.iterations).ok().and_then(NonZeroU32::new);
@@ -161,36 +166,36 @@ fn key(secret: &[u8]) -> hmac::Key {
 
 /// Caches the SCRAM keys of this node's own passwords, which take a millisecond to derive.
 #[derive(Default)]
-pub(super) struct OwnKeys(Mutex<Vec<(SaslIdentity, ScramKeys)>>);
+pub(super) struct NodeKeyCache(Mutex<Vec<(SaslIdentity, ScramKeys)>>);
 
 /// Enough for the broker and controller credentials, before and after a change.
 const OWN_KEYS_MAX: usize = 4;
 
-impl OwnKeys {
-    fn of(
+impl NodeKeyCache {
+    fn get(
         &self,
         mechanism: ScramMechanism,
         identity: &SaslIdentity,
-        asked: SaltParameters,
+        parameters: SaltParameters,
     ) -> ScramKeys {
-        let SaltParameters { salt, iterations } = asked;
-        let mut made = self.0.lock();
+        let SaltParameters { salt, iterations } = parameters;
+        let mut cache = self.0.lock();
         let is_same = |(of, keys): &&(SaslIdentity, ScramKeys)| {
             of == identity && keys.salt == salt && keys.iterations == iterations.get()
         };
-        if let Some((_, keys)) = made.iter().find(is_same) {
+        if let Some((_, keys)) = cache.iter().find(is_same) {
             return keys.clone();
         }
         let keys = ScramKeys::from_password(mechanism, &identity.password, salt, iterations);
-        if made.len() >= OWN_KEYS_MAX {
-            made.clear();
+        if cache.len() >= OWN_KEYS_MAX {
+            cache.clear();
         }
-        made.push((identity.clone(), keys.clone()));
+        cache.push((identity.clone(), keys.clone()));
         keys
     }
 }
 
-impl fmt::Debug for OwnKeys {
+impl fmt::Debug for NodeKeyCache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("NodeKeyCache")
     }

@@ -21,13 +21,13 @@ const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
 const NOW_MS: i64 = 1000;
 
 /// An authenticator whose node user is `node`, and its metadata.
-struct World {
+struct Fixture {
     authenticator: Arc<Authenticator>,
     image: Arc<MetadataImage>,
     config: SaslConfig,
 }
 
-impl World {
+impl Fixture {
     fn new() -> Self {
         let jaas = "org.apache.kafka.common.security.scram.ScramLoginModule required \
                     username=\"node\" password=\"node-secret\";";
@@ -50,7 +50,7 @@ impl World {
         let position = LogPosition { index: self.image.last_applied.index + 1, term: 1 };
         let image = Arc::new(apply(&self.image, position, &[record]).unwrap());
         let delta = MetadataDelta::between(&self.image, &image);
-        self.authenticator.follow(&delta, &image, &self.config);
+        self.authenticator.on_metadata_update(&delta, &image, &self.config);
         self.image = image;
     }
 
@@ -89,7 +89,7 @@ impl World {
     }
 
     /// Creates a token owned by alice and returns its secret.
-    fn make_token(&mut self, id: &str, expiration_timestamp_ms: i64) -> String {
+    fn create_token(&mut self, id: &str, expiration_timestamp_ms: i64) -> String {
         self.commit(MetadataRecord::DelegationToken(DelegationToken {
             token_id: id.into(),
             owner: "User:alice".into(),
@@ -99,40 +99,40 @@ impl World {
             max_timestamp_ms: 100_000,
             expiration_timestamp_ms,
         }));
-        BASE64_STANDARD.encode(TokenSecret::of_sasl(&self.config).unwrap().hmac(id))
+        BASE64_STANDARD.encode(TokenSecret::from_sasl(&self.config).unwrap().hmac(id))
     }
 
     /// Returns `None` if authentication fails.
-    fn log_in(&self, user: &str, password: &str) -> Option<ConnectionInfo> {
-        let client = self.converse(&ScramClient::new(MECHANISM, user, password, "abc"))?;
+    fn authenticate(&self, user: &str, password: &str) -> Option<ConnectionInfo> {
+        let client = self.run_exchange(&ScramClient::new(MECHANISM, user, password, "abc"))?;
         assert_eq!(&*client.principal().name, user);
         Some(client)
     }
 
-    fn show_token(&self, id: &str, secret: &str) -> Option<ConnectionInfo> {
-        self.converse(&ScramClient::new(MECHANISM, id, secret, "abc").by_token())
+    fn use_token(&self, id: &str, secret: &str) -> Option<ConnectionInfo> {
+        self.run_exchange(&ScramClient::new(MECHANISM, id, secret, "abc").with_token_auth())
     }
 
-    fn converse(&self, scram: &ScramClient) -> Option<ConnectionInfo> {
+    fn run_exchange(&self, scram: &ScramClient) -> Option<ConnectionInfo> {
         let client = self.connect();
-        self.authenticator.begin(&client, MECHANISM.name(), Framing::Requests).unwrap();
+        self.authenticator.start_exchange(&client, MECHANISM.name(), Framing::Requests).unwrap();
         let now = Now { instant: Instant::now(), wall_ms: NOW_MS };
         let step = |message: &[u8]| self.authenticator.step(&client, message, now).unwrap();
-        let (proof, expected) = scram.answer(&step(&scram.first()).ok()?.answer).unwrap();
-        let answer = step(&proof).ok()?.answer;
-        assert!(expected.is(&answer));
+        let (proof, expected) = scram.respond(&step(&scram.first()).ok()?.response).unwrap();
+        let response = step(&proof).ok()?.response;
+        assert!(expected.matches(&response));
         Some(client)
     }
 
     /// Returns the salt and iteration count that the server sends for this username.
-    fn asks(&self, user: &str) -> String {
+    fn challenge_for(&self, user: &str) -> String {
         let client = self.connect();
-        self.authenticator.begin(&client, MECHANISM.name(), Framing::Requests).unwrap();
+        self.authenticator.start_exchange(&client, MECHANISM.name(), Framing::Requests).unwrap();
         let now = Now { instant: Instant::now(), wall_ms: NOW_MS };
         let first = ScramClient::new(MECHANISM, user, "", "abc").first();
-        let answer = self.authenticator.step(&client, &first, now).unwrap().unwrap().answer;
-        let answer = String::from_utf8(answer).unwrap();
-        answer.split_once(',').unwrap().1.to_owned()
+        let response = self.authenticator.step(&client, &first, now).unwrap().unwrap().response;
+        let response = String::from_utf8(response).unwrap();
+        response.split_once(',').unwrap().1.to_owned()
     }
 
     fn serves(&self, client: &ConnectionInfo) -> bool {
@@ -141,65 +141,67 @@ impl World {
 }
 
 #[test]
-fn a_user_is_gone_with_his_next_request_and_a_changed_password_is_no_removal() {
-    let mut world = World::new();
-    assert!(world.log_in("alice", "1").is_none());
-    world.set_password("alice", "1");
-    world.set_password("bob", "1");
-    let (alice, bob) = (world.log_in("alice", "1").unwrap(), world.log_in("bob", "1").unwrap());
-    world.set_password("alice", "2");
-    assert!(world.serves(&alice));
-    assert!(world.log_in("alice", "1").is_none());
-    assert!(world.authenticator.confirm(&alice, || NOW_MS).is_ok());
-    world.remove("alice");
+fn deleting_user_revokes_sessions_but_password_change_does_not() {
+    let mut fixture = Fixture::new();
+    assert!(fixture.authenticate("alice", "1").is_none());
+    fixture.set_password("alice", "1");
+    fixture.set_password("bob", "1");
+    let (alice, bob) =
+        (fixture.authenticate("alice", "1").unwrap(), fixture.authenticate("bob", "1").unwrap());
+    fixture.set_password("alice", "2");
+    assert!(fixture.serves(&alice));
+    assert!(fixture.authenticate("alice", "1").is_none());
+    assert!(fixture.authenticator.confirm(&alice, || NOW_MS).is_ok());
+    fixture.remove("alice");
     assert!(
-        world.authenticator.confirm(&alice, || NOW_MS).is_err(),
+        fixture.authenticator.confirm(&alice, || NOW_MS).is_err(),
         "a delayed request must fail too"
     );
     // Recreating the user before the next request does not restore the old session.
-    world.set_password("alice", "3");
-    assert!(!world.serves(&alice));
-    assert!(world.serves(&bob));
-    assert!(world.log_in("alice", "3").is_some());
+    fixture.set_password("alice", "3");
+    assert!(!fixture.serves(&alice));
+    assert!(fixture.serves(&bob));
+    assert!(fixture.authenticate("alice", "3").is_some());
 }
 
 #[test]
-fn the_nodes_own_user_gets_in_until_the_metadata_knows_better() {
-    let mut world = World::new();
-    assert!(world.log_in("node", "node-secret").is_some());
-    assert!(world.log_in("node", "wrong").is_none());
-    world.set_password("node", "another");
-    assert!(world.log_in("node", "node-secret").is_none());
-    assert!(world.log_in("node", "another").is_some());
+fn metadata_overrides_configured_node_password() {
+    let mut fixture = Fixture::new();
+    assert!(fixture.authenticate("node", "node-secret").is_some());
+    assert!(fixture.authenticate("node", "wrong").is_none());
+    fixture.set_password("node", "another");
+    assert!(fixture.authenticate("node", "node-secret").is_none());
+    assert!(fixture.authenticate("node", "another").is_some());
 }
 
 #[test]
-fn a_node_whose_user_was_removed_does_not_get_in_by_its_settings() {
-    let mut world = World::new();
-    world.set_password("alice", "1");
-    let early = world.log_in("node", "node-secret").unwrap();
-    world.set_password("node", "another");
-    assert!(world.serves(&early));
-    world.remove("node");
-    assert!(!world.serves(&early));
-    assert!(world.log_in("node", "node-secret").is_none());
+fn deleted_node_user_cannot_use_configured_password() {
+    let mut fixture = Fixture::new();
+    fixture.set_password("alice", "1");
+    let early = fixture.authenticate("node", "node-secret").unwrap();
+    fixture.set_password("node", "another");
+    assert!(fixture.serves(&early));
+    fixture.remove("node");
+    assert!(!fixture.serves(&early));
+    assert!(fixture.authenticate("node", "node-secret").is_none());
     // The same holds after a restart from a snapshot.
-    let mut again = World::new();
-    let early = again.log_in("node", "node-secret").unwrap();
+    let mut restarted = Fixture::new();
+    let early = restarted.authenticate("node", "node-secret").unwrap();
     let mut records = Vec::new();
-    world.image.to_records(|record| records.push(record));
-    records.into_iter().for_each(|record| again.commit(record));
-    assert!(!again.serves(&early), "the session started before the metadata was loaded");
-    assert!(again.log_in("node", "node-secret").is_none());
+    fixture.image.to_records(|record| records.push(record));
+    records.into_iter().for_each(|record| restarted.commit(record));
+    assert!(!restarted.serves(&early), "the session started before the metadata was loaded");
+    assert!(restarted.authenticate("node", "node-secret").is_none());
 }
 
 /// Comparing nodes or repeating a request must not reveal which users exist. Decoys must not depend on a password.
 #[test]
-fn names_that_nobody_has_are_asked_alike_by_all_nodes() {
-    let mut nodes = [World::new(), World::new()];
-    let asked = |nodes: &[World; 2], user| nodes.each_ref().map(|node| node.asks(user));
-    let [one, other] = asked(&nodes, "nobody");
-    assert_ne!(one, other, "the nodes share only their config so far");
+fn all_nodes_send_the_same_decoys() {
+    let mut nodes = [Fixture::new(), Fixture::new()];
+    let challenges =
+        |nodes: &[Fixture; 2], user| nodes.each_ref().map(|node| node.challenge_for(user));
+    let [first, other] = challenges(&nodes, "nobody");
+    assert_ne!(first, other, "the nodes share only their config so far");
     for node in &mut nodes {
         let log_dirs = vec![Uuid::from_bytes([7; 16])];
         let broker = BrokerRegistration { id: 1, log_dirs, ..Default::default() };
@@ -208,66 +210,67 @@ fn names_that_nobody_has_are_asked_alike_by_all_nodes() {
         node.set_password_of("bob", "1", 4096);
     }
     for user in ["nobody", "node"] {
-        let [one, other] = asked(&nodes, user);
-        assert_eq!((&one, &one), (&other, &nodes[0].asks(user)));
+        let [first, other] = challenges(&nodes, user);
+        assert_eq!((&first, &first), (&other, &nodes[0].challenge_for(user)));
     }
     let iterations = |number: i32| {
-        let asked = nodes[0].asks(&number.to_string());
-        asked.split_once(",i=").unwrap().1.to_owned()
+        let challenge = nodes[0].challenge_for(&number.to_string());
+        challenge.split_once(",i=").unwrap().1.to_owned()
     };
     let seen: BTreeSet<String> = (0..50).map(iterations).collect();
     assert_eq!(seen, ["4096", "8192"].map(str::to_owned).into());
 }
 
 #[test]
-fn names_that_nobody_has_look_like_those_of_users_also_when_another_comes() {
-    let mut world = World::new();
-    world.set_salted_password("alice", "1", 4096, b"1a2b3c4d5e6f7g8h9i0jklmno");
-    let ask = |world: &World| {
-        let asked = (0..60).map(|number| world.asks(&format!("ghost-{number}")));
-        asked.collect::<Vec<String>>()
+fn decoys_imitate_the_shapes_of_real_users() {
+    let mut fixture = Fixture::new();
+    fixture.set_salted_password("alice", "1", 4096, b"1a2b3c4d5e6f7g8h9i0jklmno");
+    let challenges = |fixture: &Fixture| {
+        let challenge = (0..60).map(|number| fixture.challenge_for(&format!("ghost-{number}")));
+        challenge.collect::<Vec<String>>()
     };
-    let look = |asked: &String| {
-        let (salt, iterations) = asked.strip_prefix("s=").unwrap().split_once(",i=").unwrap();
+    let shape = |challenge: &String| {
+        let (salt, iterations) = challenge.strip_prefix("s=").unwrap().split_once(",i=").unwrap();
         (BASE64_STANDARD.decode(salt).unwrap().len(), iterations.to_owned())
     };
-    let before = ask(&world);
+    let before = challenges(&fixture);
     assert!(
-        before.iter().all(|asked| (22..=26).contains(&look(asked).0)),
+        before.iter().all(|challenge| (22..=26).contains(&shape(challenge).0)),
         "the salt length of Kafka's tools"
     );
-    world.set_salted_password("bob", "1", 9000, &[7; 64]);
-    let after = ask(&world);
-    let changed: Vec<_> = before.iter().zip(&after).filter(|(one, other)| one != other).collect();
+    fixture.set_salted_password("bob", "1", 9000, &[7; 64]);
+    let after = challenges(&fixture);
+    let changed: Vec<_> =
+        before.iter().zip(&after).filter(|(first, other)| first != other).collect();
     assert!((1..60).contains(&changed.len()));
     // Every decoy that changed now has the shape of bob's credential.
-    assert!(changed.iter().all(|(_, asked)| look(asked) == (64, "9000".to_owned())));
+    assert!(changed.iter().all(|(_, challenge)| shape(challenge) == (64, "9000".to_owned())));
 }
 
 #[test]
-fn a_token_lets_in_as_its_owner_until_it_expires_or_is_removed() {
-    let mut world = World::new();
-    let secret = world.make_token("lasting", 2 * NOW_MS);
-    let over = world.make_token("over", NOW_MS - 1);
-    let holder = world.show_token("lasting", &secret).unwrap();
+fn token_authenticates_as_owner_until_expired_or_removed() {
+    let mut fixture = Fixture::new();
+    let secret = fixture.create_token("lasting", 2 * NOW_MS);
+    let expired = fixture.create_token("over", NOW_MS - 1);
+    let holder = fixture.use_token("lasting", &secret).unwrap();
     assert_eq!(holder.principal().to_string(), "User:alice");
-    assert!(holder.is_by_delegation_token());
-    assert!(world.serves(&holder));
-    assert!(world.show_token("lasting", &over).is_none());
-    assert!(world.show_token("unknown", &secret).is_none());
+    assert!(holder.uses_delegation_token());
+    assert!(fixture.serves(&holder));
+    assert!(fixture.use_token("lasting", &expired).is_none());
+    assert!(fixture.use_token("unknown", &secret).is_none());
     // Tokens and passwords are not interchangeable.
-    assert!(world.log_in("lasting", &secret).is_none());
-    world.set_password("bob", "1");
-    assert!(world.show_token("bob", "1").is_none());
-    assert!(!world.log_in("bob", "1").unwrap().is_by_delegation_token());
+    assert!(fixture.authenticate("lasting", &secret).is_none());
+    fixture.set_password("bob", "1");
+    assert!(fixture.use_token("bob", "1").is_none());
+    assert!(!fixture.authenticate("bob", "1").unwrap().uses_delegation_token());
 
-    assert!(world.show_token("over", &over).is_none());
+    assert!(fixture.use_token("over", &expired).is_none());
     // The owner shortens the token's expiry.
-    world.make_token("lasting", NOW_MS - 1);
-    assert!(!world.serves(&holder));
-    world.make_token("lasting", 2 * NOW_MS);
-    assert!(world.serves(&holder));
-    world.commit(MetadataRecord::RemoveDelegationToken { token_id: "lasting".into() });
-    assert!(!world.serves(&holder));
-    assert!(world.show_token("lasting", &secret).is_none());
+    fixture.create_token("lasting", NOW_MS - 1);
+    assert!(!fixture.serves(&holder));
+    fixture.create_token("lasting", 2 * NOW_MS);
+    assert!(fixture.serves(&holder));
+    fixture.commit(MetadataRecord::RemoveDelegationToken { token_id: "lasting".into() });
+    assert!(!fixture.serves(&holder));
+    assert!(fixture.use_token("lasting", &secret).is_none());
 }

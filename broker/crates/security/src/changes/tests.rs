@@ -3,7 +3,7 @@
 use controller::ApiError;
 use controller::command::{
     AlterClientQuotas, AlterConfigs, AlterConfigsResult, QuotaAlteration, QuotaAlterationResult,
-    ScramDeletion, UserResult,
+    ScramDeletion, ScramUserResult,
 };
 use controller::image::security::ScramCredential;
 use protocol_codec::ErrorCode;
@@ -22,7 +22,7 @@ fn configs_of(kind: ConfigResourceType, name: &str, set: &[(&str, &str)]) -> Con
 }
 
 #[test]
-fn values_are_shown_unless_they_may_be_secrets() {
+fn redacts_possibly_sensitive_values() {
     let broker = configs_of(
         ConfigResourceType::Broker,
         "1",
@@ -33,29 +33,32 @@ fn values_are_shown_unless_they_may_be_secrets() {
         ],
     );
     let topic = configs_of(ConfigResourceType::Topic, "letters", &[("retention.ms", "1")]);
-    let refused = configs_of(ConfigResourceType::Topic, "others", &[("retention.ms", "x")]);
+    let rejected = configs_of(ConfigResourceType::Topic, "others", &[("retention.ms", "x")]);
     let result = |change: &ConfigChange, result| AlterConfigsResult {
         resource: change.resource.clone(),
         result,
     };
-    let results = vec![result(&broker, Ok(())), result(&topic, Ok(())), result(&refused, failed())];
-    let alter = AlterConfigs { changes: vec![broker, topic, refused], validate_only: false };
-    let said =
-        changes(&Command::AlterConfigs(alter.clone()), &Outcome::AlterConfigs(results.clone()));
+    let results =
+        vec![result(&broker, Ok(())), result(&topic, Ok(())), result(&rejected, failed())];
+    let alter = AlterConfigs { changes: vec![broker, topic, rejected], validate_only: false };
+    let lines = changes(
+        &Command::AlterConfigs(alter.clone()),
+        &CommandOutcome::AlterConfigs(results.clone()),
+    );
     assert_eq!(
-        said,
+        lines,
         [
             "changed configs of broker 1: listener.name.clients.ssl.keystore.password=[hidden] \
              of.a.plugin=[hidden] log.cleaner.threads=2",
             "changed configs of topic letters: retention.ms=1",
         ]
     );
-    let only_asked = Command::AlterConfigs(AlterConfigs { validate_only: true, ..alter });
-    assert!(changes(&only_asked, &Outcome::AlterConfigs(results)).is_empty());
+    let validate_only = Command::AlterConfigs(AlterConfigs { validate_only: true, ..alter });
+    assert!(changes(&validate_only, &CommandOutcome::AlterConfigs(results)).is_empty());
 }
 
 #[test]
-fn users_and_quotas_are_named_if_they_were_changed() {
+fn logs_only_successful_user_and_quota_changes() {
     let credential = |user: &str| ScramCredential {
         user: user.into(),
         mechanism: 2,
@@ -68,9 +71,9 @@ fn users_and_quotas_are_named_if_they_were_changed() {
         deletions: vec![ScramDeletion { user: "bob".into(), mechanism: 1 }],
         upsertions: vec![credential("alice"), credential("carol")],
     };
-    let user = |user: &str, result| UserResult { user: user.into(), result };
+    let user = |user: &str, result| ScramUserResult { user: user.into(), result };
     let results = vec![user("alice", Ok(())), user("bob", Ok(())), user("carol", failed())];
-    let outcome = Outcome::AlterUserScramCredentials(results);
+    let outcome = CommandOutcome::AlterUserScramCredentials(results);
     assert_eq!(
         changes(&Command::AlterUserScramCredentials(alter), &outcome),
         [
@@ -84,7 +87,7 @@ fn users_and_quotas_are_named_if_they_were_changed() {
     let alterations = vec![QuotaAlteration { entity: entity.clone(), ops }];
     let alter = AlterClientQuotas { alterations, validate_only: false };
     let outcome =
-        Outcome::AlterClientQuotas(vec![QuotaAlterationResult { entity, result: Ok(()) }]);
+        CommandOutcome::AlterClientQuotas(vec![QuotaAlterationResult { entity, result: Ok(()) }]);
     assert_eq!(
         changes(&Command::AlterClientQuotas(alter), &outcome),
         ["set the quotas of default client-id, user alice: producer_byte_rate=1024, \

@@ -6,7 +6,7 @@ use broker_common::java_text;
 use broker_config::ClaimRules;
 use serde_json::Value;
 
-use super::jws::Object;
+use super::jws::JsonObject;
 
 /// The subject and expiry of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum ClaimError {
 ///
 /// # Errors
 /// A required claim is missing or invalid, or the token is expired or not yet valid.
-pub fn check(rules: &ClaimRules, claims: &Object, now_ms: i64) -> Result<Bearer, ClaimError> {
+pub fn check(rules: &ClaimRules, claims: &JsonObject, now_ms: i64) -> Result<Bearer, ClaimError> {
     let now = now_ms.div_euclid(1000);
     let expires = seconds(claims, "exp")?;
     let issued = seconds(claims, "iat")?;
@@ -73,7 +73,7 @@ pub fn check(rules: &ClaimRules, claims: &Object, now_ms: i64) -> Result<Bearer,
     Ok(Bearer { name: name.to_owned(), expires_ms: expires.saturating_mul(1000) })
 }
 
-fn check_audience(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
+fn check_audience(rules: &ClaimRules, claims: &JsonObject) -> Result<(), ClaimError> {
     if rules.expected_audience.is_empty() {
         return Ok(());
     }
@@ -90,7 +90,7 @@ fn check_audience(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError>
     }
 }
 
-fn check_issuer(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
+fn check_issuer(rules: &ClaimRules, claims: &JsonObject) -> Result<(), ClaimError> {
     let Some(expected) = &rules.expected_issuer else { return Ok(()) };
     match claims.get("iss") {
         Some(Value::String(issuer)) if issuer == expected => Ok(()),
@@ -102,7 +102,7 @@ fn check_issuer(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
 }
 
 /// Rejects duplicate and empty scopes, as Kafka does. Scopes are not otherwise used.
-fn check_scope(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
+fn check_scope(rules: &ClaimRules, claims: &JsonObject) -> Result<(), ClaimError> {
     let name = &rules.scope_claim_name;
     let scopes = match claims.get(name) {
         Some(Value::Array(scopes)) => scopes.as_slice(),
@@ -118,7 +118,7 @@ fn check_scope(rules: &ClaimRules, claims: &Object) -> Result<(), ClaimError> {
 }
 
 /// Reads a time claim as whole seconds since the Unix epoch.
-fn seconds(claims: &Object, name: &str) -> Result<i64, ClaimError> {
+fn seconds(claims: &JsonObject, name: &str) -> Result<i64, ClaimError> {
     let found = claims.get(name);
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates at i64::MAX")]
     let number = found.and_then(|n| n.as_i64().or_else(|| n.as_f64().map(|n| n as i64)));

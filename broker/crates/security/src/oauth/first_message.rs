@@ -6,7 +6,7 @@ const SEPARATOR: char = '\u{1}';
 
 /// A parsed client initial response.
 #[derive(Debug, PartialEq, Eq)]
-pub struct FirstMessage<'a> {
+pub struct InitialResponse<'a> {
     /// If empty, the token's subject is used.
     pub authorization_id: &'a str,
     pub token: &'a str,
@@ -14,7 +14,7 @@ pub struct FirstMessage<'a> {
 
 /// A malformed initial response, with Kafka's error message. It is logged but not sent to the client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Malformed {
+pub enum MalformedResponse {
     #[error("Invalid OAUTHBEARER client first message")]
     Message,
     #[error("Invalid OAUTHBEARER client first message: 'auth' not specified")]
@@ -25,54 +25,54 @@ pub enum Malformed {
     Scheme,
 }
 
-impl<'a> FirstMessage<'a> {
+impl<'a> InitialResponse<'a> {
     /// Parses an initial response.
     ///
     /// # Errors
     /// The message is malformed or has no bearer token.
-    pub fn parse(message: &'a [u8]) -> Result<Self, Malformed> {
+    pub fn parse(message: &'a [u8]) -> Result<Self, MalformedResponse> {
         // A valid message is pure ASCII.
-        let text = std::str::from_utf8(message).map_err(|_| Malformed::Message)?;
-        let rest = text.strip_prefix("n,").ok_or(Malformed::Message)?;
-        let (name, pairs) = rest.split_once(',').ok_or(Malformed::Message)?;
+        let text = std::str::from_utf8(message).map_err(|_| MalformedResponse::Message)?;
+        let rest = text.strip_prefix("n,").ok_or(MalformedResponse::Message)?;
+        let (name, pairs) = rest.split_once(',').ok_or(MalformedResponse::Message)?;
         let authorization_id = match name.strip_prefix("a=") {
             Some(name) if is_sasl_name(name) => name,
             None if name.is_empty() => "",
-            _ => return Err(Malformed::Message),
+            _ => return Err(MalformedResponse::Message),
         };
         let pairs = pairs.strip_prefix(SEPARATOR).and_then(|pairs| pairs.strip_suffix(SEPARATOR));
         let mut auth = None;
         // Each pair ends with a separator.
-        let pairs = pairs.ok_or(Malformed::Message)?;
+        let pairs = pairs.ok_or(MalformedResponse::Message)?;
         if !pairs.is_empty() {
-            let pairs = pairs.strip_suffix(SEPARATOR).ok_or(Malformed::Message)?;
+            let pairs = pairs.strip_suffix(SEPARATOR).ok_or(MalformedResponse::Message)?;
             for pair in pairs.split(SEPARATOR) {
-                let (key, value) = pair.split_once('=').ok_or(Malformed::Message)?;
+                let (key, value) = pair.split_once('=').ok_or(MalformedResponse::Message)?;
                 if !is_key(key) || !is_value(value) {
-                    return Err(Malformed::Message);
+                    return Err(MalformedResponse::Message);
                 }
                 if key == "auth" {
                     auth = Some(value);
                 }
             }
         }
-        let token = token(auth.ok_or(Malformed::NoAuth)?)?;
+        let token = token(auth.ok_or(MalformedResponse::NoAuth)?)?;
         Ok(Self { authorization_id, token })
     }
 }
 
 /// Extracts the token from `Bearer TOKEN`.
-fn token(auth: &str) -> Result<&str, Malformed> {
-    let (scheme, rest) = auth.split_once(' ').ok_or(Malformed::Auth)?;
+fn token(auth: &str) -> Result<&str, MalformedResponse> {
+    let (scheme, rest) = auth.split_once(' ').ok_or(MalformedResponse::Auth)?;
     let token = rest.trim_start_matches(' ');
     let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let is_of_token = |c: char| is_word(c) || "-~+/.".contains(c);
+    let is_token_char = |c: char| is_word(c) || "-~+/.".contains(c);
     let unpadded = token.trim_end_matches('=');
     let is_scheme = !scheme.is_empty() && scheme.chars().all(is_word);
-    if !is_scheme || unpadded.is_empty() || !unpadded.chars().all(is_of_token) {
-        return Err(Malformed::Auth);
+    if !is_scheme || unpadded.is_empty() || !unpadded.chars().all(is_token_char) {
+        return Err(MalformedResponse::Auth);
     }
-    if scheme.eq_ignore_ascii_case("bearer") { Ok(token) } else { Err(Malformed::Scheme) }
+    if scheme.eq_ignore_ascii_case("bearer") { Ok(token) } else { Err(MalformedResponse::Scheme) }
 }
 
 /// Returns whether `name` is a `saslname`, in which `,` and `=` are escaped as `=2C` and `=3D`.
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_of_clients_are_read() {
+    fn parses_valid_messages() {
         for (message, authorization_id, token) in [
             ("n,,\u{1}auth=Bearer a.b-c_~+/9==\u{1}\u{1}", "", "a.b-c_~+/9=="),
             ("n,a=alice,\u{1}auth=bearer   x\u{1}\u{1}", "alice", "x"),
@@ -102,34 +102,34 @@ mod tests {
             // The last duplicate key wins.
             ("n,,\u{1}auth=Bearer x\u{1}auth=Bearer y\u{1}\u{1}", "", "y"),
         ] {
-            let expected = FirstMessage { authorization_id, token };
-            assert_eq!(FirstMessage::parse(message.as_bytes()), Ok(expected), "{message:?}");
+            let expected = InitialResponse { authorization_id, token };
+            assert_eq!(InitialResponse::parse(message.as_bytes()), Ok(expected), "{message:?}");
         }
     }
 
     #[test]
-    fn what_is_no_message_is_refused() {
+    fn rejects_malformed_messages() {
         for (message, expected) in [
-            ("", Malformed::Message),
-            ("\u{1}", Malformed::Message),
-            ("y,,\u{1}auth=Bearer x\u{1}\u{1}", Malformed::Message),
-            ("n,b=a,\u{1}auth=Bearer x\u{1}\u{1}", Malformed::Message),
-            ("n,a=,\u{1}auth=Bearer x\u{1}\u{1}", Malformed::Message),
-            ("n,a=a=b,\u{1}auth=Bearer x\u{1}\u{1}", Malformed::Message),
-            ("n,,auth=Bearer x\u{1}\u{1}", Malformed::Message),
-            ("n,,\u{1}auth=Bearer x\u{1}", Malformed::Message),
-            ("n,,\u{1}auth=Bearer x", Malformed::Message),
-            ("n,,\u{1}a1=b\u{1}auth=Bearer x\u{1}\u{1}", Malformed::Message),
-            ("n,,\u{1}a=\u{1}auth=Bearer x\u{1}\u{1}", Malformed::Message),
-            ("n,,\u{1}auth=Bearer ü\u{1}\u{1}", Malformed::Message),
-            ("n,,\u{1}\u{1}", Malformed::NoAuth),
-            ("n,,\u{1}a=b\u{1}\u{1}", Malformed::NoAuth),
-            ("n,,\u{1}auth=Bearer\u{1}\u{1}", Malformed::Auth),
-            ("n,,\u{1}auth=Bearer =\u{1}\u{1}", Malformed::Auth),
-            ("n,,\u{1}auth=Bearer x y\u{1}\u{1}", Malformed::Auth),
-            ("n,,\u{1}auth=Basic x\u{1}\u{1}", Malformed::Scheme),
+            ("", MalformedResponse::Message),
+            ("\u{1}", MalformedResponse::Message),
+            ("y,,\u{1}auth=Bearer x\u{1}\u{1}", MalformedResponse::Message),
+            ("n,b=a,\u{1}auth=Bearer x\u{1}\u{1}", MalformedResponse::Message),
+            ("n,a=,\u{1}auth=Bearer x\u{1}\u{1}", MalformedResponse::Message),
+            ("n,a=a=b,\u{1}auth=Bearer x\u{1}\u{1}", MalformedResponse::Message),
+            ("n,,auth=Bearer x\u{1}\u{1}", MalformedResponse::Message),
+            ("n,,\u{1}auth=Bearer x\u{1}", MalformedResponse::Message),
+            ("n,,\u{1}auth=Bearer x", MalformedResponse::Message),
+            ("n,,\u{1}a1=b\u{1}auth=Bearer x\u{1}\u{1}", MalformedResponse::Message),
+            ("n,,\u{1}a=\u{1}auth=Bearer x\u{1}\u{1}", MalformedResponse::Message),
+            ("n,,\u{1}auth=Bearer ü\u{1}\u{1}", MalformedResponse::Message),
+            ("n,,\u{1}\u{1}", MalformedResponse::NoAuth),
+            ("n,,\u{1}a=b\u{1}\u{1}", MalformedResponse::NoAuth),
+            ("n,,\u{1}auth=Bearer\u{1}\u{1}", MalformedResponse::Auth),
+            ("n,,\u{1}auth=Bearer =\u{1}\u{1}", MalformedResponse::Auth),
+            ("n,,\u{1}auth=Bearer x y\u{1}\u{1}", MalformedResponse::Auth),
+            ("n,,\u{1}auth=Basic x\u{1}\u{1}", MalformedResponse::Scheme),
         ] {
-            assert_eq!(FirstMessage::parse(message.as_bytes()), Err(expected), "{message:?}");
+            assert_eq!(InitialResponse::parse(message.as_bytes()), Err(expected), "{message:?}");
         }
     }
 }

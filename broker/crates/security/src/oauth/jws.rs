@@ -8,7 +8,7 @@ use base64::prelude::Engine as _;
 use serde_json::{Map, Value};
 
 /// A JSON object.
-pub type Object = Map<String, Value>;
+pub type JsonObject = Map<String, Value>;
 
 /// Accepts padding, because some providers add it and Java allows it.
 const BASE64: GeneralPurpose = GeneralPurpose::new(
@@ -24,9 +24,9 @@ const JSON_VALUES_MAX: usize = 10_000;
 
 /// A parsed but unverified JWT.
 #[derive(Debug)]
-pub struct Jws<'a> {
-    pub header: Object,
-    pub claims: Object,
+pub struct Jwt<'a> {
+    pub header: JsonObject,
+    pub claims: JsonObject,
     /// The signing input, `HEADER.CLAIMS`.
     pub signed: &'a str,
     pub signature: Vec<u8>,
@@ -34,7 +34,7 @@ pub struct Jws<'a> {
 
 /// The reason why a token cannot be parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NoJws {
+pub enum MalformedJwt {
     #[error("it does not have three parts")]
     Parts,
     #[error("one of its parts is not valid base64")]
@@ -47,16 +47,16 @@ pub enum NoJws {
     TooManyValues,
 }
 
-impl<'a> Jws<'a> {
+impl<'a> Jwt<'a> {
     /// Parses a token without verifying it.
     ///
     /// # Errors
     /// The token is malformed or has too many JSON values.
-    pub fn parse(token: &'a str) -> Result<Self, NoJws> {
-        let (signed, signature) = token.rsplit_once('.').ok_or(NoJws::Parts)?;
-        let (header, claims) = signed.split_once('.').ok_or(NoJws::Parts)?;
+    pub fn parse(token: &'a str) -> Result<Self, MalformedJwt> {
+        let (signed, signature) = token.rsplit_once('.').ok_or(MalformedJwt::Parts)?;
+        let (header, claims) = signed.split_once('.').ok_or(MalformedJwt::Parts)?;
         if claims.contains('.') {
-            return Err(NoJws::Parts);
+            return Err(MalformedJwt::Parts);
         }
         Ok(Self {
             header: parse_object(header)?,
@@ -68,7 +68,7 @@ impl<'a> Jws<'a> {
 
     /// Returns the remaining lifetime according to the `exp` claim. A client uses this on its own token, without
     /// verifying it.
-    pub fn life(&self, now_ms: i64) -> Option<Duration> {
+    pub fn remaining_lifetime(&self, now_ms: i64) -> Option<Duration> {
         let expires = self.claims.get("exp")?.as_f64()?;
         Some(Duration::try_from_secs_f64(expires - now_ms as f64 / 1000.0).unwrap_or_default())
     }
@@ -79,21 +79,21 @@ impl<'a> Jws<'a> {
     }
 }
 
-fn parse_object(part: &str) -> Result<Object, NoJws> {
+fn parse_object(part: &str) -> Result<JsonObject, MalformedJwt> {
     let json = decode(part)?;
     // This also counts punctuation inside strings, so it is an upper bound.
     if json.iter().filter(|byte| matches!(byte, b',' | b'{' | b'[')).count() > JSON_VALUES_MAX {
-        return Err(NoJws::TooManyValues);
+        return Err(MalformedJwt::TooManyValues);
     }
-    serde_json::from_slice(&json).map_err(|_| NoJws::Json)
+    serde_json::from_slice(&json).map_err(|_| MalformedJwt::Json)
 }
 
 /// Decodes base64url, with or without padding.
 ///
 /// # Errors
 /// The text is not valid base64url.
-pub fn decode(text: &str) -> Result<Vec<u8>, NoJws> {
-    BASE64.decode(text).map_err(|_| NoJws::Base64)
+pub fn decode(text: &str) -> Result<Vec<u8>, MalformedJwt> {
+    BASE64.decode(text).map_err(|_| MalformedJwt::Base64)
 }
 
 #[cfg(test)]
@@ -106,7 +106,7 @@ mod tests {
             let claims = serde_json::json!({ "groups": vec!["group"; groups] }).to_string();
             format!("{}.{}.", BASE64.encode("{}"), BASE64.encode(claims))
         };
-        assert!(Jws::parse(&token(JSON_VALUES_MAX / 2)).is_ok());
-        assert_eq!(Jws::parse(&token(JSON_VALUES_MAX)).unwrap_err(), NoJws::TooManyValues);
+        assert!(Jwt::parse(&token(JSON_VALUES_MAX / 2)).is_ok());
+        assert_eq!(Jwt::parse(&token(JSON_VALUES_MAX)).unwrap_err(), MalformedJwt::TooManyValues);
     }
 }

@@ -8,30 +8,30 @@ use aws_lc_rs::signature::{
 };
 use serde_json::Value;
 
-use super::jws::{Jws, Object, decode};
+use super::jws::{JsonObject, Jwt, decode};
 
 /// The maximum number of keys to try for a token without a `kid`. Providers typically have two or three.
 const KEYS_TRIED_MAX: usize = 8;
 
 /// The maximum number of characters of untrusted text to log.
-const SHOWN_MAX: usize = 80;
+const LOGGED_CHARS_MAX: usize = 80;
 
 /// A set of public keys for verifying signatures.
 #[derive(Debug, Default)]
-pub struct KeySet {
-    keys: Vec<Key>,
+pub struct Jwks {
+    keys: Vec<Jwk>,
 }
 
 #[derive(Debug)]
-struct Key {
+struct Jwk {
     id: Option<String>,
     /// The key's `alg`, which restricts it to that algorithm.
     algorithm: Option<String>,
-    material: Material,
+    material: KeyMaterial,
 }
 
 #[derive(Debug)]
-enum Material {
+enum KeyMaterial {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     Ec { curve: &'static Curve, point: Vec<u8> },
     Ed25519(Vec<u8>),
@@ -68,7 +68,7 @@ static CURVES: [Curve; 3] = [
 
 /// The reason why a token's signature could not be verified.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unverified {
+pub enum VerifyError {
     /// No key matches. The provider may have just rotated its keys.
     #[error("the identity provider has no key for it (kid {kid:?}, alg {algorithm:?})")]
     NoKey { kid: Option<String>, algorithm: String },
@@ -78,7 +78,7 @@ pub enum Unverified {
     Critical(String),
 }
 
-impl KeySet {
+impl Jwks {
     /// Parses `{"keys": [...]}`. Keys that are not for signatures or have an unknown type are skipped.
     ///
     /// # Errors
@@ -87,8 +87,8 @@ impl KeySet {
         let set: Value = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         let keys =
             set.get("keys").and_then(Value::as_array).ok_or("the JWKS has no \"keys\" array")?;
-        let keys: Vec<Key> =
-            keys.iter().filter_map(Value::as_object).filter_map(Key::parse).collect();
+        let keys: Vec<Jwk> =
+            keys.iter().filter_map(Value::as_object).filter_map(Jwk::parse).collect();
         if keys.is_empty() {
             return Err("the JWKS has no usable signature key".to_owned());
         }
@@ -99,36 +99,39 @@ impl KeySet {
     ///
     /// # Errors
     /// No key matches, the signature is invalid, or the token has a `crit` header.
-    pub fn verify(&self, jws: &Jws<'_>) -> Result<(), Unverified> {
-        if let Some(critical) = jws.header.get("crit") {
-            return Err(Unverified::Critical(shown(&critical.to_string())));
+    pub fn verify(&self, jwt: &Jwt<'_>) -> Result<(), VerifyError> {
+        if let Some(critical) = jwt.header.get("crit") {
+            return Err(VerifyError::Critical(truncate_for_log(&critical.to_string())));
         }
-        let algorithm = jws.header("alg").unwrap_or_default();
-        let kid = jws.header("kid");
-        let fits = |key: &&Key| {
+        let algorithm = jwt.header("alg").unwrap_or_default();
+        let kid = jwt.header("kid");
+        let fits = |key: &&Jwk| {
             (kid.is_none() || key.id.as_deref() == kid)
                 && key.algorithm.as_deref().is_none_or(|only| only == algorithm)
-                && key.material.takes(algorithm)
+                && key.material.supports(algorithm)
         };
         let mut fitting = self.keys.iter().filter(fits).take(KEYS_TRIED_MAX).peekable();
         if fitting.peek().is_none() {
-            return Err(Unverified::NoKey { kid: kid.map(shown), algorithm: shown(algorithm) });
+            return Err(VerifyError::NoKey {
+                kid: kid.map(truncate_for_log),
+                algorithm: truncate_for_log(algorithm),
+            });
         }
         let has_signed =
-            |key: &Key| key.material.has_signed(algorithm, jws.signed.as_bytes(), &jws.signature);
-        if fitting.any(has_signed) { Ok(()) } else { Err(Unverified::Signature) }
+            |key: &Jwk| key.material.has_signed(algorithm, jwt.signed.as_bytes(), &jwt.signature);
+        if fitting.any(has_signed) { Ok(()) } else { Err(VerifyError::Signature) }
     }
 }
 
-impl Key {
-    fn parse(key: &Object) -> Option<Self> {
+impl Jwk {
+    fn parse(key: &JsonObject) -> Option<Self> {
         let text = |name| key.get(name).and_then(Value::as_str);
         let bytes = |name| decode(text(name)?).ok();
         if text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
         let material = match text("kty")? {
-            "RSA" => Material::Rsa { n: bytes("n")?, e: bytes("e")? },
+            "RSA" => KeyMaterial::Rsa { n: bytes("n")?, e: bytes("e")? },
             "EC" => {
                 let curve = CURVES.iter().find(|curve| text("crv") == Some(curve.name))?;
                 let mut point = vec![4];
@@ -138,9 +141,9 @@ impl Key {
                     point.extend(std::iter::repeat_n(0, missing));
                     point.extend(coordinate);
                 }
-                Material::Ec { curve, point }
+                KeyMaterial::Ec { curve, point }
             }
-            "OKP" if text("crv") == Some("Ed25519") => Material::Ed25519(bytes("x")?),
+            "OKP" if text("crv") == Some("Ed25519") => KeyMaterial::Ed25519(bytes("x")?),
             _ => return None,
         };
         let owned = |name| text(name).map(str::to_owned);
@@ -148,8 +151,8 @@ impl Key {
     }
 }
 
-impl Material {
-    fn takes(&self, algorithm: &str) -> bool {
+impl KeyMaterial {
+    fn supports(&self, algorithm: &str) -> bool {
         match self {
             Self::Rsa { .. } => rsa(algorithm).is_some(),
             Self::Ec { curve, .. } => curve.algorithm == algorithm,
@@ -174,8 +177,8 @@ impl Material {
     }
 }
 
-fn shown(text: &str) -> String {
-    text.chars().take(SHOWN_MAX).collect()
+fn truncate_for_log(text: &str) -> String {
+    text.chars().take(LOGGED_CHARS_MAX).collect()
 }
 
 fn rsa(algorithm: &str) -> Option<&'static RsaParameters> {

@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use broker_config::tls::StoreConfig;
-use broker_config::{KeySource, Pace};
+use broker_config::{JwksRefresh, KeySource};
 use parking_lot::{Condvar, Mutex};
-use storage::attempt;
+use storage::catch_panic;
 
-use super::key_set::KeySet;
+use super::key_set::Jwks;
 use crate::http_client::agent;
 
 /// The size limit of a JWKS, which typically has a few kilobytes.
 const KEYS_BYTES_MAX: u64 = 1 << 20;
 
 /// The timeout of a JWKS request. It matches jose4j, which Kafka uses.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The minimum time between refreshes triggered by unknown keys, so that forged tokens cannot flood the provider.
 const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,41 +29,41 @@ const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(1);
 const FILE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Bounds for the configured delays. A shorter one would busy-loop, and a longer one could overflow `Instant`.
-const PAUSE_MIN: Duration = Duration::from_millis(10);
-const PAUSE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const DELAY_MIN: Duration = Duration::from_millis(10);
+const DELAY_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The cached keys of one identity provider.
 #[derive(Debug)]
-pub struct Provider {
-    keys: ArcSwap<KeySet>,
-    wishes: Arc<Wishes>,
+pub struct JwksProvider {
+    keys: ArcSwap<Jwks>,
+    signal: Arc<RefreshSignal>,
 }
 
 /// Wakes the refresh thread.
 #[derive(Debug, Default)]
-struct Wishes {
-    state: Mutex<Wish>,
+struct RefreshSignal {
+    state: Mutex<RefreshRequest>,
     changed: Condvar,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Wish {
+enum RefreshRequest {
     #[default]
-    Nothing,
+    Idle,
     /// A token uses an unknown key.
-    Keys,
+    Refresh,
     /// The provider was dropped.
-    End,
+    Stop,
 }
 
-impl Provider {
+impl JwksProvider {
     /// Starts the refresh thread. All tokens are rejected until the keys are loaded.
-    pub fn start(source: KeySource, pace: Pace) -> Arc<Self> {
-        let wishes = Arc::new(Wishes::default());
-        let provider = Arc::new(Self { keys: ArcSwap::default(), wishes: wishes.clone() });
-        let keeper = Keeper { source, pace, provider: Arc::downgrade(&provider), wishes };
+    pub fn start(source: KeySource, refresh: JwksRefresh) -> Arc<Self> {
+        let signal = Arc::new(RefreshSignal::default());
+        let provider = Arc::new(Self { keys: ArcSwap::default(), signal: signal.clone() });
+        let refresher = Refresher { source, refresh, provider: Arc::downgrade(&provider), signal };
         let thread = std::thread::Builder::new().name("oauth-keys".to_owned());
-        if let Err(error) = thread.spawn(move || keeper.run()) {
+        if let Err(error) = thread.spawn(move || refresher.run()) {
             tracing::error!(
                 "Failed to start the JWKS refresh thread, so all tokens will be rejected: {error}"
             );
@@ -72,41 +72,42 @@ impl Provider {
     }
 
     /// Returns the current keys.
-    pub fn keys(&self) -> Arc<KeySet> {
+    pub fn keys(&self) -> Arc<Jwks> {
         self.keys.load_full()
     }
 
     /// Requests an early refresh, because a token uses an unknown key.
-    pub fn miss_key(&self) {
-        self.wishes.tell(Wish::Keys);
+    pub fn request_refresh(&self) {
+        self.signal.send(RefreshRequest::Refresh);
     }
 }
 
-impl Drop for Provider {
+impl Drop for JwksProvider {
     fn drop(&mut self) {
-        self.wishes.tell(Wish::End);
+        self.signal.send(RefreshRequest::Stop);
     }
 }
 
-impl Wishes {
-    fn tell(&self, wish: Wish) {
-        *self.state.lock() = wish;
+impl RefreshSignal {
+    fn send(&self, request: RefreshRequest) {
+        *self.state.lock() = request;
         self.changed.notify_one();
     }
 
     /// Waits until `until` or a request. A refresh request is delayed until `earliest_refresh`.
-    fn wait(&self, until: Instant, for_keys: Instant) -> Wish {
+    fn wait(&self, until: Instant, earliest_refresh: Instant) -> RefreshRequest {
         let mut state = self.state.lock();
         loop {
             let now = Instant::now();
             match *state {
-                Wish::End => return Wish::End,
+                RefreshRequest::Stop => return RefreshRequest::Stop,
                 _ if now >= until => break,
-                Wish::Keys if now >= for_keys => break,
-                Wish::Keys => {
-                    let _timed_out = self.changed.wait_until(&mut state, for_keys.min(until));
+                RefreshRequest::Refresh if now >= earliest_refresh => break,
+                RefreshRequest::Refresh => {
+                    let _timed_out =
+                        self.changed.wait_until(&mut state, earliest_refresh.min(until));
                 }
-                Wish::Nothing => {
+                RefreshRequest::Idle => {
                     let _timed_out = self.changed.wait_until(&mut state, until);
                 }
             }
@@ -116,56 +117,56 @@ impl Wishes {
 }
 
 /// The state of the refresh thread.
-struct Keeper {
+struct Refresher {
     source: KeySource,
-    pace: Pace,
-    provider: Weak<Provider>,
-    wishes: Arc<Wishes>,
+    refresh: JwksRefresh,
+    provider: Weak<JwksProvider>,
+    signal: Arc<RefreshSignal>,
 }
 
-impl Keeper {
+impl Refresher {
     fn run(self) {
-        let mut failed: u32 = 0;
+        let mut failures: u32 = 0;
         let mut last = None;
         loop {
-            let read = attempt("fetching the JWKS", || read(&self.source))
+            let read = catch_panic("fetching the JWKS", || read(&self.source))
                 .unwrap_or_else(|| Err("the fetch panicked".to_owned()));
             let Some(provider) = self.provider.upgrade() else { return };
-            let pause = match read.and_then(|bytes| self.take(bytes, &mut last, &provider)) {
+            let delay = match read.and_then(|bytes| self.update_keys(bytes, &mut last, &provider)) {
                 Ok(()) => {
-                    failed = 0;
-                    interval(&self.source, self.pace)
+                    failures = 0;
+                    interval(&self.source, self.refresh)
                 }
-                Err(why) => {
+                Err(error) => {
                     // Log only the first of consecutive failures.
-                    if failed == 0 {
+                    if failures == 0 {
                         let source = name(&self.source);
                         tracing::warn!(
-                            "Failed to read the JWKS from {source}, keeping the previous keys: {why}"
+                            "Failed to read the JWKS from {source}, keeping the previous keys: {error}"
                         );
                     }
-                    let pause = self.pace.backoff.saturating_mul(1 << failed.min(20));
-                    failed += 1;
-                    pause.min(self.pace.backoff_max)
+                    let delay = self.refresh.backoff.saturating_mul(1 << failures.min(20));
+                    failures += 1;
+                    delay.min(self.refresh.backoff_max)
                 }
             };
             drop(provider);
-            let (now, pause) = (Instant::now(), pause.clamp(PAUSE_MIN, PAUSE_MAX));
-            if self.wishes.wait(now + pause, now + UNKNOWN_KEY_INTERVAL) == Wish::End {
+            let (now, delay) = (Instant::now(), delay.clamp(DELAY_MIN, DELAY_MAX));
+            if self.signal.wait(now + delay, now + UNKNOWN_KEY_INTERVAL) == RefreshRequest::Stop {
                 return;
             }
         }
     }
 
     /// Parses and installs the keys, if they have changed.
-    fn take(
+    fn update_keys(
         &self,
         bytes: Vec<u8>,
         last: &mut Option<Vec<u8>>,
-        provider: &Provider,
+        provider: &JwksProvider,
     ) -> Result<(), String> {
         if last.as_ref() != Some(&bytes) {
-            provider.keys.store(Arc::new(KeySet::parse(&bytes)?));
+            provider.keys.store(Arc::new(Jwks::parse(&bytes)?));
             tracing::info!(source = %name(&self.source), "Loaded the JWKS of the identity provider");
             *last = Some(bytes);
         }
@@ -180,10 +181,10 @@ fn name(source: &KeySource) -> String {
     }
 }
 
-fn interval(source: &KeySource, pace: Pace) -> Duration {
+fn interval(source: &KeySource, refresh: JwksRefresh) -> Duration {
     match source {
-        KeySource::File(_) => FILE_INTERVAL.min(pace.refresh),
-        KeySource::Url { .. } => pace.refresh,
+        KeySource::File(_) => FILE_INTERVAL.min(refresh.interval),
+        KeySource::Url { .. } => refresh.interval,
     }
 }
 
@@ -201,8 +202,8 @@ fn read(source: &KeySource) -> Result<Vec<u8>, String> {
 
 fn fetch(url: &str, truststore: Option<&StoreConfig>) -> Result<Vec<u8>, String> {
     // Reload the CAs for each request, because they can be rotated too.
-    let agent = agent(url, truststore, ANSWER_MAX)?;
-    let mut answer = agent.get(url).call().map_err(|error| error.to_string())?;
-    let body = answer.body_mut().with_config().limit(KEYS_BYTES_MAX);
+    let agent = agent(url, truststore, FETCH_TIMEOUT)?;
+    let mut response = agent.get(url).call().map_err(|error| error.to_string())?;
+    let body = response.body_mut().with_config().limit(KEYS_BYTES_MAX);
     body.read_to_vec().map_err(|error| error.to_string())
 }

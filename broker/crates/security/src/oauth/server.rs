@@ -7,72 +7,75 @@ use broker_common::principal::Principal;
 use broker_config::{OauthConfig, SaslConfig};
 use parking_lot::Mutex;
 
-use super::Validator;
-use super::first_message::FirstMessage;
-use crate::sasl::{Credential, Login, Mechanism, Refusal, Step};
+use super::TokenValidator;
+use super::first_message::InitialResponse;
+use crate::sasl::{AuthFailure, Credential, Login, Mechanism, SaslStep};
 
 /// The client's acknowledgement of an error challenge.
-const UNDERSTOOD: &[u8] = b"\x01";
+const ERROR_ACK: &[u8] = b"\x01";
 
 /// The token validators of all listeners. Each refreshes the keys of one identity provider.
 #[derive(Debug, Default)]
-pub struct Validators(Mutex<Vec<(OauthConfig, Arc<Validator>)>>);
+pub struct TokenValidators(Mutex<Vec<(OauthConfig, Arc<TokenValidator>)>>);
 
-impl Validators {
+impl TokenValidators {
     /// Starts the validators that `config` needs and stops the others.
-    pub fn follow(&self, config: &SaslConfig) {
+    pub fn reconfigure(&self, config: &SaslConfig) {
         let mut started = self.0.lock();
-        started.retain(|(of, _)| config.oauth().any(|wanted| wanted == of));
+        started.retain(|(existing, _)| config.oauth().any(|wanted| wanted == existing));
         for wanted in config.oauth() {
-            if !started.iter().any(|(of, _)| of == wanted) {
-                started.push((wanted.clone(), Arc::new(Validator::start(wanted))));
+            if !started.iter().any(|(existing, _)| existing == wanted) {
+                started.push((wanted.clone(), Arc::new(TokenValidator::start(wanted))));
             }
         }
     }
 
     /// Returns the validator for `config`. If the config has just changed, it starts a temporary one.
-    pub fn of(&self, config: &OauthConfig) -> Arc<Validator> {
+    pub fn get(&self, config: &OauthConfig) -> Arc<TokenValidator> {
         let started = self.0.lock();
-        let known = started.iter().find(|(of, _)| of == config).map(|(_, one)| one.clone());
-        known.unwrap_or_else(|| Arc::new(Validator::start(config)))
+        let running = started
+            .iter()
+            .find(|(existing, _)| existing == config)
+            .map(|(_, validator)| validator.clone());
+        running.unwrap_or_else(|| Arc::new(TokenValidator::start(config)))
     }
 }
 
 /// The server side of one OAUTHBEARER exchange.
 #[derive(Debug)]
 pub struct OauthServer {
-    validator: Arc<Validator>,
+    validator: Arc<TokenValidator>,
     /// The rejection to return once the client acknowledges the error challenge.
-    refused: Option<Refusal>,
+    rejection: Option<AuthFailure>,
 }
 
 impl OauthServer {
     /// Starts an exchange that validates tokens with `validator`.
-    pub fn new(validator: Arc<Validator>) -> Self {
-        Self { validator, refused: None }
+    pub fn new(validator: Arc<TokenValidator>) -> Self {
+        Self { validator, rejection: None }
     }
 }
 
 impl Mechanism for OauthServer {
-    fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Refusal> {
-        if let Some(refused) = self.refused.take().filter(|_| message == UNDERSTOOD) {
-            return Err(refused);
+    fn step(&mut self, message: &[u8], now_ms: i64) -> Result<SaslStep, AuthFailure> {
+        if let Some(rejection) = self.rejection.take().filter(|_| message == ERROR_ACK) {
+            return Err(rejection);
         }
-        let first = FirstMessage::parse(message)
-            .map_err(|malformed| Refusal::silent(malformed.to_string()))?;
+        let first = InitialResponse::parse(message)
+            .map_err(|malformed| AuthFailure::private(malformed.to_string()))?;
         let bearer = match self.validator.validate(first.token, now_ms) {
             Ok(bearer) => bearer,
             Err(invalid) => {
-                let mut refusal = Refusal::told(invalid.told.clone());
-                refusal.why = format!("the token was rejected: {}", invalid.why);
-                self.refused = Some(refusal);
-                return Ok(Step::Challenge(invalid.told.into_bytes()));
+                let mut rejection = AuthFailure::public(invalid.client_error.clone());
+                rejection.reason = format!("the token was rejected: {}", invalid.reason);
+                self.rejection = Some(rejection);
+                return Ok(SaslStep::Challenge(invalid.client_error.into_bytes()));
             }
         };
-        let wanted = first.authorization_id;
-        if !wanted.is_empty() && wanted != bearer.name {
-            return Err(Refusal::told(format!(
-                "Authentication failed: Client requested an authorization id ({wanted}) that is different from \
+        let requested = first.authorization_id;
+        if !requested.is_empty() && requested != bearer.name {
+            return Err(AuthFailure::public(format!(
+                "Authentication failed: Client requested an authorization id ({requested}) that is different from \
                  the token's principal name ({})",
                 bearer.name
             )));
@@ -82,11 +85,11 @@ impl Mechanism for OauthServer {
             expires_at_ms: Some(bearer.expires_ms),
             credential: Credential::Bearer,
         };
-        Ok(Step::Done { answer: Vec::new(), login })
+        Ok(SaslStep::Done { response: Vec::new(), login })
     }
 
     /// A rejected token has no trustworthy username.
-    fn claims(&self) -> Option<&str> {
+    fn claimed_user(&self) -> Option<&str> {
         None
     }
 }

@@ -56,12 +56,12 @@ impl Rsa {
     }
 }
 
-fn key_set(keys: &[Value]) -> KeySet {
-    KeySet::parse(json!({ "keys": keys }).to_string().as_bytes()).unwrap()
+fn key_set(keys: &[Value]) -> Jwks {
+    Jwks::parse(json!({ "keys": keys }).to_string().as_bytes()).unwrap()
 }
 
 #[test]
-fn each_kind_of_key_vouches_for_its_own_tokens() {
+fn verifies_tokens_with_each_key_type() {
     let alice = Ok(Bearer { name: "alice".to_owned(), expires_ms: NOW_MS + 60_000 });
     let rsa = Rsa::new();
     let mut keys = vec![rsa.jwk("rsa")];
@@ -94,19 +94,19 @@ fn each_kind_of_key_vouches_for_its_own_tokens() {
 
     let set = key_set(&keys);
     for token in &tokens {
-        assert_eq!(signed(token, &rules(), &set, NOW_MS), alice);
+        assert_eq!(validate_signed(token, &rules(), &set, NOW_MS), alice);
         // Change the claims but keep the signature.
         let (header, rest) = token.split_once('.').unwrap();
         let mallory = base64(claims().to_string().replace("alice", "admin"));
         let forged = format!("{header}.{mallory}.{}", rest.split_once('.').unwrap().1);
-        let refused = signed(&forged, &rules(), &set, NOW_MS);
-        assert_eq!(refused, Err(Refused::Unverified(Unverified::Signature)));
+        let rejected = validate_signed(&forged, &rules(), &set, NOW_MS);
+        assert_eq!(rejected, Err(TokenError::Unverified(VerifyError::Signature)));
     }
 }
 
 /// Covers the classic JWT attacks: `alg=none`, and using the public key as an HMAC secret.
 #[test]
-fn a_token_does_not_choose_how_it_is_verified() {
+fn rejects_algorithm_confusion() {
     let rsa = Rsa::new();
     let set = key_set(&[rsa.jwk("a"), json!({"kty": "oct", "kid": "s", "k": base64("secret")})]);
     let public = rsa.0.public_key().as_der().unwrap();
@@ -115,7 +115,7 @@ fn a_token_does_not_choose_how_it_is_verified() {
         aws_lc_rs::hmac::sign(&key, message).as_ref().to_vec()
     };
     let rs256 = |message: &[u8]| rsa.sign(&signature::RSA_PKCS1_SHA256, message);
-    let stranger = Rsa::new();
+    let other_key = Rsa::new();
     let forged = [
         token(&json!({"alg": "none"}), &claims(), |_| Vec::new()),
         token(&json!({"alg": "None", "kid": "a"}), &claims(), |_| Vec::new()),
@@ -126,20 +126,20 @@ fn a_token_does_not_choose_how_it_is_verified() {
         token(&json!({"alg": "RS256", "kid": "b"}), &claims(), rs256),
         token(&json!({"alg": "RS256", "kid": "a", "crit": ["b64"]}), &claims(), rs256),
         token(&json!({"alg": "RS256", "kid": "a"}), &claims(), |message| {
-            stranger.sign(&signature::RSA_PKCS1_SHA256, message)
+            other_key.sign(&signature::RSA_PKCS1_SHA256, message)
         }),
     ];
     for token in forged {
-        let refused = signed(&token, &rules(), &set, NOW_MS);
-        assert!(matches!(refused, Err(Refused::Unverified(_))), "{token}: {refused:?}");
+        let rejected = validate_signed(&token, &rules(), &set, NOW_MS);
+        assert!(matches!(rejected, Err(TokenError::Unverified(_))), "{token}: {rejected:?}");
     }
     let good = token(&json!({"alg": "RS256", "kid": "a"}), &claims(), rs256);
-    assert!(signed(&good, &rules(), &set, NOW_MS).is_ok());
-    assert!(signed(&good, &rules(), &KeySet::default(), NOW_MS).is_err());
+    assert!(validate_signed(&good, &rules(), &set, NOW_MS).is_ok());
+    assert!(validate_signed(&good, &rules(), &Jwks::default(), NOW_MS).is_err());
 }
 
 #[test]
-fn claims_are_judged_by_kafkas_rules() {
+fn validates_claims_like_kafka() {
     let check = |changes: &[(&str, Value)]| {
         let mut claims = claims();
         for (name, value) in changes {
@@ -160,7 +160,7 @@ fn claims_are_judged_by_kafkas_rules() {
     ] {
         assert_eq!(check(&accepted), Ok("alice".to_owned()), "{accepted:?}");
     }
-    for (refused, part) in [
+    for (rejected, part) in [
         (("exp", json!(now - 30)), "expired 30 s ago"),
         (("exp", Value::Null), "no claim \"exp\""),
         (("exp", json!("soon")), "no claim \"exp\""),
@@ -178,15 +178,15 @@ fn claims_are_judged_by_kafkas_rules() {
         (("scope", json!(["a", "a"])), "duplicate or empty scope"),
         (("scope", json!("")), "duplicate or empty scope"),
     ] {
-        let said = check(std::slice::from_ref(&refused)).unwrap_err().to_string();
-        assert!(said.contains(part), "{refused:?}: {said}");
+        let message = check(std::slice::from_ref(&rejected)).unwrap_err().to_string();
+        assert!(message.contains(part), "{rejected:?}: {message}");
     }
 }
 
 #[test]
-fn what_is_no_set_of_keys_is_refused() {
+fn rejects_invalid_jwks() {
     let encryption = json!({"keys": [{"kty": "RSA", "use": "enc", "n": "AQ", "e": "AQ"}]});
     for wrong in ["", "[]", "{}", r#"{"keys":[]}"#, &encryption.to_string()] {
-        assert!(KeySet::parse(wrong.as_bytes()).is_err(), "{wrong}");
+        assert!(Jwks::parse(wrong.as_bytes()).is_err(), "{wrong}");
     }
 }

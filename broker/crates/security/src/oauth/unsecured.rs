@@ -8,12 +8,12 @@ use broker_config::oauth::UnsecuredRules;
 use serde_json::Value;
 
 use super::claims::Bearer;
-use super::jws::{Jws, Object};
+use super::jws::{JsonObject, Jwt};
 
 /// The reason why an unsigned token is rejected, and the required scope if that is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unacceptable {
-    pub why: &'static str,
+pub struct UnsecuredTokenError {
+    pub reason: &'static str,
     pub missing_scope: Option<String>,
 }
 
@@ -21,36 +21,40 @@ pub struct Unacceptable {
 ///
 /// # Errors
 /// The token is malformed, signed or expired, or it lacks the principal claim or a required scope.
-pub fn check(rules: &UnsecuredRules, token: &str, now_ms: i64) -> Result<Bearer, Unacceptable> {
-    let refuse = |why| Unacceptable { why, missing_scope: None };
-    let jws = Jws::parse(token).map_err(|_| refuse("it is not a valid JWT"))?;
-    if jws.header("alg") != Some("none") || !jws.signature.is_empty() {
-        return Err(refuse("it is signed, and this listener accepts only unsigned tokens"));
+pub fn check(
+    rules: &UnsecuredRules,
+    token: &str,
+    now_ms: i64,
+) -> Result<Bearer, UnsecuredTokenError> {
+    let reject = |reason| UnsecuredTokenError { reason, missing_scope: None };
+    let jwt = Jwt::parse(token).map_err(|_| reject("it is not a valid JWT"))?;
+    if jwt.header("alg") != Some("none") || !jwt.signature.is_empty() {
+        return Err(reject("it is signed, and this listener accepts only unsigned tokens"));
     }
-    let expires = time_ms(&jws.claims, "exp").map_err(refuse)?.ok_or(refuse("it has no exp"))?;
-    let issued = time_ms(&jws.claims, "iat").map_err(refuse)?;
+    let expires = time_ms(&jwt.claims, "exp").map_err(reject)?.ok_or(reject("it has no exp"))?;
+    let issued = time_ms(&jwt.claims, "iat").map_err(reject)?;
     if issued.is_some_and(|issued| issued > now_ms + rules.clock_skew_ms) {
-        return Err(refuse("it was issued in the future"));
+        return Err(reject("it was issued in the future"));
     }
     if now_ms - rules.clock_skew_ms >= expires {
-        return Err(refuse("it has expired"));
+        return Err(reject("it has expired"));
     }
     if issued.is_some_and(|issued| expires <= issued) {
-        return Err(refuse("it expires before it was issued"));
+        return Err(reject("it expires before it was issued"));
     }
-    let name = jws.claims.get(&rules.principal_claim_name).and_then(Value::as_str);
+    let name = jwt.claims.get(&rules.principal_claim_name).and_then(Value::as_str);
     let name = name
         .filter(|name| !java_text::trim(name).is_empty())
-        .ok_or(refuse("its principal claim is missing or empty"))?;
-    let scope = scope(rules, &jws.claims);
-    if rules.required_scope.iter().any(|wanted| !scope.contains(wanted.as_str())) {
+        .ok_or(reject("its principal claim is missing or empty"))?;
+    let scope = scope(rules, &jwt.claims);
+    if rules.required_scope.iter().any(|required| !scope.contains(required.as_str())) {
         let missing_scope = Some(format!("[{}]", rules.required_scope.join(", ")));
-        return Err(Unacceptable { why: "it lacks a scope", missing_scope });
+        return Err(UnsecuredTokenError { reason: "it lacks a scope", missing_scope });
     }
     Ok(Bearer { name: name.to_owned(), expires_ms: expires })
 }
 
-fn scope<'a>(rules: &UnsecuredRules, claims: &'a Object) -> BTreeSet<&'a str> {
+fn scope<'a>(rules: &UnsecuredRules, claims: &'a JsonObject) -> BTreeSet<&'a str> {
     let scopes = match claims.get(&rules.scope_claim_name) {
         Some(Value::Array(scopes)) => scopes.as_slice(),
         Some(scope) => std::slice::from_ref(scope),
@@ -59,7 +63,7 @@ fn scope<'a>(rules: &UnsecuredRules, claims: &'a Object) -> BTreeSet<&'a str> {
     scopes.iter().filter_map(Value::as_str).map(java_text::trim).collect()
 }
 
-fn time_ms(claims: &Object, name: &str) -> Result<Option<i64>, &'static str> {
+fn time_ms(claims: &JsonObject, name: &str) -> Result<Option<i64>, &'static str> {
     let Some(found) = claims.get(name) else { return Ok(None) };
     let seconds = found.as_f64().ok_or("a time claim is not a number")?;
     #[expect(clippy::cast_possible_truncation, reason = "the cast saturates at i64::MAX")]
@@ -78,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn tokens_are_judged_as_by_kafka() {
+    fn validates_unsigned_tokens_like_kafka() {
         let options = [
             ("unsecuredValidatorPrincipalClaimName", "name"),
             ("unsecuredValidatorRequiredScope", "read  write"),
@@ -92,20 +96,20 @@ mod tests {
         let good = token(none, &format!(r#"{{"name":"alice","exp":100.5,"iat":99,{both}}}"#));
         assert_eq!(check(&rules, &good, 98_000), alice);
         assert_eq!(check(&rules, &good, 101_499), alice);
-        for (header, claims, now_ms, why) in [
+        for (header, claims, now_ms, reason) in [
             (r#"{"alg":"HS256"}"#, r#"{"name":"a","exp":100}"#, 0, "it is signed"),
             (none, r#"{"name":"a"}"#, 0, "it has no exp"),
-            (none, r#"{"name":"a","exp":"soon"}"#, 0, "a time is no number"),
+            (none, r#"{"name":"a","exp":"soon"}"#, 0, "a time claim is not a number"),
             (none, r#"{"name":"a","exp":100}"#, 101_000, "it has expired"),
             (none, r#"{"name":"a","exp":100,"iat":10}"#, 8_999, "it was issued in the future"),
             (none, r#"{"name":"a","exp":10,"iat":10}"#, 9_500, "it expires before"),
             (none, r#"{"sub":"a","exp":100}"#, 0, "its principal claim is missing or empty"),
             (none, r#"{"name":"a","exp":100,"scope":"read"}"#, 0, "it lacks a scope"),
         ] {
-            let refused = check(&rules, &token(header, claims), now_ms).unwrap_err();
-            assert!(refused.why.starts_with(why), "{claims}: {refused:?}");
-            let scope = (why == "it lacks a scope").then(|| "[read, write]".to_owned());
-            assert_eq!(refused.missing_scope, scope);
+            let error = check(&rules, &token(header, claims), now_ms).unwrap_err();
+            assert!(error.reason.starts_with(reason), "{claims}: {error:?}");
+            let scope = (reason == "it lacks a scope").then(|| "[read, write]".to_owned());
+            assert_eq!(error.missing_scope, scope);
         }
         assert!(check(&rules, "x.y", 0).is_err());
     }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use broker_common::sasl_mechanism::SaslMechanism;
 use protocol_codec::ApiKey;
 
-use super::mechanism::{Credential, Login, Mechanism, Refusal, Step};
+use super::mechanism::{AuthFailure, Credential, Login, Mechanism, SaslStep};
 use super::revocations::Revoked;
 
 /// The maximum number of frames before authentication completes. Clients need at most five.
@@ -20,7 +20,7 @@ const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The SASL state of one connection.
 #[derive(Debug, Default)]
-pub struct Exchange {
+pub struct SaslExchange {
     state: State,
     /// The number of frames received during authentication. Each handshake resets it.
     frames: u8,
@@ -30,19 +30,19 @@ pub struct Exchange {
 enum State {
     /// Expects ApiVersions or SaslHandshake.
     #[default]
-    Begun,
+    Initial,
     /// ApiVersions was handled. Expects SaslHandshake.
-    Versions,
+    AwaitingHandshake,
     Authenticating {
         mechanism: SaslMechanism,
         server: Box<dyn Mechanism>,
         framing: Framing,
         as_of: u64,
         /// The existing session, during re-authentication.
-        again: Option<Session>,
+        previous: Option<Session>,
     },
-    Known(Session),
-    Refused,
+    Authenticated(Session),
+    Failed,
 }
 
 /// The framing of SASL messages.
@@ -68,7 +68,7 @@ struct Session {
 
 /// The type of an incoming frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Frame {
+pub enum FrameKind {
     Request,
     /// A raw SASL message without a request header.
     Bare,
@@ -76,7 +76,7 @@ pub enum Frame {
 
 /// The reason why a frame closes the connection without a response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unexpected {
+pub enum SaslViolation {
     #[error(
         "received {0} before authentication, but this listener requires SASL (check the client's \
          security.protocol)"
@@ -85,7 +85,7 @@ pub enum Unexpected {
     #[error("received {0} during re-authentication")]
     Interrupted(String),
     #[error("the client sent too many requests without authenticating")]
-    TooMuch,
+    TooManyFrames,
     #[error("the SASL session expired without re-authentication (connections.max.reauth.ms)")]
     Expired,
     #[error("the client's user or token was removed")]
@@ -94,15 +94,15 @@ pub enum Unexpected {
 
 /// The result of processing one SASL message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Progress {
-    pub answer: Vec<u8>,
+pub struct SaslProgress {
+    pub response: Vec<u8>,
     /// Set if authentication is now complete.
-    pub known: Option<Known>,
+    pub authenticated: Option<Authenticated>,
 }
 
 /// A completed authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct Authenticated {
     pub login: Login,
     /// The session lifetime. `None` means unlimited.
     pub lifetime: Option<Duration>,
@@ -115,7 +115,7 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
-impl Exchange {
+impl SaslExchange {
     /// Checks whether a frame is allowed in the current state. `api` is its first two bytes. For `still_valid`, see
     /// [`SaslExchange::confirm`].
     ///
@@ -126,43 +126,42 @@ impl Exchange {
         api: Option<i16>,
         now: Instant,
         still_valid: impl FnOnce(&Credential, u64) -> Result<u64, Revoked>,
-    ) -> Result<Frame, Unexpected> {
+    ) -> Result<FrameKind, SaslViolation> {
         self.confirm(still_valid)?;
-        if let State::Known(session) = &self.state {
-            let is_over = session.ends_at.is_some_and(|end| now > end);
-            if is_over && api != Some(ApiKey::SaslHandshake.code()) {
-                return Err(Unexpected::Expired);
+        if let State::Authenticated(session) = &self.state {
+            let is_expired = session.ends_at.is_some_and(|end| now > end);
+            if is_expired && api != Some(ApiKey::SaslHandshake.code()) {
+                return Err(SaslViolation::Expired);
             }
-            return Ok(Frame::Request);
+            return Ok(FrameKind::Request);
         }
         self.frames += 1;
         if self.frames > FRAMES_MAX {
-            return Err(Unexpected::TooMuch);
+            return Err(SaslViolation::TooManyFrames);
         }
         let key = api.and_then(ApiKey::from_code);
         let name = || key.map_or("an unknown request".to_owned(), |key| key.to_string());
         match (&self.state, key) {
-            (State::Authenticating { framing: Framing::Bare, .. }, _) => Ok(Frame::Bare),
-            (State::Begun, Some(ApiKey::ApiVersions | ApiKey::SaslHandshake))
-            | (State::Versions, Some(ApiKey::SaslHandshake))
+            (State::Authenticating { framing: Framing::Bare, .. }, _) => Ok(FrameKind::Bare),
+            (State::Initial, Some(ApiKey::ApiVersions | ApiKey::SaslHandshake))
+            | (State::AwaitingHandshake, Some(ApiKey::SaslHandshake))
             // A second handshake is admitted so that it gets an error response.
             | (
                 State::Authenticating { .. },
                 Some(ApiKey::SaslAuthenticate | ApiKey::SaslHandshake),
-            ) => Ok(Frame::Request),
-            (State::Authenticating { again: Some(_), .. }, _) => {
-                Err(Unexpected::Interrupted(name()))
+            ) => Ok(FrameKind::Request),
+            (State::Authenticating { previous: Some(_), .. }, _) => {
+                Err(SaslViolation::Interrupted(name()))
             }
-            _ => Err(Unexpected::Request(name())),
+            _ => Err(SaslViolation::Request(name())),
         }
     }
 
     /// Returns the current session, also during re-authentication.
     fn session(&self) -> Option<&Session> {
         match &self.state {
-            State::Known(session) | State::Authenticating { again: Some(session), .. } => {
-                Some(session)
-            }
+            State::Authenticated(session)
+            | State::Authenticating { previous: Some(session), .. } => Some(session),
             _ => None,
         }
     }
@@ -180,10 +179,10 @@ impl Exchange {
     pub fn confirm(
         &mut self,
         still_valid: impl FnOnce(&Credential, u64) -> Result<u64, Revoked>,
-    ) -> Result<(), Unexpected> {
-        if let State::Known(session) = &mut self.state {
+    ) -> Result<(), SaslViolation> {
+        if let State::Authenticated(session) = &mut self.state {
             let valid = still_valid(&session.login.credential, session.as_of);
-            session.as_of = valid.map_err(|Revoked| Unexpected::Revoked)?;
+            session.as_of = valid.map_err(|Revoked| SaslViolation::Revoked)?;
         }
         Ok(())
     }
@@ -194,44 +193,45 @@ impl Exchange {
     }
 
     /// Returns whether the client is authenticated.
-    pub fn is_known(&self) -> bool {
+    pub fn is_authenticated(&self) -> bool {
         self.session().is_some()
     }
 
     /// Records that ApiVersions was handled. It is not allowed again until the client is authenticated.
-    pub fn versions_told(&mut self) {
-        if let State::Begun = self.state {
-            self.state = State::Versions;
+    pub fn on_api_versions(&mut self) {
+        if let State::Initial = self.state {
+            self.state = State::AwaitingHandshake;
         }
     }
 
     /// Returns whether a handshake is allowed now. Only a session with a limited lifetime can re-authenticate.
-    pub fn may_begin(&self, now: Instant) -> bool {
+    pub fn can_start(&self, now: Instant) -> bool {
         match &self.state {
-            State::Begun | State::Versions => true,
-            State::Known(session) => {
-                let waits = |at: Instant| now.saturating_duration_since(at) < REAUTH_INTERVAL_MIN;
-                session.ends_at.is_some() && !session.renewed_at.is_some_and(waits)
+            State::Initial | State::AwaitingHandshake => true,
+            State::Authenticated(session) => {
+                let is_recent =
+                    |at: Instant| now.saturating_duration_since(at) < REAUTH_INTERVAL_MIN;
+                session.ends_at.is_some() && !session.renewed_at.is_some_and(is_recent)
             }
-            State::Authenticating { .. } | State::Refused => false,
+            State::Authenticating { .. } | State::Failed => false,
         }
     }
 
     /// Starts authentication with an enabled mechanism. Check [`SaslExchange::can_start`] first. `as_of` is the current
     /// position of the metadata log.
-    pub fn begin(
+    pub fn start(
         &mut self,
         (mechanism, server): (SaslMechanism, Box<dyn Mechanism>),
         framing: Framing,
         as_of: u64,
         now: Instant,
     ) {
-        let again = match std::mem::take(&mut self.state) {
-            State::Known(session) => Some(Session { renewed_at: Some(now), ..session }),
+        let previous = match std::mem::take(&mut self.state) {
+            State::Authenticated(session) => Some(Session { renewed_at: Some(now), ..session }),
             _ => None,
         };
         self.frames = 0;
-        self.state = State::Authenticating { mechanism, server, framing, as_of, again };
+        self.state = State::Authenticating { mechanism, server, framing, as_of, previous };
     }
 
     /// Returns the mechanism of the exchange in progress.
@@ -249,49 +249,50 @@ impl Exchange {
         message: &[u8],
         now: Now,
         max_reauth: Option<Duration>,
-    ) -> Option<Result<Progress, Refusal>> {
-        let before = std::mem::replace(&mut self.state, State::Refused);
-        let State::Authenticating { mechanism, mut server, framing, as_of, again } = before else {
+    ) -> Option<Result<SaslProgress, AuthFailure>> {
+        let before = std::mem::replace(&mut self.state, State::Failed);
+        let State::Authenticating { mechanism, mut server, framing, as_of, previous } = before
+        else {
             self.state = before;
             return None;
         };
-        if let Some(before) = again.as_ref().filter(|before| before.mechanism != mechanism) {
-            return Some(Err(Refusal::told(format!(
+        if let Some(before) = previous.as_ref().filter(|before| before.mechanism != mechanism) {
+            return Some(Err(AuthFailure::public(format!(
                 "SASL mechanism '{mechanism}' requested by client is not supported for \
                  re-authentication of mechanism '{}'",
                 before.mechanism
             ))));
         }
         Some(match server.step(message, now.wall_ms) {
-            Ok(Step::Challenge(answer)) => {
-                self.state = State::Authenticating { mechanism, server, framing, as_of, again };
-                Ok(Progress { answer, known: None })
+            Ok(SaslStep::Challenge(response)) => {
+                self.state = State::Authenticating { mechanism, server, framing, as_of, previous };
+                Ok(SaslProgress { response, authenticated: None })
             }
-            Ok(Step::Done { answer, login }) => self
-                .know((mechanism, login, as_of), again, now, max_reauth)
-                .map(|known| Progress { answer, known: Some(known) }),
-            Err(refusal) => Err(refusal.of(server.claims())),
+            Ok(SaslStep::Done { response, login }) => self
+                .complete((mechanism, login, as_of), previous, now, max_reauth)
+                .map(|authenticated| SaslProgress { response, authenticated: Some(authenticated) }),
+            Err(refusal) => Err(refusal.with_user(server.claimed_user())),
         })
     }
 
     /// Fails the exchange, so that all further frames are rejected.
-    pub fn refuse(&mut self) {
-        self.state = State::Refused;
+    pub fn fail(&mut self) {
+        self.state = State::Failed;
     }
 
-    fn know(
+    fn complete(
         &mut self,
         (mechanism, login, as_of): (SaslMechanism, Login, u64),
-        again: Option<Session>,
+        previous: Option<Session>,
         now: Now,
         max_reauth: Option<Duration>,
-    ) -> Result<Known, Refusal> {
-        if let Some(before) = &again {
-            let (was, is) = (&before.login.principal, &login.principal);
-            if was != is {
-                return Err(Refusal::told(format!(
+    ) -> Result<Authenticated, AuthFailure> {
+        if let Some(before) = &previous {
+            let (old, new) = (&before.login.principal, &login.principal);
+            if old != new {
+                return Err(AuthFailure::public(format!(
                     "Cannot change principals during re-authentication from {}.{}: {}.{}",
-                    was.kind, was.name, is.kind, is.name
+                    old.kind, old.name, new.kind, new.name
                 )));
             }
         }
@@ -302,11 +303,16 @@ impl Exchange {
             (Some(left), Some(max)) => Some(left.min(max)),
             (left, max) => left.or(max),
         };
-        let renewed_at = again.and_then(|before| before.renewed_at);
+        let renewed_at = previous.and_then(|before| before.renewed_at);
         let ends_at = lifetime.and_then(|lifetime| now.instant.checked_add(lifetime));
-        self.state =
-            State::Known(Session { mechanism, login: login.clone(), as_of, ends_at, renewed_at });
-        Ok(Known { login, lifetime })
+        self.state = State::Authenticated(Session {
+            mechanism,
+            login: login.clone(),
+            as_of,
+            ends_at,
+            renewed_at,
+        });
+        Ok(Authenticated { login, lifetime })
     }
 }
 

@@ -10,19 +10,19 @@ pub trait Mechanism: fmt::Debug + Send {
     ///
     /// # Errors
     /// The message is malformed or the credentials are invalid.
-    fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Refusal>;
+    fn step(&mut self, message: &[u8], now_ms: i64) -> Result<SaslStep, AuthFailure>;
 
     /// Returns the unverified username that the client sent, for logging.
-    fn claims(&self) -> Option<&str>;
+    fn claimed_user(&self) -> Option<&str>;
 }
 
 /// The result of one step of a SASL mechanism.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum SaslStep {
     /// The exchange continues with this challenge.
     Challenge(Vec<u8>),
     /// Authentication succeeded.
-    Done { answer: Vec<u8>, login: Login },
+    Done { response: Vec<u8>, login: Login },
 }
 
 /// An authenticated identity.
@@ -50,36 +50,46 @@ pub enum Credential {
 
 /// A failed authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct AuthFailure {
     /// The message for the client. `None` sends a generic "invalid credentials" message.
-    pub told: Option<String>,
+    pub client_message: Option<String>,
     /// The reason, for the log. It never contains a password.
-    pub why: String,
+    pub reason: String,
     /// The claimed username, or empty.
     pub user: String,
     /// Whether the user exists, in which case this may be password guessing. Only the log uses it.
-    pub is_user: bool,
+    pub user_exists: bool,
 }
 
-impl Refusal {
+impl AuthFailure {
     /// Creates a failure whose reason is sent to the client.
-    pub fn told(why: impl Into<String>) -> Self {
-        let why = why.into();
-        Self { told: Some(why.clone()), why, user: String::new(), is_user: false }
+    pub fn public(reason: impl Into<String>) -> Self {
+        let reason = reason.into();
+        Self {
+            client_message: Some(reason.clone()),
+            reason,
+            user: String::new(),
+            user_exists: false,
+        }
     }
 
     /// Creates a failure whose reason is only logged, because it could reveal which users exist.
-    pub fn silent(why: impl Into<String>) -> Self {
-        Self { told: None, why: why.into(), user: String::new(), is_user: false }
+    pub fn private(reason: impl Into<String>) -> Self {
+        Self {
+            client_message: None,
+            reason: reason.into(),
+            user: String::new(),
+            user_exists: false,
+        }
     }
 
     /// Sets whether the claimed user exists.
-    pub(super) fn at_user(self, is_user: bool) -> Self {
-        Self { is_user, ..self }
+    pub(super) fn with_user_exists(self, user_exists: bool) -> Self {
+        Self { user_exists, ..self }
     }
 
     /// Sets the claimed username.
-    pub(super) fn of(self, user: Option<&str>) -> Self {
+    pub(super) fn with_user(self, user: Option<&str>) -> Self {
         Self { user: user.unwrap_or_default().to_owned(), ..self }
     }
 }

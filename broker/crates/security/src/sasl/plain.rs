@@ -7,7 +7,7 @@ use broker_common::principal::Principal;
 use broker_config::LoginModules;
 use subtle::ConstantTimeEq as _;
 
-use super::mechanism::{Credential, Login, Mechanism, Refusal, Step};
+use super::mechanism::{AuthFailure, Credential, Login, Mechanism, SaslStep};
 
 /// The server side of PLAIN. The users come from the listener's JAAS config (`user_NAME="PASSWORD"`).
 pub struct PlainServer {
@@ -30,31 +30,32 @@ impl fmt::Debug for PlainServer {
 }
 
 impl Mechanism for PlainServer {
-    fn step(&mut self, message: &[u8], _now_ms: i64) -> Result<Step, Refusal> {
+    fn step(&mut self, message: &[u8], _now_ms: i64) -> Result<SaslStep, AuthFailure> {
         // Invalid UTF-8 is replaced, as in Java, and then matches no user.
         let message = String::from_utf8_lossy(message);
         let parts: Vec<&str> = message.splitn(5, '\0').take(4).collect();
         let [authorization_id, user, password] = parts[..] else {
             let count = parts.len();
-            return Err(Refusal::told(format!(
+            return Err(AuthFailure::public(format!(
                 "Invalid SASL/PLAIN response: expected 3 tokens, got {count}"
             )));
         };
-        let refuse = |why: &str| Err(Refusal::told(format!("Authentication failed: {why}")));
+        let reject =
+            |reason: &str| Err(AuthFailure::public(format!("Authentication failed: {reason}")));
         if user.is_empty() {
-            return refuse("username not specified");
+            return reject("username not specified");
         }
         self.claimed = Some(user.to_owned());
         if password.is_empty() {
-            return refuse("password not specified");
+            return reject("password not specified");
         }
         let expected = self.users.plain_password(user);
         if !is_password(expected, password) {
-            let refused = refuse("Invalid username or password");
-            return refused.map_err(|refusal| refusal.at_user(expected.is_some()));
+            let rejected = reject("Invalid username or password");
+            return rejected.map_err(|refusal| refusal.with_user_exists(expected.is_some()));
         }
         if !authorization_id.is_empty() && authorization_id != user {
-            return refuse("Client requested an authorization id that is different from username");
+            return reject("Client requested an authorization id that is different from username");
         }
         let login = Login {
             principal: Principal::user(user),
@@ -64,10 +65,10 @@ impl Mechanism for PlainServer {
                 user: user.into(),
             },
         };
-        Ok(Step::Done { answer: Vec::new(), login })
+        Ok(SaslStep::Done { response: Vec::new(), login })
     }
 
-    fn claims(&self) -> Option<&str> {
+    fn claimed_user(&self) -> Option<&str> {
         self.claimed.as_deref()
     }
 }
@@ -96,14 +97,14 @@ mod tests {
     fn step(message: &[u8]) -> Result<Login, String> {
         let users = Arc::new(LoginModules::parse(JAAS).unwrap());
         match PlainServer::new("A".into(), users).step(message, 0) {
-            Ok(Step::Done { answer, login }) if answer.is_empty() => Ok(login),
+            Ok(SaslStep::Done { response, login }) if response.is_empty() => Ok(login),
             Ok(step) => panic!("{step:?}"),
-            Err(refusal) => Err(refusal.told.unwrap()),
+            Err(refusal) => Err(refusal.client_message.unwrap()),
         }
     }
 
     #[test]
-    fn who_knows_the_password_gets_in() {
+    fn accepts_valid_password() {
         for message in [&client_message("alice", "al ice"), &b"alice\0alice\0al ice"[..]] {
             assert_eq!(step(message).unwrap().principal.to_string(), "User:alice");
         }
@@ -111,9 +112,9 @@ mod tests {
 
     /// Clients display these messages, so they must match Kafka exactly.
     #[test]
-    fn everybody_else_is_told_what_kafka_says() {
+    fn error_messages_match_kafka() {
         const WRONG: &str = "Authentication failed: Invalid username or password";
-        for (message, said) in [
+        for (message, expected) in [
             (&b"\0alice\0alice"[..], WRONG),
             (b"\0alice\0al ice ", WRONG),
             (b"\0nobody\0x", WRONG),
@@ -132,7 +133,7 @@ mod tests {
                  username",
             ),
         ] {
-            assert_eq!(step(message), Err(said.to_owned()), "{}", message.escape_ascii());
+            assert_eq!(step(message), Err(expected.to_owned()), "{}", message.escape_ascii());
         }
     }
 }

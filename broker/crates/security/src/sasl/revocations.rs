@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::mechanism::Credential;
 
 /// Above this many entries, the table is cleared and all older sessions are closed.
-const REMEMBERED_MAX: usize = 100_000;
+const ENTRIES_MAX: usize = 100_000;
 
 /// The error for a credential that is no longer valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Revocations {
     /// Records that a credential was removed at this position of the metadata log.
     pub(crate) fn revoke(&self, credential: Credential, position: u64) {
         let mut removed = self.removed.lock();
-        if removed.at.len() >= REMEMBERED_MAX {
+        if removed.at.len() >= ENTRIES_MAX {
             *removed = Removed { at: HashMap::new(), all_before: position };
         }
         removed.at.insert(credential, position);
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn only_older_sessions_of_who_was_removed_end() {
+    fn revokes_only_older_sessions_of_removed_user() {
         let revocations = Revocations::default();
         revocations.revoke(user("a"), 10);
         let valid = [9, 10, 11].map(|as_of| revocations.still_valid(&user("a"), as_of));
@@ -79,12 +79,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_is_bounded_and_errs_on_the_safe_side() {
+    fn overflow_revokes_all_older_sessions() {
         let revocations = Revocations::default();
-        for position in 1..=REMEMBERED_MAX as u64 + 1 {
+        for position in 1..=ENTRIES_MAX as u64 + 1 {
             revocations.revoke(user(&position.to_string()), position);
         }
-        let last = REMEMBERED_MAX as u64 + 1;
+        let last = ENTRIES_MAX as u64 + 1;
         assert_eq!(revocations.still_valid(&user("1"), 0), Err(Revoked));
         assert_eq!(revocations.still_valid(&user("b"), 5), Err(Revoked));
         assert_eq!(revocations.still_valid(&user("b"), last), Ok(last));

@@ -18,7 +18,7 @@ use subtle::ConstantTimeEq as _;
 pub use client::ScramClient;
 
 use self::messages::{ClientFinal, ClientFirst, ServerFirst};
-use super::mechanism::{Login, Mechanism, Refusal, Step};
+use super::mechanism::{AuthFailure, Login, Mechanism, SaslStep};
 
 /// The size limit of a client message, which is normally a few hundred bytes. The first message is retained and partly
 /// echoed, so without a limit an unauthenticated client could hold three copies of 512 KiB.
@@ -51,10 +51,10 @@ pub struct ScramServer {
 
 #[derive(Debug)]
 enum State {
-    Begun,
+    Initial,
     /// The server has sent its challenge and waits for the proof.
     Challenged(Box<Challenged>),
-    Over,
+    Finished,
 }
 
 #[derive(Debug)]
@@ -69,15 +69,15 @@ struct Challenged {
 impl ScramServer {
     /// Starts an exchange. `nonce` must be random and unique.
     pub fn new(mechanism: ScramMechanism, users: Arc<dyn ScramUsers>, nonce: String) -> Self {
-        Self { mechanism, users, nonce, claimed: None, state: State::Begun }
+        Self { mechanism, users, nonce, claimed: None, state: State::Initial }
     }
 
-    fn challenge(&mut self, message: &[u8]) -> Result<Challenged, Refusal> {
+    fn challenge(&mut self, message: &[u8]) -> Result<Challenged, AuthFailure> {
         let first = ClientFirst::parse(message)
-            .ok_or_else(|| Refusal::silent("Invalid SCRAM client first message format"))?;
+            .ok_or_else(|| AuthFailure::private("Invalid SCRAM client first message format"))?;
         self.claimed = Some(first.user.clone());
         if first.authorization_id.as_ref().is_some_and(|id| *id != first.user) {
-            return Err(Refusal::told(
+            return Err(AuthFailure::public(
                 "Authentication failed: Client requested an authorization id that is different from \
                  username",
             ));
@@ -93,10 +93,10 @@ impl ScramServer {
             None => (decoy, None),
         };
         if keys.iterations < ScramMechanism::ITERATIONS_MIN {
-            let (has, min) = (keys.iterations, ScramMechanism::ITERATIONS_MIN);
-            return Err(Refusal::silent(format!(
-                "the user's credential has {has} iterations, but at least {min} are required; set \
-                 the password again"
+            let (actual, min) = (keys.iterations, ScramMechanism::ITERATIONS_MIN);
+            return Err(AuthFailure::private(format!(
+                "the user's credential has {actual} iterations, but at least {min} are required; \
+                 set the password again"
             )));
         }
         let nonce = format!("{}{}", first.nonce, self.nonce);
@@ -106,21 +106,21 @@ impl ScramServer {
 }
 
 impl Challenged {
-    fn judge(
+    fn verify(
         self,
         mechanism: ScramMechanism,
         message: &[u8],
         now_ms: i64,
-    ) -> Result<Step, Refusal> {
+    ) -> Result<SaslStep, AuthFailure> {
         let last = ClientFinal::parse(message)
-            .ok_or_else(|| Refusal::silent("Invalid SCRAM client final message format"))?;
+            .ok_or_else(|| AuthFailure::private("Invalid SCRAM client final message format"))?;
         // A replayed message with another nonce would still carry a valid proof (CVE-2024-56128). Only the suffix is
         // compared, because librdkafka before 2.6.1 sends the client nonce twice.
         if !last.nonce.ends_with(&self.challenge.nonce) {
-            return Err(Refusal::silent("Invalid client nonce in the final client message"));
+            return Err(AuthFailure::private("Invalid client nonce in the final client message"));
         }
         if last.channel_binding != self.first.gs2_header.as_bytes() {
-            return Err(Refusal::silent(
+            return Err(AuthFailure::private(
                 "the client requested channel binding, which is not supported",
             ));
         }
@@ -134,12 +134,12 @@ impl Challenged {
         let signature = mechanism.hmac(&self.keys.server_key, signed.as_bytes());
         match self.login {
             Some(Login { expires_at_ms: Some(end), .. }) if is_proven && end < now_ms => {
-                Err(Refusal::told("The delegation token has expired"))
+                Err(AuthFailure::public("The delegation token has expired"))
             }
             Some(login) if is_proven => {
-                Ok(Step::Done { answer: messages::server_final(&signature).into(), login })
+                Ok(SaslStep::Done { response: messages::server_final(&signature).into(), login })
             }
-            login => Err(Refusal::silent(match (login.is_some(), self.first.is_token) {
+            login => Err(AuthFailure::private(match (login.is_some(), self.first.is_token) {
                 (true, false) => "wrong password",
                 (false, false) => "the user does not exist for this mechanism",
                 (true, true) => {
@@ -149,33 +149,33 @@ impl Challenged {
                     "the delegation token does not exist, its requester was removed, or delegation.token.secret.key is not set"
                 }
             })
-            .at_user(login.is_some())),
+            .with_user_exists(login.is_some())),
         }
     }
 }
 
 impl Mechanism for ScramServer {
-    fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Refusal> {
+    fn step(&mut self, message: &[u8], now_ms: i64) -> Result<SaslStep, AuthFailure> {
         if message.len() > MESSAGE_BYTES_MAX {
-            self.state = State::Over;
-            return Err(Refusal::silent(format!(
+            self.state = State::Finished;
+            return Err(AuthFailure::private(format!(
                 "the SCRAM message has {} bytes, but the limit is {MESSAGE_BYTES_MAX}",
                 message.len()
             )));
         }
-        match std::mem::replace(&mut self.state, State::Over) {
-            State::Begun => {
+        match std::mem::replace(&mut self.state, State::Finished) {
+            State::Initial => {
                 let challenged = self.challenge(message)?;
-                let answer = challenged.challenge.text().into_bytes();
+                let response = challenged.challenge.text().into_bytes();
                 self.state = State::Challenged(Box::new(challenged));
-                Ok(Step::Challenge(answer))
+                Ok(SaslStep::Challenge(response))
             }
-            State::Challenged(challenged) => challenged.judge(self.mechanism, message, now_ms),
-            State::Over => Err(Refusal::silent("the exchange has already finished")),
+            State::Challenged(challenged) => challenged.verify(self.mechanism, message, now_ms),
+            State::Finished => Err(AuthFailure::private("the exchange has already finished")),
         }
     }
 
-    fn claims(&self) -> Option<&str> {
+    fn claimed_user(&self) -> Option<&str> {
         self.claimed.as_deref()
     }
 }

@@ -9,40 +9,45 @@ use controller::acl::{LITERAL, PREFIXED, WILDCARD};
 use imbl::OrdMap;
 
 #[derive(Clone, Debug)]
-pub(super) struct ByName<T: Clone> {
+pub(super) struct PatternMap<T: Clone> {
     literal: OrdMap<Arc<str>, T>,
     prefixed: OrdMap<Arc<str>, T>,
     /// Each prefix length in bytes, and the number of prefixes with that length.
     lengths: Vec<(usize, usize)>,
     /// The value for the literal name `*`.
-    all: Option<T>,
+    wildcard: Option<T>,
 }
 
 /// Whether to keep an entry after a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Left {
-    Something,
-    Nothing,
+pub(super) enum Retain {
+    Keep,
+    Remove,
 }
 
-impl<T: Clone> Default for ByName<T> {
+impl<T: Clone> Default for PatternMap<T> {
     fn default() -> Self {
-        Self { literal: OrdMap::new(), prefixed: OrdMap::new(), lengths: Vec::new(), all: None }
+        Self {
+            literal: OrdMap::new(),
+            prefixed: OrdMap::new(),
+            lengths: Vec::new(),
+            wildcard: None,
+        }
     }
 }
 
-impl<T: Clone + Default> ByName<T> {
+impl<T: Clone + Default> PatternMap<T> {
     /// Updates the value of a pattern. Unknown pattern types are ignored.
     pub(super) fn change(
         &mut self,
         pattern_type: i8,
         name: &Arc<str>,
-        change: impl FnOnce(&mut T) -> Left,
+        change: impl FnOnce(&mut T) -> Retain,
     ) {
         match pattern_type {
             LITERAL if **name == *WILDCARD => {
-                let mut kept = self.all.take().unwrap_or_default();
-                self.all = (change(&mut kept) == Left::Something).then_some(kept);
+                let mut value = self.wildcard.take().unwrap_or_default();
+                self.wildcard = (change(&mut value) == Retain::Keep).then_some(value);
             }
             LITERAL => change_in(&mut self.literal, name, change),
             PREFIXED => {
@@ -69,31 +74,31 @@ impl<T: Clone + Default> ByName<T> {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.all.is_none() && self.literal.is_empty() && self.prefixed.is_empty()
+        self.wildcard.is_none() && self.literal.is_empty() && self.prefixed.is_empty()
     }
 }
 
 fn change_in<T: Clone + Default>(
     patterns: &mut OrdMap<Arc<str>, T>,
     name: &Arc<str>,
-    change: impl FnOnce(&mut T) -> Left,
+    change: impl FnOnce(&mut T) -> Retain,
 ) {
-    if change(patterns.entry(name.clone()).or_default()) == Left::Nothing {
+    if change(patterns.entry(name.clone()).or_default()) == Retain::Remove {
         patterns.remove(name);
     }
 }
 
-impl<T: Clone> ByName<T> {
+impl<T: Clone> PatternMap<T> {
     /// Returns the values of all patterns that match `name`.
-    pub(super) fn of<'a, 'n>(
+    pub(super) fn matching<'a, 'n>(
         &'a self,
         name: &'n str,
     ) -> impl Iterator<Item = &'a T> + use<'a, 'n, T> {
-        self.all.iter().chain(self.literal.get(name)).chain(self.prefixes_of(name))
+        self.wildcard.iter().chain(self.literal.get(name)).chain(self.prefixes_of(name))
     }
 
-    pub(super) fn of_all(&self) -> Option<&T> {
-        self.all.as_ref()
+    pub(super) fn wildcard(&self) -> Option<&T> {
+        self.wildcard.as_ref()
     }
 
     pub(super) fn literal(&self) -> &OrdMap<Arc<str>, T> {
@@ -110,7 +115,7 @@ impl<T: Clone> ByName<T> {
         name: &'n str,
     ) -> impl Iterator<Item = &'a T> + use<'a, 'n, T> {
         // A length that splits a UTF-8 character cannot match a prefix.
-        let begin = self.lengths.iter().filter_map(|(length, _)| name.get(..*length));
-        begin.filter_map(|prefix| self.prefixed.get(prefix))
+        let prefixes = self.lengths.iter().filter_map(|(length, _)| name.get(..*length));
+        prefixes.filter_map(|prefix| self.prefixed.get(prefix))
     }
 }

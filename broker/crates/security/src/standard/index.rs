@@ -11,29 +11,29 @@ use controller::acl::{ALL_OPERATIONS, ALLOW, AclBinding, HostPattern, WILDCARD};
 use controller::image::security::{AccessControlEntry, AclsImage};
 use imbl::HashMap;
 
-use super::by_name::{ByName, Left};
+use super::by_name::{PatternMap, Retain};
 use crate::{Operation, ResourceType};
 
 /// The ACLs of the cluster, indexed for authorization.
 #[derive(Clone, Debug, Default)]
 pub struct AclIndex {
-    by_principal: HashMap<Principal, Kinds<Vec<Rule>>>,
+    by_principal: HashMap<Principal, ByResourceType<Vec<ParsedAcl>>>,
     /// The ACLs for `User:*`.
-    everybody: Kinds<Vec<Rule>>,
+    any_user: ByResourceType<Vec<ParsedAcl>>,
     /// The number of ACLs per resource pattern, across all principals.
-    spoken_of: Kinds<usize>,
+    acl_counts: ByResourceType<usize>,
 }
 
 /// The principal and address to authorize.
 #[derive(Clone, Copy, Debug)]
-pub struct Client<'a> {
+pub struct Requester<'a> {
     pub principal: &'a Principal,
     pub address: IpAddr,
 }
 
 /// The result of an ACL lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found<'a> {
+pub enum AclMatch<'a> {
     Acl(&'a AclBinding),
     /// The resource has ACLs, but none allows the operation.
     NoneAllows,
@@ -43,11 +43,11 @@ pub enum Found<'a> {
 
 /// A small map keyed by the wire value of the resource type.
 #[derive(Clone, Debug)]
-struct Kinds<T: Clone>(Vec<(i8, ByName<T>)>);
+struct ByResourceType<T: Clone>(Vec<(i8, PatternMap<T>)>);
 
 /// An ACL with its host and operations already parsed.
 #[derive(Clone, Debug)]
-struct Rule {
+struct ParsedAcl {
     entry: Arc<AccessControlEntry>,
     host: HostPattern,
     operations: Operations,
@@ -57,21 +57,21 @@ struct Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Operations(u32);
 
-impl<T: Clone> Default for Kinds<T> {
+impl<T: Clone> Default for ByResourceType<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
-impl<T: Clone + Default> Kinds<T> {
-    fn of(&self, kind: ResourceType) -> Option<&ByName<T>> {
+impl<T: Clone + Default> ByResourceType<T> {
+    fn get(&self, kind: ResourceType) -> Option<&PatternMap<T>> {
         self.0.iter().find(|(code, _)| *code == kind.code()).map(|(_, by_name)| by_name)
     }
 
-    fn change(&mut self, acl: &AclBinding, change: impl FnOnce(&mut T) -> Left) {
+    fn change(&mut self, acl: &AclBinding, change: impl FnOnce(&mut T) -> Retain) {
         let code = acl.resource_type;
         let at = self.0.iter().position(|(known, _)| *known == code).unwrap_or_else(|| {
-            self.0.push((code, ByName::default()));
+            self.0.push((code, PatternMap::default()));
             self.0.len() - 1
         });
         let Some((_, by_name)) = self.0.get_mut(at) else { return };
@@ -84,7 +84,7 @@ impl<T: Clone + Default> Kinds<T> {
 
 impl AclIndex {
     /// Returns the index of `acls`, given that `self` is the index of `previous`.
-    pub fn following(&self, previous: &AclsImage, acls: &AclsImage) -> Self {
+    pub fn updated(&self, previous: &AclsImage, acls: &AclsImage) -> Self {
         let mut next = self.clone();
         for (old, new) in acls.changes_since(previous) {
             if let Some(old) = old {
@@ -98,44 +98,48 @@ impl AclIndex {
     }
 
     /// Returns whether a literal ACL names exactly this resource.
-    pub fn names(&self, kind: ResourceType, name: &str) -> bool {
-        self.spoken_of.of(kind).is_some_and(|of| of.literal().contains_key(name))
+    pub fn has_literal(&self, kind: ResourceType, name: &str) -> bool {
+        self.acl_counts.get(kind).is_some_and(|counts| counts.literal().contains_key(name))
     }
 
     fn add(&mut self, entry: &Arc<AccessControlEntry>) {
         let acl = &entry.binding;
-        self.spoken_of.change(acl, |count| {
+        self.acl_counts.change(acl, |count| {
             *count += 1;
-            Left::Something
+            Retain::Keep
         });
-        let rule = Rule {
+        let rule = ParsedAcl {
             entry: entry.clone(),
             host: HostPattern::new(&acl.host),
             operations: Operations::of(acl),
         };
         self.change_rules(acl, |rules| {
             rules.push(rule);
-            Left::Something
+            Retain::Keep
         });
     }
 
     fn remove(&mut self, entry: &AccessControlEntry) {
         let acl = &entry.binding;
-        self.spoken_of.change(acl, |count| {
+        self.acl_counts.change(acl, |count| {
             *count = count.saturating_sub(1);
-            if *count == 0 { Left::Nothing } else { Left::Something }
+            if *count == 0 { Retain::Remove } else { Retain::Keep }
         });
         self.change_rules(acl, |rules| {
             rules.retain(|rule| rule.entry.id != entry.id);
-            if rules.is_empty() { Left::Nothing } else { Left::Something }
+            if rules.is_empty() { Retain::Remove } else { Retain::Keep }
         });
     }
 
-    fn change_rules(&mut self, acl: &AclBinding, change: impl FnOnce(&mut Vec<Rule>) -> Left) {
+    fn change_rules(
+        &mut self,
+        acl: &AclBinding,
+        change: impl FnOnce(&mut Vec<ParsedAcl>) -> Retain,
+    ) {
         // Ignore a principal without a type. Kafka rejects such ACLs, but older versions accepted them.
         let Some(principal) = Principal::parse(&acl.principal) else { return };
         if *principal.kind == *Principal::USER && *principal.name == *WILDCARD {
-            self.everybody.change(acl, change);
+            self.any_user.change(acl, change);
             return;
         }
         let rules = self.by_principal.entry(principal.clone()).or_default();
@@ -146,71 +150,78 @@ impl AclIndex {
     }
 
     /// Returns the ACLs of this principal and of `User:*` for a resource type.
-    fn said_of(
+    fn acls_for(
         &self,
         principal: &Principal,
         kind: ResourceType,
-    ) -> impl Iterator<Item = &ByName<Vec<Rule>>> + Clone {
-        let own = self.by_principal.get(principal).and_then(|kinds| kinds.of(kind));
-        own.into_iter().chain(self.everybody.of(kind))
+    ) -> impl Iterator<Item = &PatternMap<Vec<ParsedAcl>>> + Clone {
+        let own = self.by_principal.get(principal).and_then(|kinds| kinds.get(kind));
+        own.into_iter().chain(self.any_user.get(kind))
     }
 
     /// Finds the ACL that decides an operation on a resource. DENY takes precedence over ALLOW.
     pub fn find(
         &self,
-        client: Client<'_>,
+        client: Requester<'_>,
         operation: Operation,
         kind: ResourceType,
         name: &str,
-    ) -> Found<'_> {
+    ) -> AclMatch<'_> {
         let mut allowing = None;
-        for said in self.said_of(client.principal, kind) {
-            for rule in said.of(name).flatten().filter(|rule| rule.speaks_of(client, operation)) {
+        for acls in self.acls_for(client.principal, kind) {
+            for rule in acls.matching(name).flatten().filter(|rule| rule.matches(client, operation))
+            {
                 if rule.denies() {
-                    return Found::Acl(&rule.entry.binding);
+                    return AclMatch::Acl(&rule.entry.binding);
                 }
                 allowing = Some(&rule.entry.binding);
             }
         }
-        let is_spoken_of =
-            || self.spoken_of.of(kind).is_some_and(|of| of.of(name).next().is_some());
+        let has_acls = || {
+            self.acl_counts.get(kind).is_some_and(|counts| counts.matching(name).next().is_some())
+        };
         match allowing {
-            Some(acl) => Found::Acl(acl),
-            None if is_spoken_of() => Found::NoneAllows,
-            None => Found::NoAcl,
+            Some(acl) => AclMatch::Acl(acl),
+            None if has_acls() => AclMatch::NoneAllows,
+            None => AclMatch::NoAcl,
         }
     }
 
     /// Returns whether the operation may be allowed on some resource of this type, like Kafka's
     /// `authorizeByResourceType`: an ACL allows it explicitly, and no DENY covers that ACL's whole pattern.
-    pub fn allows_any(&self, client: Client<'_>, operation: Operation, kind: ResourceType) -> bool {
-        let said = self.said_of(client.principal, kind);
-        let has = |rules: &Vec<Rule>, denies: bool| {
+    pub fn allows_any(
+        &self,
+        client: Requester<'_>,
+        operation: Operation,
+        kind: ResourceType,
+    ) -> bool {
+        let acls = self.acls_for(client.principal, kind);
+        let has = |rules: &Vec<ParsedAcl>, denies: bool| {
             let mut rules = rules.iter().filter(|rule| rule.denies() == denies);
-            rules.any(|rule| rule.names(operation) && rule.host.contains(client.address))
+            rules.any(|rule| rule.is_explicit_for(operation) && rule.host.contains(client.address))
         };
-        let denies = |rules: &Vec<Rule>| has(rules, true);
-        if said.clone().filter_map(ByName::of_all).any(denies) {
+        let denies = |rules: &Vec<ParsedAcl>| has(rules, true);
+        if acls.clone().filter_map(PatternMap::wildcard).any(denies) {
             return false;
         }
-        if said.clone().filter_map(ByName::of_all).any(|rules| has(rules, false)) {
+        if acls.clone().filter_map(PatternMap::wildcard).any(|rules| has(rules, false)) {
             return true;
         }
         let denied_by_prefix =
-            |name: &str| said.clone().any(|said| said.prefixes_of(name).any(denies));
+            |name: &str| acls.clone().any(|acls| acls.prefixes_of(name).any(denies));
         let denied_by_name =
-            |name: &str| said.clone().filter_map(|said| said.literal().get(name)).any(denies);
-        said.clone().any(|one| {
-            let mut literal = one.literal().iter().filter(|(_, rules)| has(rules, false));
-            let mut prefixed = one.prefixed().iter().filter(|(_, rules)| has(rules, false));
+            |name: &str| acls.clone().filter_map(|acls| acls.literal().get(name)).any(denies);
+        acls.clone().any(|patterns| {
+            let mut literal = patterns.literal().iter().filter(|(_, rules)| has(rules, false));
+            let mut prefixed = patterns.prefixed().iter().filter(|(_, rules)| has(rules, false));
             literal.any(|(name, _)| !denied_by_name(name) && !denied_by_prefix(name))
                 || prefixed.any(|(name, _)| !denied_by_prefix(name))
         })
     }
 }
 
-impl Rule {
-    fn speaks_of(&self, client: Client<'_>, operation: Operation) -> bool {
+impl ParsedAcl {
+    fn matches(&self, client: Requester<'_>, operation: Operation) -> bool {
         self.operations.contains(operation) && self.host.contains(client.address)
     }
 
@@ -220,7 +231,7 @@ impl Rule {
     }
 
     /// Returns whether the ACL covers `operation` explicitly rather than by implication.
-    fn names(&self, operation: Operation) -> bool {
+    fn is_explicit_for(&self, operation: Operation) -> bool {
         [ALL_OPERATIONS, operation.code()].contains(&self.entry.binding.operation)
     }
 }
@@ -235,10 +246,11 @@ impl Operations {
         }
         let own = u32::try_from(acl.operation).ok().and_then(|code| 1_u32.checked_shl(code));
         let own = own.unwrap_or_default();
-        let seeing = [Operation::Read, Operation::Write, Operation::Delete, Operation::Alter];
+        let implies_describe =
+            [Operation::Read, Operation::Write, Operation::Delete, Operation::Alter];
         let implied = if acl.permission_type != ALLOW {
             0
-        } else if seeing.map(bit).contains(&own) {
+        } else if implies_describe.map(bit).contains(&own) {
             bit(Operation::Describe)
         } else if own == bit(Operation::AlterConfigs) {
             bit(Operation::DescribeConfigs)

@@ -31,24 +31,24 @@ const PRINCIPALS: [&str; 4] = ["User:alice", "User:bob", "User:*", "Role:alice"]
 fn acl() -> impl Strategy<Value = AclBinding> {
     let resource = (select(&[2_i8, 3][..]), select(&NAMES[..]), select(&[LITERAL, PREFIXED][..]));
     let hosts = ["*", "10.0.0.1", "10.0.0.0/30", "::1"];
-    let who = (select(&PRINCIPALS[..]), select(hosts.to_vec()));
+    let subject = (select(&PRINCIPALS[..]), select(hosts.to_vec()));
     let operations = OPERATIONS.map(Operation::code).into_iter().chain([ALL_OPERATIONS]);
-    let what = (select(operations.collect::<Vec<_>>()), select(&[2_i8, ALLOW, ALLOW][..]));
-    (resource, who, what).prop_map(|(resource, who, what)| AclBinding {
+    let permission = (select(operations.collect::<Vec<_>>()), select(&[2_i8, ALLOW, ALLOW][..]));
+    (resource, subject, permission).prop_map(|(resource, subject, permission)| AclBinding {
         resource_type: resource.0,
         resource_name: resource.1.into(),
         pattern_type: resource.2,
-        principal: who.0.into(),
-        host: who.1.into(),
-        operation: what.0,
-        permission_type: what.1,
+        principal: subject.0.into(),
+        host: subject.1.into(),
+        operation: permission.0,
+        permission_type: permission.1,
     })
 }
 
 /// Evaluates the ACLs one by one, as Kafka's documentation describes.
-fn plainly(
+fn naive_decision(
     acls: &[AclBinding],
-    client: Client<'_>,
+    client: Requester<'_>,
     operation: Operation,
     name: &str,
 ) -> Option<bool> {
@@ -61,7 +61,7 @@ fn plainly(
         })
         .collect();
     let principal = client.principal.to_string();
-    let speaks = |acl: &&&AclBinding| {
+    let applies = |acl: &&&AclBinding| {
         let implied = match operation {
             Operation::Describe => vec![3, 4, 6, 7],
             Operation::DescribeConfigs => vec![11],
@@ -73,55 +73,59 @@ fn plainly(
                 || acl.operation == operation.code()
                 || acl.permission_type == ALLOW && implied.contains(&acl.operation))
     };
-    let mut speaking = of_name.iter().filter(speaks).map(|acl| acl.permission_type == ALLOW);
-    if of_name.is_empty() { None } else { Some(speaking.clone().any(|a| a) && speaking.all(|a| a)) }
+    let mut applicable = of_name.iter().filter(applies).map(|acl| acl.permission_type == ALLOW);
+    if of_name.is_empty() {
+        None
+    } else {
+        Some(applicable.clone().any(|a| a) && applicable.all(|a| a))
+    }
 }
 
 proptest! {
     /// The index is updated from a random earlier state, which must not affect the result.
     #[test]
-    fn the_index_says_what_the_entries_say(
+    fn index_matches_naive_evaluation(
         before in vec(acl(), 0..12),
         acls in vec(acl(), 0..12),
         names in vec(select(&["a", "ab", "abcd", "abd", "ä", "äß", "äx", "*", "x"][..]), 4),
         address in select(&["10.0.0.1", "10.0.0.2", "10.0.0.9", "::1"][..]),
     ) {
         let [before, after] = [before, acls.clone()].map(|acls| acls.into_iter().collect::<AclsImage>());
-        let index = AclIndex::default().following(&AclsImage::default(), &before);
-        let index = index.following(&before, &after);
+        let index = AclIndex::default().updated(&AclsImage::default(), &before);
+        let index = index.updated(&before, &after);
         let address: IpAddr = address.parse().unwrap();
         for principal in ["User:alice", "User:carol", "Role:alice"] {
             let principal = &Principal::parse(principal).unwrap();
-            let client = Client { principal, address };
+            let client = Requester { principal, address };
             for name in &names {
                 for operation in OPERATIONS {
                     let found = match index.find(client, operation, ResourceType::Topic, name) {
-                        Found::Acl(acl) => Some(acl.permission_type == ALLOW),
-                        Found::NoneAllows => Some(false),
-                        Found::NoAcl => None,
+                        AclMatch::Acl(acl) => Some(acl.permission_type == ALLOW),
+                        AclMatch::NoneAllows => Some(false),
+                        AclMatch::NoAcl => None,
                     };
-                    prop_assert_eq!(found, plainly(&acls, client, operation, name));
+                    prop_assert_eq!(found, naive_decision(&acls, client, operation, name));
                 }
             }
         }
-        let empty = index.following(&after, &AclsImage::default());
+        let empty = index.updated(&after, &AclsImage::default());
         prop_assert_eq!(format!("{empty:?}"), format!("{:?}", AclIndex::default()));
     }
 
     /// `allows_any` is true exactly if the operation is allowed on one of the test names.
     #[test]
-    fn any_resource_is_allowed_where_one_is(acls in vec(acl(), 0..8)) {
-        let index = AclIndex::default().following(&AclsImage::default(), &acls.iter().cloned().collect());
+    fn allows_any_matches_naive_evaluation(acls in vec(acl(), 0..8)) {
+        let index = AclIndex::default().updated(&AclsImage::default(), &acls.iter().cloned().collect());
         let principal = &Principal::parse("User:alice").unwrap();
-        let client = Client { principal, address: "10.0.0.1".parse().unwrap() };
+        let client = Requester { principal, address: "10.0.0.1".parse().unwrap() };
         let operation = Operation::Write;
         let allowed = index.allows_any(client, operation, ResourceType::Topic);
         // `name~` matches the prefix `name` but no longer pattern.
         let names = NAMES.iter().flat_map(|name| [(*name).to_owned(), format!("{name}~")]);
-        let one_is = names
+        let expected = names
             .chain(["~".to_owned()])
-            .any(|name| plainly(&acls, client, operation, &name) == Some(true));
-        prop_assert_eq!(allowed, one_is, "{:?}", acls);
+            .any(|name| naive_decision(&acls, client, operation, &name) == Some(true));
+        prop_assert_eq!(allowed, expected, "{:?}", acls);
     }
 }
 
@@ -140,22 +144,22 @@ fn request(principal: &str) -> RequestContext {
         client_id: None,
         connection: Arc::new(connection),
         received: Instant::now(),
-        answer_bytes_max: 0,
+        response_bytes_max: 0,
     }
 }
 
 #[test]
 fn super_users_need_neither_acls_nor_metadata() {
     let super_users = [Principal::parse("User:admin").unwrap()].into();
-    let exceptions = Exceptions { super_users, everyone_if_no_acl_found: true };
+    let exceptions = AuthorizerConfig { super_users, everyone_if_no_acl_found: true };
     let authorizer = StandardAuthorizer::new(exceptions);
     let decided = |principal: &str| {
         let (request, read) = (request(principal), Operation::Read);
-        let one = authorizer.authorize(&request, read, Resource::Topic("t"), Purpose::Act);
-        (one, authorizer.authorize_any(&request, read, ResourceType::Topic))
+        let decision = authorizer.authorize(&request, read, Resource::Topic("t"), Purpose::Act);
+        (decision, authorizer.authorize_any(&request, read, ResourceType::Topic))
     };
     assert_eq!(decided("User:admin"), (Decision::Allowed, Decision::Allowed));
     assert_eq!(decided("User:alice"), (Decision::Denied, Decision::Denied));
-    authorizer.follow(&MetadataImage::default());
+    authorizer.on_metadata_update(&MetadataImage::default());
     assert_eq!(decided("User:alice"), (Decision::Allowed, Decision::Allowed));
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate};
 
-use super::explain::moment;
+use super::explain::format_time;
 
 /// Daily warnings start 30 days before expiry, or in the last fifth of a shorter lifetime. Automated renewal has
 /// normally run by then.
-const WARNED_BEFORE: Duration = DAY.saturating_mul(30);
-const WARNED_PART: u32 = 5;
+const WARNING_PERIOD: Duration = DAY.saturating_mul(30);
+const WARNING_DIVISOR: u32 = 5;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -23,14 +23,14 @@ pub struct Expiry {
 
 impl Expiry {
     /// Returns the earliest expiry in a certificate chain.
-    pub(super) fn of(shown: &[CertificateDer<'_>]) -> Option<Self> {
+    pub(super) fn of(chain: &[CertificateDer<'_>]) -> Option<Self> {
         let seconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0);
         let life = |der: &CertificateDer<'_>| {
             let (_, certificate) = X509Certificate::from_der(der).ok()?;
             let validity = certificate.validity();
             Some((seconds(validity.not_after), seconds(validity.not_before)))
         };
-        let (to, from) = shown.iter().filter_map(life).min()?;
+        let (to, from) = chain.iter().filter_map(life).min()?;
         Some(Self {
             not_after: UnixTime::since_unix_epoch(Duration::from_secs(to)),
             lifetime: Duration::from_secs(to.saturating_sub(from)),
@@ -45,8 +45,8 @@ impl Expiry {
 
     /// Returns a warning if the certificate has expired or expires soon.
     pub fn warning(self, now: UnixTime) -> Option<String> {
-        let (days, day) = (self.days_left(now), moment(self.not_after));
-        let before = WARNED_BEFORE.min(self.lifetime / WARNED_PART).as_secs();
+        let (days, day) = (self.days_left(now), format_time(self.not_after));
+        let before = WARNING_PERIOD.min(self.lifetime / WARNING_DIVISOR).as_secs();
         if days < 0 {
             return Some(format!(
                 "The certificate expired on {day}, so clients cannot connect. Renew it"
@@ -66,15 +66,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_said_in_time_to_renew() {
+    fn warns_before_expiry() {
         let at = |days: u64| UnixTime::since_unix_epoch(DAY * u32::try_from(days).unwrap());
-        let said = |lifetime: u32, day| {
+        let warns = |lifetime: u32, day| {
             let expiry = Expiry { not_after: at(1000), lifetime: DAY * lifetime };
-            expiry.warning(at(day)).map(|said| said.contains("expires in"))
+            expiry.warning(at(day)).map(|text| text.contains("expires in"))
         };
-        let of_year = [969, 970, 1000, 1001].map(|day| said(365, day));
-        assert_eq!(of_year, [None, Some(true), Some(true), Some(false)]);
-        assert_eq!([981, 982].map(|day| said(90, day)), [None, Some(true)]);
+        let one_year = [969, 970, 1000, 1001].map(|day| warns(365, day));
+        assert_eq!(one_year, [None, Some(true), Some(true), Some(false)]);
+        assert_eq!([981, 982].map(|day| warns(90, day)), [None, Some(true)]);
         let expiry = Expiry { not_after: at(1000), lifetime: DAY };
         assert_eq!([900, 1000, 1002].map(|day| expiry.days_left(at(day))), [100, 0, -2]);
     }

@@ -51,12 +51,12 @@ pub fn explain(error: &Error) -> String {
 fn explain_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::ExpiredContext { not_after, .. } => {
-            format!("the peer's certificate expired on {}: renew it", moment(*not_after))
+            format!("the peer's certificate expired on {}: renew it", format_time(*not_after))
         }
         CertificateError::NotValidYetContext { not_before, time } => format!(
             "the peer's certificate is not valid before {}, but the local time is {}: check the clocks",
-            moment(*not_before),
-            moment(*time),
+            format_time(*not_before),
+            format_time(*time),
         ),
         CertificateError::UnknownIssuer => {
             "the peer's certificate is issued by a CA that is not in ssl.truststore: add the CA there"
@@ -106,7 +106,7 @@ fn explain_alert(alert: AlertDescription) -> String {
 }
 
 /// Formats a time in UTC, to the second.
-pub(super) fn moment(time: UnixTime) -> String {
+pub(super) fn format_time(time: UnixTime) -> String {
     let seconds = i64::try_from(time.as_secs()).ok();
     let time = seconds.and_then(|seconds| ASN1Time::from_timestamp(seconds).ok());
     time.map_or_else(|| "an unknown date".to_owned(), |time| time.to_string())

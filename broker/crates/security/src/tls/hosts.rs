@@ -46,7 +46,7 @@ pub(super) fn check(certificate: &X509Certificate<'_>, host: &ServerName<'_>) ->
         names.extend(common.and_then(|name| name.as_str().ok()).map(str::to_owned));
     }
     let is_named = match host {
-        ServerName::IpAddress(wanted) => addresses.contains(&IpAddr::from(*wanted)),
+        ServerName::IpAddress(expected) => addresses.contains(&IpAddr::from(*expected)),
         host => names.iter().any(|name| matches(name, &host_of(host))),
     };
     if is_named {
@@ -83,15 +83,16 @@ fn address(name: &GeneralName<'_>) -> Option<IpAddr> {
 fn matches(name: &str, host: &str) -> bool {
     let (name, host) = (name.to_ascii_lowercase(), host.to_ascii_lowercase());
     let (name, host) = (name.trim_end_matches('.'), host.trim_end_matches('.'));
-    let (parts, wanted): (Vec<_>, Vec<_>) = (name.split('.').collect(), host.split('.').collect());
-    parts.len() == wanted.len()
+    let (parts, expected): (Vec<_>, Vec<_>) =
+        (name.split('.').collect(), host.split('.').collect());
+    parts.len() == expected.len()
         && parts.last().is_some_and(|last| !last.contains('*'))
-        && parts.iter().zip(wanted).all(|(part, wanted)| part_matches(part, wanted))
+        && parts.iter().zip(expected).all(|(part, expected)| part_matches(part, expected))
 }
 
-fn part_matches(part: &str, wanted: &str) -> bool {
-    let Some((begin, rest)) = part.split_once('*') else { return part == wanted };
-    let Some(mut left) = wanted.strip_prefix(begin) else { return false };
+fn part_matches(part: &str, expected: &str) -> bool {
+    let Some((prefix, rest)) = part.split_once('*') else { return part == expected };
+    let Some(mut left) = expected.strip_prefix(prefix) else { return false };
     let mut pieces: Vec<&str> = rest.split('*').collect();
     let end = pieces.pop().unwrap_or_default();
     for piece in pieces {
@@ -106,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_one_part_of_a_name() {
+    fn wildcard_matches_within_one_label() {
         for (name, host) in [
             ("kafka-1", "kafka-1"),
             ("Kafka-1.Example.com", "kafka-1.example.COM"),

@@ -31,11 +31,14 @@ pub enum IdentityError {
     #[error("its private key cannot be used: {0}")]
     UnusableKey(String),
     #[error("its certificate does not match its private key")]
-    Unfit,
+    KeyMismatch,
 }
 
 impl Identity {
-    pub(super) fn of(store: Store, provider: &CryptoProvider) -> Result<Self, IdentityError> {
+    pub(super) fn from_store(
+        store: Store,
+        provider: &CryptoProvider,
+    ) -> Result<Self, IdentityError> {
         if store.keys.is_empty() {
             return Err(IdentityError::NoKey);
         }
@@ -55,29 +58,29 @@ impl Identity {
                 return Err(error);
             }
             let key = {
-                let own = renewal::own(&chain).ok_or(IdentityError::Unfit)?;
+                let own = renewal::leaf(&chain).ok_or(IdentityError::KeyMismatch)?;
                 rsa_pss::restrict(key, own.public_key())
             };
             identities.push(Arc::new(CertifiedKey::new(chain, key)));
         }
-        if identities.is_empty() { Err(IdentityError::Unfit) } else { Ok(Self(identities)) }
+        if identities.is_empty() { Err(IdentityError::KeyMismatch) } else { Ok(Self(identities)) }
     }
 
     /// Returns the certificate chain of the first key, leaf first.
-    pub(super) fn shown(&self) -> &[CertificateDer<'static>] {
+    pub(super) fn chain(&self) -> &[CertificateDer<'static>] {
         self.0.first().map_or(&[], |first| &first.cert)
     }
 
     /// Returns the first key that supports one of the peer's signature schemes.
     fn choose(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let fits = |one: &&Arc<CertifiedKey>| one.key.choose_scheme(schemes).is_some();
+        let fits = |certified: &&Arc<CertifiedKey>| certified.key.choose_scheme(schemes).is_some();
         self.0.iter().find(fits).cloned()
     }
 }
 
 /// Returns an error if the key of the first certificate is not supported.
 fn unsupported_key(certificates: &[CertificateDer<'_>]) -> Option<IdentityError> {
-    let key = unsupported::key(renewal::own(certificates)?.public_key())?;
+    let key = unsupported::key(renewal::leaf(certificates)?.public_key())?;
     Some(IdentityError::UnusableKey(format!("the certificate has {key}")))
 }
 
@@ -91,18 +94,18 @@ fn chain(
     let (_, public_key) = SubjectPublicKeyInfo::from_der(public_key.as_ref()).ok()?;
     let bits: &[u8] = &public_key.subject_public_key.data;
     let parse = |der| X509Certificate::from_der(der).map(|(_, parsed)| parsed).ok();
-    let mut left: Vec<_> =
+    let mut remaining: Vec<_> =
         certificates.iter().filter_map(|der| Some((der, parse(der.as_ref())?))).collect();
     let own =
-        left.iter().position(|(_, own)| *own.public_key().subject_public_key.data == *bits)?;
-    let (own, mut last) = left.remove(own);
+        remaining.iter().position(|(_, own)| *own.public_key().subject_public_key.data == *bits)?;
+    let (own, mut last) = remaining.remove(own);
     let mut chain = vec![own.clone()];
     while last.issuer().as_raw() != last.subject().as_raw() {
         let issues = |(_, issuer): &(_, X509Certificate<'_>)| {
             issuer.subject().as_raw() == last.issuer().as_raw()
         };
-        let Some(issuer) = left.iter().position(issues) else { break };
-        let (der, issuer) = left.remove(issuer);
+        let Some(issuer) = remaining.iter().position(issues) else { break };
+        let (der, issuer) = remaining.remove(issuer);
         chain.push(der.clone());
         last = issuer;
     }

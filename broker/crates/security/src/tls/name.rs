@@ -10,7 +10,7 @@ use x509_parser::asn1_rs::{Any, FromDer as _, Oid, oid};
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
 /// The attributes that have a keyword in RFC 2253. All others are written as dotted OIDs.
-static WORDS: [(Oid<'static>, &str); 9] = [
+static KEYWORDS: [(Oid<'static>, &str); 9] = [
     (oid!(2.5.4.3), "CN"),
     (oid!(2.5.4.6), "C"),
     (oid!(2.5.4.7), "L"),
@@ -23,7 +23,7 @@ static WORDS: [(Oid<'static>, &str); 9] = [
 ];
 
 /// The tags of UTF8String, PrintableString, T61String, IA5String, GeneralString and BMPString.
-const TEXTS: [u8; 6] = [12, 19, 20, 22, 27, 30];
+const STRING_TAGS: [u8; 6] = [12, 19, 20, 22, 27, 30];
 
 /// The characters that must be escaped in a value.
 const ESCAPED: &str = ",=+<>#;\"\\";
@@ -70,9 +70,10 @@ fn identifier<'a>(value: &'a Any<'_>) -> &'a [u8] {
 
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let value = attribute.attr_value();
-    let word = WORDS.iter().find(|(kind, _)| kind == attribute.attr_type()).map(|(_, word)| word);
+    let word =
+        KEYWORDS.iter().find(|(kind, _)| kind == attribute.attr_type()).map(|(_, word)| word);
     match word {
-        Some(word) if matches!(identifier(value), [tag] if TEXTS.contains(tag)) => {
+        Some(word) if matches!(identifier(value), [tag] if STRING_TAGS.contains(tag)) => {
             format!("{word}={}", escaped(&String::from_utf8_lossy(value.data)))
         }
         Some(word) => format!("{word}=#{}", hex(value)),

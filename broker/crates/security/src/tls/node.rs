@@ -11,12 +11,12 @@ use parking_lot::Mutex;
 use rustls_pki_types::{ServerName, UnixTime};
 
 use super::expiry::Expiry;
-use super::material::{Material, Problem, TlsError};
+use super::material::{TlsError, TlsMaterial, TlsSetupError};
 use super::renewal::{Renewal, check_time, may_replace};
 use super::{ClientTls, ServerSide, ServerTls};
 
 /// How often keystores and truststores are checked for changes.
-const LOOK_INTERVAL: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The TLS state of this node, by listener name.
 #[derive(Debug, Default)]
@@ -28,14 +28,14 @@ struct ListenerTls {
     server: Option<Arc<ServerTls>>,
     client: Option<Arc<ClientTls>>,
     /// Whether other nodes connect to this listener. They are assumed to have the same truststore.
-    is_among_nodes: bool,
+    is_inter_node: bool,
     renewal: Mutex<Renewal>,
     /// The days until expiry at the time of the last warning.
-    days_said: AtomicI64,
+    warned_days_left: AtomicI64,
 }
 
 /// The server and client configs built from one snapshot.
-struct Ends {
+struct BuiltConfigs {
     server: Option<ServerSide>,
     client: Option<rustls::ClientConfig>,
 }
@@ -55,11 +55,11 @@ impl NodeTls {
         let mut all = BTreeMap::new();
         for name in own.union(&others).filter(has_tls) {
             let tls = config.tls(name)?;
-            let opened = Material::read(tls.clone()).and_then(|material| {
+            let opened = TlsMaterial::read(tls.clone()).and_then(|material| {
                 let (serves, connects) = (own.contains(name), others.contains(name));
                 ListenerTls::new(material, serves, connects, !config.controller.quorum.is_empty())
             });
-            all.insert((*name).to_owned(), opened.map_err(|problem| problem.of(&tls))?);
+            all.insert((*name).to_owned(), opened.map_err(|problem| problem.for_listener(&tls))?);
         }
         Ok(Self(all))
     }
@@ -80,7 +80,7 @@ impl NodeTls {
         for (name, listener) in &self.0 {
             let Some(server) = &listener.server else { continue };
             expiries
-                .extend(Expiry::of(&server.0.load().shown).map(|expiry| (name.as_str(), expiry)));
+                .extend(Expiry::of(&server.0.load().chain).map(|expiry| (name.as_str(), expiry)));
         }
         expiries
     }
@@ -92,10 +92,10 @@ impl NodeTls {
     pub fn check(&self, config: &BrokerConfig) -> Result<(), TlsError> {
         for (name, listener) in &self.0 {
             let tls = config.tls(name)?;
-            if tls != listener.renewal.lock().in_force().config {
-                let made = Material::read(tls.clone())
-                    .and_then(|now| listener.make(&now, &hosts(config, name)));
-                made.map_err(|problem| problem.of(&tls))?;
+            if tls != listener.renewal.lock().current().config {
+                let built = TlsMaterial::read(tls.clone())
+                    .and_then(|now| listener.build(&now, &hosts(config, name)));
+                built.map_err(|problem| problem.for_listener(&tls))?;
             }
         }
         Ok(())
@@ -105,7 +105,7 @@ impl NodeTls {
     pub fn renew(&self, config: &BrokerConfig) {
         for (name, listener) in &self.0 {
             match config.tls(name) {
-                Ok(tls) => listener.renew(name, Material::read(tls), &hosts(config, name)),
+                Ok(tls) => listener.renew(name, TlsMaterial::read(tls), &hosts(config, name)),
                 Err(error) => tracing::warn!(listener = %name, "{error}"),
             }
         }
@@ -114,20 +114,20 @@ impl NodeTls {
     /// Polls the stores for changes until the node stops. Symlinks are resolved each time, because Kubernetes updates a
     /// secret by swapping one.
     pub async fn watch(tls: Weak<Self>, config: Weak<LiveConfig>, clock: Clock) {
-        let mut looks = tokio::time::interval(LOOK_INTERVAL);
-        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = tokio::time::interval(POLL_INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while tls.upgrade().is_some_and(|tls| !tls.0.is_empty()) {
-            looks.tick().await;
+            ticks.tick().await;
             let (tls, config) = (tls.clone(), config.clone());
-            let look = move || {
+            let poll = move || {
                 if let (Some(tls), Some(config)) = (tls.upgrade(), config.upgrade()) {
                     tls.renew(&config.load());
                     let now = u64::try_from(clock.wall_ms()).unwrap_or(0);
                     let now = UnixTime::since_unix_epoch(Duration::from_millis(now));
-                    tls.0.iter().for_each(|(name, listener)| listener.say_expiry(name, now));
+                    tls.0.iter().for_each(|(name, listener)| listener.warn_if_expiring(name, now));
                 }
             };
-            if let Err(error) = tokio::task::spawn_blocking(look).await {
+            if let Err(error) = tokio::task::spawn_blocking(poll).await {
                 tracing::error!(%error, "Failed to check keystores and truststores for changes");
             }
         }
@@ -136,87 +136,102 @@ impl NodeTls {
 
 impl ListenerTls {
     fn new(
-        material: Material,
+        material: TlsMaterial,
         serves: bool,
         connects: bool,
         has_others: bool,
-    ) -> Result<Self, Problem> {
-        let is_among_nodes = serves && connects && has_others;
-        if is_among_nodes && let Err(problem) = material.trusts_itself() {
+    ) -> Result<Self, TlsSetupError> {
+        let is_inter_node = serves && connects && has_others;
+        if is_inter_node && let Err(problem) = material.trusts_itself() {
             tracing::warn!(listener = %material.config.listener, "{problem}");
         }
         let server = if serves { Some(Arc::new(ServerTls::new(material.server()?))) } else { None };
         let client =
             if connects { Some(Arc::new(ClientTls::new(material.client()?))) } else { None };
         let renewal = Mutex::new(Renewal::new(material));
-        Ok(Self { server, client, is_among_nodes, renewal, days_said: AtomicI64::new(i64::MAX) })
+        Ok(Self {
+            server,
+            client,
+            is_inter_node,
+            renewal,
+            warned_days_left: AtomicI64::new(i64::MAX),
+        })
     }
 
     /// Validates new material and builds its configs.
-    fn make(&self, now: &Material, hosts: &[ServerName<'_>]) -> Result<Ends, Problem> {
-        let shown = now.shown()?;
+    fn build(
+        &self,
+        material: &TlsMaterial,
+        hosts: &[ServerName<'_>],
+    ) -> Result<BuiltConfigs, TlsSetupError> {
+        let chain = material.chain()?;
         // Check the validity period only of a new certificate, so that a truststore change is not blocked by the
         // current one.
-        if self.server.as_ref().is_none_or(|server| server.0.load().shown[..] != shown[..]) {
-            check_time(&shown, UnixTime::now())?;
+        if self.server.as_ref().is_none_or(|server| server.0.load().chain[..] != chain[..]) {
+            check_time(&chain, UnixTime::now())?;
         }
         let server = match &self.server {
             Some(server) => {
-                let new = now.server()?;
-                may_replace(&server.0.load().shown, &new.shown, &now.config, hosts)?;
+                let new = material.server()?;
+                may_replace(&server.0.load().chain, &new.chain, &material.config, hosts)?;
                 Some(new)
             }
             None => None,
         };
-        let client = self.client.as_ref().map(|_| now.client()).transpose()?;
-        if self.is_among_nodes {
-            now.trusts_itself()?;
+        let client = self.client.as_ref().map(|_| material.client()).transpose()?;
+        if self.is_inter_node {
+            material.trusts_itself()?;
         }
-        Ok(Ends { server, client })
+        Ok(BuiltConfigs { server, client })
     }
 
-    fn renew(&self, listener: &str, now: Result<Material, Problem>, hosts: &[ServerName<'_>]) {
+    fn renew(
+        &self,
+        listener: &str,
+        material: Result<TlsMaterial, TlsSetupError>,
+        hosts: &[ServerName<'_>],
+    ) {
         let mut renewal = self.renewal.lock();
-        let now = match now {
-            Ok(now) if renewal.look(&now) => now,
+        let material = match material {
+            Ok(now) if renewal.observe(&now) => now,
             Ok(_) => return,
             Err(problem) => {
                 if renewal.unreadable(&problem) {
-                    say_kept(listener, &problem);
+                    log_reload_failure(listener, &problem);
                 }
                 return;
             }
         };
-        match self.make(&now, hosts) {
-            Ok(ends) => {
-                self.take(ends);
-                renewal.taken(now);
+        match self.build(&material, hosts) {
+            Ok(built) => {
+                self.install(built);
+                renewal.applied(material);
                 tracing::info!(%listener, "Reloaded the TLS keys and certificates");
             }
             Err(problem) => {
-                if renewal.refused(now, &problem) {
-                    say_kept(listener, &problem);
+                if renewal.refused(material, &problem) {
+                    log_reload_failure(listener, &problem);
                 }
             }
         }
     }
 
-    fn take(&self, ends: Ends) {
-        if let (Some(server), Some(new)) = (&self.server, ends.server) {
+    fn install(&self, built: BuiltConfigs) {
+        if let (Some(server), Some(new)) = (&self.server, built.server) {
             server.0.store(Arc::new(new));
         }
-        if let (Some(client), Some(new)) = (&self.client, ends.client) {
+        if let (Some(client), Some(new)) = (&self.client, built.client) {
             client.0.store(Arc::new(new));
         }
     }
 
     /// Logs a daily warning if the certificate expires soon.
-    fn say_expiry(&self, listener: &str, now: UnixTime) {
+    fn warn_if_expiring(&self, listener: &str, now: UnixTime) {
         let Some(server) = &self.server else { return };
-        let Some(expiry) = Expiry::of(&server.0.load().shown) else { return };
+        let Some(expiry) = Expiry::of(&server.0.load().chain) else { return };
         let Some(warning) = expiry.warning(now) else { return };
         let days = expiry.days_left(now);
-        if self.days_said.swap(days, Ordering::Relaxed) != days {
+        if self.warned_days_left.swap(days, Ordering::Relaxed) != days {
             tracing::warn!(%listener, "{warning}");
         }
     }
@@ -224,10 +239,10 @@ impl ListenerTls {
 
 /// Returns the advertised hosts of a listener of this node.
 fn hosts(config: &BrokerConfig, listener: &str) -> Vec<ServerName<'static>> {
-    let hosts = config.hosts_of(listener).into_iter();
+    let hosts = config.advertised_hosts(listener).into_iter();
     hosts.filter_map(|host| super::hosts::server_name(host).ok()).collect()
 }
 
-fn say_kept(listener: &str, problem: &Problem) {
+fn log_reload_failure(listener: &str, problem: &TlsSetupError) {
     tracing::warn!(%listener, "Failed to reload the TLS keys and certificates, keeping the old ones: {problem}");
 }

@@ -11,7 +11,7 @@ use super::provider::provider;
 
 /// The enabled TLS versions and cipher suites of a listener, with warnings about unsupported ones.
 #[derive(Debug)]
-pub(super) struct Spoken {
+pub(super) struct EnabledProtocols {
     pub(super) provider: CryptoProvider,
     pub(super) versions: Vec<&'static SupportedProtocolVersion>,
     pub(super) warnings: Vec<String>,
@@ -19,16 +19,21 @@ pub(super) struct Spoken {
 
 /// None of the configured TLS versions or cipher suites is supported.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-pub enum NothingSpoken {
+pub enum ProtocolConfigError {
     #[error("ssl.enabled.protocols={0}: only TLSv1.2 and TLSv1.3 are supported")]
     Protocol(String),
-    #[error("ssl.cipher.suites={asked}: none of them is there for {protocols}; there are {there}")]
-    Suite { asked: String, protocols: String, there: String },
+    #[error(
+        "ssl.cipher.suites={configured}: none of them is there for {protocols}; there are {supported}"
+    )]
+    Suite { configured: String, protocols: String, supported: String },
 }
 
-impl Spoken {
+impl EnabledProtocols {
     /// Applies `ssl.enabled.protocols` and `ssl.cipher.suites`. An empty `suites` enables all.
-    pub(super) fn new(protocols: &[String], suites: &[String]) -> Result<Self, NothingSpoken> {
+    pub(super) fn new(
+        protocols: &[String],
+        suites: &[String],
+    ) -> Result<Self, ProtocolConfigError> {
         let mut warnings = Vec::new();
         let mut versions = Vec::new();
         for protocol in protocols {
@@ -39,23 +44,23 @@ impl Spoken {
             }
         }
         if versions.is_empty() {
-            return Err(NothingSpoken::Protocol(protocols.join(",")));
+            return Err(ProtocolConfigError::Protocol(protocols.join(",")));
         }
         let mut provider = provider();
-        let is_spoken = |suite: &SupportedCipherSuite| versions.contains(&suite.version());
-        provider.cipher_suites.retain(is_spoken);
+        let is_enabled = |suite: &SupportedCipherSuite| versions.contains(&suite.version());
+        provider.cipher_suites.retain(is_enabled);
         if !suites.is_empty() {
-            let there: Vec<String> = provider.cipher_suites.iter().map(java_name).collect();
+            let supported: Vec<String> = provider.cipher_suites.iter().map(java_name).collect();
             provider.cipher_suites.retain(|suite| suites.contains(&java_name(suite)));
-            let missing = suites.iter().filter(|suite| !there.contains(suite));
+            let missing = suites.iter().filter(|suite| !supported.contains(suite));
             warnings.extend(
                 missing.map(|suite| format!("ssl.cipher.suites: {suite} is not supported")),
             );
             if provider.cipher_suites.is_empty() {
-                return Err(NothingSpoken::Suite {
-                    asked: suites.join(","),
+                return Err(ProtocolConfigError::Suite {
+                    configured: suites.join(","),
                     protocols: protocols.join(","),
-                    there: there.join(", "),
+                    supported: supported.join(", "),
                 });
             }
         }
@@ -76,20 +81,21 @@ fn java_name(suite: &SupportedCipherSuite) -> String {
 mod tests {
     use super::*;
 
-    fn spoken(protocols: &str, suites: &str) -> Result<(usize, usize, usize), String> {
+    fn counts(protocols: &str, suites: &str) -> Result<(usize, usize, usize), String> {
         let list = |text: &str| text.split_terminator(',').map(str::to_owned).collect::<Vec<_>>();
-        let spoken = Spoken::new(&list(protocols), &list(suites)).map_err(|e| e.to_string())?;
-        Ok((spoken.versions.len(), spoken.provider.cipher_suites.len(), spoken.warnings.len()))
+        let enabled =
+            EnabledProtocols::new(&list(protocols), &list(suites)).map_err(|e| e.to_string())?;
+        Ok((enabled.versions.len(), enabled.provider.cipher_suites.len(), enabled.warnings.len()))
     }
 
     #[test]
-    fn javas_names_choose_and_unknown_ones_are_said() {
+    fn selects_by_java_name_and_warns_about_unsupported() {
         const OLD: &str = "TLS_RSA_WITH_AES_128_CBC_SHA";
-        assert_eq!(spoken("TLSv1.2,TLSv1.3", ""), Ok((2, 9, 0)));
-        assert_eq!(spoken("TLSv1.1,TLSv1.2", ""), Ok((1, 6, 1)));
-        let one = format!("TLS_AES_256_GCM_SHA384,{OLD}");
-        assert_eq!(spoken("TLSv1.2,TLSv1.3", &one), Ok((1, 1, 1)));
-        assert!(spoken("TLSv1", "").unwrap_err().contains("only TLSv1.2 and TLSv1.3"));
-        assert!(spoken("TLSv1.3", OLD).unwrap_err().contains("use one of TLS_AES_256_GCM_SHA384"));
+        assert_eq!(counts("TLSv1.2,TLSv1.3", ""), Ok((2, 9, 0)));
+        assert_eq!(counts("TLSv1.1,TLSv1.2", ""), Ok((1, 6, 1)));
+        let suites = format!("TLS_AES_256_GCM_SHA384,{OLD}");
+        assert_eq!(counts("TLSv1.2,TLSv1.3", &suites), Ok((1, 1, 1)));
+        assert!(counts("TLSv1", "").unwrap_err().contains("only TLSv1.2 and TLSv1.3"));
+        assert!(counts("TLSv1.3", OLD).unwrap_err().contains("use one of TLS_AES_256_GCM_SHA384"));
     }
 }

@@ -9,73 +9,79 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate};
 
 use super::hosts;
-use super::material::{Material, Problem};
+use super::material::{TlsMaterial, TlsSetupError};
 use super::name::rfc2253;
 
 /// The reload state of one listener.
 #[derive(Debug)]
 pub(super) struct Renewal {
-    in_force: Material,
-    change: Option<Change>,
+    current: TlsMaterial,
+    change: Option<PendingChange>,
 }
 
 /// A change that has not been applied.
 #[derive(Debug, PartialEq, Eq)]
-enum Change {
+enum PendingChange {
     /// First seen in the last poll.
-    Seen(Material),
+    Seen(TlsMaterial),
     /// Validated and rejected.
-    Refused(Material),
+    Refused(TlsMaterial),
     /// The certificate is not valid yet, which has been logged.
-    Early(Material),
+    NotYetValid(TlsMaterial),
     /// A file cannot be read, which has been logged.
     Unreadable(String),
 }
 
 impl Renewal {
-    pub(super) fn new(in_force: Material) -> Self {
-        Self { in_force, change: None }
+    pub(super) fn new(current: TlsMaterial) -> Self {
+        Self { current, change: None }
     }
 
     /// Records the result of a poll and returns whether to try applying it.
-    pub(super) fn look(&mut self, now: &Material) -> bool {
-        if *now == self.in_force {
+    pub(super) fn observe(&mut self, now: &TlsMaterial) -> bool {
+        if *now == self.current {
             self.change = None;
             return false;
         }
         match &self.change {
-            Some(Change::Refused(refused)) if refused == now => return false,
-            Some(Change::Seen(seen) | Change::Early(seen)) if seen == now => return true,
+            Some(PendingChange::Refused(refused)) if refused == now => return false,
+            Some(PendingChange::Seen(seen) | PendingChange::NotYetValid(seen)) if seen == now => {
+                return true;
+            }
             _ => {}
         }
-        self.change = Some(Change::Seen(now.clone()));
-        now.config != self.in_force.config
+        self.change = Some(PendingChange::Seen(now.clone()));
+        now.config != self.current.config
     }
 
-    pub(super) fn in_force(&self) -> &Material {
-        &self.in_force
+    pub(super) fn current(&self) -> &TlsMaterial {
+        &self.current
     }
 
-    pub(super) fn taken(&mut self, now: Material) {
+    pub(super) fn applied(&mut self, now: TlsMaterial) {
         *self = Self::new(now);
     }
 
     /// Records that the material was rejected. Returns whether this still needs to be logged.
-    pub(super) fn refused(&mut self, now: Material, problem: &Problem) -> bool {
-        let is_early = matches!(problem, Problem::Early { .. });
-        self.note(if is_early { Change::Early(now) } else { Change::Refused(now) })
+    pub(super) fn refused(&mut self, now: TlsMaterial, problem: &TlsSetupError) -> bool {
+        let is_early = matches!(problem, TlsSetupError::NotYetValid { .. });
+        self.record(if is_early {
+            PendingChange::NotYetValid(now)
+        } else {
+            PendingChange::Refused(now)
+        })
     }
 
     /// Records that a file cannot be read. Returns whether this still needs to be logged.
-    pub(super) fn unreadable(&mut self, problem: &Problem) -> bool {
-        self.note(Change::Unreadable(problem.to_string()))
+    pub(super) fn unreadable(&mut self, problem: &TlsSetupError) -> bool {
+        self.record(PendingChange::Unreadable(problem.to_string()))
     }
 
-    fn note(&mut self, change: Change) -> bool {
+    fn record(&mut self, change: PendingChange) -> bool {
         let change = Some(change);
-        let is_news = self.change != change;
+        let is_new = self.change != change;
         self.change = change;
-        is_news
+        is_new
     }
 }
 
@@ -83,14 +89,14 @@ impl Renewal {
 ///
 /// # Errors
 /// It has expired or is not valid yet.
-pub(super) fn check_time(shown: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Problem> {
-    let (Some(own), Some(now)) = (own(shown), asn1(now)) else { return Ok(()) };
-    let validity = own.validity();
+pub(super) fn check_time(chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), TlsSetupError> {
+    let (Some(leaf), Some(now)) = (leaf(chain), asn1(now)) else { return Ok(()) };
+    let validity = leaf.validity();
     if validity.not_after < now {
-        return Err(Problem::Expired { day: validity.not_after.to_string() });
+        return Err(TlsSetupError::Expired { day: validity.not_after.to_string() });
     }
     if now < validity.not_before {
-        return Err(Problem::Early { day: validity.not_before.to_string() });
+        return Err(TlsSetupError::NotYetValid { day: validity.not_before.to_string() });
     }
     Ok(())
 }
@@ -103,30 +109,31 @@ pub(super) fn may_replace(
     new: &[CertificateDer<'_>],
     config: &TlsConfig,
     hosts: &[ServerName<'_>],
-) -> Result<(), Problem> {
-    let (Some(old), Some(new)) = (own(old), own(new)) else { return Ok(()) };
+) -> Result<(), TlsSetupError> {
+    let (Some(old), Some(new)) = (leaf(old), leaf(new)) else { return Ok(()) };
     let is_expired = asn1(UnixTime::now()).is_some_and(|now| old.validity().not_after < now);
-    let names_none = config.identifies_endpoints
+    let matches_no_host = config.verifies_hostname
         && !hosts.is_empty()
         && hosts.iter().all(|host| hosts::check(&old, host).is_err());
-    if is_expired || names_none {
+    if is_expired || matches_no_host {
         return Ok(());
     }
-    let (was, is) = (rfc2253(old.subject()), rfc2253(new.subject()));
-    if !config.allows_dn_changes && !was.eq_ignore_ascii_case(&is) {
-        return Err(Problem::OtherName { was, is });
+    let (old_names, new_names) = (rfc2253(old.subject()), rfc2253(new.subject()));
+    if !config.allows_dn_changes && !old_names.eq_ignore_ascii_case(&new_names) {
+        return Err(TlsSetupError::DnChanged { old: old_names, new: new_names });
     }
-    let (was, is) = (hosts::alternatives(&old), hosts::alternatives(&new));
-    let lost: Vec<String> = was.into_iter().filter(|name| !is.contains(name)).collect();
+    let (old_names, new_names) = (hosts::alternatives(&old), hosts::alternatives(&new));
+    let lost: Vec<String> =
+        old_names.into_iter().filter(|name| !new_names.contains(name)).collect();
     if !config.allows_san_changes && !lost.is_empty() {
-        return Err(Problem::LostNames { lost: lost.join(", ") });
+        return Err(TlsSetupError::SansRemoved { lost: lost.join(", ") });
     }
     Ok(())
 }
 
 /// Parses the first certificate of a chain.
-pub(super) fn own<'a>(shown: &'a [CertificateDer<'_>]) -> Option<X509Certificate<'a>> {
-    X509Certificate::from_der(shown.first()?).ok().map(|(_, own)| own)
+pub(super) fn leaf<'a>(chain: &'a [CertificateDer<'_>]) -> Option<X509Certificate<'a>> {
+    X509Certificate::from_der(chain.first()?).ok().map(|(_, leaf)| leaf)
 }
 
 fn asn1(time: UnixTime) -> Option<ASN1Time> {

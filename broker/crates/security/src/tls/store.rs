@@ -33,7 +33,7 @@ pub(super) struct Passwords<'a> {
 
 /// Whether a store is read as a keystore or as a truststore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum StoreUsage {
     Identity,
     /// Private keys are skipped, so their passwords are not needed.
     Trust,
@@ -65,7 +65,7 @@ pub enum StoreError {
     )]
     OldEncryption,
     #[error("it is corrupt: {0}")]
-    Damaged(String),
+    Corrupt(String),
 }
 
 impl Store {
@@ -73,14 +73,14 @@ impl Store {
     pub(super) fn read(
         bytes: &[u8],
         passwords: Passwords<'_>,
-        purpose: Purpose,
+        purpose: StoreUsage,
     ) -> Result<Self, StoreError> {
         match bytes {
             _ if bytes.trim_ascii().is_empty() => Err(StoreError::Empty),
             [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, passwords, purpose),
             [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::Jceks),
             [0x30, ..] if X509Certificate::from_der(bytes).is_ok() => {
-                Ok(Self::of_certificates(vec![bytes.to_vec().into()]))
+                Ok(Self::from_certificates(vec![bytes.to_vec().into()]))
             }
             [0x30, ..] => pkcs12::read(bytes, passwords),
             _ if pem::is_pem(bytes) => {
@@ -91,7 +91,7 @@ impl Store {
         }
     }
 
-    fn of_certificates(certificates: Vec<CertificateDer<'static>>) -> Self {
+    fn from_certificates(certificates: Vec<CertificateDer<'static>>) -> Self {
         Self { keys: Vec::new(), trusted: certificates.clone(), certificates }
     }
 }

@@ -31,7 +31,7 @@ use super::name;
 const LOGGED_SUBJECTS_MAX: usize = 1000;
 
 /// The system CA bundles of Debian, Red Hat, SUSE and Alpine.
-const OF_MACHINE: [&str; 4] = [
+const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
@@ -51,7 +51,7 @@ pub(super) struct Trust {
     anchors: Vec<Anchor>,
     roots: Arc<RootCertStore>,
     /// webpki's client verifier. `None` if it can use none of the anchors.
-    clients: Option<Arc<dyn ClientCertVerifier>>,
+    client_verifier: Option<Arc<dyn ClientCertVerifier>>,
     provider: Arc<CryptoProvider>,
     logged_subjects: Mutex<HashSet<String>>,
 }
@@ -61,19 +61,19 @@ struct Anchor {
     /// DER-encoded.
     subject: Vec<u8>,
     certificate: CertificateDer<'static>,
-    is_authority: bool,
+    is_ca: bool,
 }
 
 impl Anchor {
     fn new(certificate: CertificateDer<'static>) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(&certificate).ok()?;
         let subject = parsed.subject().as_raw().to_vec();
-        let is_authority = match parsed.version() {
-            X509Version::V3 => rules::is_authority(&parsed),
+        let is_ca = match parsed.version() {
+            X509Version::V3 => rules::is_valid_ca(&parsed),
             // Older versions have no basic constraints, so a self-signed certificate counts as a CA.
             _ => parsed.issuer().as_raw() == subject,
         };
-        Some(Self { subject, certificate, is_authority })
+        Some(Self { subject, certificate, is_ca })
     }
 }
 
@@ -84,17 +84,18 @@ impl Trust {
     ) -> Self {
         let anchors: Vec<Anchor> = certificates.into_iter().filter_map(Anchor::new).collect();
         let mut roots = RootCertStore::empty();
-        let authorities = anchors.iter().filter(|anchor| anchor.is_authority);
-        roots.add_parsable_certificates(authorities.map(|anchor| anchor.certificate.clone()));
+        let cas = anchors.iter().filter(|anchor| anchor.is_ca);
+        roots.add_parsable_certificates(cas.map(|anchor| anchor.certificate.clone()));
         let roots = Arc::new(roots);
-        let clients = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
-        let (clients, provider) = (clients.build().ok(), provider.clone());
-        Self { anchors, roots, clients, provider, logged_subjects: Mutex::default() }
+        let client_verifier =
+            WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
+        let (client_verifier, provider) = (client_verifier.build().ok(), provider.clone());
+        Self { anchors, roots, client_verifier, provider, logged_subjects: Mutex::default() }
     }
 
     /// Returns the path of the system CA bundle.
-    pub(super) fn file_of_machine() -> Option<&'static Path> {
-        OF_MACHINE.iter().map(Path::new).find(|path| path.exists())
+    pub(super) fn system_bundle() -> Option<&'static Path> {
+        SYSTEM_BUNDLES.iter().map(Path::new).find(|path| path.exists())
     }
 
     /// Disables the legacy validator, for the system CAs. Public CAs no longer issue legacy certificates.
@@ -108,7 +109,7 @@ impl Trust {
     }
 
     /// Validates the peer's certificate chain.
-    pub(super) fn judge(
+    pub(super) fn verify(
         &self,
         peer: PeerRole,
         certificate: &CertificateDer<'_>,
@@ -157,7 +158,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         match peer {
-            PeerRole::Client => self.judge_client(certificate, intermediates, now),
+            PeerRole::Client => self.verify_client(certificate, intermediates, now),
             PeerRole::Server => ParsedCertificate::try_from(certificate).and_then(|parsed| {
                 let algorithms = self.provider.signature_verification_algorithms.all;
                 verify_server_cert_signed_by_trust_anchor(
@@ -171,15 +172,15 @@ impl Trust {
         }
     }
 
-    fn judge_client(
+    fn verify_client(
         &self,
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let Some(judge) = &self.clients else {
+        let Some(verifier) = &self.client_verifier else {
             return Err(CertificateError::UnknownIssuer.into());
         };
-        judge.verify_client_cert(certificate, intermediates, now).map(|_verified| ())
+        verifier.verify_client_cert(certificate, intermediates, now).map(|_verified| ())
     }
 }

@@ -20,43 +20,48 @@ use super::{hosts, rsa_pss, server_name};
 
 /// Verifies client certificates on incoming connections.
 #[derive(Debug)]
-pub(super) struct Clients {
+pub(super) struct ClientVerifier {
     trust: Trust,
     subjects: Vec<DistinguishedName>,
     auth: ClientAuth,
-    signatures: Signatures,
+    signatures: SignatureVerifier,
 }
 
 /// Verifies server certificates on outgoing connections.
 #[derive(Debug)]
-pub(super) struct Servers {
+pub(super) struct ServerVerifier {
     /// `None` accepts any certificate.
     trust: Option<Trust>,
     /// Whether the certificate must match the hostname.
-    identifies: bool,
-    signatures: Signatures,
+    verifies_hostname: bool,
+    signatures: SignatureVerifier,
 }
 
 #[derive(Debug)]
-struct Signatures(Arc<CryptoProvider>);
+struct SignatureVerifier(Arc<CryptoProvider>);
 
-impl Clients {
+impl ClientVerifier {
     pub(super) fn new(trust: Trust, auth: ClientAuth, provider: &Arc<CryptoProvider>) -> Self {
-        Self { subjects: trust.subjects(), trust, auth, signatures: Signatures(provider.clone()) }
+        Self {
+            subjects: trust.subjects(),
+            trust,
+            auth,
+            signatures: SignatureVerifier(provider.clone()),
+        }
     }
 }
 
-impl Servers {
+impl ServerVerifier {
     pub(super) fn new(
         trust: Option<Trust>,
-        identifies: bool,
+        verifies_hostname: bool,
         provider: &Arc<CryptoProvider>,
     ) -> Self {
-        Self { trust, identifies, signatures: Signatures(provider.clone()) }
+        Self { trust, verifies_hostname, signatures: SignatureVerifier(provider.clone()) }
     }
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
         self.auth == ClientAuth::Required
     }
@@ -71,7 +76,7 @@ impl ClientCertVerifier for Clients {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.judge(PeerRole::Client, end_entity, intermediates, now)?;
+        self.trust.verify(PeerRole::Client, end_entity, intermediates, now)?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -98,7 +103,7 @@ impl ClientCertVerifier for Clients {
     }
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -108,8 +113,8 @@ impl ServerCertVerifier for Servers {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let Some(trust) = &self.trust else { return Ok(ServerCertVerified::assertion()) };
-        trust.judge(PeerRole::Server, end_entity, intermediates, now)?;
-        if self.identifies {
+        trust.verify(PeerRole::Server, end_entity, intermediates, now)?;
+        if self.verifies_hostname {
             hosts::check(&parse(end_entity)?, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
@@ -138,7 +143,7 @@ impl ServerCertVerifier for Servers {
     }
 }
 
-impl Signatures {
+impl SignatureVerifier {
     /// In TLS 1.2 a scheme does not determine the curve, so several algorithms may match.
     fn tls12(
         &self,
@@ -182,9 +187,11 @@ impl Signatures {
         let schemes = self.0.signature_verification_algorithms.mapping;
         let scheme = schemes.iter().find(|(scheme, _)| *scheme == signed.scheme);
         let mut algorithms = scheme.into_iter().flat_map(|(_, algorithms)| algorithms.iter());
-        let fits = algorithms.find(|one| one.public_key_alg_id().as_ref() == algorithm);
+        let matching =
+            algorithms.find(|candidate| candidate.public_key_alg_id().as_ref() == algorithm);
         let signature = signed.signature();
-        let valid = fits.is_some_and(|one| one.verify_signature(key, message, signature).is_ok());
+        let valid = matching
+            .is_some_and(|candidate| candidate.verify_signature(key, message, signature).is_ok());
         if !valid {
             return Err(CertificateError::BadSignature.into());
         }

@@ -12,28 +12,28 @@ use crate::api::find;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
     /// The wrapper performs this check before it calls the handler.
-    First(Question),
+    First(Action),
     /// The handler performs these checks on the resources in the request or the response.
-    Handler(&'static [Question]),
+    Handler(&'static [Action]),
     /// The API needs no authorization, for the given reason.
     Unchecked(&'static str),
 }
 
 /// An operation on a type of resource.
-pub type Question = (Operation, ResourceType);
+pub type Action = (Operation, ResourceType);
 
 impl Check {
     /// Returns all actions that the API may check.
-    pub fn questions(&self) -> &[Question] {
+    pub fn actions(&self) -> &[Action] {
         match self {
-            Self::First(question) => std::slice::from_ref(question),
-            Self::Handler(questions) => questions,
+            Self::First(action) => std::slice::from_ref(action),
+            Self::Handler(actions) => actions,
             Self::Unchecked(_) => &[],
         }
     }
 }
 
 /// Returns whether the API's row declares this check.
-pub fn declares(api: ApiKey, question: Question) -> bool {
-    find(api).is_some_and(|row| row.check.questions().contains(&question))
+pub fn declares(api: ApiKey, action: Action) -> bool {
+    find(api).is_some_and(|row| row.check.actions().contains(&action))
 }

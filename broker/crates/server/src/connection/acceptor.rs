@@ -8,33 +8,33 @@ use std::time::Duration;
 
 use broker_config::SecurityProtocol;
 use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
-use broker_transport::strangers::Patience;
-use storage::attempt;
+use broker_transport::strangers::AuthDeadline;
+use storage::catch_panic;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::broker::Broker;
 use crate::connection;
-use crate::net::entrance::Entrance;
+use crate::net::entrance::Acceptor;
 use crate::net::listener::{Listener, prepare};
 use crate::net::open_connections::ConnectionPermit;
-use crate::net::rlimit::Left;
+use crate::net::rlimit::FdHeadroom;
 use crate::net::{TooManyConnections, rlimit};
-use crate::quota::{Arrival, cpu_time};
+use crate::quota::{RateDecision, cpu_time};
 
 /// The backoff after `accept` fails for lack of file descriptors.
-const NO_DESCRIPTORS_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Spawns one accept loop per socket and returns their handles.
 pub fn spawn_acceptors(
     listener: Listener,
     broker: &Arc<Broker>,
 ) -> Vec<tokio::task::JoinHandle<()>> {
-    let accept = |socket| tokio::spawn(accept(socket, listener.entrance.clone(), broker.clone()));
+    let accept = |socket| tokio::spawn(accept(socket, listener.acceptor.clone(), broker.clone()));
     listener.sockets.into_iter().map(accept).collect()
 }
 
-async fn accept(socket: TcpListener, entrance: Arc<Entrance>, broker: Arc<Broker>) {
-    let name = &entrance.info.name;
+async fn accept(socket: TcpListener, acceptor: Arc<Acceptor>, broker: Arc<Broker>) {
+    let name = &acceptor.info.name;
     let mut out_of_descriptors = false;
     loop {
         match socket.accept().await {
@@ -42,33 +42,33 @@ async fn accept(socket: TcpListener, entrance: Arc<Entrance>, broker: Arc<Broker
                 if std::mem::take(&mut out_of_descriptors) {
                     tracing::info!(listener = %name, "Accepting connections again");
                 }
-                match broker.quotas().connections.arrive(peer.ip(), name) {
-                    Arrival::Serve => {}
-                    Arrival::Wait(pause) => tokio::time::sleep(pause).await,
-                    Arrival::Refuse(pause) => {
-                        refuse_after(pause, stream, peer, &broker);
+                match broker.quotas().connections.on_accept(peer.ip(), name) {
+                    RateDecision::Serve => {}
+                    RateDecision::Wait(delay) => tokio::time::sleep(delay).await,
+                    RateDecision::Refuse(delay) => {
+                        close_after(delay, stream, peer, &broker);
                         continue;
                     }
                 }
-                attempt("the admission of a connection", || {
-                    admit(stream, peer, &entrance, &broker);
+                catch_panic("the admission of a connection", || {
+                    admit(stream, peer, &acceptor, &broker);
                 });
             }
-            Err(error) if is_of_connection(&error) => {}
+            Err(error) if is_connection_error(&error) => {}
             Err(error) => {
                 // The process is out of descriptors or memory, and the connection stays in the backlog. Back off to
                 // avoid a busy loop.
                 if !std::mem::replace(&mut out_of_descriptors, true) {
                     tracing::error!(listener = %name, %error, "Cannot accept connections");
                 }
-                tokio::time::sleep(NO_DESCRIPTORS_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
 }
 
 /// Returns whether an `accept` error affects only that one connection.
-fn is_of_connection(error: &io::Error) -> bool {
+fn is_connection_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionAborted
@@ -78,41 +78,40 @@ fn is_of_connection(error: &io::Error) -> bool {
 }
 
 /// Closes a rate-limited connection after a delay, or immediately if file descriptors are scarce.
-fn refuse_after(pause: Duration, stream: TcpStream, peer: SocketAddr, broker: &Broker) {
-    broker.net().refusals.report(peer, &TooManyConnections::Rate);
-    if rlimit::left_beyond(stream.as_raw_fd()) == Left::Plenty {
+fn close_after(delay: Duration, stream: TcpStream, peer: SocketAddr, broker: &Broker) {
+    broker.net().rejections.report(peer, &TooManyConnections::Rate);
+    if rlimit::headroom_after(stream.as_raw_fd()) == FdHeadroom::Plenty {
         tokio::spawn(async move {
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
             drop(stream);
         });
     }
 }
 
-fn admit(stream: TcpStream, peer: SocketAddr, entrance: &Arc<Entrance>, broker: &Arc<Broker>) {
+fn admit(stream: TcpStream, peer: SocketAddr, acceptor: &Arc<Acceptor>, broker: &Arc<Broker>) {
     let net = broker.net();
-    let admit =
-        |strangers_max| net.open_connections.admit(peer.ip(), &entrance.info.name, strangers_max);
-    let admitted = match rlimit::left_beyond(stream.as_raw_fd()) {
-        Left::Plenty => admit(usize::MAX),
-        Left::Few { strangers_max } if entrance.info.protocol != SecurityProtocol::Plaintext => {
-            admit(strangers_max)
+    let admit = |unauth_max| net.open_connections.admit(peer.ip(), &acceptor.info.name, unauth_max);
+    let admitted = match rlimit::headroom_after(stream.as_raw_fd()) {
+        FdHeadroom::Plenty => admit(usize::MAX),
+        FdHeadroom::Few { unauth_max } if acceptor.info.protocol != SecurityProtocol::Plaintext => {
+            admit(unauth_max)
         }
-        Left::Few { .. } => admit(usize::MAX),
-        Left::ForNodes if is_for_nodes(&entrance.info, broker) => admit(usize::MAX),
-        Left::ForNodes | Left::ForFiles => Err(TooManyConnections::Descriptors),
+        FdHeadroom::Few { .. } => admit(usize::MAX),
+        FdHeadroom::ForNodes if is_for_nodes(&acceptor.info, broker) => admit(usize::MAX),
+        FdHeadroom::ForNodes | FdHeadroom::ForFiles => Err(TooManyConnections::Descriptors),
     };
     let permit = match admitted {
         Ok(permit) => permit,
         Err(reason) => {
-            net.refusals.report(peer, &reason);
+            net.rejections.report(peer, &reason);
             return;
         }
     };
     if let Err(error) = prepare(&stream, &net.settings()) {
         tracing::debug!(%peer, %error, "Failed to set socket options");
     }
-    let info = ConnectionInfo::new(net.next_connection_id(), &entrance.info, peer);
-    tokio::spawn(run(stream, entrance.clone(), broker.clone(), Arc::new(info), permit));
+    let info = ConnectionInfo::new(net.next_connection_id(), &acceptor.info, peer);
+    tokio::spawn(run(stream, acceptor.clone(), broker.clone(), Arc::new(info), permit));
 }
 
 /// Returns whether only other nodes use this listener.
@@ -124,18 +123,18 @@ fn is_for_nodes(info: &ListenerInfo, broker: &Broker) -> bool {
 
 async fn run(
     stream: TcpStream,
-    entrance: Arc<Entrance>,
+    acceptor: Arc<Acceptor>,
     broker: Arc<Broker>,
     info: Arc<ConnectionInfo>,
     permit: ConnectionPermit,
 ) {
     // Box the futures to keep the task small, and to free the handshake state once it completes.
     let serving = Box::pin(async {
-        let mut patience = Patience::default();
-        let entering = Box::pin(entrance.pass(stream, &info, &mut patience));
-        let Some(transport) = entering.await else { return };
-        drop(entrance);
-        connection::serve(transport, &broker, info.clone(), &permit, patience).await;
+        let mut auth_deadline = AuthDeadline::default();
+        let establishing = Box::pin(acceptor.establish(stream, &info, &mut auth_deadline));
+        let Some(transport) = establishing.await else { return };
+        drop(acceptor);
+        connection::serve(transport, &broker, info.clone(), &permit, auth_deadline).await;
     });
     cpu_time::measured(broker.client_quotas(), &info, serving).await;
 }

@@ -11,18 +11,18 @@ use broker_transport::budget::MemoryBudget;
 use broker_transport::output::Output;
 use broker_transport::processing::Demand;
 
-use super::End;
+use super::CloseReason;
 use crate::api::Waits;
 use crate::broker::Broker;
-use crate::dispatch::{Running, overlaps};
-use crate::response::{Answered, Fault, Reply};
+use crate::dispatch::{InFlightRequest, overlaps};
+use crate::response::{CompletedRequest, Fault, Reply};
 
 /// The maximum number of in-flight requests per connection.
 const PENDING_MAX: usize = 256;
 
 /// The in-flight requests of one connection.
 #[derive(Debug)]
-pub struct Pending<'a> {
+pub struct InFlightRequests<'a> {
     slots: VecDeque<Slot<'a>>,
     /// The number of unfinished requests.
     running: usize,
@@ -36,11 +36,11 @@ pub struct Pending<'a> {
 
 #[derive(Debug)]
 enum Slot<'a> {
-    Running(Running<'a>),
-    Finished(Result<Answered, Fault>),
+    Running(InFlightRequest<'a>),
+    Finished(Result<CompletedRequest, Fault>),
 }
 
-impl<'a> Pending<'a> {
+impl<'a> InFlightRequests<'a> {
     /// Creates an empty queue for `connection`.
     pub fn new(
         waiting: &'a AtomicUsize,
@@ -63,7 +63,7 @@ impl<'a> Pending<'a> {
 
     /// Returns whether the only in-flight request is a long poll that can be cancelled if the client disconnects.
     pub fn ends_with_client(&self) -> bool {
-        let waits = |slot: &Slot<'_>| matches!(slot, Slot::Running(one) if one.waits() == Waits::WhileConnected);
+        let waits = |slot: &Slot<'_>| matches!(slot, Slot::Running(running) if running.waits() == Waits::WhileConnected);
         self.slots.len() == 1 && self.slots.front().is_some_and(waits)
     }
 
@@ -76,18 +76,18 @@ impl<'a> Pending<'a> {
     }
 
     /// Returns whether another request fits into the queue.
-    pub fn has_room(&self) -> bool {
+    pub fn has_capacity(&self) -> bool {
         self.slots.len() < PENDING_MAX
     }
 
     /// Returns whether this request may start, given the requests in flight.
     pub fn may_start(&self, frame: &[u8]) -> bool {
         let may_overlap = self.exclusive == 0 && !self.connection.is_held();
-        self.running == 0 || (may_overlap && overlaps(frame) && self.has_room())
+        self.running == 0 || (may_overlap && overlaps(frame) && self.has_capacity())
     }
 
     /// Starts a request. Most requests finish in this first poll.
-    pub fn start(&mut self, mut request: Running<'a>, cx: &mut Context<'_>) {
+    pub fn start(&mut self, mut request: InFlightRequest<'a>, cx: &mut Context<'_>) {
         match request.poll(cx) {
             Poll::Ready(result) => self.slots.push_back(Slot::Finished(result)),
             Poll::Pending => {
@@ -109,12 +109,12 @@ impl<'a> Pending<'a> {
                 self.running -= 1;
                 self.exclusive -= usize::from(request.waits() != Waits::Overlapping);
                 self.waiting.fetch_sub(1, Ordering::Relaxed);
-                let result = judge_again(self.broker, self.connection, request.waits()).and(result);
+                let result = revalidate(self.broker, self.connection, request.waits()).and(result);
                 *slot = Slot::Finished(result);
             }
         }
-        let goes_on = was_held && !self.connection.is_held();
-        goes_on || matches!(self.slots.front(), Some(Slot::Finished(_)))
+        let is_released = was_held && !self.connection.is_held();
+        is_released || matches!(self.slots.front(), Some(Slot::Finished(_)))
     }
 
     /// Moves the finished responses at the front to `output`, and returns how long to throttle the client.
@@ -124,33 +124,33 @@ impl<'a> Pending<'a> {
     pub fn take_finished(
         &mut self,
         output: &mut Output,
-        answers: &MemoryBudget,
-    ) -> Result<Duration, End> {
+        response_budget: &MemoryBudget,
+    ) -> Result<Duration, CloseReason> {
         let mut throttle = Duration::ZERO;
         while let Some(Slot::Finished(_)) = self.slots.front() {
             let Some(Slot::Finished(result)) = self.slots.pop_front() else { break };
-            let answered = match result {
+            let completed = match result {
                 Err(Fault::Refused(Some(last))) => {
                     last.write_to(output)?;
                     return Err(Fault::Refused(None).into());
                 }
                 result => result?,
             };
-            throttle = throttle.max(answered.throttle);
-            if let Reply::Response(response) = answered.reply {
+            throttle = throttle.max(completed.throttle);
+            if let Reply::Response(response) = completed.reply {
                 let bytes = response.memory_bytes();
-                if !output.charge(bytes, answers) {
-                    return Err(End::NoMemory { bytes });
+                if !output.charge(bytes, response_budget) {
+                    return Err(CloseReason::NoMemory { bytes });
                 }
-                if output.exceeds_budget(bytes) && !answered.is_for_node {
+                if output.exceeds_budget(bytes) && !completed.is_for_node {
                     // Otherwise every connection could leave one large response unread.
                     let budget = &self.broker.net().processing;
                     let demand = Demand { bytes, is_listing: false };
                     let charge =
-                        answered.charge.or_else(|| budget.try_charge(self.connection, demand));
+                        completed.charge.or_else(|| budget.try_charge(self.connection, demand));
                     let Some(charge) = charge else {
                         budget.count_rejection();
-                        return Err(End::NoMemory { bytes });
+                        return Err(CloseReason::NoMemory { bytes });
                     };
                     output.keep_charge(charge);
                 }
@@ -166,14 +166,14 @@ impl<'a> Pending<'a> {
 
 /// Revalidates the credential after a long poll, so that a revoked client gets no data that arrived later. Other
 /// requests always get their response, for example when a user deletes itself.
-fn judge_again(broker: &Broker, client: &ConnectionInfo, waits: Waits) -> Result<(), Fault> {
+fn revalidate(broker: &Broker, client: &ConnectionInfo, waits: Waits) -> Result<(), Fault> {
     if waits == Waits::WhileConnected {
         broker.authenticator().confirm(client, || broker.clock().wall_ms())?;
     }
     Ok(())
 }
 
-impl Drop for Pending<'_> {
+impl Drop for InFlightRequests<'_> {
     fn drop(&mut self) {
         self.waiting.fetch_sub(self.running, Ordering::Relaxed);
     }

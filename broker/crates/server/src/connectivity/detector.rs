@@ -20,7 +20,7 @@ const PROBE_AFTER_TICKS: i64 = 2;
 
 /// The conclusions of the detector.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Status {
+pub struct ConnectivityStatus {
     /// Heartbeats have had no response for so long that other brokers may have replaced this one.
     pub lost_controller: bool,
     /// The active brokers whose inter-broker listener does not respond.
@@ -28,14 +28,14 @@ pub struct Status {
 }
 
 #[derive(Debug)]
-pub(crate) struct Detector {
+pub(crate) struct FailureDetector {
     broker_timeout_ticks: i64,
     controller_timeout_ticks: i64,
     controller_silent_ticks: i64,
     silent_ticks: BTreeMap<i32, i64>,
 }
 
-impl Detector {
+impl FailureDetector {
     pub(crate) fn new(session_timeout_ms: i64, heartbeat_interval_ms: i64) -> Self {
         let timeout_ms = (session_timeout_ms - REACTION_MS).max(TIMEOUT_MIN_MS);
         Self {
@@ -66,9 +66,9 @@ impl Detector {
         self.controller_silent_ticks = 0;
     }
 
-    pub(crate) fn status(&self) -> Status {
+    pub(crate) fn status(&self) -> ConnectivityStatus {
         let unreachable = self.silent_for(self.broker_timeout_ticks).collect();
-        Status { lost_controller: self.has_lost_controller(), unreachable }
+        ConnectivityStatus { lost_controller: self.has_lost_controller(), unreachable }
     }
 
     /// Returns the unreachable brokers to report. The first heartbeat after an outage must not blame the peers.
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     /// Runs for `ms`, during which only the controller and broker 2 respond.
-    fn run_without_broker_3(detector: &mut Detector, ms: i64) {
+    fn run_without_broker_3(detector: &mut FailureDetector, ms: i64) {
         for _ in 0..ms / TICK_MS {
             assert!(!detector.tick([2, 3].into_iter()).contains(&2));
             detector.broker_responded(2);
@@ -102,20 +102,20 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_broker_is_probed_and_then_reported() {
-        let mut detector = Detector::new(6_000, 1_000);
+    fn unresponsive_broker_is_probed_and_then_reported() {
+        let mut detector = FailureDetector::new(6_000, 1_000);
         run_without_broker_3(&mut detector, 3_000);
         assert_eq!(detector.tick([2, 3].into_iter()), [3]);
         assert!(detector.reportable().is_empty());
         run_without_broker_3(&mut detector, 500);
         assert_eq!(detector.reportable(), [3]);
         detector.broker_responded(3);
-        assert_eq!(detector.status(), Status::default());
+        assert_eq!(detector.status(), ConnectivityStatus::default());
     }
 
     #[test]
     fn a_long_session_timeout_delays_the_report() {
-        let mut detector = Detector::new(60_000, 2_000);
+        let mut detector = FailureDetector::new(60_000, 2_000);
         run_without_broker_3(&mut detector, 57_500);
         assert!(detector.reportable().is_empty());
         run_without_broker_3(&mut detector, 500);
@@ -124,13 +124,16 @@ mod tests {
 
     #[test]
     fn a_broker_does_not_blame_its_peers_for_its_own_outage() {
-        let mut detector = Detector::new(6_000, 1_000);
+        let mut detector = FailureDetector::new(6_000, 1_000);
         for _ in 0..8 {
             detector.tick([2, 3].into_iter());
         }
-        assert_eq!(detector.status(), Status { lost_controller: true, unreachable: [2, 3].into() });
+        assert_eq!(
+            detector.status(),
+            ConnectivityStatus { lost_controller: true, unreachable: [2, 3].into() }
+        );
         assert!(detector.reportable().is_empty());
         detector.controller_responded(false);
-        assert_eq!(detector.status(), Status::default());
+        assert_eq!(detector.status(), ConnectivityStatus::default());
     }
 }

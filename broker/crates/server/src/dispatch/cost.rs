@@ -21,7 +21,7 @@ use protocol_codec::wire::{DecodeError, MAX_ELEMENTS, Reader, allocation_limit};
 use super::{decode, has_broker_client_id};
 use crate::broker::Broker;
 use crate::handlers::{metadata, offset_fetch};
-use crate::response::{Answered, Fault};
+use crate::response::{CompletedRequest, Fault};
 
 /// A request that costs at most this much is not charged. Like the socket buffers, it is part of a connection's cost.
 const UNCHARGED_BYTES: usize = 128 << 10;
@@ -54,13 +54,13 @@ pub struct Cost {
     copies: usize,
     /// Whether a string can be copied for each element, as a topic name is into the error message of each partition.
     repeats_strings: bool,
-    state: State,
+    state: ResponseState,
     waiting: WhileWaiting,
 }
 
 /// The stored state that a response copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum ResponseState {
     None,
     /// All partitions of the cluster, or only those of the topics that a Metadata request names.
     Partitions,
@@ -87,7 +87,7 @@ impl Cost {
         element_bytes: 1024,
         copies: 4,
         repeats_strings: true,
-        state: State::None,
+        state: ResponseState::None,
         waiting: WhileWaiting::Keep,
     };
     /// Records are not copied. Decompression has its own limits; see `handlers/produce/check.rs`.
@@ -98,13 +98,13 @@ impl Cost {
     /// JoinGroup and SyncGroup, which wait for the other members of the group.
     pub(super) const REBALANCE: Self = Self { waiting: WhileWaiting::Release, ..Self::DEFAULT };
     /// An API that describes partitions.
-    pub(super) const PARTITIONS: Self = Self { state: State::Partitions, ..Self::DEFAULT };
+    pub(super) const PARTITIONS: Self = Self { state: ResponseState::Partitions, ..Self::DEFAULT };
     /// An API that returns the configs of each named resource.
-    pub(super) const CONFIGS: Self = Self { state: State::Configs, ..Self::DEFAULT };
+    pub(super) const CONFIGS: Self = Self { state: ResponseState::Configs, ..Self::DEFAULT };
     /// A request for thousands of topics can contain one long value, such as a list of throttled replicas.
     pub(super) const ALTER_CONFIGS: Self = Self { repeats_strings: false, ..Self::DEFAULT };
     /// An API that returns stored state of unknown size.
-    pub(super) const LISTING: Self = Self { state: State::Listing, ..Self::DEFAULT };
+    pub(super) const LISTING: Self = Self { state: ResponseState::Listing, ..Self::DEFAULT };
 
     /// Returns the cost of the request that `reader` has decoded, without the stored state.
     fn of_contents(&self, reader: &Reader) -> usize {
@@ -116,8 +116,8 @@ impl Cost {
     /// Returns the cost of the stored state that the response copies.
     fn of_state(&self, broker: &Broker, request: &dyn Any, version: i16, reader: &Reader) -> usize {
         match self.state {
-            State::None | State::Listing => 0,
-            State::Partitions => {
+            ResponseState::None | ResponseState::Listing => 0,
+            ResponseState::Partitions => {
                 let image = broker.image();
                 let all = image.topics.partition_count() * PARTITION_BYTES
                     + image.topics.len() * TOPIC_BYTES;
@@ -126,7 +126,7 @@ impl Cost {
                     .and_then(|request| metadata::named_partitions(&image, request, version));
                 named.map_or(all, |count| all.min(count.saturating_mul(PARTITION_BYTES)))
             }
-            State::Configs => reader.elements_read() * CONFIGS_BYTES,
+            ResponseState::Configs => reader.elements_read() * CONFIGS_BYTES,
         }
     }
 }
@@ -157,10 +157,10 @@ impl Admission {
     }
 
     fn start_waiting(&mut self, broker: &Broker, cost: &Cost) {
-        let responses = &broker.net().answers;
+        let responses = &broker.net().response_budget;
         match cost.waiting {
             WhileWaiting::Release => self.charge = None,
-            WhileWaiting::Transfer if !responses.is_short_of_room() => {
+            WhileWaiting::Transfer if !responses.is_low_on_capacity() => {
                 self.transferred = responses.try_reserve(self.bytes);
                 self.charge.take_if(|_| self.transferred.is_some());
             }
@@ -169,8 +169,8 @@ impl Admission {
     }
 
     /// Passes the charge on to the encoded response.
-    pub(super) fn finish(self, answered: Answered) -> Answered {
-        Answered { charge: self.charge, ..answered }
+    pub(super) fn finish(self, completed: CompletedRequest) -> CompletedRequest {
+        CompletedRequest { charge: self.charge, ..completed }
     }
 }
 
@@ -185,7 +185,7 @@ pub(super) async fn admit<R: Request + 'static>(
     cost: &Cost,
     body: Reader,
 ) -> Result<(R, Admission), Fault> {
-    let mut attempt = Attempt { elements: UNCHARGED_ELEMENTS, is_final: false, charge: None };
+    let mut attempt = DecodeAttempt { elements: UNCHARGED_ELEMENTS, is_final: false, charge: None };
     loop {
         let mut reader = body.clone().with_element_limit(attempt.elements);
         let demand = match decode::<R>(context, &mut reader) {
@@ -201,14 +201,14 @@ pub(super) async fn admit<R: Request + 'static>(
 }
 
 /// One attempt to decode a request.
-struct Attempt {
+struct DecodeAttempt {
     elements: usize,
     /// The charge covers the whole cost of the request, and not only the decoding.
     is_final: bool,
     charge: Option<Charge>,
 }
 
-impl Attempt {
+impl DecodeAttempt {
     /// Admits the request that `reader` has decoded, or returns the demand that it has to wait for.
     fn decoded(
         &mut self,
@@ -223,7 +223,7 @@ impl Attempt {
         let bytes = contents + cost.of_state(broker, request, version, reader);
         // Every consumer sends a small OffsetFetch after a rebalance. It can wait for replication, so a few of them would
         // otherwise occupy all listing permits.
-        let is_listing = cost.state == State::Listing
+        let is_listing = cost.state == ResponseState::Listing
             && (bytes > UNCHARGED_BYTES
                 || request
                     .downcast_ref::<messages::offset_fetch::Request>()
@@ -245,7 +245,7 @@ impl Attempt {
         let demand = Demand { bytes, is_listing };
         let charge = budget.try_charge(&context.connection, demand);
         Ok(charge
-            .map(|one| Admission { charge: Some(one), bytes, transferred: None })
+            .map(|granted| Admission { charge: Some(granted), bytes, transferred: None })
             .ok_or(demand))
     }
 
@@ -281,7 +281,7 @@ async fn wait(
             return Ok(Some(charge));
         }
         // Queued frames could otherwise fill the input budget, which other principals and nodes need too.
-        if frame_bytes > UNCHARGED_BYTES / 2 && net.budget.is_wanted() {
+        if frame_bytes > UNCHARGED_BYTES / 2 && net.budget.has_waiters() {
             net.processing.count_rejection();
             return Err(Fault::Overloaded { api: context.api_key });
         }

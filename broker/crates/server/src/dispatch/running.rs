@@ -12,28 +12,28 @@ use tracing::Span;
 use super::RequestFuture;
 use crate::api::{Api, Waits};
 use crate::metrics::Metrics;
-use crate::response::{Answered, Fault};
+use crate::response::{CompletedRequest, Fault};
 
 /// A request in progress.
-pub struct Running<'a> {
+pub struct InFlightRequest<'a> {
     api: &'static Api,
     is_long: bool,
     metrics: &'a Metrics,
-    trace: Trace,
+    trace: RequestTrace,
     future: RequestFuture<'a>,
 }
 
 /// The header fields that are needed for tracing and metrics while the handler runs.
 #[derive(Debug)]
-pub struct Trace {
+pub struct RequestTrace {
     version: i16,
     received: Instant,
     span: Span,
 }
 
-impl Trace {
+impl RequestTrace {
     /// Opens the tracing span for a request.
-    pub fn of(context: &RequestContext) -> Self {
+    pub fn new(context: &RequestContext) -> Self {
         let span = tracing::debug_span!(
             "request",
             api = %context.api_key,
@@ -45,13 +45,13 @@ impl Trace {
     }
 }
 
-impl<'a> Running<'a> {
+impl<'a> InFlightRequest<'a> {
     /// Wraps the future of a started request.
     pub fn new(
         api: &'static Api,
         request_bytes: usize,
         metrics: &'a Metrics,
-        trace: Trace,
+        trace: RequestTrace,
         future: RequestFuture<'a>,
     ) -> Self {
         Self { api, is_long: api.runs.is_long(request_bytes), metrics, trace, future }
@@ -68,7 +68,7 @@ impl<'a> Running<'a> {
     }
 
     /// Polls the request. Must not be called again after it has returned `Ready`.
-    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<Answered, Fault>> {
+    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<CompletedRequest, Fault>> {
         let _entered = self.trace.span.enter();
         // A handler that panicked is never polled again, and shared state is behind locks that do not poison.
         let future = &mut self.future;
@@ -87,8 +87,8 @@ impl<'a> Running<'a> {
     }
 }
 
-impl std::fmt::Debug for Running<'_> {
+impl std::fmt::Debug for InFlightRequest<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Running").field("api", &self.api.key).finish_non_exhaustive()
+        f.debug_struct("InFlightRequest").field("api", &self.api.key).finish_non_exhaustive()
     }
 }

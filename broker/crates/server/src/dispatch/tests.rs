@@ -21,12 +21,12 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::api::APIS;
-use crate::broker::Guards;
+use crate::broker::RequestGuards;
 use crate::quota::{Quota, Usage};
 use crate::run::testing::TestNode;
 
 #[test]
-fn the_table_is_sorted_and_serves_the_versions_that_kafka_serves() {
+fn table_is_sorted_and_matches_kafka_versions() {
     assert!(APIS.is_sorted_by_key(|api| api.key));
     for api in APIS {
         assert_eq!(api.versions, api.key.versions(), "{}", api.key);
@@ -54,7 +54,7 @@ impl Client {
         R::Response::decode(&mut reader, version).unwrap()
     }
 
-    async fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    async fn call<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request).await;
         self.receive::<R>(version).await
     }
@@ -99,7 +99,7 @@ struct Throttle {
 }
 
 impl Throttle {
-    fn of(api: ApiKey, time: Duration) -> Arc<Self> {
+    fn new(api: ApiKey, time: Duration) -> Arc<Self> {
         Arc::new(Self { api, time, seen: Mutex::default(), exempt: Mutex::default() })
     }
 }
@@ -108,7 +108,7 @@ impl Quota for Throttle {
     fn record(&self, usage: &Usage<'_>) -> Duration {
         let Usage { api, client_id, request_bytes, .. } = *usage;
         self.seen.lock().push((api, client_id.to_owned(), request_bytes));
-        if usage.is_between_brokers {
+        if usage.is_inter_broker {
             self.exempt.lock().push(api);
         }
         if usage.api == self.api { self.time } else { Duration::ZERO }
@@ -116,33 +116,33 @@ impl Quota for Throttle {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_denied_is_answered_with_kafkas_code_and_not_done() {
+async fn denied_requests_get_kafka_error_codes() {
     let authorizer = Arc::new(DenyAll::default());
-    let guards = Guards { authorizer: authorizer.clone(), ..Guards::default() };
+    let guards = RequestGuards { authorizer: authorizer.clone(), ..RequestGuards::default() };
     let node = TestNode::start_guarded(&[], guards).await;
     let mut client = Client::connect(&node).await;
     let (cluster, group) =
         (ErrorCode::ClusterAuthorizationFailed.code(), ErrorCode::GroupAuthorizationFailed.code());
-    let log_dirs = client.ask(5, &describe_log_dirs::Request::default()).await;
+    let log_dirs = client.call(5, &describe_log_dirs::Request::default()).await;
     assert_eq!((log_dirs.error_code, log_dirs.results.len()), (cluster, 0));
-    let quorum = client.ask(2, &describe_quorum::Request::default()).await;
+    let quorum = client.call(2, &describe_quorum::Request::default()).await;
     assert_eq!((quorum.error_code, quorum.topics.len()), (cluster, 0));
-    let moving = client.ask(0, &list_partition_reassignments::Request::default()).await;
+    let moving = client.call(0, &list_partition_reassignments::Request::default()).await;
     assert_eq!(moving.error_code, cluster);
-    let configs = client.ask(1, &list_config_resources::Request::default()).await;
+    let configs = client.call(1, &list_config_resources::Request::default()).await;
     assert_eq!((configs.error_code, configs.config_resources.len()), (cluster, 0));
     let named = || "g".into();
     let join = join_group::Request { group_id: named(), ..Default::default() };
-    assert_eq!(client.ask(9, &join).await.error_code, group);
+    assert_eq!(client.call(9, &join).await.error_code, group);
     let sync = sync_group::Request { group_id: named(), ..Default::default() };
-    assert_eq!(client.ask(5, &sync).await.error_code, group);
+    assert_eq!(client.call(5, &sync).await.error_code, group);
     let beat = heartbeat::Request { group_id: named(), ..Default::default() };
-    assert_eq!(client.ask(4, &beat).await.error_code, group);
+    assert_eq!(client.call(4, &beat).await.error_code, group);
     let leave = leave_group::Request { group_id: named(), ..Default::default() };
-    assert_eq!(client.ask(5, &leave).await.error_code, group);
-    let asked = authorizer.0.lock().clone();
+    assert_eq!(client.call(5, &leave).await.error_code, group);
+    let checks = authorizer.0.lock().clone();
     assert_eq!(
-        asked,
+        checks,
         [
             "Describe Cluster",
             "Describe Cluster",
@@ -155,15 +155,15 @@ async fn what_is_denied_is_answered_with_kafkas_code_and_not_done() {
         ]
     );
     // ApiVersions needs no authorization.
-    let versions = client.ask(2, &api_versions::Request::default()).await;
+    let versions = client.call(2, &api_versions::Request::default()).await;
     assert_eq!(versions.error_code, 0);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topics_are_asked_for_one_by_one() {
+async fn topics_are_authorized_individually() {
     let authorizer = Arc::new(DenyAll::default());
-    let guards = Guards { authorizer: authorizer.clone(), ..Guards::default() };
+    let guards = RequestGuards { authorizer: authorizer.clone(), ..RequestGuards::default() };
     let node = TestNode::start_guarded(&[], guards).await;
     let mut client = Client::connect(&node).await;
     let denied = ErrorCode::TopicAuthorizationFailed.code();
@@ -177,8 +177,8 @@ async fn topics_are_asked_for_one_by_one() {
         ..Default::default()
     };
     let produce = produce::Request { acks: -1, topic_data: vec![topic], ..Default::default() };
-    let answer = client.ask(9, &produce).await;
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, denied);
+    let response = client.call(9, &produce).await;
+    assert_eq!(response.responses[0].partition_responses[0].error_code, denied);
 
     let topic = fetch::FetchTopic {
         topic: "t".into(),
@@ -186,16 +186,16 @@ async fn topics_are_asked_for_one_by_one() {
         ..Default::default()
     };
     let fetch = fetch::Request { topics: vec![topic], ..Default::default() };
-    let answer = client.ask(12, &fetch).await;
-    assert_eq!(answer.responses[0].partitions[0].error_code, denied);
+    let response = client.call(12, &fetch).await;
+    assert_eq!(response.responses[0].partitions[0].error_code, denied);
 
     let topic = list_offsets::ListOffsetsTopic {
         name: "t".into(),
         partitions: vec![list_offsets::ListOffsetsPartition::default()],
     };
     let offsets = list_offsets::Request { topics: vec![topic], ..Default::default() };
-    let answer = client.ask(5, &offsets).await;
-    assert_eq!(answer.topics[0].partitions[0].error_code, denied);
+    let response = client.call(5, &offsets).await;
+    assert_eq!(response.topics[0].partitions[0].error_code, denied);
 
     let topic = metadata::MetadataRequestTopic { name: Some("t".into()), ..Default::default() };
     let metadata = metadata::Request {
@@ -203,14 +203,14 @@ async fn topics_are_asked_for_one_by_one() {
         allow_auto_topic_creation: true,
         ..Default::default()
     };
-    let answer = client.ask(9, &metadata).await;
-    assert_eq!((answer.topics[0].error_code, answer.topics[0].partitions.len()), (denied, 0));
+    let response = client.call(9, &metadata).await;
+    assert_eq!((response.topics[0].error_code, response.topics[0].partitions.len()), (denied, 0));
     // A request for all topics returns only the authorized ones.
-    let all = client.ask(9, &metadata::Request { topics: None, ..Default::default() }).await;
+    let all = client.call(9, &metadata::Request { topics: None, ..Default::default() }).await;
     assert_eq!((all.topics.len(), all.brokers.len()), (0, 1));
-    let asked = authorizer.0.lock().clone();
+    let checks = authorizer.0.lock().clone();
     assert_eq!(
-        asked,
+        checks,
         [
             "Write Topic(\"t\")",
             "Read Topic(\"t\")",
@@ -222,19 +222,19 @@ async fn topics_are_asked_for_one_by_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_throttled_is_told_and_not_read_from_for_so_long() {
+async fn throttled_client_gets_throttle_time_and_is_muted() {
     let time = Duration::from_millis(400);
-    let quota = Throttle::of(ApiKey::Metadata, time);
-    let guards = Guards { quota: Some(quota.clone()), ..Guards::default() };
+    let quota = Throttle::new(ApiKey::Metadata, time);
+    let guards = RequestGuards { quota: Some(quota.clone()), ..RequestGuards::default() };
     let node = TestNode::start_guarded(&[], guards).await;
     let mut client = Client::connect(&node).await;
-    let begun = Instant::now();
+    let start = Instant::now();
     client.send(9, &metadata::Request::default()).await;
     client.send(4, &api_versions::Request::default()).await;
     assert_eq!(client.receive::<metadata::Request>(9).await.throttle_time_ms, 400);
     // The second request was sent before the response arrived, but is read only after the throttle time.
     let versions = client.receive::<api_versions::Request>(4).await;
-    assert!(begun.elapsed() >= time, "responded after {:?}", begun.elapsed());
+    assert!(start.elapsed() >= time, "responded after {:?}", start.elapsed());
     assert_eq!(versions.throttle_time_ms, 0);
     let seen = quota.seen.lock().clone();
     let apis: Vec<_> = seen.iter().map(|(api, client, ..)| (*api, client.as_str())).collect();
@@ -244,18 +244,19 @@ async fn who_is_throttled_is_told_and_not_read_from_for_so_long() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_not_do_what_brokers_do_waits_as_all_clients() {
-    let asked = [ApiKey::WriteTxnMarkers, ApiKey::AddPartitionsToTxn];
-    let denied = Guards { authorizer: Arc::new(DenyAll::default()), ..Guards::default() };
-    for (guards, exempt) in [(denied, &[][..]), (Guards::default(), &asked)] {
-        let quota = Throttle::of(ApiKey::Produce, Duration::ZERO);
-        let guards = Guards { quota: Some(quota.clone()), ..guards };
+async fn inter_broker_apis_are_throttled_without_cluster_action() {
+    let apis = [ApiKey::WriteTxnMarkers, ApiKey::AddPartitionsToTxn];
+    let denied =
+        RequestGuards { authorizer: Arc::new(DenyAll::default()), ..RequestGuards::default() };
+    for (guards, exempt) in [(denied, &[][..]), (RequestGuards::default(), &apis)] {
+        let quota = Throttle::new(ApiKey::Produce, Duration::ZERO);
+        let guards = RequestGuards { quota: Some(quota.clone()), ..guards };
         let node = TestNode::start_guarded(&[], guards).await;
         let mut client = Client::connect(&node).await;
-        client.ask(1, &write_txn_markers::Request::default()).await;
-        client.ask(4, &add_partitions_to_txn::Request::default()).await;
+        client.call(1, &write_txn_markers::Request::default()).await;
+        client.call(4, &add_partitions_to_txn::Request::default()).await;
         // Clients use the older versions.
-        client.ask(3, &add_partitions_to_txn::Request::default()).await;
+        client.call(3, &add_partitions_to_txn::Request::default()).await;
         assert_eq!(quota.seen.lock().len(), 3);
         assert_eq!(*quota.exempt.lock(), exempt);
         node.stop().await;
@@ -264,8 +265,8 @@ async fn who_may_not_do_what_brokers_do_waits_as_all_clients() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_throttled_connection_is_not_idle() {
-    let quota = Throttle::of(ApiKey::Metadata, Duration::from_millis(700));
-    let guards = Guards { quota: Some(quota), ..Guards::default() };
+    let quota = Throttle::new(ApiKey::Metadata, Duration::from_millis(700));
+    let guards = RequestGuards { quota: Some(quota), ..RequestGuards::default() };
     let node = TestNode::start_guarded(&["connections.max.idle.ms=300"], guards).await;
     let mut client = Client::connect(&node).await;
     client.send(9, &metadata::Request::default()).await;

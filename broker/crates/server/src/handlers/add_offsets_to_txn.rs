@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use broker_common::internal_topics::OFFSETS_TOPIC;
-use broker_coordinator::transaction::event::Add;
-use broker_coordinator::transaction::state::{Partitions, Producer};
+use broker_coordinator::transaction::event::AddPartitions;
+use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::add_offsets_to_txn::{Request, Response};
 
-use super::init_producer_id::known_to;
+use super::init_producer_id::error_for_version;
 use crate::broker::Broker;
 
 /// First version whose clients know PRODUCER_FENCED.
@@ -28,11 +28,11 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     } else if transactional_id.is_empty() {
         ErrorCode::InvalidRequest
     } else {
-        let producer = Producer { id: producer_id, epoch: producer_epoch };
+        let producer = ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch };
         let partition = broker.groups().partition_for(&group_id);
         let partitions = Partitions::from([(OFFSETS_TOPIC.into(), BTreeSet::from([partition]))]);
-        let add = Add { transactional_id, producer, partitions };
-        known_to(context, VERSION_FENCED, broker.transactions().add(add).await)
+        let add = AddPartitions { transactional_id, producer, partitions };
+        error_for_version(context, VERSION_FENCED, broker.transactions().add(add).await)
     };
     Response { error_code: error.into(), ..Default::default() }
 }

@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 
-use broker_coordinator::transaction::event::Add;
-use broker_coordinator::transaction::state::{Partitions, Producer};
+use broker_coordinator::transaction::event::AddPartitions;
+use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::add_partitions_to_txn::{
@@ -15,12 +15,12 @@ use protocol_codec::messages::add_partitions_to_txn::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::init_producer_id::known_to;
+use super::init_producer_id::error_for_version;
 use super::produce::is_internal;
 use crate::broker::Broker;
-use crate::links::Place;
-use crate::response::ToBroker;
-use crate::transaction::verification::{self, Question};
+use crate::links::TopicPartitionKey;
+use crate::response::InterBrokerResponse;
+use crate::transaction::verification::{self, VerificationMode};
 
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_FENCED: i16 = 2;
@@ -29,32 +29,32 @@ const VERSION_FENCED: i16 = 2;
 const VERSION_BROKERS: i16 = 4;
 
 /// The errors of the partitions that are not in the transaction.
-type Refused = HashMap<Place, ErrorCode>;
+type PartitionErrors = HashMap<TopicPartitionKey, ErrorCode>;
 
 pub async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
-) -> ToBroker<Response> {
+) -> InterBrokerResponse<Response> {
     if context.api_version < VERSION_BROKERS {
-        let response = of_client(broker, context, request).await;
-        return ToBroker { response, is_allowed: false };
+        let response = handle_client(broker, context, request).await;
+        return InterBrokerResponse { response, is_allowed: false };
     }
     let is_allowed = broker.allows(context, Operation::ClusterAction, Resource::Cluster);
     let response = if is_allowed {
-        of_brokers(broker, request).await
+        handle_broker(broker, request).await
     } else {
         Response { error_code: Resource::Cluster.denied().into(), ..Default::default() }
     };
-    ToBroker { response, is_allowed }
+    InterBrokerResponse { response, is_allowed }
 }
 
-async fn of_client(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+async fn handle_client(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let transactional_id = request.v3_and_below_transactional_id;
     let topics = request.v3_and_below_topics;
     let id = Resource::TransactionalId(&transactional_id);
     if !broker.allows(context, Operation::Write, id) {
-        let results_by_topic_v3_and_below = results(topics, &Refused::new(), id.denied());
+        let results_by_topic_v3_and_below = results(topics, &PartitionErrors::new(), id.denied());
         return Response { results_by_topic_v3_and_below, ..Default::default() };
     }
     let refused = refused(broker, context, &topics);
@@ -64,29 +64,36 @@ async fn of_client(broker: &Broker, context: &RequestContext, request: Request) 
         ErrorCode::OperationNotAttempted
     } else {
         let (id, epoch) = (request.v3_and_below_producer_id, request.v3_and_below_producer_epoch);
-        let (producer, partitions) = (Producer { id, epoch }, by_topic(&topics));
-        let add = Add { transactional_id, producer, partitions };
-        known_to(context, VERSION_FENCED, broker.transactions().add(add).await)
+        let (producer, partitions) = (ProducerIdAndEpoch { id, epoch }, by_topic(&topics));
+        let add = AddPartitions { transactional_id, producer, partitions };
+        error_for_version(context, VERSION_FENCED, broker.transactions().add(add).await)
     };
     let results_by_topic_v3_and_below = results(topics, &refused, error);
     Response { results_by_topic_v3_and_below, ..Default::default() }
 }
 
-async fn of_brokers(broker: &Broker, request: Request) -> Response {
+async fn handle_broker(broker: &Broker, request: Request) -> Response {
     let mut results_by_transaction = Vec::with_capacity(request.transactions.len());
-    for asked in request.transactions {
-        let transactional_id = asked.transactional_id;
-        let mut refused = unknown(broker, &asked.topics);
+    for transaction in request.transactions {
+        let transactional_id = transaction.transactional_id;
+        let mut refused = unknown(broker, &transaction.topics);
         let error = if transactional_id.is_empty() {
             ErrorCode::InvalidRequest
         } else if !refused.is_empty() {
             ErrorCode::OperationNotAttempted
         } else {
-            let producer = Producer { id: asked.producer_id, epoch: asked.producer_epoch };
-            let (id, partitions) = (transactional_id.clone(), by_topic(&asked.topics));
-            let add = Add { transactional_id: id, producer, partitions };
-            let question = if asked.verify_only { Question::Verify } else { Question::Add };
-            match verification::answer(broker.transaction_context(), question, add).await {
+            let producer = ProducerIdAndEpoch {
+                id: transaction.producer_id,
+                epoch: transaction.producer_epoch,
+            };
+            let (id, partitions) = (transactional_id.clone(), by_topic(&transaction.topics));
+            let add = AddPartitions { transactional_id: id, producer, partitions };
+            let mode = if transaction.verify_only {
+                VerificationMode::Verify
+            } else {
+                VerificationMode::Add
+            };
+            match verification::handle_remote(broker.transaction_context(), mode, add).await {
                 Ok(missing) => {
                     let missing = missing.into_iter().flat_map(|(topic, partitions)| {
                         partitions.into_iter().map(move |index| (topic.clone(), index))
@@ -97,7 +104,7 @@ async fn of_brokers(broker: &Broker, request: Request) -> Response {
                 Err(error) => error,
             }
         };
-        let topic_results = results(asked.topics, &refused, error);
+        let topic_results = results(transaction.topics, &refused, error);
         results_by_transaction.push(AddPartitionsToTxnResult { transactional_id, topic_results });
     }
     Response { results_by_transaction, ..Default::default() }
@@ -114,7 +121,7 @@ fn by_topic(topics: &[AddPartitionsToTxnTopic]) -> Partitions {
 /// Builds the result of each partition: its own error if it has one, and `error` otherwise.
 fn results(
     topics: Vec<AddPartitionsToTxnTopic>,
-    refused: &Refused,
+    refused: &PartitionErrors,
     error: ErrorCode,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let of_topic = |AddPartitionsToTxnTopic { name, partitions }| {
@@ -134,7 +141,7 @@ fn refused(
     broker: &Broker,
     context: &RequestContext,
     topics: &[AddPartitionsToTxnTopic],
-) -> Refused {
+) -> PartitionErrors {
     let mut refused = unknown(broker, topics);
     for AddPartitionsToTxnTopic { name, partitions } in topics {
         if is_internal(name) || !broker.allows(context, Operation::Write, Resource::Topic(name)) {
@@ -146,9 +153,9 @@ fn refused(
     refused
 }
 
-fn unknown(broker: &Broker, topics: &[AddPartitionsToTxnTopic]) -> Refused {
+fn unknown(broker: &Broker, topics: &[AddPartitionsToTxnTopic]) -> PartitionErrors {
     let image = broker.image();
-    let mut unknown = Refused::new();
+    let mut unknown = PartitionErrors::new();
     for AddPartitionsToTxnTopic { name, partitions } in topics {
         let topic = image.topics.by_name(name);
         let is_unknown =

@@ -8,7 +8,7 @@ use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{AlterClientQuotas, QuotaAlteration, QuotaAlterationResult};
 use controller::image::client_quotas::{IP, QuotaEntity};
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::alter_client_quotas::{
     EntityData, Request, RequestEntryData, Response, ResponseEntryData,
 };
@@ -18,13 +18,13 @@ use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let asked: Vec<QuotaAlteration> = request.entries.iter().map(alteration).collect();
+    let requested: Vec<QuotaAlteration> = request.entries.iter().map(alteration).collect();
     if !broker.allows(context, Operation::AlterConfigs, Resource::Cluster) {
-        return response(all(&asked, &ApiError::bare(Resource::Cluster.denied())));
+        return response(all(&requested, &ApiError::bare(Resource::Cluster.denied())));
     }
     let mut refused = Vec::new();
-    let mut alterations = Vec::with_capacity(asked.len());
-    for alteration in asked {
+    let mut alterations = Vec::with_capacity(requested.len());
+    for alteration in requested {
         match check(&alteration).await {
             Ok(()) => alterations.push(alteration),
             Err(error) => refused.extend(all(&[alteration], &error)),
@@ -33,7 +33,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let command = AlterClientQuotas { alterations, validate_only: request.validate_only };
     let mut results =
         match submit(broker, context, Command::AlterClientQuotas(command.clone())).await {
-            Ok(Outcome::AlterClientQuotas(results)) => results,
+            Ok(CommandOutcome::AlterClientQuotas(results)) => results,
             Ok(other) => all(&command.alterations, &unexpected(&other)),
             Err(error) => all(&command.alterations, &error),
         };
@@ -61,14 +61,14 @@ async fn check(alteration: &QuotaAlteration) -> Result<(), ApiError> {
         return invalid(format!("Quota {key} must be a finite number"));
     }
     match &alteration.entity[..] {
-        [(kind, Some(host))] if **kind == *IP && !host.is_empty() && !is_known(host).await => {
+        [(kind, Some(host))] if **kind == *IP && !host.is_empty() && !is_resolvable(host).await => {
             invalid(format!("{host} is not a valid IP or resolvable host."))
         }
         _ => Ok(()),
     }
 }
 
-async fn is_known(host: &str) -> bool {
+async fn is_resolvable(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok() || tokio::net::lookup_host((host, 0)).await.is_ok()
 }
 

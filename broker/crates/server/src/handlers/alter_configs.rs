@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use broker_common::{blocking, java_text};
-use broker_config::alter::{CONFIGS_OF_ANOTHER, must_be_this_broker};
+use broker_config::alter::{WRONG_BROKER_FOR_CONFIGS, check_is_local_broker};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::{ConfigResource, ConfigResourceType};
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::alter_configs::{
     AlterConfigsResource, AlterConfigsResourceResponse, Request, Response,
 };
@@ -25,7 +25,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let changes =
         request.resources.iter().map(|resource| change(broker, context, resource)).collect();
     let results = alter(broker, context, changes, request.validate_only).await;
-    let answer = |(resource, result): (&AlterConfigsResource, Result<(), ApiError>)| {
+    let to_result = |(resource, result): (&AlterConfigsResource, Result<(), ApiError>)| {
         let (error_code, error_message) = code_and_message(result);
         AlterConfigsResourceResponse {
             error_code,
@@ -34,7 +34,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             resource_name: resource.resource_name.clone(),
         }
     };
-    let responses = request.resources.iter().zip(results).map(answer).collect();
+    let responses = request.resources.iter().zip(results).map(to_result).collect();
     Response { responses, ..Default::default() }
 }
 
@@ -65,10 +65,10 @@ pub fn resource_of(
         return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     };
     if kind == ConfigResourceType::Broker && !name.is_empty() {
-        must_be_this_broker(name, broker.node_id(), CONFIGS_OF_ANOTHER)
+        check_is_local_broker(name, broker.node_id(), WRONG_BROKER_FOR_CONFIGS)
             .map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
     }
-    let resource = guarding(Some(kind), name);
+    let resource = acl_resource(Some(kind), name);
     if !broker.allows(context, Operation::AlterConfigs, resource) {
         return Err(denied(resource));
     }
@@ -76,7 +76,7 @@ pub fn resource_of(
 }
 
 /// Returns the ACL resource that protects these configs. `kind` is `None` for broker loggers.
-pub fn guarding(kind: Option<ConfigResourceType>, name: &str) -> Resource<'_> {
+pub fn acl_resource(kind: Option<ConfigResourceType>, name: &str) -> Resource<'_> {
     match kind {
         Some(ConfigResourceType::Topic) => Resource::Topic(name),
         Some(ConfigResourceType::Group) => Resource::Group(name),
@@ -88,7 +88,7 @@ pub fn guarding(kind: Option<ConfigResourceType>, name: &str) -> Resource<'_> {
 
 /// Rejects TLS configs that this node's listeners cannot use. The check runs here because the files are local and the
 /// active controller may be another node.
-fn keys_are_usable(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError> {
+fn validate_tls(broker: &Broker, change: &ConfigChange) -> Result<(), ApiError> {
     let resource = &change.resource;
     if resource.kind != ConfigResourceType::Broker || resource.name.is_empty() {
         return Ok(());
@@ -99,7 +99,7 @@ fn keys_are_usable(broker: &Broker, change: &ConfigChange) -> Result<(), ApiErro
         return Ok(());
     }
     // The controller reports invalid configs, with Kafka's messages.
-    let Ok(changed) = broker.config().changed(replaces, changes) else { return Ok(()) };
+    let Ok(changed) = broker.config().with_broker_changes(replaces, changes) else { return Ok(()) };
     blocking::allow(|| broker.tls().check(&changed)).map_err(|error| {
         let refused = "Validation of dynamic config update of SSLFactory failed";
         ApiError::new(ErrorCode::InvalidRequest, format!("{refused}: {error}"))
@@ -119,8 +119,9 @@ fn authorize_dead_letters(
         return Ok(());
     }
     let (image, changes) = (broker.image(), whole_values(change));
-    let values_of =
-        |key: &'static str| changes.iter().filter(move |(name, _)| *name == key).map(|one| one.1);
+    let values_of = |key: &'static str| {
+        changes.iter().filter(move |(name, _)| *name == key).map(|entry| entry.1)
+    };
     let mut topics: Vec<_> = values_of(DEAD_LETTER_TOPIC).collect();
     let is_true = |value: &str| java_text::trim(value).eq_ignore_ascii_case("true");
     let keeps_topic =
@@ -135,7 +136,7 @@ fn authorize_dead_letters(
             "Write"
         } else if creates
             && image.topics.by_name(name).is_none()
-            && !broker.shows(context, Operation::Create, Resource::Cluster)
+            && !broker.is_visible(context, Operation::Create, Resource::Cluster)
             && !broker.allows(context, Operation::Create, topic)
         {
             "Create"
@@ -178,22 +179,24 @@ pub async fn alter(
 ) -> Vec<Result<(), ApiError>> {
     let usable = |change: ConfigChange| {
         authorize_dead_letters(broker, context, &change)?;
-        keys_are_usable(broker, &change).map(|()| change)
+        validate_tls(broker, &change).map(|()| change)
     };
     let changes: Vec<_> = changes.into_iter().map(|change| change.and_then(usable)).collect();
     let good: Vec<ConfigChange> = changes.iter().filter_map(|change| change.clone().ok()).collect();
     let count = good.len();
     let command = Command::AlterConfigs(AlterConfigs { changes: good, validate_only });
     let decided = match submit(broker, context, command).await {
-        Ok(Outcome::AlterConfigs(results)) => results.into_iter().map(|one| one.result).collect(),
+        Ok(CommandOutcome::AlterConfigs(results)) => {
+            results.into_iter().map(|entry| entry.result).collect()
+        }
         Ok(other) => vec![Err(unexpected(&other)); count],
         Err(error) => vec![Err(error); count],
     };
     let mut decided: std::vec::IntoIter<_> = decided.into_iter();
     let missing = || Err(ApiError::bare(ErrorCode::UnknownServerError));
-    let answer = |change: Result<ConfigChange, ApiError>| match change {
+    let to_result = |change: Result<ConfigChange, ApiError>| match change {
         Ok(_) => decided.next().unwrap_or_else(missing),
         Err(error) => Err(error),
     };
-    changes.into_iter().map(answer).collect()
+    changes.into_iter().map(to_result).collect()
 }

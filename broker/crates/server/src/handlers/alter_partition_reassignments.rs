@@ -7,7 +7,7 @@ use broker_security::{Operation, Resource};
 use controller::command::{
     AlterPartitionReassignments, PartitionRef, PartitionResult, Reassignment,
 };
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::StrBytes;
 use protocol_codec::messages::alter_partition_reassignments::{
     ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse, Request, Response,
@@ -35,14 +35,14 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         reassignments: request.topics.iter().flat_map(reassignments).collect(),
         allow_replication_factor_change,
     });
-    let answer =
+    let response =
         Response { allow_replication_factor_change, error_message: None, ..Default::default() };
     match submit(broker, context, command).await {
-        Ok(Outcome::AlterPartitionReassignments(results)) => {
-            Response { responses: by_topic(&request.topics, results), ..answer }
+        Ok(CommandOutcome::AlterPartitionReassignments(results)) => {
+            Response { responses: by_topic(&request.topics, results), ..response }
         }
-        Ok(other) => refused(answer, unexpected(&other)),
-        Err(error) => refused(answer, error),
+        Ok(other) => refused(response, unexpected(&other)),
+        Err(error) => refused(response, error),
     }
 }
 
@@ -64,14 +64,14 @@ fn by_topic(
         let partition_index = partition.partition_id;
         ReassignablePartitionResponse { partition_index, error_code, error_message }
     });
-    let answer = |topic: &ReassignableTopic| ReassignableTopicResponse {
+    let topic_response = |topic: &ReassignableTopic| ReassignableTopicResponse {
         name: StrBytes::clone(&topic.name),
         partitions: results.by_ref().take(topic.partitions.len()).collect(),
     };
-    topics.iter().map(answer).collect()
+    topics.iter().map(topic_response).collect()
 }
 
-fn refused(answer: Response, error: ApiError) -> Response {
+fn refused(response: Response, error: ApiError) -> Response {
     let (error_code, error_message) = code_and_message(Err(error));
-    Response { error_code, error_message, ..answer }
+    Response { error_code, error_message, ..response }
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use broker_coordinator::group::GroupCoordinator;
-use broker_coordinator::group::share::states::{Begun, StatesError};
+use broker_coordinator::group::share::states::{InitializedPartition, StatesError};
 use broker_coordinator::runtime::owned::owned_str;
-use broker_coordinator::share::coordinator::event::Question;
+use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::alter_share_group_offsets::{
-    AlterShareGroupOffsetsRequestTopic as AskedTopic,
+    AlterShareGroupOffsetsRequestTopic as RequestTopic,
     AlterShareGroupOffsetsResponsePartition as Partition,
     AlterShareGroupOffsetsResponseTopic as Topic, Request, Response,
 };
@@ -28,11 +28,11 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     }
     let image = broker.image();
     let mut changed = BTreeSet::new();
-    for asked in &request.topics {
-        if let Some(topic) = image.topics.by_name(&asked.topic_name)
-            && broker.allows(context, Operation::Read, Resource::Topic(&asked.topic_name))
+    for requested in &request.topics {
+        if let Some(topic) = image.topics.by_name(&requested.topic_name)
+            && broker.allows(context, Operation::Read, Resource::Topic(&requested.topic_name))
         {
-            let indexes = asked.partitions.iter().map(|one| one.partition_index);
+            let indexes = requested.partitions.iter().map(|partition| partition.partition_index);
             let existing = indexes.filter(|index| topic.partition(*index).is_some());
             changed.extend(existing.map(|index| (topic.id, index)));
         }
@@ -42,20 +42,20 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         Ok(epoch) => epoch,
         Err(error) => return failed(error, &request.group_id),
     };
-    let (mut responses, mut begun) = (Vec::with_capacity(request.topics.len()), Vec::new());
+    let (mut responses, mut initialized) = (Vec::with_capacity(request.topics.len()), Vec::new());
     for topic in request.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let altered = alter(broker, context, &request.group_id, state_epoch, topic).await;
-        let done = altered.partitions.iter().filter(|one| one.error_code == 0);
-        begun.extend(done.map(|one| Begun {
+        let done = altered.partitions.iter().filter(|partition| partition.error_code == 0);
+        initialized.extend(done.map(|partition| InitializedPartition {
             topic_id: altered.topic_id,
             name: owned_str(&altered.topic_name),
-            partition: one.partition_index,
+            partition: partition.partition_index,
         }));
         responses.push(altered);
     }
     // Mark the partitions as initialized, so that joining members do not initialize them again.
-    if !begun.is_empty()
-        && let Err(error) = groups.begin_shares(&request.group_id, begun).await
+    if !initialized.is_empty()
+        && let Err(error) = groups.initialize_shares(&request.group_id, initialized).await
     {
         return failed(error, &request.group_id);
     }
@@ -70,7 +70,7 @@ async fn state_epoch(
     changed: BTreeSet<(Uuid, i32)>,
 ) -> Result<i32, StatesError> {
     if !changed.is_empty() {
-        return groups.raise_share_epoch(group, changed).await;
+        return groups.bump_share_epoch(group, changed).await;
     }
     match groups.share_states(group, true).await {
         Ok(_) | Err(StatesError::NotFound) => Ok(0),
@@ -88,32 +88,32 @@ async fn alter(
     context: &RequestContext,
     group: &StrBytes,
     state_epoch: i32,
-    asked: AskedTopic,
+    requested: RequestTopic,
 ) -> Topic {
-    let name = Resource::Topic(&asked.topic_name);
+    let name = Resource::Topic(&requested.topic_name);
     let image = broker.image();
-    let known = image.topics.by_name(&asked.topic_name);
+    let metadata = image.topics.by_name(&requested.topic_name);
     let is_allowed = broker.allows(context, Operation::Read, name);
-    let mut partitions = Vec::with_capacity(asked.partitions.len());
-    for one in &asked.partitions {
-        let topic = known.filter(|topic| topic.partition(one.partition_index).is_some());
+    let mut partitions = Vec::with_capacity(requested.partitions.len());
+    for partition in &requested.partitions {
+        let topic = metadata.filter(|topic| topic.partition(partition.partition_index).is_some());
         let error = match topic {
             _ if !is_allowed => name.denied(),
             None => ErrorCode::UnknownTopicOrPartition,
             Some(topic) => {
-                let key = ShareKey::new(group, topic.id, one.partition_index);
-                let start_offset = one.start_offset;
-                let begin = Question::Initialize { state_epoch, start_offset };
-                let done = persister::change(broker.share_context(), &key, &begin).await;
+                let key = ShareKey::new(group, topic.id, partition.partition_index);
+                let start_offset = partition.start_offset;
+                let initialize = StateRequest::Initialize { state_epoch, start_offset };
+                let done = persister::change(broker.share_context(), &key, &initialize).await;
                 done.err().map_or(ErrorCode::None, |refusal| refusal.error)
             }
         };
         partitions.push(Partition {
-            partition_index: one.partition_index,
+            partition_index: partition.partition_index,
             error_code: error.into(),
             error_message: default_message(error),
         });
     }
-    let topic_id = known.filter(|_| is_allowed).map(|topic| topic.id).unwrap_or_default();
-    Topic { topic_name: asked.topic_name, topic_id, partitions }
+    let topic_id = metadata.filter(|_| is_allowed).map(|topic| topic.id).unwrap_or_default();
+    Topic { topic_name: requested.topic_name, topic_id, partitions }
 }

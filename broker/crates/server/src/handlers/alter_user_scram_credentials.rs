@@ -7,9 +7,9 @@ use broker_common::scram::{ScramKeys, ScramMechanism};
 use broker_config::SaslIdentity;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, changes};
-use controller::command::{AlterUserScramCredentials, ScramDeletion, UserResult};
+use controller::command::{AlterUserScramCredentials, ScramDeletion, ScramUserResult};
 use controller::image::security::ScramCredential;
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::alter_user_scram_credentials::{
     AlterUserScramCredentialsResult, Request, Response, ScramCredentialUpsertion,
 };
@@ -18,27 +18,29 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 
-const NODES_NEED_HIM: &str = "The nodes authenticate to each other as this user. Change its password instead, or configure \
+const INTER_NODE_USER_MESSAGE: &str = "The nodes authenticate to each other as this user. Change its password instead, or configure \
      the nodes with another user before deleting it";
 
 pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
     let deletions = request.deletions.iter().map(|deletion| &deletion.name);
     let users: BTreeSet<StrBytes> =
-        deletions.chain(request.upsertions.iter().map(|one| &one.name)).cloned().collect();
-    let mut kept = BTreeSet::new();
+        deletions.chain(request.upsertions.iter().map(|entry| &entry.name)).cloned().collect();
+    let mut protected = BTreeSet::new();
     let changed = if broker.allows(context, Operation::Alter, Resource::Cluster) {
-        kept = keep_nodes(broker, &mut request);
+        protected = protect_node_users(broker, &mut request);
         change(broker, context, request).await
     } else {
         Err(ApiError::bare(Resource::Cluster.denied()))
     };
-    let kept = kept.into_iter().map(|user| {
-        result(user, Err(ApiError::new(ErrorCode::UnacceptableCredential, NODES_NEED_HIM)))
+    let protected = protected.into_iter().map(|user| {
+        result(user, Err(ApiError::new(ErrorCode::UnacceptableCredential, INTER_NODE_USER_MESSAGE)))
     });
     let results = match changed {
-        Ok(results) => {
-            results.into_iter().map(|one| result(&*one.user, one.result)).chain(kept).collect()
-        }
+        Ok(results) => results
+            .into_iter()
+            .map(|entry| result(&*entry.user, entry.result))
+            .chain(protected)
+            .collect(),
         Err(error) => users.into_iter().map(|user| result(user, Err(error.clone()))).collect(),
     };
     Response { results, ..Response::default() }
@@ -46,36 +48,37 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
 
 /// Removes from the request, and returns, the users whose deletion would remove the credentials that nodes use between
 /// each other. That would disconnect the cluster irrecoverably.
-fn keep_nodes(broker: &Broker, request: &mut Request) -> BTreeSet<StrBytes> {
+fn protect_node_users(broker: &Broker, request: &mut Request) -> BTreeSet<StrBytes> {
     let (config, image, id) = (broker.config(), broker.image(), broker.node_id());
     let is_alone = image.brokers.iter().all(|other| other.id == id)
         && image.voters.voters.iter().all(|other| other.node_id == id);
     if is_alone {
         return BTreeSet::new();
     }
-    let is_of_nodes = |name: &str, mechanism| {
+    let is_node_credential = |name: &str, mechanism| {
         if image.scram.get(name, mechanism).is_none() {
             return false;
         }
         let of_user = |node: &SaslIdentity| {
-            let used = ScramMechanism::of(node.mechanism).map(ScramMechanism::code);
+            let used = ScramMechanism::from_sasl(node.mechanism).map(ScramMechanism::code);
             node.user == name && used == Some(mechanism)
         };
         config.sasl.to_brokers.iter().chain(&config.sasl.to_controllers).any(of_user)
     };
     let deletions = request.deletions.iter();
-    let kept = deletions.filter(|deletion| is_of_nodes(&deletion.name, deletion.mechanism));
-    let kept: BTreeSet<StrBytes> = kept.map(|deletion| deletion.name.clone()).collect();
-    request.deletions.retain(|deletion| !kept.contains(&deletion.name));
-    request.upsertions.retain(|upsertion| !kept.contains(&upsertion.name));
-    kept
+    let protected =
+        deletions.filter(|deletion| is_node_credential(&deletion.name, deletion.mechanism));
+    let protected: BTreeSet<StrBytes> = protected.map(|deletion| deletion.name.clone()).collect();
+    request.deletions.retain(|deletion| !protected.contains(&deletion.name));
+    request.upsertions.retain(|upsertion| !protected.contains(&upsertion.name));
+    protected
 }
 
 async fn change(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
-) -> Result<Vec<UserResult>, ApiError> {
+) -> Result<Vec<ScramUserResult>, ApiError> {
     let deletions = request.deletions.iter().map(|deletion| ScramDeletion {
         user: Arc::from(&*deletion.name),
         mechanism: deletion.mechanism,
@@ -86,7 +89,7 @@ async fn change(
     });
     let before = broker.image();
     match submit(broker, context, command).await? {
-        Outcome::AlterUserScramCredentials(results) => {
+        CommandOutcome::AlterUserScramCredentials(results) => {
             changes::log_revoked_tokens(context, &results, &before, &broker.image());
             Ok(results)
         }
@@ -100,9 +103,10 @@ fn credential(upsertion: ScramCredentialUpsertion) -> ScramCredential {
     let ScramCredentialUpsertion { name, mechanism, iterations, salt, salted_password, .. } =
         upsertion;
     let (user, salt) = (Arc::from(&*name), salt.to_vec());
-    let known = ScramMechanism::from_code(mechanism);
-    let keys = known
-        .map(|known| ScramKeys::from_salted_password(known, &salted_password, salt.clone(), 0));
+    let supported = ScramMechanism::from_code(mechanism);
+    let keys = supported.map(|supported| {
+        ScramKeys::from_salted_password(supported, &salted_password, salt.clone(), 0)
+    });
     let (stored_key, server_key) =
         keys.map(|keys| (keys.stored_key, keys.server_key)).unwrap_or_default();
     ScramCredential { user, mechanism, salt, stored_key, server_key, iterations }

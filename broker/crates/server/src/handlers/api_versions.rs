@@ -45,7 +45,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         return error(ErrorCode::RebootstrapRequired);
     }
     if let Some(exchange) = context.connection.exchange() {
-        exchange.lock().versions_told();
+        exchange.lock().on_api_versions();
     }
     let may_name = |feature: &&features::SupportedFeature| {
         feature.min > 0 || context.api_version >= VERSION_FEATURES_FROM_0
@@ -80,7 +80,7 @@ fn finalized((name, level): (&Arc<str>, i16)) -> FinalizedFeatureKey {
 ///
 /// # Errors
 /// The response cannot be encoded.
-pub fn too_new(context: &RequestContext) -> Result<Reply, Fault> {
+pub fn unsupported_version(context: &RequestContext) -> Result<Reply, Fault> {
     let mut response = error(ErrorCode::UnsupportedVersion);
     response.api_keys.extend(crate::api::find(ApiKey::ApiVersions).map(row));
     crate::response::Response::encode_as(context, 0, &response, Vec::new()).map(Reply::Response)

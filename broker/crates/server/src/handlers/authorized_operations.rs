@@ -34,21 +34,21 @@ const CLUSTER: &[Operation] = &[
 ];
 
 /// Returns the bit field of operations that the client may perform on a topic, a group or the cluster.
-pub fn of(broker: &Broker, context: &RequestContext, resource: Resource<'_>) -> i32 {
+pub fn for_resource(broker: &Broker, context: &RequestContext, resource: Resource<'_>) -> i32 {
     let operations = match resource {
         Resource::Topic(_) => TOPIC,
         Resource::Group(_) => GROUP,
         Resource::Cluster => CLUSTER,
         Resource::TransactionalId(_) | Resource::DelegationToken(_) | Resource::User(_) => &[],
     };
-    let allowed = operations.iter().filter(|one| broker.would_allow(context, **one, resource));
+    let allowed = operations.iter().filter(|op| broker.would_allow(context, **op, resource));
     allowed.fold(0, |bits, operation| bits | 1 << operation.code())
 }
 
 /// Returns the bit field of operations that the client may perform on the cluster, or 0 without Describe permission.
-pub fn of_cluster(broker: &Broker, context: &RequestContext) -> i32 {
+pub fn for_cluster(broker: &Broker, context: &RequestContext) -> i32 {
     if broker.allows(context, Operation::Describe, Resource::Cluster) {
-        of(broker, context, Resource::Cluster)
+        for_resource(broker, context, Resource::Cluster)
     } else {
         0
     }

@@ -9,18 +9,23 @@ use protocol_codec::{StrBytes, Uuid};
 #[derive(Debug, Default)]
 pub struct ByTopic<T> {
     topics: Vec<T>,
-    places: HashMap<(StrBytes, Uuid), usize>,
+    indexes: HashMap<(StrBytes, Uuid), usize>,
 }
 
 impl<T> ByTopic<T> {
     /// Returns the entry for this topic name and id, creating it with `new` on first use.
-    pub fn of(&mut self, name: &StrBytes, id: Uuid, new: impl FnOnce() -> T) -> &mut T {
-        let Self { topics, places } = self;
-        let place = *places.entry((name.clone(), id)).or_insert_with(|| {
+    pub fn get_or_insert_with(
+        &mut self,
+        name: &StrBytes,
+        id: Uuid,
+        new: impl FnOnce() -> T,
+    ) -> &mut T {
+        let Self { topics, indexes: places } = self;
+        let index = *places.entry((name.clone(), id)).or_insert_with(|| {
             topics.push(new());
             topics.len() - 1
         });
-        &mut topics[place]
+        &mut topics[index]
     }
 
     /// Returns the topics in insertion order.

@@ -7,7 +7,7 @@ use controller::image::features::GROUP_VERSION;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::consumer_group_describe::{DescribedGroup, Request, Response};
 
-use super::group_describe::{HIDDEN, describe, hide_topics, unsupported};
+use super::group_describe::{UNAUTHORIZED_TOPICS, describe, hide_topics, unsupported};
 use super::group_heartbeat::is_enabled;
 use crate::broker::Broker;
 
@@ -16,19 +16,20 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     if !is_enabled(broker, GROUP_VERSION) {
         return Response { groups: unsupported(group_ids), ..Default::default() };
     }
-    let ask = async |ids| {
+    let query = async |ids| {
         let mut groups = broker.groups().describe_consumer_groups(ids).await;
-        hide_topics(broker, context, &mut groups, topics, HIDDEN);
+        hide_topics(broker, context, &mut groups, topics, UNAUTHORIZED_TOPICS);
         groups
     };
-    let groups = describe(broker, context, group_ids, include_authorized_operations, ask).await;
+    let groups = describe(broker, context, group_ids, include_authorized_operations, query).await;
     Response { groups, ..Default::default() }
 }
 
 fn topics(group: &DescribedGroup) -> HashSet<&StrBytes> {
     let assignments =
-        group.members.iter().flat_map(|one| [&one.assignment, &one.target_assignment]);
-    let assigned = assignments.flat_map(|one| &one.topic_partitions).map(|one| &one.topic_name);
+        group.members.iter().flat_map(|entry| [&entry.assignment, &entry.target_assignment]);
+    let assigned =
+        assignments.flat_map(|entry| &entry.topic_partitions).map(|entry| &entry.topic_name);
     let named = group.members.iter().flat_map(|member| &member.subscribed_topic_names);
     assigned.chain(named).collect()
 }

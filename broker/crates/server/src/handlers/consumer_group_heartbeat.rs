@@ -1,11 +1,11 @@
 //! ConsumerGroupHeartbeat: a member joins, stays in or leaves a consumer group with server-side assignment (KIP-848).
 
-use broker_coordinator::group::order::Viewer;
+use broker_coordinator::group::order::Subscriber;
 use broker_security::context::RequestContext;
 use controller::image::features::GROUP_VERSION;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
 
-use super::group_heartbeat::{admit, admit_topics, client};
+use super::group_heartbeat::{authorize_group, authorize_topics, client};
 use crate::broker::Broker;
 use crate::handlers::join_group::random_suffix;
 
@@ -14,8 +14,8 @@ const VERSION_OWN_MEMBER_ID: i16 = 1;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
     let topics = request.subscribed_topic_names.iter().flatten().map(|topic| &**topic);
-    let admitted = admit(broker, context, GROUP_VERSION, &request.group_id)
-        .and_then(|()| admit_topics(broker, context, topics));
+    let admitted = authorize_group(broker, context, GROUP_VERSION, &request.group_id)
+        .and_then(|()| authorize_topics(broker, context, topics));
     if let Err(error) = admitted {
         return Response { error_code: error.into(), ..Response::default() };
     }
@@ -24,5 +24,5 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
         request.member_id = random_suffix();
     }
     let groups = broker.groups().on_behalf_of(context.connection.principal());
-    groups.consumer_group_heartbeat(client(context), Viewer::new(context), request).await
+    groups.consumer_group_heartbeat(client(context), Subscriber::new(context), request).await
 }

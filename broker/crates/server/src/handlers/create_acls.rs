@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_security::context::RequestContext;
 use broker_security::{CLUSTER_NAME, Operation, Resource, ResourceType};
 use controller::acl::AclBinding;
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::create_acls::{AclCreation, AclCreationResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -14,20 +14,20 @@ use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let count = request.creations.len();
-    if let Err(error) = may_change_acls(broker, context) {
+    if let Err(error) = check_alter_acls(broker, context) {
         return response(vec![Err(error); count]);
     }
     let checked: Vec<Result<AclBinding, ApiError>> = request.creations.iter().map(acl).collect();
-    let good: Vec<AclBinding> = checked.iter().filter_map(|acl| acl.clone().ok()).collect();
-    let decided = match submit(broker, context, Command::CreateAcls { acls: good }).await {
-        Ok(Outcome::CreateAcls(results)) => results,
+    let valid: Vec<AclBinding> = checked.iter().filter_map(|acl| acl.clone().ok()).collect();
+    let outcomes = match submit(broker, context, Command::CreateAcls { acls: valid }).await {
+        Ok(CommandOutcome::CreateAcls(results)) => results,
         Ok(other) => vec![Err(unexpected(&other)); count],
         Err(error) => vec![Err(error); count],
     };
-    let mut decided = decided.into_iter();
+    let mut outcomes = outcomes.into_iter();
     let missing = || Err(ApiError::bare(ErrorCode::UnknownServerError));
     let result = |acl: Result<AclBinding, ApiError>| {
-        acl.and_then(|_| decided.next().unwrap_or_else(missing))
+        acl.and_then(|_| outcomes.next().unwrap_or_else(missing))
     };
     response(checked.into_iter().map(result).collect())
 }
@@ -36,7 +36,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 ///
 /// # Errors
 /// `ClusterAuthorizationFailed` or `SecurityDisabled`.
-pub(super) fn may_change_acls(broker: &Broker, context: &RequestContext) -> Result<(), ApiError> {
+pub(super) fn check_alter_acls(broker: &Broker, context: &RequestContext) -> Result<(), ApiError> {
     if !broker.allows(context, Operation::Alter, Resource::Cluster) {
         return Err(denied(Resource::Cluster));
     }
@@ -70,9 +70,9 @@ fn acl(creation: &AclCreation) -> Result<AclBinding, ApiError> {
 fn response(results: Vec<Result<(), ApiError>>) -> Response {
     let result = |result: Result<(), ApiError>| {
         // On success Kafka sends an empty message, not null.
-        let is_made = result.is_ok();
+        let is_created = result.is_ok();
         let (error_code, error_message) = code_and_message(result);
-        let error_message = error_message.or(is_made.then(StrBytes::default));
+        let error_message = error_message.or(is_created.then(StrBytes::default));
         AclCreationResult { error_code, error_message }
     };
     Response { results: results.into_iter().map(result).collect(), ..Response::default() }

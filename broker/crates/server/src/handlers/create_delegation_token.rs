@@ -11,16 +11,16 @@ use broker_security::sasl::Credential;
 use broker_security::{Operation, Resource};
 use controller::command::{CreateDelegationToken, RequesterCredential};
 use controller::image::security::DelegationToken;
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::create_delegation_token::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::delegation_tokens::{may_ask, no_time};
+use crate::handlers::delegation_tokens::{allows_token_requests, error_timestamp};
 use crate::handlers::submit::{submit, unexpected};
 
 /// The first version whose response includes the token requester.
-const NAMES_REQUESTER: i16 = 3;
+const VERSION_WITH_REQUESTER: i16 = 3;
 
 /// The largest accounted size of one token. It allows about 500 renewers with short names.
 const TOKEN_BYTES_MAX: usize = 32 << 10;
@@ -35,14 +35,14 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         },
     };
     let created = create(broker, context, &request, &owner).await;
-    let mut said = Response {
+    let mut response = Response {
         principal_type: StrBytes::from(&*owner.kind),
         principal_name: StrBytes::from(&*owner.name),
         ..Response::default()
     };
-    if context.api_version >= NAMES_REQUESTER {
-        said.token_requester_principal_type = StrBytes::from(&*requester.kind);
-        said.token_requester_principal_name = StrBytes::from(&*requester.name);
+    if context.api_version >= VERSION_WITH_REQUESTER {
+        response.token_requester_principal_type = StrBytes::from(&*requester.kind);
+        response.token_requester_principal_name = StrBytes::from(&*requester.name);
     }
     match created {
         Ok((token, hmac)) => Response {
@@ -51,14 +51,14 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             max_timestamp_ms: token.max_timestamp_ms,
             token_id: StrBytes::from(&*token.token_id),
             hmac: hmac.into(),
-            ..said
+            ..response
         },
         Err(error) => Response {
             error_code: error.code.into(),
-            issue_timestamp_ms: no_time(error.code),
-            expiry_timestamp_ms: no_time(error.code),
-            max_timestamp_ms: no_time(error.code),
-            ..said
+            issue_timestamp_ms: error_timestamp(error.code),
+            expiry_timestamp_ms: error_timestamp(error.code),
+            max_timestamp_ms: error_timestamp(error.code),
+            ..response
         },
     }
 }
@@ -84,7 +84,7 @@ async fn create(
         return refused(ErrorCode::InvalidPrincipalType);
     }
     let config = broker.config();
-    let Some(secret) = TokenSecret::of(&config) else {
+    let Some(secret) = TokenSecret::from_config(&config) else {
         return refused(ErrorCode::DelegationTokenAuthDisabled);
     };
     let max_lifetime_ms = config.sasl.delegation_tokens.max_lifetime_ms;
@@ -98,30 +98,30 @@ async fn create(
         );
         return Err(log_rejection(context, ApiError::new(ErrorCode::PolicyViolation, message)));
     }
-    let wanted = Some(request.max_lifetime_ms).filter(|wanted| *wanted > 0);
+    let requested = Some(request.max_lifetime_ms).filter(|requested| *requested > 0);
     let renewers = request.renewers.iter().map(|renewer| &renewer.principal_name);
     let renewers = renewers.map(|name| Arc::from(Principal::user(name).to_string()));
     let command = Command::CreateDelegationToken(CreateDelegationToken {
         owner: owner_text.into(),
         requester: requester.to_string().into(),
         renewers: renewers.collect(),
-        max_lifetime_ms: wanted.unwrap_or(max_lifetime_ms).min(max_lifetime_ms),
+        max_lifetime_ms: requested.unwrap_or(max_lifetime_ms).min(max_lifetime_ms),
         expiry_time_ms,
         requester_credential,
     });
     match submit(broker, context, command).await? {
-        Outcome::CreateDelegationToken(token) => {
+        CommandOutcome::CreateDelegationToken(token) => {
             let hmac = secret.hmac(&token.token_id);
             Ok((token, hmac))
         }
-        Outcome::DelegationTokenRejected(error) => Err(log_rejection(context, error)),
+        CommandOutcome::DelegationTokenRejected(error) => Err(log_rejection(context, error)),
         other => Err(unexpected(&other)),
     }
 }
 
 /// Returns how the client authenticated, or `None` if it may not create tokens.
 fn requester_credential(connection: &ConnectionInfo) -> Option<RequesterCredential> {
-    if !may_ask(connection) {
+    if !allows_token_requests(connection) {
         return None;
     }
     let Some(exchange) = connection.exchange() else { return Some(RequesterCredential::External) };
@@ -137,7 +137,7 @@ fn requester_credential(connection: &ConnectionInfo) -> Option<RequesterCredenti
 fn log_rejection(context: &RequestContext, error: ApiError) -> ApiError {
     let principal = context.connection.principal();
     let client = Client { principal: principal.clone(), host: context.connection.peer.ip() };
-    repeats::about(client, || {
+    repeats::for_client(client, || {
         tracing::warn!("Rejected a CreateDelegationToken request of {principal}: {error}");
     });
     error

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{CreatePartitionsResult, NewPartitions};
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsTopic, CreatePartitionsTopicResult, Request,
     Response,
@@ -17,28 +17,29 @@ use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit_charged, unexpected};
 
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
-const REFUSED_FROM: i16 = 3;
+const VERSION_STRICT_QUOTA: i16 = 3;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let mut counts: HashMap<StrBytes, usize> = HashMap::new();
     for topic in &request.topics {
         *counts.entry(topic.name.clone()).or_default() += 1;
     }
-    let once = request.topics.iter().filter(|topic| counts.get(&topic.name) == Some(&1));
+    let unique = request.topics.iter().filter(|topic| counts.get(&topic.name) == Some(&1));
     let may_alter = |topic: &&CreatePartitionsTopic| {
         broker.allows(context, Operation::Alter, Resource::Topic(&topic.name))
     };
-    let (once, denied): (Vec<_>, Vec<_>) = once.partition(may_alter);
-    let topics: Vec<NewPartitions> = once.into_iter().map(new_partitions).collect();
+    let (unique, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
+    let topics: Vec<NewPartitions> = unique.into_iter().map(new_partitions).collect();
     let command =
         Command::CreatePartitions { topics: topics.clone(), validate_only: request.validate_only };
-    let (outcome, throttle_time_ms) = submit_charged(broker, context, REFUSED_FROM, command).await;
+    let (outcome, throttle_time_ms) =
+        submit_charged(broker, context, VERSION_STRICT_QUOTA, command).await;
     let results = match outcome {
-        Ok(Outcome::CreatePartitions(results)) => results,
-        Ok(other) => all(topics, &unexpected(&other)),
-        Err(error) => all(topics, &error),
+        Ok(CommandOutcome::CreatePartitions(results)) => results,
+        Ok(other) => fail_all(topics, &unexpected(&other)),
+        Err(error) => fail_all(topics, &error),
     };
-    let mut results: Vec<_> = results.into_iter().map(answer).collect();
+    let mut results: Vec<_> = results.into_iter().map(to_topic_result).collect();
     results.extend(denied.into_iter().map(|topic| CreatePartitionsTopicResult {
         name: topic.name.clone(),
         error_code: Resource::Topic(&topic.name).denied().into(),
@@ -47,7 +48,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let repeated = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     for (name, _) in counts.into_iter().filter(|(_, count)| *count > 1) {
         let (name, result) = (Arc::from(&*name), Err(repeated.clone()));
-        results.push(answer(CreatePartitionsResult { name, result }));
+        results.push(to_topic_result(CreatePartitionsResult { name, result }));
     }
     Response { results, throttle_time_ms }
 }
@@ -63,7 +64,7 @@ fn new_partitions(topic: &CreatePartitionsTopic) -> NewPartitions {
     }
 }
 
-fn all(topics: Vec<NewPartitions>, error: &ApiError) -> Vec<CreatePartitionsResult> {
+fn fail_all(topics: Vec<NewPartitions>, error: &ApiError) -> Vec<CreatePartitionsResult> {
     let failed = |topic: NewPartitions| CreatePartitionsResult {
         name: topic.name,
         result: Err(error.clone()),
@@ -71,7 +72,7 @@ fn all(topics: Vec<NewPartitions>, error: &ApiError) -> Vec<CreatePartitionsResu
     topics.into_iter().map(failed).collect()
 }
 
-fn answer(result: CreatePartitionsResult) -> CreatePartitionsTopicResult {
+fn to_topic_result(result: CreatePartitionsResult) -> CreatePartitionsTopicResult {
     let (error_code, error_message) = code_and_message(result.result);
     CreatePartitionsTopicResult { name: StrBytes::from(&*result.name), error_code, error_message }
 }

@@ -9,7 +9,7 @@ use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
 use controller::state::topic_name::CLUSTER_METADATA_TOPIC;
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, Request, Response,
 };
@@ -19,10 +19,10 @@ use crate::broker::Broker;
 use crate::handlers::submit::{submit_charged, unexpected};
 
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
-const REFUSED_FROM: i16 = 6;
+const VERSION_STRICT_QUOTA: i16 = 6;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    create(broker, context, REFUSED_FROM, request).await
+    create(broker, context, VERSION_STRICT_QUOTA, request).await
 }
 
 /// Creates topics for the client. From request version `strict_quota_version` on, an exhausted mutation quota rejects
@@ -30,12 +30,12 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 pub(super) async fn create(
     broker: &Broker,
     context: &RequestContext,
-    refused_from: i16,
+    strict_quota_version: i16,
     request: Request,
 ) -> Response {
     let config = Arc::clone(&broker.config());
-    let (once, twice) = split_repeated(request.topics);
-    let may_create_all = broker.shows(context, Operation::Create, Resource::Cluster);
+    let (unique, duplicates) = split_duplicates(request.topics);
+    let may_create_all = broker.is_visible(context, Operation::Create, Resource::Cluster);
     let may_create = |topic: &CreatableTopic| {
         let resource = Resource::Topic(&topic.name);
         // The controller always rejects this name, with the reason, so it needs no authorization.
@@ -43,23 +43,25 @@ pub(super) async fn create(
             || may_create_all
             || broker.allows(context, Operation::Create, resource)
     };
-    let (once, denied): (Vec<_>, Vec<_>) = once.into_iter().partition(may_create);
+    let (unique, denied): (Vec<_>, Vec<_>) = unique.into_iter().partition(may_create);
     let command = CreateTopics {
-        topics: once.iter().map(new_topic).collect(),
+        topics: unique.iter().map(new_topic).collect(),
         validate_only: request.validate_only,
         default_num_partitions: config.topics.num_partitions,
         default_replication_factor: config.topics.default_replication_factor,
     };
     let command = Command::CreateTopics(command);
-    let (outcome, throttle_time_ms) = submit_charged(broker, context, refused_from, command).await;
+    let (outcome, throttle_time_ms) =
+        submit_charged(broker, context, strict_quota_version, command).await;
     let results = match outcome {
-        Ok(Outcome::CreateTopics(results)) => results,
-        Ok(other) => all(&once, &unexpected(&other)),
-        Err(error) => all(&once, &error),
+        Ok(CommandOutcome::CreateTopics(results)) => results,
+        Ok(other) => fail_all(&unique, &unexpected(&other)),
+        Err(error) => fail_all(&unique, &error),
     };
-    let mut topics: Vec<_> = results.into_iter().map(|result| answer(&config, result)).collect();
+    let mut topics: Vec<_> =
+        results.into_iter().map(|result| to_topic_result(&config, result)).collect();
     for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
-        if !broker.shows(context, Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
+        if !broker.is_visible(context, Operation::DescribeConfigs, Resource::Topic(&topic.name)) {
             hide_configs(topic);
         }
     }
@@ -68,19 +70,19 @@ pub(super) async fn create(
         failure(topic.name, ApiError::new(code, "Authorization failed."))
     }));
     let repeated = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
-    topics.extend(twice.into_iter().map(|name| failure(name, repeated.clone())));
+    topics.extend(duplicates.into_iter().map(|name| failure(name, repeated.clone())));
     Response { topics, throttle_time_ms }
 }
 
 /// Splits the topics into those listed once and the names listed more than once.
-fn split_repeated(topics: Vec<CreatableTopic>) -> (Vec<CreatableTopic>, Vec<StrBytes>) {
+fn split_duplicates(topics: Vec<CreatableTopic>) -> (Vec<CreatableTopic>, Vec<StrBytes>) {
     let mut counts: HashMap<StrBytes, usize> = HashMap::new();
     for topic in &topics {
         *counts.entry(topic.name.clone()).or_default() += 1;
     }
-    let once = topics.into_iter().filter(|topic| counts.get(&topic.name) == Some(&1)).collect();
+    let unique = topics.into_iter().filter(|topic| counts.get(&topic.name) == Some(&1)).collect();
     counts.retain(|_, count| *count > 1);
-    (once, counts.into_keys().collect())
+    (unique, counts.into_keys().collect())
 }
 
 fn new_topic(topic: &CreatableTopic) -> NewTopic {
@@ -102,7 +104,7 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic {
     }
 }
 
-fn all(topics: &[CreatableTopic], error: &ApiError) -> Vec<CreateTopicResult> {
+fn fail_all(topics: &[CreatableTopic], error: &ApiError) -> Vec<CreateTopicResult> {
     let failed = |topic: &CreatableTopic| CreateTopicResult {
         name: Arc::from(&*topic.name),
         result: Err(error.clone()),
@@ -110,7 +112,7 @@ fn all(topics: &[CreatableTopic], error: &ApiError) -> Vec<CreateTopicResult> {
     topics.iter().map(failed).collect()
 }
 
-fn answer(config: &BrokerConfig, result: CreateTopicResult) -> CreatableTopicResult {
+fn to_topic_result(config: &BrokerConfig, result: CreateTopicResult) -> CreatableTopicResult {
     let name = StrBytes::from(&*result.name);
     match result.result {
         Ok(created) => CreatableTopicResult {

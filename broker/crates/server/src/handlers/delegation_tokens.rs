@@ -8,7 +8,7 @@ use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::delegation_tokens::TokenSecret;
 use broker_security::{Operation, Resource};
 use controller::command::{ChangeDelegationToken, TokenChange};
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::ErrorCode;
 
 use super::submit::{submit, unexpected};
@@ -16,26 +16,26 @@ use crate::broker::Broker;
 
 /// Returns whether this connection may send delegation token requests. The client must be authenticated, and not with a
 /// token: otherwise a stolen token could be extended forever.
-pub(super) fn may_ask(connection: &ConnectionInfo) -> bool {
+pub(super) fn allows_token_requests(connection: &ConnectionInfo) -> bool {
     match connection.protocol {
         SecurityProtocol::Plaintext => false,
         SecurityProtocol::Ssl => *connection.principal() != Principal::anonymous(),
         SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl => {
-            !connection.is_by_delegation_token()
+            !connection.uses_delegation_token()
         }
     }
 }
 
 /// Returns the timestamp for an error response. Kafka uses -1 for errors that its broker detects and 0 for errors that
 /// its controller detects.
-pub(super) fn no_time(refusal: ErrorCode) -> i64 {
-    let is_brokers = [
+pub(super) fn error_timestamp(error: ErrorCode) -> i64 {
+    let is_broker_error = [
         ErrorCode::DelegationTokenRequestNotAllowed,
         ErrorCode::DelegationTokenAuthorizationFailed,
         ErrorCode::InvalidPrincipalType,
     ]
-    .contains(&refusal);
-    if is_brokers { -1 } else { 0 }
+    .contains(&error);
+    if is_broker_error { -1 } else { 0 }
 }
 
 /// Renews or expires the token with the given HMAC. Returns its new expiry timestamp.
@@ -45,17 +45,17 @@ pub(super) fn no_time(refusal: ErrorCode) -> i64 {
 pub(super) async fn change(
     broker: &Broker,
     context: &RequestContext,
-    shown: &[u8],
+    hmac: &[u8],
     change: TokenChange,
 ) -> Result<i64, ApiError> {
-    if !may_ask(&context.connection) {
+    if !allows_token_requests(&context.connection) {
         return Err(ApiError::bare(ErrorCode::DelegationTokenRequestNotAllowed));
     }
-    let Some(secret) = TokenSecret::of(&broker.config()) else {
+    let Some(secret) = TokenSecret::from_config(&broker.config()) else {
         return Err(ApiError::bare(ErrorCode::DelegationTokenAuthDisabled));
     };
     let image = broker.image();
-    let Some(token) = secret.find(&image.delegation_tokens, shown) else {
+    let Some(token) = secret.find(&image.delegation_tokens, hmac) else {
         return Err(ApiError::bare(ErrorCode::DelegationTokenNotFound));
     };
     let mut requester: Arc<str> = context.connection.principal().to_string().into();
@@ -72,7 +72,7 @@ pub(super) async fn change(
         change,
     });
     match submit(broker, context, command).await? {
-        Outcome::ChangeDelegationToken(result) => result,
+        CommandOutcome::ChangeDelegationToken(result) => result,
         other => Err(unexpected(&other)),
     }
 }

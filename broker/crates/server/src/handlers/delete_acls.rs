@@ -4,26 +4,26 @@ use std::sync::Arc;
 
 use broker_security::context::RequestContext;
 use controller::acl::{AclBinding, AclBindingFilter};
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl, Request, Response,
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::create_acls::may_change_acls;
+use crate::handlers::create_acls::check_alter_acls;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 
-type Deleted = Result<Vec<AclBinding>, ApiError>;
+type AclFilterResult = Result<Vec<AclBinding>, ApiError>;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let count = request.filters.len();
-    if let Err(error) = may_change_acls(broker, context) {
+    if let Err(error) = check_alter_acls(broker, context) {
         return response(vec![Err(error); count]);
     }
     let filters = request.filters.iter().map(filter).collect();
     response(match submit(broker, context, Command::DeleteAcls { filters }).await {
-        Ok(Outcome::DeleteAcls(results)) => results,
+        Ok(CommandOutcome::DeleteAcls(results)) => results,
         Ok(other) => vec![Err(unexpected(&other)); count],
         Err(error) => vec![Err(error); count],
     })
@@ -42,8 +42,8 @@ fn filter(filter: &DeleteAclsFilter) -> AclBindingFilter {
     }
 }
 
-fn response(results: Vec<Deleted>) -> Response {
-    let result = |result: Deleted| {
+fn response(results: Vec<AclFilterResult>) -> Response {
+    let result = |result: AclFilterResult| {
         let (matching_acls, result) = match result {
             Ok(mut acls) => {
                 acls.sort_unstable();

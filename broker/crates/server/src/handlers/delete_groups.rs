@@ -11,14 +11,14 @@ use crate::broker::Broker;
 use crate::share::deletion;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let mut named = HashSet::new();
-    let once = request.groups_names.into_iter().filter(|group_id| named.insert(group_id.clone()));
-    let may_go = |id: &StrBytes| broker.allows(context, Operation::Delete, Resource::Group(id));
-    let (named, denied): (Vec<_>, Vec<_>) = once.partition(may_go);
-    let mut deletable = Vec::with_capacity(named.len());
+    let mut seen = HashSet::new();
+    let unique = request.groups_names.into_iter().filter(|group_id| seen.insert(group_id.clone()));
+    let may_delete = |id: &StrBytes| broker.allows(context, Operation::Delete, Resource::Group(id));
+    let (allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_delete);
+    let mut deletable = Vec::with_capacity(allowed.len());
     let mut errors = Vec::new();
-    for group_id in named {
-        match forget_shares(broker, &group_id).await {
+    for group_id in allowed {
+        match delete_share_state(broker, &group_id).await {
             Ok(()) => deletable.push(group_id),
             Err(error) => errors.push((group_id, error)),
         }
@@ -38,7 +38,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 
 /// Deletes a share group's state from the share coordinators. This must happen before the group is deleted, or a new
 /// group with the same id would be fenced by the old state epoch. Does nothing for other or non-empty groups.
-async fn forget_shares(broker: &Broker, group_id: &StrBytes) -> Result<(), ErrorCode> {
+async fn delete_share_state(broker: &Broker, group_id: &StrBytes) -> Result<(), ErrorCode> {
     let Ok((_, states)) = broker.groups().share_states(group_id, true).await else { return Ok(()) };
     for topic_id in states.topics() {
         deletion::delete(broker.share_context(), group_id, topic_id).await?;

@@ -17,10 +17,10 @@ use crate::error_mapping::ToErrorCode;
 use crate::handlers::absent::absent_by_name;
 use crate::handlers::by_topic::ByTopic;
 use crate::replication::Partition;
-use crate::replication::deletion::{Deletion, until_followed};
+use crate::replication::deletion::{DelayedDeleteRecords, await_deletions};
 
 /// The offset that means "delete up to the high watermark".
-const TO_THE_END: i64 = -1;
+const HIGH_WATERMARK: i64 = -1;
 
 /// The low watermark in the response for a partition that failed.
 const NO_LOW_WATERMARK: i64 = -1;
@@ -52,23 +52,22 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     broker.log_manager().checkpoint_log_start_offsets();
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let deletions = results.iter().filter_map(|(_, _, deleted)| deleted.as_ref().ok());
-    until_followed(&deletions.collect::<Vec<_>>(), timeout).await;
+    await_deletions(&deletions.collect::<Vec<_>>(), timeout).await;
 
-    let mut answers = ByTopic::default();
+    let mut responses = ByTopic::default();
     for (name, partition_index, deleted) in &results {
-        let answer = answers.of(name, Uuid::ZERO, || DeleteRecordsTopicResult {
-            name: (*name).clone(),
-            partitions: Vec::new(),
+        let response = responses.get_or_insert_with(name, Uuid::ZERO, || {
+            DeleteRecordsTopicResult { name: (*name).clone(), partitions: Vec::new() }
         });
-        let outcome = deleted.as_ref().map(Deletion::outcome);
+        let outcome = deleted.as_ref().map(DelayedDeleteRecords::outcome);
         let (low_watermark, error) = outcome.unwrap_or_else(|error| (NO_LOW_WATERMARK, *error));
-        answer.partitions.push(DeleteRecordsPartitionResult {
+        response.partitions.push(DeleteRecordsPartitionResult {
             partition_index: *partition_index,
             low_watermark,
             error_code: error.into(),
         });
     }
-    Response { topics: answers.into_vec(), ..Default::default() }
+    Response { topics: responses.into_vec(), ..Default::default() }
 }
 
 fn delete(
@@ -76,7 +75,7 @@ fn delete(
     topic: &str,
     partition_index: i32,
     offset: i64,
-) -> Result<Deletion, ErrorCode> {
+) -> Result<DelayedDeleteRecords, ErrorCode> {
     if super::produce::is_internal(topic) {
         return Err(ErrorCode::InvalidTopicException);
     }
@@ -85,15 +84,15 @@ fn delete(
     delete_up_to(partition.ok_or_else(absent)?, offset)
 }
 
-fn delete_up_to(partition: Arc<Partition>, offset: i64) -> Result<Deletion, ErrorCode> {
+fn delete_up_to(partition: Arc<Partition>, offset: i64) -> Result<DelayedDeleteRecords, ErrorCode> {
     let (log, _) = partition.leader_log(-1).map_err(|error| error.error_code())?;
     if !log.config().cleanup_policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let offset = if offset == TO_THE_END { Partition::high_watermark(log) } else { offset };
+    let offset = if offset == HIGH_WATERMARK { Partition::high_watermark(log) } else { offset };
     if offset < 0 {
         return Err(ErrorCode::OffsetOutOfRange);
     }
     log.delete_records_before(offset).map_err(|error| error.error_code())?;
-    Ok(Deletion::new(partition, offset))
+    Ok(DelayedDeleteRecords::new(partition, offset))
 }

@@ -1,6 +1,6 @@
 //! DeleteShareGroupOffsets: deletes the offsets of an empty share group for the given topics.
 
-use broker_coordinator::group::share::group::States;
+use broker_coordinator::group::share::group::StatePartitions;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::delete_share_group_offsets::{
@@ -51,17 +51,17 @@ async fn delete(
     broker: &Broker,
     context: &RequestContext,
     group: &StrBytes,
-    states: &States,
+    states: &StatePartitions,
     topic: &StrBytes,
 ) -> Result<Option<Uuid>, ErrorCode> {
     if !broker.allows(context, Operation::Read, Resource::Topic(topic)) {
         return Err(Resource::Topic(topic).denied());
     }
     let image = broker.image();
-    let known = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if !states.topics().contains(&known.id) {
+    let metadata = image.topics.by_name(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    if !states.topics().contains(&metadata.id) {
         return Ok(None);
     }
-    deletion::delete(broker.share_context(), group, known.id).await?;
-    Ok(Some(known.id))
+    deletion::delete(broker.share_context(), group, metadata.id).await?;
+    Ok(Some(metadata.id))
 }

@@ -1,36 +1,36 @@
 //! DeleteShareGroupState: deletes a share group's state for the given partitions (KIP-932).
 
-use broker_coordinator::share::coordinator::event::Question;
+use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_security::context::RequestContext;
 use protocol_codec::messages::delete_share_group_state::{
     DeleteStateResult, PartitionResult, Request, Response,
 };
 
-use super::share_state::Asked;
+use super::share_state::ShareStateHandler;
 use crate::broker::Broker;
-use crate::response::ToBroker;
+use crate::response::InterBrokerResponse;
 
 pub async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
-) -> ToBroker<Response> {
+) -> InterBrokerResponse<Response> {
     let Request { group_id, topics, barnabas_metadata_index, barnabas_sequence } = request;
     let stamp = Stamp::decode(barnabas_metadata_index, barnabas_sequence);
-    let asked = Asked::new(broker, context, &group_id);
-    let topics = asked.topics(topics, |topic| topic.partitions.is_empty());
+    let handler = ShareStateHandler::new(broker, context, &group_id);
+    let topics = handler.topics(topics, |topic| topic.partitions.is_empty());
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
         let topic_id = topic.topic_id;
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for one in topic.partitions {
-            let partition = one.partition;
+        for entry in topic.partitions {
+            let partition = entry.partition;
             let (error_code, error_message) =
-                asked.change(topic_id, partition, Question::Delete, stamp).await;
+                handler.change(topic_id, partition, StateRequest::Delete, stamp).await;
             partitions.push(PartitionResult { partition, error_code, error_message });
         }
         results.push(DeleteStateResult { topic_id, partitions });
     }
-    asked.answer(Response { results })
+    handler.respond(Response { results })
 }

@@ -6,7 +6,7 @@ use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{DeleteTopicResult, TopicRef};
 use controller::state::UNKNOWN_ID;
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::delete_topics::{DeletableTopicResult, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
@@ -14,22 +14,23 @@ use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit_charged, unexpected};
 
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
-const REFUSED_FROM: i16 = 5;
+const VERSION_STRICT_QUOTA: i16 = 5;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let topics = topics(&request);
     if !broker.config().topics.delete_topic_enable {
         let disabled =
             ApiError::new(ErrorCode::TopicDeletionDisabled, "Topic deletion is disabled.");
-        return response(all(topics, &disabled));
+        return response(fail_all(topics, &disabled));
     }
-    let (topics, refused) = split_by_rights(broker, context, topics);
+    let (topics, refused) = split_by_authorization(broker, context, topics);
     let command = Command::DeleteTopics { topics: topics.clone() };
-    let (outcome, throttle_time_ms) = submit_charged(broker, context, REFUSED_FROM, command).await;
+    let (outcome, throttle_time_ms) =
+        submit_charged(broker, context, VERSION_STRICT_QUOTA, command).await;
     let mut results = match outcome {
-        Ok(Outcome::DeleteTopics(results)) => results,
-        Ok(other) => all(topics, &unexpected(&other)),
-        Err(error) => all(topics, &error),
+        Ok(CommandOutcome::DeleteTopics(results)) => results,
+        Ok(other) => fail_all(topics, &unexpected(&other)),
+        Err(error) => fail_all(topics, &error),
     };
     results.extend(refused);
     Response { throttle_time_ms, ..response(results) }
@@ -37,12 +38,12 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 
 /// Returns the topics that the client may delete, and error results for the rest. Only a client with Describe
 /// permission learns whether a topic exists or which name belongs to an id.
-fn split_by_rights(
+fn split_by_authorization(
     broker: &Broker,
     context: &RequestContext,
     topics: Vec<TopicRef>,
 ) -> (Vec<TopicRef>, Vec<DeleteTopicResult>) {
-    if broker.shows(context, Operation::Delete, Resource::Cluster) {
+    if broker.is_visible(context, Operation::Delete, Resource::Cluster) {
         return (topics, Vec::new());
     }
     // A topic id that is not in the local metadata yet has no name to authorize.
@@ -55,16 +56,16 @@ fn split_by_rights(
         let error = match &name {
             Some(name) => {
                 let resource = Resource::Topic(name);
-                let is_seen = broker.allows(context, Operation::Describe, resource);
-                let may_go = broker.allows(context, Operation::Delete, resource);
-                (!is_seen || !may_go).then(|| (denied(resource), is_seen))
+                let may_describe = broker.allows(context, Operation::Describe, resource);
+                let may_delete = broker.allows(context, Operation::Delete, resource);
+                (!may_describe || !may_delete).then(|| (denied(resource), may_describe))
             }
             None => by_id.then(|| (ApiError::new(ErrorCode::UnknownTopicId, UNKNOWN_ID), false)),
         };
         match error {
             None => allowed.push(topic),
-            Some((error, is_seen)) => refused.push(DeleteTopicResult {
-                name: name.filter(|_| is_seen || !by_id),
+            Some((error, may_describe)) => refused.push(DeleteTopicResult {
+                name: name.filter(|_| may_describe || !by_id),
                 topic_id: topic.id,
                 result: Err(error),
             }),
@@ -83,7 +84,7 @@ fn topics(request: &Request) -> Vec<TopicRef> {
     named.chain(states).collect()
 }
 
-fn all(topics: Vec<TopicRef>, error: &ApiError) -> Vec<DeleteTopicResult> {
+fn fail_all(topics: Vec<TopicRef>, error: &ApiError) -> Vec<DeleteTopicResult> {
     let failed = |topic: TopicRef| DeleteTopicResult {
         name: topic.name,
         topic_id: topic.id,

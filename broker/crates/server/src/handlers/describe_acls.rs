@@ -28,19 +28,19 @@ pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request
         permission_type: request.permission_type,
     };
     let image = broker.image();
-    let mut found: Vec<&AclBinding> =
+    let mut matching: Vec<&AclBinding> =
         image.acls.iter().map(|entry| &entry.binding).filter(|acl| filter.matches(acl)).collect();
-    found.sort_unstable();
-    Response { resources: by_resource(&found), ..Response::default() }
+    matching.sort_unstable();
+    Response { resources: by_resource(&matching), ..Response::default() }
 }
 
 fn failed(error: ErrorCode, message: StrBytes) -> Response {
     Response { error_code: error.into(), error_message: Some(message), ..Response::default() }
 }
 
-fn by_resource(found: &[&AclBinding]) -> Vec<DescribeAclsResource> {
+fn by_resource(matching: &[&AclBinding]) -> Vec<DescribeAclsResource> {
     let mut resources: BTreeMap<(i8, &str, i8), Vec<AclDescription>> = BTreeMap::new();
-    for acl in found {
+    for acl in matching {
         let described = AclDescription {
             principal: StrBytes::from(&*acl.principal),
             host: StrBytes::from(&*acl.host),

@@ -21,14 +21,14 @@ const SPECIFIED: i8 = 2;
 
 /// The condition on the entity name for one entity type.
 #[derive(Debug)]
-enum Match {
+enum EntityMatch {
     /// Matches this name. `None` is the default entity.
-    Is(Option<StrBytes>),
+    Exact(Option<StrBytes>),
     /// Matches any name, including the default entity.
     Any,
 }
 
-type Filter = BTreeMap<StrBytes, Match>;
+type QuotaFilter = BTreeMap<StrBytes, EntityMatch>;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let strict = request.strict;
@@ -49,9 +49,9 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     }
 }
 
-fn filter(request: Request) -> Result<Filter, ApiError> {
+fn filter(request: Request) -> Result<QuotaFilter, ApiError> {
     let invalid = |message: String| Err(ApiError::new(ErrorCode::InvalidRequest, message));
-    let mut filter = Filter::new();
+    let mut filter = QuotaFilter::new();
     for component in request.components {
         let kind = component.entity_type;
         if kind.is_empty() {
@@ -67,14 +67,14 @@ fn filter(request: Request) -> Result<Filter, ApiError> {
             return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
         }
         let wanted = match (component.match_type, component.r#match) {
-            (EXACT, Some(name)) => Match::Is(Some(name)),
+            (EXACT, Some(name)) => EntityMatch::Exact(Some(name)),
             (EXACT, None) => {
                 return invalid(
                     "Request specified MATCH_TYPE_EXACT, but set match string to null.".to_owned(),
                 );
             }
-            (DEFAULT, None) => Match::Is(None),
-            (SPECIFIED, None) => Match::Any,
+            (DEFAULT, None) => EntityMatch::Exact(None),
+            (SPECIFIED, None) => EntityMatch::Any,
             (DEFAULT | SPECIFIED, Some(_)) => {
                 let name = if component.match_type == DEFAULT { "DEFAULT" } else { "SPECIFIED" };
                 return invalid(format!(
@@ -95,7 +95,7 @@ fn filter(request: Request) -> Result<Filter, ApiError> {
     Ok(filter)
 }
 
-fn entries(image: &MetadataImage, filter: &Filter, strict: bool) -> Vec<EntryData> {
+fn entries(image: &MetadataImage, filter: &QuotaFilter, strict: bool) -> Vec<EntryData> {
     let all = image.client_quotas.iter();
     let matching = all.filter(|(entity, _)| {
         (!strict || entity.len() == filter.len())
@@ -104,11 +104,11 @@ fn entries(image: &MetadataImage, filter: &Filter, strict: bool) -> Vec<EntryDat
     matching.map(|(entity, quotas)| entry(entity, quotas)).collect()
 }
 
-fn matches(entity: &QuotaEntity, kind: &str, wanted: &Match) -> bool {
+fn matches(entity: &QuotaEntity, kind: &str, wanted: &EntityMatch) -> bool {
     let part = entity.iter().find(|(of, _)| **of == *kind);
     part.is_some_and(|(_, name)| match wanted {
-        Match::Is(wanted) => name.as_deref() == wanted.as_deref(),
-        Match::Any => true,
+        EntityMatch::Exact(wanted) => name.as_deref() == wanted.as_deref(),
+        EntityMatch::Any => true,
     })
 }
 

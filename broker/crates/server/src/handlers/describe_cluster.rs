@@ -16,7 +16,7 @@ use crate::handlers::authorized_operations;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let kind = context.connection.kind;
-    if let Some(refusal) = refusal(kind, request.endpoint_type) {
+    if let Some(refusal) = endpoint_type_error(kind, request.endpoint_type) {
         return refusal;
     }
     let image = broker.image();
@@ -31,7 +31,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     };
     // `i32::MIN` means that authorized operations were not requested.
     let cluster_authorized_operations = if request.include_cluster_authorized_operations {
-        authorized_operations::of_cluster(broker, context)
+        authorized_operations::for_cluster(broker, context)
     } else {
         i32::MIN
     };
@@ -53,17 +53,17 @@ fn endpoint_type(kind: ListenerKind) -> i8 {
 }
 
 /// Returns an error response if the requested endpoint type is not the listener's.
-fn refusal(kind: ListenerKind, asked: i8) -> Option<Response> {
-    let here = endpoint_type(kind);
+fn endpoint_type_error(kind: ListenerKind, requested: i8) -> Option<Response> {
+    let actual = endpoint_type(kind);
     let name =
         |endpoint_type| if endpoint_type == endpoint::BROKER { "BROKER" } else { "CONTROLLER" };
-    let (code, message) = match asked {
-        _ if asked == here => return None,
+    let (code, message) = match requested {
+        _ if requested == actual => return None,
         endpoint::BROKER | endpoint::CONTROLLER => {
             let message = format!(
                 "The request was sent to an endpoint of type {}, but we wanted an endpoint of type {}",
-                name(here),
-                name(asked)
+                name(actual),
+                name(requested)
             );
             (ErrorCode::MismatchedEndpointType, message)
         }
@@ -82,8 +82,8 @@ fn brokers(
     with_fenced: bool,
 ) -> Vec<DescribeClusterBroker> {
     let listener = &context.connection.listener;
-    let shown = image.brokers.iter().filter(|one| !one.fenced || with_fenced);
-    shown.filter_map(|one| describe(one, listener)).collect()
+    let shown = image.brokers.iter().filter(|broker| !broker.fenced || with_fenced);
+    shown.filter_map(|broker| describe(broker, listener)).collect()
 }
 
 fn describe(broker: &BrokerRegistration, listener: &str) -> Option<DescribeClusterBroker> {

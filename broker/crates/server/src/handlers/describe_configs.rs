@@ -16,7 +16,7 @@ use protocol_codec::messages::describe_configs::{
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::alter_configs::guarding;
+use crate::handlers::alter_configs::acl_resource;
 use crate::handlers::submit::denied;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -25,29 +25,29 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 
 fn describe_all(broker: &Broker, context: &RequestContext, request: &Request) -> Response {
     let image = broker.image();
-    let mut named = named(&request.resources);
-    let mut left = broker.net().answers.room_bytes() / CONFIG_BYTES;
-    let mut results = Vec::with_capacity(named.len());
+    let mut requested = merge_resources(&request.resources);
+    let mut remaining = broker.net().response_budget.capacity_bytes() / CONFIG_BYTES;
+    let mut results = Vec::with_capacity(requested.len());
     for resource in &request.resources {
-        let Some(keys) = named.remove(&key(resource)) else { continue };
+        let Some(keys) = requested.remove(&key(resource)) else { continue };
         // The number of topics and brokers is bounded. For other resource types, any name yields configs.
         let kind = ConfigResourceType::from_code(resource.resource_type);
         let is_bounded =
             matches!(kind, Some(ConfigResourceType::Topic | ConfigResourceType::Broker));
-        let guard = guarding(kind, &resource.resource_name);
+        let guard = acl_resource(kind, &resource.resource_name);
         let entries = if !broker.allows(context, Operation::DescribeConfigs, guard) {
             Err(denied(guard))
-        } else if left == 0 && !is_bounded {
-            Err(ApiError::new(ErrorCode::PolicyViolation, TOO_MUCH))
+        } else if remaining == 0 && !is_bounded {
+            Err(ApiError::new(ErrorCode::PolicyViolation, RESPONSE_TOO_LARGE))
         } else {
             entries(broker, &image, resource)
         };
         let mut result = match entries {
-            Ok(entries) => found(entries, keys.as_ref(), request),
+            Ok(entries) => to_result(entries, keys.as_ref(), request),
             Err(error) => failed(error),
         };
         if !is_bounded {
-            left = left.saturating_sub(result.configs.len());
+            remaining = remaining.saturating_sub(result.configs.len());
         }
         result.resource_type = resource.resource_type;
         result.resource_name = resource.resource_name.clone();
@@ -59,20 +59,23 @@ fn describe_all(broker: &Broker, context: &RequestContext, request: &Request) ->
 /// The approximate memory that one config takes while the response is built. Every group name yields dozens.
 const CONFIG_BYTES: usize = 512;
 
-const TOO_MUCH: &str = "The response would be too large. Request fewer resources at a time.";
+const RESPONSE_TOO_LARGE: &str =
+    "The response would be too large. Request fewer resources at a time.";
 
 /// The requested config keys. `None` means all.
-type Keys<'a> = Option<HashSet<&'a str>>;
+type RequestedKeys<'a> = Option<HashSet<&'a str>>;
 
 fn key(resource: &DescribeConfigsResource) -> (i8, &str) {
     (resource.resource_type, &resource.resource_name)
 }
 
 /// Deduplicates the resources and merges their requested keys.
-fn named(resources: &[DescribeConfigsResource]) -> HashMap<(i8, &str), Keys<'_>> {
-    let mut named: HashMap<_, Keys<'_>> = HashMap::with_capacity(resources.len());
+fn merge_resources(
+    resources: &[DescribeConfigsResource],
+) -> HashMap<(i8, &str), RequestedKeys<'_>> {
+    let mut requested: HashMap<_, RequestedKeys<'_>> = HashMap::with_capacity(resources.len());
     for resource in resources {
-        let keys = named.entry(key(resource)).or_insert_with(|| Some(HashSet::new()));
+        let keys = requested.entry(key(resource)).or_insert_with(|| Some(HashSet::new()));
         match &resource.configuration_keys {
             Some(more) if !more.is_empty() => {
                 if let Some(keys) = keys {
@@ -82,7 +85,7 @@ fn named(resources: &[DescribeConfigsResource]) -> HashMap<(i8, &str), Keys<'_>>
             Some(_) | None => *keys = None,
         }
     }
-    named
+    requested
 }
 
 fn entries(
@@ -93,30 +96,30 @@ fn entries(
     let config = broker.config();
     let name = &*resource.resource_name;
     let kind = ConfigResourceType::from_code(resource.resource_type);
-    let set = kind.and_then(|kind| image.configs.of(&ConfigResource::new(kind, name)));
+    let set = kind.and_then(|kind| image.configs.get(&ConfigResource::new(kind, name)));
     match kind {
         Some(ConfigResourceType::Topic) => {
-            known_topic(image, name)?;
+            check_topic_exists(image, name)?;
             Ok(describe::topic(&config, &overrides(set)))
         }
         Some(ConfigResourceType::Broker) if name.is_empty() => {
             Ok(describe::default_broker(&config))
         }
         Some(ConfigResourceType::Broker) => {
-            must_be_this_broker(name, config.node_id, " or empty string,")?;
+            check_local_broker(name, config.node_id, " or empty string,")?;
             Ok(describe::broker(&config))
         }
         Some(ConfigResourceType::Group) => {
-            must_be_named(name, "Group name")?;
+            check_not_empty(name, "Group name")?;
             Ok(describe::group(&config, &overrides(set)))
         }
         Some(ConfigResourceType::ClientMetrics) => {
-            must_be_named(name, "Client metrics subscription name")?;
+            check_not_empty(name, "Client metrics subscription name")?;
             Ok(describe::client_metrics(&overrides(set)))
         }
         None if resource.resource_type == BROKER_LOGGER => {
-            must_be_named(name, "Broker id")?;
-            must_be_this_broker(name, config.node_id, "")?;
+            check_not_empty(name, "Broker id")?;
+            check_local_broker(name, config.node_id, "")?;
             Ok(describe::broker_loggers(broker.log_levels().all()))
         }
         None => Err(ApiError::new(ErrorCode::InvalidRequest, UNKNOWN_TYPE)),
@@ -131,7 +134,7 @@ const UNKNOWN_TYPE: &str = "This most likely occurs because of a request being m
      client library or the message was sent to an incompatible broker. See the broker logs for more \
      details.";
 
-fn known_topic(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
+fn check_topic_exists(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
     if image.topics.by_name(name).is_some() {
         return Ok(());
     }
@@ -141,19 +144,21 @@ fn known_topic(image: &MetadataImage, name: &str) -> Result<(), ApiError> {
     }
 }
 
-fn must_be_named(name: &str, what: &str) -> Result<(), ApiError> {
+fn check_not_empty(name: &str, label: &str) -> Result<(), ApiError> {
     if name.is_empty() {
-        let text = format!("{what} must not be empty");
+        let text = format!("{label} must not be empty");
         return Err(ApiError::new(ErrorCode::InvalidRequest, text));
     }
     Ok(())
 }
 
 /// Checks that `name` is this broker's id. `alternative` completes Kafka's error message.
-fn must_be_this_broker(name: &str, node_id: i32, or: &str) -> Result<(), ApiError> {
+fn check_local_broker(name: &str, node_id: i32, alternative: &str) -> Result<(), ApiError> {
     let text = match name.parse::<i32>() {
         Ok(id) if id == node_id => return Ok(()),
-        Ok(_) => format!("Unexpected broker id, expected {node_id}{or} but received {name}"),
+        Ok(_) => {
+            format!("Unexpected broker id, expected {node_id}{alternative} but received {name}")
+        }
         Err(_) => format!("Broker id must be an integer, but it is: {name}"),
     };
     Err(ApiError::new(ErrorCode::InvalidRequest, text))
@@ -164,13 +169,14 @@ fn overrides(configs: Option<&ResourceConfigs>) -> Overrides<'_> {
     pairs.map(|(name, value)| (&**name, &**value)).collect::<BTreeMap<_, _>>()
 }
 
-fn found(
+fn to_result(
     entries: Vec<ConfigEntry>,
     keys: Option<&HashSet<&str>>,
     request: &Request,
 ) -> DescribeConfigsResult {
-    let asked = |entry: &ConfigEntry| keys.is_none_or(|keys| keys.contains(&*entry.name));
-    let configs = entries.into_iter().filter(asked).map(|entry| config(entry, request)).collect();
+    let is_requested = |entry: &ConfigEntry| keys.is_none_or(|keys| keys.contains(&*entry.name));
+    let configs =
+        entries.into_iter().filter(is_requested).map(|entry| config(entry, request)).collect();
     DescribeConfigsResult {
         error_message: Some(StrBytes::default()),
         configs,

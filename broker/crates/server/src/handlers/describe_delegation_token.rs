@@ -14,17 +14,17 @@ use protocol_codec::messages::describe_delegation_token::{
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
-use crate::handlers::delegation_tokens::may_ask;
+use crate::handlers::delegation_tokens::allows_token_requests;
 
 /// The first version whose response includes the token requester.
-const NAMES_REQUESTER: i16 = 3;
+const VERSION_WITH_REQUESTER: i16 = 3;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let refused = |code: ErrorCode| Response { error_code: code.into(), ..Response::default() };
-    if !may_ask(&context.connection) {
+    if !allows_token_requests(&context.connection) {
         return refused(ErrorCode::DelegationTokenRequestNotAllowed);
     }
-    let Some(secret) = TokenSecret::of(&broker.config()) else {
+    let Some(secret) = TokenSecret::from_config(&broker.config()) else {
         return refused(ErrorCode::DelegationTokenAuthDisabled);
     };
     let owners: Option<Vec<String>> = request.owners.map(|owners| {
@@ -33,30 +33,30 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         };
         owners.iter().map(text).collect()
     });
-    let me = context.connection.principal().to_string();
+    let principal = context.connection.principal().to_string();
     let image = broker.image();
-    let is_wanted = |token: &DelegationToken| {
-        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| concerns(token, owner)))
+    let is_requested = |token: &DelegationToken| {
+        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| involves(token, owner)))
     };
-    let shows = |token: &DelegationToken| {
-        concerns(token, &me)
-            || broker.shows(
+    let is_visible = |token: &DelegationToken| {
+        involves(token, &principal)
+            || broker.is_visible(
                 context,
                 Operation::Describe,
                 Resource::DelegationToken(&token.token_id),
             )
-            || broker.shows(context, Operation::DescribeTokens, Resource::User(&token.owner))
+            || broker.is_visible(context, Operation::DescribeTokens, Resource::User(&token.owner))
     };
     let tokens = image.delegation_tokens.iter();
-    let tokens = tokens.filter(|token| is_wanted(token) && shows(token));
+    let tokens = tokens.filter(|token| is_requested(token) && is_visible(token));
     let tokens = tokens.map(|token| described(token, &secret, context.api_version)).collect();
     Response { tokens, ..Response::default() }
 }
 
 /// Returns whether `principal` is the token's owner, its requester or one of its renewers.
-fn concerns(token: &DelegationToken, principal: &str) -> bool {
-    let mut known = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
-    known.any(|one| **one == *principal)
+fn involves(token: &DelegationToken, principal: &str) -> bool {
+    let mut principals = [&token.owner, &token.requester].into_iter().chain(&token.renewers);
+    principals.any(|candidate| **candidate == *principal)
 }
 
 fn described(
@@ -64,12 +64,12 @@ fn described(
     secret: &TokenSecret,
     version: i16,
 ) -> DescribedDelegationToken {
-    let (principal_type, principal_name) = parts(&token.owner);
-    let requester = (version >= NAMES_REQUESTER).then(|| parts(&token.requester));
+    let (principal_type, principal_name) = split_principal(&token.owner);
+    let requester = (version >= VERSION_WITH_REQUESTER).then(|| split_principal(&token.requester));
     let (token_requester_principal_type, token_requester_principal_name) =
         requester.unwrap_or_default();
     let renewer = |renewer: &Arc<str>| {
-        let (principal_type, principal_name) = parts(renewer);
+        let (principal_type, principal_name) = split_principal(renewer);
         DescribedDelegationTokenRenewer { principal_type, principal_name }
     };
     DescribedDelegationToken {
@@ -87,7 +87,7 @@ fn described(
 }
 
 /// Splits a principal into its type and name.
-fn parts(principal: &str) -> (StrBytes, StrBytes) {
+fn split_principal(principal: &str) -> (StrBytes, StrBytes) {
     let Principal { kind, name } = Principal::parse_or_user(principal);
     (StrBytes::from(&*kind), StrBytes::from(&*name))
 }

@@ -8,7 +8,7 @@ use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let Request { groups, include_authorized_operations } = request;
-    let ask = |ids| broker.groups().describe_groups(context.api_version, ids);
-    let groups = describe(broker, context, groups, include_authorized_operations, ask).await;
+    let query = |ids| broker.groups().describe_groups(context.api_version, ids);
+    let groups = describe(broker, context, groups, include_authorized_operations, query).await;
     Response { groups, ..Default::default() }
 }

@@ -13,21 +13,21 @@ use storage::log_manager::{LogDescription, LogDirDescription};
 use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request) -> Response {
-    let mut named: HashSet<(&str, i32)> = HashSet::new();
+    let mut requested: HashSet<(&str, i32)> = HashSet::new();
     for topic in request.topics.iter().flatten() {
-        named.extend(topic.partitions.iter().map(|partition| (&*topic.topic, *partition)));
+        requested.extend(topic.partitions.iter().map(|partition| (&*topic.topic, *partition)));
     }
-    let asked = |partition: &TopicPartition| {
-        request.topics.is_none() || named.contains(&(&partition.topic, partition.partition))
+    let is_requested = |partition: &TopicPartition| {
+        request.topics.is_none() || requested.contains(&(&partition.topic, partition.partition))
     };
     let dirs = broker.log_manager().describe_dirs();
-    let results = dirs.into_iter().map(|dir| describe(dir, asked)).collect();
+    let results = dirs.into_iter().map(|dir| describe(dir, is_requested)).collect();
     Response { results, ..Default::default() }
 }
 
 fn describe(
     dir: LogDirDescription,
-    asked: impl Fn(&TopicPartition) -> bool,
+    is_requested: impl Fn(&TopicPartition) -> bool,
 ) -> DescribeLogDirsResult {
     let error = match dir.offline_reason {
         Some(_) => ErrorCode::KafkaStorageError,
@@ -35,7 +35,7 @@ fn describe(
         None => ErrorCode::None,
     };
     let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-    for log in dir.logs.iter().filter(|log| asked(&log.partition)) {
+    for log in dir.logs.iter().filter(|log| is_requested(&log.partition)) {
         topics.entry(&log.partition.topic).or_default().push(partition(log));
     }
     let topic = |(name, partitions): (&str, Vec<_>)| DescribeLogDirsTopic {

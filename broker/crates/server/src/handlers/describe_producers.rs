@@ -18,17 +18,17 @@ use crate::broker::Broker;
 use crate::error_mapping::{NOT_HOSTED, ToErrorCode};
 use crate::handlers::absent::absent_by_name;
 use crate::handlers::submit::{code_and_message, denied};
-use crate::replication::Lookup;
-use crate::replication::replica_manager::Topics;
+use crate::replication::HostedPartition;
+use crate::replication::replica_manager::LocalTopics;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let (image, replicas) = (broker.image(), broker.replicas().topics());
     // A small request can return thousands of producers, so each partition is described only once.
-    let mut told = HashSet::new();
+    let mut seen = HashSet::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for TopicRequest { name, partition_indexes } in &request.topics {
-        let new = partition_indexes.iter().filter(|partition| told.insert((name, **partition)));
-        let refusal = refusal(broker, context, name);
+        let new = partition_indexes.iter().filter(|partition| seen.insert((name, **partition)));
+        let refusal = topic_error(broker, context, name);
         let describe = |partition: &i32| match &refusal {
             Some(error) => failed(*partition, error.clone()),
             None => describe(&image, &replicas, name, *partition),
@@ -42,7 +42,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 }
 
 /// Returns the error that applies to the whole topic, if any.
-fn refusal(broker: &Broker, context: &RequestContext, topic: &str) -> Option<ApiError> {
+fn topic_error(broker: &Broker, context: &RequestContext, topic: &str) -> Option<ApiError> {
     if let Some(reason) = topic_name::invalid_reason(topic) {
         return Some(ApiError::new(ErrorCode::InvalidTopicException, reason));
     }
@@ -52,17 +52,17 @@ fn refusal(broker: &Broker, context: &RequestContext, topic: &str) -> Option<Api
 
 fn describe(
     image: &MetadataImage,
-    replicas: &Topics,
+    replicas: &LocalTopics,
     topic: &str,
     partition_index: i32,
 ) -> PartitionResponse {
     let partition = match replicas.partition(topic, partition_index) {
-        Lookup::Here(partition) => partition,
-        Lookup::UnknownTopic if image.topics.by_name(topic).is_none() => {
+        HostedPartition::Local(partition) => partition,
+        HostedPartition::UnknownTopic if image.topics.by_name(topic).is_none() => {
             let error = ApiError::new(ErrorCode::UnknownTopicOrPartition, NOT_HOSTED);
             return failed(partition_index, error);
         }
-        Lookup::NotHere | Lookup::UnknownTopic => {
+        HostedPartition::NotLocal | HostedPartition::UnknownTopic => {
             let error = absent_by_name(image, topic, partition_index);
             return failed(partition_index, ApiError::bare(error));
         }

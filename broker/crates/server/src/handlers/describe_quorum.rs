@@ -25,8 +25,9 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         let members = status.voters.iter_mut().chain(&mut status.observers);
         members.for_each(|member| member.directory_id = Uuid::ZERO);
     }
-    let asked = |topic: &RequestTopicData| answer(topic, &status, broker.clock().wall_ms());
-    let topics: Vec<_> = request.topics.iter().map(asked).collect();
+    let describe =
+        |topic: &RequestTopicData| describe_topic(topic, &status, broker.clock().wall_ms());
+    let topics: Vec<_> = request.topics.iter().map(describe).collect();
     let served = request.topics.iter().any(is_metadata);
     let nodes = if served && context.api_version >= DIRECTORIES_SINCE {
         nodes(broker, &status, &context.connection.listener)
@@ -38,17 +39,21 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 
 fn is_metadata(topic: &RequestTopicData) -> bool {
     *topic.topic_name == *TOPIC
-        && topic.partitions.iter().all(|one| one.partition_index == PARTITION)
+        && topic.partitions.iter().all(|entry| entry.partition_index == PARTITION)
 }
 
-fn answer(topic: &RequestTopicData, status: &QuorumStatus, now_ms: i64) -> ResponseTopicData {
-    let known = *topic.topic_name == *TOPIC;
+fn describe_topic(
+    topic: &RequestTopicData,
+    status: &QuorumStatus,
+    now_ms: i64,
+) -> ResponseTopicData {
+    let is_metadata_topic = *topic.topic_name == *TOPIC;
     let partition = |index: i32| {
-        if known && index == PARTITION { state(status, now_ms) } else { unknown(index) }
+        if is_metadata_topic && index == PARTITION { state(status, now_ms) } else { unknown(index) }
     };
     ResponseTopicData {
         topic_name: topic.topic_name.clone(),
-        partitions: topic.partitions.iter().map(|one| partition(one.partition_index)).collect(),
+        partitions: topic.partitions.iter().map(|entry| partition(entry.partition_index)).collect(),
     }
 }
 
@@ -63,16 +68,16 @@ fn unknown(partition_index: i32) -> ResponsePartitionData {
 
 fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
     let replica = |member: &controller::VoterStatus| {
-        let seen = member.silent_ms.map_or(-1, |silent_ms| now_ms - silent_ms);
+        let last_fetch_ms = member.silent_ms.map_or(-1, |silent_ms| now_ms - silent_ms);
         let log_end_offset = member.log_end_offset.unwrap_or(-1);
         ReplicaState {
             replica_id: member.node_id,
             replica_directory_id: member.directory_id,
             log_end_offset,
-            last_fetch_timestamp: seen,
+            last_fetch_timestamp: last_fetch_ms,
             // The time at which a lagging member was last caught up is not tracked.
             last_caught_up_timestamp: if log_end_offset >= status.high_watermark {
-                seen
+                last_fetch_ms
             } else {
                 -1
             },

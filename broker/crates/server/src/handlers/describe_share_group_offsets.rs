@@ -6,7 +6,7 @@ use broker_coordinator::share::state::NO_OFFSET;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::describe_share_group_offsets::{
-    DescribeShareGroupOffsetsRequestGroup as AskedGroup, DescribeShareGroupOffsetsRequestTopic,
+    DescribeShareGroupOffsetsRequestGroup as RequestGroup, DescribeShareGroupOffsetsRequestTopic,
     DescribeShareGroupOffsetsResponseGroup as Group,
     DescribeShareGroupOffsetsResponsePartition as Partition,
     DescribeShareGroupOffsetsResponseTopic as Topic, Request, Response,
@@ -16,14 +16,14 @@ use protocol_codec::{ErrorCode, StrBytes};
 use super::share_partition::check_group_access;
 use crate::broker::Broker;
 use crate::error_mapping::default_message;
-use crate::share::ends::log_end;
+use crate::share::ends::high_watermark;
 use crate::share::persister;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let mut groups = Vec::with_capacity(request.groups.len());
-    for asked in request.groups {
-        let group_id = asked.group_id.clone();
-        let described = describe(broker, context, asked).await;
+    for requested in request.groups {
+        let group_id = requested.group_id.clone();
+        let described = describe(broker, context, requested).await;
         groups.push(match described {
             Ok(topics) => Group { group_id, topics, ..Default::default() },
             Err(error) => Group {
@@ -40,12 +40,12 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 async fn describe(
     broker: &Broker,
     context: &RequestContext,
-    asked: AskedGroup,
+    requested: RequestGroup,
 ) -> Result<Vec<Topic>, ErrorCode> {
-    let group = &asked.group_id;
+    let group = &requested.group_id;
     check_group_access(broker, context, Operation::Describe, group)?;
-    let is_all = asked.topics.is_none();
-    let topics = match asked.topics {
+    let is_all = requested.topics.is_none();
+    let topics = match requested.topics {
         // As in Kafka, any broker describes named topics: that does not involve the group coordinator.
         Some(topics) => topics,
         None => initialized_topics(broker, group).await?,
@@ -54,23 +54,25 @@ async fn describe(
     for DescribeShareGroupOffsetsRequestTopic { topic_name, partitions } in topics {
         let topic = Resource::Topic(&topic_name);
         let image = broker.image();
-        let known = image.topics.by_name(&topic_name);
-        if is_all && (known.is_none() || !broker.shows(context, Operation::Describe, topic)) {
+        let metadata = image.topics.by_name(&topic_name);
+        if is_all && (metadata.is_none() || !broker.is_visible(context, Operation::Describe, topic))
+        {
             continue;
         }
         let error = (!broker.allows(context, Operation::Describe, topic)).then(|| topic.denied());
-        let topic_id = known.filter(|_| error.is_none()).map(|topic| topic.id).unwrap_or_default();
-        let mut told = Vec::with_capacity(partitions.len());
+        let topic_id =
+            metadata.filter(|_| error.is_none()).map(|topic| topic.id).unwrap_or_default();
+        let mut results = Vec::with_capacity(partitions.len());
         for partition in partitions {
-            told.push(match error {
-                Some(error) => refused(partition, error),
+            results.push(match error {
+                Some(error) => error_partition(partition, error),
                 None => {
                     let key = ShareKey::new(group, topic_id, partition);
-                    partition_of(broker, &topic_name, &key).await
+                    describe_partition(broker, &topic_name, &key).await
                 }
             });
         }
-        described.push(Topic { topic_name, topic_id, partitions: told });
+        described.push(Topic { topic_name, topic_id, partitions: results });
     }
     Ok(described)
 }
@@ -85,14 +87,15 @@ async fn initialized_topics(
         Err(StatesError::NotFound | StatesError::NotShareGroup) => return Ok(Vec::new()),
         Err(StatesError::Other(code)) => return Err(code),
     };
-    let topics = states.begun.into_values().map(|named| DescribeShareGroupOffsetsRequestTopic {
-        topic_name: named.name,
-        partitions: named.partitions.into_iter().collect(),
-    });
+    let topics =
+        states.initialized.into_values().map(|named| DescribeShareGroupOffsetsRequestTopic {
+            topic_name: named.name,
+            partitions: named.partitions.into_iter().collect(),
+        });
     Ok(topics.collect())
 }
 
-async fn partition_of(broker: &Broker, topic: &StrBytes, key: &ShareKey) -> Partition {
+async fn describe_partition(broker: &Broker, topic: &StrBytes, key: &ShareKey) -> Partition {
     let summary = match persister::summarize(broker.share_context(), key).await {
         Ok(summary) => summary,
         // A partition that does not exist is reported like one that the group has not initialized.
@@ -104,12 +107,12 @@ async fn partition_of(broker: &Broker, topic: &StrBytes, key: &ShareKey) -> Part
                 ..Default::default()
             };
         }
-        Err(refusal) => return refused(key.partition, refusal.error),
+        Err(refusal) => return error_partition(key.partition, refusal.error),
     };
     // The lag is unknown until the group has a start offset.
     let end = match summary.start_offset {
         NO_OFFSET => None,
-        _ => log_end(broker.share_context(), topic, key.partition).await,
+        _ => high_watermark(broker.share_context(), topic, key.partition).await,
     };
     let done = i64::from(summary.complete_count.max(0));
     let lag = end.map_or(-1, |end| (end - summary.start_offset - done).max(0));
@@ -122,7 +125,7 @@ async fn partition_of(broker: &Broker, topic: &StrBytes, key: &ShareKey) -> Part
     }
 }
 
-fn refused(partition_index: i32, error: ErrorCode) -> Partition {
+fn error_partition(partition_index: i32, error: ErrorCode) -> Partition {
     Partition {
         partition_index,
         start_offset: NO_OFFSET,

@@ -23,27 +23,28 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let image = broker.image();
     let limit = broker.config().network.max_request_partition_size_limit;
     let replicas = broker.replicas().topics();
-    let asked = usize::try_from(request.response_partition_limit).unwrap_or(1).max(1);
-    let mut page = Page { left: asked.min(limit), topics: Vec::new(), next: None };
+    let requested_limit = usize::try_from(request.response_partition_limit).unwrap_or(1).max(1);
+    let mut page =
+        ResponsePage { remaining: requested_limit.min(limit), topics: Vec::new(), next: None };
     let first = request.cursor.as_ref();
     let wants_all = request.topics.is_empty();
-    let may_be_named = |name: &StrBytes| {
+    let may_describe = |name: &StrBytes| {
         wants_all || broker.allows(context, Operation::Describe, Resource::Topic(name))
     };
-    let (named, denied): (Vec<_>, Vec<_>) =
-        names(&image, &request).into_iter().partition(may_be_named);
-    for name in named {
+    let (allowed, denied): (Vec<_>, Vec<_>) =
+        names(&image, &request).into_iter().partition(may_describe);
+    for name in allowed {
         // When all topics are listed, authorize lazily: only those that fit on this page.
-        if wants_all && !broker.shows(context, Operation::Describe, Resource::Topic(&name)) {
+        if wants_all && !broker.is_visible(context, Operation::Describe, Resource::Topic(&name)) {
             continue;
         }
         let from = first
             .filter(|cursor| cursor.topic_name == name)
             .map_or(0, |cursor| cursor.partition_index);
-        page.add(&image, name, from, &|topic, number, partition| LocalState {
+        page.add(&image, name, from, &|topic, index, partition| LocalState {
             node_id: broker.node_id(),
-            is_offline: replicas.is_offline(&topic.id, number),
-            is_leader_stale: isolation::is_leader_stale(broker, &topic.id, number, partition),
+            is_offline: replicas.is_offline(&topic.id, index),
+            is_leader_stale: isolation::is_leader_stale(broker, &topic.id, index, partition),
         });
         if page.next.is_some() {
             break;
@@ -51,9 +52,10 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     }
     for topic in &mut page.topics {
         let resource = Resource::Topic(topic.name.as_deref().unwrap_or_default());
-        topic.topic_authorized_operations = authorized_operations::of(broker, context, resource);
+        topic.topic_authorized_operations =
+            authorized_operations::for_resource(broker, context, resource);
     }
-    page.topics.extend(denied.into_iter().map(refused));
+    page.topics.extend(denied.into_iter().map(unauthorized));
     Response { topics: page.topics, next_cursor: page.next, ..Default::default() }
 }
 
@@ -81,7 +83,7 @@ fn names(image: &MetadataImage, request: &Request) -> Vec<StrBytes> {
 }
 
 /// Returns the authorization error for a topic, without revealing whether the topic exists.
-fn refused(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
+fn unauthorized(name: StrBytes) -> DescribeTopicPartitionsResponseTopic {
     let code = Resource::Topic(&name).denied();
     failed(name, code)
 }
@@ -105,14 +107,14 @@ struct LocalState {
 }
 
 /// A response page under construction.
-struct Page {
+struct ResponsePage {
     /// The number of partitions that still fit.
-    left: usize,
+    remaining: usize,
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     next: Option<Cursor>,
 }
 
-impl Page {
+impl ResponsePage {
     fn add(
         &mut self,
         image: &MetadataImage,
@@ -120,7 +122,7 @@ impl Page {
         from: i32,
         local: &dyn Fn(&TopicImage, i32, &PartitionRegistration) -> LocalState,
     ) {
-        if self.left == 0 {
+        if self.remaining == 0 {
             self.next = Some(Cursor { topic_name: name, partition_index: from });
             return;
         }
@@ -128,14 +130,14 @@ impl Page {
             self.topics.push(unknown(name));
             return;
         };
-        let rest = topic.numbered_partitions().filter(|(number, _)| *number >= from);
+        let rest = topic.numbered_partitions().filter(|(index, _)| *index >= from);
         let partitions: Vec<_> = rest
-            .take(self.left)
-            .map(|(number, partition)| {
-                describe(image, number, partition, local(topic, number, partition))
+            .take(self.remaining)
+            .map(|(index, partition)| {
+                describe(image, index, partition, local(topic, index, partition))
             })
             .collect();
-        self.left -= partitions.len();
+        self.remaining -= partitions.len();
         let end = partitions.last().map_or(from, |last| last.partition_index + 1);
         self.topics.push(described(name.clone(), topic, partitions));
         if end < topic.partition_count() {
@@ -168,7 +170,7 @@ fn described(
 
 fn describe(
     image: &MetadataImage,
-    number: i32,
+    index: i32,
     partition: &PartitionRegistration,
     local: LocalState,
 ) -> DescribeTopicPartitionsResponsePartition {
@@ -179,7 +181,7 @@ fn describe(
     let error = if leader < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
     DescribeTopicPartitionsResponsePartition {
         error_code: error.into(),
-        partition_index: number,
+        partition_index: index,
         leader_id: leader,
         leader_epoch: partition.leader_epoch,
         replica_nodes: partition.replicas.clone(),

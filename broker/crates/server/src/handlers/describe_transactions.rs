@@ -11,23 +11,23 @@ use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     // A small request can return thousands of partitions, so each id is described only once.
-    let mut named = HashSet::new();
+    let mut seen = HashSet::new();
     let mut ids = request.transactional_ids;
-    ids.retain(|id| named.insert(id.clone()));
-    let sees =
+    ids.retain(|id| seen.insert(id.clone()));
+    let may_describe =
         |id: &StrBytes| broker.allows(context, Operation::Describe, Resource::TransactionalId(id));
-    let (ids, denied): (Vec<_>, Vec<_>) = ids.into_iter().partition(sees);
+    let (ids, denied): (Vec<_>, Vec<_>) = ids.into_iter().partition(may_describe);
     let mut transaction_states = broker.transactions().describe(ids).await;
     for state in &mut transaction_states {
         state.topics.retain(|topic| {
-            broker.shows(context, Operation::Describe, Resource::Topic(&topic.topic))
+            broker.is_visible(context, Operation::Describe, Resource::Topic(&topic.topic))
         });
     }
-    transaction_states.extend(denied.into_iter().map(refused));
+    transaction_states.extend(denied.into_iter().map(unauthorized));
     Response { transaction_states, ..Default::default() }
 }
 
-fn refused(transactional_id: StrBytes) -> TransactionState {
+fn unauthorized(transactional_id: StrBytes) -> TransactionState {
     let error_code = Resource::TransactionalId(&transactional_id).denied().into();
     TransactionState { error_code, transactional_id, ..Default::default() }
 }

@@ -24,18 +24,18 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     }
     let image = broker.image();
     let results = if users.is_empty() {
-        all(&image.scram)
+        describe_all_users(&image.scram)
     } else {
         let mut times = BTreeMap::<StrBytes, usize>::new();
         for user in users {
             *times.entry(user.name).or_default() += 1;
         }
-        times.into_iter().map(|(user, times)| named(&image.scram, user, times)).collect()
+        times.into_iter().map(|(user, times)| describe_user(&image.scram, user, times)).collect()
     };
     Response { results, ..Response::default() }
 }
 
-fn all(scram: &ScramImage) -> Vec<DescribeUserScramCredentialsResult> {
+fn describe_all_users(scram: &ScramImage) -> Vec<DescribeUserScramCredentialsResult> {
     let mut results: Vec<DescribeUserScramCredentialsResult> = Vec::new();
     for credential in scram.iter() {
         let info =
@@ -53,10 +53,14 @@ fn all(scram: &ScramImage) -> Vec<DescribeUserScramCredentialsResult> {
 }
 
 /// Describes a user that the request lists `times` times.
-fn named(scram: &ScramImage, user: StrBytes, times: usize) -> DescribeUserScramCredentialsResult {
-    let refused = |code: ErrorCode, why: &str| DescribeUserScramCredentialsResult {
+fn describe_user(
+    scram: &ScramImage,
+    user: StrBytes,
+    times: usize,
+) -> DescribeUserScramCredentialsResult {
+    let refused = |code: ErrorCode, reason: &str| DescribeUserScramCredentialsResult {
         error_code: code.into(),
-        error_message: Some(StrBytes::from(format!("{why}{}", &*user))),
+        error_message: Some(StrBytes::from(format!("{reason}{}", &*user))),
         user: user.clone(),
         ..Default::default()
     };
@@ -67,7 +71,7 @@ fn named(scram: &ScramImage, user: StrBytes, times: usize) -> DescribeUserScramC
         );
     }
     let credential_infos: Vec<CredentialInfo> = scram
-        .of_user(&user)
+        .for_user(&user)
         .map(|credential| CredentialInfo {
             mechanism: credential.mechanism,
             iterations: credential.iterations,

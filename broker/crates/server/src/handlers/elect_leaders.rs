@@ -6,9 +6,9 @@ use std::sync::Arc;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{ElectionType, PartitionRef, PartitionResult};
-use controller::{ApiError, Command, MetadataImage, Outcome};
+use controller::{ApiError, Command, CommandOutcome, MetadataImage};
 use protocol_codec::messages::elect_leaders::{
-    PartitionResult as PartitionAnswer, ReplicaElectionResult, Request, Response, TopicPartitions,
+    PartitionResult as PartitionResponse, ReplicaElectionResult, Request, Response, TopicPartitions,
 };
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -28,8 +28,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         Err(error) => return failed(context, topics.as_deref().unwrap_or_default(), &error),
     };
     let replica_election_results = match topics {
-        Some(topics) => as_asked(&topics, results),
-        None => of_all_topics(&broker.image(), results),
+        Some(topics) => group_by_request(&topics, results),
+        None => group_by_all_topics(&broker.image(), results),
     };
     Response { replica_election_results, ..Default::default() }
 }
@@ -51,62 +51,62 @@ async fn elect(
             return Err(ApiError::new(ErrorCode::InvalidRequest, message));
         }
     };
-    let partitions = topics.map(|topics| topics.iter().flat_map(named).collect());
+    let partitions = topics.map(|topics| topics.iter().flat_map(partition_refs).collect());
     match submit(broker, context, Command::ElectLeaders { election, partitions }).await? {
-        Outcome::ElectLeaders(results) => Ok(results),
+        CommandOutcome::ElectLeaders(results) => Ok(results),
         other => Err(unexpected(&other)),
     }
 }
 
-fn named(topic: &TopicPartitions) -> impl Iterator<Item = PartitionRef> {
+fn partition_refs(topic: &TopicPartitions) -> impl Iterator<Item = PartitionRef> {
     let name: Arc<str> = Arc::from(&*topic.topic);
     let partition = move |id: &i32| PartitionRef { topic: name.clone(), partition_id: *id };
     topic.partitions.iter().map(partition)
 }
 
 /// Groups the results, which are in request order, by the topics of the request.
-fn as_asked(
+fn group_by_request(
     topics: &[TopicPartitions],
     results: Vec<PartitionResult>,
 ) -> Vec<ReplicaElectionResult> {
-    let mut results = results.into_iter().map(partition_answer);
-    let answer = |topic: &TopicPartitions| ReplicaElectionResult {
+    let mut results = results.into_iter().map(partition_response);
+    let topic_result = |topic: &TopicPartitions| ReplicaElectionResult {
         topic: StrBytes::clone(&topic.topic),
         partition_result: results.by_ref().take(topic.partitions.len()).collect(),
     };
-    topics.iter().map(answer).collect()
+    topics.iter().map(topic_result).collect()
 }
 
 /// Groups the results by topic. As in Kafka, topics that needed no election are listed too.
-fn of_all_topics(
+fn group_by_all_topics(
     image: &MetadataImage,
     results: Vec<PartitionResult>,
 ) -> Vec<ReplicaElectionResult> {
-    let mut by_name: BTreeMap<Arc<str>, Vec<PartitionAnswer>> =
+    let mut by_name: BTreeMap<Arc<str>, Vec<PartitionResponse>> =
         image.topics.iter().map(|topic| (topic.name.clone(), Vec::new())).collect();
     for result in results {
-        by_name.entry(result.partition.topic.clone()).or_default().push(partition_answer(result));
+        by_name.entry(result.partition.topic.clone()).or_default().push(partition_response(result));
     }
-    let answer = |(name, partition_result): (Arc<str>, _)| ReplicaElectionResult {
+    let topic_result = |(name, partition_result): (Arc<str>, _)| ReplicaElectionResult {
         topic: StrBytes::from(&*name),
         partition_result,
     };
-    by_name.into_iter().map(answer).collect()
+    by_name.into_iter().map(topic_result).collect()
 }
 
-fn partition_answer(PartitionResult { partition, result }: PartitionResult) -> PartitionAnswer {
+fn partition_response(PartitionResult { partition, result }: PartitionResult) -> PartitionResponse {
     let (error_code, error_message) = code_and_message(result);
-    PartitionAnswer { partition_id: partition.partition_id, error_code, error_message }
+    PartitionResponse { partition_id: partition.partition_id, error_code, error_message }
 }
 
 /// Repeats the error for every partition, because version 0 has no top-level error code.
 fn failed(context: &RequestContext, topics: &[TopicPartitions], error: &ApiError) -> Response {
     let refused = |partition| PartitionResult { partition, result: Err(error.clone()) };
-    let results = topics.iter().flat_map(named).map(refused).collect();
+    let results = topics.iter().flat_map(partition_refs).map(refused).collect();
     let has_code = context.api_version >= ERROR_CODE_SINCE;
     Response {
         error_code: if has_code { error.code.into() } else { ErrorCode::None.into() },
-        replica_election_results: as_asked(topics, results),
+        replica_election_results: group_by_request(topics, results),
         ..Default::default()
     }
 }

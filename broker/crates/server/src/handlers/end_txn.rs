@@ -1,15 +1,15 @@
 //! EndTxn: commits or aborts a transaction. The response is sent once all partitions have the marker.
 
-use broker_coordinator::transaction::api::Begun;
-use broker_coordinator::transaction::event::End;
-use broker_coordinator::transaction::state::{Decision, Producer};
+use broker_coordinator::transaction::api::ProducerOutcome;
+use broker_coordinator::transaction::event::EndTxn;
+use broker_coordinator::transaction::state::{Decision, ProducerIdAndEpoch};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::end_txn::{Request, Response};
 use storage::TransactionVersion;
 
-use super::init_producer_id::{known_to, new_id};
+use super::init_producer_id::{error_for_version, next_producer_id};
 use crate::broker::Broker;
 
 /// The first version whose clients understand `PRODUCER_FENCED`.
@@ -26,15 +26,15 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     } else if transactional_id.is_empty() {
         Err(ErrorCode::InvalidRequest)
     } else {
-        let goes_on = context.api_version >= VERSION_EPOCH_PER_TRANSACTION;
-        let version = if goes_on {
+        let bumps_epoch = context.api_version >= VERSION_EPOCH_PER_TRANSACTION;
+        let version = if bumps_epoch {
             TransactionVersion::EPOCH_PER_TRANSACTION
         } else {
             TransactionVersion::default()
         };
-        let end = End {
+        let end = EndTxn {
             transactional_id,
-            producer: Producer { id: producer_id, epoch: producer_epoch },
+            producer: ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch },
             decision: Decision::of(committed),
             version,
             new_producer_id: None,
@@ -42,11 +42,11 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         end_transaction(broker, context, end).await
     };
     match ended {
-        Ok(Producer { id: producer_id, epoch: producer_epoch }) => {
+        Ok(ProducerIdAndEpoch { id: producer_id, epoch: producer_epoch }) => {
             Response { producer_id, producer_epoch, ..Default::default() }
         }
         Err(error) => {
-            let error_code = known_to(context, VERSION_FENCED, error).into();
+            let error_code = error_for_version(context, VERSION_FENCED, error).into();
             Response { error_code, ..Default::default() }
         }
     }
@@ -55,13 +55,15 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 async fn end_transaction(
     broker: &Broker,
     context: &RequestContext,
-    mut end: End,
-) -> Result<Producer, ErrorCode> {
+    mut end: EndTxn,
+) -> Result<ProducerIdAndEpoch, ErrorCode> {
     let transactions = broker.transactions().on_behalf_of(context.connection.principal());
     loop {
         match transactions.end(end.clone()).await? {
-            Begun::As(producer) => return Ok(producer),
-            Begun::NeedsProducerId => end.new_producer_id = Some(new_id(broker).await?),
+            ProducerOutcome::Assigned(producer) => return Ok(producer),
+            ProducerOutcome::NeedsProducerId => {
+                end.new_producer_id = Some(next_producer_id(broker).await?)
+            }
         }
     }
 }

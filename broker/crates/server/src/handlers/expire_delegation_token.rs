@@ -6,7 +6,7 @@ use controller::command::TokenChange;
 use protocol_codec::messages::expire_delegation_token::{Request, Response};
 
 use crate::broker::Broker;
-use crate::handlers::delegation_tokens::{change, no_time};
+use crate::handlers::delegation_tokens::{change, error_timestamp};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let end = match request.expiry_time_period_ms {
@@ -16,7 +16,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     match change(broker, context, &request.hmac, end).await {
         Ok(expiry_timestamp_ms) => Response { expiry_timestamp_ms, ..Response::default() },
         Err(ApiError { code, .. }) => {
-            let expiry_timestamp_ms = no_time(code);
+            let expiry_timestamp_ms = error_timestamp(code);
             Response { error_code: code.into(), expiry_timestamp_ms, ..Response::default() }
         }
     }

@@ -30,26 +30,26 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::broker::Broker;
-use crate::replication::fetch_session::{FetchSession, Owner};
-use crate::response::{Answer, Fault, Reply};
+use crate::replication::fetch_session::{FetchSession, SessionOwner};
+use crate::response::{Fault, IntoReply, Reply};
 use crate::transaction::holding;
-use read::{Limits, MayRead, PartitionRead, read_all};
-use reader::Reader;
+use read::{FetchParams, MayRead, PartitionRead, read_all};
+use reader::FetchReader;
 use response::LeaderHints;
-use session::{Kind, Opened};
+use session::{FetchContext, FetchKind};
 
 /// Reading more partitions than this counts as blocking work, however small the incremental request is.
 const PARTITIONS_INLINE_MAX: usize = 500;
 
 /// A Fetch response and the file regions that hold its records.
 #[derive(Debug, Default)]
-pub struct FetchAnswer {
+pub struct FetchReply {
     response: Response,
     regions: Vec<Vec<FileRegion>>,
     is_for_broker: bool,
 }
 
-impl Answer for FetchAnswer {
+impl IntoReply for FetchReply {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         Some(&mut self.response.throttle_time_ms)
     }
@@ -64,31 +64,31 @@ impl Answer for FetchAnswer {
     }
 }
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> FetchAnswer {
-    let limits = Limits::of(broker, context, &request);
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> FetchReply {
+    let limits = FetchParams::new(broker, context, &request);
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let max_wait = max_wait.min(context.session_time());
     let may_replicate = || broker.allows(context, Operation::ClusterAction, Resource::Cluster);
-    let is_broker = limits.reader.says_broker() && may_replicate();
+    let is_broker = limits.reader.claims_to_be_broker() && may_replicate();
     let may_read = |topic: Option<&str>| match topic {
-        _ if limits.reader.says_broker() => is_broker,
+        _ if limits.reader.claims_to_be_broker() => is_broker,
         Some(topic) => broker.allows(context, Operation::Read, Resource::Topic(topic)),
         None => true,
     };
-    let is_follower = is_broker && matches!(limits.reader, Reader::Follower(_));
-    let owner = Owner { principal: context.connection.principal(), is_follower };
+    let is_follower = is_broker && matches!(limits.reader, FetchReader::Follower(_));
+    let owner = SessionOwner { principal: context.connection.principal(), is_follower };
     let mut opened = match session::open(broker, owner, context.api_version, request) {
         Ok(opened) => opened,
         Err(code) => {
             let response = Response { error_code: code.into(), ..Default::default() };
-            return FetchAnswer { response, ..FetchAnswer::default() };
+            return FetchReply { response, ..FetchReply::default() };
         }
     };
-    if let Reader::Follower(follower) = limits.reader
+    if let FetchReader::Follower(follower) = limits.reader
         && is_broker
     {
         session::resolve(broker, opened.session());
-        follower.note(opened.session());
+        follower.record_fetch(opened.session());
     }
     let mut reads =
         read_until_enough(broker, context, opened.session(), &limits, &may_read, max_wait).await;
@@ -97,40 +97,41 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         reads = read_all(opened.session(), &limits, &|_| false).0;
     }
     opened.discard_if_invalid(&reads);
-    if let Reader::Follower(follower) = limits.reader {
-        follower.note_served(broker, opened.session(), &reads);
+    if let FetchReader::Follower(follower) = limits.reader {
+        follower.record_throttled_bytes(broker, opened.session(), &reads);
     }
-    let is_for_broker = matches!(limits.reader, Reader::Follower(_));
-    if !is_for_broker && let Some(throttled) = withhold(broker, context, &opened, &reads) {
+    let is_for_broker = matches!(limits.reader, FetchReader::Follower(_));
+    if !is_for_broker && let Some(throttled) = throttled_response(broker, context, &opened, &reads)
+    {
         return throttled;
     }
-    tell_who_is_waited_for(broker, context, opened.session(), &reads);
-    let answer = respond(broker, context, opened, reads);
-    FetchAnswer { is_for_broker, ..answer }
+    report_blocked_readers(broker, context, opened.session(), &reads);
+    let reply = respond(broker, context, opened, reads);
+    FetchReply { is_for_broker, ..reply }
 }
 
 /// Reports consumers that get no records because an open transaction blocks them.
-fn tell_who_is_waited_for(
+fn report_blocked_readers(
     broker: &Broker,
     context: &RequestContext,
     session: &FetchSession,
     reads: &[PartitionRead],
 ) {
     let stopped = session.entries().zip(reads).filter_map(|(entry, read)| {
-        let at = read.held_back_at(entry.wanted.fetch_offset)?;
+        let at = read.blocked_at(entry.position.fetch_offset)?;
         Some((entry.partition.as_ref().ok()?, at))
     });
-    holding::readers::tell(broker.transaction_context(), context.client_id.as_ref(), stopped);
+    holding::readers::report(broker.transaction_context(), context.client_id.as_ref(), stopped);
 }
 
 /// Returns an empty response with a throttle time if the consumer has exceeded its quota. The session is left
 /// unchanged, so that the discarded read is not cached as sent.
-fn withhold(
+fn throttled_response(
     broker: &Broker,
     context: &RequestContext,
-    opened: &Opened<'_>,
+    opened: &FetchContext<'_>,
     reads: &[PartitionRead],
-) -> Option<FetchAnswer> {
+) -> Option<FetchReply> {
     let bytes = reads.iter().map(|read| read.data.slices.len()).sum::<usize>();
     if bytes == 0 {
         return None;
@@ -146,53 +147,53 @@ fn withhold(
     let throttle_time_ms = i32::try_from(time.as_millis()).unwrap_or(i32::MAX);
     let response =
         Response { throttle_time_ms, session_id: opened.session_id(), ..Response::default() };
-    Some(FetchAnswer { response, ..FetchAnswer::default() })
+    Some(FetchReply { response, ..FetchReply::default() })
 }
 
 async fn read_until_enough(
     broker: &Broker,
     context: &RequestContext,
     session: &mut FetchSession,
-    limits: &Limits<'_>,
+    limits: &FetchParams<'_>,
     may_read: &MayRead<'_>,
     max_wait: Duration,
 ) -> Vec<PartitionRead> {
-    let look = |session: &mut FetchSession| {
+    let read_once = |session: &mut FetchSession| {
         blocking::allow_if(session.len() > PARTITIONS_INLINE_MAX, || {
             session::resolve(broker, session);
             read_all(session, limits, may_read)
         })
     };
-    let (reads, enough) = look(session);
+    let (reads, enough) = read_once(session);
     if enough || max_wait.is_zero() || session.is_empty() {
         return reads;
     }
     // Reads keep files open, so drop them while waiting.
     drop(reads);
     let waiter = Arc::new(Notify::new());
-    let is_follower = matches!(limits.reader, Reader::Follower(_));
+    let is_follower = matches!(limits.reader, FetchReader::Follower(_));
     let max_wait =
         if is_follower { broker.replicas().register_follower(&waiter, max_wait) } else { max_wait };
     let deadline = Instant::now() + max_wait;
-    let began_in = session.generation;
-    let mut registered_in = None;
+    let initial_generation = session.generation;
+    let mut registered_generation = None;
     loop {
         // The set of partitions may have changed. Register before reading, so that no wakeup is missed.
-        if registered_in != session.generation {
+        if registered_generation != session.generation {
             register(session, &waiter);
-            registered_in = session.generation;
+            registered_generation = session.generation;
         }
-        let (reads, enough) = look(session);
+        let (reads, enough) = read_once(session);
         // After a metadata change, a follower may have more partitions to fetch.
-        if enough || is_follower && session.generation != began_in {
+        if enough || is_follower && session.generation != initial_generation {
             return reads;
         }
-        if registered_in != session.generation {
+        if registered_generation != session.generation {
             continue;
         }
         drop(reads);
         if broker.net().processing.long_poll(context, deadline, waiter.notified()).await.is_none() {
-            return look(session).0;
+            return read_once(session).0;
         }
     }
 }
@@ -204,7 +205,7 @@ fn register(session: &FetchSession, waiter: &Arc<Notify>) {
 }
 
 /// Records the per-topic fetch metrics.
-fn count(broker: &Broker, session: &FetchSession, reads: &[PartitionRead]) {
+fn record_metrics(broker: &Broker, session: &FetchSession, reads: &[PartitionRead]) {
     let metrics = broker.metrics();
     for (entry, read) in session.entries().zip(reads) {
         if read.error != ErrorCode::None {
@@ -219,13 +220,13 @@ fn count(broker: &Broker, session: &FetchSession, reads: &[PartitionRead]) {
 fn respond(
     broker: &Broker,
     context: &RequestContext,
-    mut opened: Opened<'_>,
+    mut opened: FetchContext<'_>,
     reads: Vec<PartitionRead>,
-) -> FetchAnswer {
-    let incremental = matches!(opened.kind, Kind::Incremental);
-    count(broker, opened.session(), &reads);
+) -> FetchReply {
+    let incremental = matches!(opened.kind, FetchKind::Incremental);
+    record_metrics(broker, opened.session(), &reads);
     let hints = LeaderHints { broker, context };
-    let mut answer = response::build(opened.session(), reads, incremental, &hints);
-    answer.response.session_id = opened.close();
-    answer
+    let mut reply = response::build(opened.session(), reads, incremental, &hints);
+    reply.response.session_id = opened.close();
+    reply
 }

@@ -12,7 +12,7 @@ use broker_coordinator::share::key::ShareKey;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::MetadataImage;
-use protocol_codec::codes::coordinated;
+use protocol_codec::codes::coordinator_type;
 use protocol_codec::messages::find_coordinator::{Coordinator, Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -27,8 +27,8 @@ const VERSION_KEYS: i16 = 4;
 const VERSION_SHARE: i16 = 6;
 
 /// The key types that Kafka knows. From version 4, errors for these have no message.
-const KEY_TYPES_WITHOUT_WORDS: [i8; 3] =
-    [coordinated::GROUP, coordinated::TRANSACTION, coordinated::SHARE];
+const KNOWN_KEY_TYPES: [i8; 3] =
+    [coordinator_type::GROUP, coordinator_type::TRANSACTION, coordinator_type::SHARE];
 
 /// A broker's id and its advertised address.
 type Node = (i32, NodeAddress);
@@ -42,15 +42,17 @@ pub async fn handle(
 }
 
 async fn respond(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let image = broker.settled_image().await;
+    let image = broker.image_for_discovery().await;
     let find = |key: &StrBytes| find(broker, &image, context, request.key_type, key);
     if context.api_version >= VERSION_KEYS {
         let coordinators = request.coordinator_keys.iter();
         let mut coordinators: Vec<_> =
             coordinators.map(|key| coordinator(key, find(key))).collect();
-        if !KEY_TYPES_WITHOUT_WORDS.contains(&request.key_type) {
-            let words = Some(StrBytes::from_static(message(ErrorCode::InvalidRequest)));
-            coordinators.iter_mut().for_each(|found| found.error_message.clone_from(&words));
+        if !KNOWN_KEY_TYPES.contains(&request.key_type) {
+            let error_message = Some(StrBytes::from_static(message(ErrorCode::InvalidRequest)));
+            coordinators
+                .iter_mut()
+                .for_each(|found| found.error_message.clone_from(&error_message));
         }
         return Response { coordinators, ..Default::default() };
     }
@@ -94,9 +96,9 @@ fn find(
     id: &str,
 ) -> Result<Node, ErrorCode> {
     let (topic_name, resource) = match key_type {
-        coordinated::GROUP => (OFFSETS_TOPIC, Resource::Group(id)),
-        coordinated::TRANSACTION => (TRANSACTION_STATE_TOPIC, Resource::TransactionalId(id)),
-        coordinated::SHARE
+        coordinator_type::GROUP => (OFFSETS_TOPIC, Resource::Group(id)),
+        coordinator_type::TRANSACTION => (TRANSACTION_STATE_TOPIC, Resource::TransactionalId(id)),
+        coordinator_type::SHARE
             if context.api_version >= VERSION_SHARE && ShareKey::is_coordinator_id(id) =>
         {
             (SHARE_STATE_TOPIC, Resource::Cluster)
@@ -104,7 +106,7 @@ fn find(
         _ => return Err(ErrorCode::InvalidRequest),
     };
     let operation = match key_type {
-        coordinated::SHARE => Operation::ClusterAction,
+        coordinator_type::SHARE => Operation::ClusterAction,
         _ => Operation::Describe,
     };
     if !broker.allows(context, operation, resource) {

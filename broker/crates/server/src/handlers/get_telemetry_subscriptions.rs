@@ -5,7 +5,7 @@ use protocol_codec::messages::get_telemetry_subscriptions::{Request, Response};
 use protocol_codec::records::Compression;
 
 use crate::broker::Broker;
-use crate::telemetry::{Client, subscription};
+use crate::telemetry::{TelemetryClient, subscription};
 
 /// The accepted compression types, in order of preference.
 const ACCEPTED: [Compression; 4] =
@@ -16,8 +16,8 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         id if id.is_zero() => storage::random_id::random_uuid().unwrap_or_default(),
         id => id,
     };
-    let client = Client::new(instance_id, context);
-    let subscription = subscription::of(&broker.image().configs, &client);
+    let client = TelemetryClient::new(instance_id, context);
+    let subscription = subscription::for_client(&broker.image().configs, &client);
     let now_ms = broker.clock().monotonic_ms();
     if let Err(error) = broker.telemetry().subscribe(&client, &subscription, now_ms) {
         return Response { error_code: error.into(), ..Default::default() };
@@ -27,7 +27,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
         subscription_id: subscription.id,
         accepted_compression_types: ACCEPTED.map(|kind| kind as i8).to_vec(),
         push_interval_ms: subscription.interval_ms,
-        telemetry_max_bytes: i32::try_from(broker.config().observe.telemetry_max_bytes)
+        telemetry_max_bytes: i32::try_from(broker.config().observability.telemetry_max_bytes)
             .unwrap_or(i32::MAX),
         // Prometheus expects cumulative values.
         delta_temporality: false,

@@ -1,6 +1,6 @@
 //! Feature and authorization checks shared by the heartbeats of KIP-848 style groups.
 
-use broker_coordinator::group::event::Client;
+use broker_coordinator::group::event::ClientInfo;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::image::features::{GROUP_VERSION, STREAMS_VERSION};
@@ -20,7 +20,7 @@ pub(super) fn is_enabled(broker: &Broker, feature: &str) -> bool {
 }
 
 /// Checks that the group protocol is enabled and that the client has Read permission on the group.
-pub(super) fn admit(
+pub(super) fn authorize_group(
     broker: &Broker,
     context: &RequestContext,
     feature: &str,
@@ -35,7 +35,7 @@ pub(super) fn admit(
 }
 
 /// Checks that the client has Describe permission on all `topics`.
-pub(super) fn admit_topics<'a>(
+pub(super) fn authorize_topics<'a>(
     broker: &Broker,
     context: &RequestContext,
     mut topics: impl Iterator<Item = &'a str>,
@@ -46,6 +46,6 @@ pub(super) fn admit_topics<'a>(
 }
 
 /// Returns the client id and host of the member.
-pub(super) fn client(context: &RequestContext) -> Client {
-    Client { id: context.client_id(), host: context.connection.client_host() }
+pub(super) fn client(context: &RequestContext) -> ClientInfo {
+    ClientInfo { id: context.client_id(), host: context.connection.client_host() }
 }

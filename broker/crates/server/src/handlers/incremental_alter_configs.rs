@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_config::alter::{AlterError, LOGGERS_OF_ANOTHER, must_be_this_broker};
+use broker_config::alter::{AlterConfigError, WRONG_BROKER_FOR_LOGGERS, check_is_local_broker};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::ApiError;
@@ -19,14 +19,14 @@ use crate::handlers::describe_configs::BROKER_LOGGER;
 use crate::handlers::submit::{code_and_message, denied};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let kept = request.resources.iter().filter(|resource| !is_logger(resource));
-    let changes = kept.map(|resource| change(broker, context, resource)).collect();
-    let mut decided = alter(broker, context, changes, request.validate_only).await.into_iter();
-    let answer = |resource: &AlterConfigsResource| {
+    let persistent = request.resources.iter().filter(|resource| !is_logger(resource));
+    let changes = persistent.map(|resource| change(broker, context, resource)).collect();
+    let mut results = alter(broker, context, changes, request.validate_only).await.into_iter();
+    let to_response = |resource: &AlterConfigsResource| {
         let result = if is_logger(resource) {
             alter_loggers(broker, context, resource, request.validate_only)
         } else {
-            decided.next().unwrap_or_else(|| Err(ApiError::bare(ErrorCode::UnknownServerError)))
+            results.next().unwrap_or_else(|| Err(ApiError::bare(ErrorCode::UnknownServerError)))
         };
         let (error_code, error_message) = code_and_message(result);
         AlterConfigsResourceResponse {
@@ -36,7 +36,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             resource_name: resource.resource_name.clone(),
         }
     };
-    let responses = request.resources.iter().map(answer).collect();
+    let responses = request.resources.iter().map(to_response).collect();
     Response { responses, ..Default::default() }
 }
 
@@ -54,22 +54,24 @@ fn alter_loggers(
     if !broker.allows(context, Operation::AlterConfigs, Resource::Cluster) {
         return Err(denied(Resource::Cluster));
     }
-    let refused = |error: AlterError| ApiError::new(error.error_code(), error.to_string());
-    must_be_this_broker(&resource.resource_name, broker.node_id(), LOGGERS_OF_ANOTHER)
+    let refused = |error: AlterConfigError| ApiError::new(error.error_code(), error.to_string());
+    check_is_local_broker(&resource.resource_name, broker.node_id(), WRONG_BROKER_FOR_LOGGERS)
         .map_err(refused)?;
     let mut levels = Vec::with_capacity(resource.configs.len());
     for config in &resource.configs {
         match operation(config)? {
             (_, ConfigOperation::Set(_)) => levels.push((&*config.name, config.value.as_deref())),
             (_, ConfigOperation::Delete) => levels.push((&*config.name, None)),
-            (_, ConfigOperation::Append(_)) => return Err(no_list("APPEND")),
-            (_, ConfigOperation::Subtract(_)) => return Err(no_list("SUBTRACT")),
+            (_, ConfigOperation::Append(_)) => return Err(unsupported_logger_operation("APPEND")),
+            (_, ConfigOperation::Subtract(_)) => {
+                return Err(unsupported_logger_operation("SUBTRACT"));
+            }
         }
     }
     broker.log_levels().alter(&levels, validate_only).map_err(|error| refused(error.into()))
 }
 
-fn no_list(operation: &str) -> ApiError {
+fn unsupported_logger_operation(operation: &str) -> ApiError {
     let text = format!("{operation} operation is not allowed for the BROKER_LOGGER resource");
     ApiError::new(ErrorCode::InvalidRequest, text)
 }

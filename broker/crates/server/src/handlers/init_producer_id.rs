@@ -1,8 +1,8 @@
 //! InitProducerId: returns a producer id. A transactional producer also gets an epoch that fences its predecessors.
 
-use broker_coordinator::transaction::api::Begun;
-use broker_coordinator::transaction::event::Init;
-use broker_coordinator::transaction::state::Producer;
+use broker_coordinator::transaction::api::ProducerOutcome;
+use broker_coordinator::transaction::event::InitProducer;
+use broker_coordinator::transaction::state::ProducerIdAndEpoch;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource, ResourceType};
 use protocol_codec::ErrorCode;
@@ -10,32 +10,37 @@ use protocol_codec::messages::init_producer_id::{Request, Response};
 
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
-use crate::producer_ids::NoProducerId;
+use crate::producer_ids::ProducerIdError;
 
 /// The first version whose clients understand `PRODUCER_FENCED`.
 const VERSION_FENCED: i16 = 4;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let begun = if let Some(error) = denied(broker, context, request.transactional_id.as_deref()) {
+    let result = if let Some(error) =
+        authorization_error(broker, context, request.transactional_id.as_deref())
+    {
         Err(error)
     } else if (request.producer_id < 0) != (request.producer_epoch < 0) {
         // The id and the epoch must both be set or both be absent (KIP-360).
         Err(ErrorCode::InvalidRequest)
     } else if request.transactional_id.is_some() {
-        begin(broker, context, &request).await
+        init_transactional(broker, context, &request).await
     } else {
-        new_id(broker).await.map(|id| Producer { id, epoch: 0 })
+        next_producer_id(broker).await.map(|id| ProducerIdAndEpoch { id, epoch: 0 })
     };
-    let (error, producer) = match begun {
+    let (error, producer) = match result {
         Ok(producer) => (ErrorCode::None, producer),
-        Err(error) => (known_to(context, VERSION_FENCED, error), Producer { id: -1, epoch: -1 }),
+        Err(error) => (
+            error_for_version(context, VERSION_FENCED, error),
+            ProducerIdAndEpoch { id: -1, epoch: -1 },
+        ),
     };
     let (producer_id, producer_epoch) = (producer.id, producer.epoch);
     Response { error_code: error.into(), producer_id, producer_epoch, ..Default::default() }
 }
 
 /// Returns the authorization error, if any. Write permission on any topic allows idempotent writes (KIP-679).
-fn denied(
+fn authorization_error(
     broker: &Broker,
     context: &RequestContext,
     transactional_id: Option<&str>,
@@ -47,19 +52,19 @@ fn denied(
         }
         None => {
             // The second check logs its denial, which is the only hint at why the producer fails to start.
-            let may = broker.allows_any(context, Operation::Write, ResourceType::Topic)
+            let may_write = broker.allows_any(context, Operation::Write, ResourceType::Topic)
                 || broker.allows(context, Operation::IdempotentWrite, Resource::Cluster);
-            (Resource::Cluster, may)
+            (Resource::Cluster, may_write)
         }
     };
     (!is_allowed).then(|| resource.denied())
 }
 
-async fn begin(
+async fn init_transactional(
     broker: &Broker,
     context: &RequestContext,
     request: &Request,
-) -> Result<Producer, ErrorCode> {
+) -> Result<ProducerIdAndEpoch, ErrorCode> {
     let transactional_id = request.transactional_id.clone().unwrap_or_default();
     if transactional_id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
@@ -74,30 +79,36 @@ async fn begin(
         );
         return Err(ErrorCode::InvalidTransactionTimeout);
     }
-    let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+    let producer = ProducerIdAndEpoch { id: request.producer_id, epoch: request.producer_epoch };
     let producer = (producer.id >= 0).then_some(producer);
-    let mut init = Init { transactional_id, timeout_ms, producer, new_producer_id: None };
+    let mut init = InitProducer { transactional_id, timeout_ms, producer, new_producer_id: None };
     let transactions = broker.transactions().on_behalf_of(context.connection.principal());
     loop {
         match transactions.init(init.clone()).await? {
-            Begun::As(producer) => return Ok(producer),
-            Begun::NeedsProducerId => init.new_producer_id = Some(new_id(broker).await?),
+            ProducerOutcome::Assigned(producer) => return Ok(producer),
+            ProducerOutcome::NeedsProducerId => {
+                init.new_producer_id = Some(next_producer_id(broker).await?)
+            }
         }
     }
 }
 
-pub(super) async fn new_id(broker: &Broker) -> Result<i64, ErrorCode> {
+pub(super) async fn next_producer_id(broker: &Broker) -> Result<i64, ErrorCode> {
     broker.producer_ids().next().await.map_err(|error| match error {
-        NoProducerId::Controller(failed) => match failed.error_code() {
+        ProducerIdError::Controller(failed) => match failed.error_code() {
             ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,
             code => code,
         },
-        NoProducerId::Refused(refused) => refused.code,
+        ProducerIdError::Refused(refused) => refused.code,
     })
 }
 
 /// Maps `PRODUCER_FENCED` to `INVALID_PRODUCER_EPOCH` for request versions before `fenced_from`.
-pub(super) fn known_to(context: &RequestContext, fenced_from: i16, error: ErrorCode) -> ErrorCode {
+pub(super) fn error_for_version(
+    context: &RequestContext,
+    fenced_from: i16,
+    error: ErrorCode,
+) -> ErrorCode {
     match error {
         ErrorCode::ProducerFenced if context.api_version < fenced_from => {
             ErrorCode::InvalidProducerEpoch

@@ -1,6 +1,6 @@
 //! JoinGroup: adds a member to the next generation of a classic group.
 
-use broker_coordinator::group::event::Client;
+use broker_coordinator::group::event::ClientInfo;
 use broker_coordinator::runtime::owned::owned_str;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
@@ -13,20 +13,24 @@ use crate::broker::Broker;
 const NO_PROTOCOL_SINCE: i16 = 7;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    if let Some(denied) = denial(broker, context, &request.group_id) {
+    if let Some(denied) = unauthorized_response(broker, context, &request.group_id) {
         return denied;
     }
     let group_id = owned_str(&request.group_id);
-    let client = Client { id: context.client_id(), host: context.connection.client_host() };
+    let client = ClientInfo { id: context.client_id(), host: context.connection.client_host() };
     let suffix = random_suffix();
     let groups = broker.groups().on_behalf_of(context.connection.principal());
     let response = groups.join_group(context.api_version, client, suffix, request).await;
     // A rebalance can take minutes, and the leader's response contains the metadata of all members.
-    denial(broker, context, &group_id).unwrap_or(response)
+    unauthorized_response(broker, context, &group_id).unwrap_or(response)
 }
 
 /// Returns the error response if the client may not read the group.
-fn denial(broker: &Broker, context: &RequestContext, group_id: &str) -> Option<Response> {
+fn unauthorized_response(
+    broker: &Broker,
+    context: &RequestContext,
+    group_id: &str,
+) -> Option<Response> {
     let group = Resource::Group(group_id);
     (!broker.allows(context, Operation::Read, group)).then(|| {
         let protocol_name = (context.api_version < NO_PROTOCOL_SINCE).then(StrBytes::default);
@@ -49,9 +53,9 @@ mod tests {
 
     #[test]
     fn suffixes_look_like_uuids_and_differ() {
-        let (one, other) = (random_suffix(), random_suffix());
-        assert_ne!(one, other);
-        let lengths: Vec<usize> = one.split('-').map(str::len).collect();
+        let (first, second) = (random_suffix(), random_suffix());
+        assert_ne!(first, second);
+        let lengths: Vec<usize> = first.split('-').map(str::len).collect();
         assert_eq!(lengths, [8, 4, 4, 4, 12]);
     }
 }

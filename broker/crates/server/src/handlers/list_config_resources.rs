@@ -18,18 +18,18 @@ const GROUP: i8 = ConfigResourceType::Group as i8;
 const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let asked = match (context.api_version, request.resource_types.is_empty()) {
+    let requested = match (context.api_version, request.resource_types.is_empty()) {
         // Version 0 supports only client metrics.
         (0, _) => vec![CLIENT_METRICS],
         (_, true) => TYPES.to_vec(),
         (_, false) => request.resource_types,
     };
-    if asked.iter().any(|kind| !TYPES.contains(kind)) {
+    if requested.iter().any(|kind| !TYPES.contains(kind)) {
         let error_code = ErrorCode::UnsupportedVersion.into();
         return Response { error_code, ..Default::default() };
     }
     let image = broker.image();
-    let kinds = TYPES.into_iter().filter(|kind| asked.contains(kind));
+    let kinds = TYPES.into_iter().filter(|kind| requested.contains(kind));
     let config_resources = kinds.flat_map(|kind| resources(&image, kind)).collect();
     Response { config_resources, ..Default::default() }
 }

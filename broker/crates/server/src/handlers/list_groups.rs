@@ -10,23 +10,24 @@ use protocol_codec::messages::list_groups::{Request, Response};
 use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let sees_all = broker.shows(context, Operation::Describe, Resource::Cluster);
+    let may_describe_all = broker.is_visible(context, Operation::Describe, Resource::Cluster);
     // Any client can send a million filters, so they are applied here and not in the coordinator.
-    let (states, types) = (Filter::new(&request.states_filter), Filter::new(&request.types_filter));
+    let (states, types) =
+        (NameFilter::new(&request.states_filter), NameFilter::new(&request.types_filter));
     let mut response = broker.groups().list_groups().await;
     response.groups.retain(|group| {
         let resource = Resource::Group(&group.group_id);
         states.matches(&group.group_state)
             && types.matches(&group.group_type)
-            && (sees_all || broker.shows(context, Operation::Describe, resource))
+            && (may_describe_all || broker.is_visible(context, Operation::Describe, resource))
     });
     response
 }
 
 /// A case-insensitive set of names. An empty filter matches every name.
-struct Filter(HashSet<String>);
+struct NameFilter(HashSet<String>);
 
-impl Filter {
+impl NameFilter {
     fn new(names: &[StrBytes]) -> Self {
         Self(names.iter().map(|name| name.trim().to_ascii_lowercase()).collect())
     }
@@ -42,9 +43,9 @@ mod tests {
 
     #[test]
     fn filters_ignore_case_and_surrounding_spaces() {
-        let filter = Filter::new(&["PREPARINGREBALANCE".into(), " stable ".into()]);
+        let filter = NameFilter::new(&["PREPARINGREBALANCE".into(), " stable ".into()]);
         assert!(filter.matches("PreparingRebalance") && filter.matches("Stable"));
         assert!(!filter.matches("Empty"));
-        assert!(Filter::new(&[]).matches("Empty"));
+        assert!(NameFilter::new(&[]).matches("Empty"));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
-use protocol_codec::codes::place::{EARLIEST, LATEST};
+use protocol_codec::codes::offset_spec::{EARLIEST, LATEST};
 use protocol_codec::codes::replica;
 use protocol_codec::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse, Request, Response,
@@ -15,8 +15,8 @@ use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
 use crate::handlers::absent::absent_by_name;
 use crate::handlers::by_topic::ByTopic;
-use crate::replication::Lookup;
-use crate::replication::replica_manager::Topics;
+use crate::replication::HostedPartition;
+use crate::replication::replica_manager::LocalTopics;
 
 const MAX_TIMESTAMP: i64 = -3;
 /// The first offset on local disk. Without tiered storage it equals the earliest offset.
@@ -36,35 +36,35 @@ const OFFSET_NOT_AVAILABLE_FROM: i16 = 5;
 
 /// The kind of client, which determines how much of the log is visible.
 #[derive(Clone, Copy, Debug)]
-enum Asker {
+enum Requester {
     Consumer {
         read_committed: bool,
     },
     /// A replica or a tool that compares replicas. It also sees uncommitted offsets.
     Replica {
-        asks_leader: bool,
+        leader_only: bool,
     },
 }
 
-impl Asker {
-    fn of(request: &Request) -> Self {
+impl Requester {
+    fn from_request(request: &Request) -> Self {
         match request.replica_id {
             replica::CONSUMER => {
                 Self::Consumer { read_committed: request.isolation_level == READ_COMMITTED }
             }
-            other => Self::Replica { asks_leader: other != replica::DEBUGGING_CONSUMER },
+            other => Self::Replica { leader_only: other != replica::DEBUGGING_CONSUMER },
         }
     }
 }
 
 /// The result for one partition: timestamp, offset and leader epoch.
-type Found = (i64, i64, i32);
+type TimestampAndOffset = (i64, i64, i32);
 
-const NOTHING: Found = (-1, -1, -1);
+const NOT_FOUND: TimestampAndOffset = (-1, -1, -1);
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let topics = broker.replicas().topics();
-    let asker = Asker::of(&request);
+    let requester = Requester::from_request(&request);
     // A partition that is listed twice gets a single error.
     let mut times: HashMap<(&str, i32), usize> = HashMap::new();
     for topic in &request.topics {
@@ -72,13 +72,14 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             *times.entry((&topic.name, partition.partition_index)).or_default() += 1;
         }
     }
-    let mut answers = ByTopic::default();
+    let mut responses = ByTopic::default();
     for topic in &request.topics {
         let is_allowed = broker.allows(context, Operation::Describe, Resource::Topic(&topic.name));
-        let answer = answers.of(&topic.name, Uuid::ZERO, || ListOffsetsTopicResponse {
-            name: topic.name.clone(),
-            partitions: Vec::with_capacity(topic.partitions.len()),
-        });
+        let response =
+            responses.get_or_insert_with(&topic.name, Uuid::ZERO, || ListOffsetsTopicResponse {
+                name: topic.name.clone(),
+                partitions: Vec::with_capacity(topic.partitions.len()),
+            });
         for partition in &topic.partitions {
             let Some(times) = times.remove(&(&*topic.name, partition.partition_index)) else {
                 continue;
@@ -88,39 +89,41 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             } else if times > 1 {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                find(broker, &topics, &topic.name, partition, asker, context.api_version)
+                find(broker, &topics, &topic.name, partition, requester, context.api_version)
             };
             let found = found.map(|(timestamp, offset, epoch)| {
                 let has_epoch = context.api_version >= LEADER_EPOCH_FROM;
                 (timestamp, offset, if has_epoch { epoch } else { -1 })
             });
-            answer.partitions.push(respond(partition, found));
+            response.partitions.push(respond(partition, found));
         }
     }
-    Response { topics: answers.into_vec(), ..Default::default() }
+    Response { topics: responses.into_vec(), ..Default::default() }
 }
 
 fn find(
     broker: &Broker,
-    topics: &Topics,
+    topics: &LocalTopics,
     topic: &str,
-    wanted: &ListOffsetsPartition,
-    asker: Asker,
+    requested: &ListOffsetsPartition,
+    requester: Requester,
     version: i16,
-) -> Result<Found, ErrorCode> {
-    if wanted.timestamp < lowest_special(version) {
+) -> Result<TimestampAndOffset, ErrorCode> {
+    if requested.timestamp < lowest_special_timestamp(version) {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    let partition = match topics.partition(topic, wanted.partition_index) {
-        Lookup::Here(partition) => partition,
-        Lookup::NotHere | Lookup::UnknownTopic => {
-            return Err(absent_by_name(&broker.image(), topic, wanted.partition_index));
+    let partition = match topics.partition(topic, requested.partition_index) {
+        HostedPartition::Local(partition) => partition,
+        HostedPartition::NotLocal | HostedPartition::UnknownTopic => {
+            return Err(absent_by_name(&broker.image(), topic, requested.partition_index));
         }
     };
-    let usable = match asker {
-        Asker::Replica { asks_leader: false } => partition.any_log(wanted.current_leader_epoch),
-        Asker::Consumer { .. } | Asker::Replica { asks_leader: true } => {
-            partition.leader_log(wanted.current_leader_epoch)
+    let usable = match requester {
+        Requester::Replica { leader_only: false } => {
+            partition.any_log(requested.current_leader_epoch)
+        }
+        Requester::Consumer { .. } | Requester::Replica { leader_only: true } => {
+            partition.leader_log(requested.current_leader_epoch)
         }
     };
     let (log, leadership) = usable.map_err(|error| error.error_code())?;
@@ -129,19 +132,20 @@ fn find(
         tracing::error!(partition = %partition.topic_partition(), "ListOffsets failed: {error}");
         error.error_code()
     };
-    let is_behind = matches!(asker, Asker::Consumer { .. }) && partition.is_behind_epoch(log);
-    let not_yet = if version < OFFSET_NOT_AVAILABLE_FROM {
+    let is_behind =
+        matches!(requester, Requester::Consumer { .. }) && partition.is_behind_epoch(log);
+    let not_available = if version < OFFSET_NOT_AVAILABLE_FROM {
         ErrorCode::LeaderNotAvailable
     } else {
         ErrorCode::OffsetNotAvailable
     };
-    let end = match asker {
-        Asker::Consumer { read_committed: true } => log.last_stable_offset(),
-        Asker::Consumer { read_committed: false } => log.high_watermark(),
-        Asker::Replica { .. } => log.log_end_offset(),
+    let end = match requester {
+        Requester::Consumer { read_committed: true } => log.last_stable_offset(),
+        Requester::Consumer { read_committed: false } => log.high_watermark(),
+        Requester::Replica { .. } => log.log_end_offset(),
     };
-    let found = match wanted.timestamp {
-        LATEST if is_behind => return Err(not_yet),
+    let found = match requested.timestamp {
+        LATEST if is_behind => return Err(not_available),
         LATEST => return Ok((-1, end, leadership.epoch)),
         EARLIEST | EARLIEST_LOCAL => {
             let start = log.log_start_offset();
@@ -159,13 +163,13 @@ fn find(
     };
     // A timestamp lookup must not reveal offsets that the client cannot read yet.
     match found.filter(|(_, offset, _)| *offset < end) {
-        None if is_behind => Err(not_yet),
-        found => Ok(found.unwrap_or(NOTHING)),
+        None if is_behind => Err(not_available),
+        found => Ok(found.unwrap_or(NOT_FOUND)),
     }
 }
 
 /// Returns the lowest special timestamp that a version supports (KIP-734, KIP-405, KIP-1005, KIP-1023).
-fn lowest_special(version: i16) -> i64 {
+fn lowest_special_timestamp(version: i16) -> i64 {
     match version {
         ..7 => EARLIEST,
         7 => MAX_TIMESTAMP,
@@ -176,13 +180,13 @@ fn lowest_special(version: i16) -> i64 {
 }
 
 fn respond(
-    wanted: &ListOffsetsPartition,
-    found: Result<Found, ErrorCode>,
+    requested: &ListOffsetsPartition,
+    found: Result<TimestampAndOffset, ErrorCode>,
 ) -> ListOffsetsPartitionResponse {
     let error = found.err().unwrap_or(ErrorCode::None);
-    let (timestamp, offset, leader_epoch) = found.unwrap_or(NOTHING);
+    let (timestamp, offset, leader_epoch) = found.unwrap_or(NOT_FOUND);
     ListOffsetsPartitionResponse {
-        partition_index: wanted.partition_index,
+        partition_index: requested.partition_index,
         error_code: error.into(),
         timestamp,
         offset,

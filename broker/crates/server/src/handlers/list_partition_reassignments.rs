@@ -13,31 +13,34 @@ use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request) -> Response {
     let image = broker.image();
-    let mut named: HashMap<&str, HashSet<i32>> = HashMap::new();
+    let mut requested: HashMap<&str, HashSet<i32>> = HashMap::new();
     for topic in request.topics.iter().flatten() {
-        named.entry(&topic.name).or_default().extend(&topic.partition_indexes);
+        requested.entry(&topic.name).or_default().extend(&topic.partition_indexes);
     }
     let topics = match &request.topics {
         None => image.topics.iter().filter_map(|topic| ongoing(topic, |_| true)).collect(),
-        Some(_) => named
+        Some(_) => requested
             .iter()
             .filter_map(|(name, partitions)| {
-                ongoing(image.topics.by_name(name)?, |number| partitions.contains(&number))
+                ongoing(image.topics.by_name(name)?, |index| partitions.contains(&index))
             })
             .collect(),
     };
     Response { topics, error_message: None, ..Default::default() }
 }
 
-fn ongoing(topic: &TopicImage, asked: impl Fn(i32) -> bool) -> Option<OngoingTopicReassignment> {
-    let moving = |partition: &PartitionRegistration| {
+fn ongoing(
+    topic: &TopicImage,
+    is_requested: impl Fn(i32) -> bool,
+) -> Option<OngoingTopicReassignment> {
+    let is_reassigning = |partition: &PartitionRegistration| {
         !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty()
     };
     let partitions: Vec<_> = topic
         .numbered_partitions()
-        .filter(|(number, partition)| asked(*number) && moving(partition))
-        .map(|(number, partition)| OngoingPartitionReassignment {
-            partition_index: number,
+        .filter(|(index, partition)| is_requested(*index) && is_reassigning(partition))
+        .map(|(index, partition)| OngoingPartitionReassignment {
+            partition_index: index,
             replicas: partition.replicas.clone(),
             adding_replicas: partition.adding_replicas.clone(),
             removing_replicas: partition.removing_replicas.clone(),

@@ -2,7 +2,7 @@
 
 use broker_common::pattern::Pattern;
 use broker_coordinator::transaction::state::TransactionState;
-use broker_coordinator::transaction::view::Filter;
+use broker_coordinator::transaction::view::TransactionFilter;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::ErrorCode;
@@ -35,7 +35,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     }
     let mut producer_ids = request.producer_id_filters;
     producer_ids.sort_unstable();
-    let filter = Filter {
+    let filter = TransactionFilter {
         states: (!any_state).then_some(states),
         producer_ids,
         longer_than_ms: request.duration_filter,
@@ -45,7 +45,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             // Matching can be slow, so it runs outside the coordinator and only on IDs that the client may describe.
             transaction_states.retain(|state| {
                 let id = &state.transactional_id;
-                broker.shows(context, Operation::Describe, Resource::TransactionalId(id))
+                broker.is_visible(context, Operation::Describe, Resource::TransactionalId(id))
                     && pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
             });
             Response { transaction_states, ..Default::default() }

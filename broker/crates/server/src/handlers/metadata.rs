@@ -21,7 +21,7 @@ use super::produce::is_internal;
 use super::submit::mutating_client;
 use crate::broker::{self, Broker, NodeAddress};
 use crate::isolation;
-use crate::replication::replica_manager::Topics;
+use crate::replication::replica_manager::LocalTopics;
 use crate::response::MaybeLast;
 
 /// The first version in which an empty topic list means no topics. In earlier versions it means all topics.
@@ -31,7 +31,7 @@ const EMPTY_MEANS_NONE_FROM: i16 = 1;
 const BY_ID_FROM: i16 = 12;
 
 /// Topics are described in chunks of this size, because a 1 MB request can list 100,000 unknown topics.
-const TOPICS_A_TURN: usize = 1000;
+const TOPICS_PER_CHUNK: usize = 1000;
 
 pub async fn handle(
     broker: &Broker,
@@ -44,7 +44,7 @@ pub async fn handle(
 }
 
 async fn respond(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let image = broker.settled_image().await;
+    let image = broker.image_for_discovery().await;
     let listener = &*context.connection.listener;
     let mut response = Response {
         brokers: brokers(&image, listener),
@@ -52,8 +52,8 @@ async fn respond(broker: &Broker, context: &RequestContext, request: Request) ->
         controller_id: broker.controller_id(&image),
         ..Default::default()
     };
-    let wants_operations = request.include_topic_authorized_operations;
-    let view = View {
+    let include_operations = request.include_topic_authorized_operations;
+    let view = MetadataView {
         broker,
         context,
         image: &image,
@@ -63,25 +63,29 @@ async fn respond(broker: &Broker, context: &RequestContext, request: Request) ->
     };
     match &request.topics {
         Some(topics) if !topics.is_empty() || context.api_version >= EMPTY_MEANS_NONE_FROM => {
-            if let Err(code) = check(topics, context.api_version) {
-                return refuse(topics, code);
+            if let Err(code) = validate_topics(topics, context.api_version) {
+                return error_response(topics, code);
             }
-            let creates = request.allow_auto_topic_creation
+            let auto_create = request.allow_auto_topic_creation
                 && broker.config().topics.auto_create_topics_enable;
             let missing;
-            (response.topics, missing) = view.tell(topics, wants_operations, creates).await;
-            if creates {
+            (response.topics, missing) =
+                view.describe_requested(topics, include_operations, auto_create).await;
+            if auto_create {
                 broker.auto_topics().create(missing, Some(mutating_client(context, true)));
             }
         }
         Some(_) | None => {
-            let shows = |name| broker.shows(context, Operation::Describe, Resource::Topic(name));
-            let seen = image.topics.iter().filter(|topic| shows(&topic.name));
-            response.topics = seen.map(|topic| view.describe(topic, wants_operations)).collect();
+            let may_describe =
+                |name| broker.is_visible(context, Operation::Describe, Resource::Topic(name));
+            let visible = image.topics.iter().filter(|topic| may_describe(&topic.name));
+            response.topics =
+                visible.map(|topic| view.describe(topic, include_operations)).collect();
         }
     }
     if request.include_cluster_authorized_operations {
-        response.cluster_authorized_operations = authorized_operations::of_cluster(broker, context);
+        response.cluster_authorized_operations =
+            authorized_operations::for_cluster(broker, context);
     }
     response
 }
@@ -102,7 +106,7 @@ pub(crate) fn named_partitions(
 }
 
 /// Rejects topic entries that have no identifier or use ids in a version without them.
-fn check(topics: &[MetadataRequestTopic], version: i16) -> Result<(), ErrorCode> {
+fn validate_topics(topics: &[MetadataRequestTopic], version: i16) -> Result<(), ErrorCode> {
     for topic in topics {
         let by_id_alone = topic.name.is_none();
         if version < BY_ID_FROM && (by_id_alone || !topic.topic_id.is_zero()) {
@@ -115,7 +119,7 @@ fn check(topics: &[MetadataRequestTopic], version: i16) -> Result<(), ErrorCode>
     Ok(())
 }
 
-fn refuse(topics: &[MetadataRequestTopic], code: ErrorCode) -> Response {
+fn error_response(topics: &[MetadataRequestTopic], code: ErrorCode) -> Response {
     let refused = topics.iter().map(|topic| MetadataResponseTopic {
         error_code: code.into(),
         // The name is not nullable before version 12.
@@ -164,77 +168,78 @@ fn brokers(image: &MetadataImage, listener: &str) -> Vec<MetadataResponseBroker>
 }
 
 /// The state from which topics are described.
-struct View<'a> {
+struct MetadataView<'a> {
     broker: &'a Broker,
     context: &'a RequestContext,
     image: &'a MetadataImage,
     listener: &'a str,
     node_id: i32,
-    replicas: &'a Topics,
+    replicas: &'a LocalTopics,
 }
 
-impl View<'_> {
+impl MetadataView<'_> {
     /// Describes the requested topics. Also returns the names of those that do not exist.
-    async fn tell<'a>(
+    async fn describe_requested<'a>(
         &self,
         topics: &'a [MetadataRequestTopic],
-        wants_operations: bool,
-        creates: bool,
+        include_operations: bool,
+        auto_create: bool,
     ) -> (Vec<MetadataResponseTopic>, Vec<&'a str>) {
-        let (mut answers, mut missing) = (Vec::new(), Vec::new());
-        let mut told = HashSet::with_capacity(topics.len());
-        let is_long = topics.len() > TOPICS_A_TURN;
-        for piece in topics.chunks(TOPICS_A_TURN) {
+        let (mut responses, mut missing) = (Vec::new(), Vec::new());
+        let mut described = HashSet::with_capacity(topics.len());
+        let is_long = topics.len() > TOPICS_PER_CHUNK;
+        for chunk in topics.chunks(TOPICS_PER_CHUNK) {
             if is_long {
                 // Yield, so that the connection can notice if the client has disconnected.
                 yield_now().await;
             }
-            let _turn = if is_long { blocking::turn().await } else { None };
-            for topic in piece {
+            let _turn = if is_long { blocking::cpu_permit().await } else { None };
+            for topic in chunk {
                 let found = find(self.image, topic);
                 // A topic is described once, even if it was requested both by name and by id.
                 let key = match found {
                     Ok(found) => (None, found.id),
                     Err(_) => (topic.name.as_deref(), topic.topic_id),
                 };
-                if told.insert(key) {
-                    answers.push(self.answer(
+                if described.insert(key) {
+                    responses.push(self.topic_response(
                         topic,
                         found,
-                        wants_operations,
-                        creates,
+                        include_operations,
+                        auto_create,
                         &mut missing,
                     ));
                 }
             }
         }
-        (answers, missing)
+        (responses, missing)
     }
 
-    fn answer<'a>(
+    fn topic_response<'a>(
         &self,
         topic: &'a MetadataRequestTopic,
         found: Result<&Arc<TopicImage>, ErrorCode>,
-        wants_operations: bool,
-        creates: bool,
+        include_operations: bool,
+        auto_create: bool,
         missing: &mut Vec<&'a str>,
     ) -> MetadataResponseTopic {
         let Self { broker, context, .. } = *self;
-        let sees = |name: &str| broker.allows(context, Operation::Describe, Resource::Topic(name));
+        let may_describe =
+            |name: &str| broker.allows(context, Operation::Describe, Resource::Topic(name));
         let may_create = || {
             let name = topic.name.as_deref().unwrap_or_default();
-            broker.shows(context, Operation::Create, Resource::Cluster)
+            broker.is_visible(context, Operation::Create, Resource::Cluster)
                 || broker.allows(context, Operation::Create, Resource::Topic(name))
         };
         match found {
-            Ok(found) if sees(&found.name) => self.describe(found, wants_operations),
+            Ok(found) if may_describe(&found.name) => self.describe(found, include_operations),
             Ok(_) => denied(topic),
-            Err(_) if topic.name.as_ref().is_some_and(|name| !sees(name)) => denied(topic),
-            Err(ErrorCode::UnknownTopicOrPartition) if creates && !may_create() => {
+            Err(_) if topic.name.as_ref().is_some_and(|name| !may_describe(name)) => denied(topic),
+            Err(ErrorCode::UnknownTopicOrPartition) if auto_create && !may_create() => {
                 let is_internal = topic.name.as_deref().is_some_and(is_internal);
                 MetadataResponseTopic { is_internal, ..denied(topic) }
             }
-            Err(code) => self.unknown(topic, code, wants_operations, missing),
+            Err(code) => self.unknown(topic, code, include_operations, missing),
         }
     }
 
@@ -242,46 +247,46 @@ impl View<'_> {
         &self,
         topic: &'a MetadataRequestTopic,
         code: ErrorCode,
-        wants_operations: bool,
+        include_operations: bool,
         missing: &mut Vec<&'a str>,
     ) -> MetadataResponseTopic {
         if code == ErrorCode::UnknownTopicOrPartition {
             missing.extend(topic.name.as_deref());
         }
         let by_id = code == ErrorCode::UnknownTopicId;
-        let mut answer = MetadataResponseTopic {
+        let mut response = MetadataResponseTopic {
             error_code: code.into(),
             name: topic.name.clone().filter(|_| !by_id),
             topic_id: if by_id { topic.topic_id } else { Uuid::ZERO },
             is_internal: topic.name.as_deref().is_some_and(is_internal),
             ..Default::default()
         };
-        if wants_operations && !by_id {
+        if include_operations && !by_id {
             let name = topic.name.as_deref().unwrap_or_default();
-            answer.topic_authorized_operations = self.operations(name);
+            response.topic_authorized_operations = self.operations(name);
         }
-        answer
+        response
     }
 
-    fn describe(&self, topic: &TopicImage, wants_operations: bool) -> MetadataResponseTopic {
-        let mut answer = MetadataResponseTopic {
+    fn describe(&self, topic: &TopicImage, include_operations: bool) -> MetadataResponseTopic {
+        let mut response = MetadataResponseTopic {
             name: Some(StrBytes::from(&*topic.name)),
             topic_id: topic.id,
             is_internal: is_internal(&topic.name),
             ..Default::default()
         };
-        answer.partitions.reserve_exact(topic.partitions().len());
-        for (number, partition) in topic.numbered_partitions() {
-            answer.partitions.push(self.describe_partition(&topic.id, number, partition));
+        response.partitions.reserve_exact(topic.partitions().len());
+        for (index, partition) in topic.numbered_partitions() {
+            response.partitions.push(self.describe_partition(&topic.id, index, partition));
         }
-        if wants_operations {
-            answer.topic_authorized_operations = self.operations(&topic.name);
+        if include_operations {
+            response.topic_authorized_operations = self.operations(&topic.name);
         }
-        answer
+        response
     }
 
     fn operations(&self, topic: &str) -> i32 {
-        authorized_operations::of(self.broker, self.context, Resource::Topic(topic))
+        authorized_operations::for_resource(self.broker, self.context, Resource::Topic(topic))
     }
 
     /// A partition whose log directory is offline is reported without a leader. In Kafka, the controller removes the
@@ -289,18 +294,18 @@ impl View<'_> {
     fn describe_partition(
         &self,
         topic: &Uuid,
-        number: i32,
+        index: i32,
         partition: &PartitionRegistration,
     ) -> MetadataResponsePartition {
         let brokers = &self.image.brokers;
-        let is_offline_here = self.replicas.is_offline(topic, number);
+        let is_offline_here = self.replicas.is_offline(topic, index);
         let is_offline = |id: i32| id == self.node_id && is_offline_here;
         let is_reachable = |id: i32| {
             brokers.get(id).is_some_and(|b| !b.fenced && b.endpoint(self.listener).is_some())
                 && !is_offline(id)
         };
         let leader = partition.leader;
-        let is_stale = isolation::is_leader_stale(self.broker, topic, number, partition);
+        let is_stale = isolation::is_leader_stale(self.broker, topic, index, partition);
         let error = if leader < 0 || !brokers.is_active(leader) || is_offline(leader) || is_stale {
             ErrorCode::LeaderNotAvailable
         } else if is_reachable(leader) {
@@ -312,7 +317,7 @@ impl View<'_> {
         let offline = partition.replicas.iter().copied().filter(|id| !is_reachable(*id));
         MetadataResponsePartition {
             error_code: error.into(),
-            partition_index: number,
+            partition_index: index,
             leader_id,
             leader_epoch: partition.leader_epoch,
             replica_nodes: partition.replicas.clone(),

@@ -15,19 +15,19 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use crate::broker::Broker;
 use crate::handlers::by_topic::ByTopic;
-use crate::handlers::txn_offset_commit::InTransaction;
+use crate::handlers::txn_offset_commit::TxnCommitter;
 
 /// The first version that identifies topics by id.
 const VERSION_TOPIC_IDS: i16 = 10;
 
-type Answers = ByTopic<OffsetCommitResponseTopic>;
+type TopicResponses = ByTopic<OffsetCommitResponseTopic>;
 
 /// The kind of client that commits offsets.
 #[derive(Debug)]
 pub(super) enum Committer {
     /// A consumer, with its request version.
     Consumer(i16),
-    Producer(InTransaction),
+    Producer(TxnCommitter),
 }
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -49,13 +49,13 @@ pub(super) async fn commit(
     }
     let may_read = |topic: &str| broker.allows(context, Operation::Read, Resource::Topic(topic));
     let image = broker.image();
-    let mut answers = ByTopic::default();
+    let mut responses = ByTopic::default();
     let mut known = Vec::with_capacity(request.topics.len());
     for topic in std::mem::take(&mut request.topics) {
-        known.extend(resolve(&image.topics, topic, by_id, &may_read, &mut answers));
+        known.extend(resolve(&image.topics, topic, by_id, &may_read, &mut responses));
     }
     if known.is_empty() {
-        return Response { topics: answers.into_vec(), ..Default::default() };
+        return Response { topics: responses.into_vec(), ..Default::default() };
     }
     request.topics = known;
     let groups = broker.groups().on_behalf_of(context.connection.principal());
@@ -64,9 +64,9 @@ pub(super) async fn commit(
         Committer::Producer(committer) => committer.commit(broker, &groups, request).await,
     };
     for topic in response.topics {
-        add(&mut answers, &topic.name, topic.topic_id, topic.partitions);
+        add(&mut responses, &topic.name, topic.topic_id, topic.partitions);
     }
-    response.topics = answers.into_vec();
+    response.topics = responses.into_vec();
     response
 }
 
@@ -76,7 +76,7 @@ fn resolve(
     mut topic: OffsetCommitRequestTopic,
     by_id: bool,
     may_read: &dyn Fn(&str) -> bool,
-    answers: &mut Answers,
+    responses: &mut TopicResponses,
 ) -> Option<OffsetCommitRequestTopic> {
     let found = if by_id {
         topics.by_id(&topic.topic_id).ok_or(ErrorCode::UnknownTopicId)
@@ -93,7 +93,7 @@ fn resolve(
         Ok(image) => image,
         Err(error) => {
             let partitions = topic.partitions.iter().map(|p| error_of(p, error)).collect();
-            add(answers, &topic.name, topic.topic_id, partitions);
+            add(responses, &topic.name, topic.topic_id, partitions);
             return None;
         }
     };
@@ -104,7 +104,7 @@ fn resolve(
     if !unknown.is_empty() {
         let error = ErrorCode::UnknownTopicOrPartition;
         let partitions = unknown.iter().map(|p| error_of(p, error)).collect();
-        add(answers, &topic.name, topic.topic_id, partitions);
+        add(responses, &topic.name, topic.topic_id, partitions);
     }
     topic.partitions = known;
     (!topic.partitions.is_empty()).then_some(topic)
@@ -112,13 +112,13 @@ fn resolve(
 
 /// Adds partitions to their topic's entry in the response.
 fn add(
-    answers: &mut Answers,
+    responses: &mut TopicResponses,
     name: &StrBytes,
     topic_id: Uuid,
     partitions: Vec<OffsetCommitResponsePartition>,
 ) {
     let new = || OffsetCommitResponseTopic { name: name.clone(), topic_id, partitions: Vec::new() };
-    answers.of(name, topic_id, new).partitions.extend(partitions);
+    responses.get_or_insert_with(name, topic_id, new).partitions.extend(partitions);
 }
 
 fn error_of(

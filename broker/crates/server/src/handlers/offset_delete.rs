@@ -14,7 +14,7 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use crate::broker::Broker;
 use crate::handlers::by_topic::ByTopic;
 
-type Answers = ByTopic<OffsetDeleteResponseTopic>;
+type TopicResponses = ByTopic<OffsetDeleteResponseTopic>;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
     let group = Resource::Group(&request.group_id);
@@ -22,24 +22,24 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
         return Response { error_code: group.denied().into(), ..Default::default() };
     }
     let image = broker.image();
-    let mut answers = ByTopic::default();
+    let mut responses = ByTopic::default();
     let mut known = Vec::with_capacity(request.topics.len());
     for topic in std::mem::take(&mut request.topics) {
         let resource = Resource::Topic(&topic.name);
         if !broker.allows(context, Operation::Read, resource) {
-            add(&mut answers, &topic.name, failed(&topic.partitions, resource.denied()));
+            add(&mut responses, &topic.name, failed(&topic.partitions, resource.denied()));
             continue;
         }
-        known.extend(existing(&image.topics, topic, &mut answers));
+        known.extend(existing(&image.topics, topic, &mut responses));
     }
     // Call the coordinator even if nothing is left to delete, because the group may not exist.
     request.topics = known;
     let mut response = broker.groups().offset_delete(request).await;
     if response.error_code == 0 {
         for topic in std::mem::take(&mut response.topics) {
-            add(&mut answers, &topic.name, topic.partitions);
+            add(&mut responses, &topic.name, topic.partitions);
         }
-        response.topics = answers.into_vec();
+        response.topics = responses.into_vec();
     }
     response
 }
@@ -48,7 +48,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Requ
 fn existing(
     topics: &TopicsImage,
     mut topic: OffsetDeleteRequestTopic,
-    answers: &mut Answers,
+    responses: &mut TopicResponses,
 ) -> Option<OffsetDeleteRequestTopic> {
     let image = topics.by_name(&topic.name);
     let exists = |p: &OffsetDeleteRequestPartition| {
@@ -56,7 +56,7 @@ fn existing(
     };
     let (known, unknown): (Vec<_>, Vec<_>) = topic.partitions.drain(..).partition(exists);
     if !unknown.is_empty() {
-        add(answers, &topic.name, failed(&unknown, ErrorCode::UnknownTopicOrPartition));
+        add(responses, &topic.name, failed(&unknown, ErrorCode::UnknownTopicOrPartition));
     }
     topic.partitions = known;
     (!topic.partitions.is_empty()).then_some(topic)
@@ -74,10 +74,10 @@ fn failed(
 
 /// Adds partitions to their topic's entry in the response.
 fn add(
-    answers: &mut Answers,
+    responses: &mut TopicResponses,
     name: &StrBytes,
     partitions: impl IntoIterator<Item = OffsetDeleteResponsePartition>,
 ) {
     let new = || OffsetDeleteResponseTopic { name: name.clone(), partitions: Vec::new() };
-    answers.of(name, Uuid::ZERO, new).partitions.extend(partitions);
+    responses.get_or_insert_with(name, Uuid::ZERO, new).partitions.extend(partitions);
 }

@@ -28,9 +28,11 @@ const VERSION_TOPIC_IDS: i16 = 10;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     if context.api_version < VERSION_GROUPS {
-        return one_group(broker, context, request).await;
+        return fetch_single_group(broker, context, request).await;
     }
-    let groups = seen(broker, context, once(request.groups), request.require_stable).await;
+    let groups =
+        fetch_authorized(broker, context, deduplicate(request.groups), request.require_stable)
+            .await;
     Response { groups, ..Default::default() }
 }
 
@@ -43,44 +45,44 @@ pub(crate) fn requests_all_offsets(request: &Request, version: i16) -> bool {
 }
 
 /// Per-group state that is applied to the coordinator's response.
-struct Rest {
+struct PendingGroup {
     /// The request lists no topics, so it covers all topics that the client may describe.
     wants_all: bool,
     refused: Vec<OffsetFetchResponseTopics>,
 }
 
 /// Fetches the offsets of the groups and topics that the client may describe.
-async fn seen(
+async fn fetch_authorized(
     broker: &Broker,
     context: &RequestContext,
     groups: Vec<OffsetFetchRequestGroup>,
     require_stable: bool,
 ) -> Vec<OffsetFetchResponseGroup> {
     let (image, by_id) = (broker.image(), context.api_version >= VERSION_TOPIC_IDS);
-    let sees = |group: &OffsetFetchRequestGroup| {
+    let may_describe_group = |group: &OffsetFetchRequestGroup| {
         broker.allows(context, Operation::Describe, Resource::Group(&group.group_id))
     };
-    let (seen, denied): (Vec<_>, Vec<_>) = groups.into_iter().partition(sees);
+    let (allowed, denied): (Vec<_>, Vec<_>) = groups.into_iter().partition(may_describe_group);
     let may_describe =
         |topic: &str| broker.allows(context, Operation::Describe, Resource::Topic(topic));
-    let mut asked = Vec::with_capacity(seen.len());
-    let mut rest = Vec::with_capacity(seen.len());
-    for group in seen {
+    let mut fetches = Vec::with_capacity(allowed.len());
+    let mut pending = Vec::with_capacity(allowed.len());
+    for group in allowed {
         let OffsetFetchRequestGroup { group_id, topics, member_id, member_epoch } = group;
         let (wants_all, mut refused) = (topics.is_none(), Vec::new());
         let topics =
             topics.map(|topics| resolve(&image.topics, topics, by_id, &may_describe, &mut refused));
-        asked.push(OffsetFetch { group_id, topics, require_stable, member_id, member_epoch });
-        rest.push(Rest { wants_all, refused });
+        fetches.push(OffsetFetch { group_id, topics, require_stable, member_id, member_epoch });
+        pending.push(PendingGroup { wants_all, refused });
     }
-    let mut responses = fetch(broker, asked).await;
-    for (response, Rest { wants_all, refused }) in responses.iter_mut().zip(rest) {
+    let mut responses = fetch(broker, fetches).await;
+    for (response, PendingGroup { wants_all, refused }) in responses.iter_mut().zip(pending) {
         response.topics.retain(|topic| {
             let resource = Resource::Topic(&topic.name);
-            !wants_all || broker.shows(context, Operation::Describe, resource)
+            !wants_all || broker.is_visible(context, Operation::Describe, resource)
         });
         if by_id {
-            name_by_id(&image.topics, response);
+            fill_topic_ids(&image.topics, response);
         }
         if response.error_code == 0 {
             response.topics.extend(refused);
@@ -98,39 +100,48 @@ async fn fetch(broker: &Broker, groups: Vec<OffsetFetch>) -> Vec<OffsetFetchResp
     let unstable = ErrorCode::UnstableOffsetCommit.code();
     let responses = broker.groups().offset_fetch(groups).await;
     for group in &responses {
-        let kept = group.topics.iter().find_map(|topic| {
-            let kept = topic.partitions.iter().find(|one| one.error_code == unstable)?;
-            Some((&topic.name, kept.partition_index))
+        let blocked = group.topics.iter().find_map(|topic| {
+            let blocked = topic.partitions.iter().find(|entry| entry.error_code == unstable)?;
+            Some((&topic.name, blocked.partition_index))
         });
-        if let Some((topic, partition)) = kept {
-            holding::groups::tell(broker.transaction_context(), &group.group_id, topic, partition);
+        if let Some((topic, partition)) = blocked {
+            holding::groups::report(
+                broker.transaction_context(),
+                &group.group_id,
+                topic,
+                partition,
+            );
         }
     }
     responses
 }
 
 /// Removes duplicate groups and partitions, because a small request can return many offsets or long metadata.
-fn once(mut groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
+fn deduplicate(mut groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
     let mut named = HashSet::new();
     groups.retain_mut(|group| {
         let Some(topics) = &mut group.topics else {
             return named.insert((group.group_id.clone(), None));
         };
-        let names_none = topics.is_empty();
+        let was_empty = topics.is_empty();
         topics.retain_mut(|OffsetFetchRequestTopics { name, topic_id, partition_indexes }| {
-            let names_none = partition_indexes.is_empty();
+            let was_empty = partition_indexes.is_empty();
             partition_indexes.retain(|partition| {
                 named.insert((group.group_id.clone(), Some((name.clone(), *topic_id, *partition))))
             });
-            names_none || !partition_indexes.is_empty()
+            was_empty || !partition_indexes.is_empty()
         });
-        names_none || !topics.is_empty()
+        was_empty || !topics.is_empty()
     });
     groups
 }
 
 /// Handles versions 1 to 7.
-async fn one_group(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+async fn fetch_single_group(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let named = request.topics.as_deref().unwrap_or_default();
     let topics = request.topics.as_ref().map(|topics| {
         let topics = topics.iter().map(|topic| OffsetFetchRequestTopics {
@@ -141,8 +152,9 @@ async fn one_group(broker: &Broker, context: &RequestContext, request: Request) 
         topics.collect()
     });
     let group_id = request.group_id.clone();
-    let groups = once(vec![OffsetFetchRequestGroup { group_id, topics, ..Default::default() }]);
-    let group = seen(broker, context, groups, request.require_stable).await;
+    let groups =
+        deduplicate(vec![OffsetFetchRequestGroup { group_id, topics, ..Default::default() }]);
+    let group = fetch_authorized(broker, context, groups, request.require_stable).await;
     let group = group.into_iter().next().unwrap_or_default();
     let topics = if group.error_code != 0 && context.api_version < VERSION_GROUP_ERROR {
         named.iter().map(|topic| failed(topic, group.error_code)).collect()
@@ -179,16 +191,16 @@ fn failed(topic: &OffsetFetchRequestTopic, error_code: i16) -> OffsetFetchRespon
 /// offset of a deleted topic from applying to a new topic with the same name.
 fn resolve(
     topics: &TopicsImage,
-    wanted: Vec<OffsetFetchRequestTopics>,
+    requested: Vec<OffsetFetchRequestTopics>,
     by_id: bool,
     may_describe: &dyn Fn(&str) -> bool,
     refused: &mut Vec<OffsetFetchResponseTopics>,
 ) -> Vec<OffsetFetchRequestTopics> {
-    let mut known = Vec::with_capacity(wanted.len());
-    for mut topic in wanted {
+    let mut known = Vec::with_capacity(requested.len());
+    for mut topic in requested {
         let found = if by_id { topics.by_id(&topic.topic_id) } else { topics.by_name(&topic.name) };
         if by_id && found.is_none() {
-            refused.push(refuse(&topic, ErrorCode::UnknownTopicId));
+            refused.push(topic_error(&topic, ErrorCode::UnknownTopicId));
             continue;
         }
         let name = found.map_or_else(|| topic.name.clone(), |image| StrBytes::from(&*image.name));
@@ -197,13 +209,13 @@ fn resolve(
             topic.name = name;
             known.push(topic);
         } else {
-            refused.push(refuse(&topic, Resource::Topic(&name).denied()));
+            refused.push(topic_error(&topic, Resource::Topic(&name).denied()));
         }
     }
     known
 }
 
-fn refuse(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
+fn topic_error(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
     let partitions = topic.partition_indexes.iter().map(|index| OffsetFetchResponsePartitions {
         partition_index: *index,
         committed_offset: -1,
@@ -219,7 +231,7 @@ fn refuse(topic: &OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResp
 }
 
 /// Fills in the topic ids of a response. Deleted topics have no id and are dropped.
-fn name_by_id(topics: &TopicsImage, response: &mut OffsetFetchResponseGroup) {
+fn fill_topic_ids(topics: &TopicsImage, response: &mut OffsetFetchResponseGroup) {
     response.topics.retain_mut(|topic| {
         if topic.topic_id == Uuid::ZERO {
             topic.topic_id = topics.by_name(&topic.name).map_or(Uuid::ZERO, |image| image.id);

@@ -11,21 +11,21 @@ use protocol_codec::messages::offset_for_leader_epoch::{
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
 use crate::handlers::absent::absent_by_name;
-use crate::replication::Lookup;
-use crate::replication::replica_manager::Topics;
+use crate::replication::HostedPartition;
+use crate::replication::replica_manager::LocalTopics;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let replicas = broker.replicas().topics();
     // Brokers send this request too. They have ClusterAction instead of per-topic permissions.
-    let is_broker = broker.shows(context, Operation::ClusterAction, Resource::Cluster);
+    let is_broker = broker.is_visible(context, Operation::ClusterAction, Resource::Cluster);
     let topic = |topic: &OffsetForLeaderTopic| {
         let resource = Resource::Topic(&topic.topic);
-        let is_seen = is_broker || broker.allows(context, Operation::Describe, resource);
-        let end = |one: &OffsetForLeaderPartition| {
-            if is_seen {
-                end(broker, &replicas, &topic.topic, one)
+        let is_allowed = is_broker || broker.allows(context, Operation::Describe, resource);
+        let end = |requested: &OffsetForLeaderPartition| {
+            if is_allowed {
+                epoch_end_offset(broker, &replicas, &topic.topic, requested)
             } else {
-                failed(one.partition, resource.denied())
+                failed(requested.partition, resource.denied())
             }
         };
         OffsetForLeaderTopicResult {
@@ -41,22 +41,22 @@ fn failed(partition: i32, error: ErrorCode) -> EpochEndOffset {
     EpochEndOffset { partition, error_code: error.into(), ..Default::default() }
 }
 
-fn end(
+fn epoch_end_offset(
     broker: &Broker,
-    replicas: &Topics,
+    replicas: &LocalTopics,
     topic: &str,
-    asked: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> EpochEndOffset {
-    let partition = asked.partition;
+    let partition = requested.partition;
     let found = match replicas.partition(topic, partition) {
-        Lookup::Here(found) => found,
-        Lookup::NotHere | Lookup::UnknownTopic => {
+        HostedPartition::Local(found) => found,
+        HostedPartition::NotLocal | HostedPartition::UnknownTopic => {
             return failed(partition, absent_by_name(&broker.image(), topic, partition));
         }
     };
-    match found.leader_log(asked.current_leader_epoch) {
+    match found.leader_log(requested.current_leader_epoch) {
         Ok((log, _)) => {
-            let end = log.end_offset_for_epoch(asked.leader_epoch);
+            let end = log.end_offset_for_epoch(requested.leader_epoch);
             let (leader_epoch, end_offset) = (end.epoch, end.end_offset);
             EpochEndOffset { partition, leader_epoch, end_offset, ..Default::default() }
         }

@@ -27,21 +27,22 @@ use protocol_codec::records::{BatchHeader, CompressedCheck, RecordError, Validat
 use protocol_codec::wire::Records;
 use protocol_codec::{ApiKey, ErrorCode, StrBytes};
 use storage::{
-    Admission, AppendError, Appended, Log, ProducerBatch, Verification, VerificationGuard, together,
+    Admission, AppendError, AppendInfo, Log, ProducerBatch, Verification, VerificationGuard,
+    with_group_commit,
 };
 
 use self::acks::Acks;
-use self::check::{Checks, is_refused_unseen};
-use self::leaders::{known, name_leaders};
-use self::refusal::{Refusal, append_refused, empty_response, set_error};
-use self::transactions::{Unverified, VERSIONS};
+use self::check::{BatchValidator, is_early_error};
+use self::leaders::{add_leader_hints, find_topic};
+use self::refusal::{BatchRejection, append_rejection, empty_response, set_error};
+use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
 use crate::handlers::absent::{absent, absent_by_name};
 use crate::replication::Partition;
-use crate::replication::produce_wait::ProduceWait;
+use crate::replication::produce_wait::DelayedProduce;
 use crate::replication::replica_manager::TopicReplicas;
-use crate::response::{Answer, Fault, Reply};
+use crate::response::{Fault, IntoReply, Reply};
 
 /// The only client id that may write to internal topics, as in Kafka.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -53,25 +54,25 @@ const IDS_FROM: i16 = 13;
 const RECORD_ERRORS_MAX: usize = 1000;
 
 /// The result of trying to append a valid batch.
-enum Written {
-    Appended(Appended),
+enum WriteOutcome {
+    Appended(AppendInfo),
     /// The transaction coordinator must verify the partition first.
-    Not(VerificationGuard),
+    NeedsVerification(VerificationGuard),
 }
 
 /// A Produce response, which is not sent for `acks=0`.
 #[derive(Debug)]
-pub struct ProduceAnswer {
+pub struct ProduceReply {
     response: Response,
     acks: i16,
 }
 
-impl Answer for ProduceAnswer {
+impl IntoReply for ProduceReply {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         Some(&mut self.response.throttle_time_ms)
     }
 
-    fn is_told(&self) -> bool {
+    fn is_expected(&self) -> bool {
         self.acks != 0
     }
 
@@ -84,55 +85,55 @@ impl Answer for ProduceAnswer {
             self.response.responses.iter().flat_map(|topic| &topic.partition_responses);
         // With acks=0, closing the connection is the only way to signal an error.
         if partitions.any(|partition| partition.error_code != 0) {
-            return Err(Fault::NothingToSay);
+            return Err(Fault::UnackedProduceFailed);
         }
         Ok(Reply::Nothing)
     }
 }
 
 /// The state shared by all partitions of one request.
-struct Produce<'a> {
+struct ProduceContext<'a> {
     broker: &'a Broker,
     context: &'a RequestContext,
     version: i16,
     acks: Acks,
     may_write_internal: bool,
-    checks: Checks,
-    wait: Option<ProduceWait>,
+    validator: BatchValidator,
+    wait: Option<DelayedProduce>,
     /// The number of batches processed so far, which is the index of the current batch in `wait`.
     count: usize,
     /// This broker still leads one of the partitions but has stopped accepting writes for it.
     has_resigned: bool,
     /// How the first batch of a transaction is verified.
     first_in_transaction: Verification,
-    unverified: Vec<Unverified>,
+    unverified: Vec<UnverifiedBatch>,
     record_errors_left: usize,
 }
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> ProduceAnswer {
+pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> ProduceReply {
     let acks = request.acks;
-    let Some(wanted) = Acks::of(acks, broker.config().durability) else {
-        let response = refuse_all(&request, ErrorCode::InvalidRequiredAcks);
-        return ProduceAnswer { response, acks };
+    let Some(required_acks) = Acks::parse(acks, broker.config().durability) else {
+        let response = error_response(&request, ErrorCode::InvalidRequiredAcks);
+        return ProduceReply { response, acks };
     };
-    let followers_max = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
+    let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transactional_id = request.transactional_id.clone();
     let may_write_as =
         |id: &StrBytes| broker.allows(context, Operation::Write, Resource::TransactionalId(id));
     if has_transactional(&request) && !transactional_id.as_ref().is_some_and(may_write_as) {
-        let response = refuse_all(&request, ErrorCode::TransactionalIdAuthorizationFailed);
-        return ProduceAnswer { response, acks };
+        let response = error_response(&request, ErrorCode::TransactionalIdAuthorizationFailed);
+        return ProduceReply { response, acks };
     }
-    let mut produce = Produce::new(broker, context, wanted);
-    let mut response = together(|| produce.append_all(request));
+    let mut produce = ProduceContext::new(broker, context, required_acks);
+    let mut response = with_group_commit(|| produce.append_all(request));
     if !produce.unverified.is_empty() {
         let _first = context.connection.hold();
         // Boxed, so that the future of an ordinary request stays small.
         Box::pin(produce.verify(transactional_id.unwrap_or_default(), &mut response)).await;
     }
-    produce.wait(followers_max, &mut response).await;
-    name_leaders(broker, context, &mut response);
-    ProduceAnswer { response, acks }
+    produce.wait(timeout, &mut response).await;
+    add_leader_hints(broker, context, &mut response);
+    ProduceReply { response, acks }
 }
 
 /// Handles a request that this broker has created itself. No ACL applies; all other checks do.
@@ -153,7 +154,7 @@ fn has_transactional(request: &Request) -> bool {
 }
 
 /// Returns a response with the same error for every partition.
-fn refuse_all(request: &Request, code: ErrorCode) -> Response {
+fn error_response(request: &Request, code: ErrorCode) -> Response {
     let refuse = |data: &PartitionProduceData| {
         let mut partition = empty_response(data.index);
         set_error(&mut partition, code, None);
@@ -167,7 +168,7 @@ fn refuse_all(request: &Request, code: ErrorCode) -> Response {
     Response { responses: responses.collect(), ..Default::default() }
 }
 
-impl<'a> Produce<'a> {
+impl<'a> ProduceContext<'a> {
     fn new(broker: &'a Broker, context: &'a RequestContext, acks: Acks) -> Self {
         let config = broker.config();
         let compressed = match config.validate_compressed {
@@ -181,11 +182,16 @@ impl<'a> Produce<'a> {
             version,
             acks,
             may_write_internal: context.client_id.as_deref() == Some(ADMIN_CLIENT_ID),
-            checks: Checks { version, compressed, now_ms: broker.clock().wall_ms(), unpacked: 0 },
+            validator: BatchValidator {
+                version,
+                compressed,
+                now_ms: broker.clock().wall_ms(),
+                decompressed: 0,
+            },
             wait: None,
             count: 0,
             has_resigned: false,
-            first_in_transaction: VERSIONS.unasked(version, &config),
+            first_in_transaction: VERSIONS.initial_verification(version, &config),
             unverified: Vec::new(),
             record_errors_left: RECORD_ERRORS_MAX,
         }
@@ -204,7 +210,7 @@ impl<'a> Produce<'a> {
                 Some(found) => !self.may_write(&found.name),
                 None => self.is_denied_elsewhere(&topic),
             };
-            let mut answer = TopicProduceResponse {
+            let mut topic_response = TopicProduceResponse {
                 name: topic.name,
                 topic_id: topic.topic_id,
                 partition_responses: Vec::with_capacity(topic.partition_data.len()),
@@ -216,14 +222,14 @@ impl<'a> Produce<'a> {
                 } else if let Some(topic) = found {
                     self.append(topic, &data)
                 } else {
-                    Err(self.unknown(&answer, data.index).into())
+                    Err(self.unknown(&topic_response, data.index).into())
                 };
                 let bytes = data.records.as_ref().map_or(0, Records::len) as u64;
-                self.note(&mut partition, appended, bytes);
+                self.set_result(&mut partition, appended, bytes);
                 self.count += 1;
-                answer.partition_responses.push(partition);
+                topic_response.partition_responses.push(partition);
             }
-            response.responses.push(answer);
+            response.responses.push(topic_response);
         }
         response
     }
@@ -244,28 +250,28 @@ impl<'a> Produce<'a> {
     }
 
     /// Waits until the appended batches are committed, and sets errors for those that are not.
-    async fn wait(&mut self, followers_max: Duration, response: &mut Response) {
+    async fn wait(&mut self, timeout: Duration, response: &mut Response) {
         if self.has_resigned {
             // Wait for the new leader, or the client's metadata would still name this broker.
-            self.broker.replicas().handover().settled().await;
+            self.broker.replicas().leadership_transfer().wait_complete().await;
         }
         let Some(wait) = self.wait.take() else { return };
-        let failed = wait.failed(followers_max).await;
-        let answers =
+        let failed = wait.wait(timeout).await;
+        let partitions =
             response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
-        let mut answers: Vec<_> = answers.collect();
+        let mut partitions: Vec<_> = partitions.collect();
         for (number, error) in failed {
-            if let Some(partition) = answers.get_mut(number) {
+            if let Some(partition) = partitions.get_mut(number) {
                 set_error(partition, error.error_code(), Some(error.to_string()));
             }
         }
     }
 
     /// Writes the result of an append to the response. `None` means that the batch awaits verification.
-    fn note(
+    fn set_result(
         &self,
         partition: &mut PartitionProduceResponse,
-        appended: Result<Option<Appended>, Refusal>,
+        appended: Result<Option<AppendInfo>, BatchRejection>,
         bytes: u64,
     ) {
         match appended {
@@ -287,7 +293,7 @@ impl<'a> Produce<'a> {
     /// Returns the error for a topic without a local replica.
     fn unknown(&self, topic: &TopicProduceResponse, partition: i32) -> ErrorCode {
         let image = self.broker.image();
-        match known(&image, self.version, &topic.name, &topic.topic_id) {
+        match find_topic(&image, self.version, &topic.name, &topic.topic_id) {
             None if self.version >= IDS_FROM => ErrorCode::UnknownTopicId,
             topic => absent(topic, partition),
         }
@@ -297,7 +303,7 @@ impl<'a> Produce<'a> {
         &mut self,
         topic: &Arc<TopicReplicas>,
         data: &PartitionProduceData,
-    ) -> Result<Option<Appended>, Refusal> {
+    ) -> Result<Option<AppendInfo>, BatchRejection> {
         if !self.may_write_internal && is_internal(&topic.name) {
             return Err(ErrorCode::InvalidTopicException.into());
         }
@@ -313,27 +319,33 @@ impl<'a> Produce<'a> {
         };
         let config = log.config();
         if self.acks.is_all() && !partition.has_enough_in_sync(config.min_insync_replicas) {
-            return Err(Refusal::from(ErrorCode::NotEnoughReplicas).with_log_start(log));
+            return Err(BatchRejection::from(ErrorCode::NotEnoughReplicas).with_log_start(log));
         }
-        let batch = match self.checks.batch(records, &config) {
+        let batch = match self.validator.validate(records, &config) {
             Ok(batch) => batch,
             Err(error) => {
-                let refusal = Refusal::of_records(
+                let refusal = BatchRejection::from_record_error(
                     &error,
                     partition.topic_partition(),
                     &mut self.record_errors_left,
                 );
-                let is_unseen = is_refused_unseen(&error);
-                return Err(if is_unseen { refusal } else { refusal.with_log_start(log) });
+                let is_early = is_early_error(&error);
+                return Err(if is_early { refusal } else { refusal.with_log_start(log) });
             }
         };
         let (epoch, verification) = (leadership.epoch, self.first_in_transaction);
         match self.write((partition, log), &batch, epoch, verification, self.count)? {
-            Written::Appended(appended) => Ok(Some(appended)),
-            Written::Not(guard) => {
+            WriteOutcome::Appended(appended) => Ok(Some(appended)),
+            WriteOutcome::NeedsVerification(guard) => {
                 let (number, partition) = (self.count, partition.clone());
                 let leader_epoch = leadership.epoch;
-                self.unverified.push(Unverified { number, partition, leader_epoch, batch, guard });
+                self.unverified.push(UnverifiedBatch {
+                    number,
+                    partition,
+                    leader_epoch,
+                    batch,
+                    guard,
+                });
                 Ok(None)
             }
         }
@@ -364,8 +376,8 @@ impl<'a> Produce<'a> {
         leader_epoch: i32,
         verification: Verification,
         number: usize,
-    ) -> Result<Written, Refusal> {
-        let (acks, now_ms) = (self.acks.of_log(), self.checks.now_ms);
+    ) -> Result<WriteOutcome, BatchRejection> {
+        let (acks, now_ms) = (self.acks.for_log(), self.validator.now_ms);
         let admit_new = |first: &ProducerBatch| self.admit_new_producer(partition, first);
         let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, || {
             let admission = Admission { verification, new_producer: Some(&admit_new) };
@@ -373,16 +385,19 @@ impl<'a> Produce<'a> {
         });
         let appended = match appended {
             Ok(appended) => appended,
-            Err(AppendError::Unverified(guard)) => return Ok(Written::Not(guard)),
+            Err(AppendError::Unverified(guard)) => {
+                return Ok(WriteOutcome::NeedsVerification(guard));
+            }
             Err(ref error @ AppendError::NewProducer(_)) => {
                 self.broker.groups().config().budget.count_rejection();
                 tracing::warn!(principal = %self.context.connection.principal(), "{error}");
-                let refusal = Refusal::from(error.error_code()).with_message(error.to_string());
+                let refusal =
+                    BatchRejection::from(error.error_code()).with_message(error.to_string());
                 return Err(refusal.with_log_start(log));
             }
             Err(error) => {
                 self.has_resigned |= matches!(error, AppendError::NotLeader { .. });
-                let refusal = append_refused(partition, &error);
+                let refusal = append_rejection(partition, &error);
                 // Kafka rejects a fenced transactional batch during verification, without the log start offset.
                 let is_fenced = refusal.code == ErrorCode::InvalidProducerEpoch
                     && batch.header().attributes.is_transactional();
@@ -397,11 +412,11 @@ impl<'a> Produce<'a> {
         let end = appended.last_offset + 1;
         if self.acks.is_all() && partition.has_followers() {
             let wait = self.wait.get_or_insert_default();
-            wait.add_followed((partition, log), end, leader_epoch, number);
+            wait.add_replicated((partition, log), end, leader_epoch, number);
         } else if self.acks == Acks::AllDurable {
             self.wait.get_or_insert_default().add(log, end, leader_epoch, number);
         }
-        Ok(Written::Appended(appended))
+        Ok(WriteOutcome::Appended(appended))
     }
 }
 

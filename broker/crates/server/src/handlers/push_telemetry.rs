@@ -4,13 +4,13 @@ use broker_security::context::RequestContext;
 use protocol_codec::messages::push_telemetry::{Request, Response};
 
 use crate::broker::Broker;
-use crate::telemetry::{Client, subscription};
+use crate::telemetry::{TelemetryClient, subscription};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    let client = Client::new(request.client_instance_id, context);
-    let subscription = subscription::of(&broker.image().configs, &client);
+    let client = TelemetryClient::new(request.client_instance_id, context);
+    let subscription = subscription::for_client(&broker.image().configs, &client);
     let now_ms = broker.clock().monotonic_ms();
-    let bytes_max = broker.config().observe.telemetry_max_bytes;
+    let bytes_max = broker.config().observability.telemetry_max_bytes;
     let pushed = broker.telemetry().push(&client, &subscription, &request, bytes_max, now_ms);
     Response { error_code: pushed.err().map_or(0, Into::into), ..Default::default() }
 }

@@ -13,7 +13,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     if identity.cluster_id().is_none_or(|id| **id != *request.cluster_id) {
         return refuse(ErrorCode::InconsistentClusterId);
     }
-    match broker.controller().decide_forwarded(request.command).await {
+    match broker.controller().execute_forwarded(request.command).await {
         Ok(outcome) => Response { error_code: ErrorCode::None.into(), outcome },
         Err(error) => {
             tracing::warn!(peer = %context.connection.peer, node_id = request.from_node, "{error}");

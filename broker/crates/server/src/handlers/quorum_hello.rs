@@ -10,7 +10,7 @@ use crate::quorum::greeting;
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let identity = broker.identity();
     let checked = greeting::decode(&request.greeting)
-        .and_then(|greeting| greeting::check_cluster(&greeting, identity));
+        .and_then(|peer_hello| greeting::check_cluster(&peer_hello, identity));
     match checked {
         Ok(()) => greeting::learn_addresses(&request.greeting, identity),
         Err(error) => {
@@ -20,5 +20,5 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             tracing::warn!(%host, node_id, "Rejected quorum handshake: {error}");
         }
     }
-    Response { greeting: greeting::own(identity), ..Default::default() }
+    Response { greeting: greeting::local_hello(identity), ..Default::default() }
 }

@@ -8,8 +8,8 @@ use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request) -> Response {
     let identity = broker.identity();
-    let is_of_cluster = identity.cluster_id().is_some_and(|id| **id == *request.cluster_id);
-    let error = if !is_of_cluster {
+    let is_same_cluster = identity.cluster_id().is_some_and(|id| **id == *request.cluster_id);
+    let error = if !is_same_cluster {
         ErrorCode::InconsistentClusterId
     } else if request.to_node != broker.node_id() {
         ErrorCode::UnknownControllerId

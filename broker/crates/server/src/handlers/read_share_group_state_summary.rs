@@ -1,31 +1,31 @@
 //! ReadShareGroupStateSummary: the group coordinator reads a share group's progress for partitions.
 
-use broker_coordinator::share::coordinator::event::Question;
+use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_security::context::RequestContext;
 use protocol_codec::messages::read_share_group_state_summary::{
     PartitionResult, ReadStateSummaryResult, Request, Response,
 };
 
-use super::share_state::{Asked, told};
+use super::share_state::{ShareStateHandler, error_fields};
 use crate::broker::Broker;
-use crate::response::ToBroker;
+use crate::response::InterBrokerResponse;
 
 pub async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
-) -> ToBroker<Response> {
+) -> InterBrokerResponse<Response> {
     let Request { group_id, topics } = request;
-    let asked = Asked::new(broker, context, &group_id);
-    let topics = asked.topics(topics, |topic| topic.partitions.is_empty());
+    let handler = ShareStateHandler::new(broker, context, &group_id);
+    let topics = handler.topics(topics, |topic| topic.partitions.is_empty());
     let mut results = Vec::with_capacity(topics.len());
     for topic in topics {
         let topic_id = topic.topic_id;
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for one in topic.partitions {
-            let partition = one.partition;
-            let summary = match asked.about(topic_id, partition, &Question::Summarize) {
-                Ok(key) => asked.coordinator().summarize(&key).await,
+        for entry in topic.partitions {
+            let partition = entry.partition;
+            let summary = match handler.validate(topic_id, partition, &StateRequest::Summarize) {
+                Ok(key) => handler.coordinator().summarize(&key).await,
                 Err(refusal) => Err(refusal),
             };
             partitions.push(match summary {
@@ -38,12 +38,12 @@ pub async fn handle(
                     ..Default::default()
                 },
                 Err(refusal) => {
-                    let (error_code, error_message) = told(refusal);
+                    let (error_code, error_message) = error_fields(refusal);
                     PartitionResult { partition, error_code, error_message, ..Default::default() }
                 }
             });
         }
         results.push(ReadStateSummaryResult { topic_id, partitions });
     }
-    asked.answer(Response { results })
+    handler.respond(Response { results })
 }

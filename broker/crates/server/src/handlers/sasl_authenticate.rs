@@ -6,7 +6,7 @@ use protocol_codec::messages::sasl_authenticate::{Request, Response};
 
 use crate::broker::Broker;
 use crate::response::MaybeLast;
-use crate::response::{Answered, Fault, Reply};
+use crate::response::{CompletedRequest, Fault, Reply};
 
 pub async fn handle(
     broker: &Broker,
@@ -21,13 +21,13 @@ pub async fn handle(
 ///
 /// # Errors
 /// A fault that closes the connection if authentication fails.
-pub async fn bare_message(
+pub async fn raw_token(
     broker: &Broker,
     context: &RequestContext,
     message: &[u8],
-) -> Result<Answered, Fault> {
+) -> Result<CompletedRequest, Fault> {
     let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
-    let answer = answers::bare_message(broker.authenticator(), client, wall_ms, message).await;
-    let answer = answer.ok_or(Fault::Refused(None))?;
-    Ok(Reply::Response(crate::response::Response::bare(&answer)).into())
+    let response = answers::bare_message(broker.authenticator(), client, wall_ms, message).await;
+    let response = response.ok_or(Fault::Refused(None))?;
+    Ok(Reply::Response(crate::response::Response::bare(&response)).into())
 }

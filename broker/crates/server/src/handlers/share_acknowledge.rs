@@ -7,9 +7,9 @@ use protocol_codec::messages::share_acknowledge::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, Request, Response, ShareAcknowledgeTopicResponse,
 };
 
-use super::share_partition::{Lookup, ack_batches, member, settled};
+use super::share_partition::{ShareLookup, ack_batches, await_acks, member};
 use crate::broker::Broker;
-use crate::share::session::{FINAL_EPOCH, Member};
+use crate::share::session::{FINAL_EPOCH, SessionMember};
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let member = member(broker, context, request.group_id.as_ref(), request.member_id.as_ref());
@@ -27,41 +27,41 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 async fn acknowledge(
     broker: &Broker,
     context: &RequestContext,
-    member: &Member,
+    member: &SessionMember,
     request: Request,
 ) -> Response {
-    let mut lookup = Lookup::new(broker, context);
+    let mut lookup = ShareLookup::new(broker, context);
     let may_renew = request.is_renew_ack;
-    let mut said = Vec::new();
+    let mut pending = Vec::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
-            let place = (topic.topic_id, partition.partition_index);
+            let key = (topic.topic_id, partition.partition_index);
             let batches = ack_batches!(partition.acknowledgement_batches);
-            said.push((place, lookup.acknowledge(member, place, &batches, may_renew)));
+            pending.push((key, lookup.acknowledge(member, key, &batches, may_renew)));
         }
     }
     let acquisition_lock_timeout_ms = lookup.lock_timeout_ms(&member.group);
     let mut response = Response { acquisition_lock_timeout_ms, ..Default::default() };
-    for (place, said) in said {
-        let (error, error_message) = settled(said).await;
+    for (key, pending) in pending {
+        let (error, error_message) = await_acks(pending).await;
         let mut data = PartitionData {
-            partition_index: place.1,
+            partition_index: key.1,
             error_code: error.into(),
             error_message,
             ..Default::default()
         };
         if error == ErrorCode::NotLeaderOrFollower
-            && let Some(now) = lookup.leadership(place)
+            && let Some(current) = lookup.leadership(key)
         {
             data.current_leader =
-                LeaderIdAndEpoch { leader_id: now.leader, leader_epoch: now.epoch };
-            name_node(&mut response, &lookup, now.leader);
+                LeaderIdAndEpoch { leader_id: current.leader, leader_epoch: current.epoch };
+            add_node_endpoint(&mut response, &lookup, current.leader);
         }
         let topics = &mut response.responses;
-        match topics.iter_mut().find(|topic| topic.topic_id == place.0) {
+        match topics.iter_mut().find(|topic| topic.topic_id == key.0) {
             Some(topic) => topic.partitions.push(data),
             None => topics
-                .push(ShareAcknowledgeTopicResponse { topic_id: place.0, partitions: vec![data] }),
+                .push(ShareAcknowledgeTopicResponse { topic_id: key.0, partitions: vec![data] }),
         }
     }
     if request.share_session_epoch == FINAL_EPOCH {
@@ -71,13 +71,14 @@ async fn acknowledge(
     response
 }
 
-fn name_node(response: &mut Response, lookup: &Lookup<'_>, node_id: i32) {
+fn add_node_endpoint(response: &mut Response, lookup: &ShareLookup<'_>, node_id: i32) {
     if response.node_endpoints.iter().any(|node| node.node_id == node_id) {
         return;
     }
     let listener = &lookup.context.connection.listener;
-    if let Some(at) = lookup.broker.endpoint(node_id, listener) {
-        let node = NodeEndpoint { node_id, host: at.host, port: at.port, rack: at.rack };
+    if let Some(address) = lookup.broker.endpoint(node_id, listener) {
+        let node =
+            NodeEndpoint { node_id, host: address.host, port: address.port, rack: address.rack };
         response.node_endpoints.push(node);
     }
 }

@@ -6,17 +6,17 @@ use broker_security::context::RequestContext;
 use protocol_codec::StrBytes;
 use protocol_codec::messages::share_group_describe::{DescribedGroup, Request, Response};
 
-use super::group_describe::{HIDDEN, describe, hide_topics};
+use super::group_describe::{UNAUTHORIZED_TOPICS, describe, hide_topics};
 use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let Request { group_ids, include_authorized_operations } = request;
-    let ask = async |ids| {
+    let query = async |ids| {
         let mut groups = broker.groups().describe_share_groups(ids).await;
-        hide_topics(broker, context, &mut groups, topics, HIDDEN);
+        hide_topics(broker, context, &mut groups, topics, UNAUTHORIZED_TOPICS);
         groups
     };
-    let groups = describe(broker, context, group_ids, include_authorized_operations, ask).await;
+    let groups = describe(broker, context, group_ids, include_authorized_operations, query).await;
     Response { groups, ..Default::default() }
 }
 

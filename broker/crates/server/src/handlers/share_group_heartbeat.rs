@@ -5,17 +5,17 @@ use controller::image::features::SHARE_VERSION;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 
-use super::group_heartbeat::{admit, admit_topics, client};
+use super::group_heartbeat::{authorize_group, authorize_topics, client};
 use super::share_partition::is_valid_member_id;
 use crate::broker::Broker;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let topics = request.subscribed_topic_names.iter().flatten().map(|topic| &**topic);
-    let admitted = admit(broker, context, SHARE_VERSION, &request.group_id)
+    let admitted = authorize_group(broker, context, SHARE_VERSION, &request.group_id)
         .and_then(|()| {
             is_valid_member_id(&request.member_id).then_some(()).ok_or(ErrorCode::InvalidRequest)
         })
-        .and_then(|()| admit_topics(broker, context, topics));
+        .and_then(|()| authorize_topics(broker, context, topics));
     if let Err(error) = admitted {
         return Response { error_code: error.into(), ..Response::default() };
     }

@@ -14,8 +14,8 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use super::absent::absent;
 use crate::broker::Broker;
 use crate::replication::Leadership;
-use crate::share::leader::{AckFailure, Settled, ShareLeader};
-use crate::share::session::{Member, Place};
+use crate::share::leader::{AckFailure, AckReceiver, ShareLeader};
+use crate::share::session::{SessionMember, TopicIdPartition};
 
 /// An acknowledgement batch as it appears in the request, before validation.
 #[derive(Debug, Clone)]
@@ -77,28 +77,28 @@ pub fn member(
     context: &RequestContext,
     group: Option<&StrBytes>,
     member: Option<&StrBytes>,
-) -> Result<Member, ErrorCode> {
+) -> Result<SessionMember, ErrorCode> {
     let group = group.ok_or(ErrorCode::InvalidRequest)?;
     check_group_access(broker, context, Operation::Read, group)?;
     let member = member.filter(|id| is_valid_member_id(id));
-    Ok(Member::new(group, member.ok_or(ErrorCode::InvalidRequest)?))
+    Ok(SessionMember::new(group, member.ok_or(ErrorCode::InvalidRequest)?))
 }
 
 /// Looks up share partitions and caches authorization results for one request.
 #[derive(Debug)]
-pub struct Lookup<'a> {
+pub struct ShareLookup<'a> {
     pub broker: &'a Broker,
     pub context: &'a RequestContext,
     pub image: Arc<MetadataImage>,
     /// The cached Read permission for each topic looked up so far.
     may_read: HashMap<Uuid, bool>,
-    /// Whether [`Lookup::reauthorize`] has checked the group since `image` was loaded.
+    /// Whether [`ShareLookup::reauthorize`] has checked the group since `image` was loaded.
     may_read_group: bool,
     /// The group's acquisition lock duration, once one of its partitions has been looked up.
     lock_ms: Option<i64>,
 }
 
-impl<'a> Lookup<'a> {
+impl<'a> ShareLookup<'a> {
     /// Creates a lookup on the current metadata image.
     pub fn new(broker: &'a Broker, context: &'a RequestContext) -> Self {
         let (image, may_read) = (broker.image(), HashMap::new());
@@ -139,19 +139,19 @@ impl<'a> Lookup<'a> {
     pub fn leader(
         &mut self,
         group: &StrBytes,
-        place: Place,
+        partition_key: TopicIdPartition,
     ) -> Result<Arc<ShareLeader>, ErrorCode> {
-        let (topic_id, index) = place;
+        let (topic_id, index) = partition_key;
         let Self { broker, context, image, may_read, lock_ms, .. } = self;
         let topic = image.topics.by_id(&topic_id).ok_or(ErrorCode::UnknownTopicId)?;
         let resource = Resource::Topic(&topic.name);
-        let asked = may_read.entry(topic_id);
-        if !*asked.or_insert_with(|| broker.allows(context, Operation::Read, resource)) {
+        let cached = may_read.entry(topic_id);
+        if !*cached.or_insert_with(|| broker.allows(context, Operation::Read, resource)) {
             return Err(ErrorCode::TopicAuthorizationFailed);
         }
         let topics = broker.replicas().topics();
-        let here = topics.by_id(&topic_id).and_then(|topic| topic.partition(index));
-        let partition = here.ok_or_else(|| absent(Some(topic), index))?;
+        let local = topics.by_id(&topic_id).and_then(|topic| topic.partition(index));
+        let partition = local.ok_or_else(|| absent(Some(topic), index))?;
         if !partition.is_leader() || partition.is_suspended() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
@@ -169,7 +169,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// Returns the partition's current leader, for clients that contacted the wrong broker.
-    pub fn leadership(&self, (topic_id, index): Place) -> Option<Leadership> {
+    pub fn leadership(&self, (topic_id, index): TopicIdPartition) -> Option<Leadership> {
         let partition = self.image.topics.by_id(&topic_id)?.partition(index)?;
         Some(Leadership { leader: partition.leader, epoch: partition.leader_epoch })
     }
@@ -181,31 +181,33 @@ impl<'a> Lookup<'a> {
     /// The batches are invalid, the partition is not available here, or the member does not hold the records.
     pub fn acknowledge(
         &mut self,
-        member: &Member,
-        place: Place,
+        member: &SessionMember,
+        partition_key: TopicIdPartition,
         batches: &[AckBatch],
         may_renew: bool,
-    ) -> Result<Option<Settled>, AckFailure> {
-        self.image.topics.by_id(&place.0).ok_or(ErrorCode::UnknownTopicId)?;
-        let acks = acks(batches, may_renew)?;
-        let leader = self.leader(&member.group, place)?;
+    ) -> Result<Option<AckReceiver>, AckFailure> {
+        self.image.topics.by_id(&partition_key.0).ok_or(ErrorCode::UnknownTopicId)?;
+        let acks = parse_acks(batches, may_renew)?;
+        let leader = self.leader(&member.group, partition_key)?;
         if acks.is_empty() {
             return Ok(None);
         }
         let now_ms = self.broker.clock().monotonic_ms();
-        let settled = leader.acknowledge(now_ms, &member.id, &acks);
-        if settled.is_ok() {
+        let persisted = leader.acknowledge(now_ms, &member.id, &acks);
+        if persisted.is_ok() {
             self.broker.metrics().shares.acknowledged(&acks);
         }
-        self.broker.shares().see_to(&leader);
-        settled
+        self.broker.shares().follow_up(&leader);
+        persisted
     }
 }
 
 /// Waits until the acknowledgements are persisted. Returns the error code and the error message for the response.
-pub async fn settled(said: Result<Option<Settled>, AckFailure>) -> (ErrorCode, Option<StrBytes>) {
-    let written = match said {
-        Ok(Some(settled)) => settled.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
+pub async fn await_acks(
+    pending: Result<Option<AckReceiver>, AckFailure>,
+) -> (ErrorCode, Option<StrBytes>) {
+    let written = match pending {
+        Ok(Some(persisted)) => persisted.await.unwrap_or(Err(ErrorCode::NotLeaderOrFollower)),
         Ok(None) => Ok(()),
         Err(failure) => return (failure.code(), failure.message()),
     };
@@ -214,15 +216,15 @@ pub async fn settled(said: Result<Option<Settled>, AckFailure>) -> (ErrorCode, O
 
 /// Converts batches to ranges with one acknowledgement type each. Offsets must increase, and a batch must have either
 /// one type or one per offset.
-fn acks(batches: &[AckBatch], may_renew: bool) -> Result<Vec<Ack>, ErrorCode> {
+fn parse_acks(batches: &[AckBatch], may_renew: bool) -> Result<Vec<Ack>, ErrorCode> {
     let (mut acks, mut previous_last) = (Vec::<Ack>::new(), -1);
     for batch in batches {
         let count =
             usize::try_from(batch.last.saturating_sub(batch.first).saturating_add(1)).unwrap_or(0);
-        let is_sound = count > 0
+        let is_valid = count > 0
             && batch.first >= previous_last
             && (batch.types.len() == 1 || batch.types.len() == count);
-        if !is_sound {
+        if !is_valid {
             return Err(ErrorCode::InvalidRequest);
         }
         previous_last = batch.last;
@@ -234,8 +236,8 @@ fn acks(batches: &[AckBatch], may_renew: bool) -> Result<Vec<Ack>, ErrorCode> {
             });
             continue;
         }
-        for (offset, one) in (batch.first..).zip(&batch.types) {
-            let kind = ack_type(*one, may_renew)?;
+        for (offset, code) in (batch.first..).zip(&batch.types) {
+            let kind = ack_type(*code, may_renew)?;
             let continues = |before: &&mut Ack| before.kind == kind && before.last + 1 == offset;
             match acks.last_mut().filter(continues) {
                 Some(before) => before.last = offset,
@@ -262,10 +264,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_taken_in_rows_and_only_in_order() {
+    fn merges_ack_ranges_and_rejects_invalid_batches() {
         let batch = |first, last, types: &[i8]| AckBatch { first, last, types: types.to_vec() };
         let rows = |batches: &[AckBatch], may_renew| {
-            let acks = acks(batches, may_renew)?;
+            let acks = parse_acks(batches, may_renew)?;
             Ok(acks.iter().map(|ack| (ack.first, ack.last, ack.kind)).collect::<Vec<_>>())
         };
         let good = [batch(3, 6, &[1]), batch(7, 10, &[2, 2, 0, 4])];

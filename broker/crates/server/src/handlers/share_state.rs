@@ -1,7 +1,7 @@
 //! Code shared by the five APIs that brokers send to a share coordinator.
 
 use broker_coordinator::share::coordinator::ShareCoordinator;
-use broker_coordinator::share::coordinator::event::{Question, Refusal};
+use broker_coordinator::share::coordinator::event::{Refusal, StateRequest};
 use broker_coordinator::share::coordinator::stamp::Stamp;
 use broker_coordinator::share::key::ShareKey;
 use broker_security::context::RequestContext;
@@ -10,18 +10,18 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use crate::broker::Broker;
 use crate::error_mapping::default_message;
-use crate::response::ToBroker;
+use crate::response::InterBrokerResponse;
 
 /// The context of one share state request.
 #[derive(Debug)]
-pub(super) struct Asked<'a> {
+pub(super) struct ShareStateHandler<'a> {
     broker: &'a Broker,
     group_id: &'a StrBytes,
     /// Whether the sender has ClusterAction permission.
     is_allowed: bool,
 }
 
-impl<'a> Asked<'a> {
+impl<'a> ShareStateHandler<'a> {
     pub(super) fn new(
         broker: &'a Broker,
         context: &RequestContext,
@@ -43,17 +43,17 @@ impl<'a> Asked<'a> {
     }
 
     /// Authorizes and validates `operation`, and returns the key of its share partition.
-    pub(super) fn about(
+    pub(super) fn validate(
         &self,
         topic: Uuid,
         partition: i32,
-        question: &Question,
+        operation: &StateRequest,
     ) -> Result<ShareKey, Refusal> {
-        let (leader_epoch, state_epoch) = match *question {
-            Question::Initialize { state_epoch, .. } => (0, state_epoch),
-            Question::Read { leader_epoch } => (leader_epoch, 0),
-            Question::Write { leader_epoch, state_epoch, .. } => (leader_epoch, state_epoch),
-            Question::Summarize | Question::Delete => (0, 0),
+        let (leader_epoch, state_epoch) = match *operation {
+            StateRequest::Initialize { state_epoch, .. } => (0, state_epoch),
+            StateRequest::Read { leader_epoch } => (leader_epoch, 0),
+            StateRequest::Write { leader_epoch, state_epoch, .. } => (leader_epoch, state_epoch),
+            StateRequest::Summarize | StateRequest::Delete => (0, 0),
         };
         match () {
             () if !self.is_allowed => Err(Resource::Cluster.denied().into()),
@@ -69,18 +69,18 @@ impl<'a> Asked<'a> {
         &self,
         topic: Uuid,
         partition: i32,
-        question: Question,
+        operation: StateRequest,
         stamp: Option<Stamp>,
     ) -> (i16, Option<StrBytes>) {
-        let done = match self.about(topic, partition, &question) {
-            Ok(key) => self.coordinator().change(&key, question, stamp).await,
+        let done = match self.validate(topic, partition, &operation) {
+            Ok(key) => self.coordinator().change(&key, operation, stamp).await,
             Err(refusal) => Err(refusal),
         };
-        done.map_or_else(told, |()| (ErrorCode::None.into(), None))
+        done.map_or_else(error_fields, |()| (ErrorCode::None.into(), None))
     }
 
-    pub(super) fn answer<R>(&self, response: R) -> ToBroker<R> {
-        ToBroker { response, is_allowed: self.is_allowed }
+    pub(super) fn respond<R>(&self, response: R) -> InterBrokerResponse<R> {
+        InterBrokerResponse { response, is_allowed: self.is_allowed }
     }
 }
 
@@ -89,7 +89,7 @@ fn invalid(message: &'static str) -> Refusal {
 }
 
 /// Returns the error code and message for the response.
-pub(super) fn told(refusal: Refusal) -> (i16, Option<StrBytes>) {
+pub(super) fn error_fields(refusal: Refusal) -> (i16, Option<StrBytes>) {
     let message = refusal.message.map(StrBytes::from_static);
     (refusal.error.into(), message.or_else(|| default_message(refusal.error)))
 }

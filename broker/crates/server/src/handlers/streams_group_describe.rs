@@ -12,7 +12,7 @@ use super::group_heartbeat::is_enabled;
 use crate::broker::Broker;
 
 /// Kafka's error message for a group with a topic that the client may not describe.
-const HIDDEN: &str =
+const UNAUTHORIZED_TOPICS: &str =
     "The described group uses topics that the client is not authorized to describe.";
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
@@ -20,12 +20,12 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     if !is_enabled(broker, STREAMS_VERSION) {
         return Response { groups: unsupported(group_ids), ..Default::default() };
     }
-    let ask = async |ids| {
+    let query = async |ids| {
         let mut groups = broker.groups().describe_streams_groups(ids).await;
-        hide_topics(broker, context, &mut groups, topics, HIDDEN);
+        hide_topics(broker, context, &mut groups, topics, UNAUTHORIZED_TOPICS);
         groups
     };
-    let groups = describe(broker, context, group_ids, include_authorized_operations, ask).await;
+    let groups = describe(broker, context, group_ids, include_authorized_operations, query).await;
     Response { groups, ..Default::default() }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use broker_coordinator::group::event::StreamsAnswer;
+use broker_coordinator::group::event::StreamsResponse;
 use broker_coordinator::group::streams::assigning::{MISSING_CLIENT_TAGS, MISSING_INTERNAL_TOPICS};
 use broker_security::context::RequestContext;
 use controller::image::features::STREAMS_VERSION;
@@ -13,7 +13,7 @@ use protocol_codec::messages::create_topics::{self, CreatableTopic, CreatableTop
 use protocol_codec::messages::streams_group_heartbeat::{Request, Response, Topology};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::group_heartbeat::{admit, admit_topics, client};
+use super::group_heartbeat::{authorize_group, authorize_topics, client};
 use crate::broker::Broker;
 use crate::handlers::create_topics as creation;
 use crate::handlers::produce::is_internal;
@@ -25,20 +25,20 @@ const VERSION_LONG_LAG: i16 = 1;
 const VERSION_CLIENT_TAGS: i16 = 1;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
-    if let Err(error) = admit(broker, context, STREAMS_VERSION, &request.group_id) {
-        return refused(error, None);
+    if let Err(error) = authorize_group(broker, context, STREAMS_VERSION, &request.group_id) {
+        return error_response(error, None);
     }
     let topics = request.topology.as_ref().map(topics_of).unwrap_or_default();
     if let Some(message) = illegal_topics(&topics) {
-        return refused(ErrorCode::StreamsInvalidTopology, Some(message));
+        return error_response(ErrorCode::StreamsInvalidTopology, Some(message));
     }
-    if let Err(error) = admit_topics(broker, context, topics.iter().copied()) {
-        return refused(error, None);
+    if let Err(error) = authorize_topics(broker, context, topics.iter().copied()) {
+        return error_response(error, None);
     }
     let (client, connection) = (client(context), context.connection.id);
     let groups = broker.groups().on_behalf_of(context.connection.principal());
-    let answer = groups.streams_group_heartbeat(client, connection, request).await;
-    let StreamsAnswer { mut response, missing } = answer;
+    let result = groups.streams_group_heartbeat(client, connection, request).await;
+    let StreamsResponse { mut response, missing } = result;
     if !missing.is_empty() {
         create(broker, context, &missing, &mut response).await;
     }
@@ -53,7 +53,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     response
 }
 
-fn refused(error: ErrorCode, message: Option<String>) -> Response {
+fn error_response(error: ErrorCode, message: Option<String>) -> Response {
     let error_message = message.map(StrBytes::from);
     Response { error_code: error.into(), error_message, ..Response::default() }
 }
@@ -70,16 +70,16 @@ fn topics_of(topology: &Topology) -> BTreeSet<&str> {
 }
 
 fn illegal_topics(topics: &BTreeSet<&str>) -> Option<String> {
-    let those = |is_wrong: fn(&str) -> bool| {
+    let list_matching = |is_wrong: fn(&str) -> bool| {
         let wrong: Vec<&str> = topics.iter().copied().filter(|topic| is_wrong(topic)).collect();
         (!wrong.is_empty()).then(|| wrong.join(","))
     };
-    if let Some(names) = those(is_internal) {
+    if let Some(names) = list_matching(is_internal) {
         return Some(format!(
             "Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited."
         ));
     }
-    let names = those(|topic| topic_name::invalid_reason(topic).is_some())?;
+    let names = list_matching(|topic| topic_name::invalid_reason(topic).is_some())?;
     Some(format!("Topic names {names} are not valid topic names."))
 }
 
@@ -98,10 +98,10 @@ async fn create(
     // The mutation quota rejects the topics in every version, because a throttled heartbeat could expire the member.
     let created = creation::create(broker, context, 0, request).await;
     // Another member may have created the topic first.
-    let is_there =
+    let exists =
         |code: i16| [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(i16::from).contains(&code);
     let failed: Vec<_> =
-        created.topics.into_iter().filter(|topic| !is_there(topic.error_code)).collect();
+        created.topics.into_iter().filter(|topic| !exists(topic.error_code)).collect();
     let denied = i16::from(ErrorCode::TopicAuthorizationFailed);
     let (denied, failed): (Vec<_>, Vec<_>) =
         failed.into_iter().partition(|topic| topic.error_code == denied);
@@ -119,7 +119,7 @@ async fn create(
         reasons.push(format!("Creation failed: {}.", causes.join(", ")));
     }
     let mut status = response.status.iter_mut().flatten();
-    if let Some(status) = status.find(|one| one.status_code == MISSING_INTERNAL_TOPICS) {
+    if let Some(status) = status.find(|entry| entry.status_code == MISSING_INTERNAL_TOPICS) {
         for reason in reasons {
             status.status_detail = StrBytes::from(format!("{}; {reason}", status.status_detail));
         }

@@ -6,7 +6,7 @@ use broker_security::context::RequestContext;
 use broker_security::{Resource, changes};
 use controller::command::MutatingClient;
 use controller::membership::VoterChange;
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
@@ -23,10 +23,10 @@ pub(crate) async fn submit(
     broker: &Broker,
     context: &RequestContext,
     command: Command,
-) -> Result<Outcome, ApiError> {
+) -> Result<CommandOutcome, ApiError> {
     let outcome = broker.controller().submit(command.clone()).await;
     let outcome = outcome.map_err(|error| ApiError::new(error.error_code(), error.to_string()))?;
-    changes::note(context, &command, &outcome);
+    changes::log_changes(context, &command, &outcome);
     Ok(outcome)
 }
 
@@ -35,13 +35,13 @@ pub(crate) async fn submit(
 pub(super) async fn submit_charged(
     broker: &Broker,
     context: &RequestContext,
-    refused_from: i16,
+    strict_quota_version: i16,
     command: Command,
-) -> (Result<Outcome, ApiError>, i32) {
-    let client = mutating_client(context, context.api_version >= refused_from);
+) -> (Result<CommandOutcome, ApiError>, i32) {
+    let client = mutating_client(context, context.api_version >= strict_quota_version);
     let command = client.charge(command, &broker.image().client_quotas);
     match submit(broker, context, command).await {
-        Ok(Outcome::Throttled { outcome, throttle_ms }) => {
+        Ok(CommandOutcome::Throttled { outcome, throttle_ms }) => {
             (Ok(*outcome), i32::try_from(throttle_ms).unwrap_or(i32::MAX))
         }
         other => (other, 0),
@@ -72,13 +72,13 @@ pub(super) async fn change_voters(
         return Err(ApiError::bare(ErrorCode::InconsistentClusterId));
     }
     match submit(broker, context, Command::ChangeVoters(change)).await? {
-        Outcome::ChangeVoters(result) => result,
+        CommandOutcome::ChangeVoters(result) => result,
         other => Err(unexpected(&other)),
     }
 }
 
 /// Logs an outcome that does not match its command, and returns an error. This is a bug, but no reason to panic.
-pub(crate) fn unexpected(outcome: &Outcome) -> ApiError {
+pub(crate) fn unexpected(outcome: &CommandOutcome) -> ApiError {
     tracing::error!(?outcome, "The controller returned an outcome that does not match the command");
     ApiError::bare(ErrorCode::UnknownServerError)
 }

@@ -9,8 +9,8 @@ use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::event::TxnCommit;
 use broker_coordinator::group::offsets::error_response;
-use broker_coordinator::transaction::event::Add;
-use broker_coordinator::transaction::state::{Partitions, Producer};
+use broker_coordinator::transaction::event::AddPartitions;
+use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use protocol_codec::messages::offset_commit::{
@@ -26,7 +26,7 @@ use storage::Verification;
 use super::offset_commit::{Committer, commit};
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
-use crate::transaction::verification::{ASKED_MAX, TransactionalApi, ask};
+use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
 
 /// The first version that identifies topics by id.
 const VERSION_TOPIC_IDS: i16 = 6;
@@ -35,20 +35,20 @@ const VERSIONS: TransactionalApi = TransactionalApi { adds_from: 5, abortable_fr
 
 /// A producer that commits offsets in a transaction.
 #[derive(Debug)]
-pub(super) struct InTransaction {
+pub(super) struct TxnCommitter {
     transactional_id: StrBytes,
-    producer: Producer,
+    producer: ProducerIdAndEpoch,
     version: i16,
 }
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let version = context.api_version;
-    let committer = InTransaction {
+    let committer = TxnCommitter {
         transactional_id: request.transactional_id,
-        producer: Producer { id: request.producer_id, epoch: request.producer_epoch },
+        producer: ProducerIdAndEpoch { id: request.producer_id, epoch: request.producer_epoch },
         version,
     };
-    let asked = offset_commit::Request {
+    let commit_request = offset_commit::Request {
         group_id: request.group_id,
         generation_id_or_member_epoch: request.generation_id_or_member_epoch,
         member_id: request.member_id,
@@ -58,12 +58,12 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     };
     let by_id = version >= VERSION_TOPIC_IDS;
     let id = Resource::TransactionalId(&committer.transactional_id);
-    let answer = if broker.allows(context, Operation::Write, id) {
-        commit(broker, context, by_id, Committer::Producer(committer), asked).await
+    let response = if broker.allows(context, Operation::Write, id) {
+        commit(broker, context, by_id, Committer::Producer(committer), commit_request).await
     } else {
-        error_response(&asked, id.denied())
+        error_response(&commit_request, id.denied())
     };
-    let topics = answer.topics.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
+    let topics = response.topics.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
         partitions: topic
@@ -92,7 +92,7 @@ fn topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
     }
 }
 
-impl InTransaction {
+impl TxnCommitter {
     /// Commits the offsets. The topics in `request` must exist and have their names resolved.
     pub(super) async fn commit(
         self,
@@ -104,11 +104,11 @@ impl InTransaction {
         if request.group_id.is_empty() {
             return error_response(&request, ErrorCode::InvalidGroupId);
         }
-        if let Some(error) = refused_by_log(broker, &request.group_id, self.producer) {
+        if let Some(error) = fencing_error(broker, &request.group_id, self.producer) {
             return error_response(&request, error);
         }
-        let mut verification = VERSIONS.unasked(self.version, &broker.config());
-        for _ in 0..ASKED_MAX {
+        let mut verification = VERSIONS.initial_verification(self.version, &broker.config());
+        for _ in 0..VERIFICATIONS_MAX {
             let commit = TxnCommit {
                 producer_id: self.producer.id,
                 producer_epoch: self.producer.epoch,
@@ -131,12 +131,12 @@ impl InTransaction {
     /// Verifies that the group's `__consumer_offsets` partition belongs to the transaction.
     async fn verify(&self, broker: &Broker, group_id: &str) -> Result<(), ErrorCode> {
         let index = broker.groups().partition_for(group_id);
-        let add = Add {
+        let add = AddPartitions {
             transactional_id: self.transactional_id.clone(),
             producer: self.producer,
             partitions: Partitions::from([(OFFSETS_TOPIC.into(), BTreeSet::from([index]))]),
         };
-        match ask(broker.transaction_context(), VERSIONS.question(self.version), add).await {
+        match verify(broker.transaction_context(), VERSIONS.mode(self.version), add).await {
             Ok(missing) if missing.is_empty() => Ok(()),
             Ok(_) => Err(VERSIONS.not_in_transaction(self.version)),
             Err(ErrorCode::ConcurrentTransactions) => Err(ErrorCode::ConcurrentTransactions),
@@ -149,7 +149,11 @@ impl InTransaction {
 
 /// Returns the error if the log would reject this producer as fenced. Checking first matters because a rejected write
 /// forces a reload of all groups in the partition.
-fn refused_by_log(broker: &Broker, group_id: &str, producer: Producer) -> Option<ErrorCode> {
+fn fencing_error(
+    broker: &Broker,
+    group_id: &str,
+    producer: ProducerIdAndEpoch,
+) -> Option<ErrorCode> {
     let index = broker.groups().partition_for(group_id);
     let partition = broker.replicas().partition(OFFSETS_TOPIC, index)?;
     let (log, _) = partition.leader_log(-1).ok()?;

@@ -1,7 +1,7 @@
 //! UnregisterBroker: removes the registration of a decommissioned broker.
 
 use broker_security::context::RequestContext;
-use controller::{Command, Outcome};
+use controller::{Command, CommandOutcome};
 use protocol_codec::messages::unregister_broker::{Request, Response};
 
 use crate::broker::Broker;
@@ -10,7 +10,7 @@ use crate::handlers::submit::{code_and_message, submit, unexpected};
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let command = Command::UnregisterBroker { broker_id: request.broker_id };
     let result = match submit(broker, context, command).await {
-        Ok(Outcome::UnregisterBroker(result)) => result,
+        Ok(CommandOutcome::UnregisterBroker(result)) => result,
         Ok(other) => Err(unexpected(&other)),
         Err(error) => Err(error),
     };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_security::context::RequestContext;
 use controller::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
-use controller::{ApiError, Command, Outcome};
+use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::StrBytes;
 use protocol_codec::messages::update_features::{
     FeatureUpdateKey, Request, Response, UpdatableFeatureResult,
@@ -21,7 +21,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
     let validate_only = request.validate_only;
     let command = Command::UpdateFeatures(UpdateFeatures { updates, validate_only });
     let updated = match submit(broker, context, command).await {
-        Ok(Outcome::UpdateFeatures(result)) => result.map_err(of_all),
+        Ok(CommandOutcome::UpdateFeatures(result)) => result.map_err(top_level_error),
         Ok(other) => Err(unexpected(&other)),
         Err(error) => Err(error),
     };
@@ -53,7 +53,7 @@ fn update(update: &FeatureUpdateKey) -> FeatureUpdate {
 }
 
 /// Wraps the error for one feature in Kafka's top-level message.
-fn of_all(error: ApiError) -> ApiError {
+fn top_level_error(error: ApiError) -> ApiError {
     let reason = error.message.unwrap_or_default();
     let message = format!(
         "The update failed for all features since the following feature had an error: {reason}"

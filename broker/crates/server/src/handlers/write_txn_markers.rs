@@ -12,21 +12,21 @@ use protocol_codec::records::control::EndTransactionMarker;
 use storage::{EndTransaction, TransactionVersion};
 
 use crate::broker::Broker;
-use crate::response::ToBroker;
+use crate::response::InterBrokerResponse;
 use crate::transaction::markers;
 
 pub async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
-) -> ToBroker<Response> {
-    let is_allowed = broker.shows(context, Operation::Alter, Resource::Cluster)
+) -> InterBrokerResponse<Response> {
+    let is_allowed = broker.is_visible(context, Operation::Alter, Resource::Cluster)
         || broker.allows(context, Operation::ClusterAction, Resource::Cluster);
     let mut results = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
         results.push(write(broker, marker, is_allowed).await);
     }
-    ToBroker { response: Response { markers: results }, is_allowed }
+    InterBrokerResponse { response: Response { markers: results }, is_allowed }
 }
 
 async fn write(

@@ -10,8 +10,8 @@ use storage::SegmentError;
 use storage::fs::Fs;
 use storage::inspect::batch_file::scan;
 
-use super::Obstacles;
-use super::partitions::Found;
+use super::ImportErrors;
+use super::partitions::LocatedPartitions;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const TRANSACTIONS_TOPIC: &str = "__transaction_state";
@@ -25,7 +25,7 @@ const ENDED: [i8; 4] = [0, 4, 5, 6];
 
 /// The counts found in the internal topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Coordinators {
+pub struct CoordinatorCounts {
     /// Groups of any protocol, including those that only have offsets.
     pub groups: usize,
     pub transactional_ids: usize,
@@ -33,7 +33,7 @@ pub struct Coordinators {
 
 /// An error while scanning an internal topic.
 #[derive(Debug, thiserror::Error)]
-enum LookError {
+enum ScanError {
     #[error(transparent)]
     Segment(#[from] SegmentError),
     #[error("cannot read a record of {topic} at offset {offset}: {source}")]
@@ -43,11 +43,15 @@ enum LookError {
 }
 
 /// Reads the internal topics.
-pub(super) fn look(fs: &dyn Fs, found: &Found, obstacles: &mut Obstacles) -> Coordinators {
+pub(super) fn scan_internal_topics(
+    fs: &dyn Fs,
+    located: &LocatedPartitions,
+    errors: &mut ImportErrors,
+) -> CoordinatorCounts {
     let mut groups = Groups::default();
     let mut transactions = Transactions::default();
-    for folder in &found.folders {
-        let looked = match &*folder.partition.topic {
+    for folder in &located.folders {
+        let result = match &*folder.partition.topic {
             OFFSETS_TOPIC => scan(fs, &folder.path, |batch| {
                 each_record(OFFSETS_TOPIC, batch, |key, value| groups.replay(key, value))
             }),
@@ -56,26 +60,26 @@ pub(super) fn look(fs: &dyn Fs, found: &Found, obstacles: &mut Obstacles) -> Coo
             }),
             _ => Ok(()),
         };
-        if let Err(error) = looked {
-            obstacles.0.push(error.to_string());
+        if let Err(error) = result {
+            errors.0.push(error.to_string());
         }
     }
-    obstacles.0.extend(transactions.obstacles());
-    Coordinators { groups: groups.0.len(), transactional_ids: transactions.states.len() }
+    errors.0.extend(transactions.open_transaction_errors());
+    CoordinatorCounts { groups: groups.0.len(), transactional_ids: transactions.states.len() }
 }
 
 /// Calls `visit` with the key and value of every non-control record.
 fn each_record(
     topic: &'static str,
     batch: &Batch,
-    mut show: impl FnMut(Bytes, Option<Bytes>) -> Result<(), DecodeError>,
-) -> Result<(), LookError> {
+    mut visit: impl FnMut(Bytes, Option<Bytes>) -> Result<(), DecodeError>,
+) -> Result<(), ScanError> {
     let header = batch.header();
     if header.attributes.is_control() {
         return Ok(());
     }
     let offset = header.base_offset;
-    let failed = |reason: String| LookError::Batch { topic, offset, reason };
+    let failed = |reason: String| ScanError::Batch { topic, offset, reason };
     let view = batch.view();
     let plain = view.plain_records(DECOMPRESSED_BATCH_BYTES_MAX);
     for record in &plain.map_err(|error| failed(error.to_string()))? {
@@ -83,7 +87,7 @@ fn each_record(
         let Some(key) = record.key else { continue };
         let offset = header.offset_of(record.offset_delta);
         let value = record.value.map(Bytes::copy_from_slice);
-        show(Bytes::copy_from_slice(key), value).map_err(|source| LookError::Record {
+        visit(Bytes::copy_from_slice(key), value).map_err(|source| ScanError::Record {
             topic,
             offset,
             source,
@@ -138,7 +142,7 @@ impl Transactions {
         Ok(())
     }
 
-    fn obstacles(&self) -> impl Iterator<Item = String> {
+    fn open_transaction_errors(&self) -> impl Iterator<Item = String> {
         let open = self.states.iter().filter(|(_, state)| !ENDED.contains(state));
         open.map(|(id, _)| {
             format!(

@@ -9,7 +9,7 @@ use storage::files::dir_lock::{DirLock, LOCK_FILE, LockError};
 use storage::files::meta_properties::{MetaProperties, MetaPropertiesError};
 use storage::fs::Fs;
 
-use super::{Obstacles, Source, shown};
+use super::{ImportErrors, ImportSource, display_path};
 
 const META_PROPERTIES: &str = storage::files::meta_properties::META_PROPERTIES_FILE;
 
@@ -34,7 +34,11 @@ pub(super) struct LogDir {
 impl Directories {
     /// Locks and reads the directories without creating anything. A directory without a lock file is unused, and is
     /// locked later by [`Self::lock_all`]. If Kafka `has_run`, it must have shut down cleanly.
-    pub(super) fn open(fs: &dyn Fs, source: &Source, has_run: bool) -> Result<Self, Obstacles> {
+    pub(super) fn open(
+        fs: &dyn Fs,
+        source: &ImportSource,
+        has_run: bool,
+    ) -> Result<Self, ImportErrors> {
         let metadata_dir = source.metadata_dir()?.clone();
         let mut dirs = source.log_dirs.clone();
         if !dirs.contains(&metadata_dir) {
@@ -42,35 +46,36 @@ impl Directories {
         }
         let (mut locks, mut unlocked) = (Vec::new(), Vec::new());
         for dir in &dirs {
-            let io = |error| Obstacles::one(format!("cannot read {}: {error}", dir.display()));
+            let io =
+                |error| ImportErrors::single(format!("cannot read {}: {error}", dir.display()));
             fs.list(dir).map_err(io)?;
             if fs.exists(&dir.join(LOCK_FILE)).map_err(io)? {
-                locks.push(DirLock::acquire(fs, dir).map_err(|error| held(&error))?);
+                locks.push(DirLock::acquire(fs, dir).map_err(|error| in_use_error(&error))?);
             } else {
                 unlocked.push(dir.clone());
             }
         }
-        is_kafkas(fs, &metadata_dir, has_run)?;
-        let mut found = Obstacles(Vec::new());
+        check_kafka_metadata(fs, &metadata_dir, has_run)?;
+        let mut errors = ImportErrors(Vec::new());
         let mut metas = Vec::new();
         for dir in &dirs {
             match meta_properties(fs, dir) {
                 Ok(meta) => metas.push((dir, meta)),
-                Err(sentence) => found.0.push(sentence),
+                Err(message) => errors.0.push(message),
             }
             if has_run
                 && source.log_dirs.contains(dir)
                 && !matches!(clean_shutdown::read(fs, dir), Ok(Some(_)))
             {
-                found.0.push(format!(
+                errors.0.push(format!(
                     "{} is missing: Kafka did not stop cleanly, and its logs need recovery; start \
                      Kafka and stop it with SIGTERM",
-                    shown(dir, CLEAN_SHUTDOWN_FILE)
+                    display_path(dir, CLEAN_SHUTDOWN_FILE)
                 ));
             }
         }
-        found.check()?;
-        let (cluster_id, node_id) = one_node(source, &metas)?;
+        errors.check()?;
+        let (cluster_id, node_id) = common_identity(source, &metas)?;
         let mut log_dirs = Vec::new();
         for (dir, meta) in metas {
             let id = meta.directory_id.ok_or_else(|| no_directory_id(dir))?;
@@ -82,44 +87,48 @@ impl Directories {
     }
 
     /// Locks the remaining directories.
-    pub(super) fn lock_all(&mut self, fs: &dyn Fs) -> Result<(), Obstacles> {
+    pub(super) fn lock_all(&mut self, fs: &dyn Fs) -> Result<(), ImportErrors> {
         for dir in self.unlocked.drain(..) {
-            self.locks.push(DirLock::acquire(fs, &dir).map_err(|error| held(&error))?);
+            self.locks.push(DirLock::acquire(fs, &dir).map_err(|error| in_use_error(&error))?);
         }
         Ok(())
     }
 }
 
-fn held(error: &LockError) -> Obstacles {
-    Obstacles::one(format!("{error} Stop Kafka first."))
+fn in_use_error(error: &LockError) -> ImportErrors {
+    ImportErrors::single(format!("{error} Stop Kafka first."))
 }
 
 /// Checks that Kafka's metadata exists and that the Barnabas metadata does not.
-fn is_kafkas(fs: &dyn Fs, metadata_dir: &Path, has_run: bool) -> Result<(), Obstacles> {
+fn check_kafka_metadata(
+    fs: &dyn Fs,
+    metadata_dir: &Path,
+    has_run: bool,
+) -> Result<(), ImportErrors> {
     let exists = |name: &str| {
         let path = metadata_dir.join(name);
-        let io = |error| Obstacles::one(format!("cannot read {}: {error}", path.display()));
+        let io = |error| ImportErrors::single(format!("cannot read {}: {error}", path.display()));
         fs.exists(&path).map_err(io)
     };
     if exists(METADATA_FOLDER)? {
-        return Err(Obstacles::one(format!(
+        return Err(ImportErrors::single(format!(
             "{} exists: Barnabas uses this directory already, start it with barnabas server",
-            shown(metadata_dir, METADATA_FOLDER)
+            display_path(metadata_dir, METADATA_FOLDER)
         )));
     }
     if has_run && !exists(KAFKA_METADATA_FOLDER)? {
-        return Err(Obstacles::one(format!(
+        return Err(ImportErrors::single(format!(
             "{} is missing: this is not the data of Kafka in KRaft mode. If metadata.log.dir is \
              set, pass server.properties instead of the directory. A ZooKeeper cluster must first \
              be migrated to KRaft with Kafka 3.9",
-            shown(metadata_dir, KAFKA_METADATA_FOLDER)
+            display_path(metadata_dir, KAFKA_METADATA_FOLDER)
         )));
     }
     Ok(())
 }
 
 fn meta_properties(fs: &dyn Fs, dir: &Path) -> Result<MetaProperties, String> {
-    let file = shown(dir, META_PROPERTIES);
+    let file = display_path(dir, META_PROPERTIES);
     match MetaProperties::read(fs, dir) {
         Ok(Some(meta)) => Ok(meta),
         Ok(None) => Err(format!("{file} is missing: this is not a Kafka log directory")),
@@ -131,34 +140,34 @@ fn meta_properties(fs: &dyn Fs, dir: &Path) -> Result<MetaProperties, String> {
     }
 }
 
-fn no_directory_id(dir: &Path) -> Obstacles {
-    Obstacles::one(format!(
+fn no_directory_id(dir: &Path) -> ImportErrors {
+    ImportErrors::single(format!(
         "{} has no directory.id, which Kafka writes since 3.7: start Kafka 4 on it and stop it",
-        shown(dir, META_PROPERTIES)
+        display_path(dir, META_PROPERTIES)
     ))
 }
 
 /// Checks that all directories belong to the same, expected cluster and node, and returns those ids.
-fn one_node(
-    source: &Source,
+fn common_identity(
+    source: &ImportSource,
     metas: &[(&PathBuf, MetaProperties)],
-) -> Result<(String, i32), Obstacles> {
+) -> Result<(String, i32), ImportErrors> {
     let mut cluster_id = source.cluster_id.clone();
     let mut node_id = source.node_id;
-    let mut found = Obstacles(Vec::new());
+    let mut errors = ImportErrors(Vec::new());
     for (dir, meta) in metas {
-        let file = shown(dir, META_PROPERTIES);
+        let file = display_path(dir, META_PROPERTIES);
         let expected = cluster_id.get_or_insert_with(|| meta.cluster_id.clone());
         if meta.cluster_id != *expected {
             let other = &meta.cluster_id;
-            found.0.push(format!("{file} belongs to cluster {other}, expected {expected}"));
+            errors.0.push(format!("{file} belongs to cluster {other}, expected {expected}"));
         }
         let expected = *node_id.get_or_insert(meta.node_id);
         if meta.node_id != expected {
             let other = meta.node_id;
-            found.0.push(format!("{file} belongs to node {other}, expected node.id {expected}"));
+            errors.0.push(format!("{file} belongs to node {other}, expected node.id {expected}"));
         }
     }
-    found.check()?;
+    errors.check()?;
     Ok((cluster_id.unwrap_or_default(), node_id.unwrap_or_default()))
 }

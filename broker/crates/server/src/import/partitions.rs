@@ -10,20 +10,20 @@ use controller::image::{LogPosition, MetadataImage, apply};
 use protocol_codec::Uuid;
 use storage::TopicPartition;
 use storage::fs::Fs;
-use storage::inspect::survey::{FoundPartition, open_transactions, survey};
+use storage::inspect::survey::{SurveyedPartition, open_transactions, survey};
 
 use super::directories::{Directories, LogDir};
-use super::{Obstacles, shown};
+use super::{ImportErrors, display_path};
 
 /// The partition folders found on disk.
 #[derive(Debug, Default)]
-pub(super) struct Found {
-    pub(super) folders: Vec<Folder>,
+pub(super) struct LocatedPartitions {
+    pub(super) folders: Vec<PartitionFolder>,
     /// Folders that belong to no topic.
     pub(super) strays: Vec<PathBuf>,
 }
 
-impl Found {
+impl LocatedPartitions {
     /// Returns each log directory with the number of partitions in it.
     pub(super) fn partitions_per_dir(&self, directories: &Directories) -> Vec<(PathBuf, usize)> {
         let count = |dir: &LogDir| self.folders.iter().filter(|f| f.directory == dir.id).count();
@@ -32,7 +32,7 @@ impl Found {
 }
 
 #[derive(Debug)]
-pub(super) struct Folder {
+pub(super) struct PartitionFolder {
     pub(super) partition: TopicPartition,
     pub(super) path: PathBuf,
     /// The id of the directory that holds it.
@@ -44,16 +44,16 @@ pub(super) fn locate(
     fs: &dyn Fs,
     directories: &Directories,
     image: &mut MetadataImage,
-    obstacles: &mut Obstacles,
-) -> Result<Found, Obstacles> {
-    obstacles.0.extend(directories_missing(directories, image));
-    let mut found = Found::default();
+    errors: &mut ImportErrors,
+) -> Result<LocatedPartitions, ImportErrors> {
+    errors.0.extend(directories_missing(directories, image));
+    let mut found = LocatedPartitions::default();
     for dir in &directories.log_dirs {
         let survey = survey(fs, &dir.path).map_err(|error| {
-            Obstacles::one(format!("cannot read {}: {error}", dir.path.display()))
+            ImportErrors::single(format!("cannot read {}: {error}", dir.path.display()))
         })?;
-        for path in survey.moving {
-            obstacles.0.push(format!(
+        for path in survey.future_replicas {
+            errors.0.push(format!(
                 "{} is being moved to another log directory: let Kafka finish the move, or cancel \
                  it with kafka-reassign-partitions.sh",
                 path.display()
@@ -63,21 +63,21 @@ pub(super) fn locate(
         for folder in survey.partitions {
             match belongs(image, &folder) {
                 Ok(true) => {
-                    let FoundPartition { partition, path, .. } = folder;
-                    found.folders.push(Folder { partition, path, directory: dir.id });
+                    let SurveyedPartition { partition, path, .. } = folder;
+                    found.folders.push(PartitionFolder { partition, path, directory: dir.id });
                 }
                 Ok(false) => found.strays.push(folder.path),
-                Err(sentence) => obstacles.0.push(sentence),
+                Err(message) => errors.0.push(message),
             }
         }
     }
-    let places = places(&found, obstacles);
-    let records = moved(directories.node_id, image, &places, obstacles);
+    let locations = partition_directories(&found, errors);
+    let records = directory_corrections(directories.node_id, image, &locations, errors);
     for folder in &found.folders {
-        obstacles.0.extend(transactions(fs, folder));
+        errors.0.extend(transactions(fs, folder));
     }
     let LogPosition { index, term } = image.last_applied;
-    *image = apply(image, LogPosition { index, term }, &records).map_err(Obstacles::one)?;
+    *image = apply(image, LogPosition { index, term }, &records).map_err(ImportErrors::single)?;
     Ok(found)
 }
 
@@ -87,18 +87,19 @@ fn directories_missing(directories: &Directories, image: &MetadataImage) -> Vec<
     let registered = image.brokers.get(directories.node_id);
     let registered = registered.map(|broker| broker.log_dirs.clone()).unwrap_or_default();
     let missing = registered.into_iter().filter(|id| !given.contains(id));
-    let sentence = |id| {
+    let message = |id| {
         format!(
             "Kafka used a log directory with the directory.id {id} that is not among those given: \
              pass the server.properties that lists all of log.dirs"
         )
     };
-    missing.map(sentence).collect()
+    missing.map(message).collect()
 }
 
 /// Returns whether the folder belongs to a partition in the metadata.
-fn belongs(image: &MetadataImage, folder: &FoundPartition) -> Result<bool, String> {
-    let file = shown(&folder.path, storage::files::partition_metadata::PARTITION_METADATA_FILE);
+fn belongs(image: &MetadataImage, folder: &SurveyedPartition) -> Result<bool, String> {
+    let file =
+        display_path(&folder.path, storage::files::partition_metadata::PARTITION_METADATA_FILE);
     let Some(topic) = image.topics.by_name(&folder.partition.topic) else { return Ok(false) };
     match &folder.topic_id {
         Err(error) => Err(format!("cannot read {file}: {error}")),
@@ -112,26 +113,29 @@ fn belongs(image: &MetadataImage, folder: &FoundPartition) -> Result<bool, Strin
 }
 
 /// Returns the directory of each partition, and reports partitions that are in two directories.
-fn places(found: &Found, obstacles: &mut Obstacles) -> HashMap<TopicPartition, Uuid> {
-    let mut places = HashMap::new();
+fn partition_directories(
+    found: &LocatedPartitions,
+    errors: &mut ImportErrors,
+) -> HashMap<TopicPartition, Uuid> {
+    let mut locations = HashMap::new();
     for folder in &found.folders {
-        if places.insert(folder.partition.clone(), folder.directory).is_some() {
-            obstacles.0.push(format!(
+        if locations.insert(folder.partition.clone(), folder.directory).is_some() {
+            errors.0.push(format!(
                 "{} exists in two log directories, one of which is {}: start Kafka and stop it to resolve this",
                 folder.partition,
                 folder.path.display()
             ));
         }
     }
-    places
+    locations
 }
 
 /// Returns the records that correct the directory assignments.
-fn moved(
+fn directory_corrections(
     node_id: i32,
     image: &MetadataImage,
-    places: &HashMap<TopicPartition, Uuid>,
-    obstacles: &mut Obstacles,
+    locations: &HashMap<TopicPartition, Uuid>,
+    errors: &mut ImportErrors,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     let all = image.topics.iter().flat_map(|topic: &Arc<TopicImage>| {
@@ -139,18 +143,18 @@ fn moved(
     });
     for (topic, partition_id, partition) in all {
         let name = TopicPartition::new(topic.name.clone(), partition_id);
-        let Some(place) = places.get(&name) else {
-            obstacles.0.push(format!(
+        let Some(directory_id) = locations.get(&name) else {
+            errors.0.push(format!(
                 "{name} has no folder in any log directory: restore its directory, or delete the \
                  topic with Kafka"
             ));
             continue;
         };
-        if partition.directory(node_id) != Some(*place) {
+        if partition.directory(node_id) != Some(*directory_id) {
             records.push(MetadataRecord::PartitionChange(PartitionChange {
                 topic_id: topic.id,
                 partition_id,
-                directories: Some(vec![*place]),
+                directories: Some(vec![*directory_id]),
                 ..PartitionChange::default()
             }));
         }
@@ -158,18 +162,18 @@ fn moved(
     records
 }
 
-fn transactions(fs: &dyn Fs, folder: &Folder) -> Vec<String> {
+fn transactions(fs: &dyn Fs, folder: &PartitionFolder) -> Vec<String> {
     let partition = &folder.partition;
     let open = match open_transactions(fs, &folder.path) {
         Ok(open) => open,
         Err(error) => return vec![format!("cannot read the producers of {partition}: {error}")],
     };
-    let sentence = |open: storage::inspect::survey::OpenTransaction| {
+    let message = |open: storage::inspect::survey::OpenTransaction| {
         format!(
             "{partition} has an open transaction of producer {} since offset {}: start Kafka, let \
              the application complete it or let it time out, then stop Kafka",
             open.producer_id, open.first_offset
         )
     };
-    open.into_iter().map(sentence).collect()
+    open.into_iter().map(message).collect()
 }

@@ -8,19 +8,19 @@ use controller::image::configs::ConfigResourceType;
 use controller::image::features::METADATA_VERSION;
 use controller::import::LoweredFeature;
 
-use super::coordinators::Coordinators;
+use super::coordinators::CoordinatorCounts;
 
 /// Everything that an import includes, omits or ignores.
 #[derive(Clone, Debug)]
-pub struct Report {
+pub struct ImportReport {
     pub cluster_id: String,
     pub node_id: i32,
     /// The end offset of Kafka's metadata log.
     pub end_offset: i64,
     /// Log directories with the number of their partitions.
     pub dirs: Vec<(PathBuf, usize)>,
-    pub counts: Counts,
-    pub coordinators: Coordinators,
+    pub counts: MetadataCounts,
+    pub coordinators: CoordinatorCounts,
     pub features_lowered: Vec<LoweredFeature>,
     /// Folders that belong to no topic.
     pub strays: Vec<PathBuf>,
@@ -30,7 +30,7 @@ pub struct Report {
 
 /// The number of each kind of item in the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Counts {
+pub struct MetadataCounts {
     metadata_version: i16,
     topics: usize,
     partitions: usize,
@@ -44,8 +44,8 @@ pub struct Counts {
     tokens: usize,
 }
 
-impl Counts {
-    pub(super) fn of(image: &MetadataImage) -> Self {
+impl MetadataCounts {
+    pub(super) fn from_image(image: &MetadataImage) -> Self {
         let configs = |wanted: fn(ConfigResourceType) -> bool| {
             let of = image.configs.iter().filter(|(resource, _)| wanted(resource.kind));
             of.map(|(_, configs)| configs.len()).sum()
@@ -68,7 +68,7 @@ impl Counts {
     }
 }
 
-impl fmt::Display for Report {
+impl fmt::Display for ImportReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts = &self.counts;
         writeln!(

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
 use storage::fs::{Fs, read_file};
 
-pub(super) const WITNESS_FILE: &str = "taken-over";
+pub(super) const FINGERPRINT_FILE: &str = "taken-over";
 
 const FORMAT: &str = "1";
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -26,7 +26,7 @@ const SUFFIXES: [&str; 2] = [".log", ".checkpoint"];
 
 /// The reason that a node must not start on imported data.
 #[derive(Debug, thiserror::Error)]
-pub enum WitnessError {
+pub enum FingerprintError {
     #[error(
         "Kafka has run on {} since the import, so the Barnabas metadata is stale: delete {} and \
          import again, or keep using Kafka", .0.display(),
@@ -41,13 +41,13 @@ pub enum WitnessError {
 
 /// Returns the file contents for the current state of Kafka's metadata.
 pub(super) fn describe(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<String> {
-    let kafkas = metadata_dir.join(KAFKA_METADATA_FOLDER);
+    let kafka_dir = metadata_dir.join(KAFKA_METADATA_FOLDER);
     let mut text = format!("{FORMAT}\n");
     // An older Kafka creates this folder only at its first startup.
-    let entries = if fs.exists(&kafkas)? { fs.list(&kafkas)? } else { Vec::new() };
+    let entries = if fs.exists(&kafka_dir)? { fs.list(&kafka_dir)? } else { Vec::new() };
     for entry in entries {
         if SUFFIXES.iter().any(|suffix| entry.name.ends_with(suffix)) {
-            let size = fs.metadata(&kafkas.join(&entry.name))?.len;
+            let size = fs.metadata(&kafka_dir.join(&entry.name))?.len;
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{} {size}", entry.name);
         }
@@ -59,25 +59,25 @@ pub(super) fn describe(fs: &dyn Fs, metadata_dir: &Path) -> io::Result<String> {
 ///
 /// # Errors
 /// Kafka has run, or the file is unreadable or has a newer format.
-pub fn check(fs: &dyn Fs, metadata_dir: &Path) -> Result<(), WitnessError> {
-    let path = metadata_dir.join(METADATA_FOLDER).join(WITNESS_FILE);
-    let io = |source| WitnessError::Io { path: path.clone(), source };
-    let then = match read_file(fs, &path, FILE_BYTES_MAX) {
+pub fn check(fs: &dyn Fs, metadata_dir: &Path) -> Result<(), FingerprintError> {
+    let path = metadata_dir.join(METADATA_FOLDER).join(FINGERPRINT_FILE);
+    let io = |source| FingerprintError::Io { path: path.clone(), source };
+    let recorded = match read_file(fs, &path, FILE_BYTES_MAX) {
         Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(io(error)),
     };
-    match then.lines().next().unwrap_or_default() {
+    match recorded.lines().next().unwrap_or_default() {
         FORMAT => {}
-        found => return Err(WitnessError::NewerFormat { found: found.to_owned(), path }),
+        found => return Err(FingerprintError::NewerFormat { found: found.to_owned(), path }),
     }
     if !fs.exists(&metadata_dir.join(KAFKA_METADATA_FOLDER)).map_err(io)? {
         return Ok(());
     }
-    if describe(fs, metadata_dir).map_err(io)? == then {
+    if describe(fs, metadata_dir).map_err(io)? == recorded {
         Ok(())
     } else {
-        Err(WitnessError::KafkaHasRun(metadata_dir.to_owned()))
+        Err(FingerprintError::KafkaHasRun(metadata_dir.to_owned()))
     }
 }
 
@@ -98,7 +98,7 @@ mod tests {
         storage::fs::write_all_at(&*file, parts, 0).unwrap();
     }
 
-    fn taken_over() -> MemFs {
+    fn imported() -> MemFs {
         let fs = MemFs::new();
         write(&fs, LOG, b"records");
         write(&fs, "/d/__cluster_metadata-0/quorum-state", b"{}");
@@ -109,29 +109,29 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_that_kafka_left_alone_is_fine() {
-        let fs = taken_over();
+    fn unchanged_metadata_log_passes() {
+        let fs = imported();
         write(&fs, "/d/__cluster_metadata-0/quorum-state", b"{ }");
         check(&fs, Path::new("/d")).unwrap();
         check(&MemFs::new(), Path::new("/never-taken-over")).unwrap();
     }
 
     #[test]
-    fn a_log_that_grew_is_noticed() {
-        let fs = taken_over();
+    fn detects_a_grown_metadata_log() {
+        let fs = imported();
         write(&fs, LOG, b"records and more");
-        let said = check(&fs, Path::new("/d")).unwrap_err().to_string();
-        assert!(said.contains("Kafka has run on /d since"), "{said}");
-        assert!(said.contains("delete /d/__cluster_metadata-1"), "{said}");
+        let message = check(&fs, Path::new("/d")).unwrap_err().to_string();
+        assert!(message.contains("Kafka has run on /d since"), "{message}");
+        assert!(message.contains("delete /d/__cluster_metadata-1"), "{message}");
         fs.remove_dir_all(Path::new("/d/__cluster_metadata-0")).unwrap();
         check(&fs, Path::new("/d")).unwrap();
     }
 
     #[test]
-    fn a_newer_format_is_refused() {
-        let fs = taken_over();
+    fn rejects_a_newer_format() {
+        let fs = imported();
         write(&fs, "/d/__cluster_metadata-1/taken-over", b"2\n");
         let error = check(&fs, Path::new("/d"));
-        assert!(matches!(error, Err(WitnessError::NewerFormat { .. })), "{error:?}");
+        assert!(matches!(error, Err(FingerprintError::NewerFormat { .. })), "{error:?}");
     }
 }

@@ -42,7 +42,7 @@ pub struct ReplicaManagerGauges {
     pub offline_log_directories: usize,
     pub hung_log_directories: usize,
     /// Sealed files that the scrub found to be corrupt.
-    pub damaged_files: usize,
+    pub corrupt_files: usize,
 }
 
 /// A group's committed offset for one partition.
@@ -205,7 +205,7 @@ impl ReplicaManagerGauges {
             (
                 "barnabas_log_damaged_files",
                 "Files of sealed segments that the scrub found to be corrupt.",
-                self.damaged_files,
+                self.corrupt_files,
             ),
         ] {
             out.gauge(name, help, &[], value as f64);
@@ -293,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_and_a_groups_lag() {
+    fn writes_partition_gauges_and_group_lag() {
         let mut out = Exposition::default();
         let partition = PartitionGauges {
             topic: "t",

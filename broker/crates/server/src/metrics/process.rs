@@ -7,7 +7,7 @@ use broker_common::prometheus::exposition::Exposition;
 pub(super) fn collect(out: &mut Exposition) {
     if let Some(seconds) = cpu_seconds() {
         let help = "User and system CPU time.";
-        out.amount("process_cpu_seconds_total", help, &[], seconds);
+        out.float_counter("process_cpu_seconds_total", help, &[], seconds);
     }
     if let Some(bytes) = resident_bytes() {
         let help = "Resident memory in bytes.";

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use broker_common::prometheus::exposition::Exposition;
-use broker_common::prometheus::histogram::{Counts, Histogram};
+use broker_common::prometheus::histogram::{Histogram, HistogramSnapshot};
 use parking_lot::Mutex;
 use protocol_codec::ApiKey;
 use protocol_codec::error_code::ErrorCode;
@@ -58,16 +58,16 @@ struct ApiMetrics {
     requests: [AtomicU64; VERSIONS_MAX],
     errors: [AtomicU64; ERRORS_MAX],
     total_time: Histogram,
-    window: Mutex<Window>,
+    window: Mutex<QuantileWindow>,
 }
 
 /// Earlier snapshots, so that quantiles cover only recent requests.
 #[derive(Default)]
-struct Window {
+struct QuantileWindow {
     /// The baseline for the quantiles.
-    older: Counts,
+    older: HistogramSnapshot,
     /// The next baseline and the time at which it was taken.
-    newer: Option<(Instant, Counts)>,
+    newer: Option<(Instant, HistogramSnapshot)>,
 }
 
 impl Default for RequestMetrics {
@@ -94,18 +94,18 @@ impl RequestMetrics {
     /// Counts `times` occurrences of `error` in a response. Kafka counts each topic or partition, including `NONE`.
     pub fn record_errors(&self, api: ApiKey, error: ErrorCode, times: u64) {
         let Some(metrics) = self.api(api) else { return };
-        let place = usize::try_from(error.code()).unwrap_or(ERRORS_MAX).min(ERRORS_MAX - 1);
-        metrics.errors[place].fetch_add(times, Relaxed);
+        let index = usize::try_from(error.code()).unwrap_or(ERRORS_MAX).min(ERRORS_MAX - 1);
+        metrics.errors[index].fetch_add(times, Relaxed);
     }
 
     fn api(&self, api: ApiKey) -> Option<&ApiMetrics> {
-        let place = usize::try_from(api.code()).ok()?;
-        Some(self.apis.get(place)?.get_or_init(Box::default))
+        let index = usize::try_from(api.code()).ok()?;
+        Some(self.apis.get(index)?.get_or_init(Box::default))
     }
 
     pub(super) fn collect(&self, now: Instant, out: &mut Exposition) {
-        for (place, metrics) in self.apis.iter().enumerate() {
-            let api = i16::try_from(place).ok().and_then(ApiKey::from_code);
+        for (index, metrics) in self.apis.iter().enumerate() {
+            let api = i16::try_from(index).ok().and_then(ApiKey::from_code);
             if let (Some(metrics), Some(api)) = (metrics.get(), api) {
                 metrics.collect(api, now, out);
             }
@@ -140,8 +140,8 @@ impl ApiMetrics {
                 count,
             );
         }
-        for (place, count) in counted(&self.errors) {
-            let code = i16::try_from(place).ok().and_then(ErrorCode::from_code);
+        for (index, count) in counted(&self.errors) {
+            let code = i16::try_from(index).ok().and_then(ErrorCode::from_code);
             out.counter(
                 "kafka_network_requestmetrics_errors_total",
                 "Error codes in responses.",
@@ -176,9 +176,9 @@ impl ApiMetrics {
     }
 }
 
-impl Window {
+impl QuantileWindow {
     /// Returns the values recorded in the window that ends now.
-    fn advance(&mut self, now: Instant, counts: &Counts) -> Counts {
+    fn advance(&mut self, now: Instant, counts: &HistogramSnapshot) -> HistogramSnapshot {
         match &self.newer {
             Some((since, _)) if now.saturating_duration_since(*since) < WINDOW => {}
             _ => {
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn unknown_server_error_and_high_versions_have_their_place() {
+    fn counts_unknown_server_error_and_high_versions() {
         let metrics = RequestMetrics::default();
         metrics.record_errors(ApiKey::Fetch, ErrorCode::UnknownServerError, 2);
         metrics.record(ApiKey::Fetch, 18, Duration::from_micros(70));
@@ -219,9 +219,9 @@ mod tests {
     }
 
     #[test]
-    fn quantiles_forget() {
+    fn quantiles_drop_old_values() {
         let histogram = Histogram::default();
-        let mut window = Window::default();
+        let mut window = QuantileWindow::default();
         let start = Instant::now();
         let at = |windows: f64| start + WINDOW.mul_f64(windows);
         histogram.record(Duration::from_secs(1));
@@ -235,13 +235,13 @@ mod tests {
     }
 
     #[test]
-    fn every_api_and_error_of_the_protocol_has_a_place() {
+    fn every_api_and_error_code_has_a_slot() {
         for api in ApiKey::ALL {
             assert!(usize::try_from(api.code()).unwrap() < APIS_MAX);
         }
         for code in 0..=i16::MAX {
-            let place = usize::try_from(code).unwrap();
-            assert!(ErrorCode::from_code(code).is_none() || place < ERRORS_MAX - 1);
+            let index = usize::try_from(code).unwrap();
+            assert!(ErrorCode::from_code(code).is_none() || index < ERRORS_MAX - 1);
         }
     }
 }

@@ -31,7 +31,7 @@ impl ShareMetrics {
     }
 
     pub(super) fn collect(&self, out: &mut Exposition) {
-        for (said, counter) in [
+        for (ack_type, counter) in [
             ("Accept", &self.accepted),
             ("Release", &self.released),
             ("Reject", &self.rejected),
@@ -39,7 +39,7 @@ impl ShareMetrics {
         ] {
             let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
             let help = "Records acknowledged by share group members, by acknowledgement type.";
-            out.counter(name, help, &[("ackType", said)], counter.load(Relaxed));
+            out.counter(name, help, &[("ackType", ack_type)], counter.load(Relaxed));
         }
     }
 }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_record_is_counted_by_what_was_said_of_it() {
+    fn counts_records_by_ack_type() {
         let metrics = ShareMetrics::default();
         let ack = |first, last, kind| Ack { first, last, kind };
         let acks = [(0, 9, AckType::Accept), (10, 10, AckType::Gap), (11, 12, AckType::Release)];
@@ -63,9 +63,9 @@ mod tests {
         let mut out = Exposition::default();
         metrics.collect(&mut out);
         let text = out.finish();
-        for (said, records) in [("Accept", 10), ("Release", 2), ("Reject", 0), ("Renew", 0)] {
+        for (ack_type, records) in [("Accept", 10), ("Release", 2), ("Reject", 0), ("Renew", 0)] {
             let line = format!(
-                "kafka_server_sharegroupmetrics_recordacknowledgements_total{{ackType=\"{said}\"}} {records}"
+                "kafka_server_sharegroupmetrics_recordacknowledgements_total{{ackType=\"{ack_type}\"}} {records}"
             );
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }

@@ -64,7 +64,7 @@ impl TopicMetrics {
     /// Returns the total records in, bytes in and bytes out since startup.
     pub fn traffic(&self) -> [u64; 3] {
         [&self.all.messages_in, &self.all.bytes_in, &self.all.bytes_out]
-            .map(|one| one.load(Relaxed))
+            .map(|counter| counter.load(Relaxed))
     }
 
     pub(super) fn collect(&self, out: &mut Exposition) {
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_topic_and_the_sum_count() {
+    fn counts_per_topic_and_in_total() {
         let metrics = TopicMetrics::default();
         let (topic, idle) = (TopicCounters::default(), TopicCounters::default());
         metrics.produced(&topic, 2, 30);

@@ -13,23 +13,23 @@ use broker_security::context::{ConnectionInfo, ListenerInfo};
 use broker_security::metrics::BY_CERTIFICATE;
 use broker_security::metrics::{LoginMetrics, LoginOutcome};
 use broker_security::tls::ServerTls;
-use broker_transport::strangers::Patience;
+use broker_transport::strangers::AuthDeadline;
 use broker_transport::stream::Transport;
 use broker_transport::tls::TlsStream;
-use broker_transport::tls::handshake::{HandshakeError, Handshakes};
+use broker_transport::tls::handshake::{HandshakeError, HandshakeLimiter};
 use tokio::net::TcpStream;
 
 /// Performs the connection setup for one listener.
 #[derive(Debug)]
-pub struct Entrance {
+pub struct Acceptor {
     pub info: ListenerInfo,
     tls: Option<Arc<ServerTls>>,
     authenticator: Arc<Authenticator>,
     logins: Arc<LoginMetrics>,
-    handshakes: Handshakes,
+    handshakes: HandshakeLimiter,
 }
 
-impl Entrance {
+impl Acceptor {
     /// Creates an acceptor. `tls` must be set if the listener's protocol uses TLS.
     pub fn new(
         info: ListenerInfo,
@@ -39,9 +39,9 @@ impl Entrance {
     ) -> Self {
         let mechanisms = authenticator.mechanisms(&info.name);
         for mechanism in mechanisms.into_iter().chain(tls.as_ref().map(|_| BY_CERTIFICATE)) {
-            logins.expect(&info.name, mechanism, Instant::now());
+            logins.register(&info.name, mechanism, Instant::now());
         }
-        Self { info, tls, authenticator, logins, handshakes: Handshakes::default() }
+        Self { info, tls, authenticator, logins, handshakes: HandshakeLimiter::default() }
     }
 
     /// Returns the SASL authenticator.
@@ -50,13 +50,13 @@ impl Entrance {
     }
 
     /// Sets up a connection and records the principal from its certificate, if any. Logs a failure and returns `None`.
-    pub async fn pass(
+    pub async fn establish(
         &self,
         socket: TcpStream,
         connection: &ConnectionInfo,
-        patience: &mut Patience,
+        auth_deadline: &mut AuthDeadline,
     ) -> Option<Transport> {
-        match self.secure(socket, patience).await {
+        match self.secure(socket, auth_deadline).await {
             Ok((transport, principal)) => {
                 if let Some(principal) = principal {
                     connection.authenticated_as(principal);
@@ -64,7 +64,7 @@ impl Entrance {
                 Some(transport)
             }
             Err(error) => {
-                self.report(connection.peer.ip(), &error);
+                self.log_failure(connection.peer.ip(), &error);
                 None
             }
         }
@@ -77,16 +77,16 @@ impl Entrance {
     pub async fn secure(
         &self,
         socket: TcpStream,
-        patience: &mut Patience,
+        auth_deadline: &mut AuthDeadline,
     ) -> Result<(Transport, Option<Principal>), HandshakeError> {
         let Some(tls) = &self.tls else { return Ok((Transport::Plain(socket), None)) };
-        let secured = self.encrypt(tls, socket, patience).await;
+        let secured = self.encrypt(tls, socket, auth_deadline).await;
         let outcome = match &secured {
             Ok((_, principal)) => principal.is_some().then_some(LoginOutcome::Success),
-            Err(error) => error.is_of_peer().then_some(LoginOutcome::Failure),
+            Err(error) => error.is_rejection().then_some(LoginOutcome::Failure),
         };
         if let Some(outcome) = outcome {
-            self.logins.note(&self.info.name, BY_CERTIFICATE, outcome, Instant::now());
+            self.logins.record(&self.info.name, BY_CERTIFICATE, outcome, Instant::now());
         }
         secured
     }
@@ -95,9 +95,9 @@ impl Entrance {
         &self,
         tls: &ServerTls,
         socket: TcpStream,
-        patience: &mut Patience,
+        auth_deadline: &mut AuthDeadline,
     ) -> Result<(Transport, Option<Principal>), HandshakeError> {
-        let accepting = TlsStream::accept(socket, || tls.config(), &self.handshakes, patience);
+        let accepting = TlsStream::accept(socket, || tls.config(), &self.handshakes, auth_deadline);
         let stream = accepting.await?;
         let principal = match self.info.protocol {
             SecurityProtocol::Ssl => Some(tls.principal(stream.peer_certificates())?),
@@ -107,11 +107,11 @@ impl Entrance {
         Ok((Transport::Tls(Box::new(stream)), principal))
     }
 
-    fn report(&self, peer: IpAddr, error: &HandshakeError) {
+    fn log_failure(&self, peer: IpAddr, error: &HandshakeError) {
         let listener = &self.info.name;
-        if error.is_of_peer() {
+        if error.is_rejection() {
             // Omit the port, so that repeats are counted instead of logged.
-            repeats::about(Client { principal: Principal::anonymous(), host: peer }, || {
+            repeats::for_client(Client { principal: Principal::anonymous(), host: peer }, || {
                 tracing::warn!(%listener, %peer, "Closing connection: {error}");
             });
         } else {

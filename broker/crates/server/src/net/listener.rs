@@ -14,7 +14,7 @@ use broker_security::tls::ServerTls;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::entrance::Entrance;
+use super::entrance::Acceptor;
 
 /// The minimum accept backlog. Kafka's default of 50 drops connections when many clients reconnect at once.
 const BACKLOG_MIN: i32 = 4096;
@@ -50,7 +50,7 @@ pub struct BoundListener {
 /// A listener whose sockets accept connections.
 #[derive(Debug)]
 pub struct Listener {
-    pub(crate) entrance: Arc<Entrance>,
+    pub(crate) acceptor: Arc<Acceptor>,
     pub(crate) sockets: Vec<TcpListener>,
 }
 
@@ -89,7 +89,7 @@ impl BoundListener {
                 }
             }
         }
-        let backlog = queue_length(backlog);
+        let backlog = effective_backlog(backlog);
         let info = ListenerInfo { name: name.as_str().into(), kind, protocol };
         Ok(Self { info, port: bound_port, tls, backlog, sockets })
     }
@@ -116,8 +116,8 @@ impl BoundListener {
             opened.map_err(|error| BindError::Listen { listener: listener(), address, error })
         };
         let sockets = self.sockets.into_iter().map(open).collect::<Result<_, _>>()?;
-        let entrance = Arc::new(Entrance::new(info, tls, authenticator.clone(), logins.clone()));
-        Ok(Listener { entrance, sockets })
+        let acceptor = Arc::new(Acceptor::new(info, tls, authenticator.clone(), logins.clone()));
+        Ok(Listener { acceptor, sockets })
     }
 }
 
@@ -127,13 +127,13 @@ impl Listener {
     ///
     /// # Errors
     /// `accept` fails.
-    pub async fn accept_any(listeners: &[Self]) -> io::Result<(TcpStream, Arc<Entrance>)> {
+    pub async fn accept_any(listeners: &[Self]) -> io::Result<(TcpStream, Arc<Acceptor>)> {
         poll_fn(|cx| {
             for listener in listeners {
                 for socket in &listener.sockets {
                     if let Poll::Ready(accepted) = socket.poll_accept(cx) {
-                        let entrance = || listener.entrance.clone();
-                        return Poll::Ready(accepted.map(|(stream, _)| (stream, entrance())));
+                        let acceptor = || listener.acceptor.clone();
+                        return Poll::Ready(accepted.map(|(stream, _)| (stream, acceptor())));
                     }
                 }
             }
@@ -144,7 +144,7 @@ impl Listener {
 }
 
 /// Returns the backlog to request. The kernel caps it at `net.core.somaxconn`.
-fn queue_length(configured: i32) -> i32 {
+fn effective_backlog(configured: i32) -> i32 {
     configured.max(BACKLOG_MIN)
 }
 
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_queue_is_as_long_as_configured_but_never_short() {
-        assert_eq!([50, 5000].map(queue_length), [BACKLOG_MIN, 5000]);
+    fn backlog_has_a_minimum() {
+        assert_eq!([50, 5000].map(effective_backlog), [BACKLOG_MIN, 5000]);
     }
 }

@@ -32,16 +32,16 @@ struct State {
     open_by_ip: HashMap<IpAddr, usize>,
     open_by_listener: BTreeMap<Arc<str>, usize>,
     /// The connections that have not authenticated yet.
-    strangers_by_ip: HashMap<IpAddr, usize>,
+    unauth_by_ip: HashMap<IpAddr, usize>,
 }
 
 /// Counts one connection until it is dropped.
 #[derive(Debug)]
 pub struct ConnectionPermit {
-    counted_in: Arc<OpenConnections>,
+    connections: Arc<OpenConnections>,
     ip: IpAddr,
     listener: Arc<str>,
-    is_stranger: AtomicBool,
+    is_unauthenticated: AtomicBool,
 }
 
 impl Default for ConnectionLimits {
@@ -59,7 +59,7 @@ impl OpenConnections {
             open: 0,
             open_by_ip: HashMap::new(),
             open_by_listener: BTreeMap::new(),
-            strangers_by_ip: HashMap::new(),
+            unauth_by_ip: HashMap::new(),
         };
         Arc::new(Self { state: Mutex::new(state) })
     }
@@ -88,7 +88,7 @@ impl OpenConnections {
         self: &Arc<Self>,
         ip: IpAddr,
         listener: &Arc<str>,
-        strangers_max: usize,
+        unauth_max: usize,
     ) -> Result<ConnectionPermit, TooManyConnections> {
         // A dual-stack listener shows IPv4 clients as mapped IPv6 addresses.
         let ip = ip.to_canonical();
@@ -98,42 +98,42 @@ impl OpenConnections {
         }
         let limit = state.limits.per_ip_overrides.get(&ip).copied();
         let limit = limit.unwrap_or(state.limits.max_per_ip);
-        let of_ip = state.open_by_ip.get(&ip).copied().unwrap_or(0);
-        if of_ip >= limit {
-            return Err(TooManyConnections::Ip(of_ip));
+        let from_ip = state.open_by_ip.get(&ip).copied().unwrap_or(0);
+        if from_ip >= limit {
+            return Err(TooManyConnections::Ip(from_ip));
         }
-        let strangers = state.strangers_by_ip.get(&ip).copied().unwrap_or(0);
-        if strangers >= strangers_max {
-            return Err(TooManyConnections::Strangers(strangers));
+        let unauth = state.unauth_by_ip.get(&ip).copied().unwrap_or(0);
+        if unauth >= unauth_max {
+            return Err(TooManyConnections::Unauthenticated(unauth));
         }
-        state.strangers_by_ip.insert(ip, strangers + 1);
-        state.open_by_ip.insert(ip, of_ip + 1);
+        state.unauth_by_ip.insert(ip, unauth + 1);
+        state.open_by_ip.insert(ip, from_ip + 1);
         state.open += 1;
         *state.open_by_listener.entry(listener.clone()).or_default() += 1;
-        let is_stranger = AtomicBool::new(true);
+        let is_unauthenticated = AtomicBool::new(true);
         Ok(ConnectionPermit {
-            counted_in: self.clone(),
+            connections: self.clone(),
             ip,
             listener: listener.clone(),
-            is_stranger,
+            is_unauthenticated,
         })
     }
 }
 
 impl ConnectionPermit {
     /// Records that the client has authenticated, or that the listener does not require it.
-    pub fn known(&self) {
-        self.leave_strangers(&mut self.counted_in.state.lock());
+    pub fn mark_authenticated(&self) {
+        self.uncount_unauthenticated(&mut self.connections.state.lock());
     }
 
-    fn leave_strangers(&self, state: &mut State) {
-        if self.is_stranger.swap(false, Ordering::Relaxed) {
-            take_one(&mut state.strangers_by_ip, self.ip);
+    fn uncount_unauthenticated(&self, state: &mut State) {
+        if self.is_unauthenticated.swap(false, Ordering::Relaxed) {
+            decrement(&mut state.unauth_by_ip, self.ip);
         }
     }
 }
 
-fn take_one(counts: &mut HashMap<IpAddr, usize>, ip: IpAddr) {
+fn decrement(counts: &mut HashMap<IpAddr, usize>, ip: IpAddr) {
     if let Some(count) = counts.get_mut(&ip) {
         *count -= 1;
         if *count == 0 {
@@ -144,13 +144,13 @@ fn take_one(counts: &mut HashMap<IpAddr, usize>, ip: IpAddr) {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut state = self.counted_in.state.lock();
+        let mut state = self.connections.state.lock();
         state.open -= 1;
-        if let Some(of_listener) = state.open_by_listener.get_mut(&self.listener) {
-            *of_listener -= 1;
+        if let Some(count) = state.open_by_listener.get_mut(&self.listener) {
+            *count -= 1;
         }
-        take_one(&mut state.open_by_ip, self.ip);
-        self.leave_strangers(&mut state);
+        decrement(&mut state.open_by_ip, self.ip);
+        self.uncount_unauthenticated(&mut state);
     }
 }
 
@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_hold_for_the_broker_and_for_each_address() {
+    fn enforces_broker_and_per_ip_limits() {
         let [a, b] = ["10.0.0.1", "::ffff:10.0.0.2"].map(|ip| ip.parse::<IpAddr>().unwrap());
         let limits = ConnectionLimits {
             max_connections: 3,
@@ -178,19 +178,25 @@ mod tests {
         connections.admit(a, &l, 9).unwrap();
     }
     #[test]
-    fn who_has_logged_in_is_no_stranger_of_his_address() {
+    fn limits_unauthenticated_connections_per_ip() {
         let [a, b] = ["10.0.0.1", "10.0.0.2"].map(|ip| ip.parse::<IpAddr>().unwrap());
         let connections = OpenConnections::new(ConnectionLimits::default());
         let l: Arc<str> = "SASL_SSL".into();
         let first = connections.admit(a, &l, 2).unwrap();
         let _second = connections.admit(a, &l, 2).unwrap();
-        assert_eq!(connections.admit(a, &l, 2).unwrap_err(), TooManyConnections::Strangers(2));
+        assert_eq!(
+            connections.admit(a, &l, 2).unwrap_err(),
+            TooManyConnections::Unauthenticated(2)
+        );
         let _other = connections.admit(b, &l, 2).unwrap();
-        first.known();
-        first.known();
+        first.mark_authenticated();
+        first.mark_authenticated();
         let _third = connections.admit(a, &l, 2).unwrap();
         // Closing an authenticated connection does not free an unauthenticated slot.
         drop(first);
-        assert_eq!(connections.admit(a, &l, 2).unwrap_err(), TooManyConnections::Strangers(2));
+        assert_eq!(
+            connections.admit(a, &l, 2).unwrap_err(),
+            TooManyConnections::Unauthenticated(2)
+        );
     }
 }

@@ -9,7 +9,7 @@ use std::os::fd::RawFd;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 /// The descriptors reserved for short-lived files: directory fsyncs, index and checkpoint writes.
-const PASSING_FILES: u64 = 32;
+const TRANSIENT_FILES: u64 = 32;
 
 /// With fewer open segment files, readers of several partitions would reopen one on every access.
 const SEGMENT_FILES_MIN: u64 = 16;
@@ -35,11 +35,11 @@ pub fn raise_open_files() -> Option<u64> {
 /// The uses for which file descriptors remain. The kernel allocates the lowest free number, so a high descriptor means
 /// that all lower ones are in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Left {
+pub enum FdHeadroom {
     /// All connections are accepted.
     Plenty,
     /// All listeners accept connections, but unauthenticated ones are limited per address.
-    Few { strangers_max: usize },
+    Few { unauth_max: usize },
     /// Only connections from other nodes are accepted.
     ForNodes,
     /// No connections are accepted. Without descriptors, a log fails its producers on a segment roll and goes offline
@@ -48,21 +48,21 @@ pub enum Left {
 }
 
 /// Returns the headroom that remains after `descriptor` was allocated.
-pub fn left_beyond(descriptor: RawFd) -> Left {
+pub fn headroom_after(descriptor: RawFd) -> FdHeadroom {
     let limit = getrlimit(Resource::Nofile).current;
-    limit.map_or(Left::Plenty, |limit| left_of(limit, descriptor))
+    limit.map_or(FdHeadroom::Plenty, |limit| headroom(limit, descriptor))
 }
 
-fn left_of(limit: u64, descriptor: RawFd) -> Left {
+fn headroom(limit: u64, descriptor: RawFd) -> FdHeadroom {
     let part = limit / 16;
     if is_beyond(descriptor, limit - limit / 4) {
-        Left::ForFiles
+        FdHeadroom::ForFiles
     } else if is_beyond(descriptor, limit - limit / 4 - part) {
-        Left::ForNodes
+        FdHeadroom::ForNodes
     } else if is_beyond(descriptor, limit / 2) {
-        Left::Few { strangers_max: usize::try_from(part).unwrap_or(usize::MAX) }
+        FdHeadroom::Few { unauth_max: usize::try_from(part).unwrap_or(usize::MAX) }
     } else {
-        Left::Plenty
+        FdHeadroom::Plenty
     }
 }
 
@@ -73,7 +73,7 @@ pub fn segment_files_max() -> usize {
 }
 
 fn segment_files_of(limit: u64) -> u64 {
-    (limit / 4).saturating_sub(PASSING_FILES).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX)
+    (limit / 4).saturating_sub(TRANSIENT_FILES).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX)
 }
 
 fn is_beyond(descriptor: RawFd, first_kept: u64) -> bool {
@@ -85,14 +85,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_leave_descriptors_for_nodes_and_both_for_files() {
-        let few = Left::Few { strangers_max: 64 };
-        let left = [3, 511, 512, 703, 704, 767, 768, 1023].map(|number| left_of(1024, number));
-        let nodes = Left::ForNodes;
-        let expected =
-            [Left::Plenty, Left::Plenty, few, few, nodes, nodes, Left::ForFiles, Left::ForFiles];
+    fn reserves_descriptors_for_nodes_and_files() {
+        let few = FdHeadroom::Few { unauth_max: 64 };
+        let left = [3, 511, 512, 703, 704, 767, 768, 1023].map(|number| headroom(1024, number));
+        let nodes = FdHeadroom::ForNodes;
+        let expected = [
+            FdHeadroom::Plenty,
+            FdHeadroom::Plenty,
+            few,
+            few,
+            nodes,
+            nodes,
+            FdHeadroom::ForFiles,
+            FdHeadroom::ForFiles,
+        ];
         assert_eq!(left, expected);
-        assert_eq!(left_beyond(3), Left::Plenty);
+        assert_eq!(headroom_after(3), FdHeadroom::Plenty);
     }
 
     #[test]
@@ -102,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_soft_limit_becomes_the_hard_one() {
+    fn raises_soft_limit_to_hard_limit() {
         let raised = raise_open_files();
         assert_eq!(raised, getrlimit(Resource::Nofile).maximum);
     }

@@ -25,7 +25,7 @@ fn encoded<R: Request>(version: i16, correlation_id: i32, request: &R) -> BytesM
 }
 
 /// Reads one response and returns its correlation ID and the remaining bytes.
-async fn answer(stream: &mut TcpStream) -> io::Result<(i32, Vec<u8>)> {
+async fn read_response(stream: &mut TcpStream) -> io::Result<(i32, Vec<u8>)> {
     let len = usize::try_from(stream.read_i32().await?).unwrap();
     let correlation_id = stream.read_i32().await?;
     let mut rest = vec![0; len - 4];
@@ -50,7 +50,7 @@ async fn create_topic(stream: &mut TcpStream, name: &str) {
     };
     let request = create_topics::Request { topics: vec![topic], ..Default::default() };
     stream.write_all(&encoded(5, 1, &request)).await.unwrap();
-    answer(stream).await.unwrap();
+    read_response(stream).await.unwrap();
 }
 
 fn produce_request(topic: &str, acks: i16) -> produce::Request {
@@ -82,7 +82,7 @@ fn fetch_request(topic: &str, offset: i64, max_wait_ms: i32) -> fetch::Request {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pipelined_requests_are_answered_in_order() {
+async fn responds_to_pipelined_requests_in_order() {
     let node = TestNode::start(&[]).await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     create_topic(&mut stream, "t").await;
@@ -102,7 +102,7 @@ async fn pipelined_requests_are_answered_in_order() {
     }
     let mut fetched = 0;
     for expected in 0..200 {
-        let (correlation_id, body) = answer(&mut stream).await.unwrap();
+        let (correlation_id, body) = read_response(&mut stream).await.unwrap();
         assert_eq!(correlation_id, expected);
         if expected % 4 == 2 {
             assert!(body.len() > fetched, "a fetch sees every produce before it");
@@ -128,13 +128,13 @@ async fn bytes_after_the_end_of_a_request_are_ignored() {
         let len = u32::try_from(frame.len() - 4).unwrap();
         frame[..4].copy_from_slice(&len.to_be_bytes());
         stream.write_all(&frame).await.unwrap();
-        assert_eq!(answer(&mut stream).await.unwrap().0, correlation_id);
+        assert_eq!(read_response(&mut stream).await.unwrap().0, correlation_id);
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_does_not_read_is_not_read_from_and_loses_nothing() {
+async fn applies_backpressure_to_client_that_does_not_read() {
     let node = TestNode::start(&[]).await;
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4096).unwrap();
@@ -143,7 +143,7 @@ async fn a_client_that_does_not_read_is_not_read_from_and_loses_nothing() {
     let frame = encoded(9, 1, &produce_request("t", 1));
     for _ in 0..2000 {
         stream.write_all(&frame).await.unwrap();
-        answer(&mut stream).await.unwrap();
+        read_response(&mut stream).await.unwrap();
     }
     // Each response is about 150 KB, so the broker stops reading long before the thousandth request.
     let mut sent = 0;
@@ -180,7 +180,7 @@ async fn a_client_that_does_not_read_is_not_read_from_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_are_sent_away_and_others_are_served() {
+async fn closes_connections_with_invalid_frames() {
     let node = TestNode::start(&["socket.request.max.bytes=100000"]).await;
     let hello: [&[u8]; 5] = [
         &[0x16, 3, 1, 2, 0, 1],
@@ -196,24 +196,24 @@ async fn strangers_are_sent_away_and_others_are_served() {
     }
     let mut browser = TcpStream::connect(node.address()).await.unwrap();
     browser.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
-    let mut said = Vec::new();
-    let _ = browser.read_to_end(&mut said).await;
-    assert!(said.starts_with(b"HTTP/1.1 400 "), "{said:?}");
+    let mut reply = Vec::new();
+    let _ = browser.read_to_end(&mut reply).await;
+    assert!(reply.starts_with(b"HTTP/1.1 400 "), "{reply:?}");
 
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     stream.write_all(&encoded(0, 9, &api_versions::Request::default())).await.unwrap();
-    assert_eq!(answer(&mut stream).await.unwrap().0, 9);
+    assert_eq!(read_response(&mut stream).await.unwrap().0, 9);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_are_closed_and_too_many_refused() {
+async fn enforces_idle_timeout_and_connection_limit() {
     let node = TestNode::start(&["connections.max.idle.ms=300", "max.connections.per.ip=2"]).await;
     let mut first = TcpStream::connect(node.address()).await.unwrap();
     let mut second = TcpStream::connect(node.address()).await.unwrap();
     for stream in [&mut first, &mut second] {
         stream.write_all(&encoded(0, 1, &api_versions::Request::default())).await.unwrap();
-        answer(stream).await.unwrap();
+        read_response(stream).await.unwrap();
     }
     let mut third = TcpStream::connect(node.address()).await.unwrap();
     assert!(is_closed(&mut third).await, "the address already has two connections");
@@ -222,7 +222,7 @@ async fn idle_connections_are_closed_and_too_many_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_waits_does_not_hold_up_the_stop() {
+async fn waiting_request_does_not_delay_shutdown() {
     let node = TestNode::start(&[]).await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     create_topic(&mut stream, "t").await;
@@ -234,44 +234,44 @@ async fn a_request_that_waits_does_not_hold_up_the_stop() {
 
 /// Otherwise one client that keeps reconnecting could exhaust the sockets.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_waits_for_others_ends_when_its_client_closes() {
+async fn long_poll_ends_when_client_disconnects() {
     let node = TestNode::start(&[]).await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     create_topic(&mut stream, "t").await;
     let waiting = encoded(11, 5, &fetch_request("t", 0, i32::MAX));
     // The long poll is followed by nothing, by a partial frame, or by a blocked request.
-    for behind in [&[][..], &1000_u32.to_be_bytes(), &waiting] {
+    for trailing in [&[][..], &1000_u32.to_be_bytes(), &waiting] {
         let mut stream = TcpStream::connect(node.address()).await.unwrap();
         stream.write_all(&waiting).await.unwrap();
-        is_waiting(&node).await;
-        stream.write_all(behind).await.unwrap();
+        wait_until_parked(&node).await;
+        stream.write_all(trailing).await.unwrap();
         stream.shutdown().await.unwrap();
         let closed = tokio::time::timeout(Duration::from_secs(60), is_closed(&mut stream)).await;
-        assert!(closed.unwrap(), "{} trailing bytes", behind.len());
+        assert!(closed.unwrap(), "{} trailing bytes", trailing.len());
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_sent_behind_a_request_that_waits_counts_though_its_client_has_closed() {
+async fn processes_request_behind_long_poll_after_disconnect() {
     let node = TestNode::start(&[]).await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     create_topic(&mut stream, "t").await;
     create_topic(&mut stream, "idle").await;
     let mut sender = TcpStream::connect(node.address()).await.unwrap();
     sender.write_all(&encoded(11, 5, &fetch_request("idle", 0, i32::MAX))).await.unwrap();
-    is_waiting(&node).await;
+    wait_until_parked(&node).await;
     sender.write_all(&encoded(9, 6, &produce_request("t", 0))).await.unwrap();
     drop(sender);
     // This fetch completes only if the record was written.
     stream.write_all(&encoded(11, 7, &fetch_request("t", 0, i32::MAX))).await.unwrap();
-    let answered = tokio::time::timeout(Duration::from_secs(60), answer(&mut stream)).await;
-    assert_eq!(answered.unwrap().unwrap().0, 7);
+    let response = tokio::time::timeout(Duration::from_secs(60), read_response(&mut stream)).await;
+    assert_eq!(response.unwrap().unwrap().0, 7);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_request_that_trickles_in_is_given_its_time_once() {
+async fn trickling_request_times_out() {
     let node = TestNode::start(&[]).await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     stream.write_all(&1000_u32.to_be_bytes()).await.unwrap();
@@ -290,7 +290,7 @@ async fn a_request_that_trickles_in_is_given_its_time_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_not_logged_in_takes_no_memory_of_others() {
+async fn unauthenticated_connection_uses_separate_budget() {
     let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";";
     let node = TestNode::start(&[
         "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
@@ -299,12 +299,12 @@ async fn who_has_not_logged_in_takes_no_memory_of_others() {
     ])
     .await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
-    let mut begun = 200_000_i32.to_be_bytes().to_vec();
-    begun.resize(150_000, 0);
-    stream.write_all(&begun).await.unwrap();
+    let mut partial = 200_000_i32.to_be_bytes().to_vec();
+    partial.resize(150_000, 0);
+    stream.write_all(&partial).await.unwrap();
     let net = node.net();
     let held = async {
-        while net.strangers.used_bytes() < begun.len() {
+        while net.unauth_budget.used_bytes() < partial.len() {
             assert_eq!(net.budget.used_bytes(), 0);
             tokio::task::yield_now().await;
         }
@@ -314,7 +314,7 @@ async fn who_has_not_logged_in_takes_no_memory_of_others() {
 }
 
 /// Waits until a request is waiting and holds no part of the memory budget.
-async fn is_waiting(node: &TestNode) {
+async fn wait_until_parked(node: &TestNode) {
     let waits = async {
         let net = node.net();
         while net.waiting.load(Ordering::Relaxed) == 0 || net.budget.used_bytes() > 0 {
@@ -325,7 +325,7 @@ async fn is_waiting(node: &TestNode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_that_waits_holds_none_of_the_memory_budget() {
+async fn waiting_fetch_holds_no_request_memory() {
     let node = TestNode::start(&[]).await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     create_topic(&mut stream, "t").await;
@@ -339,17 +339,17 @@ async fn a_fetch_that_waits_holds_none_of_the_memory_budget() {
         let request = fetch::Request { forgotten_topics_data, ..request };
         let mut waiting = TcpStream::connect(node.address()).await.unwrap();
         waiting.write_all(&encoded(11, 1, &request)).await.unwrap();
-        is_waiting(&node).await;
+        wait_until_parked(&node).await;
         // The request still completes.
         stream.write_all(&encoded(9, 2, &produce_request("t", -1))).await.unwrap();
-        assert_eq!(answer(&mut waiting).await.unwrap().0, 1);
-        answer(&mut stream).await.unwrap();
+        assert_eq!(read_response(&mut waiting).await.unwrap().0, 1);
+        read_response(&mut stream).await.unwrap();
     }
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_join_that_waits_holds_none_of_the_memory_budget() {
+async fn waiting_join_holds_no_request_memory() {
     let node = TestNode::start(&["group.initial.rebalance.delay.ms=600000"]).await;
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     let find = find_coordinator::Request { key: "g".into(), ..Default::default() };
@@ -367,23 +367,23 @@ async fn a_join_that_waits_holds_none_of_the_memory_budget() {
     };
     loop {
         stream.write_all(&encoded(3, 1, &find)).await.unwrap();
-        answer(&mut stream).await.unwrap();
+        read_response(&mut stream).await.unwrap();
         stream.write_all(&encoded(3, 2, &join)).await.unwrap();
         tokio::select! {
             // The coordinator is not ready yet.
-            refused = answer(&mut stream) => assert_eq!(refused.unwrap().0, 2),
-            () = is_waiting(&node) => break,
+            rejected = read_response(&mut stream) => assert_eq!(rejected.unwrap().0, 2),
+            () = wait_until_parked(&node) => break,
         }
     }
     node.stop().await;
 }
 
 /// Sends one SASL message and returns the server's response.
-async fn say(stream: &mut TcpStream, message: Vec<u8>) -> Vec<u8> {
+async fn sasl_step(stream: &mut TcpStream, message: Vec<u8>) -> Vec<u8> {
     let request = sasl_authenticate::Request { auth_bytes: message.into() };
     stream.write_all(&encoded(0, 2, &request)).await.unwrap();
-    let mut answer = Reader::new(answer(stream).await.unwrap().1.into());
-    let response = sasl_authenticate::Response::decode(&mut answer, 0).unwrap();
+    let mut reader = Reader::new(read_response(stream).await.unwrap().1.into());
+    let response = sasl_authenticate::Response::decode(&mut reader, 0).unwrap();
     assert_eq!(response.error_code, 0, "{:?}", response.error_message);
     response.auth_bytes.to_vec()
 }
@@ -392,12 +392,12 @@ async fn connect_with(node: &TestNode, mechanism: &str) -> TcpStream {
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     let handshake = sasl_handshake::Request { mechanism: mechanism.into() };
     stream.write_all(&encoded(1, 1, &handshake)).await.unwrap();
-    answer(&mut stream).await.unwrap();
+    read_response(&mut stream).await.unwrap();
     stream
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_removed_while_he_waits_reads_nothing_more() {
+async fn deleted_user_gets_no_data_from_pending_fetch() {
     let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required user_bob=\"b\";";
     let node = TestNode::start(&[
         "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT",
@@ -407,15 +407,15 @@ async fn who_is_removed_while_he_waits_reads_nothing_more() {
     ])
     .await;
     let mut bob = connect_with(&node, "PLAIN").await;
-    say(&mut bob, b"\0bob\0b".to_vec()).await;
+    sasl_step(&mut bob, b"\0bob\0b".to_vec()).await;
     create_topic(&mut bob, "t").await;
 
     let scram = ScramClient::new(ScramMechanism::Sha256, "alice", "hush", "abc");
     let mut alice = connect_with(&node, ScramMechanism::Sha256.name()).await;
-    let challenge = say(&mut alice, scram.first()).await;
-    say(&mut alice, scram.answer(&challenge).unwrap().0).await;
+    let challenge = sasl_step(&mut alice, scram.first()).await;
+    sasl_step(&mut alice, scram.respond(&challenge).unwrap().0).await;
     alice.write_all(&encoded(11, 1, &fetch_request("t", 0, 600_000))).await.unwrap();
-    is_waiting(&node).await;
+    wait_until_parked(&node).await;
 
     let deletion = alter_user_scram_credentials::ScramCredentialDeletion {
         name: "alice".into(),
@@ -424,15 +424,15 @@ async fn who_is_removed_while_he_waits_reads_nothing_more() {
     let delete =
         alter_user_scram_credentials::Request { deletions: vec![deletion], upsertions: Vec::new() };
     bob.write_all(&encoded(0, 3, &delete)).await.unwrap();
-    answer(&mut bob).await.unwrap();
+    read_response(&mut bob).await.unwrap();
     bob.write_all(&encoded(9, 4, &produce_request("t", -1))).await.unwrap();
-    answer(&mut bob).await.unwrap();
+    read_response(&mut bob).await.unwrap();
     assert!(is_closed(&mut alice).await);
     node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_list_of_topics_is_told_whole() {
+async fn returns_long_topic_list_completely() {
     let node = TestNode::start(&["auto.create.topics.enable=false"]).await;
     let named = |count: u32| {
         let topic = |number| metadata::MetadataRequestTopic {
@@ -444,9 +444,9 @@ async fn a_long_list_of_topics_is_told_whole() {
     };
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     stream.write_all(&named(2500)).await.unwrap();
-    let mut answer = Reader::new(answer(&mut stream).await.unwrap().1.into());
-    let told = metadata::Response::decode(&mut answer, 4).unwrap().topics;
-    let names: Vec<_> = told.iter().filter_map(|topic| topic.name.as_deref()).collect();
+    let mut reader = Reader::new(read_response(&mut stream).await.unwrap().1.into());
+    let topics = metadata::Response::decode(&mut reader, 4).unwrap().topics;
+    let names: Vec<_> = topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
     assert_eq!(names, (0..2500).map(|number| format!("t{number}")).collect::<Vec<_>>());
     node.stop().await;
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_client::{Client, ClientConfig, Handshake, Link, Security};
+use broker_client::{Client, ClientConfig, ConnectionState, Handshake, Security};
 use broker_common::address::Address;
 use broker_config::{PeerConfig, SecurityProtocol};
 use bytes::Bytes;
@@ -16,11 +16,11 @@ use protocol_codec::wire::EncodeError;
 use tokio::task::JoinHandle;
 
 /// The first ApiVersions version that includes the target node ID (KIP-1242).
-const NAMES_NODE_SINCE: i16 = 5;
+const API_VERSIONS_WITH_NODE_ID: i16 = 5;
 
 /// The inter-broker listener according to this node's configuration.
 #[derive(Debug)]
-pub struct ToBrokers {
+pub struct InterBrokerListener {
     /// Empty if it is not configured, as is common on controller-only nodes.
     pub listener: String,
     pub protocol: SecurityProtocol,
@@ -28,92 +28,96 @@ pub struct ToBrokers {
 }
 
 /// Monitors the connections to all broker-only nodes until the controller stops.
-pub async fn watch(controller: ControllerHandle, to_brokers: ToBrokers, peers: PeerConfig) {
-    if to_brokers.protocol.has_sasl() && to_brokers.security.sasl.load().is_none() {
-        let listener = to_brokers.listener;
+pub async fn watch(
+    controller: ControllerHandle,
+    inter_broker: InterBrokerListener,
+    peers: PeerConfig,
+) {
+    if inter_broker.protocol.has_sasl() && inter_broker.security.sasl.load().is_none() {
+        let listener = inter_broker.listener;
         tracing::info!(%listener, "This controller has no SASL credentials for the inter-broker listener, so it detects \
              failed brokers only by their session timeout");
         return;
     }
-    let mut watched: BTreeMap<i32, Watched> = BTreeMap::new();
-    let shared = ClientConfig::for_peer(&peers, to_brokers.security.clone());
+    let mut watched: BTreeMap<i32, BrokerWatcher> = BTreeMap::new();
+    let shared = ClientConfig::for_peer(&peers, inter_broker.security.clone());
     let mut seen = 0;
-    while controller.applied(seen + 1).await.is_ok() {
+    while controller.wait_for_applied(seen + 1).await.is_ok() {
         let image = controller.image();
         seen = image.last_applied.index;
-        let wanted = addresses(&image, &to_brokers);
-        watched.retain(|id, one| wanted.get(id) == Some(&one.address));
+        let wanted = addresses(&image, &inter_broker);
+        watched.retain(|id, entry| wanted.get(id) == Some(&entry.address));
         for (id, address) in wanted {
-            let begin = || Watched::begin(&controller, &shared, id, address);
-            watched.entry(id).or_insert_with(begin);
+            let start = || BrokerWatcher::start(&controller, &shared, id, address);
+            watched.entry(id).or_insert_with(start);
         }
     }
 }
 
 /// Returns the addresses of the broker-only nodes that have a matching listener. Connections to others would fail.
-fn addresses(image: &MetadataImage, to_brokers: &ToBrokers) -> BTreeMap<i32, Address> {
+fn addresses(image: &MetadataImage, inter_broker: &InterBrokerListener) -> BTreeMap<i32, Address> {
     let is_controller = |id: i32| image.voters.members().any(|member| member.node_id == id);
     let brokers = image.brokers.iter().filter(|broker| !is_controller(broker.id));
     let address = brokers.filter_map(|broker| {
-        let endpoint = to_brokers.endpoint(&broker.endpoints)?;
+        let endpoint = inter_broker.endpoint(&broker.endpoints)?;
         Some((broker.id, Address::new(endpoint.host.clone(), endpoint.port)))
     });
     address.collect()
 }
 
-impl ToBrokers {
+impl InterBrokerListener {
     fn endpoint<'a>(&self, endpoints: &'a [BrokerEndpoint]) -> Option<&'a BrokerEndpoint> {
-        let is_meant = |one: &&BrokerEndpoint| {
-            let is_named = self.listener.is_empty() || *one.name == *self.listener;
-            is_named && one.security_protocol == self.protocol.code()
+        let matches = |entry: &&BrokerEndpoint| {
+            let is_named = self.listener.is_empty() || *entry.name == *self.listener;
+            is_named && entry.security_protocol == self.protocol.code()
         };
-        endpoints.iter().find(is_meant)
+        endpoints.iter().find(matches)
     }
 }
 
 /// Monitors the connection to one broker until it is dropped.
 #[derive(Debug)]
-struct Watched {
+struct BrokerWatcher {
     address: Address,
-    watching: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
-impl Watched {
-    fn begin(
+impl BrokerWatcher {
+    fn start(
         controller: &ControllerHandle,
         shared: &ClientConfig,
         broker_id: i32,
         address: Address,
     ) -> Self {
-        let handshake = Some(Arc::new(ForBroker(broker_id)) as Arc<dyn Handshake>);
+        let handshake = Some(Arc::new(BrokerIdHandshake(broker_id)) as Arc<dyn Handshake>);
         let client = Client::connect(address.clone(), ClientConfig { handshake, ..shared.clone() });
         let controller = controller.clone();
-        let watching = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             let mut link = client.link();
             // Report a loss only after a successful connection. A broker that was never reachable may still be alive.
-            while link.wait_for(|link| *link == Link::Connected).await.is_ok() {
-                controller.peer_found(broker_id);
-                if link.wait_for(|link| matches!(link, Link::Lost(_))).await.is_err() {
+            while link.wait_for(|link| *link == ConnectionState::Connected).await.is_ok() {
+                controller.peer_reconnected(broker_id);
+                if link.wait_for(|link| matches!(link, ConnectionState::Lost(_))).await.is_err() {
                     return;
                 }
                 controller.peer_lost(broker_id);
             }
         });
-        Self { address, watching }
+        Self { address, task }
     }
 }
 
-impl Drop for Watched {
+impl Drop for BrokerWatcher {
     fn drop(&mut self) {
-        self.watching.abort();
+        self.task.abort();
     }
 }
 
 /// A handshake that checks the broker's ID, because several brokers may advertise the same address.
 #[derive(Debug)]
-struct ForBroker(i32);
+struct BrokerIdHandshake(i32);
 
-impl Handshake for ForBroker {
+impl Handshake for BrokerIdHandshake {
     fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
         let request = Request {
             client_software_name: client_id.into(),
@@ -121,14 +125,15 @@ impl Handshake for ForBroker {
             node_id: self.0,
             ..Request::default()
         };
-        broker_client::encode(NAMES_NODE_SINCE, 0, client_id, &request)
+        broker_client::encode(API_VERSIONS_WITH_NODE_ID, 0, client_id, &request)
     }
 
-    fn judge(&self, answer: Bytes) -> Result<(), String> {
-        let answer: Response = broker_client::decode::<Request>(NAMES_NODE_SINCE, answer)
-            .map_err(|e| e.to_string())?;
-        let is_it = answer.error_code == i16::from(ErrorCode::None);
-        is_it
+    fn validate(&self, response: Bytes) -> Result<(), String> {
+        let response: Response =
+            broker_client::decode::<Request>(API_VERSIONS_WITH_NODE_ID, response)
+                .map_err(|e| e.to_string())?;
+        let is_expected = response.error_code == i16::from(ErrorCode::None);
+        is_expected
             .then_some(())
             .ok_or_else(|| format!("the node at this address is not broker {}", self.0))
     }
@@ -139,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brokers_are_spoken_to_as_their_registration_says() {
+    fn selects_endpoint_by_listener_name_and_protocol() {
         let endpoint = |name: &str, protocol: SecurityProtocol| BrokerEndpoint {
             name: name.into(),
             security_protocol: protocol.code(),
@@ -155,8 +160,9 @@ mod tests {
             ("", plaintext, Some("B")),
         ] {
             let security = Security::default();
-            let to_brokers = ToBrokers { listener: listener.to_owned(), protocol, security };
-            let name = to_brokers.endpoint(&endpoints).map(|one| &*one.name);
+            let inter_broker =
+                InterBrokerListener { listener: listener.to_owned(), protocol, security };
+            let name = inter_broker.endpoint(&endpoints).map(|entry| &*entry.name);
             assert_eq!(name, found, "{listener} {protocol}");
         }
     }

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_security::authenticator::reception;
-use broker_security::authenticator::reception::Received;
+use broker_security::authenticator::reception::FrameOutcome;
 use broker_security::context::{ConnectionInfo, ListenerKind, RequestContext};
 use broker_security::{Authorizer, Decision, Operation, Purpose, Resource};
 use broker_transport::output::Output;
-use broker_transport::strangers::Patience;
+use broker_transport::strangers::AuthDeadline;
 use bytes::BytesMut;
-use controller::formation::{Formation, FormationError, Greeting, Newcomer};
+use controller::formation::{BootstrapAction, BootstrapError, BootstrapNode, PeerInfo};
 use protocol_codec::frame::{FrameDecoder, encode_response};
 use protocol_codec::header::RequestHeader;
 use protocol_codec::messages::{api_versions, quorum_hello};
@@ -28,17 +28,17 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::Decoder;
 
-use super::Identity;
+use super::QuorumIdentity;
 use super::greeting;
 use super::peers::QuorumPeers;
-use crate::net::entrance::Entrance;
+use crate::net::entrance::Acceptor;
 use crate::net::listener::Listener;
 
 /// The interval between handshake rounds.
-const INTERVAL: Duration = Duration::from_millis(100);
+const HANDSHAKE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The interval between log messages about missing voters.
-pub const SAY_INTERVAL: Duration = Duration::from_secs(5);
+pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum size of a handshake frame.
 const FRAME_BYTES_MAX: usize = 64 << 10;
@@ -47,125 +47,127 @@ const FRAME_BYTES_MAX: usize = 64 << 10;
 const CONNECTIONS_MAX: usize = 64;
 
 /// An idle connection is closed after this long to free its slot.
-const IDLE_MAX: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until it is known which cluster this node creates or joins.
 pub async fn find_cluster(
-    newcomer: Newcomer,
-    identity: &Arc<Identity>,
+    node: BootstrapNode,
+    identity: &Arc<QuorumIdentity>,
     peers: &QuorumPeers,
     listeners: &[Listener],
     authorizer: &Arc<dyn Authorizer>,
-) -> Formation {
-    answer_during(listeners, identity, authorizer, decide(newcomer, peers)).await
+) -> BootstrapAction {
+    respond_during(listeners, identity, authorizer, decide(node, peers)).await
 }
 
 /// Runs `work` while responding to handshakes and health checks. Other requests close the connection.
-pub async fn answer_during<T>(
+pub async fn respond_during<T>(
     listeners: &[Listener],
-    identity: &Arc<Identity>,
+    identity: &Arc<QuorumIdentity>,
     authorizer: &Arc<dyn Authorizer>,
     work: impl Future<Output = T>,
 ) -> T {
     tokio::select! {
         done = work => done,
-        never = answer_greetings(listeners, identity, authorizer) => match never {},
+        never = serve_handshakes(listeners, identity, authorizer) => match never {},
     }
 }
 
-async fn decide(mut newcomer: Newcomer, peers: &QuorumPeers) -> Formation {
-    let mut say_at = Instant::now() + SAY_INTERVAL;
-    let mut last_error: Option<FormationError> = None;
+async fn decide(mut node: BootstrapNode, peers: &QuorumPeers) -> BootstrapAction {
+    let mut log_at = Instant::now() + WAIT_LOG_INTERVAL;
+    let mut last_error: Option<BootstrapError> = None;
     loop {
         // Use only the current responses, because a node that responded earlier may have stopped.
-        let greetings: BTreeMap<i32, Greeting> =
-            peers.greet().await.into_iter().map(|g| (g.from.node_id, g)).collect();
-        newcomer.listed = peers.listed();
-        match newcomer.decide(&greetings) {
-            Ok(Formation::Wait { .. } | Formation::WaitForFounder { .. }) => last_error = None,
-            Ok(found) => return found,
+        let responses: BTreeMap<i32, PeerInfo> =
+            peers.handshake_all().await.into_iter().map(|g| (g.from.node_id, g)).collect();
+        node.initial_voters = peers.configured_ids();
+        match node.decide(&responses) {
+            Ok(BootstrapAction::Wait { .. } | BootstrapAction::WaitForCreator { .. }) => {
+                last_error = None
+            }
+            Ok(action) => return action,
             Err(error) if last_error.as_ref() == Some(&error) => {}
             Err(error) => {
                 tracing::error!("This node cannot join its cluster: {error}");
                 last_error = Some(error);
             }
         }
-        if Instant::now() >= say_at {
-            say_at = Instant::now() + SAY_INTERVAL;
+        if Instant::now() >= log_at {
+            log_at = Instant::now() + WAIT_LOG_INTERVAL;
             if let Some(missing) = peers.missing() {
                 tracing::info!("No cluster yet, {missing}");
             }
         }
-        sleep(INTERVAL).await;
+        sleep(HANDSHAKE_INTERVAL).await;
     }
 }
 
 /// Accepts connections and responds to handshakes and health checks until the future is dropped.
-async fn answer_greetings(
+async fn serve_handshakes(
     listeners: &[Listener],
-    identity: &Arc<Identity>,
+    identity: &Arc<QuorumIdentity>,
     authorizer: &Arc<dyn Authorizer>,
 ) -> Infallible {
-    let mut answering = JoinSet::new();
+    let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = Listener::accept_any(listeners), if answering.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, entrance)) => {
+            accepted = Listener::accept_any(listeners), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok((stream, acceptor)) => {
                     let (identity, authorizer) = (identity.clone(), authorizer.clone());
-                    answering.spawn(async move {
-                        let answered = answer_on(stream, &entrance, &identity, &*authorizer);
-                        if let Err(error) = answered.await {
+                    connections.spawn(async move {
+                        let served = serve_connection(stream, &acceptor, &identity, &*authorizer);
+                        if let Err(error) = served.await {
                             tracing::debug!("Failed to respond to a quorum handshake: {error}");
                         }
                     });
                 }
                 Err(error) => {
                     tracing::debug!("Failed to accept a connection: {error}");
-                    sleep(INTERVAL).await;
+                    sleep(HANDSHAKE_INTERVAL).await;
                 }
             },
-            Some(_ended) = answering.join_next() => {}
+            Some(_ended) = connections.join_next() => {}
         }
     }
 }
 
-async fn answer_on(
+async fn serve_connection(
     stream: TcpStream,
-    entrance: &Entrance,
-    identity: &Identity,
+    acceptor: &Acceptor,
+    identity: &QuorumIdentity,
     authorizer: &dyn Authorizer,
 ) -> io::Result<()> {
     let invalid = |error: &dyn std::fmt::Display| io::Error::other(error.to_string());
     let mut decoder = FrameDecoder::new(FRAME_BYTES_MAX);
     let mut received = BytesMut::new();
     stream.set_nodelay(true)?;
-    let client = Arc::new(ConnectionInfo::new(0, &entrance.info, stream.peer_addr()?));
-    let entering = entrance.secure(stream, &mut Patience::default()).await;
-    let (mut transport, principal) = entering.map_err(|e| invalid(&e))?;
+    let client = Arc::new(ConnectionInfo::new(0, &acceptor.info, stream.peer_addr()?));
+    let secured = acceptor.secure(stream, &mut AuthDeadline::default()).await;
+    let (mut transport, principal) = secured.map_err(|e| invalid(&e))?;
     if let Some(principal) = principal {
         client.authenticated_as(principal);
     }
     let mut output = Output::default();
     loop {
         while let Some(frame) = decoder.decode(&mut received).map_err(|e| invalid(&e))? {
-            let frame = match reception::receive(entrance.authenticator(), &client, frame).await? {
-                Received::Request(frame) => frame,
-                Received::Answered(answer) => {
-                    output.push(answer);
+            let frame = match reception::receive(acceptor.authenticator(), &client, frame).await? {
+                FrameOutcome::Request(frame) => frame,
+                FrameOutcome::Respond(encoded) => {
+                    output.push(encoded);
                     output.write_all(&mut transport).await?;
                     continue;
                 }
-                Received::Refused(answer) => {
-                    output.push(answer);
+                FrameOutcome::Reject(encoded) => {
+                    output.push(encoded);
                     return output.write_all(&mut transport).await;
                 }
             };
             let header = RequestHeader::decode(&mut Reader::new(frame)).map_err(|e| invalid(&e))?;
             let (id, into) = (header.correlation_id, BytesMut::new());
-            let answer = match (header.api_key, header.api_version) {
+            let encoded = match (header.api_key, header.api_version) {
                 // Quorum details are not revealed on client listeners.
-                (ApiKey::QuorumHello, 0) if entrance.info.kind == ListenerKind::Controller => {
-                    let response = greet(identity, authorizer, &client, header);
+                (ApiKey::QuorumHello, 0) if acceptor.info.kind == ListenerKind::Controller => {
+                    let response = handshake_response(identity, authorizer, &client, header);
                     encode_response::<quorum_hello::Request>(into, 0, id, &response)
                 }
                 // A health check. The empty API list shows that the node is alive but not serving yet.
@@ -176,18 +178,18 @@ async fn answer_on(
                 // Close the connection. The client retries until the node serves.
                 _ => return Ok(()),
             };
-            output.push(answer.map_err(|e| invalid(&e))?.buf.freeze());
+            output.push(encoded.map_err(|e| invalid(&e))?.buf.freeze());
             output.write_all(&mut transport).await?;
         }
-        if timeout(IDLE_MAX, transport.read_buf(&mut received)).await?? == 0 {
+        if timeout(IDLE_TIMEOUT, transport.read_buf(&mut received)).await?? == 0 {
             return Ok(());
         }
     }
 }
 
 /// Authorizes a QuorumHello request and builds its response.
-fn greet(
-    identity: &Identity,
+fn handshake_response(
+    identity: &QuorumIdentity,
     authorizer: &dyn Authorizer,
     client: &Arc<ConnectionInfo>,
     header: RequestHeader,
@@ -199,13 +201,14 @@ fn greet(
         client_id: header.client_id,
         connection: client.clone(),
         received: Instant::now().into_std(),
-        answer_bytes_max: FRAME_BYTES_MAX,
+        response_bytes_max: FRAME_BYTES_MAX,
     };
     let (operation, cluster) = (Operation::ClusterAction, Resource::Cluster);
     match authorizer.authorize(&request, operation, cluster, Purpose::Act) {
-        Decision::Allowed => {
-            quorum_hello::Response { greeting: greeting::own(identity), ..Default::default() }
-        }
+        Decision::Allowed => quorum_hello::Response {
+            greeting: greeting::local_hello(identity),
+            ..Default::default()
+        },
         Decision::Denied => {
             let error_code = ErrorCode::ClusterAuthorizationFailed.code();
             quorum_hello::Response { error_code, ..Default::default() }

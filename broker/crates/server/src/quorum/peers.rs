@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker_client::{Client, ClientConfig, ClientError, Link, Security};
+use broker_client::{Client, ClientConfig, ClientError, ConnectionState, Security};
 use broker_config::PeerConfig;
-use broker_config::quorum::ListedNode;
+use broker_config::quorum::ConfiguredController;
 use bytes::Bytes;
-use controller::formation::Greeting;
+use controller::formation::PeerInfo;
 use controller::{BoxFuture, ControllerHandle, ForwardError, Peers};
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
@@ -20,19 +20,19 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use protocol_codec::messages::{quorum_command, quorum_fetch, quorum_hello, quorum_messages};
 use tokio::runtime::Handle;
 
-use super::Identity;
-use super::greeting::{self, Hello, UNKNOWN_NODE};
+use super::QuorumIdentity;
+use super::greeting::{self, QuorumHandshake, UNKNOWN_NODE};
 
 /// The connections to all other nodes of the quorum.
 #[derive(Debug)]
 pub struct QuorumPeers {
-    identity: Arc<Identity>,
+    identity: Arc<QuorumIdentity>,
     /// This node's ID, if the configuration lists it by ID. There is no connection to it.
     own: Option<i32>,
     /// The peers in the configuration.
-    peers: Vec<Arc<Peer>>,
+    peers: Vec<Arc<QuorumPeer>>,
     /// The peers that the configuration does not list, by node ID. They are connected on first use.
-    met: Mutex<BTreeMap<i32, Arc<Peer>>>,
+    discovered: Mutex<BTreeMap<i32, Arc<QuorumPeer>>>,
     shared: ClientConfig,
     /// A node that does not respond to raft's messages for this long gets a new connection.
     message_timeout: Duration,
@@ -42,7 +42,7 @@ pub struct QuorumPeers {
 }
 
 #[derive(Debug)]
-struct Peer {
+struct QuorumPeer {
     node_id: Arc<AtomicI32>,
     messages: Client,
     commands: Client,
@@ -52,23 +52,24 @@ impl QuorumPeers {
     /// Connects to every configured node except this one, with the security settings of the controller listener. Must
     /// be called within a Tokio runtime.
     pub fn connect(
-        identity: &Arc<Identity>,
-        listed: &[ListedNode],
+        identity: &Arc<QuorumIdentity>,
+        listed: &[ConfiguredController],
         config: &PeerConfig,
         security: Security,
     ) -> Self {
-        let me = identity.me().node_id;
+        let local_id = identity.local_voter().node_id;
         let request_timeout = config.controller_request_timeout;
         let shared = ClientConfig { request_timeout, ..ClientConfig::for_peer(config, security) };
         let message_timeout = config.quorum_request_timeout;
-        let others = listed.iter().filter(|node| node.node_id != Some(me));
-        let own = listed.iter().any(|node| node.node_id == Some(me)).then_some(me);
-        let connect = |node| Arc::new(Peer::connect(identity, node, &shared, message_timeout));
+        let others = listed.iter().filter(|node| node.node_id != Some(local_id));
+        let own = listed.iter().any(|node| node.node_id == Some(local_id)).then_some(local_id);
+        let connect =
+            |node| Arc::new(QuorumPeer::connect(identity, node, &shared, message_timeout));
         Self {
             identity: identity.clone(),
             own,
             peers: others.map(connect).collect(),
-            met: Mutex::default(),
+            discovered: Mutex::default(),
             shared,
             message_timeout,
             runtime: Handle::current(),
@@ -78,77 +79,84 @@ impl QuorumPeers {
 
     /// Starts notifying the controller when a connection is lost or restored.
     pub fn watch(&self, controller: &ControllerHandle) {
-        let met = self.met.lock();
+        let discovered = self.discovered.lock();
         let _first = self.controller.set(controller.clone());
-        self.peers.iter().chain(met.values()).for_each(|peer| self.watch_peer(peer));
+        self.peers.iter().chain(discovered.values()).for_each(|peer| self.watch_peer(peer));
     }
 
-    fn watch_peer(&self, peer: &Peer) {
+    fn watch_peer(&self, peer: &QuorumPeer) {
         let Some(controller) = self.controller.get().cloned() else { return };
         let (node_id, mut link) = (peer.node_id.clone(), peer.messages.link());
         self.runtime.spawn(async move {
-            let is_lost = |link: &Link| matches!(link, Link::Lost(_));
+            let is_lost = |link: &ConnectionState| matches!(link, ConnectionState::Lost(_));
             // Both waits end when the client is dropped at shutdown.
             while link.wait_for(is_lost).await.is_ok() {
                 controller.peer_lost(node_id.load(Ordering::Acquire));
-                let connected = link.wait_for(|link| *link == Link::Connected).await;
+                let connected = link.wait_for(|link| *link == ConnectionState::Connected).await;
                 if connected.is_err() {
                     return;
                 }
-                controller.peer_found(node_id.load(Ordering::Acquire));
+                controller.peer_reconnected(node_id.load(Ordering::Acquire));
             }
         });
     }
 
     /// Returns the node IDs of all configured nodes, with [`UNKNOWN_NODE`] for those whose ID is not known yet. If only
     /// addresses are configured, this node learns its own ID by connecting to itself.
-    pub fn listed(&self) -> Vec<i32> {
+    pub fn configured_ids(&self) -> Vec<i32> {
         let others = self.peers.iter().map(|peer| peer.node_id.load(Ordering::Acquire));
         others.chain(self.own).collect()
     }
 
     /// Sends a handshake to every connected peer and returns the successful responses.
-    pub(super) async fn greet(&self) -> Vec<Greeting> {
-        let greeting = greeting::own(&self.identity);
-        let request = quorum_hello::Request { greeting };
-        let mut greetings = Vec::new();
+    pub(super) async fn handshake_all(&self) -> Vec<PeerInfo> {
+        let hello = greeting::local_hello(&self.identity);
+        let request = quorum_hello::Request { greeting: hello };
+        let mut responses = Vec::new();
         for peer in &self.peers {
-            if *peer.commands.link().borrow() != Link::Connected {
+            if *peer.commands.link().borrow() != ConnectionState::Connected {
                 continue;
             }
-            if let Ok(answer) = peer.commands.call(0, &request).await {
-                greetings.extend(greeting::answered(&answer));
+            if let Ok(response) = peer.commands.call(0, &request).await {
+                responses.extend(greeting::decode_response(&response));
             }
         }
-        greetings
+        responses
     }
 
     /// Describes the unreachable voters and their errors, or returns `None` if all are connected.
     pub fn missing(&self) -> Option<String> {
-        let missing: Vec<String> = self.peers.iter().filter_map(|peer| peer.trouble()).collect();
+        let missing: Vec<String> =
+            self.peers.iter().filter_map(|peer| peer.connection_error()).collect();
         let all = self.peers.len() + usize::from(self.own.is_some());
         let count = missing.len();
         (count > 0).then(|| format!("waiting for {count} of {all} voters: {}", missing.join("; ")))
     }
 
     /// Returns the connections to a node, at its configured address or else at its advertised one.
-    fn find(&self, node_id: i32) -> Option<Arc<Peer>> {
-        let is_it = |peer: &&Arc<Peer>| peer.node_id.load(Ordering::Acquire) == node_id;
-        if let Some(listed) = self.peers.iter().find(is_it) {
+    fn find(&self, node_id: i32) -> Option<Arc<QuorumPeer>> {
+        let matches = |peer: &&Arc<QuorumPeer>| peer.node_id.load(Ordering::Acquire) == node_id;
+        if let Some(listed) = self.peers.iter().find(matches) {
             return Some(listed.clone());
         }
         let address = self.identity.address_of(node_id)?;
-        let mut met = self.met.lock();
-        if let Some(known) = met.get(&node_id).filter(|peer| *peer.messages.address() == address) {
+        let mut discovered = self.discovered.lock();
+        if let Some(known) =
+            discovered.get(&node_id).filter(|peer| *peer.messages.address() == address)
+        {
             return Some(known.clone());
         }
         // The controller calls this from its own threads, outside the runtime.
         let _runtime = self.runtime.enter();
-        let node = ListedNode { node_id: Some(node_id), address };
-        let peer =
-            Arc::new(Peer::connect(&self.identity, &node, &self.shared, self.message_timeout));
+        let node = ConfiguredController { node_id: Some(node_id), address };
+        let peer = Arc::new(QuorumPeer::connect(
+            &self.identity,
+            &node,
+            &self.shared,
+            self.message_timeout,
+        ));
         self.watch_peer(&peer);
-        met.insert(node_id, peer.clone());
+        discovered.insert(node_id, peer.clone());
         Some(peer)
     }
 
@@ -157,15 +165,15 @@ impl QuorumPeers {
     }
 }
 
-impl Peer {
+impl QuorumPeer {
     fn connect(
-        identity: &Arc<Identity>,
-        node: &ListedNode,
+        identity: &Arc<QuorumIdentity>,
+        node: &ConfiguredController,
         shared: &ClientConfig,
         message_timeout: Duration,
     ) -> Self {
         let node_id = Arc::new(AtomicI32::new(node.node_id.unwrap_or(UNKNOWN_NODE)));
-        let hello = Hello { identity: identity.clone(), node_id: node_id.clone() };
+        let hello = QuorumHandshake { identity: identity.clone(), node_id: node_id.clone() };
         let commands = ClientConfig { handshake: Some(Arc::new(hello)), ..shared.clone() };
         let messages = ClientConfig { request_timeout: message_timeout, ..commands.clone() };
         Self {
@@ -175,12 +183,12 @@ impl Peer {
         }
     }
 
-    fn trouble(&self) -> Option<String> {
+    fn connection_error(&self) -> Option<String> {
         let address = self.messages.address();
         match &*self.messages.link().borrow() {
-            Link::Connected => None,
-            Link::Connecting => Some(format!("{address} (connecting)")),
-            Link::Lost(why) => Some(format!("{address} ({why})")),
+            ConnectionState::Connected => None,
+            ConnectionState::Connecting => Some(format!("{address} (connecting)")),
+            ConnectionState::Lost(reason) => Some(format!("{address} ({reason})")),
         }
     }
 }
@@ -190,12 +198,12 @@ impl Peers for QuorumPeers {
         let Some(peer) = self.find(node_id) else { return };
         let request = quorum_messages::Request {
             cluster_id: self.cluster_id(),
-            from_node: self.identity.me().node_id,
+            from_node: self.identity.local_voter().node_id,
             to_node: node_id,
             messages,
         };
         // Raft retransmits, and the response is only an acknowledgement, so it is not awaited.
-        if let Err(error) = peer.messages.start(0, &request) {
+        if let Err(error) = peer.messages.try_send(0, &request) {
             tracing::debug!(node_id, %error, "Dropped raft messages for a peer");
         }
     }
@@ -204,24 +212,24 @@ impl Peers for QuorumPeers {
         let clients = self.find(node_id).map(|peer| (peer.commands.clone(), peer.messages.link()));
         let request = quorum_command::Request {
             cluster_id: self.cluster_id(),
-            from_node: self.identity.me().node_id,
+            from_node: self.identity.local_voter().node_id,
             command,
         };
         Box::pin(async move {
             let (client, mut link) = clients.ok_or(ForwardError::NotSent)?;
-            if matches!(&*link.borrow(), Link::Lost(_)) {
+            if matches!(&*link.borrow(), ConnectionState::Lost(_)) {
                 return Err(ForwardError::NotSent);
             }
-            let answer = tokio::select! {
-                answer = client.call(0, &request) => answer,
+            let response = tokio::select! {
+                response = client.call(0, &request) => response,
                 // The raft connection has a shorter timeout, so it detects a frozen or isolated peer much sooner.
-                _lost = link.wait_for(|link| matches!(link, Link::Lost(_))) => {
-                    return Err(ForwardError::NoAnswer);
+                _lost = link.wait_for(|link| matches!(link, ConnectionState::Lost(_))) => {
+                    return Err(ForwardError::NoResponse);
                 }
             };
-            let answer = answer.map_err(|error| unanswered(&error))?;
-            let is_decided = answer.error_code == i16::from(ErrorCode::None);
-            is_decided.then_some(answer.outcome).ok_or(ForwardError::NotSent)
+            let response = response.map_err(|error| to_forward_error(&error))?;
+            let is_executed = response.error_code == i16::from(ErrorCode::None);
+            is_executed.then_some(response.outcome).ok_or(ForwardError::NotSent)
         })
     }
 
@@ -234,17 +242,17 @@ impl Peers for QuorumPeers {
         request.cluster_id = self.cluster_id();
         Box::pin(async move {
             let client = client.ok_or(ForwardError::NotSent)?;
-            client.call(0, &request).await.map_err(|error| unanswered(&error))
+            client.call(0, &request).await.map_err(|error| to_forward_error(&error))
         })
     }
 }
 
-fn unanswered(error: &ClientError) -> ForwardError {
+fn to_forward_error(error: &ClientError) -> ForwardError {
     match error {
         ClientError::Unreachable { .. } | ClientError::Busy(_) | ClientError::Encode(_) => {
             ForwardError::NotSent
         }
-        ClientError::Disconnected { .. } | ClientError::Decode(_) => ForwardError::NoAnswer,
+        ClientError::Disconnected { .. } | ClientError::Decode(_) => ForwardError::NoResponse,
     }
 }
 
@@ -264,16 +272,17 @@ mod tests {
     #[tokio::test]
     async fn a_command_for_a_lost_node_is_known_not_to_be_sent() {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let me = Voter { node_id: 1, directory_id: Uuid::ONE };
-        let lost = ListedNode { node_id: Some(2), address: Address::new("127.0.0.1", port) };
+        let local_id = Voter { node_id: 1, directory_id: Uuid::ONE };
+        let lost =
+            ConfiguredController { node_id: Some(2), address: Address::new("127.0.0.1", port) };
         let peers = QuorumPeers::connect(
-            &Arc::new(Identity::new(me, None)),
+            &Arc::new(QuorumIdentity::new(local_id, None)),
             &[lost],
             &PeerConfig::with(&[]),
             Security::default(),
         );
         let mut link = peers.peers[0].messages.link();
-        link.wait_for(|link| matches!(link, Link::Lost(_))).await.unwrap();
+        link.wait_for(|link| matches!(link, ConnectionState::Lost(_))).await.unwrap();
         for _ in 0..20 {
             assert_eq!(peers.forward(2, Bytes::new()).await, Err(ForwardError::NotSent));
         }
@@ -283,9 +292,11 @@ mod tests {
     async fn unresponsive_peer() -> Address {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
-        let identity = Identity::new(Voter { node_id: 2, directory_id: Uuid::ONE }, None);
-        let response =
-            quorum_hello::Response { greeting: greeting::own(&identity), ..Default::default() };
+        let identity = QuorumIdentity::new(Voter { node_id: 2, directory_id: Uuid::ONE }, None);
+        let response = quorum_hello::Response {
+            greeting: greeting::local_hello(&identity),
+            ..Default::default()
+        };
         let frame = encode_response::<quorum_hello::Request>(BytesMut::new(), 0, 0, &response);
         let frame = frame.unwrap().buf;
         tokio::spawn(async move {
@@ -304,12 +315,13 @@ mod tests {
             "controller.socket.timeout.ms=20",
             "controller.quorum.request.timeout.ms=1001",
         ]);
-        let identity = Arc::new(Identity::new(Voter { node_id: 1, directory_id: Uuid::ONE }, None));
-        let listed = ListedNode { node_id: Some(2), address: unresponsive_peer().await };
+        let identity =
+            Arc::new(QuorumIdentity::new(Voter { node_id: 1, directory_id: Uuid::ONE }, None));
+        let listed = ConfiguredController { node_id: Some(2), address: unresponsive_peer().await };
         let peers = QuorumPeers::connect(&identity, &[listed], &config, Security::default());
         let peer = &peers.peers[0];
         for (client, expected) in [(&peer.commands, " 20 ms"), (&peer.messages, " 1001 ms")] {
-            client.link().wait_for(|link| *link == Link::Connected).await.unwrap();
+            client.link().wait_for(|link| *link == ConnectionState::Connected).await.unwrap();
             let error = client.call(0, &quorum_hello::Request::default()).await.unwrap_err();
             assert!(error.to_string().ends_with(expected), "{error}");
         }

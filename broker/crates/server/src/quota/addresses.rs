@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 /// The configured connection rate limits per IP address.
 #[derive(Debug, Default)]
-pub(super) struct Addresses {
+pub(super) struct IpLimits {
     limits: ArcSwap<Limits>,
     hosts: Mutex<Hosts>,
 }
@@ -32,22 +32,22 @@ struct Limits {
 struct Hosts {
     default: Option<f64>,
     limits: BTreeMap<Arc<str>, f64>,
-    known: HashMap<Arc<str>, Vec<IpAddr>>,
+    resolved: HashMap<Arc<str>, Vec<IpAddr>>,
     /// The hosts that need to be resolved.
-    asked: BTreeSet<Arc<str>>,
-    is_looking_up: bool,
+    unresolved: BTreeSet<Arc<str>>,
+    is_resolving: bool,
 }
 
-impl Addresses {
+impl IpLimits {
     /// Applies the quotas from the metadata, without blocking.
-    pub(super) fn follow(self: &Arc<Self>, quotas: &ClientQuotasImage) {
-        if !self.take_over(quotas) {
+    pub(super) fn update(self: &Arc<Self>, quotas: &ClientQuotasImage) {
+        if !self.apply(quotas) {
             return;
         }
         let addresses = self.clone();
-        let looking_up = move || addresses.look_up(resolve);
-        if let Err(error) = thread::Builder::new().name("quota-hosts".into()).spawn(looking_up) {
-            self.hosts.lock().is_looking_up = false;
+        let task = move || addresses.resolve_all(resolve);
+        if let Err(error) = thread::Builder::new().name("quota-hosts".into()).spawn(task) {
+            self.hosts.lock().is_resolving = false;
             tracing::warn!(
                 "Failed to start resolving hostnames, so their connection quotas are not enforced: {error}"
             );
@@ -66,7 +66,7 @@ impl Addresses {
     }
 
     /// Applies the limits of known addresses. Returns `true` if the caller must run [`IpLimits::resolve_all`].
-    fn take_over(&self, quotas: &ClientQuotasImage) -> bool {
+    fn apply(&self, quotas: &ClientQuotasImage) -> bool {
         let mut hosts = self.hosts.lock();
         let before = std::mem::take(&mut hosts.limits);
         hosts.default = None;
@@ -80,25 +80,25 @@ impl Addresses {
             };
             hosts.limits.insert(host.clone(), limit);
             if let Ok(address) = host.parse::<IpAddr>() {
-                hosts.known.insert(host.clone(), vec![address.to_canonical()]);
-            } else if before.get(host) != Some(&limit) || !hosts.known.contains_key(host) {
-                hosts.asked.insert(host.clone());
+                hosts.resolved.insert(host.clone(), vec![address.to_canonical()]);
+            } else if before.get(host) != Some(&limit) || !hosts.resolved.contains_key(host) {
+                hosts.unresolved.insert(host.clone());
             }
         }
-        let Hosts { limits, known, asked, .. } = &mut *hosts;
-        known.retain(|host, _| limits.contains_key(host));
-        asked.retain(|host| limits.contains_key(host));
-        self.limits.store(Arc::new(hosts.in_force()));
-        !hosts.asked.is_empty() && !std::mem::replace(&mut hosts.is_looking_up, true)
+        let Hosts { limits, resolved, unresolved, .. } = &mut *hosts;
+        resolved.retain(|host, _| limits.contains_key(host));
+        unresolved.retain(|host| limits.contains_key(host));
+        self.limits.store(Arc::new(hosts.effective_limits()));
+        !hosts.unresolved.is_empty() && !std::mem::replace(&mut hosts.is_resolving, true)
     }
 
     /// Resolves the pending hosts one by one.
-    fn look_up(&self, resolve: impl Fn(&str) -> io::Result<Vec<IpAddr>>) {
+    fn resolve_all(&self, resolve: impl Fn(&str) -> io::Result<Vec<IpAddr>>) {
         loop {
             let host = {
                 let mut hosts = self.hosts.lock();
-                let Some(host) = hosts.asked.pop_first() else {
-                    hosts.is_looking_up = false;
+                let Some(host) = hosts.unresolved.pop_first() else {
+                    hosts.is_resolving = false;
                     return;
                 };
                 host
@@ -108,18 +108,18 @@ impl Addresses {
             match found {
                 // The quota may have been removed in the meantime.
                 Ok(found) if hosts.limits.contains_key(&host) => {
-                    hosts.known.insert(host, found);
-                    self.limits.store(Arc::new(hosts.in_force()));
+                    hosts.resolved.insert(host, found);
+                    self.limits.store(Arc::new(hosts.effective_limits()));
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    let is_known = hosts.known.contains_key(&host);
-                    let holds = if is_known {
+                    let is_resolved = hosts.resolved.contains_key(&host);
+                    let status = if is_resolved {
                         "applies to its previous addresses"
                     } else {
                         "is not enforced"
                     };
-                    tracing::warn!(%host, "Failed to resolve the host, so its connection quota {holds}: {error}");
+                    tracing::warn!(%host, "Failed to resolve the host, so its connection quota {status}: {error}");
                 }
             }
         }
@@ -127,11 +127,11 @@ impl Addresses {
 }
 
 impl Hosts {
-    fn in_force(&self) -> Limits {
+    fn effective_limits(&self) -> Limits {
         let mut by_address = HashMap::new();
         for (host, limit) in &self.limits {
-            let known = self.known.get(host).into_iter().flatten();
-            by_address.extend(known.map(|address| (*address, *limit)));
+            let resolved = self.resolved.get(host).into_iter().flatten();
+            by_address.extend(resolved.map(|address| (*address, *limit)));
         }
         Limits { by_address, default: self.default }
     }
@@ -148,34 +148,34 @@ mod tests {
     use crate::quota::tests::image;
 
     #[test]
-    fn hosts_are_looked_up_when_they_change_and_keep_their_addresses_if_that_fails() {
-        let addresses = Addresses::default();
+    fn resolves_changed_hosts_and_keeps_addresses_on_failure() {
+        let addresses = IpLimits::default();
         let key = QuotaKey::ConnectionCreationRate;
         let [first, second, literal]: [IpAddr; 3] =
             ["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(|address| address.parse().unwrap());
         let quotas =
             |limit| image(&[(&[(IP, "a.host")], key, limit), (&[(IP, "10.0.0.3")], key, 3.0)]);
         let limits = || [first, second, literal].map(|address| addresses.limit(address));
-        assert!(addresses.take_over(&quotas(1.0)), "the host must be resolved");
+        assert!(addresses.apply(&quotas(1.0)), "the host must be resolved");
         // A literal address takes effect immediately.
         assert_eq!(limits(), [None, None, Some(3.0)]);
         // Resolution is already in progress.
-        assert!(!addresses.take_over(&quotas(1.0)));
-        addresses.look_up(|host| {
+        assert!(!addresses.apply(&quotas(1.0)));
+        addresses.resolve_all(|host| {
             assert_eq!(host, "a.host");
             Ok(vec![first])
         });
         assert_eq!(limits(), [Some(1.0), None, Some(3.0)]);
-        assert!(!addresses.take_over(&quotas(1.0)), "it has not changed");
+        assert!(!addresses.apply(&quotas(1.0)), "it has not changed");
 
-        assert!(addresses.take_over(&quotas(2.0)));
+        assert!(addresses.apply(&quotas(2.0)));
         assert_eq!(limits(), [Some(2.0), None, Some(3.0)]);
-        addresses.look_up(|_| Err(io::Error::other("no name server")));
+        addresses.resolve_all(|_| Err(io::Error::other("no name server")));
         assert_eq!(limits(), [Some(2.0), None, Some(3.0)]);
-        assert!(addresses.take_over(&quotas(4.0)));
-        addresses.look_up(|_| Ok(vec![second]));
+        assert!(addresses.apply(&quotas(4.0)));
+        addresses.resolve_all(|_| Ok(vec![second]));
         assert_eq!(limits(), [None, Some(4.0), Some(3.0)]);
-        assert!(!addresses.take_over(&image(&[])));
+        assert!(!addresses.apply(&image(&[])));
         assert_eq!(limits(), [None; 3]);
     }
 }

@@ -17,12 +17,12 @@ use aws_lc_rs::digest;
 use broker_common::clock::Clock;
 use broker_config::quota::Windows;
 use broker_security::context::ConnectionInfo;
-use controller::image::client_quotas::{ClientQuotasImage, Limit, QuotaKey, Share};
+use controller::image::client_quotas::{ClientQuotasImage, QuotaKey, QuotaLimit, QuotaScope};
 use parking_lot::Mutex;
 use protocol_codec::ApiKey;
 
 use super::cpu_time::CpuTime;
-use super::meters::{Meter, Metered, Meters};
+use super::meters::{Meter, MeterSnapshot, Meters};
 use super::{Quota, Usage};
 
 /// The quotas enforced here. The controller enforces mutation quotas, and the listeners enforce connection quotas.
@@ -37,7 +37,7 @@ const CLIENT_IDS_MAX: usize = 25_000;
 
 /// A longer client ID is replaced by its prefix and its digest.
 const CLIENT_ID_BYTES_MAX: usize = 128;
-const CLIENT_ID_BYTES_SHOWN: usize = 60;
+const CLIENT_ID_PREFIX_BYTES: usize = 60;
 
 /// Meters all clients and throttles those that exceed their quota.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub struct ClientQuotas {
     rules: ArcSwap<Rules>,
     /// The generation of the current rules, or 0 if no quota is set.
     generation: AtomicU64,
-    meters: [Meters<Share>; KEYS.len()],
+    meters: [Meters<QuotaScope>; KEYS.len()],
 }
 
 /// A snapshot of the configured quotas.
@@ -59,14 +59,14 @@ struct Rules {
 
 /// The quota state of one connection.
 #[derive(Debug, Default)]
-pub struct Account {
+pub struct ConnectionQuotaState {
     pub cpu_time: CpuTime,
-    client: Mutex<Option<Client>>,
+    client: Mutex<Option<CachedClient>>,
 }
 
 /// The cached quotas of the client that sent the connection's last request.
 #[derive(Debug)]
-struct Client {
+struct CachedClient {
     generation: u64,
     user: Arc<str>,
     /// Shortened by [`shorten`].
@@ -92,7 +92,7 @@ impl ClientQuotas {
     }
 
     /// Applies the quotas from the metadata. The measured rates are kept.
-    pub fn follow(&self, quotas: &ClientQuotasImage) {
+    pub fn update(&self, quotas: &ClientQuotasImage) {
         let has_any = KEYS.into_iter().any(|key| quotas.has(key));
         let generation = self.rules.load().generation + 1;
         let limits_cpu_time = quotas.has(QuotaKey::RequestPercentage);
@@ -106,8 +106,8 @@ impl ClientQuotas {
         if generation == 0 {
             return Duration::ZERO;
         }
-        let cpu_time = usage.connection.extensions.get::<Account>().cpu_time.take();
-        if usage.is_between_brokers || usage.connection.is_stranger() {
+        let cpu_time = usage.connection.extensions.get::<ConnectionQuotaState>().cpu_time.take();
+        if usage.is_inter_broker || usage.connection.is_unauthenticated() {
             return Duration::ZERO;
         }
         let used = |key| match key {
@@ -118,7 +118,7 @@ impl ClientQuotas {
                 Some(usage.acquired_bytes as f64)
             }
             // As in Kafka, only the byte rate quota applies to acks=0.
-            QuotaKey::RequestPercentage if usage.is_answered => {
+            QuotaKey::RequestPercentage if usage.has_response => {
                 Some(cpu_time.as_secs_f64() * PERCENT)
             }
             _ => None,
@@ -130,10 +130,10 @@ impl ClientQuotas {
                 let measured = charge.meter.record(amount, now_ms);
                 let excess_ms = measured.excess_ms(charge.limit)?;
                 let throttle_ms = match key {
-                    QuotaKey::RequestPercentage => a_moment(excess_ms, meters.windows()),
+                    QuotaKey::RequestPercentage => cap_to_sample(excess_ms, meters.windows()),
                     _ => excess_ms,
                 };
-                charge.meter.note_throttled(throttle_ms, now_ms);
+                charge.meter.record_throttle(throttle_ms, now_ms);
                 Some(throttle_ms)
             });
             times.max().unwrap_or(0)
@@ -155,27 +155,30 @@ impl ClientQuotas {
             // The CPU time of this request is recorded with its response.
             let excess_ms = request_charge.as_ref().and_then(|charge| {
                 let excess_ms = charge.meter.measure(now_ms).excess_ms(charge.limit)?;
-                Some(a_moment(excess_ms, request.windows()))
+                Some(cap_to_sample(excess_ms, request.windows()))
             });
             if let Some(excess_ms) = excess_ms {
                 return excess_ms;
             }
             let Some(Charge { meter, limit }) = fetch_charge else { return 0 };
             let Err(excess_ms) = meter.admit(bytes as f64, *limit, now_ms) else { return 0 };
-            meter.note_throttled(excess_ms, now_ms);
+            meter.record_throttle(excess_ms, now_ms);
             excess_ms
         });
         Duration::from_millis(u64::try_from(throttle_ms).unwrap_or(0))
     }
 
     /// Returns the current usage of all metered entities, by quota type.
-    pub fn metered(&self) -> impl Iterator<Item = (QuotaKey, Vec<Metered<Share>>)> {
+    pub fn metered(&self) -> impl Iterator<Item = (QuotaKey, Vec<MeterSnapshot<QuotaScope>>)> {
         self.metered_at(self.clock.monotonic_ms())
     }
 
     /// Like [`Self::metered`], at the given [`Clock::monotonic_ms`] time.
-    pub fn metered_at(&self, now_ms: i64) -> impl Iterator<Item = (QuotaKey, Vec<Metered<Share>>)> {
-        KEYS.into_iter().zip(&self.meters).map(move |(key, meters)| (key, meters.all(now_ms)))
+    pub fn metered_at(
+        &self,
+        now_ms: i64,
+    ) -> impl Iterator<Item = (QuotaKey, Vec<MeterSnapshot<QuotaScope>>)> {
+        KEYS.into_iter().zip(&self.meters).map(move |(key, meters)| (key, meters.snapshots(now_ms)))
     }
 
     /// Calls `act` with the client's quotas, refreshing the connection's cache if needed.
@@ -184,32 +187,35 @@ impl ClientQuotas {
         connection: &ConnectionInfo,
         client_id: &str,
         now_ms: i64,
-        act: impl FnOnce(&Client) -> T,
+        act: impl FnOnce(&CachedClient) -> T,
     ) -> T {
         let user = &connection.principal().name;
         let generation = self.generation.load(Ordering::Acquire);
-        let short_id = short(client_id);
-        let mut client = connection.extensions.get::<Account>().client.lock();
-        let known = client.take().filter(|known| {
-            known.generation == generation && known.user == *user && *known.client_id == *short_id
+        let short_id = shorten(client_id);
+        let mut client = connection.extensions.get::<ConnectionQuotaState>().client.lock();
+        let cached = client.take().filter(|cached| {
+            cached.generation == generation
+                && cached.user == *user
+                && *cached.client_id == *short_id
         });
-        let known = known.unwrap_or_else(|| self.client(user, client_id, now_ms));
-        act(client.insert(known))
+        let cached = cached.unwrap_or_else(|| self.client(user, client_id, now_ms));
+        act(client.insert(cached))
     }
 
-    fn client(&self, user: &Arc<str>, client_id: &str, now_ms: i64) -> Client {
+    fn client(&self, user: &Arc<str>, client_id: &str, now_ms: i64) -> CachedClient {
         let rules = self.rules.load();
-        let owner = Share { user: user.clone(), ..Share::default() };
-        let short_id = short(client_id);
-        let charge = |(key, meters): (QuotaKey, &Meters<Share>)| {
-            let Limit { mut share, amount } = rules.quotas.limit(key, user, client_id)?;
+        let owner = QuotaScope { user: user.clone(), ..QuotaScope::default() };
+        let short_id = shorten(client_id);
+        let charge = |(key, meters): (QuotaKey, &Meters<QuotaScope>)| {
+            let QuotaLimit { scope: mut share, amount } =
+                rules.quotas.limit(key, user, client_id)?;
             if !share.client_id.is_empty() {
                 share.client_id = Arc::from(&*short_id);
             }
-            Some(Charge { meter: meters.of(&share, &owner, now_ms)?, limit: amount })
+            Some(Charge { meter: meters.get(&share, &owner, now_ms)?, limit: amount })
         };
         let [produce, fetch, request] = &self.meters;
-        Client {
+        CachedClient {
             generation: rules.generation,
             user: user.clone(),
             client_id: (&*short_id).into(),
@@ -236,7 +242,7 @@ impl Quota for ClientQuotas {
             let [_, charge, _] = &client.charges;
             charge.as_ref().map_or(usize::MAX, |charge| {
                 // The cast saturates.
-                fetch.windows().most_at_once(charge.limit) as usize
+                fetch.windows().max_burst(charge.limit) as usize
             })
         })
     }
@@ -254,16 +260,16 @@ impl Quota for ClientQuotas {
 }
 
 /// Caps the throttle time of the request quota at one sample. A client that stays above it is throttled repeatedly.
-fn a_moment(excess_ms: i64, windows: Windows) -> i64 {
+fn cap_to_sample(excess_ms: i64, windows: Windows) -> i64 {
     excess_ms.min(windows.sample_ms)
 }
 
 /// Returns the client ID, or its prefix and SHA-256 digest if it is too long.
-fn short(client_id: &str) -> Cow<'_, str> {
+fn shorten(client_id: &str) -> Cow<'_, str> {
     if client_id.len() <= CLIENT_ID_BYTES_MAX {
         return Cow::Borrowed(client_id);
     }
-    let mut end = CLIENT_ID_BYTES_SHOWN;
+    let mut end = CLIENT_ID_PREFIX_BYTES;
     while !client_id.is_char_boundary(end) {
         end -= 1;
     }

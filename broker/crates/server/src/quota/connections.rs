@@ -18,8 +18,8 @@ use broker_config::quota::Windows;
 use controller::image::client_quotas::ClientQuotasImage;
 use parking_lot::Mutex;
 
-use super::addresses::Addresses;
-use super::meters::{Meter, Metered, Meters};
+use super::addresses::IpLimits;
+use super::meters::{Meter, MeterSnapshot, Meters};
 
 /// The number of addresses in one IPv6 network (/64) that are metered separately; further addresses share the
 /// network's meter. This only bounds memory. It is high because a whole Kubernetes cluster can be in one network.
@@ -30,7 +30,7 @@ const NETWORK_MASK: u128 = !(u64::MAX as u128);
 
 /// The rate limit decision for a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrival {
+pub enum RateDecision {
     Serve,
     /// Pause the listener for this long, and then serve the connection.
     Wait(Duration),
@@ -44,8 +44,8 @@ pub struct ConnectionRates {
     clock: Clock,
     windows: Windows,
     config: ArcSwap<ConnectionRateConfig>,
-    addresses: Arc<Addresses>,
-    of_broker: Meter,
+    addresses: Arc<IpLimits>,
+    broker_meter: Meter,
     by_listener: Mutex<BTreeMap<Arc<str>, Arc<Meter>>>,
     /// Only addresses with a limit are metered.
     by_address: Meters<IpAddr>,
@@ -59,7 +59,7 @@ impl ConnectionRates {
             windows,
             config: ArcSwap::from_pointee(config),
             addresses: Arc::default(),
-            of_broker: Meter::new(windows, 0),
+            broker_meter: Meter::new(windows, 0),
             by_listener: Mutex::default(),
             by_address: Meters::new(windows, ADDRESSES_MAX),
         }
@@ -71,41 +71,41 @@ impl ConnectionRates {
     }
 
     /// Applies the per-IP quotas from the metadata.
-    pub fn follow(&self, quotas: &ClientQuotasImage) {
-        self.addresses.follow(quotas);
+    pub fn update(&self, quotas: &ClientQuotasImage) {
+        self.addresses.update(quotas);
     }
 
     /// Records a new connection and decides how to handle it.
-    pub fn arrive(&self, from: IpAddr, listener: &Arc<str>) -> Arrival {
-        self.arrive_at(from, listener, self.clock.monotonic_ms())
+    pub fn on_accept(&self, from: IpAddr, listener: &Arc<str>) -> RateDecision {
+        self.on_accept_at(from, listener, self.clock.monotonic_ms())
     }
 
     /// Like [`Self::on_accept`], at the given [`Clock::monotonic_ms`] time.
-    pub fn arrive_at(&self, from: IpAddr, listener: &Arc<str>, now_ms: i64) -> Arrival {
+    pub fn on_accept_at(&self, from: IpAddr, listener: &Arc<str>, now_ms: i64) -> RateDecision {
         let from = from.to_canonical();
         // If no meter is available, the address is not limited. A per-IP quota must not reject other addresses.
         if let Some(limit) = self.addresses.limit(from)
-            && let Some(meter) = self.by_address.of(&from, &self.owner(from), now_ms)
-            && let Some(pause) = self.count(&meter, limit, now_ms)
+            && let Some(meter) = self.by_address.get(&from, &self.owner(from), now_ms)
+            && let Some(delay) = self.count(&meter, limit, now_ms)
         {
             // A rejected connection does not count.
             meter.record(-1.0, now_ms);
-            return Arrival::Refuse(pause);
+            return RateDecision::Refuse(delay);
         }
         let config = self.config.load();
-        let meter = self.of_listener(listener, now_ms);
+        let meter = self.listener_meter(listener, now_ms);
         let limit = config.by_listener.get(&**listener).copied();
-        let mut pause = self.count(&meter, limit.unwrap_or(config.of_broker), now_ms);
+        let mut delay = self.count(&meter, limit.unwrap_or(config.broker_wide), now_ms);
         if config.exempt.as_deref() != Some(&**listener) {
-            pause = pause.max(self.count(&self.of_broker, config.of_broker, now_ms));
+            delay = delay.max(self.count(&self.broker_meter, config.broker_wide, now_ms));
         }
-        pause.map_or(Arrival::Serve, Arrival::Wait)
+        delay.map_or(RateDecision::Serve, RateDecision::Wait)
     }
 
     /// Records a connection and returns the throttle time, which is at most one sample.
     fn count(&self, meter: &Meter, limit: f64, now_ms: i64) -> Option<Duration> {
         let excess_ms = meter.record(1.0, now_ms).excess_ms(limit)?.min(self.windows.sample_ms);
-        meter.note_throttled(excess_ms, now_ms);
+        meter.record_throttle(excess_ms, now_ms);
         u64::try_from(excess_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis)
     }
 
@@ -119,21 +119,21 @@ impl ConnectionRates {
         }
     }
 
-    fn of_listener(&self, listener: &Arc<str>, now_ms: i64) -> Arc<Meter> {
+    fn listener_meter(&self, listener: &Arc<str>, now_ms: i64) -> Arc<Meter> {
         let mut meters = self.by_listener.lock();
         let new = || Arc::new(Meter::new(self.windows, now_ms));
         meters.entry(listener.clone()).or_insert_with(new).clone()
     }
 
     /// Returns the connection rate of each listener that has ever had a connection.
-    pub fn listeners(&self) -> Vec<Metered<Arc<str>>> {
+    pub fn listeners(&self) -> Vec<MeterSnapshot<Arc<str>>> {
         let now_ms = self.clock.monotonic_ms();
         let meters = self.by_listener.lock();
-        meters.iter().map(|(listener, meter)| meter.show(listener, now_ms)).collect()
+        meters.iter().map(|(listener, meter)| meter.snapshot(listener, now_ms)).collect()
     }
 
     /// Returns the connection rate of each address that has a limit.
-    pub fn addresses(&self) -> Vec<Metered<IpAddr>> {
-        self.by_address.all(self.clock.monotonic_ms())
+    pub fn addresses(&self) -> Vec<MeterSnapshot<IpAddr>> {
+        self.by_address.snapshots(self.clock.monotonic_ms())
     }
 }

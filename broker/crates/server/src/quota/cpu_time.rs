@@ -10,7 +10,7 @@ use std::time::Duration;
 use broker_security::context::ConnectionInfo;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::Account;
+use super::ConnectionQuotaState;
 use super::Quota;
 
 /// The CPU time of one connection since it was last taken. Only the connection's task accesses it.
@@ -34,11 +34,11 @@ impl CpuTime {
         Duration::from_nanos(spent_ns)
     }
 
-    fn begin(&self) {
+    fn start_poll(&self) {
         self.since_ns.store(thread_time_ns(), Ordering::Relaxed);
     }
 
-    fn end(&self) {
+    fn end_poll(&self) {
         let since_ns = self.since_ns.swap(0, Ordering::Relaxed);
         let spent_ns = thread_time_ns().saturating_sub(since_ns);
         self.spent_ns.fetch_add(spent_ns, Ordering::Relaxed);
@@ -52,9 +52,9 @@ pub async fn measured(quota: &dyn Quota, info: &ConnectionInfo, serving: impl Fu
         if !quota.wants_cpu_time() {
             return serving.as_mut().poll(cx);
         }
-        info.extensions.get::<Account>().cpu_time.begin();
+        info.extensions.get::<ConnectionQuotaState>().cpu_time.start_poll();
         let polled: Poll<()> = serving.as_mut().poll(cx);
-        info.extensions.get::<Account>().cpu_time.end();
+        info.extensions.get::<ConnectionQuotaState>().cpu_time.end_poll();
         polled
     })
     .await;

@@ -13,13 +13,13 @@ use std::sync::Arc;
 use broker_config::quota::Windows;
 use parking_lot::Mutex;
 
-use super::rate::{Measured, Rate};
+use super::rate::{MeasuredRate, Rate};
 
 /// A meter expires after this long without use.
 const IDLE_MAX_MS: i64 = 60 * 60 * 1000;
 
 /// Above this many meters, idle ones expire sooner.
-const MANY: usize = 10_000;
+const EAGER_EXPIRY_THRESHOLD: usize = 10_000;
 
 /// Above this many meters, new shares use their owner's meter.
 const METERS_MAX: usize = 100_000;
@@ -28,7 +28,7 @@ const METERS_MAX: usize = 100_000;
 const OWNERS_MAX: usize = 2 * METERS_MAX;
 
 /// How often idle meters are expired.
-const TIDY_INTERVAL_MS: i64 = 10_000;
+const EXPIRY_INTERVAL_MS: i64 = 10_000;
 
 /// The windows of the average throttle time, as in Kafka's metrics.
 const THROTTLE_WINDOWS: Windows = Windows { samples: 2, sample_ms: 30_000 };
@@ -39,15 +39,15 @@ pub(super) struct Meters<S> {
     windows: Windows,
     /// The maximum number of shares per owner.
     owned_max: usize,
-    all: Mutex<All<S>>,
+    table: Mutex<MeterTable<S>>,
 }
 
 #[derive(Debug)]
-struct All<S> {
+struct MeterTable<S> {
     by_share: HashMap<S, Owned<S>>,
     /// The number of shares of each owner, not counting the owner's own meter.
     owned: HashMap<S, usize>,
-    tidied_ms: i64,
+    expired_at_ms: i64,
 }
 
 #[derive(Debug)]
@@ -72,7 +72,7 @@ struct State {
 
 /// A snapshot of one meter, for metrics.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Metered<S> {
+pub struct MeterSnapshot<S> {
     pub share: S,
     pub per_second: f64,
     /// The average throttle time, or `None` if the share was not throttled recently.
@@ -81,8 +81,9 @@ pub struct Metered<S> {
 
 impl<S: Clone + Eq + Hash> Meters<S> {
     pub(super) fn new(windows: Windows, owned_max: usize) -> Self {
-        let all = All { by_share: HashMap::new(), owned: HashMap::new(), tidied_ms: 0 };
-        Self { windows, owned_max, all: Mutex::new(all) }
+        let table =
+            MeterTable { by_share: HashMap::new(), owned: HashMap::new(), expired_at_ms: 0 };
+        Self { windows, owned_max, table: Mutex::new(table) }
     }
 
     pub(super) fn windows(&self) -> Windows {
@@ -91,43 +92,43 @@ impl<S: Clone + Eq + Hash> Meters<S> {
 
     /// Returns the meter of `share`, or that of `owner` if a limit is reached. A meter does not expire while the caller
     /// holds it. Returns `None` if the hard limit is reached.
-    pub(super) fn of(&self, share: &S, owner: &S, now_ms: i64) -> Option<Arc<Meter>> {
-        let mut all = self.all.lock();
-        if let Some(known) = all.by_share.get(share) {
-            return Some(known.meter.clone());
+    pub(super) fn get(&self, share: &S, owner: &S, now_ms: i64) -> Option<Arc<Meter>> {
+        let mut table = self.table.lock();
+        if let Some(existing) = table.by_share.get(share) {
+            return Some(existing.meter.clone());
         }
-        if now_ms - all.tidied_ms >= TIDY_INTERVAL_MS {
-            all.tidy(self.windows, now_ms);
+        if now_ms - table.expired_at_ms >= EXPIRY_INTERVAL_MS {
+            table.expire_idle(self.windows, now_ms);
         }
-        let owned = all.owned.get(owner).copied().unwrap_or(0);
-        let has_room = all.by_share.len() < METERS_MAX && owned < self.owned_max;
-        let share = if has_room { share } else { owner };
-        if let Some(known) = all.by_share.get(share) {
-            return Some(known.meter.clone());
+        let owned = table.owned.get(owner).copied().unwrap_or(0);
+        let has_capacity = table.by_share.len() < METERS_MAX && owned < self.owned_max;
+        let share = if has_capacity { share } else { owner };
+        if let Some(existing) = table.by_share.get(share) {
+            return Some(existing.meter.clone());
         }
-        if all.by_share.len() >= OWNERS_MAX {
+        if table.by_share.len() >= OWNERS_MAX {
             return None;
         }
         if share != owner {
-            all.owned.insert(owner.clone(), owned + 1);
+            table.owned.insert(owner.clone(), owned + 1);
         }
         let meter = Arc::new(Meter::new(self.windows, now_ms));
-        all.by_share.insert(share.clone(), Owned { owner: owner.clone(), meter: meter.clone() });
+        table.by_share.insert(share.clone(), Owned { owner: owner.clone(), meter: meter.clone() });
         Some(meter)
     }
 
-    pub(super) fn all(&self, now_ms: i64) -> Vec<Metered<S>> {
-        let mut all = self.all.lock();
-        all.tidy(self.windows, now_ms);
-        all.by_share.iter().map(|(share, owned)| owned.meter.show(share, now_ms)).collect()
+    pub(super) fn snapshots(&self, now_ms: i64) -> Vec<MeterSnapshot<S>> {
+        let mut table = self.table.lock();
+        table.expire_idle(self.windows, now_ms);
+        table.by_share.iter().map(|(share, owned)| owned.meter.snapshot(share, now_ms)).collect()
     }
 }
 
-impl<S: Clone + Eq + Hash> All<S> {
-    fn tidy(&mut self, windows: Windows, now_ms: i64) {
-        self.tidied_ms = now_ms;
-        let is_many = self.by_share.len() > MANY;
-        let idle_max_ms = if is_many { windows.memory_ms() } else { IDLE_MAX_MS };
+impl<S: Clone + Eq + Hash> MeterTable<S> {
+    fn expire_idle(&mut self, windows: Windows, now_ms: i64) {
+        self.expired_at_ms = now_ms;
+        let is_many = self.by_share.len() > EAGER_EXPIRY_THRESHOLD;
+        let idle_max_ms = if is_many { windows.span_ms() } else { IDLE_MAX_MS };
         self.owned.clear();
         self.by_share.retain(|share, Owned { owner, meter }| {
             let is_kept =
@@ -147,7 +148,7 @@ impl Meter {
     }
 
     /// Records usage and returns the new rate.
-    pub(super) fn record(&self, amount: f64, now_ms: i64) -> Measured {
+    pub(super) fn record(&self, amount: f64, now_ms: i64) -> MeasuredRate {
         let mut state = self.state.lock();
         state.seen_ms = now_ms;
         state.rate.record(amount, self.windows, now_ms);
@@ -173,19 +174,19 @@ impl Meter {
     }
 
     /// Returns the current rate.
-    pub(super) fn measure(&self, now_ms: i64) -> Measured {
+    pub(super) fn measure(&self, now_ms: i64) -> MeasuredRate {
         self.state.lock().rate.measure(self.windows, now_ms)
     }
 
-    pub(super) fn note_throttled(&self, throttle_ms: i64, now_ms: i64) {
+    pub(super) fn record_throttle(&self, throttle_ms: i64, now_ms: i64) {
         let mut state = self.state.lock();
         state.throttle_times.record(throttle_ms as f64, THROTTLE_WINDOWS, now_ms);
     }
 
-    pub(super) fn show<S: Clone>(&self, share: &S, now_ms: i64) -> Metered<S> {
+    pub(super) fn snapshot<S: Clone>(&self, share: &S, now_ms: i64) -> MeterSnapshot<S> {
         let mut state = self.state.lock();
         let per_second = state.rate.measure(self.windows, now_ms).per_second;
         let throttle_ms = state.throttle_times.average(THROTTLE_WINDOWS, now_ms);
-        Metered { share: share.clone(), per_second, throttle_ms }
+        MeterSnapshot { share: share.clone(), per_second, throttle_ms }
     }
 }

@@ -73,11 +73,11 @@ mod tests {
         let entity = vec![(USER.into(), None)];
         let record = MetadataRecord::ClientQuota { entity, key, value: Some(1.0) };
         let image = apply(&MetadataImage::default(), LogPosition::default(), &[record]).unwrap();
-        quotas.follow(&image.client_quotas);
+        quotas.update(&image.client_quotas);
         let (name, protocol) = ("CLIENTS".into(), SecurityProtocol::Plaintext);
         let listener = ListenerInfo { name, kind: ListenerKind::Broker, protocol };
         let peer = "127.0.0.1:1".parse().unwrap();
-        quotas.connections.arrive(std::net::SocketAddr::ip(&peer), &listener.name);
+        quotas.connections.on_accept(std::net::SocketAddr::ip(&peer), &listener.name);
         let connection = &ConnectionInfo::new(0, &listener, peer);
         let usage = Usage {
             connection,
@@ -85,8 +85,8 @@ mod tests {
             api: ApiKey::Produce,
             request_bytes: 5000,
             acquired_bytes: 0,
-            is_answered: true,
-            is_between_brokers: false,
+            has_response: true,
+            is_inter_broker: false,
         };
         assert!(!quotas.clients.record(&usage).is_zero());
         let mut out = Exposition::default();

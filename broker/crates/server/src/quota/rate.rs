@@ -14,7 +14,7 @@ pub struct Rate {
 
 #[derive(Clone, Copy, Debug)]
 struct Sample {
-    began_ms: i64,
+    start_ms: i64,
     last_ms: i64,
     sum: f64,
     count: f64,
@@ -22,14 +22,14 @@ struct Sample {
 
 /// A rate at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Measured {
+pub struct MeasuredRate {
     pub per_second: f64,
     pub window_ms: i64,
 }
 
 impl Sample {
     fn new(now_ms: i64) -> Self {
-        Self { began_ms: now_ms, last_ms: now_ms, sum: 0.0, count: 0.0 }
+        Self { start_ms: now_ms, last_ms: now_ms, sum: 0.0, count: 0.0 }
     }
 }
 
@@ -42,7 +42,7 @@ impl Rate {
         let is_full = self
             .samples
             .get(self.current)
-            .is_some_and(|sample| now_ms - sample.began_ms >= windows.sample_ms);
+            .is_some_and(|sample| now_ms - sample.start_ms >= windows.sample_ms);
         if is_full {
             // Keep one extra sample, because the oldest may still overlap the window.
             self.current = (self.current + 1) % (windows.samples + 1);
@@ -59,37 +59,37 @@ impl Rate {
     }
 
     /// Returns the current rate.
-    pub fn measure(&mut self, windows: Windows, now_ms: i64) -> Measured {
-        self.forget(windows, now_ms);
+    pub fn measure(&mut self, windows: Windows, now_ms: i64) -> MeasuredRate {
+        self.purge_expired(windows, now_ms);
         let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
-        let oldest = self.samples.iter().map(|sample| sample.began_ms).min().unwrap_or(now_ms);
+        let oldest = self.samples.iter().map(|sample| sample.start_ms).min().unwrap_or(now_ms);
         let elapsed_ms = now_ms - oldest;
         // Pad the window of a new client, as if it had been idle before.
         let whole = elapsed_ms / windows.sample_ms;
         let wanted = i64::try_from(windows.samples).unwrap_or(i64::MAX) - 1;
         let missing = (wanted - whole).max(0);
         let window_ms = (elapsed_ms + missing * windows.sample_ms).max(1);
-        Measured { per_second: sum / (window_ms as f64 / 1000.0), window_ms }
+        MeasuredRate { per_second: sum / (window_ms as f64 / 1000.0), window_ms }
     }
 
     /// Returns the average of the recent amounts, or `None` if there are none.
     pub fn average(&mut self, windows: Windows, now_ms: i64) -> Option<f64> {
-        self.forget(windows, now_ms);
+        self.purge_expired(windows, now_ms);
         let count: f64 = self.samples.iter().map(|sample| sample.count).sum();
         let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
         (count > 0.0).then(|| sum / count)
     }
 
-    fn forget(&mut self, windows: Windows, now_ms: i64) {
+    fn purge_expired(&mut self, windows: Windows, now_ms: i64) {
         for sample in &mut self.samples {
-            if now_ms - sample.last_ms >= windows.memory_ms() {
+            if now_ms - sample.last_ms >= windows.span_ms() {
                 *sample = Sample::new(now_ms);
             }
         }
     }
 }
 
-impl Measured {
+impl MeasuredRate {
     /// Returns the time until the rate falls to `limit`, or `None` if it does not exceed it.
     pub fn excess_ms(self, limit: f64) -> Option<i64> {
         let excess = (self.per_second - limit) / limit * self.window_ms as f64;

@@ -14,7 +14,7 @@ use controller::image::client_quotas::{ClientQuotasImage, QuotaKey};
 use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
 use protocol_codec::ApiKey;
 
-use super::Account;
+use super::ConnectionQuotaState;
 use super::rate::Rate;
 use super::{ClientQuotas, Usage, cpu_time};
 
@@ -24,10 +24,10 @@ const WINDOWS: Windows = Windows { samples: 11, sample_ms: 1000 };
 const MB: usize = 1 << 20;
 
 /// An entity such as `("user", "alice")`, and one of its quotas. An empty name means the default entity.
-type Set<'a> = (&'a [(&'a str, &'a str)], QuotaKey, f64);
+type QuotaEntry<'a> = (&'a [(&'a str, &'a str)], QuotaKey, f64);
 
-pub(super) fn image(quotas: &[Set<'_>]) -> ClientQuotasImage {
-    let record = |(entity, key, value): &Set<'_>| {
+pub(super) fn image(quotas: &[QuotaEntry<'_>]) -> ClientQuotasImage {
+    let record = |(entity, key, value): &QuotaEntry<'_>| {
         let part = |(kind, name): &(&str, &str)| {
             ((*kind).into(), (!name.is_empty()).then(|| (*name).into()))
         };
@@ -42,7 +42,7 @@ pub(super) fn image(quotas: &[Set<'_>]) -> ClientQuotasImage {
 
 fn quotas(image: &ClientQuotasImage) -> ClientQuotas {
     let quotas = ClientQuotas::new(Clock::new(), WINDOWS);
-    quotas.follow(image);
+    quotas.update(image);
     quotas
 }
 
@@ -62,8 +62,8 @@ fn produce<'a>(connection: &'a ConnectionInfo, client_id: &'a str, bytes: usize)
         api: ApiKey::Produce,
         request_bytes: bytes,
         acquired_bytes: 0,
-        is_answered: true,
-        is_between_brokers: false,
+        has_response: true,
+        is_inter_broker: false,
     }
 }
 
@@ -93,7 +93,7 @@ fn fetched(quotas: &ClientQuotas, user: &str, at_once: usize, until_ms: i64) -> 
 }
 
 #[test]
-fn a_producer_and_a_consumer_keep_to_their_quotas_and_others_are_free() {
+fn enforces_byte_rates_per_user() {
     let alice: &[_] = &[("user", "alice")];
     let quotas = quotas(&image(&[
         (alice, QuotaKey::ProducerByteRate, MB as f64),
@@ -104,9 +104,9 @@ fn a_producer_and_a_consumer_keep_to_their_quotas_and_others_are_free() {
     let seconds = 33;
     let written = produced(&quotas, &produce(&alice, "p", MB / 8), seconds * 1000);
     let read = fetched(&quotas, "alice", MB / 4, seconds * 1000);
-    for (bytes, wanted) in [(written, MB), (read, 2 * MB)] {
+    for (bytes, expected) in [(written, MB), (read, 2 * MB)] {
         let rate = bytes as f64 / seconds as f64;
-        assert!((rate / wanted as f64 - 1.0).abs() < 0.1, "{rate} instead of {wanted}");
+        assert!((rate / expected as f64 - 1.0).abs() < 0.1, "{rate} instead of {expected}");
     }
     // A client without a quota is never throttled.
     let free = produced(&quotas, &produce(&bob, "p", MB), 1000);
@@ -114,7 +114,7 @@ fn a_producer_and_a_consumer_keep_to_their_quotas_and_others_are_free() {
 }
 
 #[test]
-fn connections_of_one_user_share_his_quota_and_client_ids_have_their_own() {
+fn user_quota_is_shared_and_client_id_quotas_are_separate() {
     let quotas = quotas(&image(&[
         (&[("user", "alice")], QuotaKey::ProducerByteRate, 1000.0),
         (&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0),
@@ -143,51 +143,51 @@ fn only_user_quotas_apply_to_an_empty_client_id() {
 }
 
 #[test]
-fn a_changed_quota_holds_for_the_next_request_and_what_was_measured_counts() {
+fn quota_change_applies_immediately_and_keeps_usage() {
     let alice: &[_] = &[("user", "alice")];
     let of = |rate| image(&[(alice, QuotaKey::ProducerByteRate, rate)]);
     let quotas = quotas(&of(10_000.0));
     let alice = connection("alice");
     assert_eq!(quotas.record_at(&produce(&alice, "a", 10_000), 0), Duration::ZERO);
-    quotas.follow(&of(500.0));
+    quotas.update(&of(500.0));
     assert_eq!(quotas.record_at(&produce(&alice, "a", 0), 0), Duration::from_secs(10));
-    quotas.follow(&ClientQuotasImage::default());
+    quotas.update(&ClientQuotasImage::default());
     assert_eq!(quotas.record_at(&produce(&alice, "a", 10_000), 0), Duration::ZERO);
 }
 
 #[test]
-fn brokers_among_themselves_are_never_throttled() {
+fn inter_broker_requests_are_never_throttled() {
     let quotas = quotas(&image(&[(&[("user", "")], QuotaKey::ProducerByteRate, 1.0)]));
     let broker = connection("broker");
     let usage = produce(&broker, "", MB);
-    let between = Usage { is_between_brokers: true, ..usage };
+    let between = Usage { is_inter_broker: true, ..usage };
     assert_eq!(quotas.record_at(&between, 0), Duration::ZERO);
     assert!(quotas.record_at(&usage, 0) > Duration::ZERO);
 }
 
 #[test]
-fn a_batch_larger_than_the_quota_is_read_after_a_silence() {
+fn admits_oversized_batch_after_idle_period() {
     let quotas = quotas(&image(&[(&[("user", "")], QuotaKey::ConsumerByteRate, 1000.0)]));
     let fetch = |bytes, now_ms| ms(quotas.admit_fetch_at(&connection("alice"), "", bytes, now_ms));
     assert_eq!(fetch(MB, 0), 0);
     assert!(fetch(1, 0) > 1_000_000);
-    assert!(fetch(1, WINDOWS.memory_ms() - 1) > 0);
-    assert_eq!(fetch(MB, WINDOWS.memory_ms()), 0);
+    assert!(fetch(1, WINDOWS.span_ms() - 1) > 0);
+    assert_eq!(fetch(MB, WINDOWS.span_ms()), 0);
 }
 
 #[test]
-fn nothing_is_kept_of_who_has_not_logged_in() {
+fn does_not_meter_unauthenticated_connections() {
     let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1.0)]));
     let protocol = SecurityProtocol::SaslPlaintext;
     let listener = ListenerInfo { name: "S".into(), kind: ListenerKind::Broker, protocol };
-    let stranger = ConnectionInfo::new(0, &listener, "127.0.0.1:1".parse().unwrap());
-    assert_eq!(quotas.record_at(&produce(&stranger, "made up", MB), 0), Duration::ZERO);
+    let unauthenticated = ConnectionInfo::new(0, &listener, "127.0.0.1:1".parse().unwrap());
+    assert_eq!(quotas.record_at(&produce(&unauthenticated, "made up", MB), 0), Duration::ZERO);
     assert_eq!(quotas.metered_at(0).map(|(_, metered)| metered.len()).sum::<usize>(), 0);
 }
 
 /// The user's further client IDs share one meter, and other users are unaffected.
 #[test]
-fn a_user_with_very_many_client_ids_takes_no_room_from_others() {
+fn bounds_client_ids_per_user() {
     let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
     let (alice, bob) = (connection("alice"), connection("bob"));
     for id in 0..25_000 {
@@ -201,7 +201,7 @@ fn a_user_with_very_many_client_ids_takes_no_room_from_others() {
 }
 
 #[test]
-fn long_client_ids_are_kept_as_short_ones() {
+fn shortens_long_client_ids() {
     let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
     let alice = connection("alice");
     let long = "ü".repeat(15_000);
@@ -217,26 +217,27 @@ fn long_client_ids_are_kept_as_short_ones() {
 
 /// A meter expires only after its connection has closed.
 #[test]
-fn client_ids_that_come_and_go_are_forgotten() {
+fn expires_idle_client_ids() {
     let quotas = quotas(&image(&[(&[("client-id", "")], QuotaKey::ProducerByteRate, 1000.0)]));
-    let known = |now_ms| quotas.metered_at(now_ms).map(|(_, metered)| metered.len()).sum::<usize>();
+    let meters =
+        |now_ms| quotas.metered_at(now_ms).map(|(_, metered)| metered.len()).sum::<usize>();
     for id in 0..20_000 {
         let gone = connection("alice");
         quotas.record_at(&produce(&gone, &format!("client-{id}"), 1), 0);
     }
     let stays = connection("alice");
     quotas.record_at(&produce(&stays, "stays", 1), 0);
-    assert_eq!(known(WINDOWS.memory_ms() - 1), 20_001);
+    assert_eq!(meters(WINDOWS.span_ms() - 1), 20_001);
     // With this many meters, they expire early instead of after an hour.
-    assert_eq!(known(WINDOWS.memory_ms()), 1);
+    assert_eq!(meters(WINDOWS.span_ms()), 1);
     quotas.record_at(&produce(&connection("alice"), "few", 1), 20_000);
-    assert_eq!(known(20_000 + 60 * 60 * 1000 - 1), 2);
-    assert_eq!(known(20_000 + 60 * 60 * 1000), 1);
+    assert_eq!(meters(20_000 + 60 * 60 * 1000 - 1), 2);
+    assert_eq!(meters(20_000 + 60 * 60 * 1000), 1);
 }
 
 /// `tests/java/Quotas.java` generated the expected values with Kafka's classes.
 #[test]
-fn rates_and_throttle_times_are_those_of_kafka() {
+fn rates_and_throttle_times_match_kafka() {
     let (mut rate, mut windows, mut limit) = (None, WINDOWS, 0.0);
     let mut compared = 0;
     for line in include_str!("tests/kafka.txt").lines() {
@@ -264,12 +265,12 @@ fn rates_and_throttle_times_are_those_of_kafka() {
 }
 
 #[test]
-fn clients_are_measured_as_long_as_configured() {
+fn uses_configured_quota_windows() {
     let overrides = ["quota.window.num=3", "quota.window.size.seconds=5"].map(str::to_owned);
     let sources = Sources { overrides: overrides.into(), ..Sources::default() };
     let windows = BrokerConfig::load(&sources).unwrap().config.quotas.clients;
     let quotas = ClientQuotas::new(Clock::new(), windows);
-    quotas.follow(&image(&[(&[("user", "")], QuotaKey::ProducerByteRate, 1000.0)]));
+    quotas.update(&image(&[(&[("user", "")], QuotaKey::ProducerByteRate, 1000.0)]));
     let alice = connection("alice");
     // Two whole samples are ten seconds.
     assert_eq!(quotas.record_at(&produce(&alice, "", 10_000), 0), Duration::ZERO);
@@ -279,7 +280,7 @@ fn clients_are_measured_as_long_as_configured() {
 
 /// Compares the selected quota with Kafka's for all 255 combinations of entities that can match a client.
 #[test]
-fn the_quota_that_counts_is_that_of_kafka() {
+fn quota_precedence_matches_kafka() {
     let key = QuotaKey::ProducerByteRate;
     let (user, client_id) = (|name| ("user", name), |name| ("client-id", name));
     let entities = [
@@ -294,13 +295,13 @@ fn the_quota_that_counts_is_that_of_kafka() {
     ];
     let mut compared = 0;
     for line in
-        include_str!("tests/kafka.txt").lines().filter_map(|one| one.strip_prefix("quotas "))
+        include_str!("tests/kafka.txt").lines().filter_map(|line| line.strip_prefix("quotas "))
     {
         let numbers: Vec<usize> = line.split(' ').map(|word| word.parse().unwrap()).collect();
-        let is_set = |place: &usize| numbers[0] >> place & 1 == 1;
+        let is_set = |index: &usize| numbers[0] >> index & 1 == 1;
         let set = (0..entities.len()).filter(is_set);
         let quotas: Vec<_> =
-            set.map(|place| (&entities[place][..], key, (place + 1) as f64)).collect();
+            set.map(|index| (&entities[index][..], key, (index + 1) as f64)).collect();
         let quotas = image(&quotas);
         let limits = [("u", "c"), ("u", "d"), ("v", "c"), ("v", "d")].map(|(user, client_id)| {
             quotas.limit(key, user, client_id).map_or(0, |limit| limit.amount as usize)
@@ -312,23 +313,23 @@ fn the_quota_that_counts_is_that_of_kafka() {
 }
 
 #[tokio::test]
-async fn what_a_connection_waits_for_is_no_processor_time() {
+async fn cpu_time_excludes_waiting() {
     let alice = connection("alice");
     let limited = quotas(&image(&[(&[("user", "")], QuotaKey::RequestPercentage, 1.0)]));
     let (worked, waited) = (Duration::from_millis(20), Duration::from_millis(200));
     let mut spent = Duration::ZERO;
     let serving = async {
         while spent < worked {
-            spent += alice.extensions.get::<Account>().cpu_time.take();
+            spent += alice.extensions.get::<ConnectionQuotaState>().cpu_time.take();
         }
         tokio::time::sleep(waited).await;
-        spent += alice.extensions.get::<Account>().cpu_time.take();
+        spent += alice.extensions.get::<ConnectionQuotaState>().cpu_time.take();
     };
     cpu_time::measured(&limited, &alice, serving).await;
     assert!(spent >= worked && spent < waited, "{spent:?}");
     // Without a request quota, CPU time is not measured.
     let free = quotas(&ClientQuotasImage::default());
-    alice.extensions.get::<Account>().cpu_time.take();
+    alice.extensions.get::<ConnectionQuotaState>().cpu_time.take();
     cpu_time::measured(&free, &alice, async { tokio::task::yield_now().await }).await;
-    assert_eq!(alice.extensions.get::<Account>().cpu_time.take(), Duration::ZERO);
+    assert_eq!(alice.extensions.get::<ConnectionQuotaState>().cpu_time.take(), Duration::ZERO);
 }

@@ -12,102 +12,117 @@ use controller::MetadataImage;
 use controller::image::topics::{LEADER_RECOVERING, NO_LEADER, PartitionRegistration};
 use tracing::Level;
 
-use self::together::{Change, State};
+use self::together::{ChangeEntry, LoggedState};
 use super::Partition;
 use super::isr_reason::IsrReason;
 use super::leader::IsrChanged;
 
 /// A change to a broker between two metadata images.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Happened {
-    IsUnregistered,
-    HasRestarted,
-    IsFenced,
-    ShutsDown,
-    IsNoReplica,
+enum BrokerEvent {
+    Unregistered,
+    Restarted,
+    Fenced,
+    ShuttingDown,
+    ReplicaRemoved,
     LostDirectory,
 }
 
 /// The cause of a new leader or leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
+enum LeaderChangeCause {
     /// An event on the previous leader.
-    Happened(i32, Happened),
+    PreviousLeader(i32, BrokerEvent),
     /// The partition had no leader before.
-    IsBack,
+    ReplicaAvailable,
     /// A preferred leader election. Holds the previous leader.
-    IsPreferred(i32),
+    Preferred(i32),
     Elected(i32),
     /// The leader is unchanged, but the replica set has changed.
-    IsMoved,
+    Reassigned,
     NewEpoch,
 }
 
 /// The previous metadata image and the one that the broker has just applied.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Images<'a> {
+pub(super) struct ImageTransition<'a> {
     pub(super) before: &'a MetadataImage,
     pub(super) now: &'a MetadataImage,
 }
 
-impl Images<'_> {
-    fn happened(self, broker_id: i32, partition: &PartitionRegistration) -> Option<Happened> {
+impl ImageTransition<'_> {
+    fn broker_event(
+        self,
+        broker_id: i32,
+        partition: &PartitionRegistration,
+    ) -> Option<BrokerEvent> {
         let Some(now) = self.now.brokers.get(broker_id) else {
-            return Some(Happened::IsUnregistered);
+            return Some(BrokerEvent::Unregistered);
         };
         let before = self.before.brokers.get(broker_id);
         let directory = partition.directory(broker_id);
         if before.is_some_and(|before| before.epoch != now.epoch) {
-            Some(Happened::HasRestarted)
+            Some(BrokerEvent::Restarted)
         } else if now.in_controlled_shutdown {
-            Some(Happened::ShutsDown)
+            Some(BrokerEvent::ShuttingDown)
         } else if now.fenced {
-            Some(Happened::IsFenced)
+            Some(BrokerEvent::Fenced)
         } else if directory.is_none() {
-            Some(Happened::IsNoReplica)
+            Some(BrokerEvent::ReplicaRemoved)
         } else if before.is_some_and(|before| before.log_dirs.len() > now.log_dirs.len())
             && directory.is_some_and(|directory| !now.log_dirs.contains(&directory))
         {
-            Some(Happened::LostDirectory)
+            Some(BrokerEvent::LostDirectory)
         } else {
             None
         }
     }
 
-    fn cause(self, before: &PartitionRegistration, now: &PartitionRegistration) -> Cause {
-        let led = before.leader;
-        if led == now.leader {
+    fn cause(
+        self,
+        before: &PartitionRegistration,
+        now: &PartitionRegistration,
+    ) -> LeaderChangeCause {
+        let previous_leader = before.leader;
+        if previous_leader == now.leader {
             let is_moved = before.replicas != now.replicas;
-            return if is_moved { Cause::IsMoved } else { Cause::NewEpoch };
+            return if is_moved {
+                LeaderChangeCause::Reassigned
+            } else {
+                LeaderChangeCause::NewEpoch
+            };
         }
-        if led == NO_LEADER {
-            return Cause::IsBack;
+        if previous_leader == NO_LEADER {
+            return LeaderChangeCause::ReplicaAvailable;
         }
-        match self.happened(led, now) {
-            Some(happened) => Cause::Happened(led, happened),
-            None if now.replicas.first() == Some(&now.leader) => Cause::IsPreferred(led),
-            None => Cause::Elected(led),
+        match self.broker_event(previous_leader, now) {
+            Some(event) => LeaderChangeCause::PreviousLeader(previous_leader, event),
+            None if now.replicas.first() == Some(&now.leader) => {
+                LeaderChangeCause::Preferred(previous_leader)
+            }
+            None => LeaderChangeCause::Elected(previous_leader),
         }
     }
 
     /// Logs the leader changes of local partitions and the ISR changes of those that this broker leads. Returns the
     /// number of unclean elections that this broker won.
-    pub(super) fn say(
+    pub(super) fn log_changes(
         self,
         node_id: i32,
-        here: &[Arc<Partition>],
+        local: &[Arc<Partition>],
         isr: &[(Arc<Partition>, IsrChanged)],
     ) -> u64 {
-        let leaders: Vec<_> = here.iter().filter_map(|one| self.leadership(node_id, one)).collect();
+        let leaders: Vec<_> =
+            local.iter().filter_map(|replica| self.leadership(node_id, replica)).collect();
         let unclean = leaders.iter().filter(|change| change.level == Level::ERROR).count();
         let isr = isr.iter().map(|(partition, isr)| self.isr(partition, isr));
-        together::say(leaders.into_iter().chain(isr));
+        together::log_all(leaders.into_iter().chain(isr));
         unclean as u64
     }
 
     /// Returns the log entry for a new leader or epoch. New partitions, and single-replica partitions after a clean
     /// election, are not logged.
-    fn leadership(self, node_id: i32, partition: &Partition) -> Option<Change> {
+    fn leadership(self, node_id: i32, partition: &Partition) -> Option<ChangeEntry> {
         let registration = |image: &MetadataImage| {
             let topic = image.topics.by_id(&partition.topic_id())?;
             topic.partition(partition.topic_partition().partition).cloned()
@@ -121,24 +136,30 @@ impl Images<'_> {
         let (epoch, isr) = (now.leader_epoch, now.isr.clone());
         let end = partition.log().map_or(-1, |log| log.log_end_offset());
         let partition = partition.topic_partition();
-        let (level, what) = if now.leader == NO_LEADER {
+        let (level, summary) = if now.leader == NO_LEADER {
             (Level::WARN, format!("Partition has no leader: {cause}"))
         } else if now.leader != node_id {
             tracing::debug!(%partition, epoch, end, ?isr, "Broker {} is now the leader: {cause}", now.leader);
             return None;
         } else if is_unclean {
-            let what = "Unclean leader election: this broker is now the leader, but no available replica was \
+            let summary = "Unclean leader election: this broker is now the leader, but no available replica was \
                         known to have all acknowledged records, so some may be lost";
-            (Level::ERROR, what.to_owned())
+            (Level::ERROR, summary.to_owned())
         } else {
             (Level::INFO, format!("This broker is now the leader: {cause}"))
         };
-        let (alone, partition) = (what.clone(), partition.clone());
-        Some(Change { level, what, alone, partition, state: Some(State { epoch, end, isr }) })
+        let (detail, partition) = (summary.clone(), partition.clone());
+        Some(ChangeEntry {
+            level,
+            summary,
+            detail,
+            partition,
+            state: Some(LoggedState { epoch, end, isr }),
+        })
     }
 
     /// Returns the log entry for an ISR change of a partition that this broker leads.
-    fn isr(self, partition: &Partition, changed: &IsrChanged) -> Change {
+    fn isr(self, partition: &Partition, changed: &IsrChanged) -> ChangeEntry {
         let IsrChanged { before, now, reasons } = changed;
         let (causes, details) = if reasons.is_empty() {
             let causes = self.causes_of_isr(partition, changed);
@@ -147,10 +168,10 @@ impl Images<'_> {
             let details = reasons.iter().map(ToString::to_string).collect();
             (reasons.iter().map(IsrReason::cause).collect(), details)
         };
-        Change {
+        ChangeEntry {
             level: Level::INFO,
-            what: format!("ISR changed: {}", causes.join(", ")),
-            alone: format!("ISR {now:?}, was {before:?}: {}", details.join(", ")),
+            summary: format!("ISR changed: {}", causes.join(", ")),
+            detail: format!("ISR {now:?}, was {before:?}: {}", details.join(", ")),
             partition: partition.topic_partition().clone(),
             state: None,
         }
@@ -159,12 +180,12 @@ impl Images<'_> {
     /// Returns the causes of an ISR change that this broker did not request.
     fn causes_of_isr(self, partition: &Partition, changed: &IsrChanged) -> Vec<String> {
         let topic = self.now.topics.by_id(&partition.topic_id());
-        let number = partition.topic_partition().partition;
-        let registration = topic.and_then(|topic| topic.partition(number));
+        let index = partition.topic_partition().partition;
+        let registration = topic.and_then(|topic| topic.partition(index));
         let left = changed.before.iter().filter(|id| !changed.now.contains(id));
         let causes = left.filter_map(|id| {
-            let happened = self.happened(*id, registration?)?;
-            Some(format!("broker {id} {happened}"))
+            let event = self.broker_event(*id, registration?)?;
+            Some(format!("broker {id} {event}"))
         });
         let causes: Vec<String> = causes.collect();
         if causes.is_empty() { vec!["changed by the controller".to_owned()] } else { causes }
@@ -177,29 +198,29 @@ fn is_unclean_election(before: &PartitionRegistration, now: &PartitionRegistrati
     is_elected && now.leader_recovery_state == LEADER_RECOVERING
 }
 
-impl fmt::Display for Happened {
+impl fmt::Display for BrokerEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::IsUnregistered => "was unregistered",
-            Self::HasRestarted => "has restarted",
-            Self::IsFenced => "was fenced",
-            Self::ShutsDown => "is shutting down",
-            Self::IsNoReplica => "is no longer a replica",
+            Self::Unregistered => "was unregistered",
+            Self::Restarted => "has restarted",
+            Self::Fenced => "was fenced",
+            Self::ShuttingDown => "is shutting down",
+            Self::ReplicaRemoved => "is no longer a replica",
             Self::LostDirectory => "has lost a log directory",
         })
     }
 }
 
-impl fmt::Display for Cause {
+impl fmt::Display for LeaderChangeCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Happened(id, happened) => write!(f, "broker {id} {happened}"),
-            Self::IsBack => f.write_str("an eligible replica became available"),
-            Self::IsPreferred(id) => {
+            Self::PreviousLeader(id, event) => write!(f, "broker {id} {event}"),
+            Self::ReplicaAvailable => f.write_str("an eligible replica became available"),
+            Self::Preferred(id) => {
                 write!(f, "preferred leader election, the previous leader was broker {id}")
             }
             Self::Elected(id) => write!(f, "leader election, the previous leader was broker {id}"),
-            Self::IsMoved => f.write_str("same leader, new replica set"),
+            Self::Reassigned => f.write_str("same leader, new replica set"),
             Self::NewEpoch => f.write_str("same leader, new epoch"),
         }
     }

@@ -36,13 +36,13 @@ pub struct ReplicaLog {
     runtime: Option<Handle>,
 }
 
-enum NotAppended {
+enum TryAppendError {
     /// The log directory is hung, and nothing was written.
     Hung,
     Failed(AppendError),
 }
 
-impl From<AppendError> for NotAppended {
+impl From<AppendError> for TryAppendError {
     fn from(error: AppendError) -> Self {
         Self::Failed(error)
     }
@@ -63,8 +63,8 @@ impl ReplicaLog {
     fn append_blocking(&self, partition: i32, epoch: i32, write: &Write, done: AppendDone) {
         loop {
             match self.try_append(partition, epoch, write) {
-                Err(NotAppended::Hung) => std::thread::sleep(HUNG_RETRY),
-                Err(NotAppended::Failed(error)) => return done(Err(error)),
+                Err(TryAppendError::Hung) => std::thread::sleep(HUNG_RETRY),
+                Err(TryAppendError::Failed(error)) => return done(Err(error)),
                 Ok(None) => return done(Ok(())),
                 Ok(Some((log, end))) => return when_committed(&log, end, epoch, done),
             }
@@ -76,11 +76,11 @@ impl ReplicaLog {
         partition: i32,
         epoch: i32,
         write: &Write,
-    ) -> Result<Option<(Arc<storage::Log>, i64)>, NotAppended> {
-        let partition = self.led(partition, epoch).ok_or(AppendError::NotLeader)?;
+    ) -> Result<Option<(Arc<storage::Log>, i64)>, TryAppendError> {
+        let partition = self.leader_partition(partition, epoch).ok_or(AppendError::NotLeader)?;
         // A suspension has closed the shard, so its append must not wait for the disk.
         if partition.is_hung() && !partition.is_suspended() {
-            return Err(NotAppended::Hung);
+            return Err(TryAppendError::Hung);
         }
         let (log, leadership) = partition.leader_log(-1).map_err(|_| AppendError::NotLeader)?;
         if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
@@ -100,18 +100,18 @@ impl ReplicaLog {
         };
         let appended = appended.map_err(|error| match error {
             storage::AppendError::NotLeader { .. } => AppendError::NotLeader.into(),
-            storage::AppendError::Unwritable(Unwritable::DirHung { .. }) => NotAppended::Hung,
+            storage::AppendError::Unwritable(Unwritable::DirHung { .. }) => TryAppendError::Hung,
             error => AppendError::Storage(error.to_string()).into(),
         })?;
         Ok((acks == RequiredAcks::All).then(|| (log.clone(), appended.last_offset + 1)))
     }
 
     fn acks(&self, partition: &Partition) -> RequiredAcks {
-        partition.acks_of_coordinators(self.config.load().durability)
+        partition.coordinator_acks(self.config.load().durability)
     }
 
     /// Returns the partition if this broker leads it in this epoch.
-    fn led(&self, partition: i32, epoch: i32) -> Option<Arc<Partition>> {
+    fn leader_partition(&self, partition: i32, epoch: i32) -> Option<Arc<Partition>> {
         let partition = self.replicas.partition(self.topic, partition)?;
         let is_led = partition.is_leader() && partition.leadership().epoch == epoch;
         is_led.then_some(partition)
@@ -168,8 +168,8 @@ impl CoordinatorLog for ReplicaLog {
             return self.append(partition, epoch, write, done);
         }
         match self.try_append(partition, epoch, &write) {
-            Err(NotAppended::Hung) => self.append(partition, epoch, write, done),
-            Err(NotAppended::Failed(error)) => done(Err(error)),
+            Err(TryAppendError::Hung) => self.append(partition, epoch, write, done),
+            Err(TryAppendError::Failed(error)) => done(Err(error)),
             Ok(None) => done(Ok(())),
             Ok(Some((log, end))) => when_committed(&log, end, epoch, done),
         }
@@ -185,7 +185,7 @@ impl CoordinatorLog for ReplicaLog {
     }
 
     fn when_committed(&self, partition: i32, epoch: i32, done: AppendDone) {
-        let Some(partition) = self.led(partition, epoch) else {
+        let Some(partition) = self.leader_partition(partition, epoch) else {
             return done(Err(AppendError::NotLeader));
         };
         match partition.log() {
@@ -209,7 +209,7 @@ impl CoordinatorLog for ReplicaLog {
         sink: &mut dyn FnMut(Bytes) -> Result<(), ReplayError>,
     ) -> Result<(), ReplayError> {
         let storage = |error: &dyn std::fmt::Display| ReplayError::Storage(error.to_string());
-        let led = self.led(partition, epoch).ok_or(ReplayError::NotLeader)?;
+        let led = self.leader_partition(partition, epoch).ok_or(ReplayError::NotLeader)?;
         let log = led.log().ok_or_else(|| ReplayError::Storage("the log is offline".into()))?;
         if led.is_hung() {
             return Err(ReplayError::Storage("the log directory is hung".into()));

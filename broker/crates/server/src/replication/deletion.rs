@@ -13,12 +13,12 @@ use crate::error_mapping::ToErrorCode;
 
 /// A partition whose leader has deleted all records before an offset.
 #[derive(Debug)]
-pub struct Deletion {
+pub struct DelayedDeleteRecords {
     partition: Arc<Partition>,
     offset: i64,
 }
 
-impl Deletion {
+impl DelayedDeleteRecords {
     /// Starts tracking the deletion of the records before `offset`.
     pub fn new(partition: Arc<Partition>, offset: i64) -> Self {
         // Wake delayed follower fetches, so that they see the new log start offset immediately.
@@ -40,12 +40,13 @@ impl Deletion {
 }
 
 /// Waits until all deletions have completed or failed, for at most `max_wait`.
-pub async fn until_followed(deletions: &[&Deletion], max_wait: Duration) {
+pub async fn await_deletions(deletions: &[&DelayedDeleteRecords], max_wait: Duration) {
     let deadline = Instant::now() + max_wait;
     let waiter = Arc::new(Notify::new());
     deletions.iter().for_each(|deletion| deletion.partition.register(&waiter));
-    let is_open = |deletion: &&Deletion| deletion.outcome().1 == ErrorCode::RequestTimedOut;
-    while deletions.iter().any(is_open) {
+    let is_pending =
+        |deletion: &&DelayedDeleteRecords| deletion.outcome().1 == ErrorCode::RequestTimedOut;
+    while deletions.iter().any(is_pending) {
         if timeout_at(deadline, waiter.notified()).await.is_err() {
             return;
         }

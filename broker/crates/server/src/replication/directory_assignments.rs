@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use broker_common::broker_epoch::BrokerEpoch;
-use controller::command::{Command, Outcome, ReplicaDirectory};
+use controller::command::{Command, CommandOutcome, ReplicaDirectory};
 use controller::image::topics::UNASSIGNED_DIRECTORY;
 use controller::{ControllerError, ControllerHandle};
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ use super::Partition;
 const REPLICAS_PER_COMMAND_MAX: usize = 5_000;
 
 /// The backoff after the controller fails to accept a command, for example because its disk is full.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The assignments still to be reported: at most one for each replica opened since startup.
 #[derive(Debug, Default)]
@@ -66,7 +66,7 @@ impl DirectoryAssignments {
                 replicas: replicas.clone(),
             };
             match controller.submit(command).await {
-                Ok(Outcome::AssignReplicasToDirs(Ok(()))) => {
+                Ok(CommandOutcome::AssignReplicasToDirs(Ok(()))) => {
                     tracing::debug!(count, "Reported replica directories to the controller");
                 }
                 Ok(outcome) => tracing::error!(
@@ -78,7 +78,7 @@ impl DirectoryAssignments {
                 Err(error) => {
                     tracing::warn!(count, %error, "Failed to report replica directories; retrying");
                     self.pending.lock().splice(..0, replicas);
-                    tokio::time::sleep(RETRY).await;
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
             }
         }
@@ -123,7 +123,7 @@ mod tests {
             if registration.directory(broker.node_id()) == Some(actual) {
                 return;
             }
-            controller.applied(image.last_applied.index + 1).await.unwrap();
+            controller.wait_for_applied(image.last_applied.index + 1).await.unwrap();
         };
         metadata_is_correct().await;
 
@@ -138,7 +138,7 @@ mod tests {
         };
         assert_eq!(
             controller.submit(delayed).await.unwrap(),
-            Outcome::AssignReplicasToDirs(Ok(()))
+            CommandOutcome::AssignReplicasToDirs(Ok(()))
         );
         tokio::time::timeout(Duration::from_secs(60), metadata_is_correct()).await.unwrap();
         node.stop().await;

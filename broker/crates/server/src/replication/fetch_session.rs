@@ -10,7 +10,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use broker_common::fair_cache::{FairCache, Limits};
+use broker_common::fair_cache::{CacheLimits, FairCache};
 use broker_common::principal::Principal;
 use broker_common::prometheus::exposition::Exposition;
 use broker_config::FetchConfig;
@@ -23,10 +23,10 @@ use super::Partition;
 const EVICTION_MS: i64 = 120_000;
 
 /// The memory of one partition without its topic name. The index is a hash table that is at least about half full.
-const PARTITION_BYTES: usize = size_of::<Entry>() + 2 * size_of::<(Key, usize)>();
+const PARTITION_BYTES: usize = size_of::<CachedPartition>() + 2 * size_of::<(FetchKey, usize)>();
 
 /// Followers need one session per fetcher thread and about 300 bytes per replica, so no cluster reaches these limits.
-const FOLLOWER_LIMITS: Limits = Limits {
+const FOLLOWER_LIMITS: CacheLimits = CacheLimits {
     name: "follower_fetch_sessions",
     entries: 100_000,
     bytes: 1 << 30,
@@ -50,7 +50,7 @@ pub struct FetchSessionCache {
 
 /// The client that sends a fetch request.
 #[derive(Clone, Copy, Debug)]
-pub struct Owner<'a> {
+pub struct SessionOwner<'a> {
     pub principal: &'a Principal,
     /// Whether the client is a registered broker with the `ClusterAction` permission.
     pub is_follower: bool,
@@ -73,8 +73,8 @@ pub struct FetchSession {
     /// The epoch that the next request must have.
     pub epoch: i32,
     pub uses_topic_ids: bool,
-    entries: Vec<Entry>,
-    index: HashMap<Key, usize>,
+    entries: Vec<CachedPartition>,
+    index: HashMap<FetchKey, usize>,
     /// The sum of the lengths of the topic names in `entries`.
     name_bytes: usize,
     /// The index at which the next fetch starts, so that all partitions are served in turn.
@@ -86,7 +86,7 @@ pub struct FetchSession {
 /// Identifies a partition as the client does, by topic name or topic id. The name is copied because a session outlives
 /// its request buffer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Key {
+pub struct FetchKey {
     pub topic: StrBytes,
     pub topic_id: Uuid,
     pub partition: i32,
@@ -94,21 +94,21 @@ pub struct Key {
 
 /// One partition of a fetch session.
 #[derive(Debug)]
-pub struct Entry {
-    pub key: Key,
-    pub wanted: Wanted,
+pub struct CachedPartition {
+    pub key: FetchKey,
+    pub position: FetchPosition,
     /// The name of a topic that was resolved by id. It is kept after the topic is deleted.
     pub name: Option<Arc<str>>,
     /// The local replica, or the error for the response.
     pub partition: Result<Arc<Partition>, ErrorCode>,
-    pub known: Known,
+    pub sent: SentOffsets,
     /// Whether a fetch of this session has found the partition in the cluster.
     pub has_existed: bool,
 }
 
 /// The client's fetch offset and parameters for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wanted {
+pub struct FetchPosition {
     pub fetch_offset: i64,
     pub max_bytes: i32,
     pub current_leader_epoch: i32,
@@ -118,15 +118,15 @@ pub struct Wanted {
 
 /// The offsets last sent to the client for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Known {
+pub struct SentOffsets {
     /// -1 forces the partition into the next response.
     pub high_watermark: i64,
     pub log_start_offset: i64,
 }
 
-impl Known {
+impl SentOffsets {
     /// Nothing has been sent yet.
-    pub const NOTHING: Known = Known { high_watermark: -1, log_start_offset: -1 };
+    pub const NONE: SentOffsets = SentOffsets { high_watermark: -1, log_start_offset: -1 };
 }
 
 impl FetchSession {
@@ -136,26 +136,33 @@ impl FetchSession {
     }
 
     /// Adds or updates a partition.
-    pub fn set(&mut self, key: Key, wanted: Wanted) {
+    pub fn set(&mut self, key: FetchKey, position: FetchPosition) {
         if let Some(entry) = self.index.get(&key).and_then(|index| self.entries.get_mut(*index)) {
-            entry.wanted = wanted;
+            entry.position = position;
             return;
         }
         self.index.insert(key.clone(), self.entries.len());
-        self.push(key, wanted);
+        self.push(key, position);
         self.generation = None;
     }
 
     /// Like [`FetchSession::set`], but without the index lookup. For a full request without duplicate partitions.
-    pub fn push(&mut self, key: Key, wanted: Wanted) {
+    pub fn push(&mut self, key: FetchKey, position: FetchPosition) {
         let partition = Err(ErrorCode::UnknownTopicOrPartition);
-        let known = Known::NOTHING;
+        let sent = SentOffsets::NONE;
         self.name_bytes += key.topic.len();
-        self.entries.push(Entry { key, wanted, name: None, partition, known, has_existed: false });
+        self.entries.push(CachedPartition {
+            key,
+            position,
+            name: None,
+            partition,
+            sent,
+            has_existed: false,
+        });
     }
 
     /// Removes a partition.
-    pub fn remove(&mut self, key: &Key) {
+    pub fn remove(&mut self, key: &FetchKey) {
         let Some(index) = self.index.remove(key) else { return };
         self.name_bytes -= self.entries.swap_remove(index).key.topic.len();
         if let Some(moved) = self.entries.get(index) {
@@ -174,13 +181,13 @@ impl FetchSession {
     }
 
     /// Returns all partitions in the order in which they are served.
-    pub fn entries(&self) -> impl Iterator<Item = &Entry> {
+    pub fn entries(&self) -> impl Iterator<Item = &CachedPartition> {
         let (head, tail) = self.entries.split_at(self.start.min(self.entries.len()));
         tail.iter().chain(head)
     }
 
     /// The mutable version of [`FetchSession::entries`].
-    pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut Entry> {
+    pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut CachedPartition> {
         let start = self.start.min(self.entries.len());
         let (head, tail) = self.entries.split_at_mut(start);
         tail.iter_mut().chain(head)
@@ -199,10 +206,10 @@ impl FetchSession {
     }
 
     /// Rebuilds the index.
-    fn index(&mut self) {
+    fn rebuild_index(&mut self) {
         self.index.clear();
-        for (place, entry) in self.entries.iter().enumerate() {
-            self.index.insert(entry.key.clone(), place);
+        for (at, entry) in self.entries.iter().enumerate() {
+            self.index.insert(entry.key.clone(), at);
         }
     }
 }
@@ -210,7 +217,7 @@ impl FetchSession {
 impl FetchSessionCache {
     /// Creates empty caches. The configured limits apply only to the sessions of consumers.
     pub fn new(config: &FetchConfig) -> Self {
-        let consumers = FairCache::new(Limits {
+        let consumers = FairCache::new(CacheLimits {
             name: "fetch_sessions",
             entries: config.max_incremental_fetch_session_cache_slots,
             bytes: config.session_cache_max_bytes,
@@ -223,7 +230,7 @@ impl FetchSessionCache {
         Self { consumers: Mutex::new(consumers), followers: Mutex::new(followers) }
     }
 
-    fn lock(&self, owner: Owner<'_>) -> MutexGuard<'_, FairCache<i32, Slot>> {
+    fn lock(&self, owner: SessionOwner<'_>) -> MutexGuard<'_, FairCache<i32, Slot>> {
         if owner.is_follower { self.followers.lock() } else { self.consumers.lock() }
     }
 
@@ -234,7 +241,7 @@ impl FetchSessionCache {
     }
 
     /// Ends a session, unless it belongs to another principal.
-    pub fn remove(&self, owner: Owner<'_>, id: i32) {
+    pub fn remove(&self, owner: SessionOwner<'_>, id: i32) {
         self.lock(owner).remove(owner.principal, &id);
     }
 
@@ -245,7 +252,7 @@ impl FetchSessionCache {
     /// `INVALID_FETCH_SESSION_EPOCH` or `FETCH_SESSION_TOPIC_ID_ERROR` if the request does not continue the session.
     pub fn take(
         &self,
-        owner: Owner<'_>,
+        owner: SessionOwner<'_>,
         (id, epoch): (i32, i32),
         by_topic_ids: bool,
         now_ms: i64,
@@ -264,7 +271,7 @@ impl FetchSessionCache {
     }
 
     /// Returns a taken session to the cache. A session that has outgrown its principal's share ends.
-    pub fn put_back(&self, owner: Owner<'_>, session: FetchSession, now_ms: i64) {
+    pub fn put_back(&self, owner: SessionOwner<'_>, session: FetchSession, now_ms: i64) {
         let (id, bytes) = (session.id, session.heap_bytes());
         let mut sessions = self.lock(owner);
         // The session may have been evicted or closed in the meantime.
@@ -279,7 +286,7 @@ impl FetchSessionCache {
 
     /// Stores `session` under a new ID and returns the ID. Returns 0 if the cache is full; the client then continues
     /// without a session.
-    pub fn create(&self, owner: Owner<'_>, mut session: FetchSession, now_ms: i64) -> i32 {
+    pub fn create(&self, owner: SessionOwner<'_>, mut session: FetchSession, now_ms: i64) -> i32 {
         session.entries.shrink_to_fit();
         let bytes = session.heap_bytes();
         let mut sessions = self.lock(owner);
@@ -306,7 +313,7 @@ impl FetchSessionCache {
         }
         session.id = id;
         session.epoch = INITIAL_EPOCH + 1;
-        session.index();
+        session.rebuild_index();
         self.put_back(owner, session, now_ms);
         id
     }
@@ -346,8 +353,8 @@ mod tests {
 
     static ALICE: LazyLock<Principal> = LazyLock::new(|| Principal::user("alice"));
 
-    fn consumer() -> Owner<'static> {
-        Owner { principal: &ALICE, is_follower: false }
+    fn consumer() -> SessionOwner<'static> {
+        SessionOwner { principal: &ALICE, is_follower: false }
     }
 
     fn cache(slots: usize) -> FetchSessionCache {
@@ -361,17 +368,17 @@ mod tests {
     fn session(partitions: i32) -> FetchSession {
         let mut session = FetchSession::default();
         for partition in 0..partitions {
-            session.set(key(partition), wanted(i64::from(partition)));
+            session.set(key(partition), fetch_position(i64::from(partition)));
         }
         session
     }
 
-    fn key(partition: i32) -> Key {
-        Key { topic: StrBytes::from("t"), topic_id: Uuid::ZERO, partition }
+    fn key(partition: i32) -> FetchKey {
+        FetchKey { topic: StrBytes::from("t"), topic_id: Uuid::ZERO, partition }
     }
 
-    fn wanted(fetch_offset: i64) -> Wanted {
-        Wanted {
+    fn fetch_position(fetch_offset: i64) -> FetchPosition {
+        FetchPosition {
             fetch_offset,
             max_bytes: 1,
             current_leader_epoch: -1,
@@ -381,14 +388,14 @@ mod tests {
     }
 
     #[test]
-    fn partitions_are_added_changed_and_forgotten() {
+    fn partitions_are_added_updated_and_removed() {
         let mut session = session(4);
-        session.set(key(1), wanted(77));
+        session.set(key(1), fetch_position(77));
         session.remove(&key(0));
         session.remove(&key(9));
         session.rotate(0);
         let mut found: Vec<_> =
-            session.entries().map(|e| (e.key.partition, e.wanted.fetch_offset)).collect();
+            session.entries().map(|e| (e.key.partition, e.position.fetch_offset)).collect();
         assert_eq!(found.len(), 3);
         assert_eq!(found[0].0, 1, "the partition after the served one comes first");
         found.sort_unstable();
@@ -413,13 +420,14 @@ mod tests {
     }
 
     #[test]
-    fn sessions_do_not_grow_without_end() {
+    fn session_size_is_bounded() {
         let cache = cache(10);
         let id = cache.create(consumer(), session(1), 0);
         let other = cache.create(consumer(), session(3), 0);
         let mut grown = cache.take(consumer(), (id, 1), false, 0).unwrap();
         for partition in 0..1_000 {
-            grown.push(Key { topic: StrBytes::default(), ..key(partition) }, wanted(0));
+            grown
+                .push(FetchKey { topic: StrBytes::default(), ..key(partition) }, fetch_position(0));
         }
         cache.put_back(consumer(), grown, 0);
         assert_eq!(
@@ -456,7 +464,7 @@ mod tests {
 
     #[test]
     fn followers_get_a_session_when_the_cache_is_full() {
-        let (cache, follower) = (cache(1), Owner { is_follower: true, ..consumer() });
+        let (cache, follower) = (cache(1), SessionOwner { is_follower: true, ..consumer() });
         assert_ne!(cache.create(consumer(), session(1), 0), 0);
         assert_eq!(cache.create(consumer(), session(1), 0), 0);
         let abandoned = cache.create(follower, session(2_000), 0);

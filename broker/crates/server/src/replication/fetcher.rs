@@ -33,29 +33,29 @@ use tokio::time::sleep;
 use super::Partition;
 use super::ReplicaManager;
 use crate::node::NodeContext;
-use doubts::Doubts;
-use link::Link;
+use doubts::SuspectedLeaders;
+use link::ReplicaFetcher;
 
 /// The initial backoff after a failure.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// A topic id and a partition index.
-type Key = (Uuid, i32);
+type PartitionKey = (Uuid, i32);
 
 /// All replica fetchers of this broker.
 #[derive(Debug)]
 pub struct ReplicaFetchers {
     /// One inbox per lane for each broker that this one has ever followed.
-    inboxes: Mutex<HashMap<Source, Arc<Inbox>>>,
+    inboxes: Mutex<HashMap<FetcherId, Arc<Inbox>>>,
     new_source: Notify,
     /// `num.replica.fetchers`.
     lanes: AtomicU64,
-    doubts: Doubts,
+    suspected_leaders: SuspectedLeaders,
 }
 
 /// Identifies a fetcher by its leader and lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Source {
+struct FetcherId {
     leader: i32,
     lane: Lane,
 }
@@ -68,7 +68,7 @@ enum Lane {
 }
 
 impl Lane {
-    fn of(key: Key, is_in_sync: bool, lanes: u64) -> Self {
+    fn for_partition(key: PartitionKey, is_in_sync: bool, lanes: u64) -> Self {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         let number = hasher.finish() % lanes;
@@ -86,12 +86,12 @@ impl Lane {
         bytes: usize,
     ) {
         if matches!(self, Self::CatchUp(_)) {
-            replicas.throttles().fetching.record(node, partition, bytes);
+            replicas.throttles().follower.record(node, partition, bytes);
         }
     }
 
     /// Returns how long the follower replication quota delays the next fetch of a partition.
-    fn pause(
+    fn throttle_time(
         self,
         node: &NodeContext,
         replicas: &ReplicaManager,
@@ -99,7 +99,7 @@ impl Lane {
     ) -> Duration {
         match self {
             Self::InSync(_) => Duration::ZERO,
-            Self::CatchUp(_) => replicas.throttles().fetching.pause(node, partition),
+            Self::CatchUp(_) => replicas.throttles().follower.delay(node, partition),
         }
     }
 }
@@ -107,7 +107,7 @@ impl Lane {
 /// The partitions that a fetcher must re-examine, with at most one entry each.
 #[derive(Debug, Default)]
 struct Inbox {
-    partitions: Mutex<HashMap<Key, Arc<Partition>>>,
+    partitions: Mutex<HashMap<PartitionKey, Arc<Partition>>>,
     arrived: Notify,
 }
 
@@ -117,15 +117,15 @@ impl Default for ReplicaFetchers {
             inboxes: Mutex::default(),
             new_source: Notify::new(),
             lanes: AtomicU64::new(1),
-            doubts: Doubts::default(),
+            suspected_leaders: SuspectedLeaders::default(),
         }
     }
 }
 
 impl ReplicaFetchers {
     /// Returns the leaders that may have just failed.
-    pub fn doubts(&self) -> &Doubts {
-        &self.doubts
+    pub fn suspected_leaders(&self) -> &SuspectedLeaders {
+        &self.suspected_leaders
     }
 
     /// Sets the number of fetchers per leader. All partitions must then be passed to [`ReplicaFetchers::follow`] again.
@@ -148,14 +148,15 @@ impl ReplicaFetchers {
     }
 
     /// Returns the fetcher that is currently responsible for the partition.
-    fn source_of(&self, partition: &Partition) -> Source {
+    fn source_of(&self, partition: &Partition) -> FetcherId {
         self.source(partition.leadership().leader, partition)
     }
 
-    fn source(&self, leader: i32, partition: &Partition) -> Source {
+    fn source(&self, leader: i32, partition: &Partition) -> FetcherId {
         let is_in_sync = partition.replication().is_in_sync_here;
-        let lane = Lane::of(key(partition), is_in_sync, self.lanes.load(Ordering::Acquire));
-        Source { leader, lane }
+        let lane =
+            Lane::for_partition(key(partition), is_in_sync, self.lanes.load(Ordering::Acquire));
+        FetcherId { leader, lane }
     }
 
     /// Spawns a task for each fetcher as it becomes needed, until the process ends.
@@ -167,9 +168,10 @@ impl ReplicaFetchers {
                 running.entry(source).or_insert_with(|| {
                     let (node, replicas) = (node.clone(), replicas.clone());
                     let fetch = move || {
-                        Link::new(node.clone(), replicas.clone(), source, inbox.clone()).run()
+                        ReplicaFetcher::new(node.clone(), replicas.clone(), source, inbox.clone())
+                            .run()
                     };
-                    tokio::spawn(go_on_after_panics(source, fetch))
+                    tokio::spawn(supervise(source, fetch))
                 });
             }
             self.new_source.notified().await;
@@ -178,8 +180,8 @@ impl ReplicaFetchers {
 }
 
 /// Runs `work` to completion. Restarts it if it panics or gets stuck on a hung disk.
-async fn go_on_after_panics<F: Future<Output = ()> + Send + 'static>(
-    source: Source,
+async fn supervise<F: Future<Output = ()> + Send + 'static>(
+    source: FetcherId,
     work: impl Fn() -> F,
 ) {
     loop {
@@ -193,11 +195,11 @@ async fn go_on_after_panics<F: Future<Output = ()> + Send + 'static>(
             }
             Ok(Some(())) | Err(_) => return,
         }
-        sleep(RETRY).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
-fn key(partition: &Partition) -> Key {
+fn key(partition: &Partition) -> PartitionKey {
     (partition.topic_id(), partition.topic_partition().partition)
 }
 
@@ -212,7 +214,7 @@ mod tests {
     fn partitions_are_spread_over_as_many_connections_as_configured() {
         let lanes = |is_in_sync, count| {
             let keys = (0..100).map(|partition| (Uuid::ONE, partition));
-            keys.map(|key| Lane::of(key, is_in_sync, count)).collect::<HashSet<_>>()
+            keys.map(|key| Lane::for_partition(key, is_in_sync, count)).collect::<HashSet<_>>()
         };
         assert_eq!([1, 3].map(|count| lanes(true, count).len()), [1, 3]);
         assert!(
@@ -222,15 +224,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fetcher_that_panics_is_begun_anew() {
-        let begun = Arc::new(AtomicUsize::new(0));
-        let count = begun.clone();
-        let source = Source { leader: 1, lane: Lane::InSync(0) };
-        go_on_after_panics(source, move || {
+    async fn panicked_fetcher_is_restarted() {
+        let starts = Arc::new(AtomicUsize::new(0));
+        let count = starts.clone();
+        let source = FetcherId { leader: 1, lane: Lane::InSync(0) };
+        supervise(source, move || {
             let number = count.fetch_add(1, Ordering::Relaxed);
             async move { assert!(number >= 2, "on purpose") }
         })
         .await;
-        assert_eq!(begun.load(Ordering::Relaxed), 3);
+        assert_eq!(starts.load(Ordering::Relaxed), 3);
     }
 }

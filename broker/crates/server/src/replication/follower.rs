@@ -10,7 +10,7 @@ use storage::log::leader_epoch_cache::EpochEndOffset;
 
 /// One partition of a Fetch response, without the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaderSays {
+pub struct LeaderResponse {
     pub error: ErrorCode,
     /// An epoch and its end offset in the leader's log, if the logs have diverged.
     pub diverging: Option<EpochEndOffset>,
@@ -20,14 +20,14 @@ pub struct LeaderSays {
 
 /// The start and end offsets of the follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnLog {
+pub struct LocalOffsets {
     pub start: i64,
     pub end: i64,
 }
 
 /// The action to apply to the log before the next fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum FollowerAction {
     /// Append the records, if any, and adopt the leader's offsets.
     Append { high_watermark: i64, log_start_offset: i64 },
     /// Remove all records from this offset on.
@@ -35,12 +35,12 @@ pub enum Step {
     /// Remove all records and restart at the leader's log start offset, because the logs do not overlap.
     StartAt(i64),
     /// Back off and retry.
-    Wait(Wait),
+    Wait(WaitReason),
 }
 
 /// The reason that a follower backs off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wait {
+pub enum WaitReason {
     /// The leader or its epoch has changed, and a metadata update will follow.
     ForMetadata,
     /// The leader returned a temporary error.
@@ -49,25 +49,30 @@ pub enum Wait {
 
 /// Returns the action for a response. `own_end_of` looks up an epoch's end offset in the follower's log, like
 /// OffsetForLeaderEpoch.
-pub fn next_step(
-    says: &LeaderSays,
-    own: OwnLog,
+pub fn next_action(
+    response: &LeaderResponse,
+    own: LocalOffsets,
     own_end_of: impl FnOnce(i32) -> EpochEndOffset,
-) -> Step {
-    match says.error {
+) -> FollowerAction {
+    match response.error {
         ErrorCode::None => {}
-        ErrorCode::OffsetOutOfRange => return out_of_range(says, own),
+        ErrorCode::OffsetOutOfRange => return out_of_range(response, own),
         ErrorCode::NotLeaderOrFollower
         | ErrorCode::FencedLeaderEpoch
         | ErrorCode::UnknownTopicId
-        | ErrorCode::UnknownTopicOrPartition => return Step::Wait(Wait::ForMetadata),
-        other => return Step::Wait(Wait::ForLeader(other)),
+        | ErrorCode::UnknownTopicOrPartition => {
+            return FollowerAction::Wait(WaitReason::ForMetadata);
+        }
+        other => return FollowerAction::Wait(WaitReason::ForLeader(other)),
     }
-    let Some(theirs) = says.diverging else {
-        let Some(high_watermark) = usable(says.high_watermark) else {
-            return Step::Wait(Wait::ForLeader(ErrorCode::UnknownServerError));
+    let Some(theirs) = response.diverging else {
+        let Some(high_watermark) = usable(response.high_watermark) else {
+            return FollowerAction::Wait(WaitReason::ForLeader(ErrorCode::UnknownServerError));
         };
-        return Step::Append { high_watermark, log_start_offset: says.log_start_offset };
+        return FollowerAction::Append {
+            high_watermark,
+            log_start_offset: response.log_start_offset,
+        };
     };
     let ours = own_end_of(theirs.epoch);
     let to = if ours.end_offset < 0 {
@@ -79,17 +84,17 @@ pub fn next_step(
         ours.end_offset
     };
     if to < own.start {
-        return Step::StartAt(says.log_start_offset.max(0));
+        return FollowerAction::StartAt(response.log_start_offset.max(0));
     }
-    Step::Truncate { to: to.min(own.end) }
+    FollowerAction::Truncate { to: to.min(own.end) }
 }
 
 /// Handles a fetch offset outside the leader's log: that log starts later, or ends earlier and has none of the
 /// follower's epochs. Without the leader's log start offset, the follower can only wait.
-fn out_of_range(says: &LeaderSays, own: OwnLog) -> Step {
-    match usable(says.log_start_offset) {
-        Some(start) if start != own.end || own.start != own.end => Step::StartAt(start),
-        _ => Step::Wait(Wait::ForLeader(ErrorCode::OffsetOutOfRange)),
+fn out_of_range(response: &LeaderResponse, own: LocalOffsets) -> FollowerAction {
+    match usable(response.log_start_offset) {
+        Some(start) if start != own.end || own.start != own.end => FollowerAction::StartAt(start),
+        _ => FollowerAction::Wait(WaitReason::ForLeader(ErrorCode::OffsetOutOfRange)),
     }
 }
 

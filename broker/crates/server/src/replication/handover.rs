@@ -15,71 +15,74 @@ use super::Partition;
 use super::replica_manager::ReplicaManager;
 
 /// How long to wait for followers to catch up. One that needs longer has probably stopped.
-const CATCH_UP_MAX: Duration = Duration::from_millis(500);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Tracks whether leadership is being transferred, which happens once, at shutdown.
 #[derive(Debug, Default)]
-pub struct Handover {
-    is_over: OnceLock<watch::Sender<bool>>,
+pub struct LeadershipTransfer {
+    is_complete: OnceLock<watch::Sender<bool>>,
 }
 
 /// The partitions whose leadership is being transferred.
 #[derive(Debug)]
-pub struct Leaving {
+pub struct ResignedPartitions {
     partitions: Vec<Arc<Partition>>,
-    woken: Arc<Notify>,
+    waiter: Arc<Notify>,
 }
 
-impl Handover {
+impl LeadershipTransfer {
     /// Waits until the transfer is complete. Returns immediately if none has started.
-    pub async fn settled(&self) {
-        if let Some(is_over) = self.is_over.get() {
-            let mut is_over = is_over.subscribe();
+    pub async fn wait_complete(&self) {
+        if let Some(is_complete) = self.is_complete.get() {
+            let mut is_complete = is_complete.subscribe();
             // The sender lives as long as `self`, so this cannot fail.
-            let _over = is_over.wait_for(|over| *over).await;
+            let _over = is_complete.wait_for(|over| *over).await;
         }
     }
 
     /// Marks the transfer as complete and wakes all waiters.
-    pub fn end(&self) {
-        if let Some(is_over) = self.is_over.get() {
-            is_over.send_replace(true);
+    pub fn complete(&self) {
+        if let Some(is_complete) = self.is_complete.get() {
+            is_complete.send_replace(true);
         }
     }
 }
 
 impl ReplicaManager {
     /// Stops accepting writes for partitions with other in-sync replicas, and waits until those have caught up.
-    pub async fn resign(&self) -> Leaving {
-        self.handover().is_over.get_or_init(|| watch::Sender::new(false));
-        let woken = Arc::new(Notify::new());
+    pub async fn resign(&self) -> ResignedPartitions {
+        self.leadership_transfer().is_complete.get_or_init(|| watch::Sender::new(false));
+        let waiter = Arc::new(Notify::new());
         let topics = self.topics().clone();
-        let leaving = topics.partitions().filter(|one| one.is_leader() && one.has_heirs());
-        let partitions: Vec<_> = leaving.cloned().collect();
+        let resigned = topics
+            .partitions()
+            .filter(|replica| replica.is_leader() && replica.has_other_in_sync());
+        let partitions: Vec<_> = resigned.cloned().collect();
         for partition in &partitions {
-            partition.register(&woken);
+            partition.register(&waiter);
             partition.log().inspect(|log| log.resign());
         }
-        let leaving = Leaving { partitions, woken };
-        if timeout(CATCH_UP_MAX, leaving.all(Partition::is_committed)).await.is_err() {
+        let resigned = ResignedPartitions { partitions, waiter };
+        if timeout(CATCH_UP_TIMEOUT, resigned.wait_for_all(Partition::is_committed)).await.is_err()
+        {
             tracing::warn!(
                 "Timed out waiting for in-sync replicas to catch up before controlled shutdown"
             );
         }
-        leaving
+        resigned
     }
 }
 
-impl Leaving {
+impl ResignedPartitions {
     /// Waits until other brokers lead all of the partitions.
-    pub async fn is_done(&self) {
-        self.all(|partition| !partition.is_leader()).await;
+    pub async fn wait_transferred(&self) {
+        self.wait_for_all(|partition| !partition.is_leader()).await;
     }
 
-    async fn all(&self, is_so: impl Fn(&Partition) -> bool) {
+    async fn wait_for_all(&self, condition: impl Fn(&Partition) -> bool) {
         for partition in &self.partitions {
-            while !is_so(partition) {
-                self.woken.notified().await;
+            while !condition(partition) {
+                self.waiter.notified().await;
             }
         }
     }

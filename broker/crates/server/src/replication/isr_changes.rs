@@ -6,36 +6,36 @@
 use std::sync::Arc;
 
 use broker_common::broker_epoch::BrokerEpoch;
-use controller::command::{Command, InSyncReplica, IsrChange, Outcome};
+use controller::command::{Command, CommandOutcome, InSyncReplica, IsrChange};
 use controller::{ControllerError, ControllerHandle, MetadataImage};
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
-use storage::attempt;
+use storage::catch_panic;
 use tokio::sync::Notify;
 
 use super::Partition;
-use super::leader::{Answer, Proposal};
+use super::leader::{IsrProposal, ProposalResult};
 
 /// The maximum number of partitions per command, which keeps a metadata log entry below 1 MB.
 const CHANGES_PER_COMMAND_MAX: usize = 2_000;
 
 /// The queue of proposals, with at most one for each partition that this broker leads.
 #[derive(Debug, Default)]
-pub struct IsrChanges {
-    pending: Mutex<Vec<Proposed>>,
+pub struct IsrChangeQueue {
+    pending: Mutex<Vec<QueuedProposal>>,
     pushed: Notify,
 }
 
 #[derive(Debug)]
-struct Proposed {
+struct QueuedProposal {
     partition: Arc<Partition>,
-    proposal: Proposal,
+    proposal: IsrProposal,
 }
 
-impl IsrChanges {
+impl IsrChangeQueue {
     /// Queues a proposal without waiting.
-    pub(super) fn push(&self, partition: Arc<Partition>, proposal: Proposal) {
-        self.pending.lock().push(Proposed { partition, proposal });
+    pub(super) fn push(&self, partition: Arc<Partition>, proposal: IsrProposal) {
+        self.pending.lock().push(QueuedProposal { partition, proposal });
         self.pushed.notify_one();
     }
 
@@ -49,16 +49,19 @@ impl IsrChanges {
             }
             let broker_epoch = epoch.get();
             let image = controller.image();
-            let partitions = proposed.iter().map(|one| one.change(&image)).collect();
+            let partitions = proposed.iter().map(|entry| entry.change(&image)).collect();
             let command = Command::AlterPartition { broker_id, broker_epoch, partitions };
             let outcome = controller.submit(command).await;
             let stopped = matches!(outcome, Err(ControllerError::Stopped(_)));
-            let answers = answers(outcome);
-            for (number, one) in proposed.into_iter().enumerate() {
-                let answer = answers.as_ref().and_then(|answers| answers.get(number));
-                let answer = answer.copied().unwrap_or(Answer::Lost);
-                let what = format_args!("an ISR change of {}", one.partition.topic_partition());
-                attempt(what, || one.partition.isr_answered(one.proposal.partition_epoch, answer));
+            let results = partition_results(outcome);
+            for (index, entry) in proposed.into_iter().enumerate() {
+                let alter_result = results.as_ref().and_then(|results| results.get(index));
+                let alter_result = alter_result.copied().unwrap_or(ProposalResult::Lost);
+                let activity =
+                    format_args!("an ISR change of {}", entry.partition.topic_partition());
+                catch_panic(activity, || {
+                    entry.partition.on_proposal_result(entry.proposal.partition_epoch, alter_result)
+                });
             }
             if stopped {
                 return;
@@ -78,20 +81,21 @@ impl IsrChanges {
         !self.pending.lock().is_empty()
     }
 
-    fn take(&self) -> Vec<Proposed> {
+    fn take(&self) -> Vec<QueuedProposal> {
         let mut pending = self.pending.lock();
         let count = pending.len().min(CHANGES_PER_COMMAND_MAX);
         pending.drain(..count).collect()
     }
 }
 
-impl Proposed {
+impl QueuedProposal {
     fn change(&self, image: &MetadataImage) -> IsrChange {
-        let known = |id| image.brokers.get(id).map_or(-1, |broker| broker.epoch);
+        let registered_epoch = |id| image.brokers.get(id).map_or(-1, |broker| broker.epoch);
         let isr = self.proposal.isr.iter().map(|member| {
             // For an ISR member that has not fetched from this leader yet, use the epoch from the metadata.
             let is_known = member.broker_epoch >= 0;
-            let broker_epoch = if is_known { member.broker_epoch } else { known(member.broker_id) };
+            let broker_epoch =
+                if is_known { member.broker_epoch } else { registered_epoch(member.broker_id) };
             InSyncReplica { broker_id: member.broker_id, broker_epoch }
         });
         IsrChange {
@@ -106,11 +110,15 @@ impl Proposed {
 }
 
 /// Returns one result per change, in order, or `None` if the outcome is unknown.
-fn answers(outcome: Result<Outcome, ControllerError>) -> Option<Vec<Answer>> {
+fn partition_results(
+    outcome: Result<CommandOutcome, ControllerError>,
+) -> Option<Vec<ProposalResult>> {
     match outcome {
-        Ok(Outcome::AlterPartition(Ok(results))) => {
-            let answer = |result: Result<(), _>| result.map_or_else(refused, |()| Answer::Taken);
-            Some(results.into_iter().map(|one| answer(one.result)).collect())
+        Ok(CommandOutcome::AlterPartition(Ok(results))) => {
+            let convert = |result: Result<(), _>| {
+                result.map_or_else(classify_error, |()| ProposalResult::Accepted)
+            };
+            Some(results.into_iter().map(|entry| convert(entry.result)).collect())
         }
         Ok(outcome) => {
             tracing::warn!(?outcome, "The controller rejected this broker's ISR changes");
@@ -123,11 +131,11 @@ fn answers(outcome: Result<Outcome, ControllerError>) -> Option<Vec<Answer>> {
     }
 }
 
-fn refused(error: controller::ApiError) -> Answer {
+fn classify_error(error: controller::ApiError) -> ProposalResult {
     match error.code {
-        ErrorCode::IneligibleReplica | ErrorCode::InvalidRequest => Answer::Refused,
-        ErrorCode::NotController => Answer::Lost,
+        ErrorCode::IneligibleReplica | ErrorCode::InvalidRequest => ProposalResult::Rejected,
+        ErrorCode::NotController => ProposalResult::Lost,
         // The controller has a newer state. For NEW_LEADER_ELECTED, this change itself created it.
-        _ => Answer::Outdated,
+        _ => ProposalResult::Outdated,
     }
 }

@@ -32,7 +32,7 @@ pub use view::ReadableReplica;
 const JOIN_WAIT_MS: i64 = 1_000;
 
 /// The backoff after a rejected or lost proposal.
-const RETRY_MS: i64 = 500;
+const RETRY_BACKOFF_MS: i64 = 500;
 
 /// The state of a partition that this broker leads, for one leader epoch.
 #[derive(Debug)]
@@ -46,23 +46,23 @@ pub struct LeaderState {
     /// The ISR in the metadata, including this broker.
     isr: Vec<i32>,
     /// Whether the ELR or the last known ELR has members.
-    has_eligible: bool,
+    has_elr: bool,
     /// The fsync of [`LeaderState::flush_target`] has completed in this partition epoch.
     is_flushed: bool,
-    followers: Vec<Follower>,
-    change: Change,
+    followers: Vec<FollowerState>,
+    change: PendingIsr,
     /// The reasons for the last proposal.
-    asked_because: Vec<IsrReason>,
+    proposal_reasons: Vec<IsrReason>,
     /// No change is proposed before this time.
-    quiet_until_ms: i64,
+    backoff_until_ms: i64,
 }
 
 /// An ISR change that the metadata does not show yet.
 #[derive(Debug, PartialEq, Eq)]
-enum Change {
+enum PendingIsr {
     None,
     /// The proposal is in flight.
-    Asked(Vec<InSyncReplica>),
+    InFlight(Vec<InSyncReplica>),
     /// The proposal may or may not have been accepted, so it is sent again unchanged.
     Unknown(Vec<InSyncReplica>),
     /// The controller has a newer state, which will arrive with the metadata.
@@ -71,7 +71,7 @@ enum Change {
 
 /// A follower's replication progress, as seen in its fetches.
 #[derive(Clone, Debug)]
-struct Follower {
+struct FollowerState {
     id: i32,
     /// -1 before its first fetch in this leader epoch.
     broker_epoch: i64,
@@ -79,8 +79,8 @@ struct Follower {
     end: i64,
     /// The follower's log start offset, or -1 if unknown.
     log_start: i64,
-    may_join: bool,
-    keeps_up: bool,
+    is_isr_eligible: bool,
+    is_caught_up: bool,
     /// The last time at which the follower had all of the leader's records.
     caught_up_ms: i64,
     fetched_ms: i64,
@@ -90,7 +90,7 @@ struct Follower {
 
 /// The partition's state in the metadata.
 #[derive(Clone, Copy, Debug)]
-pub struct Registered<'a> {
+pub struct RegisteredState<'a> {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub replicas: &'a [i32],
@@ -108,19 +108,19 @@ pub struct FollowerFetch {
     /// The follower's log start offset.
     pub log_start: i64,
     /// Whether the broker is registered with this epoch and is neither fenced nor shutting down.
-    pub may_join: bool,
+    pub is_isr_eligible: bool,
 }
 
 /// The offsets of the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaderLog {
+pub struct LeaderOffsets {
     pub end: i64,
     pub high_watermark: i64,
 }
 
 /// How far the log may advance its high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Committed {
+pub enum CommitLimit {
     /// No other replica is in sync, so locally durable records are committed up to `limit`. The limit is `i64::MAX`
     /// unless a follower is about to join or the ISR is too small.
     Alone { limit: i64 },
@@ -130,7 +130,7 @@ pub enum Committed {
 
 /// An ISR change for the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Proposal {
+pub struct IsrProposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     /// The broker epoch is -1 for this broker and for members that have not fetched yet.
@@ -150,11 +150,11 @@ pub struct IsrChanged {
 
 /// The result of an ISR proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum ProposalResult {
     /// The new ISR arrives with the metadata, or already has.
-    Taken,
+    Accepted,
     /// Neither this attempt nor an earlier one was accepted.
-    Refused,
+    Rejected,
     /// The controller has a newer state of the partition.
     Outdated,
     /// The outcome is unknown.
@@ -163,14 +163,14 @@ pub enum Answer {
 
 /// The reason that a follower's fetch is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FetchRefused {
+pub enum FollowerFetchError {
     #[error("the broker has no replica of this partition")]
     NotAReplica,
     #[error("the broker epoch is stale")]
-    OldBrokerEpoch,
+    StaleBrokerEpoch,
 }
 
-impl Follower {
+impl FollowerState {
     /// Lag is measured from the start of this leadership, not from the time under a previous leader.
     fn new(id: i32, now_ms: i64) -> Self {
         Self {
@@ -178,8 +178,8 @@ impl Follower {
             broker_epoch: -1,
             end: -1,
             log_start: -1,
-            may_join: false,
-            keeps_up: false,
+            is_isr_eligible: false,
+            is_caught_up: false,
             caught_up_ms: now_ms,
             fetched_ms: now_ms,
             leader_end: i64::MAX,
@@ -188,21 +188,21 @@ impl Follower {
 
     fn fetched(&mut self, fetch: FollowerFetch, log_end: i64, now_ms: i64) {
         let has_all = fetch.offset >= log_end;
-        self.keeps_up = has_all || fetch.offset >= self.leader_end;
+        self.is_caught_up = has_all || fetch.offset >= self.leader_end;
         if has_all {
             self.caught_up_ms = now_ms;
-        } else if self.keeps_up {
+        } else if self.is_caught_up {
             self.caught_up_ms = self.caught_up_ms.max(self.fetched_ms);
         }
         self.broker_epoch = fetch.broker_epoch;
-        self.may_join = fetch.may_join;
+        self.is_isr_eligible = fetch.is_isr_eligible;
         self.log_start = fetch.log_start;
         (self.end, self.leader_end, self.fetched_ms) = (fetch.offset, log_end, now_ms);
     }
 
     fn is_about_to_join(&self, epoch_start: i64, now_ms: i64) -> bool {
-        let is_here = now_ms - self.fetched_ms <= JOIN_WAIT_MS;
-        self.may_join && self.keeps_up && self.end >= epoch_start && is_here
+        let is_recent = now_ms - self.fetched_ms <= JOIN_WAIT_MS;
+        self.is_isr_eligible && self.is_caught_up && self.end >= epoch_start && is_recent
     }
 }
 
@@ -212,7 +212,7 @@ impl LeaderState {
         node_id: i32,
         lag_time_max_ms: i64,
         log_end: i64,
-        registered: Registered<'_>,
+        registered: RegisteredState<'_>,
         now_ms: i64,
     ) -> Self {
         let mut leader = Self {
@@ -222,19 +222,23 @@ impl LeaderState {
             epoch_start: log_end,
             partition_epoch: i32::MIN,
             isr: Vec::new(),
-            has_eligible: false,
+            has_elr: false,
             is_flushed: false,
             followers: Vec::new(),
-            change: Change::None,
-            asked_because: Vec::new(),
-            quiet_until_ms: now_ms,
+            change: PendingIsr::None,
+            proposal_reasons: Vec::new(),
+            backoff_until_ms: now_ms,
         };
-        leader.registered(registered, now_ms);
+        leader.apply_metadata(registered, now_ms);
         leader
     }
 
     /// Applies new metadata within the same leader epoch. Returns the ISR change, if any.
-    pub fn registered(&mut self, registered: Registered<'_>, now_ms: i64) -> Option<IsrChanged> {
+    pub fn apply_metadata(
+        &mut self,
+        registered: RegisteredState<'_>,
+        now_ms: i64,
+    ) -> Option<IsrChanged> {
         if registered.partition_epoch <= self.partition_epoch {
             return None;
         }
@@ -242,22 +246,22 @@ impl LeaderState {
         debug_assert!(registered.isr.contains(&self.node_id), "the leader must be in the ISR");
         let before = std::mem::take(&mut self.isr);
         // A pending proposal was either applied by this update or is now stale because of its partition epoch.
-        self.change = Change::None;
+        self.change = PendingIsr::None;
         self.partition_epoch = registered.partition_epoch;
         self.isr = registered.isr.to_vec();
-        self.has_eligible = registered.has_elr;
+        self.has_elr = registered.has_elr;
         self.is_flushed = false;
         let others = registered.replicas.iter().filter(|id| **id != self.node_id);
-        let known = std::mem::take(&mut self.followers);
+        let previous = std::mem::take(&mut self.followers);
         let followers = others.map(|id| {
-            let follower = known.iter().find(|follower| follower.id == *id);
-            let mut follower = follower.cloned().unwrap_or_else(|| Follower::new(*id, now_ms));
+            let follower = previous.iter().find(|follower| follower.id == *id);
+            let mut follower = follower.cloned().unwrap_or_else(|| FollowerState::new(*id, now_ms));
             // A follower that has just left the ISR may be dead. It becomes eligible again with its next fetch.
-            follower.may_join &= self.isr.contains(id) || !before.contains(id);
+            follower.is_isr_eligible &= self.isr.contains(id) || !before.contains(id);
             follower
         });
         self.followers = followers.collect();
-        let reasons = std::mem::take(&mut self.asked_because);
+        let reasons = std::mem::take(&mut self.proposal_reasons);
         (before != self.isr).then(|| IsrChanged { before, now: self.isr.clone(), reasons })
     }
 
@@ -282,12 +286,12 @@ impl LeaderState {
         fetch: FollowerFetch,
         log_end: i64,
         now_ms: i64,
-    ) -> Result<(), FetchRefused> {
+    ) -> Result<(), FollowerFetchError> {
         debug_assert!(fetch.offset <= log_end, "a follower cannot be ahead of its leader");
         let follower = self.followers.iter_mut().find(|follower| follower.id == fetch.broker_id);
-        let follower = follower.ok_or(FetchRefused::NotAReplica)?;
+        let follower = follower.ok_or(FollowerFetchError::NotAReplica)?;
         if fetch.broker_epoch < follower.broker_epoch {
-            return Err(FetchRefused::OldBrokerEpoch);
+            return Err(FollowerFetchError::StaleBrokerEpoch);
         }
         if fetch.broker_epoch > follower.broker_epoch {
             // The follower has restarted and may have lost records.
@@ -298,37 +302,38 @@ impl LeaderState {
     }
 
     /// Returns how far the log may advance its high watermark.
-    pub fn committed(&self, log: LeaderLog, min_isr: usize, now_ms: i64) -> Committed {
+    pub fn committed(&self, log: LeaderOffsets, min_isr: usize, now_ms: i64) -> CommitLimit {
         let is_alone = self.isr.len() <= 1;
-        if self.has_eligible || self.isr.len() < self.effective(min_isr) {
+        if self.has_elr || self.isr.len() < self.effective_min_isr(min_isr) {
             let limit = log.high_watermark;
-            return if is_alone { Committed::Alone { limit } } else { Committed::UpTo(limit) };
+            return if is_alone { CommitLimit::Alone { limit } } else { CommitLimit::UpTo(limit) };
         }
         let awaited = self.followers.iter().filter(|follower| {
-            self.may_be_in_sync(follower.id) || follower.is_about_to_join(self.epoch_start, now_ms)
+            self.is_in_maximal_isr(follower.id)
+                || follower.is_about_to_join(self.epoch_start, now_ms)
         });
         let slowest = awaited.map(|follower| follower.end).min();
         let limit = slowest.map(|end| end.max(log.high_watermark));
         if is_alone {
-            return Committed::Alone { limit: limit.unwrap_or(i64::MAX) };
+            return CommitLimit::Alone { limit: limit.unwrap_or(i64::MAX) };
         }
-        Committed::UpTo(limit.unwrap_or(log.end).min(log.end))
+        CommitLimit::UpTo(limit.unwrap_or(log.end).min(log.end))
     }
 
     /// Returns an ISR change to send to the controller, if one is due. `log` must be read after the result of
     /// [`LeaderState::committed`] was applied, so that the high watermark cannot pass a joining follower.
-    pub fn propose(&mut self, log: LeaderLog, now_ms: i64) -> Option<Proposal> {
-        if now_ms < self.quiet_until_ms {
+    pub fn propose(&mut self, log: LeaderOffsets, now_ms: i64) -> Option<IsrProposal> {
+        if now_ms < self.backoff_until_ms {
             return None;
         }
-        match std::mem::replace(&mut self.change, Change::None) {
-            Change::None => {}
-            Change::Unknown(isr) => {
-                self.change = Change::Asked(isr.clone());
+        match std::mem::replace(&mut self.change, PendingIsr::None) {
+            PendingIsr::None => {}
+            PendingIsr::Unknown(isr) => {
+                self.change = PendingIsr::InFlight(isr.clone());
                 return Some(self.proposal(isr));
             }
-            open => {
-                self.change = open;
+            pending => {
+                self.change = pending;
                 return None;
             }
         }
@@ -352,23 +357,23 @@ impl LeaderState {
         if reasons.is_empty() && !self.is_flushed {
             return None;
         }
-        self.change = Change::Asked(isr.clone());
-        self.asked_because = reasons;
+        self.change = PendingIsr::InFlight(isr.clone());
+        self.proposal_reasons = reasons;
         Some(self.proposal(isr))
     }
 
-    fn proposal(&self, isr: Vec<InSyncReplica>) -> Proposal {
+    fn proposal(&self, isr: Vec<InSyncReplica>) -> IsrProposal {
         let (leader_epoch, partition_epoch) = (self.epoch, self.partition_epoch);
-        Proposal { leader_epoch, partition_epoch, isr, flushed: self.is_flushed }
+        IsrProposal { leader_epoch, partition_epoch, isr, flushed: self.is_flushed }
     }
 
     /// Returns the offset up to which the log must be fsynced before this leader may commit records alone, or
     /// `None` if no fsync is needed. Call [`LeaderState::flushed`] once the log is durable up to that offset.
-    pub fn flush_target(&self, log: LeaderLog, min_isr: usize) -> Option<i64> {
-        let may_commit_alone = self.isr.len() == 1 && self.effective(min_isr) <= 1;
+    pub fn flush_target(&self, log: LeaderOffsets, min_isr: usize) -> Option<i64> {
+        let may_commit_alone = self.isr.len() == 1 && self.effective_min_isr(min_isr) <= 1;
         // An earlier leader may have committed everything before this epoch.
         let committed = log.high_watermark.max(self.epoch_start);
-        (may_commit_alone && self.has_eligible && !self.is_flushed).then_some(committed)
+        (may_commit_alone && self.has_elr && !self.is_flushed).then_some(committed)
     }
 
     /// Records that the log is durable up to [`LeaderState::flush_target`]. The next proposal reports it.
@@ -377,42 +382,60 @@ impl LeaderState {
     }
 
     /// Handles the result of the proposal for `partition_epoch`, which is unique across leader epochs.
-    pub fn answered(&mut self, partition_epoch: i32, answer: Answer, now_ms: i64) {
+    pub fn on_proposal_result(
+        &mut self,
+        partition_epoch: i32,
+        result: ProposalResult,
+        now_ms: i64,
+    ) {
         if partition_epoch != self.partition_epoch {
             return;
         }
-        let Change::Asked(isr) = std::mem::replace(&mut self.change, Change::None) else { return };
-        self.change = match answer {
-            Answer::Taken | Answer::Outdated => Change::Outdated(isr),
-            Answer::Refused => Change::None,
-            Answer::Lost => Change::Unknown(isr),
+        let PendingIsr::InFlight(isr) = std::mem::replace(&mut self.change, PendingIsr::None)
+        else {
+            return;
         };
-        if matches!(answer, Answer::Refused | Answer::Lost) {
-            self.quiet_until_ms = now_ms + RETRY_MS;
+        self.change = match result {
+            ProposalResult::Accepted | ProposalResult::Outdated => PendingIsr::Outdated(isr),
+            ProposalResult::Rejected => PendingIsr::None,
+            ProposalResult::Lost => PendingIsr::Unknown(isr),
+        };
+        if matches!(result, ProposalResult::Rejected | ProposalResult::Lost) {
+            self.backoff_until_ms = now_ms + RETRY_BACKOFF_MS;
         }
     }
 
     /// Caps `min.insync.replicas` at the number of replicas, as in Kafka.
-    fn effective(&self, min_isr: usize) -> usize {
+    fn effective_min_isr(&self, min_isr: usize) -> usize {
         min_isr.min(self.followers.len() + 1)
     }
 
     /// Returns whether a follower is in the maximal ISR: the current one or a pending proposal.
-    fn may_be_in_sync(&self, id: i32) -> bool {
+    fn is_in_maximal_isr(&self, id: i32) -> bool {
         let proposed = match &self.change {
-            Change::None => &[][..],
-            Change::Asked(isr) | Change::Unknown(isr) | Change::Outdated(isr) => isr,
+            PendingIsr::None => &[][..],
+            PendingIsr::InFlight(isr) | PendingIsr::Unknown(isr) | PendingIsr::Outdated(isr) => isr,
         };
         self.isr.contains(&id) || proposed.iter().any(|member| member.broker_id == id)
     }
 
-    fn joining(&self, follower: &Follower, log: LeaderLog, now_ms: i64) -> Option<IsrReason> {
+    fn joining(
+        &self,
+        follower: &FollowerState,
+        log: LeaderOffsets,
+        now_ms: i64,
+    ) -> Option<IsrReason> {
         let has_committed = follower.end >= log.high_watermark;
         let joins = has_committed && follower.is_about_to_join(self.epoch_start, now_ms);
         joins.then_some(IsrReason::CaughtUp { broker_id: follower.id, end: follower.end })
     }
 
-    fn lagging(&self, follower: &Follower, log: LeaderLog, now_ms: i64) -> Option<IsrReason> {
+    fn lagging(
+        &self,
+        follower: &FollowerState,
+        log: LeaderOffsets,
+        now_ms: i64,
+    ) -> Option<IsrReason> {
         let since_ms = now_ms - follower.caught_up_ms;
         let lags = follower.end != log.end && since_ms > self.lag_time_max_ms;
         lags.then_some(IsrReason::Lags {

@@ -64,7 +64,8 @@ impl LogReporter {
                 }
             }
             sleep(INTERVAL_MIN).await;
-            let _changed_or_due = timeout(INTERVAL_MAX, controller.applied(applied + 1)).await;
+            let _changed_or_due =
+                timeout(INTERVAL_MAX, controller.wait_for_applied(applied + 1)).await;
         }
     }
 }
@@ -73,7 +74,10 @@ impl ReplicaManager {
     /// Returns a report for each replica on this broker whose partition has no working leader.
     pub fn log_reports(&self) -> Vec<LogReport> {
         let all_dirs_online = self.logs().all_online();
-        self.topics().partitions().filter_map(|one| one.log_report(all_dirs_online)).collect()
+        self.topics()
+            .partitions()
+            .filter_map(|replica| replica.log_report(all_dirs_online))
+            .collect()
     }
 }
 

@@ -19,14 +19,14 @@ use protocol_codec::Uuid;
 use protocol_codec::records::ValidatedBatch;
 use storage::fs::watch::IoMutex;
 use storage::{
-    AbortedTxn, Admission, AppendError, Appended, CommittedRead, EndTransaction, Log, LogConfig,
-    ReadError, RequiredAcks, Slices, TopicPartition,
+    AbortedTxn, Admission, AppendError, AppendInfo, CommittedRead, EndTransaction, Log, LogConfig,
+    LogSlices, ReadError, RequiredAcks, TopicPartition,
 };
 use tokio::sync::Notify;
 
-use super::isr_changes::IsrChanges;
+use super::isr_changes::IsrChangeQueue;
 use super::leader::{IsrChanged, LeaderState};
-use super::waiters::Waiters;
+use super::waiters::Purgatory;
 use crate::error_mapping::ToErrorCode;
 use crate::metrics::TopicCounters;
 
@@ -35,13 +35,13 @@ const HUNG_CALLS_MAX: usize = 64;
 
 /// The state shared by all replicas of this broker.
 #[derive(Debug)]
-pub struct Shared {
+pub struct ReplicaContext {
     pub node_id: i32,
     pub epoch: BrokerEpoch,
     pub clock: Clock,
     /// `replica.lag.time.max.ms`.
     pub lag_time_max_ms: i64,
-    pub isr_changes: IsrChanges,
+    pub isr_changes: IsrChangeQueue,
     pub isr_counters: IsrCounters,
 }
 
@@ -66,20 +66,20 @@ impl IsrCounters {
 pub struct Partition {
     topic_partition: TopicPartition,
     topic_id: Uuid,
-    shared: Arc<Shared>,
+    shared: Arc<ReplicaContext>,
     /// `None` if its log directory is offline or missing.
     log: Option<Arc<Log>>,
     /// Leader and leader epoch, see [`Leadership::pack`].
     leadership: AtomicU64,
     /// The replica and ISR counts that are needed to admit writes.
-    replication: ArcSwap<Replication>,
+    replication: ArcSwap<ReplicaSummary>,
     /// Set while this broker leads and there are other replicas. Lock it before any lock of the log.
     followers: IoMutex<Option<LeaderState>>,
     /// The last high watermark received from the leader.
     leader_high_watermark: AtomicI64,
     /// See [`Partition::is_suspended`].
     is_suspended: AtomicBool,
-    waiters: Waiters,
+    waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
     counters: Arc<TopicCounters>,
 }
@@ -95,7 +95,7 @@ pub struct Leadership {
 /// The records and offsets that a fetch reads from a partition.
 #[derive(Debug, Default)]
 pub struct PartitionData {
-    pub slices: Slices,
+    pub slices: LogSlices,
     /// The aborted transactions that a `read_committed` consumer must skip.
     pub aborted: Vec<AbortedTxn>,
     pub high_watermark: i64,
@@ -114,43 +114,43 @@ impl PartitionData {
 
 /// A summary of a partition's replicas and ISR in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Replication {
+pub struct ReplicaSummary {
     /// The number of replicas, excluding those that a reassignment is adding. They do not count until they are in sync.
     pub replicas: usize,
     /// Whether another broker has or is adding a replica, and so could become the leader at any time.
     has_others: bool,
     /// Whether the ELR has members, which blocks commits.
-    has_eligible: bool,
+    has_elr: bool,
     pub in_sync: usize,
     /// Whether this broker's replica is in the ISR.
     pub is_in_sync_here: bool,
 }
 
-impl Replication {
-    fn of(registration: &PartitionRegistration, node_id: i32) -> Self {
+impl ReplicaSummary {
+    fn new(registration: &PartitionRegistration, node_id: i32) -> Self {
         let adding = registration.adding_replicas.len();
         let replicas = registration.replicas.len().saturating_sub(adding);
         let isr = &registration.isr;
         Self {
             replicas,
             has_others: registration.replicas.iter().any(|id| *id != node_id),
-            has_eligible: registration.has_elr(),
+            has_elr: registration.has_elr(),
             in_sync: isr.len(),
             is_in_sync_here: isr.contains(&node_id),
         }
     }
 
     fn is_enough(self, min_insync_replicas: i32) -> bool {
-        let wanted = usize::try_from(min_insync_replicas).unwrap_or(1).min(self.replicas);
+        let required = usize::try_from(min_insync_replicas).unwrap_or(1).min(self.replicas);
         // A leader that may commit alone clears the ELR with one fsync, so writes wait instead of failing.
-        let clears_elr = self.in_sync == 1 && wanted <= 1;
-        self.in_sync >= wanted && (!self.has_eligible || clears_elr)
+        let clears_elr = self.in_sync == 1 && required <= 1;
+        self.in_sync >= required && (!self.has_elr || clears_elr)
     }
 }
 
 /// The reason that a partition cannot serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotUsable {
+pub enum PartitionError {
     #[error("this broker is not the leader")]
     NotLeader(Leadership),
     #[error("the leader epoch of the request is older than the broker's")]
@@ -162,7 +162,7 @@ pub enum NotUsable {
 }
 
 impl Leadership {
-    fn of(registration: &PartitionRegistration) -> Self {
+    fn from_registration(registration: &PartitionRegistration) -> Self {
         Self { leader: registration.leader, epoch: registration.leader_epoch }
     }
 
@@ -181,13 +181,13 @@ impl Partition {
     pub fn new(
         topic_partition: TopicPartition,
         topic_id: Uuid,
-        shared: Arc<Shared>,
+        shared: Arc<ReplicaContext>,
         log: Option<Arc<Log>>,
         registration: &PartitionRegistration,
         counters: Arc<TopicCounters>,
     ) -> Arc<Self> {
-        let leadership = Leadership::of(registration);
-        let replication = Replication::of(registration, shared.node_id);
+        let leadership = Leadership::from_registration(registration);
+        let replication = ReplicaSummary::new(registration, shared.node_id);
         let partition = Arc::new(Self {
             topic_partition,
             topic_id,
@@ -198,7 +198,7 @@ impl Partition {
             followers: IoMutex::new(None),
             leader_high_watermark: AtomicI64::new(0),
             is_suspended: AtomicBool::new(false),
-            waiters: Waiters::default(),
+            waiters: Purgatory::default(),
             counters,
         });
         if let Some(log) = &partition.log {
@@ -211,7 +211,7 @@ impl Partition {
         }
         partition.note_replicas(registration);
         partition.take_role(registration);
-        partition.look_at_followers();
+        partition.update_hwm_and_isr();
         partition
     }
 
@@ -231,7 +231,7 @@ impl Partition {
     }
 
     /// Returns the current replica and ISR counts.
-    pub fn replication(&self) -> Replication {
+    pub fn replication(&self) -> ReplicaSummary {
         **self.replication.load()
     }
 
@@ -254,7 +254,7 @@ impl Partition {
     /// serving the reads that it can, because the page cache may still have the data.
     fn must_redirect(&self, log: &Log) -> bool {
         log.dir().is_hung()
-            && (self.has_heirs() || log.dir().io().calls_in_flight() >= HUNG_CALLS_MAX)
+            && (self.has_other_in_sync() || log.dir().io().calls_in_flight() >= HUNG_CALLS_MAX)
     }
 
     /// Returns whether this broker is the leader.
@@ -276,16 +276,16 @@ impl Partition {
 
     /// Applies new metadata. Returns the ISR change if this broker remains the leader.
     pub fn update(self: &Arc<Self>, registration: &PartitionRegistration) -> Option<IsrChanged> {
-        let (before, leadership) = (self.leadership(), Leadership::of(registration));
+        let (before, leadership) = (self.leadership(), Leadership::from_registration(registration));
         debug_assert!(
             leadership.epoch > before.epoch || leadership == before,
             "leader epochs must increase and have one leader each: {before:?}, then {leadership:?}"
         );
-        let replication = Replication::of(registration, self.shared.node_id);
+        let replication = ReplicaSummary::new(registration, self.shared.node_id);
         self.replication.store(Arc::new(replication));
         self.note_replicas(registration);
         let isr_changed = if before == leadership {
-            self.follow_registration(registration)
+            self.update_leader_state(registration)
         } else {
             self.take_role(registration);
             self.leadership.store(leadership.pack(), Ordering::Release);
@@ -293,7 +293,7 @@ impl Partition {
             self.waiters.wake_all();
             None
         };
-        self.look_at_followers();
+        self.update_hwm_and_isr();
         isr_changed
     }
 
@@ -312,7 +312,7 @@ impl Partition {
         let epoch = registration.leader_epoch;
         if registration.leader == self.shared.node_id {
             log.become_leader(epoch);
-            self.watch_followers(log, registration);
+            self.init_leader_state(log, registration);
         } else {
             *self.followers.lock() = None;
             log.become_follower(epoch);
@@ -333,7 +333,7 @@ impl Partition {
     pub fn leader_log(
         &self,
         current_leader_epoch: i32,
-    ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         self.check_not_suspended()?;
         self.log_for_follower(current_leader_epoch)
     }
@@ -345,12 +345,12 @@ impl Partition {
     pub fn log_for_follower(
         &self,
         current_leader_epoch: i32,
-    ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
         if leadership.leader != self.shared.node_id || log.is_some_and(|log| log.is_blocked()) {
             return Err(self.not_leader(leadership));
         }
-        Ok((log.ok_or(NotUsable::Offline)?, leadership))
+        Ok((log.ok_or(PartitionError::Offline)?, leadership))
     }
 
     /// Returns the log for a consumer, on the leader or an in-sync follower (KIP-392). A lagging follower would delay
@@ -361,21 +361,21 @@ impl Partition {
     pub fn consumer_log(
         &self,
         current_leader_epoch: i32,
-    ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         self.check_not_suspended()?;
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
         if leadership.leader != self.shared.node_id && !self.replication().is_in_sync_here {
             return Err(self.not_leader(leadership));
         }
-        Ok((log.ok_or(NotUsable::Offline)?, leadership))
+        Ok((log.ok_or(PartitionError::Offline)?, leadership))
     }
 
     /// A partition that has no leader because this broker's log is missing reports the storage error, as in Kafka.
-    fn not_leader(&self, leadership: Leadership) -> NotUsable {
+    fn not_leader(&self, leadership: Leadership) -> PartitionError {
         if leadership.leader < 0 && self.log.is_none() {
-            NotUsable::Offline
+            PartitionError::Offline
         } else {
-            NotUsable::NotLeader(leadership)
+            PartitionError::NotLeader(leadership)
         }
     }
 
@@ -383,9 +383,12 @@ impl Partition {
     ///
     /// # Errors
     /// The epoch differs, or the log is offline or hung.
-    pub fn any_log(&self, current_leader_epoch: i32) -> Result<(&Arc<Log>, Leadership), NotUsable> {
+    pub fn any_log(
+        &self,
+        current_leader_epoch: i32,
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
-        Ok((log.ok_or(NotUsable::Offline)?, leadership))
+        Ok((log.ok_or(PartitionError::Offline)?, leadership))
     }
 
     /// Returns the log in any role, or `None` if it is offline. An epoch of -1 skips the epoch check.
@@ -395,16 +398,16 @@ impl Partition {
     pub fn replica_log(
         &self,
         current_leader_epoch: i32,
-    ) -> Result<(Option<&Arc<Log>>, Leadership), NotUsable> {
+    ) -> Result<(Option<&Arc<Log>>, Leadership), PartitionError> {
         let leadership = self.leadership();
         if current_leader_epoch >= 0 && current_leader_epoch < leadership.epoch {
-            return Err(NotUsable::Fenced(leadership));
+            return Err(PartitionError::Fenced(leadership));
         }
         if current_leader_epoch > leadership.epoch {
-            return Err(NotUsable::UnknownEpoch(leadership));
+            return Err(PartitionError::UnknownEpoch(leadership));
         }
         if self.log.as_ref().is_some_and(|log| self.must_redirect(log)) {
-            return Err(NotUsable::NotLeader(leadership));
+            return Err(PartitionError::NotLeader(leadership));
         }
         Ok((self.log.as_ref(), leadership))
     }
@@ -416,7 +419,7 @@ impl Partition {
 
     /// Returns the acks level for a coordinator's append. Without followers or a durability guarantee, the local write
     /// is enough.
-    pub fn acks_of_coordinators(&self, durability: Durability) -> RequiredAcks {
+    pub fn coordinator_acks(&self, durability: Durability) -> RequiredAcks {
         if durability == Durability::PowerLoss || self.has_followers() {
             RequiredAcks::All
         } else {
@@ -425,7 +428,7 @@ impl Partition {
     }
 
     /// Returns whether another in-sync replica could become the leader.
-    pub fn has_heirs(&self) -> bool {
+    pub fn has_other_in_sync(&self) -> bool {
         self.replication().in_sync > 1
     }
 
@@ -451,7 +454,7 @@ impl Partition {
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let appended = log.append_verified(batch, admission, leader_epoch, acks, now_ms)?;
         self.waiters.wake_all();
         Ok(appended)
@@ -468,7 +471,7 @@ impl Partition {
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let appended = log.append_as_coordinator(batch, leader_epoch, acks, now_ms)?;
         self.waiters.wake_all();
         Ok(appended)
@@ -485,7 +488,7 @@ impl Partition {
         leader_epoch: i32,
         acks: RequiredAcks,
         now_ms: i64,
-    ) -> Result<Appended, AppendError> {
+    ) -> Result<AppendInfo, AppendError> {
         let appended = log.append_end_transaction(end, leader_epoch, acks, now_ms)?;
         self.waiters.wake_all();
         Ok(appended)
@@ -551,13 +554,13 @@ impl Partition {
     }
 }
 
-impl ToErrorCode for NotUsable {
+impl ToErrorCode for PartitionError {
     fn error_code(&self) -> ErrorCode {
         match self {
-            NotUsable::NotLeader(_) => ErrorCode::NotLeaderOrFollower,
-            NotUsable::Fenced(_) => ErrorCode::FencedLeaderEpoch,
-            NotUsable::UnknownEpoch(_) => ErrorCode::UnknownLeaderEpoch,
-            NotUsable::Offline => ErrorCode::KafkaStorageError,
+            PartitionError::NotLeader(_) => ErrorCode::NotLeaderOrFollower,
+            PartitionError::Fenced(_) => ErrorCode::FencedLeaderEpoch,
+            PartitionError::UnknownEpoch(_) => ErrorCode::UnknownLeaderEpoch,
+            PartitionError::Offline => ErrorCode::KafkaStorageError,
         }
     }
 }
@@ -575,11 +578,11 @@ mod tests {
     }
 
     #[test]
-    fn no_more_in_sync_replicas_are_asked_for_than_there_are() {
-        let is_enough = |replicas: &[i32], isr: &[i32], wanted| {
+    fn min_isr_is_capped_at_the_replica_count() {
+        let is_enough = |replicas: &[i32], isr: &[i32], required| {
             let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
             let registration = PartitionRegistration { replicas, isr, ..Default::default() };
-            Replication::of(&registration, 0).is_enough(wanted)
+            ReplicaSummary::new(&registration, 0).is_enough(required)
         };
         assert!(is_enough(&[0, 1, 2], &[0, 1], 2) && !is_enough(&[0, 1, 2], &[0], 2));
         assert!(is_enough(&[0], &[0], 2) && !is_enough(&[0], &[], 2));
@@ -594,18 +597,18 @@ mod tests {
             eligible_leader_replicas: vec![2],
             ..Default::default()
         };
-        assert!(!Replication::of(&registration, 0).is_enough(1));
+        assert!(!ReplicaSummary::new(&registration, 0).is_enough(1));
     }
 
     /// An adding replica can join the ISR and become the leader before this broker learns of it. So can the last
     /// remaining replica when this one is removed.
     #[test]
-    fn a_replica_that_is_being_moved_has_others_from_the_first_moment_to_the_last() {
+    fn has_other_replicas_throughout_a_reassignment() {
         let has_others = |replicas: &[i32], adding: &[i32]| {
             let (replicas, adding_replicas) = (replicas.to_vec(), adding.to_vec());
             let registration =
                 PartitionRegistration { replicas, adding_replicas, ..Default::default() };
-            Replication::of(&registration, 0).has_others
+            ReplicaSummary::new(&registration, 0).has_others
         };
         assert!(!has_others(&[0], &[]));
         assert!(has_others(&[1, 0], &[1]) && has_others(&[1], &[]));

@@ -19,56 +19,56 @@ use controller::image::topics::{
 use controller::{MetadataDelta, MetadataImage};
 use imbl::HashMap;
 use protocol_codec::Uuid;
-use storage::{CreateLogError, Log, LogConfig, LogManager, Placement, TopicPartition, attempt};
+use storage::{CreateLogError, Log, LogConfig, LogManager, Placement, TopicPartition, catch_panic};
 use tokio::sync::Notify;
 
-use super::changes::Images;
+use super::changes::ImageTransition;
 use super::directory_assignments::DirectoryAssignments;
 use super::fetcher::ReplicaFetchers;
-use super::handover::Handover;
-use super::isr_changes::IsrChanges;
+use super::handover::LeadershipTransfer;
+use super::isr_changes::IsrChangeQueue;
 use super::leader::IsrChanged;
 use super::log_reports::LogReporter;
-use super::partition::{IsrCounters, Partition, Shared};
+use super::partition::{IsrCounters, Partition, ReplicaContext};
 use super::throttle::Throttles;
-use super::waiters::Waiters;
+use super::waiters::Purgatory;
 use crate::metrics::TopicCounters;
 
 /// The time within which all brokers learn of a metadata change.
-const UNSETTLED_MS: i64 = 2_000;
+const PROPAGATION_MS: i64 = 2_000;
 
 /// The maximum wait of follower fetches during that time.
-const UNSETTLED_WAIT: Duration = Duration::from_millis(20);
+const PROPAGATION_FETCH_WAIT: Duration = Duration::from_millis(20);
 
 /// How often leaders check for lagging followers.
-const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+const ISR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the log config of a topic.
 pub type TopicLogConfig<'a> = dyn Fn(&MetadataImage, &str) -> LogConfig + 'a;
 
 /// The replicas of one broker.
 pub struct ReplicaManager {
-    shared: Arc<Shared>,
+    shared: Arc<ReplicaContext>,
     logs: Arc<LogManager>,
     /// Whether a log directory was missing or new at startup.
     may_miss_logs: bool,
     assignments: DirectoryAssignments,
     log_reporter: LogReporter,
-    topics: ArcSwap<Topics>,
+    topics: ArcSwap<LocalTopics>,
     /// Incremented when a local partition is created or deleted, or gets a new log.
     generation: AtomicU64,
     fetchers: ReplicaFetchers,
     throttles: Throttles,
     /// Delayed follower fetches. They complete early when there may be new partitions to fetch.
-    followers: Waiters,
+    followers: Purgatory,
     /// The monotonic time of the last partition change.
     changed_ms: AtomicI64,
-    handover: Handover,
+    leadership_transfer: LeadershipTransfer,
 }
 
 /// A snapshot of all topics with local replicas.
 #[derive(Clone, Debug, Default)]
-pub struct Topics {
+pub struct LocalTopics {
     by_name: HashMap<Arc<str>, Arc<TopicReplicas>>,
     by_id: HashMap<Uuid, Arc<TopicReplicas>>,
 }
@@ -85,9 +85,9 @@ pub struct TopicReplicas {
 
 /// The information needed to choose the log directory of a replica.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct PlacementContext {
     /// Whether the partition existed before this startup.
-    is_start: bool,
+    is_startup: bool,
     /// The placement to use if the metadata assigns no directory.
     unassigned: Placement,
     /// The directory that the previous image assigned to the replica.
@@ -95,28 +95,28 @@ struct Place {
 }
 
 /// Partitions whose log directory is unavailable, by directory id.
-type Missing = BTreeMap<Uuid, Vec<TopicPartition>>;
+type MissingDirectories = BTreeMap<Uuid, Vec<TopicPartition>>;
 
 /// The effects of a metadata delta on the local partitions.
 #[derive(Debug, Default)]
-struct Changes {
-    missing: Missing,
-    here: Vec<Arc<Partition>>,
+struct LocalChanges {
+    missing: MissingDirectories,
+    updated: Vec<Arc<Partition>>,
     isr: Vec<(Arc<Partition>, IsrChanged)>,
     /// Partitions whose local replica was reassigned to other brokers.
-    left: Vec<Arc<Partition>>,
+    removed: Vec<Arc<Partition>>,
 }
 
 /// The result of looking up a local partition.
 #[derive(Debug)]
-pub enum Lookup<'a> {
-    Here(&'a Arc<Partition>),
+pub enum HostedPartition<'a> {
+    Local(&'a Arc<Partition>),
     /// The topic exists, but this partition has no local replica or does not exist.
-    NotHere,
+    NotLocal,
     UnknownTopic,
 }
 
-impl Topics {
+impl LocalTopics {
     /// Looks up a topic by name.
     pub fn by_name(&self, name: &str) -> Option<&Arc<TopicReplicas>> {
         self.by_name.get(name)
@@ -128,10 +128,12 @@ impl Topics {
     }
 
     /// Looks up a partition by topic name.
-    pub fn partition(&self, topic: &str, partition: i32) -> Lookup<'_> {
+    pub fn partition(&self, topic: &str, partition: i32) -> HostedPartition<'_> {
         match self.by_name(topic) {
-            None => Lookup::UnknownTopic,
-            Some(topic) => topic.partition(partition).map_or(Lookup::NotHere, Lookup::Here),
+            None => HostedPartition::UnknownTopic,
+            Some(topic) => {
+                topic.partition(partition).map_or(HostedPartition::NotLocal, HostedPartition::Local)
+            }
         }
     }
 
@@ -178,9 +180,13 @@ impl TopicReplicas {
     }
 
     /// Removes a partition that no longer has a local replica, and completes its delayed requests.
-    fn take_left(&mut self, index: usize, now: &PartitionRegistration) -> Option<Arc<Partition>> {
+    fn remove_replica(
+        &mut self,
+        index: usize,
+        now: &PartitionRegistration,
+    ) -> Option<Arc<Partition>> {
         let partition = self.partitions.get_mut(index)?.take()?;
-        let _isr_is_not_ours = partition.update(now);
+        let _isr_change = partition.update(now);
         partition.wake_waiters();
         Some(partition)
     }
@@ -189,7 +195,7 @@ impl TopicReplicas {
 impl ReplicaManager {
     /// Creates an empty manager. `may_miss_logs` means that an existing partition without a log may have been in a
     /// directory that is now missing.
-    pub fn new(shared: Shared, logs: Arc<LogManager>, may_miss_logs: bool) -> Self {
+    pub fn new(shared: ReplicaContext, logs: Arc<LogManager>, may_miss_logs: bool) -> Self {
         Self {
             shared: Arc::new(shared),
             logs,
@@ -200,9 +206,9 @@ impl ReplicaManager {
             generation: AtomicU64::new(0),
             fetchers: ReplicaFetchers::default(),
             throttles: Throttles::default(),
-            followers: Waiters::default(),
+            followers: Purgatory::default(),
             changed_ms: AtomicI64::new(i64::MIN / 2),
-            handover: Handover::default(),
+            leadership_transfer: LeadershipTransfer::default(),
         }
     }
 
@@ -222,13 +228,13 @@ impl ReplicaManager {
     }
 
     /// Returns the queue of ISR proposals for the controller.
-    pub fn isr_changes(&self) -> &IsrChanges {
+    pub fn isr_changes(&self) -> &IsrChangeQueue {
         &self.shared.isr_changes
     }
 
     /// Returns the state of the leadership transfer at shutdown.
-    pub fn handover(&self) -> &Handover {
-        &self.handover
+    pub fn leadership_transfer(&self) -> &LeadershipTransfer {
+        &self.leadership_transfer
     }
 
     /// Returns the ISR change counters.
@@ -253,11 +259,11 @@ impl ReplicaManager {
     }
 
     /// Returns whether `partition` is still a current local replica.
-    pub fn has(&self, partition: &Arc<Partition>) -> bool {
+    pub fn contains(&self, partition: &Arc<Partition>) -> bool {
         let topics = self.topics();
         let topic = topics.by_id(&partition.topic_id());
-        let known = topic.and_then(|t| t.partition(partition.topic_partition().partition));
-        known.is_some_and(|known| Arc::ptr_eq(known, partition))
+        let current = topic.and_then(|t| t.partition(partition.topic_partition().partition));
+        current.is_some_and(|current| Arc::ptr_eq(current, partition))
     }
 
     /// Registers a follower's fetch to be woken when partitions change, and returns how long it may wait. Shortly after
@@ -265,23 +271,23 @@ impl ReplicaManager {
     pub fn register_follower(&self, waiter: &Arc<Notify>, max_wait: Duration) -> Duration {
         self.followers.register(waiter);
         let since_ms = self.shared.clock.monotonic_ms() - self.changed_ms.load(Ordering::Acquire);
-        if since_ms < UNSETTLED_MS { max_wait.min(UNSETTLED_WAIT) } else { max_wait }
+        if since_ms < PROPAGATION_MS { max_wait.min(PROPAGATION_FETCH_WAIT) } else { max_wait }
     }
 
     /// Periodically checks the ISR of all partitions that this broker leads, until the process ends.
-    pub async fn watch_followers(&self) {
+    pub async fn run_isr_checks(&self) {
         loop {
-            tokio::time::sleep(WATCH_INTERVAL).await;
+            tokio::time::sleep(ISR_CHECK_INTERVAL).await;
             let topics = self.topics.load_full();
-            for partition in topics.partitions().filter(|one| one.has_followers()) {
-                let what = format_args!("checking the ISR of {}", partition.topic_partition());
-                attempt(what, || partition.look_at_followers());
+            for partition in topics.partitions().filter(|replica| replica.has_followers()) {
+                let activity = format_args!("checking the ISR of {}", partition.topic_partition());
+                catch_panic(activity, || partition.update_hwm_and_isr());
             }
         }
     }
 
     /// Returns a snapshot of all topics. Keep it for at most one request.
-    pub fn topics(&self) -> Guard<Arc<Topics>> {
+    pub fn topics(&self) -> Guard<Arc<LocalTopics>> {
         self.topics.load()
     }
 
@@ -293,8 +299,8 @@ impl ReplicaManager {
     /// Returns a local partition by topic name.
     pub fn partition(&self, topic: &str, partition: i32) -> Option<Arc<Partition>> {
         match self.topics().partition(topic, partition) {
-            Lookup::Here(partition) => Some(partition.clone()),
-            Lookup::NotHere | Lookup::UnknownTopic => None,
+            HostedPartition::Local(partition) => Some(partition.clone()),
+            HostedPartition::NotLocal | HostedPartition::UnknownTopic => None,
         }
     }
 
@@ -307,31 +313,31 @@ impl ReplicaManager {
         now_ms: i64,
     ) {
         // Only partitions that existed before this startup can have lost their logs.
-        let is_start = delta.previous.last_applied.index == 0;
-        if is_start {
-            attempt("deleting the logs of deleted topics", || {
+        let is_startup = delta.previous.last_applied.index == 0;
+        if is_startup {
+            catch_panic("deleting the logs of deleted topics", || {
                 self.delete_logs_of_deleted_topics(image, now_ms);
             });
         }
         if delta.topics_deleted.is_empty() && delta.partitions_changed.is_empty() {
             return;
         }
-        let mut topics = Topics::clone(&self.topics.load());
-        let mut gone = Vec::new();
+        let mut topics = LocalTopics::clone(&self.topics.load());
+        let mut deleted = Vec::new();
         for id in delta.topics_deleted.keys() {
-            gone.extend(topics.remove(id));
+            deleted.extend(topics.remove(id));
         }
         // Delete before creating, because a new topic may reuse a name.
-        for topic in &gone {
-            let what = format_args!("the deletion of {}", topic.name);
-            attempt(what, || {
-                topic.partitions.iter().flatten().for_each(|one| {
-                    self.delete_log(one.topic_partition(), now_ms);
+        for topic in &deleted {
+            let activity = format_args!("the deletion of {}", topic.name);
+            catch_panic(activity, || {
+                topic.partitions.iter().flatten().for_each(|replica| {
+                    self.delete_log(replica.topic_partition(), now_ms);
                 });
             });
         }
-        let unassigned = self.unassigned_placement(is_start, image);
-        let mut changes = Changes::default();
+        let unassigned = self.unassigned_placement(is_startup, image);
+        let mut changes = LocalChanges::default();
         for (id, partitions) in &delta.partitions_changed {
             let Some(topic) = image.topics.by_id(id) else { continue };
             let mut replicas = topics.by_id(id).map_or_else(
@@ -339,12 +345,20 @@ impl ReplicaManager {
                 |replicas| TopicReplicas::clone(replicas),
             );
             let config = log_config(image, &topic.name);
-            for number in partitions {
-                let before = delta.previous.topics.by_id(id).and_then(|old| old.partition(*number));
+            for partition_id in partitions {
+                let before =
+                    delta.previous.topics.by_id(id).and_then(|old| old.partition(*partition_id));
                 let previous = before.and_then(|old| old.directory(self.shared.node_id));
-                let place = Place { is_start, unassigned, previous };
-                attempt(format_args!("updating replica {}-{number}", topic.name), || {
-                    self.update(&mut replicas, topic, *number, &config, place, &mut changes);
+                let context = PlacementContext { is_startup, unassigned, previous };
+                catch_panic(format_args!("updating replica {}-{partition_id}", topic.name), || {
+                    self.update(
+                        &mut replicas,
+                        topic,
+                        *partition_id,
+                        &config,
+                        context,
+                        &mut changes,
+                    );
                 });
             }
             topics.insert(replicas);
@@ -352,20 +366,20 @@ impl ReplicaManager {
         report_missing(&changes.missing);
         self.topics.store(Arc::new(topics));
         // This must follow the store above, because a fetcher drops partitions that it cannot find in the snapshot.
-        changes.here.iter().for_each(|partition| self.follow(partition));
-        self.log_reporter.note_changed(&changes.here);
-        let images = Images { before: &delta.previous, now: image };
-        let unclean = images.say(self.shared.node_id, &changes.here, &changes.isr);
+        changes.updated.iter().for_each(|partition| self.follow(partition));
+        self.log_reporter.note_changed(&changes.updated);
+        let images = ImageTransition { before: &delta.previous, now: image };
+        let unclean = images.log_changes(self.shared.node_id, &changes.updated, &changes.isr);
         self.shared.isr_counters.unclean_elections.fetch_add(unclean, Ordering::Relaxed);
-        for partition in &changes.left {
-            let what = format_args!("removing replica {}", partition.topic_partition());
-            attempt(what, || self.leave(partition, now_ms));
+        for partition in &changes.removed {
+            let activity = format_args!("removing replica {}", partition.topic_partition());
+            catch_panic(activity, || self.stop_replica(partition, now_ms));
         }
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.changed_ms.store(self.shared.clock.monotonic_ms(), Ordering::Release);
         self.followers.wake_all();
         // Complete the delayed fetches of deleted partitions immediately.
-        for partition in gone.iter().flat_map(|topic| topic.partitions.iter().flatten()) {
+        for partition in deleted.iter().flat_map(|topic| topic.partitions.iter().flatten()) {
             partition.wake_waiters();
         }
     }
@@ -383,17 +397,18 @@ impl ReplicaManager {
         &self,
         replicas: &mut TopicReplicas,
         topic: &TopicImage,
-        number: i32,
+        partition_id: i32,
         config: &LogConfig,
-        place: Place,
-        changes: &mut Changes,
+        context: PlacementContext,
+        changes: &mut LocalChanges,
     ) {
-        let (Some(registration), Ok(index)) = (topic.partition(number), usize::try_from(number))
+        let (Some(registration), Ok(index)) =
+            (topic.partition(partition_id), usize::try_from(partition_id))
         else {
             return;
         };
         if !registration.has_replica(self.shared.node_id) {
-            changes.left.extend(replicas.take_left(index, registration));
+            changes.removed.extend(replicas.remove_replica(index, registration));
             return;
         }
         if replicas.partitions.len() <= index {
@@ -401,30 +416,30 @@ impl ReplicaManager {
         }
         let Some(slot) = replicas.partitions.get_mut(index) else { return };
         let assigned = registration.directory(self.shared.node_id).unwrap_or(UNASSIGNED_DIRECTORY);
-        let is_refilled = self.is_refilled(registration, assigned);
+        let is_recreated = self.is_recreated(registration, assigned);
         // Unclean recovery has elected this replica although its log directory is gone.
         let restarts_empty = assigned == UNASSIGNED_DIRECTORY
             && registration.leader == self.shared.node_id
             && registration.leader_recovery_state == LEADER_RECOVERING;
-        let is_moved = self.is_moved_to_online_directory(place, assigned);
+        let is_moved = self.is_moved_to_online_directory(context, assigned);
         if let Some(partition) = slot
-            && (partition.log().is_some() || !(is_refilled || restarts_empty || is_moved))
+            && (partition.log().is_some() || !(is_recreated || restarts_empty || is_moved))
         {
             self.assignments.correct(&self.logs, partition, assigned);
             let isr_changed = partition.update(registration);
             changes.isr.extend(isr_changed.map(|changed| (partition.clone(), changed)));
-            changes.here.push(partition.clone());
+            changes.updated.push(partition.clone());
             return;
         }
-        let topic_partition = TopicPartition::new(topic.name.clone(), number);
-        let placement = if is_refilled {
+        let topic_partition = TopicPartition::new(topic.name.clone(), partition_id);
+        let placement = if is_recreated {
             Placement::Any
         } else if assigned == UNASSIGNED_DIRECTORY {
-            place.unassigned
+            context.unassigned
         } else {
             Placement::In(assigned)
         };
-        let not_lost = if (place.is_start || is_moved) && !is_refilled {
+        let not_lost = if (context.is_startup || is_moved) && !is_recreated {
             self.logs.check_not_lost(&topic_partition, placement)
         } else {
             Ok(())
@@ -445,7 +460,7 @@ impl ReplicaManager {
         if let Some(directory) = found.filter(|directory| *directory != assigned) {
             self.assignments.push(ReplicaDirectory {
                 topic_id: topic.id,
-                partition_id: number,
+                partition_id: partition_id,
                 directory,
             });
         }
@@ -457,7 +472,7 @@ impl ReplicaManager {
             registration,
             replicas.counters.clone(),
         );
-        changes.here.push(partition.clone());
+        changes.updated.push(partition.clone());
         *slot = Some(partition);
     }
 
@@ -470,7 +485,7 @@ impl ReplicaManager {
     }
 
     /// Removes a replica that was reassigned to other brokers.
-    fn leave(&self, partition: &Arc<Partition>, now_ms: i64) {
+    fn stop_replica(&self, partition: &Arc<Partition>, now_ms: i64) {
         // This makes its fetcher notice the removal.
         self.follow(partition);
         // Before this broker has registered, the metadata may be stale and the replica may have been reassigned back,
@@ -482,7 +497,7 @@ impl ReplicaManager {
 
     /// Returns whether a replica whose directory no longer exists is recreated in another one. This is safe because
     /// other replicas are in sync and this one is not. A replica in a failed directory stays offline, as in Kafka.
-    fn is_refilled(&self, registration: &PartitionRegistration, assigned: Uuid) -> bool {
+    fn is_recreated(&self, registration: &PartitionRegistration, assigned: Uuid) -> bool {
         !registration.isr.is_empty()
             && !registration.isr.contains(&self.shared.node_id)
             && self.logs.all_online()
@@ -491,22 +506,22 @@ impl ReplicaManager {
 
     /// Returns whether the metadata has just assigned a replica to another, online directory. A request of
     /// the previous process can do that after this process has marked the replica offline.
-    fn is_moved_to_online_directory(&self, place: Place, assigned: Uuid) -> bool {
-        place.previous.is_some_and(|previous| previous != assigned)
+    fn is_moved_to_online_directory(&self, context: PlacementContext, assigned: Uuid) -> bool {
+        context.previous.is_some_and(|previous| previous != assigned)
             && self.logs.online_directory_ids().contains(&assigned)
     }
 
     /// Returns the placement for a partition without an assigned directory. A new one can go anywhere. An existing one
     /// without a log was either never written or in a missing directory, so it is not recreated while any directory is
     /// missing.
-    fn unassigned_placement(&self, is_start: bool, image: &MetadataImage) -> Placement {
+    fn unassigned_placement(&self, is_startup: bool, image: &MetadataImage) -> Placement {
         let online = self.logs.online_directory_ids();
         let any_missing = self.may_miss_logs
             || image
                 .brokers
                 .get(self.shared.node_id)
                 .is_some_and(|before| before.log_dirs.iter().any(|dir| !online.contains(dir)));
-        if is_start && any_missing { Placement::In(LOST_DIRECTORY) } else { Placement::Any }
+        if is_startup && any_missing { Placement::In(LOST_DIRECTORY) } else { Placement::Any }
     }
 
     fn open_log(
@@ -521,7 +536,7 @@ impl ReplicaManager {
         let created = match create() {
             Err(CreateLogError::InconsistentTopicId { found, .. }) => {
                 // The metadata records no deletion of the old topic, so its records are kept.
-                match self.logs.set_aside(partition) {
+                match self.logs.mark_stray(partition) {
                     Ok(path) => tracing::warn!(
                         %partition, %found, kept = ?path,
                         "The folder belonged to an unknown topic of the same name and was set aside"
@@ -546,7 +561,7 @@ impl ReplicaManager {
 }
 
 /// Logs one line per missing directory, regardless of the number of partitions in it.
-fn report_missing(missing: &Missing) {
+fn report_missing(missing: &MissingDirectories) {
     for (directory, partitions) in missing {
         let (count, first) = (partitions.len(), partitions.first());
         let example = first.map(ToString::to_string).unwrap_or_default();

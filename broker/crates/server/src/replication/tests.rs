@@ -3,9 +3,9 @@
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use controller::command::{
-    AlterConfigs, AlterPartitionReassignments, BrokerWish, Command, ConfigChange, ConfigOperation,
-    ConfigOperations, CreateTopics, LinkReport, NewTopic, Outcome, PartitionRef, Reassignment,
-    RegisterBroker,
+    AlterConfigs, AlterPartitionReassignments, BrokerIntent, Command, CommandOutcome, ConfigChange,
+    ConfigOperation, ConfigOperations, CreateTopics, LinkReport, NewTopic, PartitionRef,
+    Reassignment, RegisterBroker,
 };
 use controller::image::configs::ConfigResource;
 use protocol_codec::messages::{delete_records, fetch, list_offsets, produce};
@@ -16,13 +16,13 @@ use crate::run::testing::TestNode;
 
 const FOLLOWER: i32 = 7;
 
-struct Scene {
+struct Fixture {
     node: TestNode,
     topic_id: Uuid,
     follower_epoch: i64,
 }
 
-impl Scene {
+impl Fixture {
     /// Creates topic `t` with one partition and two replicas. The test is the second replica.
     async fn new(overrides: &[&str]) -> Self {
         let node = TestNode::start(overrides).await;
@@ -35,13 +35,15 @@ impl Scene {
             ..RegisterBroker::default()
         };
         let outcome = controller.submit(Command::RegisterBroker(registration)).await.unwrap();
-        let Outcome::RegisterBroker(Ok(follower_epoch)) = outcome else { panic!("{outcome:?}") };
+        let CommandOutcome::RegisterBroker(Ok(follower_epoch)) = outcome else {
+            panic!("{outcome:?}")
+        };
         let applied = controller.image().last_applied.index;
         let heartbeat = Command::BrokerHeartbeat {
             broker_id: FOLLOWER,
             broker_epoch: follower_epoch,
             applied,
-            wish: BrokerWish::Serve,
+            wish: BrokerIntent::Serve,
             offline_dirs: vec![],
             full_dirs: vec![],
             hung_dirs: vec![],
@@ -57,7 +59,7 @@ impl Scene {
         };
         let create = CreateTopics { topics: vec![topic], ..CreateTopics::default() };
         let outcome = controller.submit(Command::CreateTopics(create)).await.unwrap();
-        let Outcome::CreateTopics(created) = outcome else { panic!("{outcome:?}") };
+        let CommandOutcome::CreateTopics(created) = outcome else { panic!("{outcome:?}") };
         let topic_id = created[0].result.as_ref().unwrap().topic_id;
         Self { node, topic_id, follower_epoch }
     }
@@ -68,7 +70,7 @@ impl Scene {
         let changes = vec![ConfigChange { resource, operations }];
         let alter = AlterConfigs { changes, validate_only: false };
         let outcome = self.node.broker().controller().submit(Command::AlterConfigs(alter)).await;
-        let Ok(Outcome::AlterConfigs(results)) = outcome else { panic!("{outcome:?}") };
+        let Ok(CommandOutcome::AlterConfigs(results)) = outcome else { panic!("{outcome:?}") };
         results[0].result.as_ref().unwrap();
     }
 
@@ -146,85 +148,85 @@ impl Scene {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acks_all_waits_for_the_follower() {
-    let scene = Scene::new(&[]).await;
-    let follower = (FOLLOWER, scene.follower_epoch);
-    let produced = tokio::spawn(Scene::produce(scene.client(), scene.topic_id, 60_000));
-    let mut fetched = scene.fetch(follower, 0).await;
+    let fixture = Fixture::new(&[]).await;
+    let follower = (FOLLOWER, fixture.follower_epoch);
+    let produced = tokio::spawn(Fixture::produce(fixture.client(), fixture.topic_id, 60_000));
+    let mut fetched = fixture.fetch(follower, 0).await;
     while fetched.records.as_ref().is_none_or(|records| records.is_empty()) {
-        fetched = scene.fetch(follower, 0).await;
+        fetched = fixture.fetch(follower, 0).await;
     }
     assert_eq!(fetched.high_watermark, 0, "the follower has not confirmed the record");
-    let seen = scene.fetch((-1, -1), 0).await;
+    let seen = fixture.fetch((-1, -1), 0).await;
     assert_eq!(seen.records.map(|records| records.len()), Some(0));
     // A fetch with a wrong broker epoch cannot confirm it.
-    for epoch in [scene.follower_epoch - 1, i64::MAX] {
-        let forged = scene.fetch((FOLLOWER, epoch), 1).await;
+    for epoch in [fixture.follower_epoch - 1, i64::MAX] {
+        let forged = fixture.fetch((FOLLOWER, epoch), 1).await;
         assert_eq!(forged.error_code, ErrorCode::NotLeaderOrFollower.code());
     }
-    assert_eq!(scene.fetch(follower, 1).await.high_watermark, 1);
+    assert_eq!(fixture.fetch(follower, 1).await.high_watermark, 1);
     assert_eq!(produced.await.unwrap(), (ErrorCode::None, 0));
-    assert!(scene.fetch((-1, -1), 0).await.records.is_some_and(|records| !records.is_empty()));
-    scene.node.stop().await;
+    assert!(fixture.fetch((-1, -1), 0).await.records.is_some_and(|records| !records.is_empty()));
+    fixture.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_was_moved_away_is_neither_led_nor_kept() {
-    let scene = Scene::new(&[]).await;
-    let replicas = scene.node.broker().replicas();
+async fn reassigned_replica_is_removed() {
+    let fixture = Fixture::new(&[]).await;
+    let replicas = fixture.node.broker().replicas();
     let partition = replicas.partition("t", 0).unwrap();
-    scene.reassign(vec![FOLLOWER]).await;
+    fixture.reassign(vec![FOLLOWER]).await;
     assert_eq!(partition.leadership().leader, FOLLOWER);
     assert!(replicas.partition("t", 0).is_none());
     assert!(replicas.logs().get(partition.topic_partition()).is_none());
-    scene.node.stop().await;
+    fixture.node.stop().await;
 }
 
 /// The high watermark waits for the joining replica for one second, and only the periodic check ends that wait.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_replica_that_dies_before_it_is_in_sync_holds_up_nobody() {
-    let scene = Scene::new(&[]).await;
-    let leader = scene.node.broker().node_id();
-    let follower = (FOLLOWER, scene.follower_epoch);
-    let produce = || Scene::produce(scene.client(), scene.topic_id, 60_000);
-    scene.reassign(vec![leader]).await;
+async fn dead_adding_replica_does_not_block_producers() {
+    let fixture = Fixture::new(&[]).await;
+    let leader = fixture.node.broker().node_id();
+    let follower = (FOLLOWER, fixture.follower_epoch);
+    let produce = || Fixture::produce(fixture.client(), fixture.topic_id, 60_000);
+    fixture.reassign(vec![leader]).await;
     assert_eq!(produce().await, (ErrorCode::None, 0));
-    scene.reassign(vec![leader, FOLLOWER]).await;
-    let _ = scene.fetch(follower, 0).await;
+    fixture.reassign(vec![leader, FOLLOWER]).await;
+    let _ = fixture.fetch(follower, 0).await;
     assert_eq!(produce().await, (ErrorCode::None, 1));
-    let _it_keeps_up = scene.fetch(follower, 1).await;
+    let _caught_up = fixture.fetch(follower, 1).await;
     assert_eq!(produce().await, (ErrorCode::None, 2));
-    scene.node.stop().await;
+    fixture.node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_produce_waits_for_followers_no_longer_than_it_says() {
-    let scene = Scene::new(&[]).await;
-    let (code, _) = Scene::produce(scene.client(), scene.topic_id, 10).await;
+async fn produce_times_out_waiting_for_followers() {
+    let fixture = Fixture::new(&[]).await;
+    let (code, _) = Fixture::produce(fixture.client(), fixture.topic_id, 10).await;
     assert_eq!(code, ErrorCode::RequestTimedOut);
-    scene.node.stop().await;
+    fixture.node.stop().await;
 }
 
 /// The follower is not fenced, so only its lag removes it from the ISR.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_is_silent_for_too_long_is_not_waited_for() {
+async fn lagging_follower_is_not_awaited() {
     let keys = ["replica.lag.time.max.ms=600", "replica.fetch.wait.max.ms=500"];
-    let scene = Scene::new(&keys).await;
-    let (code, offset) = Scene::produce(scene.client(), scene.topic_id, 60_000).await;
+    let fixture = Fixture::new(&keys).await;
+    let (code, offset) = Fixture::produce(fixture.client(), fixture.topic_id, 60_000).await;
     assert_eq!((code, offset), (ErrorCode::None, 0));
-    let image = scene.node.broker().image();
+    let image = fixture.node.broker().image();
     let partition = image.topics.by_name("t").unwrap().partition(0).unwrap();
-    assert_eq!(partition.isr, [scene.node.broker().node_id()]);
-    scene.node.stop().await;
+    assert_eq!(partition.isr, [fixture.node.broker().node_id()]);
+    fixture.node.stop().await;
 }
 
 /// Until the follower has deleted the records too, it could bring them back as the next leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_records_waits_for_the_follower() {
-    let scene = Scene::new(&[]).await;
-    let follower = (FOLLOWER, scene.follower_epoch);
-    let produced = tokio::spawn(Scene::produce(scene.client(), scene.topic_id, 60_000));
-    while scene.fetch(follower, 0).await.records.is_none_or(|records| records.is_empty()) {}
-    let _ = scene.fetch(follower, 1).await;
+    let fixture = Fixture::new(&[]).await;
+    let follower = (FOLLOWER, fixture.follower_epoch);
+    let produced = tokio::spawn(Fixture::produce(fixture.client(), fixture.topic_id, 60_000));
+    while fixture.fetch(follower, 0).await.records.is_none_or(|records| records.is_empty()) {}
+    let _ = fixture.fetch(follower, 1).await;
     assert_eq!(produced.await.unwrap(), (ErrorCode::None, 0));
 
     let delete = |timeout_ms| {
@@ -232,7 +234,7 @@ async fn deleting_records_waits_for_the_follower() {
         let partitions = vec![partition];
         let topic = delete_records::DeleteRecordsTopic { name: "t".into(), partitions };
         let request = delete_records::Request { topics: vec![topic], timeout_ms };
-        let client = scene.client();
+        let client = fixture.client();
         async move {
             let mut response = client.call(2, &request).await.unwrap();
             let partition = response.topics.remove(0).partitions.remove(0);
@@ -241,35 +243,35 @@ async fn deleting_records_waits_for_the_follower() {
     };
     assert_eq!(delete(1).await, (ErrorCode::RequestTimedOut.code(), 0));
     let deleted = tokio::spawn(delete(60_000));
-    assert_eq!(scene.fetch_of_log(follower, 1, 1).await.log_start_offset, 1);
+    assert_eq!(fixture.fetch_of_log(follower, 1, 1).await.log_start_offset, 1);
     assert_eq!(deleted.await.unwrap(), (0, 1));
-    scene.node.stop().await;
+    fixture.node.stop().await;
 }
 
 /// Catching up must not take bandwidth from the partitions that producers wait for.
 #[tokio::test(flavor = "multi_thread")]
-async fn replicas_that_are_not_in_sync_keep_to_the_quotas() {
+async fn out_of_sync_replicas_are_throttled() {
     let keys = ["replica.lag.time.max.ms=600", "replica.fetch.wait.max.ms=500"];
-    let scene = Scene::new(&keys).await;
-    let thrown_out = Scene::produce(scene.client(), scene.topic_id, 60_000).await;
-    assert_eq!(thrown_out, (ErrorCode::None, 0));
-    let broker = scene.node.broker();
+    let fixture = Fixture::new(&keys).await;
+    let produced = Fixture::produce(fixture.client(), fixture.topic_id, 60_000).await;
+    assert_eq!(produced, (ErrorCode::None, 0));
+    let broker = fixture.node.broker();
     let partition = broker.replicas().partition("t", 0).unwrap();
     let served = async || {
-        let fetched = scene.fetch((FOLLOWER, scene.follower_epoch), 0).await;
+        let fetched = fixture.fetch((FOLLOWER, fixture.follower_epoch), 0).await;
         fetched.records.is_some_and(|records| !records.is_empty())
     };
-    let fetching = &broker.replicas().throttles().fetching;
+    let fetching = &broker.replicas().throttles().follower;
     let may_fetch = || {
         fetching.record(broker.node(), &partition, 1000);
-        fetching.pause(broker.node(), &partition).is_zero()
+        fetching.delay(broker.node(), &partition).is_zero()
     };
     let throttle = async |replicas: &str| {
         for side in ["leader", "follower"] {
             let rate = format!("{side}.replication.throttled.rate");
-            scene.configure(ConfigResource::default_broker(), &rate, "1").await;
+            fixture.configure(ConfigResource::default_broker(), &rate, "1").await;
             let named = format!("{side}.replication.throttled.replicas");
-            scene.configure(ConfigResource::topic("t"), &named, replicas).await;
+            fixture.configure(ConfigResource::topic("t"), &named, replicas).await;
         }
     };
     assert!(served().await && served().await && may_fetch());
@@ -278,20 +280,20 @@ async fn replicas_that_are_not_in_sync_keep_to_the_quotas() {
     assert!(!served().await && !may_fetch());
     throttle("0:99").await;
     assert!(served().await && may_fetch());
-    scene.node.stop().await;
+    fixture.node.stop().await;
 }
 
 /// KIP-207: the previous leader may have exposed a higher offset than this one knows to be committed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_leader_names_no_end_before_it_knows_it() {
-    let scene = Scene::new(&[]).await;
-    let (code, _) = Scene::produce(scene.client(), scene.topic_id, 10).await;
+async fn new_leader_withholds_the_latest_offset_until_it_is_committed() {
+    let fixture = Fixture::new(&[]).await;
+    let (code, _) = Fixture::produce(fixture.client(), fixture.topic_id, 10).await;
     assert_eq!(code, ErrorCode::RequestTimedOut);
-    let broker = scene.node.broker();
+    let broker = fixture.node.broker();
     let image = broker.image();
     let mut elected = (**image.topics.by_name("t").unwrap().partition(0).unwrap()).clone();
     elected.leader_epoch += 1;
-    let _isr_is_as_it_was = broker.replicas().partition("t", 0).unwrap().update(&elected);
+    let _isr_change = broker.replicas().partition("t", 0).unwrap().update(&elected);
     let latest = async |version, isolation_level| {
         let partition = list_offsets::ListOffsetsPartition { timestamp: -1, ..Default::default() };
         let topic =
@@ -299,17 +301,17 @@ async fn a_new_leader_names_no_end_before_it_knows_it() {
         let topics = vec![topic];
         let request =
             list_offsets::Request { replica_id: -1, isolation_level, topics, ..Default::default() };
-        let answer = scene.client().call(version, &request).await.unwrap();
-        let partition = &answer.topics[0].partitions[0];
+        let response = fixture.client().call(version, &request).await.unwrap();
+        let partition = &response.topics[0].partitions[0];
         (ErrorCode::from_code(partition.error_code).unwrap(), partition.offset)
     };
     for isolation_level in [0, 1] {
         assert_eq!(latest(4, isolation_level).await, (ErrorCode::LeaderNotAvailable, -1));
         assert_eq!(latest(5, isolation_level).await, (ErrorCode::OffsetNotAvailable, -1));
     }
-    let _ = scene.fetch((FOLLOWER, scene.follower_epoch), 1).await;
+    let _ = fixture.fetch((FOLLOWER, fixture.follower_epoch), 1).await;
     for isolation_level in [0, 1] {
         assert_eq!(latest(5, isolation_level).await, (ErrorCode::None, 1));
     }
-    scene.node.stop().await;
+    fixture.node.stop().await;
 }

@@ -15,18 +15,18 @@ const PURGE_MIN: usize = 16;
 
 /// The delayed requests of one partition.
 #[derive(Debug, Default)]
-pub struct Waiters {
+pub struct Purgatory {
     count: AtomicUsize,
-    list: Mutex<List>,
+    list: Mutex<WaiterList>,
 }
 
 #[derive(Debug, Default)]
-struct List {
+struct WaiterList {
     waiters: Vec<Weak<Notify>>,
     purge_at: usize,
 }
 
-impl Waiters {
+impl Purgatory {
     /// Registers `waiter` to be woken by every change until its last strong reference is dropped.
     pub fn register(&self, waiter: &Arc<Notify>) {
         let mut list = self.list.lock();
@@ -64,7 +64,7 @@ mod tests {
 
     #[tokio::test]
     async fn waiters_are_woken_until_they_are_dropped() {
-        let waiters = Waiters::default();
+        let waiters = Purgatory::default();
         let waiter = Arc::new(Notify::new());
         waiters.register(&waiter);
         for _ in 0..2 {
@@ -77,8 +77,8 @@ mod tests {
     }
 
     #[test]
-    fn waiters_that_gave_up_do_not_pile_up() {
-        let waiters = Waiters::default();
+    fn dropped_waiters_are_purged() {
+        let waiters = Purgatory::default();
         let alive = Arc::new(Notify::new());
         waiters.register(&alive);
         for _ in 0..1000 {
@@ -90,12 +90,12 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_in_two_places_is_forgotten_in_both() {
-        let both = [Waiters::default(), Waiters::default()];
+    fn dropped_waiter_is_removed_from_all_lists() {
+        let both = [Purgatory::default(), Purgatory::default()];
         let waiter = Arc::new(Notify::new());
         both.iter().for_each(|waiters| waiters.register(&waiter));
         drop(waiter);
-        both.iter().for_each(Waiters::wake_all);
+        both.iter().for_each(Purgatory::wake_all);
         assert!(both.iter().all(|waiters| waiters.count.load(Ordering::Relaxed) == 0));
     }
 }

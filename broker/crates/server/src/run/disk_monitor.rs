@@ -11,11 +11,11 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use broker_common::watchdog;
-use storage::{LogDir, attempt};
+use storage::{LogDir, catch_panic};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use self::detector::{Action, Detector, SAMPLE_INTERVAL, Sample};
+use self::detector::{DiskSample, HangDetector, MonitorAction, SAMPLE_INTERVAL};
 use crate::broker::Broker;
 
 /// A parked monitor checks at this interval whether its broker still exists.
@@ -30,7 +30,7 @@ struct Monitor {
 
 struct MonitoredDir {
     dir: Arc<LogDir>,
-    detector: Detector,
+    detector: HangDetector,
     probe: Option<JoinHandle<()>>,
 }
 
@@ -38,7 +38,7 @@ struct MonitoredDir {
 pub(super) fn start(broker: &Arc<Broker>, heartbeat: Arc<Notify>) -> io::Result<()> {
     let monitored = |dir: &Arc<LogDir>| MonitoredDir {
         dir: Arc::clone(dir),
-        detector: Detector::default(),
+        detector: HangDetector::default(),
         probe: None,
     };
     let dirs = broker.log_manager().log_dirs().map(monitored).collect();
@@ -50,14 +50,15 @@ pub(super) fn start(broker: &Arc<Broker>, heartbeat: Arc<Notify>) -> io::Result<
 
 impl Monitor {
     fn run(mut self, broker: &Weak<Broker>) {
-        self.dirs.iter().for_each(|one| one.dir.io().attach_monitor());
+        self.dirs.iter().for_each(|monitored_dir| monitored_dir.dir.io().attach_monitor());
         loop {
             thread::sleep(SAMPLE_INTERVAL);
             let Some(broker) = broker.upgrade() else { return };
-            attempt("the disk monitor", || self.sample(&broker));
+            catch_panic("the disk monitor", || self.sample(&broker));
             drop(broker);
-            let is_idle =
-                |one: &MonitoredDir| !one.dir.is_hung() && one.dir.io().unpark_on_next_call();
+            let is_idle = |monitored_dir: &MonitoredDir| {
+                !monitored_dir.dir.is_hung() && monitored_dir.dir.io().unpark_on_next_call()
+            };
             if self.dirs.iter().all(is_idle) {
                 thread::park_timeout(PARK_MAX);
             }
@@ -65,30 +66,30 @@ impl Monitor {
     }
 
     fn sample(&mut self, broker: &Arc<Broker>) {
-        for one in &mut self.dirs {
-            let sample = Sample {
-                is_stalled: one.dir.io().sample(),
-                is_probing: one.probe.as_ref().is_some_and(|probe| !probe.is_finished()),
-                is_hung: one.dir.is_hung(),
+        for monitored_dir in &mut self.dirs {
+            let sample = DiskSample {
+                is_stalled: monitored_dir.dir.io().sample(),
+                is_probing: monitored_dir.probe.as_ref().is_some_and(|probe| !probe.is_finished()),
+                is_hung: monitored_dir.dir.is_hung(),
             };
             if sample.is_stalled {
                 // If the blocked thread is the worker that last polled for network events, the other workers
                 // remain parked until a task wakes one of them.
                 self.runtime.spawn(async {});
             }
-            match one.detector.observe(sample) {
-                Some(Action::Probe) => one.start_probe(broker),
-                Some(Action::MarkHung) => {
-                    one.mark_hung();
+            match monitored_dir.detector.observe(sample) {
+                Some(MonitorAction::Probe) => monitored_dir.start_probe(broker),
+                Some(MonitorAction::MarkHung) => {
+                    monitored_dir.mark_hung();
                     self.runtime.spawn(move_leadership(broker.clone(), self.heartbeat.clone()));
                 }
-                Some(Action::Resume) => one.try_resume(broker),
+                Some(MonitorAction::Resume) => monitored_dir.try_resume(broker),
                 None => {}
             }
         }
         // The clients of a single broker with a single directory have no alternative to waiting.
         let has_alternative = || self.dirs.len() > 1 || broker.image().brokers.len() > 1;
-        if self.dirs.iter().any(|one| one.dir.is_hung()) && has_alternative() {
+        if self.dirs.iter().any(|monitored_dir| monitored_dir.dir.is_hung()) && has_alternative() {
             let tasks = watchdog::sweep();
             if tasks > 0 {
                 tracing::warn!(
@@ -137,6 +138,6 @@ impl MonitoredDir {
 async fn move_leadership(broker: Arc<Broker>, heartbeat: Arc<Notify>) {
     // The metadata log is often on the same disk. A handover needs no write, so it still succeeds now, whereas the
     // leader changes would block this controller until the other voters time out.
-    broker.controller().hand_over().await;
+    broker.controller().transfer_leadership().await;
     heartbeat.notify_one();
 }

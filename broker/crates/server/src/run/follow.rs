@@ -13,52 +13,54 @@ use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
 use controller::image::configs::ConfigResourceType;
 use controller::{MetadataDelta, MetadataImage};
-use storage::attempt;
+use storage::catch_panic;
 
 use super::neighbours;
 use crate::connectivity::Connectivity;
-use crate::quorum::Identity;
+use crate::quorum::QuorumIdentity;
 use crate::quota::Quotas;
 use crate::replication::ReplicaManager;
-use crate::share::Shares;
+use crate::share::ShareManager;
 
 /// All components that react to metadata changes.
 #[derive(Debug)]
-pub(super) struct Follower {
+pub(super) struct BrokerMetadataListener {
     pub(super) node_id: i32,
     pub(super) config: Arc<LiveConfig>,
     pub(super) connectivity: Arc<Connectivity>,
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) groups: GroupCoordinator,
     pub(super) transactions: TransactionCoordinator,
-    pub(super) shares: Arc<Shares>,
-    pub(super) identity: Arc<Identity>,
+    pub(super) shares: Arc<ShareManager>,
+    pub(super) identity: Arc<QuorumIdentity>,
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) authenticator: Arc<Authenticator>,
     pub(super) quotas: Arc<Quotas>,
     pub(super) clock: Clock,
 }
 
-impl Follower {
-    pub(super) fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
+impl BrokerMetadataListener {
+    pub(super) fn apply(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let _roles = self.connectivity.lock_roles();
-        self.identity.follow(image);
-        attempt("applying ACL changes", || self.authorizer.follow(image));
+        self.identity.apply_image(image);
+        catch_panic("applying ACL changes", || self.authorizer.on_metadata_update(image));
         let changed = |kind| delta.configs_changed.keys().any(move |r| r.kind == kind);
         if changed(ConfigResourceType::Broker) {
-            attempt("applying broker config changes", || self.config.follow(&image.configs));
+            catch_panic("applying broker config changes", || {
+                self.config.update_from_image(&image.configs)
+            });
         }
-        attempt("applying credential changes", || {
-            self.authenticator.follow(delta, image, &self.config.load().sasl);
+        catch_panic("applying credential changes", || {
+            self.authenticator.on_metadata_update(delta, image, &self.config.load().sasl);
         });
         if delta.client_quotas_changed {
-            attempt("applying quota changes", || self.quotas.follow(&image.client_quotas));
+            catch_panic("applying quota changes", || self.quotas.update(&image.client_quotas));
         }
         let log_config = |image: &MetadataImage, topic: &str| {
             self.config.load().topic_log_config(&image.configs, topic)
         };
         let update = |topic: &str| {
-            attempt(format_args!("applying the config of {topic}"), || {
+            catch_panic(format_args!("applying the config of {topic}"), || {
                 self.replicas.update_config(topic, &log_config(image, topic));
             });
         };
@@ -71,25 +73,25 @@ impl Follower {
             topics.for_each(|topic| update(&topic.name));
         }
         // Configs come first, because a leader evaluates a new ISR against them.
-        attempt("applying partition changes", || {
+        catch_panic("applying partition changes", || {
             self.replicas.apply(delta, image, &log_config, self.clock.wall_ms());
         });
         if !delta.brokers_changed.is_empty() && self.replicas.is_serving(image) {
-            attempt("applying broker changes", || self.follow_brokers(delta, image));
+            catch_panic("applying broker changes", || self.apply_broker_changes(delta, image));
         }
-        attempt("updating the group coordinator", || {
+        catch_panic("updating the group coordinator", || {
             self.groups.apply(delta, image, self.node_id);
         });
-        attempt("updating the transaction coordinator", || {
-            self.transactions.follow_leaders(delta, image, self.node_id);
+        catch_panic("updating the transaction coordinator", || {
+            self.transactions.on_metadata_update(delta, image, self.node_id);
         });
-        attempt("updating the share coordinator", || {
+        catch_panic("updating the share coordinator", || {
             self.shares.follow(delta, image, self.node_id);
         });
     }
 
     /// Handles changed broker registrations while this broker is serving.
-    fn follow_brokers(&self, delta: &MetadataDelta, image: &MetadataImage) {
+    fn apply_broker_changes(&self, delta: &MetadataDelta, image: &MetadataImage) {
         for conflict in neighbours::conflicts(delta, image, self.node_id) {
             tracing::warn!("{conflict}");
         }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use broker_common::prometheus::exposition::Exposition;
-use broker_coordinator::transaction::view::Census;
+use broker_coordinator::transaction::view::StateCounts;
 use controller::MetadataImage;
 use controller::image::topics::{PartitionRegistration, TopicImage};
 use rustls_pki_types::UnixTime;
@@ -20,7 +20,7 @@ use crate::metrics::kafka::{self, ListenerGauges, PartitionGauges, ReplicaManage
 use crate::metrics::{Gauges, cleaner};
 use crate::quota::metrics;
 use crate::replication::Partition;
-use crate::replication::partition::Replication;
+use crate::replication::partition::ReplicaSummary;
 
 /// The gauges of one broker. It does not keep the broker alive.
 #[derive(Debug)]
@@ -38,13 +38,14 @@ impl Gauges for BrokerGauges {
     fn collect(&self, out: &mut Exposition) {
         let Some(broker) = self.broker.upgrade() else { return };
         let image = broker.image();
-        let mut sums = ReplicaManagerGauges::default();
+        let mut totals = ReplicaManagerGauges::default();
         for topic in image.topics.iter() {
             kafka::topic_partitions(out, &topic.name, topic.partitions().len());
-            for (number, registration) in topic.numbered_partitions() {
-                if let Some(partition) = broker.replicas().partition(&topic.name, number) {
-                    collect_partition(out, topic, registration, &partition, &mut sums);
-                    sums.late_transactions += usize::from(is_late(&broker, &partition));
+            for (index, registration) in topic.numbered_partitions() {
+                if let Some(partition) = broker.replicas().partition(&topic.name, index) {
+                    collect_partition(out, topic, registration, &partition, &mut totals);
+                    totals.late_transactions +=
+                        usize::from(has_late_transaction(&broker, &partition));
                 }
             }
         }
@@ -52,10 +53,10 @@ impl Gauges for BrokerGauges {
             topic.counters.collect_topic(&topic.name, out);
         }
         let dirs = broker.log_manager().describe_dirs();
-        sums.offline_log_directories = dirs.iter().filter(|d| d.offline_reason.is_some()).count();
-        sums.hung_log_directories = dirs.iter().filter(|dir| dir.is_hung).count();
-        sums.damaged_files = broker.log_manager().damaged_files();
-        sums.collect(out);
+        totals.offline_log_directories = dirs.iter().filter(|d| d.offline_reason.is_some()).count();
+        totals.hung_log_directories = dirs.iter().filter(|dir| dir.is_hung).count();
+        totals.corrupt_files = broker.log_manager().corrupt_files();
+        totals.collect(out);
         kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
         let isr = broker.replicas().isr_counters();
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -84,7 +85,7 @@ impl Gauges for BrokerGauges {
         groups::collect(&broker, out);
         broker.fetch_sessions().collect(out);
         broker.shares().collect_memory(out);
-        broker.shares().lost().collect(out);
+        broker.shares().archive_metrics().collect(out);
         broker.net().processing.collect(out);
         transactions(&broker, out);
         broker.telemetry().collect(broker.clock().monotonic_ms(), out);
@@ -118,28 +119,28 @@ fn collect_partition(
     topic: &TopicImage,
     registration: &PartitionRegistration,
     partition: &Partition,
-    sums: &mut ReplicaManagerGauges,
+    totals: &mut ReplicaManagerGauges,
 ) {
-    sums.partitions += 1;
-    sums.leaders += usize::from(partition.is_leader());
+    totals.partitions += 1;
+    totals.leaders += usize::from(partition.is_leader());
     let Some(log) = partition.log() else {
-        sums.offline_replicas += 1;
+        totals.offline_replicas += 1;
         return;
     };
     // Replicas that a reassignment is adding do not count as under-replicated.
-    let Replication { replicas, in_sync, .. } = partition.replication();
-    let wanted = usize::try_from(log.config().min_insync_replicas).unwrap_or(1).min(replicas);
+    let ReplicaSummary { replicas, in_sync, .. } = partition.replication();
+    let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1).min(replicas);
     if partition.is_leader() {
-        sums.under_replicated += usize::from(in_sync < replicas);
+        totals.under_replicated += usize::from(in_sync < replicas);
         let is_enough = partition.has_enough_in_sync(log.config().min_insync_replicas);
-        sums.under_min_isr += usize::from(!is_enough);
-        sums.at_min_isr += usize::from(is_enough && in_sync == wanted);
+        totals.under_min_isr += usize::from(!is_enough);
+        totals.at_min_isr += usize::from(is_enough && in_sync == min_isr);
         let moves = [&registration.adding_replicas, &registration.removing_replicas];
-        sums.reassigning += usize::from(moves.iter().any(|replicas| !replicas.is_empty()));
+        totals.reassigning += usize::from(moves.iter().any(|replicas| !replicas.is_empty()));
     }
-    sums.max_lag = sums.max_lag.max(partition.lag().unwrap_or(0));
+    totals.max_lag = totals.max_lag.max(partition.lag().unwrap_or(0));
     if !log.is_blocked() {
-        sums.producer_ids += log.active_producers().len();
+        totals.producer_ids += log.active_producers().len();
     }
     let gauges = PartitionGauges {
         topic: &topic.name,
@@ -148,7 +149,7 @@ fn collect_partition(
         preferred_leader: registration.replicas.first().copied().unwrap_or(-1),
         replicas,
         in_sync_replicas: in_sync,
-        min_in_sync_replicas: wanted,
+        min_in_sync_replicas: min_isr,
         size: log.size(),
         log_start_offset: log.log_start_offset(),
         log_end_offset: log.log_end_offset(),
@@ -163,7 +164,7 @@ const LATE_AFTER_MS: i64 = 5 * 60 * 1000;
 
 /// Returns whether a partition has an open transaction that should have ended long ago. It blocks all `read_committed`
 /// consumers (see `barnabas txn open`).
-fn is_late(broker: &Broker, partition: &Partition) -> bool {
+fn has_late_transaction(broker: &Broker, partition: &Partition) -> bool {
     let Some(log) = partition.log().filter(|_| partition.is_leader()) else { return false };
     if log.is_blocked() || log.last_stable_offset() == Partition::high_watermark(log) {
         return false;
@@ -171,7 +172,7 @@ fn is_late(broker: &Broker, partition: &Partition) -> bool {
     let timeout_ms = i64::from(broker.config().transactions.transaction_max_timeout_ms);
     let since_ms = broker.clock().wall_ms().saturating_sub(timeout_ms + LATE_AFTER_MS);
     let producers = log.active_producers();
-    let open = producers.iter().filter(|one| one.current_txn_first_offset().is_some());
+    let open = producers.iter().filter(|item| item.current_txn_first_offset().is_some());
     open.map(|producer| producer.last_timestamp()).any(|last_ms| last_ms < since_ms)
 }
 
@@ -188,8 +189,8 @@ fn controller(image: &MetadataImage, is_active: bool) -> ControllerGauges {
         topic_config_bytes: image.configs.topic_bytes(),
         group_config_bytes: image.configs.group_bytes(),
         delegation_token_bytes: image.delegation_tokens.bytes(),
-        offline_partitions: count(|one| one.leader < 0),
-        preferred_replica_imbalance: count(|one| one.replicas.first() != Some(&one.leader)),
+        offline_partitions: count(|item| item.leader < 0),
+        preferred_replica_imbalance: count(|item| item.replicas.first() != Some(&item.leader)),
         active_brokers: active,
         fenced_brokers: image.brokers.len() - active,
         last_applied_offset: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),
@@ -198,8 +199,8 @@ fn controller(image: &MetadataImage, is_active: bool) -> ControllerGauges {
 
 /// Writes the number of transactional ids per state, and the transactions that block consumers.
 fn transactions(broker: &Broker, out: &mut Exposition) {
-    let mut by_state = Census::default();
-    broker.transactions().visit_machines(|machine| by_state.add(machine.census()));
+    let mut by_state = StateCounts::default();
+    broker.transactions().visit_machines(|machine| by_state.add(machine.state_counts()));
     for (state, count) in by_state.iter() {
         kafka::transactional_ids(out, state.name(), count);
     }
@@ -207,9 +208,9 @@ fn transactions(broker: &Broker, out: &mut Exposition) {
         let TopicPartition { topic, partition } = &held.partition;
         let replica = broker.replicas().partition(topic, *partition);
         // The transaction may have ended since the last fetch.
-        let stands = |log: &Arc<Log>| log.last_stable_offset() == held.last_stable_offset;
-        if replica.is_some_and(|replica| replica.log().is_some_and(stands)) {
-            crate::transaction::holding::readers::held_back(out, &held);
+        let is_unchanged = |log: &Arc<Log>| log.last_stable_offset() == held.last_stable_offset;
+        if replica.is_some_and(|replica| replica.log().is_some_and(is_unchanged)) {
+            crate::transaction::holding::readers::blocked_readers(out, &held);
         }
     }
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::broker_epoch::BrokerEpoch;
-use controller::command::{BrokerWish, HeartbeatState};
-use controller::command::{Command, Outcome, RegisterBroker};
+use controller::command::{BrokerIntent, HeartbeatState};
+use controller::command::{Command, CommandOutcome, RegisterBroker};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
 use protocol_codec::{ErrorCode, Uuid};
 use storage::LogManager;
@@ -20,10 +20,10 @@ use crate::connectivity::Connectivity;
 use crate::replication::ReplicaManager;
 
 /// The heartbeat interval while the broker waits to be unfenced or to be allowed to shut down.
-const EAGER_INTERVAL: Duration = Duration::from_millis(50);
+const FAST_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The minimum heartbeat timeout. The actual timeout is the larger of this and the heartbeat interval.
-const PATIENCE_MIN: Duration = Duration::from_secs(1);
+const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// How long a starting broker waits for another registration with its id to expire. This is Kafka's default for
 /// `initial.broker.registration.timeout.ms`.
@@ -31,7 +31,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a shutdown waits for leadership to move. Docker kills the process after ten seconds, and closing the logs
 /// must fit in that time too.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(4);
+const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long to wait for leadership to move before the redirect time starts.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -41,7 +41,7 @@ const FENCING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state needed to register this broker and send its heartbeats.
 #[derive(Debug)]
-pub(super) struct Membership {
+pub(super) struct Heartbeater {
     pub(super) controller: ControllerHandle,
     pub(super) registration: RegisterBroker,
     pub(super) epoch: BrokerEpoch,
@@ -55,24 +55,24 @@ pub(super) struct Membership {
 
 /// A registered broker, which sends heartbeats until this is dropped.
 #[derive(Debug)]
-pub(super) struct Lifecycle {
-    wish: watch::Sender<BrokerWish>,
+pub(super) struct BrokerLifecycle {
+    target_state: watch::Sender<BrokerIntent>,
     /// The controller's latest heartbeat response.
     state: watch::Receiver<Option<HeartbeatState>>,
-    beating: JoinHandle<()>,
+    heartbeat_task: JoinHandle<()>,
     controller: ControllerHandle,
     broker_id: i32,
 }
 
-impl Lifecycle {
+impl BrokerLifecycle {
     /// Starts the heartbeats of a registered broker, and waits until it is unfenced.
-    pub(super) async fn begin(membership: Membership) -> Result<Self, StartError> {
-        let (wish, wishes) = watch::channel(BrokerWish::Serve);
-        let (answers, state) = watch::channel(None);
-        let controller = membership.controller.clone();
-        let broker_id = membership.registration.broker_id;
-        let beating = tokio::spawn(membership.beat(wishes, answers));
-        let mut lifecycle = Self { wish, state, beating, controller, broker_id };
+    pub(super) async fn start(heartbeater: Heartbeater) -> Result<Self, StartError> {
+        let (target_state, target_states) = watch::channel(BrokerIntent::Serve);
+        let (responses, state) = watch::channel(None);
+        let controller = heartbeater.controller.clone();
+        let broker_id = heartbeater.registration.broker_id;
+        let heartbeat_task = tokio::spawn(heartbeater.run(target_states, responses));
+        let mut lifecycle = Self { target_state, state, heartbeat_task, controller, broker_id };
         let unfenced = |state: &Option<HeartbeatState>| state.is_some_and(|state| !state.fenced);
         if lifecycle.state.wait_for(unfenced).await.is_err() {
             // Heartbeats only end when the controller stops, and `ready` returns the reason.
@@ -85,30 +85,30 @@ impl Lifecycle {
     ///
     /// The broker stays in the metadata for `redirect_time`, or until `end_redirect` completes. librdkafka hangs in
     /// `send_offsets_to_transaction` if its coordinator leaves the metadata before it has returned NOT_COORDINATOR.
-    pub(super) async fn end(
+    pub(super) async fn controlled_shutdown(
         &mut self,
         replicas: &ReplicaManager,
         redirect_time: Duration,
         end_redirect: impl Future<Output = ()>,
     ) {
-        let leaving = replicas.resign().await;
-        let producers_go_on = async {
-            leaving.is_done().await;
-            replicas.handover().end();
+        let resigned = replicas.resign().await;
+        let release_producers = async {
+            resigned.wait_transferred().await;
+            replicas.leadership_transfer().complete();
             pending().await
         };
         tokio::select! {
             biased;
             () = self.leave(redirect_time, end_redirect) => {}
-            () = producers_go_on => {}
+            () = release_producers => {}
         }
-        replicas.handover().end();
+        replicas.leadership_transfer().complete();
     }
 
     async fn leave(&mut self, redirect_time: Duration, end_redirect: impl Future<Output = ()>) {
-        let deadline = Instant::now() + HANDOVER_TIMEOUT;
+        let deadline = Instant::now() + CONTROLLED_SHUTDOWN_TIMEOUT;
         if !redirect_time.is_zero() {
-            self.wish.send_replace(BrokerWish::HandOver);
+            self.target_state.send_replace(BrokerIntent::HandOver);
             let is_over = |state: &Option<HeartbeatState>| {
                 state.is_some_and(|state| state.fenced || state.may_shut_down)
             };
@@ -125,11 +125,11 @@ impl Lifecycle {
                 () = redirected => {}
             }
         }
-        self.wish.send_replace(BrokerWish::ShutDown);
+        self.target_state.send_replace(BrokerIntent::ShutDown);
         let deadline = deadline.max(Instant::now() + FENCING_TIMEOUT);
-        let may_go =
+        let may_shut_down =
             |state: &Option<HeartbeatState>| state.is_some_and(|state| state.may_shut_down);
-        if timeout_at(deadline, self.state.wait_for(may_go)).await.is_err() {
+        if timeout_at(deadline, self.state.wait_for(may_shut_down)).await.is_err() {
             tracing::warn!(
                 "Controlled shutdown timed out before all leaders had moved; shutting down anyway"
             );
@@ -142,41 +142,41 @@ async fn leaders_moved(controller: &ControllerHandle, broker_id: i32) {
     loop {
         let image = controller.image();
         if image.brokers.get(broker_id).is_some_and(|own| own.in_controlled_shutdown)
-            || controller.applied(image.last_applied.index + 1).await.is_err()
+            || controller.wait_for_applied(image.last_applied.index + 1).await.is_err()
         {
             return;
         }
     }
 }
 
-impl Drop for Lifecycle {
+impl Drop for BrokerLifecycle {
     fn drop(&mut self) {
-        self.beating.abort();
+        self.heartbeat_task.abort();
     }
 }
 
-impl Membership {
+impl Heartbeater {
     /// Registers for the first time since startup. If another node has this id, waits for its registration to expire,
     /// for up to `limit` (by default [`REGISTRATION_TIMEOUT`]).
     pub(super) async fn register_first(&self, limit: Option<Duration>) -> Result<(), StartError> {
         let deadline = Instant::now() + limit.unwrap_or(REGISTRATION_TIMEOUT);
-        let mut has_said = false;
+        let mut has_warned = false;
         loop {
-            let refusal = match self.register(self.registration.clone()).await? {
+            let rejection = match self.register(self.registration.clone()).await? {
                 Ok(()) => return Ok(()),
-                Err(refusal) => refusal,
+                Err(rejection) => rejection,
             };
-            let is_taken = refusal.code == ErrorCode::DuplicateBrokerRegistration;
+            let is_taken = rejection.code == ErrorCode::DuplicateBrokerRegistration;
             if !is_taken || Instant::now() >= deadline {
-                return Err(StartError::Refused(refusal));
+                return Err(StartError::Refused(rejection));
             }
-            if !std::mem::replace(&mut has_said, true) {
+            if !std::mem::replace(&mut has_warned, true) {
                 let broker_id = self.registration.broker_id;
                 tracing::warn!(
                     "Another running node has node.id={broker_id}; waiting for its registration to expire"
                 );
             }
-            sleep(EAGER_INTERVAL).await;
+            sleep(FAST_INTERVAL).await;
         }
     }
 
@@ -185,98 +185,99 @@ impl Membership {
         mut registration: RegisterBroker,
     ) -> Result<Result<(), ApiError>, ControllerError> {
         loop {
-            let known =
+            let current_epoch =
                 self.controller.image().brokers.get(registration.broker_id).map(|b| b.epoch);
-            registration.replaces_epoch = Some(known.unwrap_or(-1));
-            match self.decided(Command::RegisterBroker(registration.clone())).await? {
-                Outcome::RegisterBroker(Ok(epoch)) => {
+            registration.replaces_epoch = Some(current_epoch.unwrap_or(-1));
+            match self.submit_with_retry(Command::RegisterBroker(registration.clone())).await? {
+                CommandOutcome::RegisterBroker(Ok(epoch)) => {
                     self.epoch.set(epoch);
                     return Ok(Ok(()));
                 }
                 // This node's metadata was behind.
-                Outcome::RegisterBroker(Err(error))
+                CommandOutcome::RegisterBroker(Err(error))
                     if error.code == ErrorCode::StaleBrokerEpoch =>
                 {
-                    sleep(EAGER_INTERVAL).await;
+                    sleep(FAST_INTERVAL).await;
                 }
-                Outcome::RegisterBroker(Err(error)) => return Ok(Err(error)),
+                CommandOutcome::RegisterBroker(Err(error)) => return Ok(Err(error)),
                 other => return Err(unexpected(&other)),
             }
         }
     }
 
     /// Submits an idempotent command, and retries until an active controller has processed it.
-    async fn decided(&self, command: Command) -> Result<Outcome, ControllerError> {
+    async fn submit_with_retry(&self, command: Command) -> Result<CommandOutcome, ControllerError> {
         loop {
             match self.controller.submit(command.clone()).await {
                 Err(ControllerError::NotController { .. } | ControllerError::OutcomeUnknown) => {
-                    sleep(EAGER_INTERVAL).await;
+                    sleep(FAST_INTERVAL).await;
                 }
-                decided => return decided,
+                result => return result,
             }
         }
     }
 
     /// Sends heartbeats until the controller of this node stops.
-    async fn beat(
+    async fn run(
         self,
-        mut wishes: watch::Receiver<BrokerWish>,
-        answers: watch::Sender<Option<HeartbeatState>>,
+        mut target_states: watch::Receiver<BrokerIntent>,
+        responses: watch::Sender<Option<HeartbeatState>>,
     ) {
-        let patience = self.heartbeat_interval.max(PATIENCE_MIN);
+        let response_timeout = self.heartbeat_interval.max(HEARTBEAT_TIMEOUT_MIN);
         let mut links = self.connectivity.subscribe();
         loop {
-            let known = self.controller.image();
-            let wish = *wishes.borrow_and_update();
+            let image = self.controller.image();
+            let target_state = *target_states.borrow_and_update();
             // The response waits until this node has applied the metadata that it refers to. That can take long, and
             // must not delay the next heartbeat.
-            let Ok(answer) =
-                timeout(patience, self.heartbeat(wish, known.last_applied.index)).await
+            let Ok(response) =
+                timeout(response_timeout, self.heartbeat(target_state, image.last_applied.index))
+                    .await
             else {
                 continue;
             };
-            let pause = match answer {
+            let delay = match response {
                 Ok(Ok(state)) => {
                     self.connectivity.controller_responded(state.fenced);
-                    let was_fenced = answers.borrow().is_some_and(|state| state.fenced);
-                    answers.send_replace(Some(state));
+                    let was_fenced = responses.borrow().is_some_and(|state| state.fenced);
+                    responses.send_replace(Some(state));
                     if was_fenced && !state.fenced {
                         tracing::info!("This broker is unfenced");
                     }
-                    let is_eager = state.fenced || wish == BrokerWish::ShutDown;
-                    if is_eager { EAGER_INTERVAL } else { self.heartbeat_interval }
+                    let is_eager = state.fenced || target_state == BrokerIntent::ShutDown;
+                    if is_eager { FAST_INTERVAL } else { self.heartbeat_interval }
                 }
-                Ok(Err(refusal)) => {
-                    self.register_again(&refusal).await;
-                    EAGER_INTERVAL.max(self.heartbeat_interval / 2)
+                Ok(Err(rejection)) => {
+                    self.register_again(&rejection).await;
+                    FAST_INTERVAL.max(self.heartbeat_interval / 2)
                 }
                 Err(ControllerError::Stopped(_)) => return,
                 Err(error) => {
                     tracing::warn!("Failed to send a heartbeat to the active controller: {error}");
-                    EAGER_INTERVAL
+                    FAST_INTERVAL
                 }
             };
             // A new target state is sent immediately. So is an applied access change, because the request that made it
             // waits for all brokers.
             tokio::select! {
-                () = sleep(pause) => {}
+                () = sleep(delay) => {}
                 () = self.beat_now.notified() => {}
-                () = self.access_changed(&known) => {}
+                () = self.access_changed(&image) => {}
                 _changed = links.changed() => {}
                 // An error means that the `BrokerLifecycle` was dropped.
-                changed = wishes.changed() => if changed.is_err() { return },
+                changed = target_states.changed() => if changed.is_err() { return },
             }
         }
     }
 
     /// Waits until this broker has applied ACLs, credentials or tokens that differ from those in `previous`.
-    async fn access_changed(&self, known: &MetadataImage) {
+    async fn access_changed(&self, previous: &MetadataImage) {
         loop {
             let image = self.controller.image();
-            if !image.has_access_of(known) {
+            if !image.has_same_security(previous) {
                 return;
             }
-            if self.controller.applied(image.last_applied.index + 1).await.is_err() {
+            if self.controller.wait_for_applied(image.last_applied.index + 1).await.is_err() {
                 // The next heartbeat detects that the controller has stopped.
                 pending::<()>().await;
             }
@@ -285,21 +286,21 @@ impl Membership {
 
     async fn heartbeat(
         &self,
-        wish: BrokerWish,
+        target_state: BrokerIntent,
         applied: u64,
     ) -> Result<Result<HeartbeatState, ApiError>, ControllerError> {
         let heartbeat = Command::BrokerHeartbeat {
             broker_id: self.registration.broker_id,
             broker_epoch: self.epoch.get(),
             applied,
-            wish,
+            wish: target_state,
             offline_dirs: self.offline_dirs(),
             full_dirs: self.logs.full_directory_ids(),
             hung_dirs: self.logs.hung_directory_ids(),
             links: self.connectivity.report(),
         };
         match self.controller.submit(heartbeat).await? {
-            Outcome::BrokerHeartbeat(result) => Ok(result),
+            CommandOutcome::BrokerHeartbeat(result) => Ok(result),
             other => Err(unexpected(&other)),
         }
     }
@@ -312,9 +313,9 @@ impl Membership {
     }
 
     /// Registers again after the controller has lost this registration or has a newer one with the same id.
-    async fn register_again(&self, refusal: &ApiError) {
+    async fn register_again(&self, rejection: &ApiError) {
         tracing::warn!(
-            "The controller rejected this broker's heartbeat; registering again: {refusal}"
+            "The controller rejected this broker's heartbeat; registering again: {rejection}"
         );
         let registration = RegisterBroker {
             log_dirs: self.logs.online_directory_ids(),
@@ -324,14 +325,14 @@ impl Membership {
         };
         match self.register(registration).await {
             Ok(Ok(())) => {}
-            Ok(Err(refusal)) => {
-                tracing::error!("The controller rejected this broker's registration: {refusal}")
+            Ok(Err(rejection)) => {
+                tracing::error!("The controller rejected this broker's registration: {rejection}")
             }
             Err(error) => tracing::warn!("Failed to register this broker: {error}"),
         }
     }
 }
 
-fn unexpected(outcome: &Outcome) -> ControllerError {
+fn unexpected(outcome: &CommandOutcome) -> ControllerError {
     ControllerError::Internal(format!("the outcome does not match the command: {outcome:?}"))
 }

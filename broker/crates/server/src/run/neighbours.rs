@@ -17,8 +17,8 @@ pub(super) fn conflicts(delta: &MetadataDelta, image: &MetadataImage, node_id: i
 }
 
 fn conflict(own: &BrokerRegistration, other: &BrokerRegistration) -> Option<String> {
-    let address = |one: &BrokerRegistration| {
-        let addresses = one.endpoints.iter().map(|one| (one.host.clone(), one.port));
+    let address = |item: &BrokerRegistration| {
+        let addresses = item.endpoints.iter().map(|item| (item.host.clone(), item.port));
         addresses.collect::<Vec<_>>()
     };
     let others = address(other);
@@ -55,13 +55,16 @@ mod tests {
     }
 
     #[test]
-    fn both_say_it_once() {
+    fn both_brokers_warn_once() {
         let before = image(&[(1, 9092, false), (2, 9092, true), (3, 9093, false)]);
         let after = image(&[(1, 9092, false), (2, 9092, false), (3, 9093, false)]);
         let delta = MetadataDelta::between(&before, &after);
         for (node_id, other) in [(1, "Broker 2 "), (2, "Broker 1 ")] {
-            let said = conflicts(&delta, &after, node_id);
-            assert!(said.len() == 1 && said[0].starts_with(other), "{node_id}: {said:?}");
+            let warnings = conflicts(&delta, &after, node_id);
+            assert!(
+                warnings.len() == 1 && warnings[0].starts_with(other),
+                "{node_id}: {warnings:?}"
+            );
         }
         assert!(conflicts(&delta, &after, 3).is_empty());
         let nothing_new = MetadataDelta::between(&after, &after);

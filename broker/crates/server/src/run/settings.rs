@@ -18,7 +18,7 @@ pub(super) fn net(config: &BrokerConfig) -> NetSettings {
     let idle = config.connections.connections_max_idle_ms;
     NetSettings {
         frame_bytes_max: config.network.socket_request_max_bytes,
-        stranger_bytes_max: config.sasl.max_receive_size,
+        unauth_frame_bytes_max: config.sasl.max_receive_size,
         idle_max: idle.map_or(FOREVER, Duration::from_millis).min(FOREVER),
         send_buffer_bytes: config.network.socket_send_buffer_bytes,
         receive_buffer_bytes: config.network.socket_receive_buffer_bytes,
@@ -26,7 +26,10 @@ pub(super) fn net(config: &BrokerConfig) -> NetSettings {
 }
 
 pub(super) fn budget(config: &BrokerConfig) -> MemoryBudget {
-    config.network.queued_max_request_bytes.map_or_else(MemoryBudget::of_machine, MemoryBudget::new)
+    config
+        .network
+        .queued_max_request_bytes
+        .map_or_else(MemoryBudget::from_system_memory, MemoryBudget::new)
 }
 
 /// Returns the budget that `barnabas.state.max.bytes` configures.
@@ -109,7 +112,7 @@ mod tests {
     use protocol_codec::Uuid;
     use protocol_codec::records::{BatchBuilder, ProduceRules, validate_produce};
     use storage::fs::RealFs;
-    use storage::{Committed, DataDirs, LogManager, Placement, RequiredAcks, TopicPartition};
+    use storage::{CommitLimit, DataDirs, LogManager, Placement, RequiredAcks, TopicPartition};
 
     use super::*;
     use crate::net::listener::prepare;
@@ -140,11 +143,11 @@ mod tests {
         batch.append(0, None, Some(b"value"), &[]).unwrap();
         let batch = validate_produce(&batch.build().unwrap(), &ProduceRules::default(), 0).unwrap();
         log.become_leader(0);
-        log.set_committed(Committed::Alone);
+        log.set_committed(CommitLimit::SoleReplica);
         log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).unwrap();
         log.flush().unwrap();
         // High watermarks are checkpointed only for replicated logs.
-        log.set_committed(Committed::UpTo(1));
+        log.set_committed(CommitLimit::UpTo(1));
         log.delete_records_before(1).unwrap();
         let written = |now_ms| {
             manager.tick(now_ms);

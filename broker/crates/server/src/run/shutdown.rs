@@ -21,7 +21,7 @@ use crate::broker::Broker;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How often to check whether they have finished.
-const DRAIN_STEP: Duration = Duration::from_millis(5);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How long the remaining connection tasks get to exit at the very end.
 pub(super) const RUNTIME_TIMEOUT: Duration = Duration::from_secs(1);
@@ -105,11 +105,11 @@ pub(super) async fn wait(node: &Node, signals: &Signals) -> Result<(), StartErro
     tokio::select! {
         () = signals.stop() => Ok(()),
         state = controller.wait_for(|state| matches!(state, ControllerState::Failed(_))) => {
-            let why = match state.as_deref() {
-                Ok(ControllerState::Failed(why)) => why.to_string(),
+            let reason = match state.as_deref() {
+                Ok(ControllerState::Failed(reason)) => reason.to_string(),
                 Ok(_) | Err(_) => "its thread has exited".to_owned(),
             };
-            Err(StartError::Failed(format!("the controller has failed: {why}")))
+            Err(StartError::Failed(format!("the controller has failed: {reason}")))
         }
         Ok(_) = all_offline.wait_for(|offline| *offline) => {
             Err(StartError::Failed("all log directories are offline".to_owned()))
@@ -126,7 +126,7 @@ async fn nothing_to_redirect(broker: &Broker) {
         }
         tokio::select! {
             () = broker.net().clients.closed() => return,
-            applied = broker.controller().applied(image.last_applied.index + 1) => {
+            applied = broker.controller().wait_for_applied(image.last_applied.index + 1) => {
                 if applied.is_err() {
                     return;
                 }
@@ -143,7 +143,11 @@ pub(super) async fn stop(mut node: Node) {
     {
         let redirect_time = Duration::from_millis(config.controller.shutdown_redirect_ms);
         lifecycle
-            .end(node.broker.replicas(), redirect_time, nothing_to_redirect(&node.broker))
+            .controlled_shutdown(
+                node.broker.replicas(),
+                redirect_time,
+                nothing_to_redirect(&node.broker),
+            )
             .await;
     }
     for task in &node.accepting {
@@ -156,7 +160,7 @@ pub(super) async fn stop(mut node: Node) {
     node.broker.shares().coordinator().stop();
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     while net.waiting.load(Ordering::Relaxed) > 0 && Instant::now() < deadline {
-        tokio::time::sleep(DRAIN_STEP).await;
+        tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
     }
     node.broker.controller().shutdown().await;
     drop(node.lifecycle);

@@ -85,15 +85,15 @@ enum Defect {
     /// The coordinator completes a transaction when its first partition has the marker.
     CompletesEarly,
     /// A leader acknowledges a pending batch when it loses its leadership.
-    AcknowledgesAfterDeposal,
+    AcknowledgesAfterLeaderChange,
     /// A new leader does not know the sequence numbers of its producers.
     ForgetsProducers,
     /// A leader ignores the ELR and commits records that an eligible replica lacks (KIP-966).
-    ForgetsTheEligible,
+    IgnoresElr,
     /// EndTxn ignores its producer epoch and ends the open transaction (KAFKA-17754).
     EndsAnyTransaction,
     /// The coordinator responds and sends markers before its own record is committed.
-    AnswersUnwritten,
+    RespondsBeforeCommit,
 }
 
 /// Runs `seeds` on all cores. Returns the summaries of the seeds that passed, and up to `failures_max` failures.
@@ -144,8 +144,9 @@ fn the_cluster_is_safe_and_recovers() {
     let (passed, failures) = run(0..seeds, None, FAILURES_REPORTED_MAX);
     assert!(failures.is_empty(), "{} seeds passed\n{}", passed.len(), failures.join("\n"));
     let total = |count: fn(&Summary) -> usize| passed.iter().map(count).sum::<usize>();
-    let (acknowledged, committed) = (total(|one| one.acknowledged), total(|one| one.committed));
-    let excused = total(|one| usize::from(one.has_lost_data));
+    let (acknowledged, committed) =
+        (total(|summary| summary.acknowledged), total(|summary| summary.committed));
+    let excused = total(|summary| usize::from(summary.has_lost_data));
     println!(
         "{seeds} seeds: {acknowledged} acknowledged batches, {committed} committed transactions, \
          {excused} seeds with a permitted data loss"
@@ -193,9 +194,9 @@ fn finds_broken_replication_rules() {
         Defect::TruncatesToHighWatermark,
         Defect::IgnoresDivergence,
         Defect::NeverTruncates,
-        Defect::AcknowledgesAfterDeposal,
+        Defect::AcknowledgesAfterLeaderChange,
         Defect::ForgetsProducers,
-        Defect::ForgetsTheEligible,
+        Defect::IgnoresElr,
     ];
     defects.into_iter().for_each(assert_found);
 }
@@ -207,7 +208,7 @@ fn finds_broken_transaction_rules() {
         Defect::SendsMarkersOnce,
         Defect::CompletesEarly,
         Defect::EndsAnyTransaction,
-        Defect::AnswersUnwritten,
+        Defect::RespondsBeforeCommit,
     ];
     defects.into_iter().for_each(assert_found);
 }

@@ -13,7 +13,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_client::ToPeers;
+use broker_client::PeerSecurity;
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
 use broker_common::internal_topics::replication_warnings;
@@ -36,26 +36,26 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use self::joining::RegistrationDeadline;
-use self::listeners::Sockets;
-use self::quorum::Quorum;
+use self::listeners::StartupListeners;
+use self::quorum::StartupQuorum;
 use super::HttpServer;
-use super::follow::Follower;
+use super::follow::BrokerMetadataListener;
 use super::gauges::BrokerGauges;
-use super::lifecycle::{Lifecycle, Membership};
+use super::lifecycle::{BrokerLifecycle, Heartbeater};
 use super::{disk_monitor, settings};
-use crate::auto_topics::AutoTopics;
-use crate::broker::{Broker, Guards, Parts};
+use crate::auto_topics::AutoTopicCreator;
+use crate::broker::{Broker, BrokerParts, RequestGuards};
 use crate::connection::acceptor::spawn_acceptors;
 use crate::connectivity::Connectivity;
 use crate::group_tasks;
 use crate::import;
 use crate::metrics::Metrics;
 use crate::net::listener::BindError;
-use crate::producer_ids::ProducerIds;
-use crate::quorum::forming::{SAY_INTERVAL, answer_during};
+use crate::producer_ids::ProducerIdManager;
+use crate::quorum::forming::{WAIT_LOG_INTERVAL, respond_during};
 use crate::quorum::peers::QuorumPeers;
 use crate::quota::Quotas;
-use crate::share::{self, Shares};
+use crate::share::{self, ShareManager};
 use crate::{connectivity_monitor, isolation};
 
 /// The reason that a node failed to start or had to stop.
@@ -68,7 +68,7 @@ pub enum StartError {
     #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
     Formatted(String),
     #[error(transparent)]
-    KafkaHasRun(#[from] import::WitnessError),
+    KafkaHasRun(#[from] import::FingerprintError),
     #[error(transparent)]
     Logs(#[from] OpenError),
     #[error(transparent)]
@@ -111,12 +111,12 @@ pub(super) struct Node {
     recovery: RecoveryReport,
     /// The broker epoch of the previous process, if it stopped cleanly or provably lost no data.
     pub(super) stopped_epoch: Option<i64>,
-    sockets: Sockets,
+    sockets: StartupListeners,
     /// The URLs of the web console.
-    page: Vec<String>,
+    console_urls: Vec<String>,
     pub(super) accepting: Vec<tokio::task::JoinHandle<()>>,
     /// Set once the broker has registered.
-    pub(super) lifecycle: Option<Lifecycle>,
+    pub(super) lifecycle: Option<BrokerLifecycle>,
     pub(super) scrubber: Option<Scrubber>,
     /// True once all log directories are offline.
     pub(super) all_offline: watch::Sender<bool>,
@@ -127,42 +127,43 @@ pub(super) struct Node {
 pub(super) async fn start(
     config: BrokerConfig,
     log_levels: LogLevels,
-    guards: Guards,
+    guards: RequestGuards,
     http: HttpServer,
 ) -> Result<Node, StartError> {
     let tls = Arc::new(NodeTls::open(&config)?);
     let metrics = Arc::new(Metrics::new());
     let authenticator = Arc::new(Authenticator::new(&config.sasl, metrics.logins.clone()));
-    let to_peers = ToPeers::new(&config.listeners, &tls, &config.sasl);
+    let to_peers = PeerSecurity::new(&config.listeners, &tls, &config.sasl);
     let clock = Clock::new();
     let fs: Arc<dyn Fs> = Arc::new(RealFs);
     let locked = logs::lock_dirs(&config, &*fs)?;
-    let mut sockets = Sockets::bind(&config, &tls, &authenticator, &metrics.logins)?;
-    let (answering, authorizer) = (sockets.answering(), &guards.authorizer);
-    let found = Quorum::find(&config, &locked, answering, &to_peers, authorizer, &*fs);
-    let found = RegistrationDeadline::start(&config).limit(found).await?;
-    let cluster_id = found.as_ref().and_then(|quorum| quorum.identity.cluster_id());
+    let mut sockets = StartupListeners::bind(&config, &tls, &authenticator, &metrics.logins)?;
+    let (responders, authorizer) = (sockets.startup_responders(), &guards.authorizer);
+    let discovered =
+        StartupQuorum::discover(&config, &locked, responders, &to_peers, authorizer, &*fs);
+    let discovered = RegistrationDeadline::start(&config).limit(discovered).await?;
+    let cluster_id = discovered.as_ref().and_then(|quorum| quorum.identity.cluster_id());
     let data_dirs = logs::format_dirs(locked, cluster_id.map(|id| &**id), &*fs)?;
-    let quorum = found.unwrap_or_else(|| Quorum::alone(&data_dirs));
+    let quorum = discovered.unwrap_or_else(|| StartupQuorum::standalone(&data_dirs));
     let metadata_dir = data_dirs.metadata_dir.clone();
     let killed_epoch = running_marker::take(&settings::data_dirs(&config).log_dirs);
-    let stopped_epoch = data_dirs.stopped_broker_epoch();
+    let stopped_epoch = data_dirs.clean_shutdown_broker_epoch();
     let opening = move || (logs::open_logs(&config, data_dirs, fs, clock), config);
-    let (opened, config) = quorum.answer_during(answering, authorizer, opening).await?;
+    let (opened, config) = quorum.respond_during(responders, authorizer, opening).await?;
     let (logs, recovery) = opened?;
     let logs = Arc::new(logs);
-    let is_undamaged = recovery.failed.is_empty() && !recovery.may_miss_logs;
-    let stopped_epoch = stopped_epoch.or(killed_epoch.filter(|_| is_undamaged));
+    let is_intact = recovery.failed.is_empty() && !recovery.may_miss_logs;
+    let stopped_epoch = stopped_epoch.or(killed_epoch.filter(|_| is_intact));
 
     let (node_id, config) = (config.node_id, Arc::new(LiveConfig::new(config)));
     let outgoing = to_peers.clone();
-    config.subscribe(Box::new(move |_, new| outgoing.follow(&new.sasl)));
+    config.subscribe(Box::new(move |_, new| outgoing.update_credentials(&new.sasl)));
     let epoch = BrokerEpoch::default();
     let replicas = background::replica_manager(&config, &epoch, clock, &logs, &recovery);
     let (groups, transactions, shares) = background::coordinators(&config, &replicas, clock);
     let quotas = Arc::new(Quotas::new(clock, &config.load()));
     let connectivity = Arc::new(Connectivity::new(&config.load()));
-    let follower = Follower {
+    let listener = BrokerMetadataListener {
         connectivity: connectivity.clone(),
         node_id,
         config: config.clone(),
@@ -176,16 +177,16 @@ pub(super) async fn start(
         quotas: quotas.clone(),
         clock,
     };
-    let follow = Box::new(move |delta: &_, image: &_| follower.follow(delta, image));
+    let follow = Box::new(move |delta: &_, image: &_| listener.apply(delta, image));
     let controller = quorum.start_controller(&metadata_dir, &config, follow)?;
-    let broker = Arc::new(Broker::new(Parts {
+    let broker = Arc::new(Broker::new(BrokerParts {
         node_id,
         epoch: epoch.clone(),
         identity: quorum.identity.clone(),
         net: Arc::new(listeners::net_context(&config)),
         clock,
-        auto_topics: Arc::new(AutoTopics::new(controller.clone(), config.clone())),
-        producer_ids: ProducerIds::new(node_id, controller.clone(), epoch.clone()),
+        auto_topics: Arc::new(AutoTopicCreator::new(controller.clone(), config.clone())),
+        producer_ids: ProducerIdManager::new(node_id, controller.clone(), epoch.clone()),
         config,
         controller,
         connectivity,
@@ -201,9 +202,9 @@ pub(super) async fn start(
         quotas,
         guards,
     }));
-    background::follow_certificates(&broker);
+    background::watch_certificates(&broker);
     broker.metrics().register(Arc::new(BrokerGauges::new(&broker)));
-    let page = http(broker.clone()).await?;
+    let console_urls = http(broker.clone()).await?;
     quorum.watch(&broker);
     Ok(Node {
         accepting: sockets.serve_quorum(&broker),
@@ -214,7 +215,7 @@ pub(super) async fn start(
         recovery,
         stopped_epoch,
         sockets,
-        page,
+        console_urls,
         lifecycle: None,
         scrubber: None,
         all_offline: watch::Sender::new(false),
@@ -227,29 +228,29 @@ impl Node {
     pub(super) async fn join(&mut self, started: Instant) -> Result<(), StartError> {
         // The timeout starts again here, so that log recovery does not count against it.
         let deadline = RegistrationDeadline::start(&self.broker.config());
-        self.alive(deadline.limit(self.wait_for_quorum())).await?;
+        self.respond_while(deadline.limit(self.wait_for_quorum())).await?;
         if self.broker.config().peers.auto_join && self.broker.config().roles.is_controller() {
             tokio::spawn(joining::join_voters(self.broker.controller().clone()));
         }
-        self.advise();
+        self.log_config_warnings();
         if self.broker.config().roles.is_broker() {
-            self.begin_to_serve(deadline).await?;
+            self.start_broker(deadline).await?;
         } else {
-            background::follow_settings(&self.broker, &self.logs);
+            background::watch_dynamic_configs(&self.broker, &self.logs);
         }
         logging::announce_ready(self.broker.node_id());
-        listeners::say_ready(&self.broker, &self.recovery, &self.page, started);
+        listeners::log_ready(&self.broker, &self.recovery, &self.console_urls, started);
         Ok(())
     }
 
     /// Logs the warnings that depend on the metadata: about security settings and internal topics.
-    fn advise(&self) {
+    fn log_config_warnings(&self) {
         let (config, image) = (self.broker.config(), self.broker.image());
         for line in advice::advice(&config, self.broker.tls(), &image.scram) {
             tracing::warn!("{line}");
         }
         let replicas = |topic: &str| {
-            image.topics.by_name(topic)?.partitions().map(|one| one.replicas.len()).min()
+            image.topics.by_name(topic)?.partitions().map(|item| item.replicas.len()).min()
         };
         for line in replication_warnings(image.brokers.iter().count(), replicas) {
             tracing::warn!("{line}");
@@ -257,27 +258,27 @@ impl Node {
     }
 
     /// Registers the broker and starts accepting clients.
-    async fn begin_to_serve(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
+    async fn start_broker(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
         let (broker, logs) = (&self.broker, &self.logs);
         logs::report_strays(logs, broker);
         // Compaction and retention need the topic configs, which are only available now.
-        background::follow_settings(broker, logs);
+        background::watch_dynamic_configs(broker, logs);
         background::start_cleaner(broker, logs)?;
         background::start_ticking(logs, broker.clock(), self.all_offline.clone())?;
         let scrub = settings::scrub(&broker.config());
         self.scrubber = Some(Scrubber::start(logs, scrub).map_err(StartError::Thread)?);
 
-        let membership = self.membership()?;
-        disk_monitor::start(broker, membership.beat_now.clone()).map_err(StartError::Thread)?;
+        let heartbeater = self.heartbeater()?;
+        disk_monitor::start(broker, heartbeater.beat_now.clone()).map_err(StartError::Thread)?;
         // This may wait for an active controller, or for a duplicate registration to expire.
         let limit = broker.config().peers.registration_timeout;
-        self.alive(deadline.limit(membership.register_first(limit))).await?;
+        self.respond_while(deadline.limit(heartbeater.register_first(limit))).await?;
         logs::mark_running(&self.broker.config(), self.epoch.get());
         background::report_logs(&self.broker, self.epoch.clone());
         // Other brokers direct clients here as soon as this one is unfenced, so listen first. Those clients wait
         // briefly.
         let opened = self.sockets.open()?;
-        self.lifecycle = Some(Lifecycle::begin(membership).await?);
+        self.lifecycle = Some(BrokerLifecycle::start(heartbeater).await?);
         // Start these only now, because earlier metadata may still show this broker's previous leaderships.
         tokio::spawn(self.broker.groups().clone().run());
         tokio::spawn(self.broker.transactions().clone().run());
@@ -285,44 +286,45 @@ impl Node {
         let shares = self.broker.share_context();
         tokio::spawn(group_tasks::run(shares.clone(), self.broker.authorizer().clone()));
         tokio::spawn(self.broker.shares().coordinator().clone().run());
-        tokio::spawn(Shares::run(shares.clone(), background::local_producer(&self.broker)));
-        tokio::spawn(share::compaction::turn_on(shares.clone()));
+        tokio::spawn(ShareManager::run(shares.clone(), background::local_producer(&self.broker)));
+        tokio::spawn(share::compaction::enable(shares.clone()));
         background::report_directories(&self.broker, self.epoch.clone());
         background::reserve_producer_ids(&self.broker);
-        background::replicate(&self.broker, &self.epoch);
+        background::start_replication(&self.broker, &self.epoch);
         tokio::spawn(connectivity_monitor::run(self.broker.node().clone()));
         tokio::spawn(isolation::run(self.broker.clone()));
         tokio::spawn(background::expire_delegation_tokens(self.broker.clone()));
         self.accepting
-            .extend(opened.into_iter().flat_map(|one| spawn_acceptors(one, &self.broker)));
+            .extend(opened.into_iter().flat_map(|item| spawn_acceptors(item, &self.broker)));
         logging::announce_unfenced(self.broker.node_id());
         Ok(())
     }
 
     /// Awaits `waiting` while responding to connections that this node is alive but not serving yet.
-    async fn alive<T>(&self, waiting: impl Future<Output = T>) -> T {
+    async fn respond_while<T>(&self, waiting: impl Future<Output = T>) -> T {
         let (identity, authorizer) = (self.broker.identity(), self.broker.authorizer());
-        answer_during(self.sockets.answering(), identity, authorizer, waiting).await
+        respond_during(self.sockets.startup_responders(), identity, authorizer, waiting).await
     }
 
     /// Waits until this node has caught up with the quorum, and periodically logs the reason for the wait.
     async fn wait_for_quorum(&self) -> Result<(), StartError> {
         let controller = self.broker.controller();
         loop {
-            if let Ok(ready) = timeout(SAY_INTERVAL, controller.ready()).await {
+            if let Ok(ready) = timeout(WAIT_LOG_INTERVAL, controller.ready()).await {
                 ready?;
                 return Ok(());
             }
             let missing = self.peers.as_ref().and_then(|peers| peers.missing());
-            let why = missing.unwrap_or_else(|| {
-                let unknown = advice::unknown_here(&self.broker.config(), self.broker.tls());
-                why_not_current(&controller.quorum_status(), unknown.as_ref())
+            let reason = missing.unwrap_or_else(|| {
+                let unknown =
+                    advice::unauthorized_quorum_principal(&self.broker.config(), self.broker.tls());
+                catch_up_delay_reason(&controller.quorum_status(), unknown.as_ref())
             });
-            tracing::info!("The metadata is not up to date yet: {why}");
+            tracing::info!("The metadata is not up to date yet: {reason}");
         }
     }
 
-    fn membership(&self) -> Result<Membership, StartError> {
+    fn heartbeater(&self) -> Result<Heartbeater, StartError> {
         let (controller, config) = (self.broker.controller(), self.broker.config());
         let broker_id = self.broker.node_id();
         let registration = RegisterBroker {
@@ -338,7 +340,7 @@ impl Node {
             replaces_epoch: None,
         };
         let heartbeat_ms = config.controller.broker_heartbeat_interval_ms;
-        Ok(Membership {
+        Ok(Heartbeater {
             controller: controller.clone(),
             registration,
             epoch: self.epoch.clone(),
@@ -352,7 +354,7 @@ impl Node {
 
 /// Explains why a node that reaches all known peers has not caught up. `unknown` is the principal that nodes
 /// authenticate as, if this node does not authorize it.
-fn why_not_current(quorum: &QuorumStatus, unknown: Option<&Principal>) -> String {
+fn catch_up_delay_reason(quorum: &QuorumStatus, unknown: Option<&Principal>) -> String {
     let voters: Vec<i32> = quorum.voters.iter().map(|voter| voter.node_id).collect();
     match (quorum.leader, unknown) {
         (Some(leader), _) => format!("still fetching from the quorum leader, node {leader}"),

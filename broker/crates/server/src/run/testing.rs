@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use super::HttpServer;
 use super::shutdown;
 use super::startup::{self, Node};
-use crate::broker::{Broker, Guards};
+use crate::broker::{Broker, RequestGuards};
 use crate::net::NetContext;
 
 const NO_HTTP: HttpServer = |_| Box::pin(async { Ok(Vec::new()) });
@@ -27,22 +27,22 @@ pub struct TestNode {
 impl TestNode {
     /// Starts a node. Each of `overrides` is `key=value`.
     pub async fn start(overrides: &[&str]) -> Self {
-        Self::launch(overrides, Guards::of, NO_HTTP).await
+        Self::launch(overrides, RequestGuards::from_config, NO_HTTP).await
     }
 
     /// Like [`TestNode::start`], with custom guards.
-    pub async fn start_guarded(overrides: &[&str], guards: Guards) -> Self {
+    pub async fn start_guarded(overrides: &[&str], guards: RequestGuards) -> Self {
         Self::launch(overrides, |_| guards, NO_HTTP).await
     }
 
     /// Starts a node whose HTTP listeners are served by `http`.
     pub async fn start_with_http(overrides: &[&str], http: HttpServer) -> Self {
-        Self::launch(overrides, Guards::of, http).await
+        Self::launch(overrides, RequestGuards::from_config, http).await
     }
 
     async fn launch(
         overrides: &[&str],
-        guards: impl FnOnce(&BrokerConfig) -> Guards,
+        guards: impl FnOnce(&BrokerConfig) -> RequestGuards,
         http: HttpServer,
     ) -> Self {
         let data = tempfile::tempdir().unwrap();

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_coordinator::share::coordinator::ShareCoordinator;
-use broker_coordinator::share::coordinator::event::{Event, Question};
+use broker_coordinator::share::coordinator::event::{Event, StateRequest};
 use broker_coordinator::share::key::ShareKey;
 use controller::command::{AlterConfigs, Command, ConfigChange, ConfigOperation, ConfigOperations};
 use controller::image::configs::ConfigResource;
@@ -20,11 +20,11 @@ use crate::share::context::ShareContext;
 const POLICY: &str = "cleanup.policy";
 
 /// The interval between checks.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Enables compaction after startup. This requires leading all partitions of the topic, as a node does right after an
 /// import from Kafka.
-pub async fn turn_on(context: Arc<ShareContext>) {
+pub async fn enable(context: Arc<ShareContext>) {
     while let Some(partitions) = led_and_not_compacted(&context) {
         if all_are_written(context.shares.coordinator(), partitions).await {
             let set = (POLICY.into(), ConfigOperation::Set(Some("compact".into())));
@@ -36,7 +36,7 @@ pub async fn turn_on(context: Arc<ShareContext>) {
                 tracing::warn!("{SHARE_STATE_TOPIC} is not compacted yet: {error}");
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -45,20 +45,21 @@ fn led_and_not_compacted(context: &ShareContext) -> Option<usize> {
     let image = context.node.image();
     let topic = image.topics.by_name(SHARE_STATE_TOPIC)?;
     let policy = image.configs.value(&ConfigResource::topic(SHARE_STATE_TOPIC), POLICY)?;
-    let is_led = topic.partitions().all(|one| one.leader == context.node.node_id);
+    let is_led = topic.partitions().all(|partition| partition.leader == context.node.node_id);
     (is_led && &**policy != "compact").then(|| topic.partitions().len())
 }
 
 /// Returns whether all partitions are loaded and their load-time writes are durable. A shard responds only after that.
 async fn all_are_written(coordinator: &ShareCoordinator, partitions: usize) -> bool {
-    let anything = || ShareKey::new(&"".into(), Uuid::ZERO, 0);
-    let ask = |token| Event { token, key: anything(), question: Question::Summarize, stamp: None };
-    let Ok(asked) = coordinator.ask_all(ask) else { return false };
-    if asked.len() < partitions {
+    let any_key = || ShareKey::new(&"".into(), Uuid::ZERO, 0);
+    let event =
+        |token| Event { token, key: any_key(), request: StateRequest::Summarize, stamp: None };
+    let Ok(replies) = coordinator.submit_read_all(event) else { return false };
+    if replies.len() < partitions {
         return false;
     }
-    for answer in asked {
-        if !matches!(answer.await, Ok(Ok(_))) {
+    for reply in replies {
+        if !matches!(reply.await, Ok(Ok(_))) {
             return false;
         }
     }

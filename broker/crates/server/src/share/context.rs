@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use broker_coordinator::group::GroupCoordinator;
 
-use super::Shares;
-use crate::auto_topics::AutoTopics;
+use super::ShareManager;
+use crate::auto_topics::AutoTopicCreator;
 use crate::node::NodeContext;
 use crate::replication::ReplicaManager;
 
@@ -14,7 +14,7 @@ use crate::replication::ReplicaManager;
 pub struct ShareContext {
     pub(crate) node: Arc<NodeContext>,
     pub(crate) replicas: Arc<ReplicaManager>,
-    pub(crate) shares: Arc<Shares>,
+    pub(crate) shares: Arc<ShareManager>,
     pub(crate) groups: GroupCoordinator,
-    pub(crate) auto_topics: Arc<AutoTopics>,
+    pub(crate) auto_topics: Arc<AutoTopicCreator>,
 }

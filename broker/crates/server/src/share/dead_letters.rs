@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::{blocking, watchdog};
-use broker_coordinator::share::partition::GivenUp;
+use broker_coordinator::share::partition::ArchivedRange;
 use bytes::Bytes;
 use controller::command::{Command, CreateTopics, NewTopic};
 use controller::image::configs::ConfigResource;
@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep};
 
 use self::batch::{DeadLetterBatch, Format, Omission};
 use super::leader::ShareLeader;
-use super::persister::PATIENCE;
+use super::persister::RETRY_TIMEOUT;
 use super::produce::{LocalProducer, produce_to_leader};
 use crate::share::context::ShareContext;
 
@@ -32,7 +32,7 @@ use crate::share::context::ShareContext;
 const ENABLE: &str = "errors.deadletterqueue.group.enable";
 
 /// The maximum number of DLQ records per batch.
-const TOGETHER: i64 = 100;
+const BATCH_RECORDS_MAX: i64 = 100;
 
 /// The largest batch that is written, even if the topic's `max.message.bytes` is higher.
 const BATCH_BYTES_MAX: u32 = 64 << 20;
@@ -41,9 +41,9 @@ const BATCH_BYTES_MAX: u32 = 64 << 20;
 const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
 
 /// The initial backoff after a failed write.
-const PAUSE_MIN: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(200);
 /// The backoff doubles up to this limit.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// Bounds the memory that all dead-letter writes of a broker use together. Tasks wait for it; no record is dropped.
 #[derive(Debug)]
@@ -84,7 +84,7 @@ enum Content {
 
 /// Why a DLQ record was not written.
 #[derive(Debug, thiserror::Error)]
-enum Lost {
+enum DlqError {
     #[error("no dead-letter topic is configured")]
     NoTopic,
     #[error("{topic} does not start with {prefix} (errors.deadletterqueue.topic.name.prefix)")]
@@ -98,93 +98,97 @@ enum Lost {
     #[error("the write failed: {0}")]
     Refused(ErrorCode),
     #[error("the partition has a new leader, which will write the records")]
-    Deposed,
+    LeaderChanged,
 }
 
 /// Writes the DLQ records for a range. The range stays in the `Archiving` state while the topic is unavailable, and is
 /// archived once the write succeeds or fails permanently.
-pub async fn bury(
+pub async fn write_range(
     context: &ShareContext,
     local: &LocalProducer,
     leader: &Arc<ShareLeader>,
-    given_up: &GivenUp,
+    range: &ArchivedRange,
 ) {
-    let (mut first, mut together) = (given_up.first, TOGETHER);
+    let (mut first, mut batch_records) = (range.first, BATCH_RECORDS_MAX);
     let source = leader.partition.topic_partition();
-    while first <= given_up.last {
-        let last = given_up.last.min(first + together - 1);
-        let part = GivenUp { first, last, ..*given_up };
-        let mut buried = bury_some(context, local, leader, &part, Content::WithCopy).await;
-        if let Err(Lost::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)) =
-            buried
+    while first <= range.last {
+        let last = range.last.min(first + batch_records - 1);
+        let part = ArchivedRange { first, last, ..*range };
+        let mut result = write_with_retry(context, local, leader, &part, Content::WithCopy).await;
+        if let Err(DlqError::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)) =
+            result
         {
             if first < last {
-                together = (last - first + 1) / 2;
+                batch_records = (last - first + 1) / 2;
                 continue;
             }
-            buried = bury_some(context, local, leader, &part, Content::HeadersOnly).await;
-            if let Ok(written) = &mut buried {
+            result = write_with_retry(context, local, leader, &part, Content::HeadersOnly).await;
+            if let Ok(written) = &mut result {
                 written.omitted.push((first, Omission::RecordTooLarge));
             }
         }
-        match buried {
+        match result {
             Ok(Written { last, omitted }) => {
-                context.shares.lost().buried(&leader.key.group, &source.topic, last - first + 1);
+                context.shares.archive_metrics().add_dlq_records(
+                    &leader.key.group,
+                    &source.topic,
+                    last - first + 1,
+                );
                 report_omitted(context, leader, &omitted);
                 first = last + 1;
             }
-            Err(Lost::Deposed) => return,
-            Err(lost) => {
+            Err(DlqError::LeaderChanged) => return,
+            Err(error) => {
                 tracing::error!(
-                    group = %leader.key.group, partition = %source, first, last = given_up.last,
-                    "Archiving records without writing them to the dead-letter topic: {lost}"
+                    group = %leader.key.group, partition = %source, first, last = range.last,
+                    "Archiving records without writing them to the dead-letter topic: {error}"
                 );
                 break;
             }
         }
     }
-    leader.buried(given_up);
+    leader.finish_archiving(range);
 }
 
 fn report_omitted(context: &ShareContext, leader: &ShareLeader, omitted: &[(i64, Omission)]) {
     let Some((offset, omission)) = omitted.first() else { return };
     let (group, partition) = (&leader.key.group, leader.partition.topic_partition());
-    context.shares.lost().omitted(group, &partition.topic, omitted.len());
+    context.shares.archive_metrics().omitted(group, &partition.topic, omitted.len());
     tracing::warn!(
         %group, %partition, offset, records = omitted.len(),
         "Wrote dead-letter records without a copy of the source record: {omission}"
     );
 }
 
-async fn bury_some(
+async fn write_with_retry(
     context: &ShareContext,
     local: &LocalProducer,
     leader: &Arc<ShareLeader>,
-    given_up: &GivenUp,
+    range: &ArchivedRange,
     content: Content,
-) -> Result<Written, Lost> {
-    let (mut pause, mut warns_at) = (PAUSE_MIN, Some(Instant::now() + PATIENCE));
+) -> Result<Written, DlqError> {
+    let (mut backoff, mut warns_at) = (RETRY_BACKOFF_MIN, Some(Instant::now() + RETRY_TIMEOUT));
     while leader.serves() && context.node.image().topics.by_id(&leader.key.topic_id).is_some() {
         // The group's DLQ topic may be changed or unset between attempts.
         let group = leader.group.load_full();
-        let topic = group.dead_letter_topic.as_deref().ok_or(Lost::NoTopic)?;
+        let topic = group.dead_letter_topic.as_deref().ok_or(DlqError::NoTopic)?;
         let copies = group.copies_dead_letters && content == Content::WithCopy;
-        let error = match write(context, local, leader, topic, *given_up, copies).await {
-            Err(Lost::Refused(error)) if error.is_retriable() => error,
+        let error = match write(context, local, leader, topic, *range, copies).await {
+            Err(DlqError::Refused(error)) if error.is_retriable() => error,
             done => return done,
         };
         if warns_at.take_if(|at| *at <= Instant::now()).is_some() {
             tracing::warn!(
-                group = %leader.key.group, partition = %leader.partition.topic_partition(), first = given_up.first,
+                group = %leader.key.group, partition = %leader.partition.topic_partition(), first = range.first,
                 "Cannot write to the dead-letter topic {topic}: {error}. Retrying. Run `barnabas \
                  doctor` for the cause, or unset the group's errors.deadletterqueue.topic.name to \
                  archive the records without dead-letter records"
             );
         }
-        sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        sleep(backoff).await;
+        backoff = (backoff * 2).min(RETRY_BACKOFF_MAX);
     }
-    Err(Lost::Deposed)
+    Err(DlqError::LeaderChanged)
 }
 
 /// Makes one attempt to write the dead-letter records for the first offsets of `range`.
@@ -193,13 +197,13 @@ async fn write(
     local: &LocalProducer,
     from: &Arc<ShareLeader>,
     topic: &str,
-    range: GivenUp,
+    range: ArchivedRange,
     copies: bool,
-) -> Result<Written, Lost> {
+) -> Result<Written, DlqError> {
     let to = destination(context, from, topic).await?;
     let (batch, _memory) = build_batch(context, from, range, &to, copies).await?;
     let DeadLetterBatch { bytes, last, omitted } = batch;
-    send(context, local, topic, &to, bytes).await.map_err(Lost::Refused)?;
+    send(context, local, topic, &to, bytes).await.map_err(DlqError::Refused)?;
     Ok(Written { last, omitted })
 }
 
@@ -207,19 +211,19 @@ async fn write(
 async fn build_batch<'a>(
     context: &'a ShareContext,
     from: &Arc<ShareLeader>,
-    range: GivenUp,
+    range: ArchivedRange,
     to: &Destination,
     copies: bool,
-) -> Result<(DeadLetterBatch, SemaphorePermit<'a>), Lost> {
+) -> Result<(DeadLetterBatch, SemaphorePermit<'a>), DlqError> {
     let limits = context.shares.copy_limits();
     // Only one task of each share partition waits for the shared limits, so the partitions take turns.
     let _first_of_partition = from.dead_letter_queue.lock().await;
     // The semaphores are never closed.
     let _copying = if copies { limits.copying.acquire().await.ok() } else { None };
     let memory = limits.in_flight_bytes.acquire_many(to.batch_bytes_max).await;
-    let mut memory = memory.map_err(|_| Lost::Deposed)?;
+    let mut memory = memory.map_err(|_| DlqError::LeaderChanged)?;
     if !from.serves() {
-        return Err(Lost::Deposed);
+        return Err(DlqError::LeaderChanged);
     }
     let format = Format {
         copies,
@@ -232,8 +236,8 @@ async fn build_batch<'a>(
     let build = async move { blocking::allow_if(copies, || batch::build(&leader, range, format)) };
     let batch = match watchdog::spawn(build).await {
         Ok(Some(Ok(batch))) => batch,
-        Ok(None) => return Err(Lost::Refused(ErrorCode::KafkaStorageError)),
-        Ok(Some(Err(_))) | Err(_) => return Err(Lost::Refused(ErrorCode::UnknownServerError)),
+        Ok(None) => return Err(DlqError::Refused(ErrorCode::KafkaStorageError)),
+        Ok(Some(Err(_))) | Err(_) => return Err(DlqError::Refused(ErrorCode::UnknownServerError)),
     };
     drop(memory.split(format.bytes_max.saturating_sub(batch.bytes.len())));
     Ok((batch, memory))
@@ -244,32 +248,32 @@ async fn destination(
     context: &ShareContext,
     from: &ShareLeader,
     topic: &str,
-) -> Result<Destination, Lost> {
+) -> Result<Destination, DlqError> {
     let config = context.node.config();
     let prefix = &config.share.dead_letter_prefix;
     if !topic.starts_with(prefix.as_str()) {
-        return Err(Lost::Prefix { topic: topic.to_owned(), prefix: prefix.clone() });
+        return Err(DlqError::Prefix { topic: topic.to_owned(), prefix: prefix.clone() });
     }
     // Config validation rejects such a name, but an imported group may have one.
     if topic.starts_with("__") {
-        return Err(Lost::Internal(topic.to_owned()));
+        return Err(DlqError::Internal(topic.to_owned()));
     }
     let creates = config.share.creates_dead_letter_topics;
     drop(config);
     let image = context.node.image();
-    let Some(known) = image.topics.by_name(topic) else {
+    let Some(metadata) = image.topics.by_name(topic) else {
         if !creates {
-            return Err(Lost::Missing(topic.to_owned()));
+            return Err(DlqError::Missing(topic.to_owned()));
         }
         create(context, topic).await?;
-        return Err(Lost::Refused(ErrorCode::LeaderNotAvailable));
+        return Err(DlqError::Refused(ErrorCode::LeaderNotAvailable));
     };
     let enabled = image.configs.value(&ConfigResource::topic(topic), ENABLE);
     if enabled.is_none_or(|value| !value.eq_ignore_ascii_case("true")) {
-        return Err(Lost::NotEnabled(topic.to_owned()));
+        return Err(DlqError::NotEnabled(topic.to_owned()));
     }
-    let index = from.key.partition % known.partition_count().max(1);
-    let leader = known.partition(index).map_or(-1, |partition| partition.leader);
+    let index = from.key.partition % metadata.partition_count().max(1);
+    let leader = metadata.partition(index).map_or(-1, |partition| partition.leader);
     let log = context.node.config().topic_log_config(&image.configs, topic);
     let accepted = u32::try_from(log.max_message_bytes.min(log.segment_bytes)).unwrap_or(0);
     let batch_bytes_max = accepted.min(BATCH_BYTES_MAX);
@@ -291,18 +295,19 @@ async fn send(
         partition_data,
         ..Default::default()
     }];
-    let timeout_ms = i32::try_from(PATIENCE.as_millis()).unwrap_or(i32::MAX);
+    let timeout_ms = i32::try_from(RETRY_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
     let request = produce::Request { acks: -1, timeout_ms, topic_data, ..Default::default() };
-    let answer = produce_to_leader(&context.node, local, to.leader, (name, index), request).await?;
-    let mut told = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let code = told.next().and_then(|partition| ErrorCode::from_code(partition.error_code));
+    let response =
+        produce_to_leader(&context.node, local, to.leader, (name, index), request).await?;
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let code = partitions.next().and_then(|partition| ErrorCode::from_code(partition.error_code));
     match code.unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(()),
         error => Err(error),
     }
 }
 
-async fn create(context: &ShareContext, topic: &str) -> Result<(), Lost> {
+async fn create(context: &ShareContext, topic: &str) -> Result<(), DlqError> {
     let (default_num_partitions, default_replication_factor) = {
         let topics = &context.node.config().topics;
         (topics.num_partitions, topics.default_replication_factor)
@@ -321,5 +326,5 @@ async fn create(context: &ShareContext, topic: &str) -> Result<(), Lost> {
         default_replication_factor,
     });
     let created = context.node.controller.submit(command).await;
-    created.map(|_| ()).map_err(|_| Lost::Refused(ErrorCode::LeaderNotAvailable))
+    created.map(|_| ()).map_err(|_| DlqError::Refused(ErrorCode::LeaderNotAvailable))
 }

@@ -5,7 +5,7 @@
 //! topic again or the deletion is repeated.
 
 use broker_coordinator::group::share::states::Deletion;
-use broker_coordinator::share::coordinator::event::Question;
+use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
@@ -22,11 +22,11 @@ pub async fn delete(
     topic_id: Uuid,
 ) -> Result<(), ErrorCode> {
     let groups = &context.groups;
-    groups.forget_shares(group, vec![topic_id], Deletion::Pending).await?;
+    groups.delete_shares(group, vec![topic_id], Deletion::Pending).await?;
     let deleted = delete_states(context, group, topic_id).await;
     // Update the group even on failure: members may have joined and initialized state that has just been deleted.
     let deletion = if deleted.is_ok() { Deletion::Done } else { Deletion::Pending };
-    groups.forget_shares(group, vec![topic_id], deletion).await?;
+    groups.delete_shares(group, vec![topic_id], deletion).await?;
     deleted
 }
 
@@ -39,7 +39,7 @@ async fn delete_states(
         context.node.image().topics.by_id(&topic_id).map_or(0, |topic| topic.partition_count());
     for partition in 0..count {
         let key = ShareKey::new(group, topic_id, partition);
-        persister::change(context, &key, &Question::Delete)
+        persister::change(context, &key, &StateRequest::Delete)
             .await
             .map_err(|refusal| refusal.error)?;
     }

@@ -14,25 +14,25 @@ use broker_common::blocking;
 use broker_common::fair_pool::Charge;
 use broker_common::principal::Principal;
 use broker_config::share_group::{OffsetReset, ShareGroupConfig};
-use broker_coordinator::share::coordinator::event::{Question, Refusal};
+use broker_coordinator::share::coordinator::event::{Refusal, StateRequest};
 use broker_coordinator::share::key::ShareKey;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckError};
-use broker_coordinator::share::partition::{GivenUp, SharePartition};
-use broker_coordinator::share::runs::Run;
-use broker_coordinator::share::state::{KeptState, NO_OFFSET};
+use broker_coordinator::share::partition::{ArchivedRange, SharePartition};
+use broker_coordinator::share::runs::OffsetRange;
+use broker_coordinator::share::state::{NO_OFFSET, PersistedState};
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, StrBytes};
 use tokio::sync::{Notify, oneshot};
 
-pub use self::read::{Found, Wanted};
-use self::read::{Pace, Turn};
+pub use self::read::{FetchedRecords, PartitionFetch};
+use self::read::{ReadLock, ReadSizeEstimate};
 use super::persister;
 use crate::replication::Partition;
-use crate::replication::waiters::Waiters;
+use crate::replication::waiters::Purgatory;
 use crate::share::context::ShareContext;
 
 /// Receives the result of the state write for an acknowledgement.
-pub type Settled = oneshot::Receiver<Result<(), ErrorCode>>;
+pub type AckReceiver = oneshot::Receiver<Result<(), ErrorCode>>;
 
 /// A share partition that this broker leads.
 #[derive(Debug)]
@@ -44,19 +44,19 @@ pub struct ShareLeader {
     pub group: ArcSwap<ShareGroupConfig>,
     /// Held by the one task of this partition that waits for memory for dead-letter records, or builds them.
     pub dead_letter_queue: tokio::sync::Mutex<()>,
-    stage: Mutex<Stage>,
+    stage: Mutex<LeaderStage>,
     /// The retry backoffs to restore when this instance or its successor on this broker has loaded the state.
-    pauses: Mutex<Vec<Run<i64>>>,
-    waiters: Waiters,
-    pace: Pace,
-    turn: Turn,
+    backoffs: Mutex<Vec<OffsetRange<i64>>>,
+    waiters: Purgatory,
+    read_size: ReadSizeEstimate,
+    read_lock: ReadLock,
     /// The deadline of this partition's timer.
     armed_ms: AtomicI64,
     _charge: Charge<Principal>,
 }
 
 #[derive(Debug)]
-enum Stage {
+enum LeaderStage {
     /// The load has not started.
     New,
     Loading,
@@ -65,7 +65,7 @@ enum Stage {
     /// new instance.
     Ended {
         error: ErrorCode,
-        is_told: bool,
+        is_reported: bool,
     },
 }
 
@@ -76,18 +76,18 @@ struct Serving {
     /// Whether a task is writing the state.
     is_writing: bool,
     /// The pending acknowledgements, each with the number of its write.
-    unsettled: Vec<(u64, oneshot::Sender<Result<(), ErrorCode>>)>,
+    pending_acks: Vec<(u64, oneshot::Sender<Result<(), ErrorCode>>)>,
 }
 
-impl Stage {
-    fn is_quiet(&self) -> bool {
+impl LeaderStage {
+    fn is_idle(&self) -> bool {
         match self {
-            Stage::Serving(serving) => {
+            LeaderStage::Serving(serving) => {
                 let Serving { partition, is_writing, .. } = &**serving;
-                !is_writing && !partition.has_news() && !partition.is_in_use()
+                !is_writing && !partition.is_dirty() && !partition.is_in_use()
             }
-            Stage::Ended { .. } => true,
-            Stage::New | Stage::Loading => false,
+            LeaderStage::Ended { .. } => true,
+            LeaderStage::New | LeaderStage::Loading => false,
         }
     }
 }
@@ -96,10 +96,10 @@ impl Stage {
 #[derive(Debug, Default)]
 pub struct FollowUp {
     /// The caller must spawn [`ShareLeader::work`].
-    pub is_work: bool,
+    pub has_work: bool,
     /// When to call [`ShareLeader::on_time`].
     pub deadline_ms: Option<i64>,
-    pub given_up: Vec<GivenUp>,
+    pub archived: Vec<ArchivedRange>,
 }
 
 impl ShareLeader {
@@ -118,13 +118,13 @@ impl ShareLeader {
             epoch,
             group: ArcSwap::new(group),
             dead_letter_queue: tokio::sync::Mutex::default(),
-            stage: Mutex::new(Stage::New),
-            pauses: Mutex::new(
-                before.map(|before| before.pauses.lock().clone()).unwrap_or_default(),
+            stage: Mutex::new(LeaderStage::New),
+            backoffs: Mutex::new(
+                before.map(|before| before.backoffs.lock().clone()).unwrap_or_default(),
             ),
-            waiters: Waiters::default(),
-            pace: Pace::default(),
-            turn: Turn::default(),
+            waiters: Purgatory::default(),
+            read_size: ReadSizeEstimate::default(),
+            read_lock: ReadLock::default(),
             armed_ms: AtomicI64::new(i64::MAX),
             _charge: charge,
         }
@@ -132,12 +132,12 @@ impl ShareLeader {
 
     /// Returns whether this instance must be replaced by a new one.
     pub fn has_ended(&self) -> bool {
-        matches!(*self.stage.lock(), Stage::Ended { is_told: true, .. }) || !self.leads()
+        matches!(*self.stage.lock(), LeaderStage::Ended { is_reported: true, .. }) || !self.leads()
     }
 
     /// Returns whether the state is loaded and this broker is still the leader.
     pub fn serves(&self) -> bool {
-        matches!(*self.stage.lock(), Stage::Serving(_)) && self.leads()
+        matches!(*self.stage.lock(), LeaderStage::Serving(_)) && self.leads()
     }
 
     /// Returns whether this broker still leads the partition in this instance's epoch.
@@ -175,13 +175,13 @@ impl ShareLeader {
         now_ms: i64,
         member: &str,
         acks: &[Ack],
-    ) -> Result<Option<Settled>, AckFailure> {
-        let acknowledge = |serving: &mut Serving| -> Result<Option<Settled>, AckError> {
+    ) -> Result<Option<AckReceiver>, AckFailure> {
+        let acknowledge = |serving: &mut Serving| -> Result<Option<AckReceiver>, AckError> {
             let write = serving.partition.acknowledge(now_ms, member, acks)?;
             Ok(write.map(|write| {
-                let (sender, settled) = oneshot::channel();
-                serving.unsettled.push((write, sender));
-                settled
+                let (sender, receiver) = oneshot::channel();
+                serving.pending_acks.push((write, sender));
+                receiver
             }))
         };
         self.serving(|serving| Ok(acknowledge(serving)))?.map_err(AckFailure::Records)
@@ -190,7 +190,7 @@ impl ShareLeader {
     /// Checks the cached state with a write when a member starts to fetch. Leaders are not notified of an offset reset
     /// or a group deletion, but the coordinator then rejects the write.
     pub fn confirm(&self) {
-        if let Stage::Serving(serving) = &mut *self.stage.lock() {
+        if let LeaderStage::Serving(serving) = &mut *self.stage.lock() {
             serving.partition.confirm();
         }
     }
@@ -211,80 +211,80 @@ impl ShareLeader {
     }
 
     /// Applies a change to the group's config.
-    pub fn follow(&self, group: Arc<ShareGroupConfig>) {
-        let settings = group.partition;
+    pub fn update_config(&self, group: Arc<ShareGroupConfig>) {
+        let config = group.partition;
         self.group.store(group);
         let _not_serving = self.serving(|serving| {
-            serving.partition.settings = settings;
+            serving.partition.config = config;
             Ok(())
         });
         self.waiters.wake_all();
     }
 
     /// Archives a range whose DLQ write has succeeded or failed permanently.
-    pub fn buried(&self, given_up: &GivenUp) {
+    pub fn finish_archiving(&self, archived: &ArchivedRange) {
         let _ended = self.serving(|serving| {
-            serving.partition.buried(given_up.first, given_up.last);
+            serving.partition.finish_archiving(archived.first, archived.last);
             Ok(())
         });
         self.waiters.wake_all();
     }
 
     /// Returns whether no records are acquired and all state is written.
-    pub fn is_quiet(&self) -> bool {
-        self.stage.lock().is_quiet()
+    pub fn is_idle(&self) -> bool {
+        self.stage.lock().is_idle()
     }
 
     /// Ends this instance if it is idle. Returns the end of its last retry backoff, after which it can be dropped.
     pub fn retire(&self, now_ms: i64) -> Option<i64> {
         let mut stage = self.stage.lock();
-        if !stage.is_quiet() {
+        if !stage.is_idle() {
             return None;
         }
-        let mut pauses = self.pauses.lock();
-        if let Stage::Serving(serving) = &*stage {
-            *pauses = serving.partition.pauses(now_ms);
+        let mut backoffs = self.backoffs.lock();
+        if let LeaderStage::Serving(serving) = &*stage {
+            *backoffs = serving.partition.backoffs(now_ms);
         }
-        *stage = Stage::Ended { error: ErrorCode::NotLeaderOrFollower, is_told: true };
-        Some(pauses.iter().map(|pause| pause.value).max().unwrap_or(now_ms))
+        *stage = LeaderStage::Ended { error: ErrorCode::NotLeaderOrFollower, is_reported: true };
+        Some(backoffs.iter().map(|backoff| backoff.value).max().unwrap_or(now_ms))
     }
 
     /// Returns the work that is now due. Call it after every operation on the partition.
     pub fn follow_up(&self) -> FollowUp {
         match &mut *self.stage.lock() {
-            stage @ Stage::New => {
-                *stage = Stage::Loading;
-                FollowUp { is_work: true, ..FollowUp::default() }
+            stage @ LeaderStage::New => {
+                *stage = LeaderStage::Loading;
+                FollowUp { has_work: true, ..FollowUp::default() }
             }
-            Stage::Serving(serving) => {
-                let is_work = !serving.is_writing && serving.partition.has_news();
-                serving.is_writing |= is_work;
+            LeaderStage::Serving(serving) => {
+                let has_work = !serving.is_writing && serving.partition.is_dirty();
+                serving.is_writing |= has_work;
                 let deadline_ms = serving.partition.next_deadline();
-                let given_up = serving.partition.take_given_up();
-                FollowUp { is_work, deadline_ms, given_up }
+                let archived = serving.partition.take_archived();
+                FollowUp { has_work, deadline_ms, archived }
             }
-            Stage::Loading | Stage::Ended { .. } => FollowUp::default(),
+            LeaderStage::Loading | LeaderStage::Ended { .. } => FollowUp::default(),
         }
     }
 
     /// Loads the state or writes pending changes. Run it only when [`ShareLeader::follow_up`] requests it.
     pub async fn work(&self, context: &ShareContext) {
-        if matches!(*self.stage.lock(), Stage::Loading) {
+        if matches!(*self.stage.lock(), LeaderStage::Loading) {
             let mut loaded = self.load(context).await;
             // Fetches return no records in the meantime, because a coordinator error is fatal for share consumers.
             while matches!(loaded, Err(ErrorCode::CoordinatorNotAvailable)) && self.leads() {
                 loaded = self.load(context).await;
             }
             *self.stage.lock() = match loaded {
-                Ok(serving) => Stage::Serving(Box::new(serving)),
-                Err(error) => Stage::Ended { error, is_told: false },
+                Ok(serving) => LeaderStage::Serving(Box::new(serving)),
+                Err(error) => LeaderStage::Ended { error, is_reported: false },
             };
             self.waiters.wake_all();
             return;
         }
         while let Some((state_epoch, state)) = self.next_write() {
             let leader_epoch = self.epoch;
-            let write = Question::Write { state_epoch, leader_epoch, state };
+            let write = StateRequest::Write { state_epoch, leader_epoch, state };
             let written = persister::change(context, &self.key, &write).await;
             if self.written(context.node.clock.monotonic_ms(), written) {
                 self.waiters.wake_all();
@@ -296,18 +296,21 @@ impl ShareLeader {
         let read = persister::read(context, &self.key, self.epoch).await;
         let (state_epoch, mut state) = read.map_err(|refusal| {
             tracing::warn!(share = %self.key, "Failed to load a share partition: {refusal}");
-            for_clients(refusal)
+            client_error(refusal)
         })?;
         let is_new = state.start_offset == NO_OFFSET;
         if is_new {
-            state = KeptState { start_offset: self.first_offset(context)?, ..KeptState::default() };
+            state = PersistedState {
+                start_offset: self.first_offset(context)?,
+                ..PersistedState::default()
+            };
         }
         let mut partition = SharePartition::new(self.group.load().partition, &state);
         if is_new {
-            partition.keep_start();
+            partition.mark_start_dirty();
         }
-        partition.resume(&std::mem::take(&mut *self.pauses.lock()));
-        Ok(Serving { partition, state_epoch, is_writing: false, unsettled: Vec::new() })
+        partition.restore_backoffs(&std::mem::take(&mut *self.backoffs.lock()));
+        Ok(Serving { partition, state_epoch, is_writing: false, pending_acks: Vec::new() })
     }
 
     /// Returns the initial start offset, according to `share.auto.offset.reset`.
@@ -328,9 +331,9 @@ impl ShareLeader {
         }
     }
 
-    fn next_write(&self) -> Option<(i32, KeptState)> {
+    fn next_write(&self) -> Option<(i32, PersistedState)> {
         let mut stage = self.stage.lock();
-        let Stage::Serving(serving) = &mut *stage else { return None };
+        let LeaderStage::Serving(serving) = &mut *stage else { return None };
         let write = serving.partition.take_write();
         serving.is_writing = write.is_some();
         write.map(|write| (serving.state_epoch, write))
@@ -339,25 +342,25 @@ impl ShareLeader {
     /// Completes the acknowledgements that waited for a write. Returns whether waiting fetches should wake up.
     fn written(&self, now_ms: i64, written: Result<(), Refusal>) -> bool {
         let mut stage = self.stage.lock();
-        let Stage::Serving(serving) = &mut *stage else { return true };
+        let LeaderStage::Serving(serving) = &mut *stage else { return true };
         // The timer wakes the fetches for records that are in a retry backoff.
         let before = serving.partition.next_offset(now_ms);
         let number = serving.partition.written(written.is_ok());
-        let has_news = serving.partition.next_offset(now_ms) != before;
-        let told = written.as_ref().map_err(|refusal| for_clients(*refusal)).copied();
+        let has_changed = serving.partition.next_offset(now_ms) != before;
+        let result = written.as_ref().map_err(|refusal| client_error(*refusal)).copied();
         let is_due = |(write, _): &mut (u64, _)| *write <= number;
-        for (_, client) in serving.unsettled.extract_if(.., is_due) {
+        for (_, client) in serving.pending_acks.extract_if(.., is_due) {
             // The client may have disconnected.
-            let _ = client.send(told);
+            let _ = client.send(result);
         }
         if let Err(refusal) = written {
             tracing::warn!(share = %self.key, "Failed to write the share partition state: {refusal}");
-            if !persister::passes(refusal.error) {
-                *stage = Stage::Ended { error: for_clients(refusal), is_told: false };
+            if !persister::is_transient(refusal.error) {
+                *stage = LeaderStage::Ended { error: client_error(refusal), is_reported: false };
                 return true;
             }
         }
-        has_news
+        has_changed
     }
 
     /// Calls `act` with the loaded state, or fails if the partition is not being served.
@@ -367,15 +370,17 @@ impl ShareLeader {
     ) -> Result<T, ErrorCode> {
         let stage = self.stage.lock();
         let mut serving = MutexGuard::try_map(stage, |stage| match stage {
-            Stage::Serving(serving) => Some(&mut **serving),
-            Stage::New | Stage::Loading | Stage::Ended { .. } => None,
+            LeaderStage::Serving(serving) => Some(&mut **serving),
+            LeaderStage::New | LeaderStage::Loading | LeaderStage::Ended { .. } => None,
         })
         .map_err(|mut stage| match &mut *stage {
-            Stage::Ended { error, is_told } => {
-                *is_told = true;
+            LeaderStage::Ended { error, is_reported } => {
+                *is_reported = true;
                 *error
             }
-            Stage::New | Stage::Loading | Stage::Serving(_) => ErrorCode::InvalidRecordState,
+            LeaderStage::New | LeaderStage::Loading | LeaderStage::Serving(_) => {
+                ErrorCode::InvalidRecordState
+            }
         })?;
         act(&mut serving)
     }
@@ -423,7 +428,7 @@ impl From<ErrorCode> for AckFailure {
 }
 
 /// Maps a share coordinator error to the error for clients, as Kafka does.
-fn for_clients(refusal: Refusal) -> ErrorCode {
+fn client_error(refusal: Refusal) -> ErrorCode {
     match refusal.error {
         ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => {
             ErrorCode::NotLeaderOrFollower
@@ -431,7 +436,7 @@ fn for_clients(refusal: Refusal) -> ErrorCode {
         ErrorCode::GroupIdNotFound
         | ErrorCode::UnknownTopicOrPartition
         | ErrorCode::InvalidRequest => ErrorCode::UnknownTopicOrPartition,
-        error if persister::passes(error) => ErrorCode::CoordinatorNotAvailable,
+        error if persister::is_transient(error) => ErrorCode::CoordinatorNotAvailable,
         _ => ErrorCode::UnknownServerError,
     }
 }

@@ -12,7 +12,7 @@ use broker_config::LiveConfig;
 use broker_coordinator::runtime::timer::Timers;
 use broker_coordinator::share::coordinator::ShareCoordinator;
 use broker_coordinator::share::key::ShareKey;
-use broker_coordinator::share::partition::{GivenUp, Reason};
+use broker_coordinator::share::partition::{ArchiveReason, ArchivedRange};
 use controller::image::configs::ConfigResourceType;
 use controller::{MetadataDelta, MetadataImage};
 use parking_lot::Mutex;
@@ -22,14 +22,14 @@ use tokio::sync::Notify;
 use super::dead_letters::{self, CopyLimits};
 use super::leader::{FollowUp, ShareLeader};
 use super::leader_memory::LeaderMemory;
-use super::lost::LostRecords;
+use super::lost::ArchiveMetrics;
 use super::produce::LocalProducer;
-use super::session::{Member, ShareSessions};
+use super::session::{SessionMember, ShareSessions};
 use crate::replication::Partition;
 use crate::share::context::ShareContext;
 
 /// The share group state of a broker: its share coordinator, sessions and share partitions.
-pub struct Shares {
+pub struct ShareManager {
     coordinator: ShareCoordinator,
     sessions: ShareSessions,
     config: Arc<LiveConfig>,
@@ -40,22 +40,24 @@ pub struct Shares {
     /// The share partitions that need a load or a state write.
     work: Mutex<Vec<Arc<ShareLeader>>>,
     /// The ranges that wait for a DLQ task.
-    dead: Mutex<Vec<(Arc<ShareLeader>, GivenUp)>>,
+    dlq_queue: Mutex<Vec<(Arc<ShareLeader>, ArchivedRange)>>,
     copy_limits: CopyLimits,
-    lost: LostRecords,
+    archive_metrics: ArchiveMetrics,
     wake: Notify,
 }
 
-impl fmt::Debug for Shares {
+impl fmt::Debug for ShareManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Shares").field("sessions", &self.sessions.len()).finish_non_exhaustive()
+        f.debug_struct("ShareManager")
+            .field("sessions", &self.sessions.len())
+            .finish_non_exhaustive()
     }
 }
 
 /// Ends a connection's share sessions and releases their records on drop.
 #[derive(Debug)]
 pub struct ConnectionGuard {
-    shares: Weak<Shares>,
+    shares: Weak<ShareManager>,
     connection: u64,
 }
 
@@ -69,12 +71,12 @@ impl Drop for ConnectionGuard {
     }
 }
 
-impl Shares {
+impl ShareManager {
     /// Creates a manager without sessions or share partitions.
     pub fn new(coordinator: ShareCoordinator, config: Arc<LiveConfig>, clock: Clock) -> Self {
         let max_bytes = config.load().fetch.session_cache_max_bytes;
         let sessions = ShareSessions::new(config.load().share.max_sessions, max_bytes);
-        let (leaders, timers, work, dead, copy_limits, lost) = Default::default();
+        let (leaders, timers, work, dlq_queue, copy_limits, archive_metrics) = Default::default();
         let (memory, wake) = (LeaderMemory::new(max_bytes), Notify::new());
         Self {
             coordinator,
@@ -85,9 +87,9 @@ impl Shares {
             memory,
             timers,
             work,
-            dead,
+            dlq_queue,
             copy_limits,
-            lost,
+            archive_metrics,
             wake,
         }
     }
@@ -114,8 +116,8 @@ impl Shares {
     }
 
     /// Returns the metrics of archived records.
-    pub fn lost(&self) -> &LostRecords {
-        &self.lost
+    pub fn archive_metrics(&self) -> &ArchiveMetrics {
+        &self.archive_metrics
     }
 
     /// Returns the guard that a connection with share sessions must hold.
@@ -152,41 +154,41 @@ impl Shares {
         ));
         leaders.insert(key, Arc::clone(&leader));
         drop(leaders);
-        self.see_to(&leader);
+        self.follow_up(&leader);
         Ok(leader)
     }
 
     /// Releases the records of a member whose session ended.
-    pub fn release(&self, member: &Member) {
+    pub fn release(&self, member: &SessionMember) {
         let leaders = self.leaders.lock();
         let of_group = leaders.values().filter(|leader| leader.key.group == member.group);
         let of_group: Vec<_> = of_group.cloned().collect();
         drop(leaders);
         for leader in of_group {
             leader.release(&member.id);
-            self.see_to(&leader);
+            self.follow_up(&leader);
             self.retire(&leader);
         }
     }
 
     /// Schedules the work that an operation on a share partition has caused.
-    pub fn see_to(&self, leader: &Arc<ShareLeader>) {
-        let FollowUp { is_work, deadline_ms, given_up } = leader.follow_up();
-        if is_work {
+    pub fn follow_up(&self, leader: &Arc<ShareLeader>) {
+        let FollowUp { has_work, deadline_ms, archived } = leader.follow_up();
+        if has_work {
             self.work.lock().push(Arc::clone(leader));
         }
         let is_sooner = deadline_ms.is_some_and(|at_ms| self.arm(leader, at_ms));
-        if is_work || is_sooner {
+        if has_work || is_sooner {
             self.wake.notify_one();
         }
-        for reason in [Reason::Rejected, Reason::Exhausted] {
-            say_given_up(leader, reason, given_up.iter().filter(|lost| lost.reason == reason));
+        for reason in [ArchiveReason::Rejected, ArchiveReason::Exhausted] {
+            log_archived(leader, reason, archived.iter().filter(|range| range.reason == reason));
         }
         let topic = &leader.partition.topic_partition().topic;
-        for lost in given_up {
-            self.lost.given_up(&leader.key.group, topic, &lost);
-            if lost.is_kept {
-                self.dead.lock().push((Arc::clone(leader), lost));
+        for range in archived {
+            self.archive_metrics.add_archived(&leader.key.group, topic, &range);
+            if range.needs_dlq {
+                self.dlq_queue.lock().push((Arc::clone(leader), range));
                 self.wake.notify_one();
             }
         }
@@ -195,15 +197,15 @@ impl Shares {
     /// Unloads an idle share partition whose group has no session here, because its offsets may be reset before the
     /// next member arrives.
     fn retire(&self, leader: &Arc<ShareLeader>) {
-        if !leader.is_quiet() {
+        if !leader.is_idle() {
             return;
         }
         // Hold the lock, so that a concurrent request misses this instance and loads a new one.
         let mut leaders = self.leaders.lock();
-        let is_its = |known: &Arc<ShareLeader>| Arc::ptr_eq(known, leader);
-        let is_known = leaders.get(&leader.key).is_some_and(is_its);
+        let is_same = |current: &Arc<ShareLeader>| Arc::ptr_eq(current, leader);
+        let is_current = leaders.get(&leader.key).is_some_and(is_same);
         let now_ms = self.clock.monotonic_ms();
-        if !is_known || self.sessions.has_group(&leader.key.group) {
+        if !is_current || self.sessions.has_group(&leader.key.group) {
             return;
         }
         match leader.retire(now_ms) {
@@ -236,22 +238,22 @@ impl Shares {
                 let context = Arc::clone(&context);
                 tokio::spawn(async move {
                     leader.work(&context).await;
-                    context.shares.see_to(&leader);
+                    context.shares.follow_up(&leader);
                     context.shares.retire(&leader);
                 });
             }
-            for (leader, lost) in std::mem::take(&mut *shares.dead.lock()) {
+            for (leader, range) in std::mem::take(&mut *shares.dlq_queue.lock()) {
                 let (context, local) = (Arc::clone(&context), Arc::clone(&local));
                 tokio::spawn(async move {
-                    dead_letters::bury(&context, &local, &leader, &lost).await;
-                    context.shares.see_to(&leader);
+                    dead_letters::write_range(&context, &local, &leader, &range).await;
+                    context.shares.follow_up(&leader);
                 });
             }
             let now_ms = shares.clock.monotonic_ms();
             while let Some(leader) = shares.due(now_ms) {
                 leader.disarm();
                 leader.on_time(now_ms);
-                shares.see_to(&leader);
+                shares.follow_up(&leader);
                 shares.retire(&leader);
             }
             let next = shares.timers.lock().next_deadline();
@@ -261,7 +263,7 @@ impl Shares {
                 Some(at_ms) => {
                     let wait_ms = at_ms.saturating_sub(shares.clock.monotonic_ms()).max(0);
                     let wait = Duration::from_millis(wait_ms.unsigned_abs());
-                    let _rings = tokio::time::timeout(wait, notified).await;
+                    let _elapsed = tokio::time::timeout(wait, notified).await;
                 }
             }
         }
@@ -278,42 +280,43 @@ impl Shares {
 
     /// Applies a metadata delta, without blocking.
     pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
-        self.coordinator.follow_leaders(delta, image, node_id);
+        self.coordinator.on_metadata_update(delta, image, node_id);
         if !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty() {
-            let is_there =
-                |leader: &ShareLeader| image.topics.by_id(&leader.key.topic_id).is_some();
-            self.leaders.lock().retain(|_, leader| is_there(leader) && leader.leads());
+            let exists = |leader: &ShareLeader| image.topics.by_id(&leader.key.topic_id).is_some();
+            self.leaders.lock().retain(|_, leader| exists(leader) && leader.leads());
         }
-        for gone in delta.topics_deleted.values() {
-            self.lost.forget_topic(&gone.name);
+        for deleted in delta.topics_deleted.values() {
+            self.archive_metrics.remove_topic(&deleted.name);
         }
-        let is_setting =
+        let is_relevant =
             |kind| matches!(kind, ConfigResourceType::Group | ConfigResourceType::Broker);
-        let has_set = delta.configs_changed.keys().any(|resource| is_setting(resource.kind));
-        if has_set || delta.features_changed {
+        let configs_changed =
+            delta.configs_changed.keys().any(|resource| is_relevant(resource.kind));
+        if configs_changed || delta.features_changed {
             let config = self.config.load();
             for leader in self.leaders.lock().values() {
-                leader.follow(Arc::new(config.share_group(image, &leader.key.group)));
+                leader.update_config(Arc::new(config.share_group(image, &leader.key.group)));
             }
         }
     }
 }
 
 /// Logs archived records, which are never delivered again. One line covers all ranges of an operation.
-fn say_given_up<'a>(
+fn log_archived<'a>(
     leader: &ShareLeader,
-    reason: Reason,
-    mut lost: impl Iterator<Item = &'a GivenUp>,
+    reason: ArchiveReason,
+    mut ranges: impl Iterator<Item = &'a ArchivedRange>,
 ) {
-    let why = match reason {
-        Reason::Rejected => "a member rejected them",
-        Reason::Exhausted => "they reached the delivery count limit",
-        Reason::Earlier => return,
+    let cause = match reason {
+        ArchiveReason::Rejected => "a member rejected them",
+        ArchiveReason::Exhausted => "they reached the delivery count limit",
+        ArchiveReason::Inherited => return,
     };
-    let Some(GivenUp { first, last, deliveries, .. }) = lost.next() else { return };
-    let records = lost.fold(last - first + 1, |records, one| records + one.last - one.first + 1);
+    let Some(ArchivedRange { first, last, deliveries, .. }) = ranges.next() else { return };
+    let records =
+        ranges.fold(last - first + 1, |records, next| records + next.last - next.first + 1);
     tracing::warn!(
         group = %leader.key.group, partition = %leader.partition.topic_partition(), first, records,
-        deliveries, "A share group archived unprocessed records: {why}"
+        deliveries, "A share group archived unprocessed records: {cause}"
     );
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker_common::prometheus::exposition::Exposition;
-use broker_coordinator::share::partition::{GivenUp, Reason};
+use broker_coordinator::share::partition::{ArchiveReason, ArchivedRange};
 use parking_lot::Mutex;
 use protocol_codec::StrBytes;
 
@@ -19,59 +19,59 @@ const GROUP_ID_BYTES_MAX: usize = 1_024;
 
 /// The counters of archived records and DLQ records.
 #[derive(Debug, Default)]
-pub struct LostRecords(Mutex<BTreeMap<Place, Counts>>);
+pub struct ArchiveMetrics(Mutex<BTreeMap<GroupTopic, Counts>>);
 
-type Place = (StrBytes, Arc<str>);
+type GroupTopic = (StrBytes, Arc<str>);
 
 #[derive(Debug, Default, Clone, Copy)]
 struct Counts {
     rejected: u64,
     exhausted: u64,
     /// DLQ records written.
-    letters: u64,
+    dlq_records: u64,
     /// DLQ records that lack the configured copy of their source record.
     omitted: u64,
 }
 
-impl LostRecords {
+impl ArchiveMetrics {
     /// Counts an archived range.
-    pub fn given_up(&self, group: &StrBytes, topic: &Arc<str>, lost: &GivenUp) {
-        let records = (lost.last - lost.first + 1).unsigned_abs();
-        self.count(group, topic, |counts| match lost.reason {
-            Reason::Rejected => counts.rejected += records,
-            Reason::Exhausted => counts.exhausted += records,
+    pub fn add_archived(&self, group: &StrBytes, topic: &Arc<str>, range: &ArchivedRange) {
+        let records = (range.last - range.first + 1).unsigned_abs();
+        self.count(group, topic, |counts| match range.reason {
+            ArchiveReason::Rejected => counts.rejected += records,
+            ArchiveReason::Exhausted => counts.exhausted += records,
             // The previous leader has already counted these.
-            Reason::Earlier => {}
+            ArchiveReason::Inherited => {}
         });
     }
 
     /// Counts written DLQ records.
-    pub fn buried(&self, group: &StrBytes, topic: &Arc<str>, letters: i64) {
-        self.count(group, topic, |counts| counts.letters += letters.unsigned_abs());
+    pub fn add_dlq_records(&self, group: &StrBytes, topic: &Arc<str>, dlq_records: i64) {
+        self.count(group, topic, |counts| counts.dlq_records += dlq_records.unsigned_abs());
     }
 
     /// Counts DLQ records that were written without the configured copy of their source record.
-    pub fn omitted(&self, group: &StrBytes, topic: &Arc<str>, letters: usize) {
-        self.count(group, topic, |counts| counts.omitted += letters as u64);
+    pub fn omitted(&self, group: &StrBytes, topic: &Arc<str>, dlq_records: usize) {
+        self.count(group, topic, |counts| counts.omitted += dlq_records as u64);
     }
 
     fn count(&self, group: &StrBytes, topic: &Arc<str>, add: impl FnOnce(&mut Counts)) {
         let mut all = self.0.lock();
-        let place = (group.clone(), Arc::clone(topic));
-        let is_named = group.len() <= GROUP_ID_BYTES_MAX
-            && (all.len() < NAMED_MAX || all.contains_key(&place));
-        let place = if is_named { place } else { (StrBytes::default(), "".into()) };
-        add(all.entry(place).or_default());
+        let key = (group.clone(), Arc::clone(topic));
+        let is_named =
+            group.len() <= GROUP_ID_BYTES_MAX && (all.len() < NAMED_MAX || all.contains_key(&key));
+        let key = if is_named { key } else { (StrBytes::default(), "".into()) };
+        add(all.entry(key).or_default());
     }
 
     /// Removes the counters of a deleted topic.
-    pub fn forget_topic(&self, gone: &str) {
-        self.0.lock().retain(|(_, topic), _| **topic != *gone);
+    pub fn remove_topic(&self, deleted: &str) {
+        self.0.lock().retain(|(_, topic), _| **topic != *deleted);
     }
 
     /// Writes the counters as metrics.
     pub fn collect(&self, out: &mut Exposition) {
-        let mut letters: BTreeMap<StrBytes, (u64, u64)> = BTreeMap::new();
+        let mut dlq_records: BTreeMap<StrBytes, (u64, u64)> = BTreeMap::new();
         for ((group, topic), counts) in &*self.0.lock() {
             for (reason, records) in
                 [("rejected", counts.rejected), ("exhausted", counts.exhausted)]
@@ -81,19 +81,19 @@ impl LostRecords {
                 let labels = [("group", &**group), ("topic", &**topic), ("reason", reason)];
                 out.counter("barnabas_share_records_given_up_total", help, &labels, records);
             }
-            let (written, omitted) = letters.entry(group.clone()).or_default();
-            *written += counts.letters;
+            let (written, omitted) = dlq_records.entry(group.clone()).or_default();
+            *written += counts.dlq_records;
             *omitted += counts.omitted;
         }
-        for (group, (_, omitted)) in &letters {
+        for (group, (_, omitted)) in &dlq_records {
             let help = "Dead-letter records without a copy, because the source record was too large or unreadable.";
             let name = "barnabas_share_dead_letter_copies_omitted_total";
             out.counter(name, help, &[("group", &**group)], *omitted);
         }
-        for (group, (letters, _)) in letters {
+        for (group, (dlq_records, _)) in dlq_records {
             let help = "Dead-letter records written for a share group.";
             let name = "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total";
-            out.counter(name, help, &[("group", &group)], letters);
+            out.counter(name, help, &[("group", &group)], dlq_records);
         }
     }
 }
@@ -103,19 +103,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_without_end_are_counted_together() {
-        let lost = LostRecords::default();
-        let one =
-            GivenUp { first: 3, last: 4, deliveries: 1, reason: Reason::Rejected, is_kept: false };
+    fn excess_groups_share_one_counter() {
+        let metrics = ArchiveMetrics::default();
+        let range = ArchivedRange {
+            first: 3,
+            last: 4,
+            deliveries: 1,
+            reason: ArchiveReason::Rejected,
+            needs_dlq: false,
+        };
         let topic: Arc<str> = "t".into();
-        lost.given_up(&"g".repeat(GROUP_ID_BYTES_MAX + 1).into(), &topic, &one);
+        metrics.add_archived(&"g".repeat(GROUP_ID_BYTES_MAX + 1).into(), &topic, &range);
         for group in 0..NAMED_MAX + 3 {
-            lost.given_up(&group.to_string().as_str().into(), &topic, &one);
+            metrics.add_archived(&group.to_string().as_str().into(), &topic, &range);
         }
-        lost.given_up(&"7".into(), &topic, &GivenUp { reason: Reason::Exhausted, ..one });
-        lost.buried(&"7".into(), &topic, 3);
+        metrics.add_archived(
+            &"7".into(),
+            &topic,
+            &ArchivedRange { reason: ArchiveReason::Exhausted, ..range },
+        );
+        metrics.add_dlq_records(&"7".into(), &topic, 3);
         let mut out = Exposition::default();
-        lost.collect(&mut out);
+        metrics.collect(&mut out);
         let text = out.finish();
         for line in [
             r#"barnabas_share_records_given_up_total{group="7",topic="t",reason="rejected"} 2"#,
@@ -125,7 +134,7 @@ mod tests {
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");
         }
-        lost.forget_topic("t");
-        assert_eq!(lost.0.lock().len(), 1);
+        metrics.remove_topic("t");
+        assert_eq!(metrics.0.lock().len(), 1);
     }
 }

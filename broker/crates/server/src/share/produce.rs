@@ -7,7 +7,7 @@ use controller::BoxFuture;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::produce;
 
-use crate::links::{Place, ask_leader};
+use crate::links::{TopicPartitionKey, send_to_leader};
 use crate::node::NodeContext;
 
 /// The last version of Produce that identifies topics by name.
@@ -25,11 +25,11 @@ pub async fn produce_to_leader(
     node: &NodeContext,
     local: &LocalProducer,
     leader: i32,
-    place: Place,
+    partition: TopicPartitionKey,
     request: produce::Request,
 ) -> Result<produce::Response, ErrorCode> {
     if leader != node.node_id {
-        return ask_leader(node, leader, &[place], PRODUCE_VERSION, &request).await;
+        return send_to_leader(node, leader, &[partition], PRODUCE_VERSION, &request).await;
     }
     match watchdog::spawn(local(PRODUCE_VERSION, request)).await {
         Ok(response) => response.ok_or(ErrorCode::KafkaStorageError),

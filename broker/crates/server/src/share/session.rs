@@ -7,7 +7,7 @@
 
 use std::collections::HashSet;
 
-use broker_common::fair_cache::{FairCache, Limits};
+use broker_common::fair_cache::{CacheLimits, FairCache};
 use broker_common::principal::Principal;
 use broker_common::prometheus::exposition::Exposition;
 use broker_coordinator::runtime::owned::owned_str;
@@ -24,16 +24,16 @@ pub const FINAL_EPOCH: i32 = -1;
 const PARTITIONS_MAX: usize = 100_000;
 
 /// A topic ID and a partition index.
-pub type Place = (Uuid, i32);
+pub type TopicIdPartition = (Uuid, i32);
 
 /// The group and member ID that identify a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Member {
+pub struct SessionMember {
     pub group: StrBytes,
     pub id: StrBytes,
 }
 
-impl Member {
+impl SessionMember {
     /// Copies the IDs, because a session outlives the request frame.
     pub fn new(group: &StrBytes, id: &StrBytes) -> Self {
         Self { group: owned_str(group), id: owned_str(id) }
@@ -45,25 +45,25 @@ struct Session {
     /// The expected epoch of the next request.
     epoch: i32,
     connection: u64,
-    partitions: Vec<Place>,
+    partitions: Vec<TopicIdPartition>,
     /// The rotation of the partition order, which prevents starvation.
-    turn: usize,
+    rotation: usize,
 }
 
 /// All sessions of this broker.
 #[derive(Debug)]
 pub struct ShareSessions {
-    sessions: Mutex<FairCache<Member, Session>>,
+    sessions: Mutex<FairCache<SessionMember, Session>>,
 }
 
 /// The session fields of a ShareFetch request.
 #[derive(Debug)]
-pub struct Asked<'a> {
+pub struct SessionRequest<'a> {
     pub principal: &'a Principal,
     pub epoch: i32,
     pub connection: u64,
-    pub added: &'a [Place],
-    pub forgotten: &'a [Place],
+    pub added: &'a [TopicIdPartition],
+    pub forgotten: &'a [TopicIdPartition],
     pub has_acks: bool,
     /// Whether `added` contains a partition that exists and that the principal may read.
     pub adds_readable: bool,
@@ -71,17 +71,17 @@ pub struct Asked<'a> {
 
 /// The partitions of a fetch.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Places {
+pub struct SessionPartitions {
     /// All partitions, in the order in which to fetch them.
-    pub all: Vec<Place>,
+    pub all: Vec<TopicIdPartition>,
     /// The partitions that this request added.
-    pub new: Vec<Place>,
+    pub new: Vec<TopicIdPartition>,
 }
 
 impl ShareSessions {
     /// Creates a cache with the limits `group.share.max.share.sessions` and `barnabas.session.cache.max.bytes`.
     pub fn new(max_sessions: usize, max_bytes: usize) -> Self {
-        let sessions = FairCache::new(Limits {
+        let sessions = FairCache::new(CacheLimits {
             name: "share_sessions",
             entries: max_sessions,
             bytes: max_bytes,
@@ -122,33 +122,38 @@ impl ShareSessions {
     /// sequence.
     pub fn fetch(
         &self,
-        member: &Member,
-        asked: &Asked<'_>,
+        member: &SessionMember,
+        request: &SessionRequest<'_>,
         now_ms: i64,
-        ended: &mut Vec<Member>,
-    ) -> Result<Places, ErrorCode> {
-        let (mut sessions, owner) = (self.sessions.lock(), asked.principal);
+        ended: &mut Vec<SessionMember>,
+    ) -> Result<SessionPartitions, ErrorCode> {
+        let (mut sessions, owner) = (self.sessions.lock(), request.principal);
         let existing = sessions.owner(member).map(|known| known == owner);
         let mut fresh = None;
-        let session = match asked.epoch {
-            FINAL_EPOCH if existing == Some(true) => return Ok(Places::default()),
+        let session = match request.epoch {
+            FINAL_EPOCH if existing == Some(true) => return Ok(SessionPartitions::default()),
             FINAL_EPOCH => return Err(ErrorCode::ShareSessionNotFound),
-            INITIAL_EPOCH if asked.has_acks => return Err(ErrorCode::InvalidRequest),
+            INITIAL_EPOCH if request.has_acks => return Err(ErrorCode::InvalidRequest),
             INITIAL_EPOCH if existing == Some(false) => {
                 return Err(ErrorCode::ShareSessionNotFound);
             }
             INITIAL_EPOCH => {
                 sessions.remove(owner, member);
-                fresh.insert(Session { epoch: 1, connection: 0, partitions: Vec::new(), turn: 0 })
+                fresh.insert(Session {
+                    epoch: 1,
+                    connection: 0,
+                    partitions: Vec::new(),
+                    rotation: 0,
+                })
             }
             epoch => advance(sessions.get_mut(owner, member, now_ms), epoch)?,
         };
         let is_invalid =
-            session.partitions.is_empty() && !asked.added.is_empty() && !asked.adds_readable;
-        let places = session.update(asked);
+            session.partitions.is_empty() && !request.added.is_empty() && !request.adds_readable;
+        let partitions = session.update(request);
         let bytes = member.group.len()
             + member.id.len()
-            + session.partitions.capacity() * size_of::<Place>();
+            + session.partitions.capacity() * size_of::<TopicIdPartition>();
         if !is_invalid {
             let admission = match fresh {
                 Some(session) => sessions.insert(owner, (member.clone(), session), bytes, now_ms),
@@ -156,14 +161,14 @@ impl ShareSessions {
             };
             ended.extend(admission.evicted);
             if admission.is_granted {
-                return Ok(places);
+                return Ok(partitions);
             }
         }
         if existing.is_some() {
             sessions.remove(owner, member);
             ended.push(member.clone());
         }
-        if is_invalid { Ok(places) } else { Err(ErrorCode::ShareSessionLimitReached) }
+        if is_invalid { Ok(partitions) } else { Err(ErrorCode::ShareSessionLimitReached) }
     }
 
     /// Validates the epoch of a ShareAcknowledge request and advances its session.
@@ -173,7 +178,7 @@ impl ShareSessions {
     pub fn acknowledge(
         &self,
         owner: &Principal,
-        member: &Member,
+        member: &SessionMember,
         epoch: i32,
         now_ms: i64,
     ) -> Result<(), ErrorCode> {
@@ -192,40 +197,40 @@ impl ShareSessions {
     }
 
     /// Ends a session, if there is one and it belongs to `owner`.
-    pub fn end(&self, owner: &Principal, member: &Member) {
+    pub fn end(&self, owner: &Principal, member: &SessionMember) {
         self.sessions.lock().remove(owner, member);
     }
 
     /// Ends all sessions of a connection.
-    pub fn end_all(&self, connection: u64) -> Vec<Member> {
+    pub fn end_all(&self, connection: u64) -> Vec<SessionMember> {
         self.sessions.lock().remove_if(|session| session.connection == connection)
     }
 }
 
 impl Session {
     /// Adds and removes the partitions of a request, and returns the partitions to fetch.
-    fn update(&mut self, asked: &Asked<'_>) -> Places {
-        self.connection = asked.connection;
+    fn update(&mut self, request: &SessionRequest<'_>) -> SessionPartitions {
+        self.connection = request.connection;
         let before = self.partitions.len();
-        if !asked.added.is_empty() {
-            let mut known: HashSet<Place> = self.partitions.iter().copied().collect();
-            for place in asked.added {
-                if self.partitions.len() < PARTITIONS_MAX && known.insert(*place) {
-                    self.partitions.push(*place);
+        if !request.added.is_empty() {
+            let mut known: HashSet<TopicIdPartition> = self.partitions.iter().copied().collect();
+            for partition in request.added {
+                if self.partitions.len() < PARTITIONS_MAX && known.insert(*partition) {
+                    self.partitions.push(*partition);
                 }
             }
         }
         let new = self.partitions[before..].to_vec();
-        if !asked.forgotten.is_empty() {
-            let forgotten: HashSet<&Place> = asked.forgotten.iter().collect();
-            self.partitions.retain(|place| !forgotten.contains(place));
+        if !request.forgotten.is_empty() {
+            let forgotten: HashSet<&TopicIdPartition> = request.forgotten.iter().collect();
+            self.partitions.retain(|partition| !forgotten.contains(partition));
         }
         self.partitions.shrink_to_fit();
-        self.turn += 1;
+        self.rotation += 1;
         let mut all = self.partitions.clone();
-        let turn = self.turn % all.len().max(1);
-        all.rotate_left(turn);
-        Places { all, new }
+        let rotation = self.rotation % all.len().max(1);
+        all.rotate_left(rotation);
+        SessionPartitions { all, new }
     }
 }
 
@@ -248,14 +253,14 @@ mod tests {
 
     fn fetch(
         sessions: &ShareSessions,
-        member: &Member,
-        asked: &Asked<'_>,
-    ) -> Result<Places, ErrorCode> {
-        sessions.fetch(member, asked, 0, &mut Vec::new())
+        member: &SessionMember,
+        request: &SessionRequest<'_>,
+    ) -> Result<SessionPartitions, ErrorCode> {
+        sessions.fetch(member, request, 0, &mut Vec::new())
     }
 
-    fn asked(epoch: i32, added: &[Place]) -> Asked<'_> {
-        Asked {
+    fn request(epoch: i32, added: &[TopicIdPartition]) -> SessionRequest<'_> {
+        SessionRequest {
             principal: &ALICE,
             epoch,
             connection: 1,
@@ -267,47 +272,49 @@ mod tests {
     }
 
     #[test]
-    fn all_sessions_together_have_so_many_partitions() {
+    fn byte_limit_bounds_total_partitions() {
         let sessions = ShareSessions::new(2_000, 81_000_000);
-        let places: Vec<Place> = (0..100_000).map(|index| (Uuid::ONE, index)).collect();
+        let partitions: Vec<TopicIdPartition> =
+            (0..100_000).map(|index| (Uuid::ONE, index)).collect();
         let open = |number: i32| {
-            let member = Member { group: "g".into(), id: number.to_string().into() };
-            fetch(&sessions, &member, &asked(0, &places)).err()
+            let member = SessionMember { group: "g".into(), id: number.to_string().into() };
+            fetch(&sessions, &member, &request(0, &partitions)).err()
         };
         assert_eq!((0..50).find_map(open), Some(ErrorCode::ShareSessionLimitReached));
         assert_eq!(sessions.len(), 40);
     }
 
     #[test]
-    fn requests_of_a_session_come_in_order() {
+    fn session_epochs_must_be_sequential() {
         let sessions = ShareSessions::new(1, 1_000);
-        let member = Member { group: "g".into(), id: "m".into() };
-        let places = [(Uuid::ONE, 0), (Uuid::ONE, 1)];
-        let error = |epoch| fetch(&sessions, &member, &asked(epoch, &[])).err();
+        let member = SessionMember { group: "g".into(), id: "m".into() };
+        let partitions = [(Uuid::ONE, 0), (Uuid::ONE, 1)];
+        let error = |epoch| fetch(&sessions, &member, &request(epoch, &[])).err();
         assert_eq!(error(1), Some(ErrorCode::ShareSessionNotFound));
         assert_eq!(error(FINAL_EPOCH), Some(ErrorCode::ShareSessionNotFound));
         assert_eq!(
-            fetch(&sessions, &member, &asked(0, &places)).map(|places| places.new.len()),
+            fetch(&sessions, &member, &request(0, &partitions))
+                .map(|partitions| partitions.new.len()),
             Ok(2)
         );
         assert_eq!(error(2), Some(ErrorCode::InvalidShareSessionEpoch));
         // The partition order rotates.
-        let first = |epoch| fetch(&sessions, &member, &asked(epoch, &[])).unwrap().all[0];
+        let first = |epoch| fetch(&sessions, &member, &request(epoch, &[])).unwrap().all[0];
         assert_ne!(first(1), first(2));
         assert_eq!(sessions.acknowledge(&ALICE, &member, 3, 0), Ok(()));
         assert_eq!(
             sessions.acknowledge(&ALICE, &member, 0, 0),
             Err(ErrorCode::InvalidShareSessionEpoch)
         );
-        let forgetful = Asked { forgotten: &places[..1], ..asked(4, &[]) };
+        let removing = SessionRequest { forgotten: &partitions[..1], ..request(4, &[]) };
         assert_eq!(
-            fetch(&sessions, &member, &forgetful),
-            Ok(Places { all: vec![places[1]], new: Vec::new() })
+            fetch(&sessions, &member, &removing),
+            Ok(SessionPartitions { all: vec![partitions[1]], new: Vec::new() })
         );
-        let early = Asked { has_acks: true, ..asked(0, &places) };
+        let early = SessionRequest { has_acks: true, ..request(0, &partitions) };
         assert_eq!(fetch(&sessions, &member, &early), Err(ErrorCode::InvalidRequest));
-        let other = Member { group: "g".into(), id: "n".into() };
-        let full = fetch(&sessions, &other, &asked(0, &places));
+        let other = SessionMember { group: "g".into(), id: "n".into() };
+        let full = fetch(&sessions, &other, &request(0, &partitions));
         assert_eq!(full, Err(ErrorCode::ShareSessionLimitReached));
         assert_eq!(sessions.end_all(2), []);
         assert_eq!(sessions.end_all(1), [member]);
@@ -316,14 +323,15 @@ mod tests {
     #[test]
     fn evicted_and_outgrown_sessions_are_reported_as_ended() {
         let (sessions, bob) = (ShareSessions::new(2, 10_000), Principal::user("bob"));
-        let [a, b, c] = ["a", "b", "c"].map(|id| Member { group: "g".into(), id: id.into() });
+        let [a, b, c] =
+            ["a", "b", "c"].map(|id| SessionMember { group: "g".into(), id: id.into() });
         let mut ended = Vec::new();
-        assert!(sessions.fetch(&a, &asked(0, &[]), 0, &mut ended).is_ok());
-        assert!(sessions.fetch(&b, &asked(0, &[]), 1, &mut ended).is_ok());
-        let of_bob = Asked { principal: &bob, ..asked(0, &[]) };
+        assert!(sessions.fetch(&a, &request(0, &[]), 0, &mut ended).is_ok());
+        assert!(sessions.fetch(&b, &request(0, &[]), 1, &mut ended).is_ok());
+        let of_bob = SessionRequest { principal: &bob, ..request(0, &[]) };
         assert!(sessions.fetch(&c, &of_bob, 2, &mut ended).is_ok());
-        let many: Vec<Place> = (0..1_000).map(|index| (Uuid::ONE, index)).collect();
-        let grown = sessions.fetch(&b, &asked(1, &many), 3, &mut ended);
+        let many: Vec<TopicIdPartition> = (0..1_000).map(|index| (Uuid::ONE, index)).collect();
+        let grown = sessions.fetch(&b, &request(1, &many), 3, &mut ended);
         assert_eq!(grown, Err(ErrorCode::ShareSessionLimitReached));
         assert_eq!((ended, sessions.len()), (vec![a, b], 1));
     }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
-use broker_coordinator::share::coordinator::event::Question;
+use broker_coordinator::share::coordinator::event::StateRequest;
 use broker_coordinator::share::key::ShareKey;
 use bytes::Bytes;
 use controller::image::configs::ConfigResource;
@@ -33,8 +33,8 @@ fn connect(node: &TestNode) -> Client {
 /// Creates a topic with one partition, which the group consumes from offset 0.
 async fn topic(node: &TestNode, client: &Client) -> Uuid {
     let topic_id = create(client, "t").await;
-    let begin = Question::Initialize { state_epoch: 1, start_offset: 0 };
-    persister::change(node.broker().share_context(), &key(topic_id), &begin).await.unwrap();
+    let initialize = StateRequest::Initialize { state_epoch: 1, start_offset: 0 };
+    persister::change(node.broker().share_context(), &key(topic_id), &initialize).await.unwrap();
     topic_id
 }
 
@@ -73,8 +73,8 @@ async fn append(client: &Client, mut batch: BatchBuilder, values: std::ops::Rang
         topic_data,
     };
     // The last version in which leaders need not add partitions to the transaction.
-    let answer = client.call(11, &request).await.unwrap();
-    assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
+    let response = client.call(11, &request).await.unwrap();
+    assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
 }
 
 struct Member {
@@ -85,7 +85,7 @@ struct Member {
 }
 
 /// First offset, last offset, deliveries.
-type Row = (i64, i64, i16);
+type AcquiredRange = (i64, i64, i16);
 
 impl Member {
     fn new(node: &TestNode, id: &'static str, topic_id: Uuid) -> Self {
@@ -123,21 +123,21 @@ impl Member {
             }],
             ..Default::default()
         };
-        let answer = self.client.call(2, &request).await.unwrap();
-        assert_eq!(answer.error_code, 0);
-        assert_eq!(answer.acquisition_lock_timeout_ms, 30_000);
+        let response = self.client.call(2, &request).await.unwrap();
+        assert_eq!(response.error_code, 0);
+        assert_eq!(response.acquisition_lock_timeout_ms, 30_000);
         self.epoch += 1;
-        answer.responses[0].partitions[0].clone()
+        response.responses[0].partitions[0].clone()
     }
 
-    async fn get(&mut self, max_records: i32, acks: &[(i64, i64, i8)]) -> Vec<Row> {
+    async fn get(&mut self, max_records: i32, acks: &[(i64, i64, i8)]) -> Vec<AcquiredRange> {
         let data = self.fetch(max_records, acks).await;
         assert_eq!((data.error_code, data.acknowledge_error_code), (0, 0));
-        let rows = data.acquired_records.iter();
-        rows.map(|row| (row.first_offset, row.last_offset, row.delivery_count)).collect()
+        let ranges = data.acquired_records.iter();
+        ranges.map(|range| (range.first_offset, range.last_offset, range.delivery_count)).collect()
     }
 
-    async fn say(&mut self, epoch: i32, first: i64, last: i64, kind: i8) -> ErrorCode {
+    async fn acknowledge(&mut self, epoch: i32, first: i64, last: i64, kind: i8) -> ErrorCode {
         let batch = share_acknowledge::AcknowledgementBatch {
             first_offset: first,
             last_offset: last,
@@ -157,10 +157,10 @@ impl Member {
             }],
             ..Default::default()
         };
-        let answer = self.client.call(2, &request).await.unwrap();
-        let code = match answer.responses.first() {
+        let response = self.client.call(2, &request).await.unwrap();
+        let code = match response.responses.first() {
             Some(topic) => topic.partitions[0].error_code,
-            None => answer.error_code,
+            None => response.error_code,
         };
         self.epoch += 1;
         ErrorCode::from_code(code).unwrap()
@@ -175,7 +175,7 @@ fn batches(records: Option<&Records>) -> (usize, i64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
+async fn records_are_delivered_exclusively_until_accepted() {
     let node = TestNode::start(&[
         "share.coordinator.state.topic.num.partitions=1",
         "share.coordinator.state.topic.segment.bytes=7777777",
@@ -191,25 +191,26 @@ async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
     let data = a.fetch(12, &[]).await;
     assert_eq!(batches(data.records.as_ref()), (2, 0), "only the batches with acquired records");
     assert_eq!(b.get(100, &[]).await, [(12, 29, 1)]);
-    assert_eq!(b.say(b.epoch, 0, 0, ACCEPT).await, ErrorCode::InvalidRecordState);
-    assert_eq!(b.say(7, 12, 12, ACCEPT).await, ErrorCode::InvalidShareSessionEpoch);
+    assert_eq!(b.acknowledge(b.epoch, 0, 0, ACCEPT).await, ErrorCode::InvalidRecordState);
+    assert_eq!(b.acknowledge(7, 12, 12, ACCEPT).await, ErrorCode::InvalidShareSessionEpoch);
     b.epoch -= 1;
-    assert_eq!(b.say(b.epoch, 12, 29, ACCEPT).await, ErrorCode::None);
+    assert_eq!(b.acknowledge(b.epoch, 12, 29, ACCEPT).await, ErrorCode::None);
 
     // A waiting fetch gets the records that the other member releases.
-    assert_eq!(a.say(a.epoch, 0, 4, ACCEPT).await, ErrorCode::None);
+    assert_eq!(a.acknowledge(a.epoch, 0, 4, ACCEPT).await, ErrorCode::None);
     let (waiting, released) =
-        tokio::join!(b.get(100, &[]), async { a.say(a.epoch, 5, 6, RELEASE).await });
+        tokio::join!(b.get(100, &[]), async { a.acknowledge(a.epoch, 5, 6, RELEASE).await });
     assert_eq!((waiting, released), (vec![(5, 6, 2)], ErrorCode::None));
 
     // Closing a connection releases the records of its members.
     let gone = std::mem::replace(&mut a.client, connect(&node));
     drop(gone);
     assert_eq!(b.get(100, &[(5, 6, ACCEPT)]).await, [(7, 11, 2)]);
-    assert_eq!(b.say(-1, 7, 10, ACCEPT).await, ErrorCode::None);
+    assert_eq!(b.acknowledge(-1, 7, 10, ACCEPT).await, ErrorCode::None);
 
-    let kept = persister::summarize(node.broker().share_context(), &key(topic_id)).await.unwrap();
-    assert_eq!((kept.start_offset, kept.complete_count), (11, 18));
+    let summary =
+        persister::summarize(node.broker().share_context(), &key(topic_id)).await.unwrap();
+    assert_eq!((summary.start_offset, summary.complete_count), (11, 18));
     // The group has no sessions left, and the lag is the one released record.
     let metrics = node.broker().metrics().scrape(Instant::now());
     let lag = r#"kafka_consumergroup_lag_sum{consumergroup="g",topic="t"} 1"#;
@@ -227,8 +228,8 @@ async fn records_go_to_one_member_at_a_time_until_somebody_accepts_them() {
 /// The group's config resource type and name.
 const GROUP: (i8, &str) = (32, "g");
 
-async fn configure(client: &Client, (resource_type, name): (i8, &str), settings: &[(&str, &str)]) {
-    let configs = settings.iter().map(|(name, value)| incremental_alter_configs::AlterableConfig {
+async fn configure(client: &Client, (resource_type, name): (i8, &str), entries: &[(&str, &str)]) {
+    let configs = entries.iter().map(|(name, value)| incremental_alter_configs::AlterableConfig {
         name: (*name).into(),
         config_operation: 0,
         value: Some((*value).into()),
@@ -240,17 +241,17 @@ async fn configure(client: &Client, (resource_type, name): (i8, &str), settings:
     };
     let resources = vec![resource];
     let request = incremental_alter_configs::Request { resources, validate_only: false };
-    let answer = client.call(1, &request).await.unwrap();
-    assert_eq!(answer.responses[0].error_code, 0, "{:?}", answer.responses[0].error_message);
+    let response = client.call(1, &request).await.unwrap();
+    assert_eq!(response.responses[0].error_code, 0, "{:?}", response.responses[0].error_message);
 }
 
 /// Waits for the first batch of a dead-letter topic.
-async fn first_letters(node: &TestNode, topic: &str) -> Bytes {
+async fn first_dlq_batch(node: &TestNode, topic: &str) -> Bytes {
     let deadline = Instant::now() + Duration::from_secs(120);
     loop {
-        let letters = node.broker().replicas().partition(topic, 0);
-        let letters = letters.and_then(|partition| partition.log().cloned());
-        if let Some(log) = letters.filter(|log| log.high_watermark() > 0) {
+        let dlq = node.broker().replicas().partition(topic, 0);
+        let dlq = dlq.and_then(|partition| partition.log().cloned());
+        if let Some(log) = dlq.filter(|log| log.high_watermark() > 0) {
             return log.read(0, 1, i64::MAX, true).unwrap().to_bytes().unwrap();
         }
         assert!(Instant::now() < deadline, "no DLQ record was written");
@@ -269,12 +270,12 @@ async fn abort(client: &Client, producer_id: i64) {
         ..Default::default()
     };
     let request = write_txn_markers::Request { markers: vec![marker] };
-    let answer = client.call(1, &request).await.unwrap();
-    assert_eq!(answer.markers[0].topics[0].partitions[0].error_code, 0);
+    let response = client.call(1, &request).await.unwrap();
+    assert_eq!(response.markers[0].topics[0].partitions[0].error_code, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_group_gives_up_is_found_in_its_dead_letter_topic() {
+async fn archived_record_is_written_to_dlq() {
     let node = TestNode::start(&[
         "share.coordinator.state.topic.num.partitions=1",
         "transaction.partition.verification.enable=false",
@@ -296,19 +297,20 @@ async fn what_a_group_gives_up_is_found_in_its_dead_letter_topic() {
     )
     .await;
     let topic_id = topic(&node, &client).await;
-    let begin = Question::Initialize { state_epoch: 2, start_offset: -1 };
-    persister::change(node.broker().share_context(), &key(topic_id), &begin).await.unwrap();
+    let initialize = StateRequest::Initialize { state_epoch: 2, start_offset: -1 };
+    persister::change(node.broker().share_context(), &key(topic_id), &initialize).await.unwrap();
     append(&client, BatchBuilder::new().producer(77, 0, 0).transactional(true), 0..3).await;
     abort(&client, 77).await;
     produce(&client, 3..5).await;
 
     let mut member = Member::new(&node, "a", topic_id);
     assert_eq!(member.get(10, &[]).await, [(4, 5, 1)], "aborted records are not delivered");
-    let said = [(4, 4, ACCEPT), (5, 5, RELEASE)];
-    assert_eq!(member.get(10, &said).await, [(5, 5, 2)]);
-    assert_eq!(member.say(member.epoch, 5, 5, RELEASE).await, ErrorCode::None);
+    let acks = [(4, 4, ACCEPT), (5, 5, RELEASE)];
+    assert_eq!(member.get(10, &acks).await, [(5, 5, 2)]);
+    assert_eq!(member.acknowledge(member.epoch, 5, 5, RELEASE).await, ErrorCode::None);
 
-    let batch = split_batches(first_letters(&node, "lost.letters").await).next().unwrap().unwrap();
+    let batch =
+        split_batches(first_dlq_batch(&node, "lost.letters").await).next().unwrap().unwrap();
     let record = batch.view().records().unwrap().next().unwrap().unwrap();
     assert_eq!(record.value, Some(&b"4"[..]));
     let header = |name: &str| {

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use broker_common::fair_cache::{FairCache, Limits};
+use broker_common::fair_cache::{CacheLimits, FairCache};
 use broker_common::prometheus::exposition::Exposition;
 use protocol_codec::messages::push_telemetry;
 use protocol_codec::{ErrorCode, Uuid};
 
-use super::otlp::{Kind, Samples};
+use super::otlp::{MetricKind, Samples};
 use super::subscription::Subscription;
-use super::{Client, otlp};
+use super::{TelemetryClient, otlp};
 
-const LIMITS: Limits = Limits {
+const LIMITS: CacheLimits = CacheLimits {
     name: "client_telemetry",
     // Kafka's limit.
     entries: 16_384,
@@ -26,7 +26,7 @@ const LIMITS: Limits = Limits {
 const CLIENT_BYTES_MAX: usize = LIMITS.bytes / 8;
 
 /// An instance expires after three push intervals without a request, but not before this time.
-const FORGOTTEN_AFTER_MS_MIN: i64 = 60_000;
+const EXPIRY_MS_MIN: i64 = 60_000;
 
 /// The minimum time between two searches for expired instances that new clients trigger.
 const EXPIRY_INTERVAL_MS: i64 = 1_000;
@@ -46,17 +46,17 @@ impl Default for Instances {
 
 #[derive(Debug)]
 struct Instance {
-    client: Client,
+    client: TelemetryClient,
     subscription_id: i32,
     interval_ms: i64,
-    heard_ms: i64,
-    stage: Stage,
+    last_seen_ms: i64,
+    stage: InstanceState,
     samples: Samples,
 }
 
 /// A client's last request. The client may not repeat it before its interval has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
+enum InstanceState {
     /// Any request is allowed next.
     New,
     Subscribed {
@@ -73,19 +73,19 @@ impl Instances {
     /// See [`super::Telemetry::subscribe`].
     pub(super) fn subscribe(
         &mut self,
-        client: &Client,
+        client: &TelemetryClient,
         subscription: &Subscription,
         now_ms: i64,
     ) -> Result<(), ErrorCode> {
-        let instance = self.heard(client, subscription, now_ms)?;
+        let instance = self.touch(client, subscription, now_ms)?;
         match instance.stage {
-            Stage::Subscribed { at_ms } | Stage::Pushed { at_ms }
+            InstanceState::Subscribed { at_ms } | InstanceState::Pushed { at_ms }
                 if now_ms - at_ms < instance.interval_ms =>
             {
                 Err(ErrorCode::ThrottlingQuotaExceeded)
             }
             _ => {
-                instance.stage = Stage::Subscribed { at_ms: now_ms };
+                instance.stage = InstanceState::Subscribed { at_ms: now_ms };
                 Ok(())
             }
         }
@@ -98,7 +98,7 @@ impl Instances {
     /// passed (unless terminating), `UNKNOWN_SUBSCRIPTION_ID` if the subscription has changed.
     pub(super) fn admit(
         &mut self,
-        client: &Client,
+        client: &TelemetryClient,
         subscription: &Subscription,
         request: &push_telemetry::Request,
         now_ms: i64,
@@ -106,10 +106,10 @@ impl Instances {
         if client.instance_id.is_zero() {
             return Err(ErrorCode::InvalidRequest);
         }
-        let instance = self.heard(client, subscription, now_ms)?;
+        let instance = self.touch(client, subscription, now_ms)?;
         match instance.stage {
-            Stage::Terminated => return Err(ErrorCode::InvalidRequest),
-            Stage::Pushed { at_ms }
+            InstanceState::Terminated => return Err(ErrorCode::InvalidRequest),
+            InstanceState::Pushed { at_ms }
                 if now_ms - at_ms < instance.interval_ms && !request.terminating =>
             {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
@@ -118,18 +118,24 @@ impl Instances {
         }
         if request.subscription_id != subscription.id {
             // The client will request its subscription again.
-            instance.stage = Stage::New;
+            instance.stage = InstanceState::New;
             return Err(ErrorCode::UnknownSubscriptionId);
         }
         instance.stage = match request.terminating {
-            true => Stage::Terminated,
-            false => Stage::Pushed { at_ms: now_ms },
+            true => InstanceState::Terminated,
+            false => InstanceState::Pushed { at_ms: now_ms },
         };
         Ok(())
     }
 
     /// Stores the metrics of an admitted client, if `bytes` fit.
-    pub(super) fn keep(&mut self, client: &Client, samples: Samples, bytes: usize, now_ms: i64) {
+    pub(super) fn store(
+        &mut self,
+        client: &TelemetryClient,
+        samples: Samples,
+        bytes: usize,
+        now_ms: i64,
+    ) {
         // The previous samples are stale even if the new ones are dropped.
         self.set_samples(client, Samples::default(), 0, now_ms);
         if bytes > CLIENT_BYTES_MAX {
@@ -144,7 +150,13 @@ impl Instances {
     }
 
     /// Replaces the samples of a client, unless the cache has no capacity for `bytes`.
-    fn set_samples(&mut self, client: &Client, samples: Samples, bytes: usize, now_ms: i64) {
+    fn set_samples(
+        &mut self,
+        client: &TelemetryClient,
+        samples: Samples,
+        bytes: usize,
+        now_ms: i64,
+    ) {
         let (owner, id) = (&client.principal, &client.instance_id);
         // The stored names are those of the first request, and can be longer than those of `client`.
         let Some(instance) = self.by_id.get_mut(owner, id, now_ms) else { return };
@@ -157,7 +169,7 @@ impl Instances {
     }
 
     pub(super) fn collect(&mut self, now_ms: i64, out: &mut Exposition) {
-        self.forget(now_ms);
+        self.expire(now_ms);
         let help = "Client instances that request subscriptions or push metrics.";
         let count = self.by_id.len() as f64;
         out.gauge("kafka_server_client_metrics_instance_count", help, &[], count);
@@ -168,9 +180,9 @@ impl Instances {
     }
 
     /// Returns the client's instance, registering it if needed. A changed subscription resets its state.
-    fn heard(
+    fn touch(
         &mut self,
-        client: &Client,
+        client: &TelemetryClient,
         subscription: &Subscription,
         now_ms: i64,
     ) -> Result<&mut Instance, ErrorCode> {
@@ -185,31 +197,33 @@ impl Instances {
             self.set_samples(client, Samples::default(), 0, now_ms);
         }
         let instance = self.by_id.get_mut(owner, &id, now_ms).ok_or(ErrorCode::InvalidRequest)?;
-        if instance.subscription_id != subscription.id && instance.stage != Stage::Terminated {
-            instance.stage = Stage::New;
+        if instance.subscription_id != subscription.id
+            && instance.stage != InstanceState::Terminated
+        {
+            instance.stage = InstanceState::New;
         }
         instance.subscription_id = subscription.id;
         instance.interval_ms = subscription.interval_ms.into();
-        instance.heard_ms = now_ms;
+        instance.last_seen_ms = now_ms;
         Ok(instance)
     }
 
     /// Adds a new instance. Fails with `THROTTLING_QUOTA_EXCEEDED` if no other instance may be evicted for it.
     fn register(
         &mut self,
-        client: &Client,
+        client: &TelemetryClient,
         subscription: &Subscription,
         now_ms: i64,
     ) -> Result<(), ErrorCode> {
         if now_ms >= self.next_expiry_ms {
-            self.forget(now_ms);
+            self.expire(now_ms);
         }
         let instance = Instance {
             client: client.clone(),
             subscription_id: subscription.id,
             interval_ms: 0,
-            heard_ms: now_ms,
-            stage: Stage::New,
+            last_seen_ms: now_ms,
+            stage: InstanceState::New,
             samples: Samples::default(),
         };
         let entry = (client.instance_id, instance);
@@ -217,16 +231,16 @@ impl Instances {
         if admission.is_granted { Ok(()) } else { Err(ErrorCode::ThrottlingQuotaExceeded) }
     }
 
-    fn forget(&mut self, now_ms: i64) {
+    fn expire(&mut self, now_ms: i64) {
         self.next_expiry_ms = now_ms + EXPIRY_INTERVAL_MS;
         self.by_id.remove_if(|instance| {
-            now_ms - instance.heard_ms >= (3 * instance.interval_ms).max(FORGOTTEN_AFTER_MS_MIN)
+            now_ms - instance.last_seen_ms >= (3 * instance.interval_ms).max(EXPIRY_MS_MIN)
         });
     }
 }
 
-fn heap_bytes(client: &Client) -> usize {
-    let Client { id, software_name, software_version, address, .. } = client;
+fn heap_bytes(client: &TelemetryClient) -> usize {
+    let TelemetryClient { id, software_name, software_version, address, .. } = client;
     id.len() + software_name.len() + software_version.len() + address.len()
 }
 
@@ -242,10 +256,10 @@ impl Instance {
             labels.insert("client_software_name", &self.client.software_name);
             let labels: Vec<(&str, &str)> = labels.into_iter().collect();
             let kind = match sample.kind {
-                Kind::Gauge => "gauge",
-                Kind::Counter => "counter",
+                MetricKind::Gauge => "gauge",
+                MetricKind::Counter => "counter",
             };
-            out.foreign(otlp::shown_name(sample.name), kind, &labels, sample.value);
+            out.client_metric(otlp::exported_name(sample.name), kind, &labels, sample.value);
         }
     }
 }

@@ -31,7 +31,7 @@ pub struct Samples(Vec<Sample>);
 #[derive(Clone, Debug, PartialEq)]
 struct Sample {
     name: Arc<str>,
-    kind: Kind,
+    kind: MetricKind,
     /// The resource labels, shared by all samples of the client.
     client: Arc<Labels>,
     labels: Labels,
@@ -40,16 +40,16 @@ struct Sample {
 
 /// One sample with all its labels.
 #[derive(Debug)]
-pub struct Shown<'a> {
+pub struct SampleView<'a> {
     pub name: &'a str,
-    pub kind: Kind,
+    pub kind: MetricKind,
     pub labels: Vec<&'a (String, String)>,
     pub value: f64,
 }
 
 /// The Prometheus type of a sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricKind {
     Gauge,
     Counter,
 }
@@ -70,14 +70,16 @@ impl Samples {
         let of = |labels: &Labels| -> usize {
             labels.iter().map(|(name, value)| 64 + name.len() + value.len()).sum()
         };
-        let sizes =
-            self.0.iter().map(|one| 100 + one.name.len() + of(&one.client) + of(&one.labels));
+        let sizes = self
+            .0
+            .iter()
+            .map(|sample| 100 + sample.name.len() + of(&sample.client) + of(&sample.labels));
         sizes.sum()
     }
 
     /// Returns all samples.
-    pub fn iter(&self) -> impl Iterator<Item = Shown<'_>> {
-        self.0.iter().map(|sample| Shown {
+    pub fn iter(&self) -> impl Iterator<Item = SampleView<'_>> {
+        self.0.iter().map(|sample| SampleView {
             name: &sample.name,
             kind: sample.kind,
             labels: sample.client.iter().chain(&sample.labels).collect(),
@@ -117,10 +119,14 @@ fn read_metric(
     const GAUGE: u64 = 5;
     const SUM: u64 = 7;
     let name: Arc<str> = first(metric, 1)?.map(text).unwrap_or_default().into();
-    for (field, counts) in [(GAUGE, false), (SUM, true)] {
+    for (field, is_sum) in [(GAUGE, false), (SUM, true)] {
         let Some(data) = first(metric, field)? else { continue };
         // Only a monotonic sum is a counter.
-        let kind = if counts && number(data, 3)? == Some(1) { Kind::Counter } else { Kind::Gauge };
+        let kind = if is_sum && number(data, 3)? == Some(1) {
+            MetricKind::Counter
+        } else {
+            MetricKind::Gauge
+        };
         for point in messages(data, 1) {
             let point = point?;
             let Some(value) = value(point)? else { continue };
@@ -149,7 +155,7 @@ fn labels(bytes: &[u8], field: u64) -> Result<Labels, Malformed> {
         let pair = pair?;
         let (Some(key), Some(value)) = (first(pair, 1)?, first(pair, 2)?) else { continue };
         if let Some(value) = any_value(value)? {
-            labels.push((shown_label(&text(key)), value));
+            labels.push((exported_label(&text(key)), value));
         }
     }
     Ok(labels)
@@ -157,10 +163,10 @@ fn labels(bytes: &[u8], field: u64) -> Result<Labels, Malformed> {
 
 /// Formats a string, boolean or number. Lists and maps cannot be labels.
 fn any_value(bytes: &[u8]) -> Result<Option<String>, Malformed> {
-    let truth = number(bytes, 2)?.map(|value| (value == 1).to_string());
+    let boolean = number(bytes, 2)?.map(|value| (value == 1).to_string());
     let int = number(bytes, 3)?.map(|value| value.cast_signed().to_string());
     let double = number(bytes, 4)?.map(|value| f64::from_bits(value).to_string());
-    Ok(first(bytes, 1)?.map(text).or(truth).or(int).or(double))
+    Ok(first(bytes, 1)?.map(text).or(boolean).or(int).or(double))
 }
 
 fn messages(bytes: &[u8], field: u64) -> impl Iterator<Item = Result<&[u8], Malformed>> {
@@ -189,13 +195,13 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// Returns the name in `/metrics`. The prefix keeps clients from forging the broker's own metrics.
-pub fn shown_name(name: &str) -> String {
-    format!("kafka_client_{}", allowed(name.strip_prefix(PREFIX).unwrap_or(name)))
+pub fn exported_name(name: &str) -> String {
+    format!("kafka_client_{}", sanitize(name.strip_prefix(PREFIX).unwrap_or(name)))
 }
 
 /// Strips leading underscores, which Prometheus reserves: `__name__` would rename the metric.
-fn shown_label(name: &str) -> String {
-    let name = allowed(name);
+fn exported_label(name: &str) -> String {
+    let name = sanitize(name);
     let name = name.trim_start_matches('_');
     if name.starts_with(|c: char| c.is_ascii_digit()) || name.is_empty() {
         format!("_{name}")
@@ -205,6 +211,6 @@ fn shown_label(name: &str) -> String {
 }
 
 /// Replaces everything except ASCII letters and digits with underscores, as Prometheus requires.
-fn allowed(name: &str) -> String {
+fn sanitize(name: &str) -> String {
     name.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
 }

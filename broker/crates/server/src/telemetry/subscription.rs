@@ -7,7 +7,7 @@ use controller::image::configs::{ConfigResourceType, ConfigsImage, ResourceConfi
 use protocol_codec::StrBytes;
 use protocol_codec::records::crc32c;
 
-use super::Client;
+use super::TelemetryClient;
 
 /// The push interval if none is configured. Clients without a subscription poll for one at this interval.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
@@ -26,7 +26,7 @@ pub struct Subscription {
 }
 
 /// Returns the subscription for `client`.
-pub fn of(configs: &ConfigsImage, client: &Client) -> Subscription {
+pub fn for_client(configs: &ConfigsImage, client: &TelemetryClient) -> Subscription {
     let (mut metrics, mut interval_ms) = (BTreeSet::new(), DEFAULT_INTERVAL_MS);
     let subscriptions = configs
         .iter()
@@ -40,9 +40,9 @@ pub fn of(configs: &ConfigsImage, client: &Client) -> Subscription {
     if metrics.contains(ALL) {
         metrics = BTreeSet::from([ALL]);
     }
-    let said = format!("{metrics:?} {interval_ms} {}", client.instance_id);
+    let contents = format!("{metrics:?} {interval_ms} {}", client.instance_id);
     Subscription {
-        id: crc32c(said.as_bytes()).cast_signed(),
+        id: crc32c(contents.as_bytes()).cast_signed(),
         metrics: metrics.into_iter().map(StrBytes::from).collect(),
         interval_ms,
     }
@@ -54,7 +54,7 @@ fn list<'a>(configs: &'a ResourceConfigs, name: &str) -> impl Iterator<Item = &'
 }
 
 /// Returns whether every condition of the subscription holds. An invalid expression matches no client.
-fn matches(subscription: &ResourceConfigs, client: &Client) -> bool {
+fn matches(subscription: &ResourceConfigs, client: &TelemetryClient) -> bool {
     let holds = |condition: &str| {
         let Some((selector, expression)) = condition.split_once('=') else { return false };
         let value = match selector.trim() {

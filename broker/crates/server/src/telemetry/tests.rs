@@ -6,7 +6,7 @@ use protocol_codec::messages::push_telemetry::Request;
 use protocol_codec::{ErrorCode, Uuid};
 
 use super::subscription::Subscription;
-use super::{Client, Telemetry};
+use super::{Telemetry, TelemetryClient};
 
 /// Encodes a length-delimited field.
 fn field(number: u8, message: &[u8]) -> Vec<u8> {
@@ -31,13 +31,13 @@ fn gauges(attributes: &[u8], count: usize) -> Vec<u8> {
     field(1, &[field(1, attributes), field(2, &field(2, &metric))].concat())
 }
 
-fn asked_for(metrics: &[&str], id: i32) -> Subscription {
-    let metrics = metrics.iter().map(|one| (*one).into()).collect();
+fn subscribed_to(metrics: &[&str], id: i32) -> Subscription {
+    let metrics = metrics.iter().map(|metric| (*metric).into()).collect();
     Subscription { id, metrics, interval_ms: 1_000 }
 }
 
-fn client() -> Client {
-    Client {
+fn client() -> TelemetryClient {
+    TelemetryClient {
         principal: Principal::user("alice"),
         instance_id: Uuid::from_bytes([1; 16]),
         id: "by-hand".into(),
@@ -64,7 +64,7 @@ fn push(
 }
 
 /// Returns the exported client samples.
-fn shown(telemetry: &Telemetry, now_ms: i64) -> Vec<String> {
+fn exported(telemetry: &Telemetry, now_ms: i64) -> Vec<String> {
     let mut out = Exposition::default();
     telemetry.collect(now_ms, &mut out);
     let text = out.finish();
@@ -72,19 +72,19 @@ fn shown(telemetry: &Telemetry, now_ms: i64) -> Vec<String> {
 }
 
 #[test]
-fn a_client_says_so_much_of_itself_and_no_more() {
+fn labels_and_total_size_are_limited() {
     let telemetry = Telemetry::default();
     let many: Vec<u8> = (0..200).flat_map(|n| attribute(&format!("a{n}"), "x")).collect();
-    push(&telemetry, &asked_for(&["*"], 1), gauges(&many, 1), 0).unwrap();
-    let samples = shown(&telemetry, 0);
+    push(&telemetry, &subscribed_to(&["*"], 1), gauges(&many, 1), 0).unwrap();
+    let samples = exported(&telemetry, 0);
     assert_eq!(samples.len(), 1);
     assert_eq!(samples[0].matches("=\"x\"").count(), 100, "{samples:?}");
 
     // Every sample would repeat this label, which exceeds the limit for one client.
     let large = attribute("large", &"x".repeat(10_000));
-    push(&telemetry, &asked_for(&["*"], 1), gauges(&large, 2_000), 1_000).unwrap();
+    push(&telemetry, &subscribed_to(&["*"], 1), gauges(&large, 2_000), 1_000).unwrap();
     assert_eq!(
-        shown(&telemetry, 1_000),
+        exported(&telemetry, 1_000),
         Vec::<String>::new(),
         "the previous samples are dropped too"
     );
@@ -97,38 +97,39 @@ fn decoding_stops_at_the_label_limit() {
 }
 
 #[test]
-fn a_label_is_never_one_of_prometheus_own() {
+fn reserved_label_names_are_rewritten() {
     let telemetry = Telemetry::default();
     let attributes = [attribute("__name__", "up"), attribute("_9", "x"), attribute("", "y")];
-    push(&telemetry, &asked_for(&["*"], 1), gauges(&attributes.concat(), 1), 0).unwrap();
-    let samples = shown(&telemetry, 0);
+    push(&telemetry, &subscribed_to(&["*"], 1), gauges(&attributes.concat(), 1), 0).unwrap();
+    let samples = exported(&telemetry, 0);
     assert!(samples[0].starts_with("kafka_client_a{_=\"y\",_9=\"x\","), "{samples:?}");
     assert!(samples[0].contains(",name__=\"up\""), "{samples:?}");
 }
 
 #[test]
-fn nothing_is_shown_that_nobody_asks_for() {
+fn metrics_without_a_subscription_are_not_exported() {
     let telemetry = Telemetry::default();
-    let (asked, ended) = (asked_for(&["*"], 1), asked_for(&[], 2));
-    push(&telemetry, &asked, gauges(&[], 3), 0).unwrap();
-    assert_eq!(shown(&telemetry, 0).len(), 3);
+    let (active, ended) = (subscribed_to(&["*"], 1), subscribed_to(&[], 2));
+    push(&telemetry, &active, gauges(&[], 3), 0).unwrap();
+    assert_eq!(exported(&telemetry, 0).len(), 3);
 
     // The subscription is deleted, and the client learns of it at its next push.
     push(&telemetry, &ended, Vec::new(), 1_000).unwrap();
-    assert_eq!(shown(&telemetry, 1_000), Vec::<String>::new());
+    assert_eq!(exported(&telemetry, 1_000), Vec::<String>::new());
     push(&telemetry, &ended, gauges(&[], 3), 2_000).unwrap();
-    assert_eq!(shown(&telemetry, 2_000), Vec::<String>::new());
+    assert_eq!(exported(&telemetry, 2_000), Vec::<String>::new());
 }
 
 #[test]
 fn another_principal_cannot_evict_or_use_an_instance() {
-    let (telemetry, subscription) = (Telemetry::default(), asked_for(&["*"], 1));
+    let (telemetry, subscription) = (Telemetry::default(), subscribed_to(&["*"], 1));
     push(&telemetry, &subscription, gauges(&[], 3), 0).unwrap();
-    let bob = Client { principal: Principal::user("bob"), ..client() };
+    let bob = TelemetryClient { principal: Principal::user("bob"), ..client() };
     assert_eq!(telemetry.subscribe(&bob, &subscription, 1), Err(ErrorCode::InvalidRequest));
     for number in 1..20_000_u128 {
-        let flood = Client { instance_id: Uuid::from_bytes(number.to_be_bytes()), ..bob.clone() };
+        let flood =
+            TelemetryClient { instance_id: Uuid::from_bytes(number.to_be_bytes()), ..bob.clone() };
         assert_eq!(telemetry.subscribe(&flood, &subscription, 1), Ok(()));
     }
-    assert_eq!(shown(&telemetry, 2).len(), 3);
+    assert_eq!(exported(&telemetry, 2).len(), 3);
 }

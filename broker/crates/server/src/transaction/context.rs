@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
 
-use super::holding::HeldBack;
+use super::holding::BlockedReaders;
 use crate::metrics::Metrics;
 use crate::node::NodeContext;
 use crate::replication::ReplicaManager;
@@ -18,5 +18,5 @@ pub struct TransactionContext {
     pub(crate) transactions: TransactionCoordinator,
     pub(crate) groups: GroupCoordinator,
     pub(crate) metrics: Arc<Metrics>,
-    pub(crate) held_back: HeldBack,
+    pub(crate) held_back: BlockedReaders,
 }

@@ -9,22 +9,22 @@ pub mod readers;
 
 use broker_client::Client;
 use broker_coordinator::transaction::TransactionCoordinator;
-use broker_coordinator::transaction::view::Filter;
+use broker_coordinator::transaction::view::TransactionFilter;
 use protocol_codec::messages::{describe_transactions, list_transactions};
 
-use crate::links::link;
+use crate::links::client_for;
 use crate::transaction::context::TransactionContext;
 
 /// The groups and partitions that open transactions are blocking.
 #[derive(Debug, Default)]
-pub struct HeldBack {
-    groups: groups::Waiting,
-    readers: readers::Standing,
+pub struct BlockedReaders {
+    groups: groups::BlockedGroups,
+    readers: readers::BlockedPartitions,
 }
 
-impl HeldBack {
+impl BlockedReaders {
     /// Returns the partitions with blocked `read_committed` consumers.
-    pub fn readers(&self) -> &readers::Standing {
+    pub fn readers(&self) -> &readers::BlockedPartitions {
         &self.readers
     }
 }
@@ -37,7 +37,8 @@ struct Coordinators {
 
 fn coordinators(context: &TransactionContext) -> Coordinators {
     let image = context.node.image();
-    let remote = image.brokers.unfenced().filter_map(|one| link(&context.node, one.id)).collect();
+    let remote =
+        image.brokers.unfenced().filter_map(|peer| client_for(&context.node, peer.id)).collect();
     Coordinators { local: context.transactions.clone(), remote }
 }
 
@@ -51,7 +52,7 @@ async fn transaction_of(
         if found.is_some() {
             break;
         }
-        found = ask(client, producer_id).await;
+        found = find_remotely(client, producer_id).await;
     }
     found
 }
@@ -60,12 +61,16 @@ async fn find_locally(
     coordinator: &TransactionCoordinator,
     producer_id: i64,
 ) -> Option<describe_transactions::TransactionState> {
-    let filter = Filter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1 };
+    let filter =
+        TransactionFilter { states: None, producer_ids: vec![producer_id], longer_than_ms: -1 };
     let listed = coordinator.list(filter).await.ok()?.pop()?;
     coordinator.describe(vec![listed.transactional_id]).await.pop()
 }
 
-async fn ask(client: &Client, producer_id: i64) -> Option<describe_transactions::TransactionState> {
+async fn find_remotely(
+    client: &Client,
+    producer_id: i64,
+) -> Option<describe_transactions::TransactionState> {
     let list = list_transactions::Request {
         producer_id_filters: vec![producer_id],
         duration_filter: -1,

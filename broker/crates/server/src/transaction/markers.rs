@@ -14,12 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use broker_common::callback::surely_called;
+use broker_common::callback::always_called;
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::watchdog;
-use broker_coordinator::group::event::Answer;
-use broker_coordinator::runtime::{Ordered, Reply, parked};
-use broker_coordinator::transaction::event::{Event, Markers};
+use broker_coordinator::group::event::GroupResponse;
+use broker_coordinator::runtime::{Reply, ShardTask, await_reply};
+use broker_coordinator::transaction::event::{Event, MarkerTask};
 use broker_coordinator::transaction::state::Decision;
 use controller::MetadataImage;
 use parking_lot::Mutex;
@@ -29,21 +29,21 @@ use protocol_codec::messages::write_txn_markers::{
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::{
-    EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, together,
+    EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, with_group_commit,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use self::turns::Turns;
+use self::turns::MarkerQueue;
 use crate::error_mapping::ToErrorCode;
-use crate::links::{Place, ask_leader};
-use crate::replication::{Leadership, Lookup, Partition};
+use crate::links::{TopicPartitionKey, send_to_leader};
+use crate::replication::{HostedPartition, Leadership, Partition};
 use crate::transaction::context::TransactionContext;
 
 /// The initial backoff after a leader was unreachable or could not write.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// The backoff doubles up to this limit.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The WriteTxnMarkers version between brokers.
 const VERSION: i16 = 2;
@@ -52,38 +52,38 @@ const VERSION: i16 = 2;
 static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
 
 /// A partition that is to get a marker, and the fence of this attempt. Admin clients send no fence.
-pub type Destination = (Place, Option<MarkerFence>);
+pub type Destination = (TopicPartitionKey, Option<MarkerFence>);
 
 /// Runs the coordinator's marker tasks until it stops. Spawn it once.
 pub async fn run(context: Arc<TransactionContext>) {
-    let turns = Arc::new(Mutex::new(Turns::default()));
+    let queue = Arc::new(Mutex::new(MarkerQueue::default()));
     loop {
-        let orders = context.transactions.orders().await;
-        if orders.is_empty() {
+        let tasks = context.transactions.next_tasks().await;
+        if tasks.is_empty() {
             return;
         }
         // Different transactional IDs run concurrently, without a limit.
-        for ordered in orders {
-            let first = turns.lock().begin(ordered);
+        for scheduled in tasks {
+            let first = queue.lock().submit(scheduled);
             if let Some(first) = first {
-                tokio::spawn(tell_in_turn(context.clone(), turns.clone(), first));
+                tokio::spawn(run_sequentially(context.clone(), queue.clone(), first));
             }
         }
     }
 }
 
 /// Runs the marker tasks of one transactional ID sequentially.
-async fn tell_in_turn(
+async fn run_sequentially(
     context: Arc<TransactionContext>,
-    turns: Arc<Mutex<Turns>>,
-    first: Ordered<Markers>,
+    queue: Arc<Mutex<MarkerQueue>>,
+    first: ShardTask<MarkerTask>,
 ) {
-    let id = first.order.transactional_id.clone();
+    let id = first.task.transactional_id.clone();
     let mut next = Some(first);
-    while let Some(ordered) = next {
-        let is_wanted = || context.transactions.serves(ordered.partition, ordered.shard);
-        until_done(|| tell(context.clone(), ordered.clone()), is_wanted).await;
-        next = turns.lock().next(&id);
+    while let Some(scheduled) = next {
+        let is_wanted = || context.transactions.is_active(scheduled.partition, scheduled.shard);
+        until_done(|| write_markers(context.clone(), scheduled.clone()), is_wanted).await;
+        next = queue.lock().next(&id);
     }
 }
 
@@ -93,72 +93,79 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     while tokio::spawn(task()).await.is_err() && is_wanted() {
-        tokio::time::sleep(PAUSE_MAX).await;
+        tokio::time::sleep(RETRY_BACKOFF_MAX).await;
     }
 }
 
-async fn tell(context: Arc<TransactionContext>, ordered: Ordered<Markers>) {
-    let Ordered { partition, epoch, shard, order } = ordered;
-    let committed = order.decision == Decision::Commit;
+async fn write_markers(context: Arc<TransactionContext>, scheduled: ShardTask<MarkerTask>) {
+    let ShardTask { partition, epoch, shard, task } = scheduled;
+    let committed = task.decision == Decision::Commit;
     let end = EndTransaction {
-        producer_id: order.producer.id,
-        producer_epoch: order.producer.epoch,
+        producer_id: task.producer.id,
+        producer_epoch: task.producer.epoch,
         marker: EndTransactionMarker { committed, coordinator_epoch: epoch },
-        version: order.version,
+        version: task.version,
         fence: None,
     };
     let of_topic = |(topic, partitions): (&StrBytes, &std::collections::BTreeSet<i32>)| {
         let topic = topic.clone();
-        partitions.iter().map(move |index| (topic.clone(), *index)).collect::<Vec<Place>>()
+        partitions
+            .iter()
+            .map(move |index| (topic.clone(), *index))
+            .collect::<Vec<TopicPartitionKey>>()
     };
-    let mut left: Vec<Place> = order.partitions.iter().flat_map(of_topic).collect();
-    let mut pause = PAUSE_MIN;
+    let mut left: Vec<TopicPartitionKey> = task.partitions.iter().flat_map(of_topic).collect();
+    let mut backoff = RETRY_BACKOFF_MIN;
     loop {
-        left = tell_leaders(&context, end, left).await;
+        left = send_to_leaders(&context, end, left).await;
         if left.is_empty() {
             break;
         }
-        if !context.transactions.serves(partition, shard) {
+        if !context.transactions.is_active(partition, shard) {
             return;
         }
-        tracing::debug!(transactional_id = %order.transactional_id, ?left, "Retrying transaction markers");
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        tracing::debug!(transactional_id = %task.transactional_id, ?left, "Retrying transaction markers");
+        tokio::time::sleep(backoff).await;
+        backoff = (backoff * 2).min(RETRY_BACKOFF_MAX);
     }
     context.metrics.transactions.ended(committed);
-    let Markers { transactional_id, producer, .. } = order;
-    context.transactions.tell(partition, shard, Event::Finished { transactional_id, producer });
+    let MarkerTask { transactional_id, producer, .. } = task;
+    context.transactions.notify(
+        partition,
+        shard,
+        Event::MarkersWritten { transactional_id, producer },
+    );
 }
 
 /// Makes one attempt per leader and returns the partitions that still need their marker.
-async fn tell_leaders(
+async fn send_to_leaders(
     context: &Arc<TransactionContext>,
     end: EndTransaction,
-    places: Vec<Place>,
-) -> Vec<Place> {
+    targets: Vec<TopicPartitionKey>,
+) -> Vec<TopicPartitionKey> {
     let image = context.node.image();
     let sequence = NEXT_SEQUENCE.fetch_add(1, Ordering::Relaxed);
     let attempt = MarkerAttempt { broker_epoch: context.node.epoch.get(), sequence };
     let mut by_leader: BTreeMap<i32, Vec<Destination>> = BTreeMap::new();
-    for (name, index) in places {
+    for (name, index) in targets {
         let Some((leader, target)) = marker_target(&image, &name, index) else { continue };
         let destination = ((name, index), Some(MarkerFence { target, attempt }));
         by_leader.entry(leader).or_default().push(destination);
     }
-    let mut told = JoinSet::new();
+    let mut requests = JoinSet::new();
     for (leader, destinations) in by_leader {
         let context = context.clone();
-        told.spawn(async move {
+        requests.spawn(async move {
             let errors = if leader == context.node.node_id {
                 write_locally(context, end, destinations.clone()).await
             } else {
                 send(&context, leader, &end, &destinations).await
             };
-            let places = destinations.into_iter().map(|(place, _)| place).zip(errors);
-            places.filter(|(_, error)| !needs_no_marker(*error)).map(|(place, _)| place).collect()
+            let targets = destinations.into_iter().map(|(key, _)| key).zip(errors);
+            targets.filter(|(_, error)| !needs_no_marker(*error)).map(|(key, _)| key).collect()
         });
     }
-    let left: Vec<Vec<Place>> = told.join_all().await;
+    let left: Vec<Vec<TopicPartitionKey>> = requests.join_all().await;
     left.into_iter().flatten().collect()
 }
 
@@ -204,10 +211,10 @@ async fn send(
     end: &EndTransaction,
     destinations: &[Destination],
 ) -> Vec<ErrorCode> {
-    let places: Vec<Place> = destinations.iter().map(|(place, _)| place.clone()).collect();
-    let failed = |error: ErrorCode| vec![error; places.len()];
+    let targets: Vec<TopicPartitionKey> = destinations.iter().map(|(key, _)| key.clone()).collect();
+    let failed = |error: ErrorCode| vec![error; targets.len()];
     let mut topics: Vec<WritableTxnMarkerTopic> = Vec::new();
-    for (name, index) in &places {
+    for (name, index) in &targets {
         match topics.last_mut().filter(|topic| topic.name == *name) {
             Some(topic) => topic.partition_indexes.push(*index),
             None => topics.push(WritableTxnMarkerTopic {
@@ -229,19 +236,19 @@ async fn send(
             .collect(),
     };
     let request = Request { markers: vec![marker] };
-    match ask_leader(&context.node, leader, &places, VERSION, &request).await {
-        Ok(answer) => {
-            let topics = answer.markers.into_iter().flat_map(|marker| marker.topics);
-            let told = topics.flat_map(|topic| {
+    match send_to_leader(&context.node, leader, &targets, VERSION, &request).await {
+        Ok(response) => {
+            let topics = response.markers.into_iter().flat_map(|marker| marker.topics);
+            let results = topics.flat_map(|topic| {
                 let partitions = topic.partitions.into_iter();
                 partitions.map(move |p| ((topic.name.clone(), p.partition_index), p.error_code))
             });
-            let told: HashMap<Place, i16> = told.collect();
-            let error_of = |place| {
-                let code = told.get(place).copied();
+            let results: HashMap<TopicPartitionKey, i16> = results.collect();
+            let error_of = |key| {
+                let code = results.get(key).copied();
                 code.and_then(ErrorCode::from_code).unwrap_or(ErrorCode::UnknownServerError)
             };
-            places.iter().map(error_of).collect()
+            targets.iter().map(error_of).collect()
         }
         Err(error) => failed(error),
     }
@@ -279,16 +286,20 @@ pub async fn write(
     destinations: &[Destination],
 ) -> Vec<ErrorCode> {
     // Start all writes before waiting for any of them.
-    let begin = |(place, fence): &Destination| {
-        begin_write(context, &EndTransaction { fence: *fence, ..*end }, place)
+    let start = |(key, fence): &Destination| {
+        start_write(context, &EndTransaction { fence: *fence, ..*end }, key)
     };
-    let writing: Vec<_> = together(|| destinations.iter().map(begin).collect());
+    let writing: Vec<_> = with_group_commit(|| destinations.iter().map(start).collect());
     let mut errors = Vec::with_capacity(destinations.len());
     for written in writing {
         let error = match written {
-            Ok(Writing::Log(committed)) => committed.await.unwrap_or(ErrorCode::KafkaStorageError),
-            Ok(Writing::Offsets(waiter)) => match parked(Ok(waiter)).await {
-                Ok(Answer::TransactionEnded(ended)) => ended.err().unwrap_or(ErrorCode::None),
+            Ok(PendingMarker::Log(committed)) => {
+                committed.await.unwrap_or(ErrorCode::KafkaStorageError)
+            }
+            Ok(PendingMarker::Offsets(waiter)) => match await_reply(Ok(waiter)).await {
+                Ok(GroupResponse::TransactionEnded(ended)) => {
+                    ended.err().unwrap_or(ErrorCode::None)
+                }
                 Ok(_) => ErrorCode::UnknownServerError,
                 Err(error) => as_leader(error),
             },
@@ -303,10 +314,10 @@ pub async fn write(
 }
 
 /// A marker that waits to be committed.
-enum Writing {
+enum PendingMarker {
     Log(oneshot::Receiver<ErrorCode>),
     /// A marker in `__consumer_offsets`, which goes through the group coordinator.
-    Offsets(oneshot::Receiver<Reply<Answer>>),
+    Offsets(oneshot::Receiver<Reply<GroupResponse>>),
 }
 
 /// Returns the log to append `end` to, if this broker is the marker's target and enough replicas are in sync.
@@ -331,17 +342,17 @@ pub(crate) fn log_for_marker<'a>(
     Ok((log, leadership))
 }
 
-fn begin_write(
+fn start_write(
     context: &TransactionContext,
     end: &EndTransaction,
-    (topic, index): &Place,
-) -> Result<Writing, ErrorCode> {
+    (topic, index): &TopicPartitionKey,
+) -> Result<PendingMarker, ErrorCode> {
     if watchdog::is_abandoned() {
         // The disk blocked an earlier marker, and the coordinator has retried all of them since.
         return Err(ErrorCode::NotLeaderOrFollower);
     }
     let topics = context.replicas.topics();
-    let Lookup::Here(partition) = topics.partition(topic, *index) else {
+    let HostedPartition::Local(partition) = topics.partition(topic, *index) else {
         return Err(ErrorCode::UnknownTopicOrPartition);
     };
     if end.producer_id < 0 || end.producer_epoch < 0 {
@@ -353,27 +364,27 @@ fn begin_write(
         // A rejected write would reload the shard, so check the marker against the log first.
         log.check_end_transaction(end).map_err(|error| error.error_code())?;
         let waiter = context.groups.end_transaction(*index, *end).map_err(as_leader)?;
-        return Ok(Writing::Offsets(waiter));
+        return Ok(PendingMarker::Offsets(waiter));
     }
-    let acks = partition.acks_of_coordinators(context.node.config().durability);
+    let acks = partition.coordinator_acks(context.node.config().durability);
     let now_ms = context.node.clock.wall_ms();
     let appended = partition.end_transaction(log, end, leadership.epoch, acks, now_ms);
     let appended = appended.map_err(|error| error.error_code())?;
     let (sender, committed) = oneshot::channel();
     if acks != RequiredAcks::All {
         let _ = sender.send(ErrorCode::None);
-        return Ok(Writing::Log(committed));
+        return Ok(PendingMarker::Log(committed));
     }
     let done =
-        surely_called(move |result: Option<Result<storage::Durable, storage::NotDurable>>| {
-            let _gone = sender.send(match result {
+        always_called(move |result: Option<Result<storage::Durable, storage::NotDurable>>| {
+            let _closed = sender.send(match result {
                 Some(Ok(_durable)) => ErrorCode::None,
                 Some(Err(error)) => error.error_code(),
                 None => ErrorCode::KafkaStorageError,
             });
         });
     log.when_committed(appended.last_offset + 1, leadership.epoch, Box::new(done));
-    Ok(Writing::Log(committed))
+    Ok(PendingMarker::Log(committed))
 }
 
 /// Maps a group coordinator error to the equivalent partition leader error.
@@ -391,7 +402,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_panic_leaves_nothing_undone_that_is_wanted() {
+    async fn panicked_task_is_retried_while_wanted() {
         for (is_wanted, expected) in [(true, 3), (false, 1)] {
             let tried = Arc::new(AtomicU32::new(0));
             let task = || {

@@ -14,7 +14,7 @@ const ID: &str = "t";
 const TIMEOUT_MS: i32 = 60_000;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_topic_is_made_and_timeouts_are_allowed_as_configured() {
+async fn state_topic_and_max_timeout_follow_config() {
     let node = TestNode::start(&[
         "transaction.state.log.num.partitions=3",
         "transaction.state.log.min.isr=2",
@@ -39,8 +39,8 @@ async fn the_topic_is_made_and_timeouts_are_allowed_as_configured() {
         producer_epoch: -1,
         ..Default::default()
     };
-    let answer = client.call(5, &init).await.unwrap();
-    assert_eq!(answer.error_code, ErrorCode::InvalidTransactionTimeout.code());
+    let response = client.call(5, &init).await.unwrap();
+    assert_eq!(response.error_code, ErrorCode::InvalidTransactionTimeout.code());
     init.transaction_timeout_ms = 5_000;
     // A single replica is enough, regardless of `transaction.state.log.min.isr`.
     assert_eq!(client.call(5, &init).await.unwrap().error_code, 0);
@@ -48,7 +48,7 @@ async fn the_topic_is_made_and_timeouts_are_allowed_as_configured() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offsets_of_a_fenced_producer_are_refused_and_their_group_goes_on() {
+async fn fenced_producer_offsets_are_rejected_without_reload() {
     let node = TestNode::start(&["offsets.topic.num.partitions=1"]).await;
     let address = Address::new("127.0.0.1", node.address().port());
     let client = Client::connect(address, ClientConfig::default());
@@ -96,8 +96,8 @@ async fn offsets_of_a_fenced_producer_are_refused_and_their_group_goes_on() {
         ..Default::default()
     };
     let commit = async || {
-        let answer = client.call(3, &commit).await.unwrap();
-        ErrorCode::from_code(answer.topics[0].partitions[0].error_code)
+        let response = client.call(3, &commit).await.unwrap();
+        ErrorCode::from_code(response.topics[0].partitions[0].error_code)
     };
     assert_eq!(commit().await, Some(ErrorCode::None));
     assert_eq!(client.call(5, &init).await.unwrap().error_code, 0);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_config::{AddPartitionsRetry, BrokerConfig};
-use broker_coordinator::transaction::event::Add;
+use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::machine::MARKER_WAIT_MS;
 use broker_coordinator::transaction::state::Partitions;
 use controller::image::features::TRANSACTION_VERSION;
@@ -22,20 +22,20 @@ use protocol_codec::{ErrorCode, StrBytes};
 use storage::Verification;
 use tokio::time::{Instant, sleep};
 
-use crate::links::ask_leader;
+use crate::links::send_to_leader;
 use crate::transaction::context::TransactionContext;
 
 /// The AddPartitionsToTxn version between brokers.
 const VERSION: i16 = 5;
 
 /// The initial backoff before a retry.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
+const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(5);
 /// The backoff doubles up to this limit.
-const PAUSE_MAX: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(200);
 
 /// The maximum number of verifications per request. Another is needed when a marker arrives between the verification
 /// and the append.
-pub const ASKED_MAX: usize = 5;
+pub const VERIFICATIONS_MAX: usize = 5;
 
 /// The version thresholds of an API that writes in transactions.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +49,7 @@ pub struct TransactionalApi {
 impl TransactionalApi {
     /// Returns a request's initial verification state. The config can disable verification for clients that add
     /// partitions themselves.
-    pub fn unasked(self, version: i16, config: &BrokerConfig) -> Verification {
+    pub fn initial_verification(self, version: i16, config: &BrokerConfig) -> Verification {
         if version >= self.adds_from || config.transactions.partition_verification {
             Verification::Missing
         } else {
@@ -58,8 +58,8 @@ impl TransactionalApi {
     }
 
     /// Returns the check that a request of this version needs.
-    pub fn question(self, version: i16) -> Question {
-        if version >= self.adds_from { Question::Add } else { Question::Verify }
+    pub fn mode(self, version: i16) -> VerificationMode {
+        if version >= self.adds_from { VerificationMode::Add } else { VerificationMode::Verify }
     }
 
     /// Returns the error for a partition that is not in the client's transaction.
@@ -74,7 +74,7 @@ impl TransactionalApi {
 
 /// The operation that a leader requests from the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Question {
+pub enum VerificationMode {
     /// Checks that the partitions are in the producer's transaction.
     Verify,
     /// Adds the partitions to the transaction.
@@ -85,15 +85,15 @@ pub enum Question {
 ///
 /// # Errors
 /// The producer is unknown or fenced, or the coordinator is unavailable or still busy after the timeout.
-pub async fn ask(
+pub async fn verify(
     context: &TransactionContext,
-    question: Question,
-    asked: Add,
+    mode: VerificationMode,
+    add: AddPartitions,
 ) -> Result<Partitions, ErrorCode> {
     let config = context.node.config().coordinators.add_partitions;
-    let attempt = || ask_once(context, question, asked.clone());
-    let answer = retry(config, attempt, |error| passes(context, &asked, error)).await;
-    answer.map_err(|error| match error {
+    let attempt = || verify_once(context, mode, add.clone());
+    let result = retry(config, attempt, |error| is_transient(context, &add, error)).await;
+    result.map_err(|error| match error {
         // Unlike `PRODUCER_FENCED`, this error lets the producer recover with a new epoch.
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
         error => error,
@@ -108,54 +108,55 @@ async fn retry<F: Future<Output = Result<Partitions, ErrorCode>>>(
 ) -> Result<Partitions, ErrorCode> {
     let timeout = config.timeout.unwrap_or(Duration::from_millis(MARKER_WAIT_MS.unsigned_abs()));
     let deadline = Instant::now() + timeout;
-    let mut pause = config.backoff.unwrap_or(PAUSE_MIN);
+    let mut backoff = config.backoff.unwrap_or(RETRY_BACKOFF_MIN);
     loop {
         match attempt().await {
-            Err(error) if is_retriable(error) && Instant::now() + pause <= deadline => {}
-            answer => return answer,
+            Err(error) if is_retriable(error) && Instant::now() + backoff <= deadline => {}
+            result => return result,
         }
-        sleep(pause).await;
-        pause = config.backoff.unwrap_or((pause * 2).min(PAUSE_MAX));
+        sleep(backoff).await;
+        backoff = config.backoff.unwrap_or((backoff * 2).min(RETRY_BACKOFF_MAX));
     }
 }
 
 /// Returns whether the error is transient: the previous transaction is completing, or the coordinator's metadata lacks
 /// a new topic.
-fn passes(context: &TransactionContext, asked: &Add, error: ErrorCode) -> bool {
+fn is_transient(context: &TransactionContext, add: &AddPartitions, error: ErrorCode) -> bool {
     let image = context.node.image();
     let is_known = |topic: &StrBytes| image.topics.by_name(topic).is_some();
     match error {
         ErrorCode::ConcurrentTransactions => true,
-        ErrorCode::UnknownTopicOrPartition => asked.partitions.keys().all(is_known),
+        ErrorCode::UnknownTopicOrPartition => add.partitions.keys().all(is_known),
         _ => false,
     }
 }
 
-async fn ask_once(
+async fn verify_once(
     context: &TransactionContext,
-    question: Question,
-    asked: Add,
+    mode: VerificationMode,
+    add: AddPartitions,
 ) -> Result<Partitions, ErrorCode> {
-    let index = context.transactions.partition_for(&asked.transactional_id);
+    let index = context.transactions.partition_for(&add.transactional_id);
     let image = context.node.image();
     let topic = image.topics.by_name(TRANSACTION_STATE_TOPIC);
     let leader = topic.and_then(|topic| topic.partition(index)).map(|partition| partition.leader);
     match leader.filter(|leader| *leader >= 0) {
         None => Err(ErrorCode::CoordinatorNotAvailable),
-        Some(leader) if leader == context.node.node_id => match question {
-            Question::Verify => context.transactions.missing(asked).await,
+        Some(leader) if leader == context.node.node_id => match mode {
+            VerificationMode::Verify => context.transactions.missing(add).await,
             // Waiting in the coordinator could exceed the timeout of the caller's retry loop.
-            Question::Add => added(context.transactions.add_now(asked).await),
+            VerificationMode::Add => added(context.transactions.add_now(add).await),
         },
         // As in Kafka, a write that cannot be verified is accepted.
-        Some(leader) if question == Question::Verify && !verifies(context, leader) => {
+        Some(leader) if mode == VerificationMode::Verify && !verifies(context, leader) => {
             Ok(Partitions::new())
         }
         Some(leader) => {
-            let places = [(TRANSACTION_STATE_TOPIC.into(), index)];
-            let request = request(question, &asked);
-            let answer = ask_leader(&context.node, leader, &places, VERSION, &request).await?;
-            missing(asked.partitions, answer)
+            let targets = [(TRANSACTION_STATE_TOPIC.into(), index)];
+            let request = request(mode, &add);
+            let response =
+                send_to_leader(&context.node, leader, &targets, VERSION, &request).await?;
+            missing(add.partitions, response)
         }
     }
 }
@@ -164,21 +165,21 @@ async fn ask_once(
 fn verifies(context: &TransactionContext, id: i32) -> bool {
     let image = context.node.image();
     let registration = image.brokers.get(id);
-    registration.is_none_or(|of| of.features.iter().any(|one| *one.name == *TRANSACTION_VERSION))
+    registration.is_none_or(|of| of.features.iter().any(|item| *item.name == *TRANSACTION_VERSION))
 }
 
 /// Handles a remote leader's request at the local coordinator. Returns the partitions that are not in the transaction.
 ///
 /// # Errors
 /// The producer is unknown or fenced, or the coordinator is busy or unavailable.
-pub async fn answer(
+pub async fn handle_remote(
     context: &TransactionContext,
-    question: Question,
-    asked: Add,
+    mode: VerificationMode,
+    add: AddPartitions,
 ) -> Result<Partitions, ErrorCode> {
-    match question {
-        Question::Verify => context.transactions.missing(asked).await,
-        Question::Add => added(context.transactions.add_now(asked).await),
+    match mode {
+        VerificationMode::Verify => context.transactions.missing(add).await,
+        VerificationMode::Add => added(context.transactions.add_now(add).await),
     }
 }
 
@@ -186,32 +187,32 @@ fn added(error: ErrorCode) -> Result<Partitions, ErrorCode> {
     if error == ErrorCode::None { Ok(Partitions::new()) } else { Err(error) }
 }
 
-fn request(question: Question, asked: &Add) -> Request {
-    let topics = asked.partitions.iter().map(|(name, partitions)| AddPartitionsToTxnTopic {
+fn request(mode: VerificationMode, add: &AddPartitions) -> Request {
+    let topics = add.partitions.iter().map(|(name, partitions)| AddPartitionsToTxnTopic {
         name: name.clone(),
         partitions: partitions.iter().copied().collect(),
     });
     let transaction = AddPartitionsToTxnTransaction {
-        transactional_id: asked.transactional_id.clone(),
-        producer_id: asked.producer.id,
-        producer_epoch: asked.producer.epoch,
-        verify_only: question == Question::Verify,
+        transactional_id: add.transactional_id.clone(),
+        producer_id: add.producer.id,
+        producer_epoch: add.producer.epoch,
+        verify_only: mode == VerificationMode::Verify,
         topics: topics.collect(),
     };
     Request { transactions: vec![transaction], ..Default::default() }
 }
 
 /// Returns the requested partitions that the response does not confirm.
-fn missing(mut asked: Partitions, answer: Response) -> Result<Partitions, ErrorCode> {
+fn missing(mut unconfirmed: Partitions, response: Response) -> Result<Partitions, ErrorCode> {
     let error = |code| match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
         ErrorCode::None => Ok(true),
         ErrorCode::TransactionAbortable => Ok(false),
         error => Err(error),
     };
-    error(answer.error_code)?;
+    error(response.error_code)?;
     let mut is_untried = false;
-    for topic in answer.results_by_transaction.into_iter().flat_map(|one| one.topic_results) {
-        let Some(partitions) = asked.get_mut(&topic.name) else { continue };
+    for topic in response.results_by_transaction.into_iter().flat_map(|item| item.topic_results) {
+        let Some(partitions) = unconfirmed.get_mut(&topic.name) else { continue };
         for result in topic.results_by_partition {
             match error(result.partition_error_code) {
                 Ok(true) => _ = partitions.remove(&result.partition_index),
@@ -225,8 +226,8 @@ fn missing(mut asked: Partitions, answer: Response) -> Result<Partitions, ErrorC
     if is_untried {
         return Err(ErrorCode::OperationNotAttempted);
     }
-    asked.retain(|_, partitions| !partitions.is_empty());
-    Ok(asked)
+    unconfirmed.retain(|_, partitions| !partitions.is_empty());
+    Ok(unconfirmed)
 }
 
 #[cfg(test)]
@@ -241,7 +242,7 @@ mod tests {
     use broker_config::Sources;
 
     /// Builds a response with one partition per topic.
-    fn answer(errors: &[(&'static str, ErrorCode)]) -> Response {
+    fn response(errors: &[(&'static str, ErrorCode)]) -> Response {
         let of_topic = |(name, error): &(&'static str, ErrorCode)| AddPartitionsToTxnTopicResult {
             name: (*name).into(),
             results_by_partition: vec![AddPartitionsToTxnPartitionResult {
@@ -255,15 +256,15 @@ mod tests {
     }
 
     #[test]
-    fn why_a_partition_is_refused_counts_more_than_that_others_were_not_tried() {
+    fn actual_error_wins_over_not_attempted() {
         let untried = ("a", ErrorCode::OperationNotAttempted);
         let unknown = ("z", ErrorCode::UnknownTopicOrPartition);
-        let asked = Partitions::from(["a", "z"].map(|name| (name.into(), BTreeSet::from([0]))));
+        let requested = Partitions::from(["a", "z"].map(|name| (name.into(), BTreeSet::from([0]))));
         for errors in [[untried, unknown], [unknown, untried]] {
-            let missing = missing(asked.clone(), answer(&errors));
+            let missing = missing(requested.clone(), response(&errors));
             assert_eq!(missing, Err(ErrorCode::UnknownTopicOrPartition));
         }
-        let confirmed = missing(asked.clone(), answer(&[("a", ErrorCode::None)]));
+        let confirmed = missing(requested.clone(), response(&[("a", ErrorCode::None)]));
         assert_eq!(confirmed, Ok(Partitions::from([("z".into(), BTreeSet::from([0]))])));
     }
 

@@ -9,7 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_security::tls::{NoPrincipal, explain, hide_invalid_server_name};
+use broker_security::tls::{PrincipalError, explain, hide_invalid_server_name};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::UnbufferedServerConnection;
@@ -22,8 +22,8 @@ use tokio::time::timeout;
 use super::TlsStream;
 use super::session::Session;
 use crate::foreign;
-use crate::foreign::Foreign;
-use crate::strangers::{PATIENCE, Patience};
+use crate::foreign::WrongProtocol;
+use crate::strangers::{AUTH_TIMEOUT, AuthDeadline};
 
 /// The read size during the handshake. Most flights are smaller.
 const READ_BYTES: usize = 4 << 10;
@@ -32,35 +32,35 @@ const READ_BYTES: usize = 4 << 10;
 const SENT_BYTES_MAX: usize = 64 << 10;
 
 /// How long to wait for a rejected peer to read the alert.
-const PARTING_TIME: Duration = Duration::from_secs(1);
+const ALERT_LINGER: Duration = Duration::from_secs(1);
 
 /// The reason why a TLS handshake failed.
 #[derive(Debug, thiserror::Error)]
 pub enum HandshakeError {
     #[error("{}", .0.advice())]
-    Foreign(Foreign),
+    WrongProtocol(WrongProtocol),
     #[error("the peer closed the connection during the TLS handshake")]
     Closed,
-    #[error("the TLS handshake timed out after {} s", PATIENCE.as_secs())]
-    Late,
+    #[error("the TLS handshake timed out after {} s", AUTH_TIMEOUT.as_secs())]
+    Timeout,
     #[error("the TLS handshake is longer than {SENT_BYTES_MAX} bytes")]
     TooLong,
     /// Holds a description for the operator.
     #[error("SSL handshake failed: {0}")]
     Refused(String),
     #[error(transparent)]
-    Principal(#[from] NoPrincipal),
+    Principal(#[from] PrincipalError),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
 impl HandshakeError {
     /// Returns whether the peer was rejected, as opposed to just disconnecting like a load balancer's health check.
-    pub fn is_of_peer(&self) -> bool {
+    pub fn is_rejection(&self) -> bool {
         match self {
             Self::Closed | Self::Io(_) => false,
-            Self::Foreign(_)
-            | Self::Late
+            Self::WrongProtocol(_)
+            | Self::Timeout
             | Self::TooLong
             | Self::Principal(_)
             | Self::Refused(_) => true,
@@ -70,9 +70,9 @@ impl HandshakeError {
 
 /// Limits the concurrent handshakes of one listener.
 #[derive(Debug)]
-pub struct Handshakes(Semaphore);
+pub struct HandshakeLimiter(Semaphore);
 
-impl Default for Handshakes {
+impl Default for HandshakeLimiter {
     /// Allows handshakes to use half of the CPU cores.
     fn default() -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
@@ -80,7 +80,7 @@ impl Default for Handshakes {
     }
 }
 
-impl Handshakes {
+impl HandshakeLimiter {
     /// Blocks all handshakes until the permit is dropped.
     #[cfg(test)]
     pub(super) fn take_all(&self) -> tokio::sync::SemaphorePermit<'_> {
@@ -97,21 +97,21 @@ impl TlsStream {
     pub async fn accept(
         socket: TcpStream,
         config: impl FnOnce() -> Arc<ServerConfig>,
-        handshakes: &Handshakes,
-        patience: &mut Patience,
+        handshakes: &HandshakeLimiter,
+        auth_deadline: &mut AuthDeadline,
     ) -> Result<Self, HandshakeError> {
-        wait(patience, socket.readable()).await?;
+        wait(auth_deadline, socket.readable()).await?;
         // Allocate the session only after the client has sent something.
         let session = UnbufferedServerConnection::new(config()).map_err(io::Error::other)?;
         let mut stream = Self::new(socket, Session::Server(session));
-        stream.receive(patience).await?;
-        if let Some(foreign) = foreign::instead_of_tls(&stream.received) {
-            if foreign == Foreign::Http {
-                let _ = stream.socket.try_write(foreign::HTTP_ANSWER);
+        stream.receive(auth_deadline).await?;
+        if let Some(protocol) = foreign::detect_non_tls(&stream.received) {
+            if protocol == WrongProtocol::Http {
+                let _ = stream.socket.try_write(foreign::HTTP_RESPONSE);
             }
-            return Err(HandshakeError::Foreign(foreign));
+            return Err(HandshakeError::WrongProtocol(protocol));
         }
-        stream.shake_hands(patience, Some(handshakes)).await?;
+        stream.handshake(auth_deadline, Some(handshakes)).await?;
         Ok(stream)
     }
 
@@ -126,7 +126,7 @@ impl TlsStream {
     ) -> Result<Self, HandshakeError> {
         let session = UnbufferedClientConnection::new(config, name).map_err(io::Error::other)?;
         let mut stream = Self::new(socket, Session::Client(session));
-        stream.shake_hands(&mut Patience::default(), None).await?;
+        stream.handshake(&mut AuthDeadline::default(), None).await?;
         Ok(stream)
     }
 
@@ -135,36 +135,36 @@ impl TlsStream {
         self.session.peer_certificates()
     }
 
-    async fn shake_hands(
+    async fn handshake(
         &mut self,
-        patience: &mut Patience,
-        handshakes: Option<&Handshakes>,
+        auth_deadline: &mut AuthDeadline,
+        handshakes: Option<&HandshakeLimiter>,
     ) -> Result<(), HandshakeError> {
         let mut sent = self.received.len();
         loop {
-            let went_on = {
+            let result = {
                 // The semaphore is never closed. If it were, handshakes would merely be unlimited.
                 let _turn = match handshakes {
                     Some(handshakes) => handshakes.0.acquire().await.ok(),
                     None => None,
                 };
-                self.go_on()
+                self.process_received()
             };
-            if let Err(error) = went_on {
-                self.say_goodbye();
-                self.part().await;
+            if let Err(error) = result {
+                self.send_close_notify();
+                self.linger().await;
                 return Err(refused(&error));
             }
             while !self.flush()? {
-                wait(patience, self.socket.writable()).await?;
+                wait(auth_deadline, self.socket.writable()).await?;
             }
             if !self.session.is_handshaking() {
                 return Ok(());
             }
-            if self.peer_has_ended {
+            if self.peer_has_closed {
                 return Err(HandshakeError::Closed);
             }
-            sent += self.receive(patience).await?;
+            sent += self.receive(auth_deadline).await?;
             if sent > SENT_BYTES_MAX {
                 return Err(HandshakeError::TooLong);
             }
@@ -173,8 +173,8 @@ impl TlsStream {
 
     /// Drains the socket so that the peer gets the alert. Closing with unread data would reset the connection and
     /// discard it.
-    async fn part(&mut self) {
-        let listen = async {
+    async fn linger(&mut self) {
+        let drain = async {
             self.socket.shutdown().await?;
             // Allocate on the heap, because an array would enlarge the future of every connection.
             let mut rest = vec![0; READ_BYTES];
@@ -182,23 +182,23 @@ impl TlsStream {
             io::Result::Ok(())
         };
         // The peer may already have disconnected.
-        let _ended = timeout(PARTING_TIME, listen).await;
+        let _ended = timeout(ALERT_LINGER, drain).await;
     }
 
     /// Processes the received handshake bytes.
-    fn go_on(&mut self) -> io::Result<()> {
+    fn process_received(&mut self) -> io::Result<()> {
         let mut received = std::mem::take(&mut self.received);
         if matches!(self.session, Session::Server(_)) {
             hide_invalid_server_name(&mut received);
         }
-        self.open(&mut received, &mut ReadBuf::new(&mut []))
+        self.decrypt(&mut received, &mut ReadBuf::new(&mut []))
     }
 
     /// Waits for more bytes.
-    async fn receive(&mut self, patience: &mut Patience) -> Result<usize, HandshakeError> {
+    async fn receive(&mut self, auth_deadline: &mut AuthDeadline) -> Result<usize, HandshakeError> {
         self.received.reserve(READ_BYTES);
         loop {
-            wait(patience, self.socket.readable()).await?;
+            wait(auth_deadline, self.socket.readable()).await?;
             match self.socket.try_read_buf(&mut self.received) {
                 Ok(0) => return Err(HandshakeError::Closed),
                 Ok(bytes) => return Ok(bytes),
@@ -210,13 +210,13 @@ impl TlsStream {
 }
 
 async fn wait(
-    patience: &mut Patience,
+    auth_deadline: &mut AuthDeadline,
     peer: impl Future<Output = io::Result<()>>,
 ) -> Result<(), HandshakeError> {
-    Ok(patience.wait_for(peer).await.ok_or(HandshakeError::Late)??)
+    Ok(auth_deadline.wait_for(peer).await.ok_or(HandshakeError::Timeout)??)
 }
 
 fn refused(error: &io::Error) -> HandshakeError {
-    let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref());
-    HandshakeError::Refused(of_tls.map_or_else(|| error.to_string(), explain))
+    let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref());
+    HandshakeError::Refused(tls_error.map_or_else(|| error.to_string(), explain))
 }

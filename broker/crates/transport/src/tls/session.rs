@@ -16,7 +16,7 @@ pub(super) enum Session {
 }
 
 /// The destination of plaintext: the reader's buffer until it is full, and then an overflow buffer.
-pub(super) struct Opened<'a, 'b> {
+pub(super) struct PlaintextSink<'a, 'b> {
     pub(super) into: &'a mut ReadBuf<'b>,
     pub(super) rest: &'a mut BytesMut,
 }
@@ -27,28 +27,28 @@ pub(super) enum Outgoing<'a> {
     Nothing,
     Data(&'a [u8]),
     /// A `close_notify` alert.
-    Goodbye,
+    CloseNotify,
 }
 
 /// The action that one step performed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Did {
+pub(super) enum TlsAction {
     /// Application data was decrypted.
-    Open,
+    Decrypted,
     /// A protocol message was queued.
-    Queue,
+    Queued,
     /// The [`Outgoing`] data was encrypted into this many bytes.
-    Seal(usize),
+    Encrypted(usize),
     /// More input is needed.
-    Nothing,
+    Blocked,
     /// The peer sent `close_notify`.
-    End,
+    PeerClosed,
 }
 
 /// The result of one step: the number of input bytes consumed, and the action.
-pub(super) struct Step {
+pub(super) struct TlsStep {
     pub(super) used: usize,
-    pub(super) did: io::Result<Did>,
+    pub(super) action: io::Result<TlsAction>,
 }
 
 impl Session {
@@ -57,19 +57,19 @@ impl Session {
     pub(super) fn step(
         &mut self,
         received: &mut [u8],
-        opened: &mut Opened<'_, '_>,
+        plaintext: &mut PlaintextSink<'_, '_>,
         queued: &mut BytesMut,
         outgoing: Outgoing<'_>,
-        sealed: &mut [u8],
-    ) -> Step {
+        ciphertext: &mut [u8],
+    ) -> TlsStep {
         match self {
             Self::Client(client) => {
                 let status = client.process_tls_records(received);
-                follow(status, opened, queued, outgoing, sealed)
+                handle_status(status, plaintext, queued, outgoing, ciphertext)
             }
             Self::Server(server) => {
                 let status = server.process_tls_records(received);
-                follow(status, opened, queued, outgoing, sealed)
+                handle_status(status, plaintext, queued, outgoing, ciphertext)
             }
         }
     }
@@ -91,55 +91,55 @@ impl Session {
     }
 }
 
-fn follow<Data>(
+fn handle_status<Data>(
     status: UnbufferedStatus<'_, '_, Data>,
-    opened: &mut Opened<'_, '_>,
+    plaintext: &mut PlaintextSink<'_, '_>,
     queued: &mut BytesMut,
     outgoing: Outgoing<'_>,
-    sealed: &mut [u8],
-) -> Step {
+    ciphertext: &mut [u8],
+) -> TlsStep {
     let mut used = status.discard;
     let state = match status.state {
         Ok(state) => state,
-        Err(error) => return Step { used, did: Err(invalid(error)) },
+        Err(error) => return TlsStep { used, action: Err(invalid(error)) },
     };
-    let did = match state {
+    let action = match state {
         ConnectionState::ReadTraffic(mut traffic) => {
-            let mut did = Ok(Did::Open);
+            let mut action = Ok(TlsAction::Decrypted);
             while let Some(record) = traffic.next_record() {
                 match record {
                     Ok(record) => {
                         used += record.discard;
-                        opened.put(record.payload);
+                        plaintext.put(record.payload);
                     }
-                    Err(error) => did = Err(invalid(error)),
+                    Err(error) => action = Err(invalid(error)),
                 }
             }
-            did
+            action
         }
         ConnectionState::EncodeTlsData(mut message) => {
-            encode(queued, |buffer| message.encode(buffer)).map(|()| Did::Queue)
+            encode(queued, |buffer| message.encode(buffer)).map(|()| TlsAction::Queued)
         }
         ConnectionState::TransmitTlsData(transmit) => {
             // The message is already in `queued`, ahead of any later data.
             transmit.done();
-            Ok(Did::Queue)
+            Ok(TlsAction::Queued)
         }
         ConnectionState::WriteTraffic(mut traffic) => match outgoing {
-            Outgoing::Nothing => Ok(Did::Nothing),
-            Outgoing::Data(plain) => encrypted(traffic.encrypt(plain, sealed)),
-            Outgoing::Goodbye => encrypted(traffic.queue_close_notify(sealed)),
+            Outgoing::Nothing => Ok(TlsAction::Blocked),
+            Outgoing::Data(plain) => encrypted(traffic.encrypt(plain, ciphertext)),
+            Outgoing::CloseNotify => encrypted(traffic.queue_close_notify(ciphertext)),
         },
-        ConnectionState::BlockedHandshake => Ok(Did::Nothing),
-        ConnectionState::PeerClosed | ConnectionState::Closed => Ok(Did::End),
+        ConnectionState::BlockedHandshake => Ok(TlsAction::Blocked),
+        ConnectionState::PeerClosed | ConnectionState::Closed => Ok(TlsAction::PeerClosed),
         // Early data is never accepted: it can be replayed.
         _ => Err(io::ErrorKind::InvalidData.into()),
     };
-    Step { used, did }
+    TlsStep { used, action }
 }
 
-fn encrypted(written: Result<usize, EncryptError>) -> io::Result<Did> {
-    written.map(Did::Seal).map_err(io::Error::other)
+fn encrypted(written: Result<usize, EncryptError>) -> io::Result<TlsAction> {
+    written.map(TlsAction::Encrypted).map_err(io::Error::other)
 }
 
 /// Appends a message to `queued`. A first call with an empty buffer determines its size.
@@ -162,7 +162,7 @@ fn invalid(error: rustls::Error) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
-impl Opened<'_, '_> {
+impl PlaintextSink<'_, '_> {
     fn put(&mut self, bytes: &[u8]) {
         let fitting = if self.rest.is_empty() { self.into.remaining() } else { 0 };
         let (now, later) = bytes.split_at(bytes.len().min(fitting));

@@ -13,10 +13,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use super::handshake::{HandshakeError, Handshakes};
+use super::handshake::{HandshakeError, HandshakeLimiter};
 use super::*;
 use crate::output::Output;
-use crate::strangers::Patience;
+use crate::strangers::AuthDeadline;
 use crate::stream::Transport;
 
 /// Returns a server config and a client config that trusts it.
@@ -27,7 +27,7 @@ fn configs(version: &'static SupportedProtocolVersion) -> (Arc<ServerConfig>, Ar
 /// Returns configs in which the client has no certificate. The server can require one.
 fn configured(
     version: &'static SupportedProtocolVersion,
-    is_asked: bool,
+    requires_certificate: bool,
 ) -> (Arc<ServerConfig>, Arc<ClientConfig>) {
     let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     let certificate = own.cert.der().clone();
@@ -37,7 +37,7 @@ fn configured(
     roots.add(certificate.clone()).unwrap();
     let trusted = Arc::new(roots.clone());
     let clients = WebPkiClientVerifier::builder_with_provider(trusted, provider.clone());
-    let clients = if is_asked { clients } else { clients.allow_unauthenticated() };
+    let clients = if requires_certificate { clients } else { clients.allow_unauthenticated() };
     let server = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[version])
         .unwrap()
@@ -63,16 +63,16 @@ async fn sockets() -> (TcpStream, TcpStream) {
 async fn accept(
     server: TcpStream,
     config: Arc<ServerConfig>,
-    handshakes: &Handshakes,
+    handshakes: &HandshakeLimiter,
 ) -> Result<TlsStream, HandshakeError> {
-    TlsStream::accept(server, || config, handshakes, &mut Patience::default()).await
+    TlsStream::accept(server, || config, handshakes, &mut AuthDeadline::default()).await
 }
 
 /// Returns a client and a server that have completed the handshake.
 async fn pair(version: &'static SupportedProtocolVersion) -> (Transport, Transport) {
     let ((server_config, client_config), (client, server)) = (configs(version), sockets().await);
     let name = ServerName::try_from("localhost").unwrap();
-    let handshakes = Handshakes::default();
+    let handshakes = HandshakeLimiter::default();
     let (client, server) = tokio::join!(
         TlsStream::connect(client, client_config, name),
         accept(server, server_config, &handshakes)
@@ -89,7 +89,7 @@ async fn send(bytes: Vec<u8>, to: &mut Transport) {
 }
 
 #[tokio::test]
-async fn what_is_sent_arrives_in_either_direction() {
+async fn transfers_data_in_both_directions() {
     for version in [&TLS12, &TLS13] {
         let (mut client, mut server) = pair(version).await;
         for len in [1, 4096, 16 << 10, (16 << 10) + 1, 5_000_000] {
@@ -118,22 +118,22 @@ async fn an_idle_connection_keeps_no_buffers() {
     server.read_exact(&mut vec![0; 100_000]).await.unwrap();
     for end in [client, server] {
         let Transport::Tls(tls) = end else { panic!("it is encrypted") };
-        let kept = [&tls.received, &tls.opened, &tls.sealed].map(BytesMut::capacity);
+        let kept = [&tls.received, &tls.decrypted, &tls.unsent].map(BytesMut::capacity);
         assert_eq!(kept, [0; 3]);
     }
 }
 
 #[tokio::test]
-async fn the_end_is_said() {
+async fn sends_close_notify() {
     let (mut client, mut server) = pair(&TLS13).await;
-    client.say_goodbye();
+    client.send_close_notify();
     assert_eq!(server.read(&mut [0; 10]).await.unwrap(), 0);
     let Transport::Tls(tls) = &server else { panic!("it is encrypted") };
-    assert!(tls.peer_has_ended, "close_notify must have been received");
+    assert!(tls.peer_has_closed, "close_notify must have been received");
 }
 
 #[tokio::test]
-async fn a_changed_record_is_refused() {
+async fn rejects_forged_record() {
     let (client, mut server) = pair(&TLS13).await;
     let mut forged = vec![0x17, 3, 3, 0, 40];
     forged.extend([7; 40]);
@@ -143,34 +143,34 @@ async fn a_changed_record_is_refused() {
 }
 
 /// Returns the handshake error for a client that sends `first`.
-async fn meet(first: &[u8]) -> (HandshakeError, TcpStream) {
+async fn handshake_error(first: &[u8]) -> (HandshakeError, TcpStream) {
     let ((config, _), (mut client, server)) = (configs(&TLS13), sockets().await);
     client.write_all(first).await.unwrap();
-    let handshakes = Handshakes::default();
-    let refused = accept(server, config, &handshakes).await;
-    (refused.unwrap_err(), client)
+    let handshakes = HandshakeLimiter::default();
+    let result = accept(server, config, &handshakes).await;
+    (result.unwrap_err(), client)
 }
 
 #[tokio::test]
-async fn strangers_are_told_apart() {
-    let (error, _) = meet(&[0, 0, 0, 35, 0, 18]).await;
+async fn detects_wrong_protocols() {
+    let (error, _) = handshake_error(&[0, 0, 0, 35, 0, 18]).await;
     assert!(error.to_string().contains("security.protocol=SSL"), "{error}");
-    let (error, mut browser) = meet(b"GET / HTTP/1.1\r\n\r\n").await;
+    let (error, mut browser) = handshake_error(b"GET / HTTP/1.1\r\n\r\n").await;
     assert!(error.to_string().contains("HTTP"), "{error}");
-    let mut said = String::new();
-    browser.read_to_string(&mut said).await.unwrap();
-    assert!(said.starts_with("HTTP/1.1 400"), "{said}");
-    let (error, mut client) = meet(&[0x16, 3, 1, 0, 4, 1, 0, 0, 0]).await;
+    let mut response = String::new();
+    browser.read_to_string(&mut response).await.unwrap();
+    assert!(response.starts_with("HTTP/1.1 400"), "{response}");
+    let (error, mut client) = handshake_error(&[0x16, 3, 1, 0, 4, 1, 0, 0, 0]).await;
     assert!(matches!(error, HandshakeError::Refused(_)), "{error}");
     assert_eq!(client.read_u8().await.unwrap(), 21, "expected an alert record");
 }
 
 /// With TLS 1.3, a client sends requests before it learns that a certificate was required.
 #[tokio::test]
-async fn who_is_refused_hears_why_whatever_he_has_sent() {
+async fn rejected_client_gets_alert_despite_unread_data() {
     let ((server_config, client_config), (client, server)) =
         (configured(&TLS13, true), sockets().await);
-    let handshakes = Handshakes::default();
+    let handshakes = HandshakeLimiter::default();
     let name = ServerName::try_from("localhost").unwrap();
     let client = async {
         let connected = TlsStream::connect(client, client_config, name).await.unwrap();
@@ -179,13 +179,13 @@ async fn who_is_refused_hears_why_whatever_he_has_sent() {
         client.read(&mut [0; 10]).await.unwrap_err().to_string()
     };
     let accepted = accept(server, server_config, &handshakes);
-    let (accepted, heard) = tokio::join!(accepted, client);
+    let (accepted, error) = tokio::join!(accepted, client);
     assert!(matches!(accepted, Err(HandshakeError::Refused(_))));
-    assert!(heard.contains("CertificateRequired"), "{heard}");
+    assert!(error.contains("CertificateRequired"), "{error}");
 }
 
 #[tokio::test]
-async fn an_endless_handshake_is_not_kept() {
+async fn rejects_oversized_handshake() {
     // A ClientHello of 16 MiB minus one byte, split into records.
     let mut endless = vec![0x16, 3, 1, 0x40, 0, 1, 0xff, 0xff, 0xff];
     endless.resize(5 + (16 << 10), 0);
@@ -193,14 +193,14 @@ async fn an_endless_handshake_is_not_kept() {
     for _ in 0..8 {
         endless.extend(&record);
     }
-    let (error, _) = meet(&endless).await;
+    let (error, _) = handshake_error(&endless).await;
     assert!(matches!(error, HandshakeError::TooLong | HandshakeError::Refused(_)), "{error}");
 }
 
 #[tokio::test]
-async fn only_the_time_that_the_client_takes_counts() {
+async fn handshake_timeout_counts_only_client_time() {
     let ((server_config, client_config), (mut client, server)) = (configs(&TLS13), sockets().await);
-    let handshakes = Handshakes::default();
+    let handshakes = HandshakeLimiter::default();
     let name = ServerName::try_from("localhost").unwrap();
     // The client sends a ClientHello and closes, so the handshake ends as soon as the server waits for it.
     let mut hello = Vec::new();
@@ -217,17 +217,17 @@ async fn only_the_time_that_the_client_takes_counts() {
     assert!(matches!(accepted, Err(HandshakeError::Closed)));
 
     let ((config, _), (_silent, server)) = (configs(&TLS13), sockets().await);
-    let refused = accept(server, config, &handshakes).await;
-    assert!(matches!(refused, Err(HandshakeError::Late)));
+    let result = accept(server, config, &handshakes).await;
+    assert!(matches!(result, Err(HandshakeError::Timeout)));
 
     // Time spent in the handshake is deducted from the time left for SASL.
     let ((config, _), (slow, server)) = (configs(&TLS13), sockets().await);
-    let mut patience = Patience::default();
-    let accepted = TlsStream::accept(server, || config, &handshakes, &mut patience);
+    let mut auth_deadline = AuthDeadline::default();
+    let accepted = TlsStream::accept(server, || config, &handshakes, &mut auth_deadline);
     let (accepted, ()) = tokio::join!(accepted, async {
         sleep(Duration::from_secs(6)).await;
         drop(slow);
     });
     assert!(matches!(accepted, Err(HandshakeError::Closed)));
-    assert_eq!(patience.wait_for(sleep(Duration::from_secs(5))).await, None);
+    assert_eq!(auth_deadline.wait_for(sleep(Duration::from_secs(5))).await, None);
 }

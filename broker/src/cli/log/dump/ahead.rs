@@ -6,57 +6,62 @@ use std::sync::Arc;
 
 use storage::files::dir_lock;
 use storage::fs::{Fs, RealFs};
-use storage::journal::pending::Pending;
+use storage::journal::pending::ReplayView;
 use storage::{JournalError, TopicPartition};
 
-use super::batches::{self, Source};
-use super::{Decoder, Dump, Failed};
+use super::batches::{self, BatchSource};
+use super::{Decoder, DumpError, DumpWriter};
 
 /// Caches the last journal read, because the files of one command are usually in one log directory.
 #[derive(Debug, Default)]
-pub(super) struct Journals {
-    last: Option<(PathBuf, Result<Pending, JournalError>)>,
+pub(super) struct JournalCache {
+    last: Option<(PathBuf, Result<ReplayView, JournalError>)>,
 }
 
-impl Journals {
+impl JournalCache {
     /// Dumps a segment. If the journal is unreadable, dumps the file's own contents and then fails.
     pub(super) fn dump_segment<W: Write>(
         &mut self,
-        dump: &mut Dump<'_, W>,
+        dump: &mut DumpWriter<'_, W>,
         records: Option<Decoder>,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), DumpError> {
         let path = dump.file.canonicalize().unwrap_or_else(|_| dump.file.to_owned());
-        let as_it_is = Source { fs: &RealFs, path: &path, restored: None };
+        let file_only = BatchSource { fs: &RealFs, path: &path, restored: None };
         let Some(log_dir) = log_dir_of(&path) else {
-            return batches::dump(&as_it_is, dump, records);
+            return batches::dump(&file_only, dump, records);
         };
-        match self.of(log_dir) {
+        match self.load(log_dir) {
             Ok(pending) => {
-                let restored = pending.segment(&path).map_err(Failed::file)?;
-                batches::dump(&Source { fs: &*pending.fs, path: &path, restored }, dump, records)
+                let restored = pending.segment(&path).map_err(DumpError::file)?;
+                batches::dump(
+                    &BatchSource { fs: &*pending.fs, path: &path, restored },
+                    dump,
+                    records,
+                )
             }
             Err(error) => {
-                batches::dump(&as_it_is, dump, records)?;
-                let what = "cannot read this segment's data from the journal";
-                Err(Failed::file(format!("{what}: {error}")))
+                batches::dump(&file_only, dump, records)?;
+                let context = "cannot read this segment's data from the journal";
+                Err(DumpError::file(format!("{context}: {error}")))
             }
         }
     }
 
-    fn of(&mut self, log_dir: &Path) -> &Result<Pending, JournalError> {
+    fn load(&mut self, log_dir: &Path) -> &Result<ReplayView, JournalError> {
         if self.last.as_ref().is_some_and(|(dir, _)| dir != log_dir) {
             self.last = None;
         }
-        let (_, journal) = self.last.get_or_insert_with(|| (log_dir.to_owned(), look(log_dir)));
+        let (_, journal) =
+            self.last.get_or_insert_with(|| (log_dir.to_owned(), read_journal(log_dir)));
         journal
     }
 }
 
-fn look(log_dir: &Path) -> Result<Pending, JournalError> {
+fn read_journal(log_dir: &Path) -> Result<ReplayView, JournalError> {
     let fs: Arc<dyn Fs> = Arc::new(RealFs);
     match dir_lock::holder(&*fs, log_dir).unwrap_or_default() {
-        Some(_) => Ok(Pending::nothing(&fs)),
-        None => Pending::look(&fs, log_dir),
+        Some(_) => Ok(ReplayView::unchanged(&fs)),
+        None => ReplayView::open(&fs, log_dir),
     }
 }
 

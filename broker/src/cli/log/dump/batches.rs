@@ -6,66 +6,66 @@ use std::path::Path;
 use protocol_codec::records::control::{ControlRecordType, EndTransactionMarker};
 use protocol_codec::records::{BatchHeader, BatchView, Compression, RecordView, TimestampType};
 use storage::fs::Fs;
-use storage::inspect::batches::{BatchReadError, BatchReader, FoundBatch};
-use storage::journal::pending::RestoredFile;
+use storage::inspect::batches::{BatchReadError, BatchReader, ScannedBatch};
+use storage::journal::pending::ReplayedFile;
 
-use super::{Decoder, Dump, Failed, decode};
+use super::{Decoder, DumpError, DumpWriter, decode};
 use crate::cli::output::Value;
 
 /// An upper bound for the decompressed size of any batch that a broker accepts.
 const RECORDS_BYTES_MAX: usize = 1 << 30;
 
 /// The file to read batches from.
-pub(super) struct Source<'a> {
+pub(super) struct BatchSource<'a> {
     pub(super) fs: &'a dyn Fs,
     /// The file's path in `fs`.
     pub(super) path: &'a Path,
     /// The file compared with its journal data, if the journal has any.
-    pub(super) restored: Option<RestoredFile>,
+    pub(super) restored: Option<ReplayedFile>,
 }
 
-impl Source<'_> {
+impl BatchSource<'_> {
     /// Returns whether part of the batch exists only in the journal.
-    fn lacks(&self, batch: &FoundBatch<'_>) -> Result<bool, Failed> {
+    fn is_from_journal(&self, batch: &ScannedBatch<'_>) -> Result<bool, DumpError> {
         let end = batch.position + batch.header.size() as u64;
         let lacks = self.restored.as_ref().map(|file| file.lacks(batch.position..end));
-        lacks.unwrap_or(Ok(false)).map_err(Failed::file)
+        lacks.unwrap_or(Ok(false)).map_err(DumpError::file)
     }
 }
 
 /// Dumps all batches, and their records if a decoder is given.
 pub(super) fn dump<W: Write>(
-    source: &Source<'_>,
-    dump: &mut Dump<'_, W>,
+    source: &BatchSource<'_>,
+    dump: &mut DumpWriter<'_, W>,
     records: Option<Decoder>,
-) -> Result<(), Failed> {
-    let mut reader = BatchReader::open(source.fs, source.path).map_err(Failed::file)?;
-    let mut was_lacking = false;
+) -> Result<(), DumpError> {
+    let mut reader = BatchReader::open(source.fs, source.path).map_err(DumpError::file)?;
+    let mut was_from_journal = false;
     loop {
         let position = reader.position();
-        let damaged = |what: String| Failed::File(Some(position), what);
+        let corrupt = |message: String| DumpError::File(Some(position), message);
         let batch = match reader.next_batch() {
             Ok(Some(batch)) => batch,
             Ok(None) => return Ok(()),
-            Err(BatchReadError::Io(error)) => return Err(Failed::file(error)),
-            Err(error) => return Err(damaged(format!("corrupt: {error}"))),
+            Err(BatchReadError::Io(error)) => return Err(DumpError::file(error)),
+            Err(error) => return Err(corrupt(format!("corrupt: {error}"))),
         };
-        let lacking = source.lacks(&batch)?;
-        if lacking && !was_lacking {
+        let from_journal = source.is_from_journal(&batch)?;
+        if from_journal && !was_from_journal {
             dump.remark("The next startup restores the following from barnabas-journal:")?;
         }
-        was_lacking = lacking;
-        batch_line(dump, &batch, lacking)?;
+        was_from_journal = from_journal;
+        batch_line(dump, &batch, from_journal)?;
         if !batch.is_valid() {
             let (stored, computed) = (batch.header.crc, batch.computed_crc);
-            let what = format!(
+            let message = format!(
                 "corrupt: checksum mismatch (stored crc = {stored}, computed crc = {computed})"
             );
-            return Err(damaged(what));
+            return Err(corrupt(message));
         }
         if let Some((decoder, view)) = records.zip(batch.view) {
-            record_lines(dump, &view, decoder, lacking).map_err(|error| match error {
-                Failed::File(_, what) => damaged(what),
+            record_lines(dump, &view, decoder, from_journal).map_err(|error| match error {
+                DumpError::File(_, message) => corrupt(message),
                 output => output,
             })?;
         }
@@ -73,8 +73,8 @@ pub(super) fn dump<W: Write>(
 }
 
 /// Returns the `fromJournal` field for data that exists only in the journal.
-fn mark(lacking: bool) -> Option<(&'static str, Value)> {
-    lacking.then(|| ("fromJournal", Value::from(true)))
+fn mark(from_journal: bool) -> Option<(&'static str, Value)> {
+    from_journal.then(|| ("fromJournal", Value::from(true)))
 }
 
 fn timestamp_name(header: &BatchHeader) -> &'static str {
@@ -85,10 +85,10 @@ fn timestamp_name(header: &BatchHeader) -> &'static str {
 }
 
 fn batch_line<W: Write>(
-    dump: &mut Dump<'_, W>,
-    batch: &FoundBatch<'_>,
-    lacking: bool,
-) -> Result<(), Failed> {
+    dump: &mut DumpWriter<'_, W>,
+    batch: &ScannedBatch<'_>,
+    from_journal: bool,
+) -> Result<(), DumpError> {
     let header = &batch.header;
     let attributes = header.attributes;
     let horizon = attributes.has_delete_horizon().then_some(header.base_timestamp);
@@ -113,17 +113,17 @@ fn batch_line<W: Write>(
         ("crc", Value::from(header.crc)),
         ("isvalid", Value::from(batch.is_valid())),
     ];
-    fields.extend(mark(lacking));
+    fields.extend(mark(from_journal));
     Ok(dump.line("batch", &fields)?)
 }
 
 fn record_lines<W: Write>(
-    dump: &mut Dump<'_, W>,
+    dump: &mut DumpWriter<'_, W>,
     view: &BatchView<'_>,
     decoder: Decoder,
-    lacking: bool,
-) -> Result<(), Failed> {
-    let failed = |error: &dyn std::fmt::Display| Failed::file(format!("corrupt: {error}"));
+    from_journal: bool,
+) -> Result<(), DumpError> {
+    let failed = |error: &dyn std::fmt::Display| DumpError::file(format!("corrupt: {error}"));
     let records = view.plain_records(RECORDS_BYTES_MAX).map_err(|error| failed(&error))?;
     for record in records.iter() {
         let record = record.map_err(|error| failed(&error))?;
@@ -133,7 +133,7 @@ fn record_lines<W: Write>(
         } else {
             fields.extend(decode::fields(decoder, &record));
         }
-        fields.extend(mark(lacking));
+        fields.extend(mark(from_journal));
         dump.inner_line("record", &fields)?;
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! Decodes the keys and values of internal topics for display.
 
-use broker_config::settings::shown;
+use broker_config::settings::redacted;
 use bytes::Bytes;
 use controller::image::configs::ConfigResourceType;
 use protocol_codec::coordinator_records::{consumer_offsets, share_group_state, transaction_state};
@@ -11,7 +11,7 @@ use protocol_codec::records::RecordView;
 use super::Decoder;
 use crate::cli::output::Value;
 
-type Named = Vec<(&'static str, Value)>;
+type NamedFields = Vec<(&'static str, Value)>;
 
 /// Decodes a coordinator record's key and value, with type and version, in the format of Kafka's tool.
 macro_rules! coordinator {
@@ -34,7 +34,7 @@ macro_rules! coordinator {
 }
 
 /// Returns the key and payload fields. Undecodable records, such as those of a newer Kafka, are shown raw.
-pub(super) fn fields(decoder: Decoder, record: &RecordView<'_>) -> Named {
+pub(super) fn fields(decoder: Decoder, record: &RecordView<'_>) -> NamedFields {
     let bytes = |bytes: Option<&[u8]>| bytes.map(Bytes::copy_from_slice);
     let (key, value) = (bytes(record.key), bytes(record.value));
     let decoded = match decoder {
@@ -47,8 +47,8 @@ pub(super) fn fields(decoder: Decoder, record: &RecordView<'_>) -> Named {
     decoded.unwrap_or_else(|| raw(record))
 }
 
-fn raw(record: &RecordView<'_>) -> Named {
-    let mut fields = Named::new();
+fn raw(record: &RecordView<'_>) -> NamedFields {
+    let mut fields = NamedFields::new();
     if let Some(key) = record.key {
         fields.push(("key", Value::Bytes(key.to_vec())));
     }
@@ -76,7 +76,7 @@ fn typed(name: &str, number: i16, data: impl FnOnce(&mut JsonWriter)) -> String 
     })
 }
 
-fn metadata(value: Bytes) -> Option<Named> {
+fn metadata(value: Bytes) -> Option<NamedFields> {
     let (mut record, version) = MetadataRecord::decode(value).ok()?;
     redact(&mut record);
     let json = write(|w| {
@@ -98,7 +98,7 @@ fn redact(record: &mut MetadataRecord) {
         MetadataRecord::Config(config)
             if config.resource_type == ConfigResourceType::Broker.code() =>
         {
-            config.value = config.value.as_ref().map(|value| shown(&config.name, value).into());
+            config.value = config.value.as_ref().map(|value| redacted(&config.name, value).into());
         }
         MetadataRecord::UserScramCredential(credential) => {
             credential.stored_key = Bytes::new();
@@ -121,7 +121,7 @@ fn screaming(name: &str) -> String {
 }
 
 /// Decodes a control record of the metadata log.
-pub(super) fn quorum(record: &RecordView<'_>) -> Option<Named> {
+pub(super) fn quorum(record: &RecordView<'_>) -> Option<NamedFields> {
     let (name, json) = match QuorumRecord::decode(record).ok()? {
         QuorumRecord::LeaderChange(it) => ("LeaderChange", write(|w| it.write_json(w, 0))),
         QuorumRecord::SnapshotHeader(it) => ("SnapshotHeader", write(|w| it.write_json(w, 0))),

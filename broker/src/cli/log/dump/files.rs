@@ -7,13 +7,13 @@ use storage::files::checkpoint::offsets;
 use storage::files::clean_shutdown;
 use storage::files::meta_properties::MetaProperties;
 use storage::files::partition_metadata;
-use storage::files::sealed_sums::SealedSums;
+use storage::files::sealed_sums::SealedChecksums;
 use storage::fs::{Fs, read_file};
-use storage::inspect::rows::{Row, RowKind, Rows};
+use storage::inspect::rows::{IndexFileEntry, IndexFileReader, IndexKind};
 use storage::log::leader_epoch_cache::LeaderEpochCache;
 use storage::log::producer_state::snapshot;
 
-use super::{Dump, Failed};
+use super::{DumpError, DumpWriter};
 use crate::cli::output::Value;
 
 /// An upper bound for the size of the files that are read whole.
@@ -22,31 +22,37 @@ const FILE_BYTES_MAX: u64 = 256 << 20;
 /// Dumps an index.
 pub(super) fn rows<W: Write>(
     fs: &dyn Fs,
-    dump: &mut Dump<'_, W>,
-    kind: RowKind,
+    dump: &mut DumpWriter<'_, W>,
+    kind: IndexKind,
     base: i64,
-) -> Result<(), Failed> {
-    let mut rows = Rows::open(fs, dump.file, kind, base).map_err(Failed::file)?;
-    while let Some((position, row)) = rows.next_row().map_err(Failed::file)? {
+) -> Result<(), DumpError> {
+    let mut rows = IndexFileReader::open(fs, dump.file, kind, base).map_err(DumpError::file)?;
+    while let Some((position, row)) = rows.next_entry().map_err(DumpError::file)? {
         let padding = match row {
-            Row::Offset { position: at, .. } => at == 0,
-            Row::Time { timestamp, .. } => timestamp == 0,
-            Row::Txn { .. } => false,
+            IndexFileEntry::Offset { position: at, .. } => at == 0,
+            IndexFileEntry::Time { timestamp, .. } => timestamp == 0,
+            IndexFileEntry::Txn { .. } => false,
         };
-        if padding && rows.is_padding_from(position).map_err(Failed::file)? {
+        if padding && rows.is_padding_from(position).map_err(DumpError::file)? {
             return Ok(dump.remark("The rest of the file is zeros, preallocated for more entries")?);
         }
         match row {
-            Row::Offset { offset, position } => {
+            IndexFileEntry::Offset { offset, position } => {
                 let fields = [("offset", Value::from(offset)), ("position", Value::from(position))];
                 dump.line("offsetIndexEntry", &fields)?;
             }
-            Row::Time { timestamp, offset } => {
+            IndexFileEntry::Time { timestamp, offset } => {
                 let fields =
                     [("timestamp", Value::from(timestamp)), ("offset", Value::from(offset))];
                 dump.line("timeIndexEntry", &fields)?;
             }
-            Row::Txn { version, producer_id, first_offset, last_offset, last_stable_offset } => {
+            IndexFileEntry::Txn {
+                version,
+                producer_id,
+                first_offset,
+                last_offset,
+                last_stable_offset,
+            } => {
                 let fields = [
                     ("version", Value::from(version)),
                     ("producerId", Value::from(producer_id)),
@@ -61,23 +67,26 @@ pub(super) fn rows<W: Write>(
     match rows.excess() {
         0 => Ok(()),
         excess => {
-            let what = format!("corrupt: {excess} bytes follow the last whole entry");
-            Err(Failed::File(Some(rows.end() - excess), what))
+            let message = format!("corrupt: {excess} bytes follow the last whole entry");
+            Err(DumpError::File(Some(rows.end() - excess), message))
         }
     }
 }
 
-fn read(fs: &dyn Fs, file: &Path) -> Result<Vec<u8>, Failed> {
-    read_file(fs, file, FILE_BYTES_MAX).map_err(Failed::file)
+fn read(fs: &dyn Fs, file: &Path) -> Result<Vec<u8>, DumpError> {
+    read_file(fs, file, FILE_BYTES_MAX).map_err(DumpError::file)
 }
 
-fn damaged(error: impl std::fmt::Display) -> Failed {
-    Failed::file(format!("corrupt: {error}"))
+fn corrupt(error: impl std::fmt::Display) -> DumpError {
+    DumpError::file(format!("corrupt: {error}"))
 }
 
 /// Dumps a producer snapshot.
-pub(super) fn producers<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
-    for entry in snapshot::decode(&read(fs, dump.file)?).map_err(damaged)? {
+pub(super) fn producers<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
+    for entry in snapshot::decode(&read(fs, dump.file)?).map_err(corrupt)? {
         let fields = [
             ("producerId", Value::from(entry.producer_id())),
             ("producerEpoch", Value::from(entry.producer_epoch())),
@@ -94,8 +103,8 @@ pub(super) fn producers<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result
 }
 
 /// Dumps a leader epoch checkpoint.
-pub(super) fn epochs<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
-    let epochs = LeaderEpochCache::decode(&read(fs, dump.file)?).map_err(damaged)?;
+pub(super) fn epochs<W: Write>(fs: &dyn Fs, dump: &mut DumpWriter<'_, W>) -> Result<(), DumpError> {
+    let epochs = LeaderEpochCache::decode(&read(fs, dump.file)?).map_err(corrupt)?;
     for entry in epochs.entries() {
         let fields =
             [("epoch", Value::from(entry.epoch)), ("startOffset", Value::from(entry.start_offset))];
@@ -105,9 +114,12 @@ pub(super) fn epochs<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<()
 }
 
 /// Dumps an offset checkpoint, sorted by partition.
-pub(super) fn offsets<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
+pub(super) fn offsets<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
     let mut offsets: Vec<_> =
-        offsets::decode(&read(fs, dump.file)?).map_err(damaged)?.into_iter().collect();
+        offsets::decode(&read(fs, dump.file)?).map_err(corrupt)?.into_iter().collect();
     offsets.sort_unstable();
     for (partition, offset) in offsets {
         let fields = [
@@ -123,16 +135,19 @@ pub(super) fn offsets<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(
 /// Dumps `partition.metadata`.
 pub(super) fn partition_metadata<W: Write>(
     fs: &dyn Fs,
-    dump: &mut Dump<'_, W>,
-) -> Result<(), Failed> {
-    let id = partition_metadata::decode(&read(fs, dump.file)?).map_err(damaged)?;
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
+    let id = partition_metadata::decode(&read(fs, dump.file)?).map_err(corrupt)?;
     let fields = [("version", Value::from(0_i32)), ("topicId", Value::from(id))];
     Ok(dump.line("partitionMetadata", &fields)?)
 }
 
 /// Dumps `meta.properties`.
-pub(super) fn meta_properties<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
-    let meta = MetaProperties::decode(&read(fs, dump.file)?).map_err(damaged)?;
+pub(super) fn meta_properties<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
+    let meta = MetaProperties::decode(&read(fs, dump.file)?).map_err(corrupt)?;
     let fields = [
         ("version", Value::from(1_i32)),
         ("clusterId", Value::from(meta.cluster_id)),
@@ -143,16 +158,22 @@ pub(super) fn meta_properties<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> 
 }
 
 /// Dumps the clean shutdown marker.
-pub(super) fn clean_shutdown<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
+pub(super) fn clean_shutdown<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
     let dir = dump.file.parent().unwrap_or(Path::new(""));
-    let marker = clean_shutdown::read(fs, dir).map_err(Failed::file)?;
+    let marker = clean_shutdown::read(fs, dir).map_err(DumpError::file)?;
     let epoch = marker.and_then(|marker| marker.broker_epoch);
     Ok(dump.line("cleanShutdown", &[("brokerEpoch", Value::from(epoch))])?)
 }
 
 /// Dumps the sizes and checksums of sealed files.
-pub(super) fn sealed_sums<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
-    let sums = SealedSums::decode(&read(fs, dump.file)?).map_err(damaged)?;
+pub(super) fn sealed_sums<W: Write>(
+    fs: &dyn Fs,
+    dump: &mut DumpWriter<'_, W>,
+) -> Result<(), DumpError> {
+    let sums = SealedChecksums::decode(&read(fs, dump.file)?).map_err(corrupt)?;
     for (name, sum) in sums.iter() {
         let fields = [
             ("name", Value::from(name)),

@@ -4,26 +4,26 @@ use std::io::Write;
 
 use storage::JournalError;
 use storage::fs::Fs;
-use storage::journal::listing::{Listed, list};
+use storage::journal::listing::{JournalItem, list};
 
-use super::{Dump, Failed};
+use super::{DumpError, DumpWriter};
 use crate::cli::output::Value;
 
-impl From<JournalError> for Failed {
+impl From<JournalError> for DumpError {
     fn from(error: JournalError) -> Self {
         match &error {
-            JournalError::Damaged { position, .. } => {
+            JournalError::Corrupt { position, .. } => {
                 Self::File(Some(*position), format!("corrupt: {error}"))
             }
-            JournalError::Io { .. } | JournalError::Newer { .. } => Self::file(&error),
+            JournalError::Io { .. } | JournalError::UnsupportedVersion { .. } => Self::file(&error),
         }
     }
 }
 
 /// Dumps the journal frame by frame, without the segment data that it holds.
-pub(super) fn dump<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), Failed> {
+pub(super) fn dump<W: Write>(fs: &dyn Fs, dump: &mut DumpWriter<'_, W>) -> Result<(), DumpError> {
     // Report a missing file as an error, not as an empty journal.
-    fs.metadata(dump.file).map_err(Failed::file)?;
+    fs.metadata(dump.file).map_err(DumpError::file)?;
     let file = dump.file;
     if !list(fs, file, &mut |listed| show(dump, listed))? {
         dump.remark("The journal has never been written to")?;
@@ -31,9 +31,9 @@ pub(super) fn dump<W: Write>(fs: &dyn Fs, dump: &mut Dump<'_, W>) -> Result<(), 
     Ok(())
 }
 
-fn show<W: Write>(dump: &mut Dump<'_, W>, listed: Listed<'_>) -> Result<(), Failed> {
+fn show<W: Write>(dump: &mut DumpWriter<'_, W>, listed: JournalItem<'_>) -> Result<(), DumpError> {
     match listed {
-        Listed::Header { is_open, generation, bytes_from } => {
+        JournalItem::Header { is_open, generation, bytes_from } => {
             let fields = [
                 ("open", Value::from(is_open)),
                 ("generation", Value::from(format!("{generation:016x}"))),
@@ -46,7 +46,7 @@ fn show<W: Write>(dump: &mut Dump<'_, W>, listed: Listed<'_>) -> Result<(), Fail
                 )?;
             }
         }
-        Listed::Frame { position, sequence, tail, bytes, counts } => {
+        JournalItem::Frame { position, sequence, tail, bytes, is_live: counts } => {
             let fields = [
                 ("sequence", Value::from(sequence)),
                 ("position", Value::from(position)),
@@ -56,7 +56,7 @@ fn show<W: Write>(dump: &mut Dump<'_, W>, listed: Listed<'_>) -> Result<(), Fail
             ];
             dump.line("frame", &fields)?;
         }
-        Listed::Entry {
+        JournalItem::Entry {
             kind,
             topic,
             partition,

@@ -74,9 +74,9 @@ fn without_varying(text: &str) -> String {
 }
 
 #[test]
-fn a_segment_is_shown_as_kafka_shows_it() {
+fn segment_dump_matches_kafka_format() {
     let fixture = fixture("orders-0", "00000000000000000040.log", &log());
-    let wanted = "Dumping FILE
+    let expected = "Dumping FILE
 Log starting offset: 40
 baseOffset: 40 lastOffset: 41 count: 2 baseSequence: 4 lastSequence: 5 producerId: 7 producerEpoch: 1 partitionLeaderEpoch: -1 isTransactional: false isControl: false deleteHorizonMs: none CreateTime: 1001 magic: 2 compresscodec: gzip isvalid: true
 | offset: 40 CreateTime: 1000 keySize: 3 valueSize: 6 sequence: 4 headers: [h=v] key: key payload: va\\nlue
@@ -84,8 +84,8 @@ baseOffset: 40 lastOffset: 41 count: 2 baseSequence: 4 lastSequence: 5 producerI
 baseOffset: 42 lastOffset: 42 count: 1 baseSequence: -1 lastSequence: -1 producerId: 7 producerEpoch: 1 partitionLeaderEpoch: -1 isTransactional: true isControl: true deleteHorizonMs: none CreateTime: 1002 magic: 2 compresscodec: none isvalid: true
 | offset: 42 CreateTime: 1002 keySize: 4 valueSize: 6 sequence: -1 headers: [] endTxnMarker: ABORT coordinatorEpoch: 3
 ";
-    assert_eq!(without_varying(&lines(&fixture, true)), wanted);
-    let without_records: String = wanted
+    assert_eq!(without_varying(&lines(&fixture, true)), expected);
+    let without_records: String = expected
         .lines()
         .filter(|line| !line.starts_with('|'))
         .map(|line| format!("{line}\n"))
@@ -103,7 +103,7 @@ baseOffset: 42 lastOffset: 42 count: 1 baseSequence: -1 lastSequence: -1 produce
 }
 
 #[test]
-fn damage_ends_a_file_with_its_position() {
+fn stops_at_corruption_and_reports_position() {
     let good = log();
     let second = good.len() - 78;
     for (bytes, shown) in [
@@ -116,12 +116,12 @@ fn damage_ends_a_file_with_its_position() {
         let (text, is_good) = dumped(&fixture, false, false);
         assert!(!is_good);
         assert_eq!(text.matches("baseOffset").count(), shown, "{text}");
-        let mut dump = Dump { out: Vec::new(), format: Format::Text, file: &fixture.file };
-        let source = Source { fs: &RealFs, path: &fixture.file, restored: None };
+        let mut dump = DumpWriter { out: Vec::new(), format: Format::Text, file: &fixture.file };
+        let source = BatchSource { fs: &RealFs, path: &fixture.file, restored: None };
         let error = batches::dump(&source, &mut dump, None).unwrap_err();
         assert!(
-            matches!(&error, Failed::File(Some(at), what)
-                if *at == second as u64 && what.starts_with("corrupt: ")),
+            matches!(&error, DumpError::File(Some(at), message)
+                if *at == second as u64 && message.starts_with("corrupt: ")),
             "{second} {error:?}"
         );
     }
@@ -130,7 +130,7 @@ fn damage_ends_a_file_with_its_position() {
 }
 
 #[test]
-fn internal_topics_are_decoded_by_their_names() {
+fn decodes_internal_topics_by_directory_name() {
     let key =
         Key::OffsetCommit(OffsetCommitKey { group: "g".into(), topic: "t".into(), partition: 7 });
     let value = OffsetsValue::OffsetCommit(OffsetCommitValue { offset: 42, ..Default::default() });
@@ -158,10 +158,10 @@ fn internal_topics_are_decoded_by_their_names() {
     let mut batch = BatchBuilder::new();
     batch.append(0, None, Some(&record.encode(0).unwrap()), &[]).unwrap();
     let bytes = batch.build().unwrap();
-    let wanted = r#"payload: {"type":"FEATURE_LEVEL_RECORD","version":0,"data":{"name":"f","featureLevel":7}}"#;
+    let expected = r#"payload: {"type":"FEATURE_LEVEL_RECORD","version":0,"data":{"name":"f","featureLevel":7}}"#;
     for name in [name, "00000000000000000030-0000000001.checkpoint"] {
         let text = lines(&fixture("__cluster_metadata-0", name, &bytes), true);
-        assert!(text.contains(wanted), "{text}");
+        assert!(text.contains(expected), "{text}");
     }
 }
 
@@ -198,7 +198,7 @@ fn passwords_and_scram_keys_in_metadata_records_are_hidden() {
 
 #[test]
 fn small_files_have_a_line_for_each_entry() {
-    for (name, bytes, wanted) in [
+    for (name, bytes, expected) in [
         ("00000000000000000040.index", &[0, 0, 0, 4, 0, 0, 1, 0][..], "offset: 44 position: 256\n"),
         (
             "00000000000000000040.timeindex",
@@ -242,24 +242,24 @@ fn small_files_have_a_line_for_each_entry() {
             _ => bytes.to_vec(),
         };
         let fixture = fixture("t-0", name, &bytes);
-        assert_eq!(lines(&fixture, false), format!("Dumping FILE\n{wanted}"), "{name}");
+        assert_eq!(lines(&fixture, false), format!("Dumping FILE\n{expected}"), "{name}");
     }
     let padded = [&[0, 0, 0, 4, 0, 0, 1, 0][..], &[0; 64]].concat();
     let text = lines(&fixture("t-0", "00000000000000000000.index", &padded), false);
     assert!(text.contains("offset: 4 position: 256\nThe rest of the file is zeros"), "{text}");
-    let cut = fixture("t-0", "00000000000000000000.index", &[0, 0, 0, 4, 0, 0, 1, 0, 1]);
-    assert!(!dumped(&cut, false, false).1);
+    let truncated = fixture("t-0", "00000000000000000000.index", &[0, 0, 0, 4, 0, 0, 1, 0, 1]);
+    assert!(!dumped(&truncated, false, false).1);
 }
 
 #[test]
-fn a_snapshot_of_our_own_metadata_is_named_and_not_called_damaged() {
+fn barnabas_snapshot_is_not_reported_as_corrupt() {
     let bytes = controller::raft::snapshot::encode(&controller::image::MetadataImage::default());
     let name = "00000000000000000001-0000000001.checkpoint";
     let fixture = fixture("__cluster_metadata-1", name, &bytes);
     let file = &fixture.file;
     let args = DumpArgs { files: Vec::new(), records: false, json: false, decoder: None };
-    let mut dump = Dump { out: Vec::new(), format: Format::Text, file };
-    let failed = args.dump_file(&mut dump, &mut Journals::default()).unwrap_err();
-    let Failed::File(None, what) = failed else { panic!("{failed:?}") };
-    assert!(what.contains("a Barnabas metadata snapshot"), "{what}");
+    let mut dump = DumpWriter { out: Vec::new(), format: Format::Text, file };
+    let failed = args.dump_file(&mut dump, &mut JournalCache::default()).unwrap_err();
+    let DumpError::File(None, message) = failed else { panic!("{failed:?}") };
+    assert!(message.contains("a Barnabas metadata snapshot"), "{message}");
 }

@@ -23,7 +23,7 @@ fn put_counted_from_one(log: &Arc<Log>, keys: [&str; 3]) {
 }
 
 #[test]
-fn records_that_were_counted_from_one_are_cleaned_like_others() {
+fn cleans_records_numbered_from_one() {
     let disk = disk();
     let log = disk.create();
     put_counted_from_one(&log, ["a", "b", "only-here"]);
@@ -37,7 +37,7 @@ fn records_that_were_counted_from_one_are_cleaned_like_others() {
     assert!(after.len() < 33, "{after:?}");
     assert_eq!(state(&after), before);
     let segments = log.segment_offsets();
-    let damages =
-        crate::inspect::verify::check_sealed(&disk.mem, Disk::path(), segments[0], segments[1]);
-    assert!(damages.is_empty(), "{damages:?}");
+    let corruptions =
+        crate::inspect::verify::check_sealed(&disk.mem, TestDisk::path(), segments[0], segments[1]);
+    assert!(corruptions.is_empty(), "{corruptions:?}");
 }

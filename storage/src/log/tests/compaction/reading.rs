@@ -7,8 +7,8 @@ use crate::CleanerConfig;
 
 /// Two threads share the buffer, and each uses half of its share for reading.
 #[test]
-fn a_cleaner_reads_as_much_at_once_as_its_buffer_holds() {
-    let disk = Disk::with(|config| {
+fn read_size_follows_io_buffer_size() {
+    let disk = TestDisk::with(|config| {
         config.cleanup_policy = crate::CleanupPolicy { delete: false, compact: true };
     });
     let log = disk.create();
@@ -19,18 +19,18 @@ fn a_cleaner_reads_as_much_at_once_as_its_buffer_holds() {
     log.flush().unwrap();
     for io_buffer_size in [64 << 10, 256 << 10] {
         let limits = CleanerConfig { threads: 2, io_buffer_size, ..Default::default() }.limits();
-        let range = cleanable(&log.facts(10_000).unwrap(), 10_000);
+        let range = cleanable(&log.cleaner_summary(10_000).unwrap(), 10_000);
         let first_read = Cell::new(0);
         let pace = |bytes| {
             first_read.set(bytes);
             false
         };
-        let cleaning = Cleaning {
+        let cleaning = CompactionRun {
             log: &log,
             range,
             limits: &limits,
             now_ms: 10_000,
-            pace: &pace,
+            throttle: &pace,
             before_replacing: &|_| true,
         };
         assert!(matches!(cleaning.run(), Err(CleanError::Aborted)));

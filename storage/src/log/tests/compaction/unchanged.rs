@@ -1,10 +1,10 @@
 //! Tests of segments that are fully retained, retained in a prefix, or fully discarded.
 
 use super::*;
-use crate::fs::{Fault, Op, Rule};
+use crate::fs::{Fault, FaultRule, Op};
 
 /// Builds a log with two batches per segment and one key per batch.
-fn singles(disk: &Disk, keys: &[&str]) -> Arc<Log> {
+fn singles(disk: &TestDisk, keys: &[&str]) -> Arc<Log> {
     let log = disk.create();
     for pair in keys.chunks(2) {
         for key in pair {
@@ -18,67 +18,67 @@ fn singles(disk: &Disk, keys: &[&str]) -> Arc<Log> {
 }
 
 /// Returns, for each of `segments`, whether the log still has that same segment.
-fn same(log: &Log, row: &[Arc<Segment>]) -> Vec<bool> {
-    let now = log.segment_row();
-    row.iter().zip(now.iter()).map(|(before, after)| Arc::ptr_eq(before, after)).collect()
+fn same(log: &Log, segments: &[Arc<Segment>]) -> Vec<bool> {
+    let now = log.segment_list();
+    segments.iter().zip(now.iter()).map(|(before, after)| Arc::ptr_eq(before, after)).collect()
 }
 
 /// Returns a disk whose segment size is too small to merge any two segments.
-fn without_groups() -> Disk {
+fn without_groups() -> TestDisk {
     let mut disk = disk();
     disk.config.segment_bytes = 200;
     disk
 }
 
 #[test]
-fn a_segment_of_which_everything_stays_is_neither_read_again_nor_written() {
+fn fully_retained_segment_is_not_reread_or_rewritten() {
     let disk = without_groups();
     let log = singles(&disk, &["a", "b", "c", "d", "c", "e"]);
-    let row = log.segment_row();
+    let segments = log.segment_list();
     let before = committed(&log);
-    disk.faulty.add(fails_when_read_again(&row[0]));
-    disk.faulty.add(fails_when_read_again(&row[2]));
+    disk.faulty.add(fails_when_read_again(&segments[0]));
+    disk.faulty.add(fails_when_read_again(&segments[2]));
     let done = clean(&log, 10_000);
     disk.faulty.heal();
-    assert_eq!(same(&log, &row), [true, false, true, true]);
+    assert_eq!(same(&log, &segments), [true, false, true, true]);
     assert_eq!((done.records_read, done.records_kept), (6, 5));
-    assert_eq!(done.bytes_written, log.segment_row()[1].size(), "only one segment is written");
+    assert_eq!(done.bytes_written, log.segment_list()[1].size(), "only one segment is written");
     let left: Vec<Record> = before.into_iter().filter(|record| record.0 != 2).collect();
     assert_eq!(committed(&log), left);
 
     // Further cleanings change nothing, whether or not the keys are mapped again.
-    for clean_point in [0, 6] {
-        log.set_clean_point(clean_point);
-        let (row, files) = (log.segment_row(), disk.names());
+    for first_dirty_offset in [0, 6] {
+        log.set_first_dirty_offset(first_dirty_offset);
+        let (segments, files) = (log.segment_list(), disk.names());
         disk.faulty.add(failing(".cleaned"));
         assert_eq!(clean(&log, 10_000).bytes_written, 0);
         disk.faulty.heal();
-        assert_eq!((same(&log, &row), disk.names()), (vec![true; 4], files));
+        assert_eq!((same(&log, &segments), disk.names()), (vec![true; 4], files));
     }
 }
 
 /// Returns a rule that fails the next open of a path containing this text.
-fn failing(path_contains: &str) -> Rule {
+fn failing(path_contains: &str) -> FaultRule {
     let path_contains = path_contains.to_owned();
-    Rule { path_contains, ..Rule::next(Op::Open, 1, Fault::Io) }
+    FaultRule { path_contains, ..FaultRule::next(Op::Open, 1, Fault::Io) }
 }
 
 /// Returns a rule that allows only one read of this small segment, which fetches all its batches.
-fn fails_when_read_again(segment: &Segment) -> Rule {
+fn fails_when_read_again(segment: &Segment) -> FaultRule {
     let path_contains = segment.path(".log").display().to_string();
-    Rule { path_contains, skip: 1, ..Rule::next(Op::Read, usize::MAX, Fault::Io) }
+    FaultRule { path_contains, skip: 1, ..FaultRule::next(Op::Read, usize::MAX, Fault::Io) }
 }
 
 #[test]
 fn a_segment_that_changes_is_read_again() {
     let disk = without_groups();
     let log = singles(&disk, &["a", "b", "c", "d", "c", "e"]);
-    disk.faulty.add(fails_when_read_again(&log.segment_row()[1]));
+    disk.faulty.add(fails_when_read_again(&log.segment_list()[1]));
     assert!(matches!(clean_with(&log, 10_000, &limits()), Err(CleanError::Segment(_))));
 }
 
 #[test]
-fn what_stays_before_the_first_change_is_copied_as_it_is() {
+fn copies_unchanged_prefix() {
     // The first batches are retained and the rest changes. The prefix is larger than the buffers.
     let mut disk = disk();
     disk.config.segment_bytes = 1 << 20;
@@ -93,7 +93,7 @@ fn what_stays_before_the_first_change_is_copied_as_it_is() {
     log.flush().unwrap();
     let before = read(&log, 0);
     let state = state(&committed(&log));
-    let size = log.segment_row()[0].size();
+    let size = log.segment_list()[0].size();
 
     let done = clean(&log, 10_000);
     assert!(done.bytes_written < size - 5000 && done.bytes_written > 20_000, "{done:?}");
@@ -109,7 +109,7 @@ fn what_stays_before_the_first_change_is_copied_as_it_is() {
 }
 
 #[test]
-fn a_segment_of_which_nothing_stays_becomes_empty_but_for_what_a_producer_needs() {
+fn discarded_segment_keeps_only_producer_headers() {
     let disk = without_groups();
     let log = singles(&disk, &["a", "b", "a", "b"]);
     put(&log, BatchBuilder::new().producer(5, 0, 0), &[("c", Some("value"))]);
@@ -117,15 +117,15 @@ fn a_segment_of_which_nothing_stays_becomes_empty_but_for_what_a_producer_needs(
     log.roll().unwrap();
     put(&log, BatchBuilder::new(), &[("y", Some("value"))]);
     log.flush().unwrap();
-    let row = log.segment_row();
+    let segments = log.segment_list();
     let before: Vec<Record> = committed(&log).into_iter().filter(|record| record.0 > 1).collect();
 
-    disk.faulty.add(fails_when_read_again(&row[0]));
+    disk.faulty.add(fails_when_read_again(&segments[0]));
     let done = clean(&log, 10_000);
     disk.faulty.heal();
     assert_eq!((done.records_read, done.records_kept), (7, 4));
-    assert_eq!(same(&log, &row), [false, true, false, true, true]);
-    assert_eq!(log.segment_row()[0].size(), 0);
+    assert_eq!(same(&log, &segments), [false, true, false, true, true]);
+    assert_eq!(log.segment_list()[0].size(), 0);
     let left: Vec<Record> = before.into_iter().filter(|record| record.0 != 5).collect();
     assert_eq!(committed(&log), left);
     // The producer's batch remains as a header.
@@ -134,7 +134,7 @@ fn a_segment_of_which_nothing_stays_becomes_empty_but_for_what_a_producer_needs(
 }
 
 #[test]
-fn a_segment_of_nothing_but_overtaken_batches_of_a_producer_keeps_the_last_one_empty() {
+fn superseded_producer_keeps_last_batch_as_header() {
     let mut disk = without_groups();
     let log = disk.create();
     for sequence in 0..2 {
@@ -162,26 +162,26 @@ fn batches_of_all_sizes_are_cleaned() {
     let mut disk = disk();
     disk.config.segment_bytes = 4 << 20;
     let log = disk.create();
-    let mut wanted = BTreeMap::new();
+    let mut expected = BTreeMap::new();
     for (number, bytes) in [10, 5000, 150_000, 4000, 70_000, 1, 64_000, 300_000].iter().enumerate()
     {
         let value = number.to_string().repeat(*bytes);
         let key = format!("key-{}", number % 6);
         put(&log, BatchBuilder::new(), &[(&key, Some(&value))]);
-        wanted.insert(key, value);
+        expected.insert(key, value);
     }
     log.roll().unwrap();
     put(&log, BatchBuilder::new(), &[("z", Some("value"))]);
-    wanted.insert("z".to_owned(), "value".to_owned());
+    expected.insert("z".to_owned(), "value".to_owned());
     log.flush().unwrap();
-    let size = log.segment_row()[0].size();
+    let size = log.segment_list()[0].size();
     let done = clean(&log, 10_000);
     assert_eq!((done.map_bytes_read, done.records_kept), (size, 6));
-    assert!(state(&committed(&log)) == wanted);
+    assert!(state(&committed(&log)) == expected);
 }
 
 #[test]
-fn markers_and_aborted_transactions_that_stay_are_found_where_they_were() {
+fn retained_markers_and_aborted_transactions_stay_indexed() {
     let mut disk = without_groups();
     disk.config.segment_bytes = 290;
     let log = disk.create();
@@ -198,13 +198,13 @@ fn markers_and_aborted_transactions_that_stay_are_found_where_they_were() {
     put(&log, transactional(6, 1), &[("z", Some("value"))]);
     end_transaction(&log, 6, true);
     log.flush().unwrap();
-    let (before, row) = (committed(&log), log.segment_row());
+    let (before, segments) = (committed(&log), log.segment_list());
     let aborted = log.aborted_transactions(0, 10).unwrap();
     assert_eq!(aborted.len(), 1);
 
     clean(&log, 10_000);
     assert_eq!(
-        same(&log, &row),
+        same(&log, &segments),
         [false, true, true],
         "the aborted record is dropped and its marker retained"
     );
@@ -215,11 +215,11 @@ fn markers_and_aborted_transactions_that_stay_are_found_where_they_were() {
     let log = disk.restart(log);
     assert_eq!(committed(&log), before);
     // The transaction has no data left, so its marker gets a horizon and is then deleted.
-    log.set_clean_point(0);
-    let row = log.segment_row();
+    log.set_first_dirty_offset(0);
+    let segments = log.segment_list();
     clean(&log, 10_000);
-    assert_eq!(same(&log, &row), [true, false, true]);
-    log.set_clean_point(0);
+    assert_eq!(same(&log, &segments), [true, false, true]);
+    log.set_first_dirty_offset(0);
     clean(&log, 20_000);
     assert_eq!((committed(&log), log.aborted_transactions(0, 10).unwrap()), (before, Vec::new()));
 }

@@ -22,7 +22,7 @@ pub(super) enum Fault {
     /// The node's wall clock is a day ahead.
     Clock,
     /// The node loses everything that it has not fsynced.
-    PowerCut,
+    PowerFailure,
     /// All writes to the node's disk block.
     HungDisk,
     /// Neither nodes nor clients reach the node.
@@ -30,7 +30,7 @@ pub(super) enum Fault {
     /// Clients reach the node, but the other nodes do not.
     Isolate,
     /// The node's packets to one other node are dropped.
-    Silence,
+    DropPackets,
     /// The node's link is slow.
     SlowDown,
 }
@@ -42,16 +42,16 @@ impl Fault {
         use Fault::*;
         let mut faults = vec![Kill, Kill, Stop, Stop, Freeze, Wipe, Clock];
         if has_disks {
-            faults.extend([PowerCut, PowerCut, HungDisk]);
+            faults.extend([PowerFailure, PowerFailure, HungDisk]);
         }
         if has_network {
-            faults.extend([CutOff, Isolate, Silence, SlowDown]);
+            faults.extend([CutOff, Isolate, DropPackets, SlowDown]);
         }
         faults
     }
 
     pub(super) fn loses_data(self) -> bool {
-        matches!(self, Self::Wipe | Self::PowerCut)
+        matches!(self, Self::Wipe | Self::PowerFailure)
     }
 }
 
@@ -81,15 +81,15 @@ impl Machines<'_> {
                 self.cluster.wipe(id);
             }
             Fault::Clock => self.cluster.clock_of(id).set(A_DAY),
-            Fault::PowerCut => {
+            Fault::PowerFailure => {
                 self.cluster.kill(id);
                 disk().cut_power();
                 disk().restore_power();
             }
             Fault::HungDisk => frozen = Some(disk().freeze()),
-            Fault::CutOff => self.cluster.network().cut_off(id),
+            Fault::CutOff => self.cluster.network().disconnect(id),
             Fault::Isolate => self.cluster.network().isolate(id),
-            Fault::Silence => self.cluster.network().silence(id, next(id)),
+            Fault::DropPackets => self.cluster.network().drop_packets(id, next(id)),
             Fault::SlowDown => self.cluster.network().slow_down(id),
         }
         Injected { fault, id, frozen }
@@ -100,10 +100,10 @@ impl Machines<'_> {
         let Injected { fault, id, .. } = *injected;
         match fault {
             // A node that cannot respond holds its clients until their own request timeout.
-            Fault::Freeze | Fault::CutOff => return self.cluster.wait_until_missed(id),
+            Fault::Freeze | Fault::CutOff => return self.cluster.wait_until_fenced(id),
             // No ISR changes if neither end leads a partition, so only the progress of the clients can be awaited.
-            Fault::Silence => {}
-            Fault::HungDisk | Fault::Isolate => self.cluster.wait_until_harmed(next(id)),
+            Fault::DropPackets => {}
+            Fault::HungDisk | Fault::Isolate => self.cluster.wait_until_under_replicated(next(id)),
             _ => {}
         }
         clients.wait_for_progress(PROGRESS);
@@ -112,12 +112,14 @@ impl Machines<'_> {
     /// Ends a fault. A node that it starts may have to wait for the others before it serves.
     pub(super) fn heal(&mut self, Injected { fault, id, frozen }: Injected) {
         match fault {
-            Fault::Kill | Fault::Stop | Fault::Wipe | Fault::PowerCut => self.cluster.launch(id),
+            Fault::Kill | Fault::Stop | Fault::Wipe | Fault::PowerFailure => {
+                self.cluster.launch(id)
+            }
             Fault::Freeze => self.cluster.thaw(id),
             Fault::Clock => self.cluster.clock_of(id).set(0),
             Fault::HungDisk => drop(frozen),
-            Fault::CutOff | Fault::Isolate | Fault::Silence | Fault::SlowDown => {
-                self.cluster.network().mend(id);
+            Fault::CutOff | Fault::Isolate | Fault::DropPackets | Fault::SlowDown => {
+                self.cluster.network().heal(id);
             }
         }
     }

@@ -10,10 +10,10 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use tests::cluster::wait_until;
-use tests::process::PATIENCE;
+use tests::process::TEST_TIMEOUT;
 
 /// The interval between two operations of a client.
-const PACE: Duration = Duration::from_millis(50);
+const OPERATION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A producer, a group member that commits what it reads, and a transactional producer.
 pub(super) struct DefaultClients {
@@ -42,7 +42,7 @@ impl DefaultClients {
 
         let producer: BaseProducer = config().create().unwrap();
         clients.spawn("producer", move || {
-            producer.send(record()).is_ok() && producer.flush(PATIENCE).is_ok()
+            producer.send(record()).is_ok() && producer.flush(TEST_TIMEOUT).is_ok()
         });
 
         let consumer: BaseConsumer = config().set("group.id", group).create().unwrap();
@@ -54,13 +54,13 @@ impl DefaultClients {
 
         let producer: BaseProducer =
             config().set("transactional.id", transactional_id).create().unwrap();
-        producer.init_transactions(PATIENCE).unwrap();
+        producer.init_transactions(TEST_TIMEOUT).unwrap();
         clients.spawn("transactions", move || {
             producer.begin_transaction().unwrap();
             let is_sent = producer.send(record()).is_ok();
-            let is_committed = retry(|| producer.commit_transaction(PATIENCE)).is_ok();
+            let is_committed = retry(|| producer.commit_transaction(TEST_TIMEOUT)).is_ok();
             if !is_committed {
-                retry(|| producer.abort_transaction(PATIENCE)).unwrap();
+                retry(|| producer.abort_transaction(TEST_TIMEOUT)).unwrap();
             }
             is_sent && is_committed
         });
@@ -79,7 +79,7 @@ impl DefaultClients {
                     longest = longest.max(stall.unwrap_or_default());
                     counter.fetch_add(1, Ordering::Relaxed);
                 }
-                thread::park_timeout(PACE);
+                thread::park_timeout(OPERATION_INTERVAL);
             }
             longest
         });

@@ -1,9 +1,9 @@
 //! `kafka-configs`: altering and describing configs, and validation errors.
 
-use crate::against::both;
-use tests::tool::{Answer, run};
+use crate::against::compare_with_kafka;
+use tests::tool::{ToolOutput, run};
 
-fn configs(bootstrap: &str, arguments: &str) -> Answer {
+fn configs(bootstrap: &str, arguments: &str) -> ToolOutput {
     run("kafka-configs", &format!("--bootstrap-server {bootstrap} {arguments}"))
 }
 
@@ -22,27 +22,28 @@ fn create(bootstrap: &str, topic: &str) {
 
 #[test]
 fn a_topics_configs_are_set_shown_and_deleted() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         create(bootstrap, "configs-topic");
         let topic = "--entity-type topics --entity-name configs-topic";
-        let mut said = configs(
+        let mut output = configs(
             bootstrap,
             &format!(
                 "--alter {topic} --add-config retention.ms=1000,cleanup.policy=[compact,delete]"
             ),
         )
         .ok();
-        said += &sorted(&configs(bootstrap, &format!("--describe {topic}")).ok());
-        said += &configs(bootstrap, &format!("--alter {topic} --delete-config retention.ms")).ok();
-        said += &sorted(&configs(bootstrap, &format!("--describe {topic}")).ok());
-        said
+        output += &sorted(&configs(bootstrap, &format!("--describe {topic}")).ok());
+        output +=
+            &configs(bootstrap, &format!("--alter {topic} --delete-config retention.ms")).ok();
+        output += &sorted(&configs(bootstrap, &format!("--describe {topic}")).ok());
+        output
     });
 }
 
 /// Every topic config with its value, source and synonyms.
 #[test]
 fn all_topic_configs_are_described() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         create(bootstrap, "configs-all");
         sorted(
             &configs(bootstrap, "--describe --all --entity-type topics --entity-name configs-all")
@@ -54,7 +55,7 @@ fn all_topic_configs_are_described() {
 /// The names of all broker configs that Kafka shows.
 #[test]
 fn all_broker_configs_are_described() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let text =
             configs(bootstrap, "--describe --all --entity-type brokers --entity-name 1").ok();
         let names = text.lines().filter_map(|line| line.trim().split_once('='));
@@ -67,31 +68,31 @@ fn all_broker_configs_are_described() {
 }
 
 #[test]
-fn a_dynamic_broker_config_takes_effect_and_goes_away() {
-    both(|bootstrap| {
-        let mut said = String::new();
+fn sets_and_deletes_a_dynamic_broker_config() {
+    compare_with_kafka(|bootstrap| {
+        let mut output = String::new();
         for entity in ["--entity-name 1", "--entity-default"] {
             let broker = format!("--entity-type brokers {entity}");
-            said += &configs(
+            output += &configs(
                 bootstrap,
                 &format!("--alter {broker} --add-config log.cleaner.backoff.ms=20000"),
             )
             .ok();
-            said += &sorted(&configs(bootstrap, &format!("--describe {broker}")).ok());
-            said += &configs(
+            output += &sorted(&configs(bootstrap, &format!("--describe {broker}")).ok());
+            output += &configs(
                 bootstrap,
                 &format!("--alter {broker} --delete-config log.cleaner.backoff.ms"),
             )
             .ok();
-            said += &sorted(&configs(bootstrap, &format!("--describe {broker}")).ok());
+            output += &sorted(&configs(bootstrap, &format!("--describe {broker}")).ok());
         }
-        said
+        output
     });
 }
 
 #[test]
-fn bad_configs_are_refused_in_kafkas_words() {
-    both(|bootstrap| {
+fn invalid_configs_get_kafkas_messages() {
+    compare_with_kafka(|bootstrap| {
         create(bootstrap, "configs-bad");
         let wrong = [
             "--entity-type topics --entity-name configs-bad --add-config no.such.key=1",
@@ -105,9 +106,9 @@ fn bad_configs_are_refused_in_kafkas_words() {
         ];
         wrong
             .map(|arguments| {
-                let said = configs(bootstrap, &format!("--alter {arguments}")).failed();
+                let output = configs(bootstrap, &format!("--alter {arguments}")).failed();
                 let line =
-                    said.lines().find(|line| line.contains("Exception:")).unwrap_or_default();
+                    output.lines().find(|line| line.contains("Exception:")).unwrap_or_default();
                 format!("{arguments}\n  {line}\n")
             })
             .concat()
@@ -115,10 +116,10 @@ fn bad_configs_are_refused_in_kafkas_words() {
 }
 
 #[test]
-fn users_get_change_and_lose_their_credentials() {
-    both(|bootstrap| {
+fn adds_changes_and_deletes_scram_credentials() {
+    compare_with_kafka(|bootstrap| {
         let user = "--entity-type users --entity-name configs-user";
-        let alter = |what: &str| configs(bootstrap, &format!("--alter {user} {what}"));
+        let alter = |change: &str| configs(bootstrap, &format!("--alter {user} {change}"));
         // Kafka lists the mechanisms in an unspecified order.
         let describe = || {
             let shown = configs(bootstrap, &format!("--describe {user}")).ok();
@@ -126,19 +127,19 @@ fn users_get_change_and_lose_their_credentials() {
             words.sort_unstable();
             words.join(" ")
         };
-        let mut said = alter(
+        let mut output = alter(
             "--add-config SCRAM-SHA-256=[iterations=8192,password=a],SCRAM-SHA-512=[password=a]",
         )
         .stdout;
-        said += &alter("--add-config SCRAM-SHA-256=[iterations=8192,password=a]").ok();
-        said += &alter("--add-config SCRAM-SHA-512=[password=b]").ok();
+        output += &alter("--add-config SCRAM-SHA-256=[iterations=8192,password=a]").ok();
+        output += &alter("--add-config SCRAM-SHA-512=[password=b]").ok();
         create(bootstrap, "configs-user-is-known");
-        said += &describe();
-        said += &alter("--delete-config SCRAM-SHA-256").ok();
+        output += &describe();
+        output += &alter("--delete-config SCRAM-SHA-256").ok();
         create(bootstrap, "configs-user-has-lost");
-        said += &describe();
+        output += &describe();
         let again = alter("--delete-config SCRAM-SHA-256").failed();
-        said += again.lines().find(|line| line.contains("Exception")).unwrap_or_default();
-        said
+        output += again.lines().find(|line| line.contains("Exception")).unwrap_or_default();
+        output
     });
 }

@@ -1,6 +1,6 @@
 //! `kafka-console-producer` and `kafka-console-consumer`.
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 use tests::tool::{run, run_with_input};
 
 /// Produces `input` and consumes `count` records with their keys, headers and offsets.
@@ -30,12 +30,14 @@ fn round_trip(
 
 #[test]
 fn lines_come_back_in_order() {
-    both(|bootstrap| round_trip(bootstrap, "console-plain", "", "one\ntwo\nthree\n", 3));
+    compare_with_kafka(|bootstrap| {
+        round_trip(bootstrap, "console-plain", "", "one\ntwo\nthree\n", 3)
+    });
 }
 
 #[test]
 fn keys_and_headers_survive() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let arguments = "--property parse.key=true --property parse.headers=true";
         round_trip(bootstrap, "console-keys", arguments, "h1:v1,h2:v2\tk1\tone\nh1:x\tk2\ttwo\n", 2)
     });
@@ -43,7 +45,7 @@ fn keys_and_headers_survive() {
 
 #[test]
 fn every_compression_is_readable() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         ["gzip", "snappy", "lz4", "zstd"]
             .map(|codec| {
                 let topic = format!("console-{codec}");

@@ -7,12 +7,12 @@ use protocol_codec::Uuid;
 use protocol_codec::records::Compression;
 use storage::{LogConfig, Placement};
 use tests::barnabas::Node;
-use tests::cleaning::{At, lead_alone, open_logs};
+use tests::cleaning::{FixedClock, lead_alone, open_logs};
 use tests::client::Client;
 use tests::tool::{run, run_with_input};
 use tests::transactions::Producer;
 
-use crate::compaction::{self, BEGIN_MS};
+use crate::compaction::{self, START_MS};
 use crate::files::compare_with_kafkas_tool;
 
 fn dump(file: &Path, arguments: &str) -> String {
@@ -21,17 +21,17 @@ fn dump(file: &Path, arguments: &str) -> String {
 
 /// Returns stdout followed by stderr, where the tool reports problems.
 fn dump_all(files: &str, arguments: &str) -> String {
-    let answer = run("kafka-dump-log", &format!("--files {files} {arguments}"));
-    assert!(answer.success, "{answer:?}");
-    answer.stdout + &answer.stderr
+    let result = run("kafka-dump-log", &format!("--files {files} {arguments}"));
+    assert!(result.success, "{result:?}");
+    result.stdout + &result.stderr
 }
 
 /// Returns the files in a partition folder whose names end with `suffix`.
-fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
+fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).expect("the partition has a folder").flatten();
     let mut found: Vec<_> = entries
         .map(|entry| entry.path())
-        .filter(|path| path.to_string_lossy().ends_with(ending))
+        .filter(|path| path.to_string_lossy().ends_with(suffix))
         .collect();
     found.sort();
     found
@@ -60,18 +60,18 @@ fn kafka_reads_our_files() {
 
     let folder = node.data().join("dump-0");
     let logs = files(&folder, ".log");
-    let said = dump(&logs[0], "--deep-iteration --print-data-log");
-    assert_eq!(said.matches("payload: record ").count(), 1000, "{said}");
-    assert!(said.contains("isvalid: true") && !said.contains("isvalid: false"), "{said}");
+    let output = dump(&logs[0], "--deep-iteration --print-data-log");
+    assert_eq!(output.matches("payload: record ").count(), 1000, "{output}");
+    assert!(output.contains("isvalid: true") && !output.contains("isvalid: false"), "{output}");
     for index in files(&folder, "index") {
-        let said = dump(&index, "--index-sanity-check");
-        assert!(said.contains("passed sanity check"), "{}: {said}", index.display());
-        let said = dump(&index, "--verify-index-only");
-        assert!(!said.to_lowercase().contains("mismatch"), "{}: {said}", index.display());
+        let output = dump(&index, "--index-sanity-check");
+        assert!(output.contains("passed sanity check"), "{}: {output}", index.display());
+        let output = dump(&index, "--verify-index-only");
+        assert!(!output.to_lowercase().contains("mismatch"), "{}: {output}", index.display());
     }
     for snapshot in files(&folder, ".snapshot") {
-        let said = dump(&snapshot, "");
-        assert!(said.contains("producerId"), "{said}");
+        let output = dump(&snapshot, "");
+        assert!(output.contains("producerId"), "{output}");
     }
     let internal = std::fs::read_dir(node.data()).expect("a data directory").flatten();
     let offsets = internal
@@ -95,11 +95,11 @@ const OUR_TAG: [u8; 5] = [0x90, 0x4e, 2, 0, 0];
 
 /// Barnabas stores a producer's previous epoch in its own tagged field in `__transaction_state`.
 #[test]
-fn kafka_reads_what_we_keep_of_transactional_ids() {
+fn kafka_reads_our_transaction_state() {
     let node = Node::new();
     let broker = node.start();
     let client = &mut Client::connect(&broker.bootstrap());
-    let producer = Producer::begin(client, "bumped");
+    let producer = Producer::start(client, "bumped");
     let _ = producer.init(client, 5).expect("the epoch is bumped");
     broker.stop();
     let logs = std::fs::read_dir(node.data()).expect("a data directory").flatten();
@@ -112,75 +112,75 @@ fn kafka_reads_what_we_keep_of_transactional_ids() {
     };
     let logs: Vec<_> = logs.filter(has_our_tag).collect();
     assert_eq!(logs.len(), 1, "expected exactly one partition with the ID: {logs:?}");
-    let said = dump(&logs[0], "--transaction-log-decoder");
+    let output = dump(&logs[0], "--transaction-log-decoder");
     for part in ["\"transactionalId\":\"bumped\"", "\"producerEpoch\":1"] {
-        assert!(said.contains(part), "{part} is not in: {said}");
+        assert!(output.contains(part), "{part} is not in: {output}");
     }
 }
 
 /// Counts the offset gaps that the tool reports, except the one from -1 to a file's first offset.
-fn gaps(said: &str) -> usize {
-    let before = said.lines().filter_map(|line| line.trim().split_once(" is followed by "));
+fn gaps(output: &str) -> usize {
+    let before = output.lines().filter_map(|line| line.trim().split_once(" is followed by "));
     before.filter(|(offset, _)| *offset != "-1").count()
 }
 
 /// Removes timestamp mismatches caused by empty batches. Both cleaners keep such a batch's timestamp in the time index,
 /// and Kafka's tool then cannot find the record.
-fn without_empty_batches(said: &str) -> String {
-    let times = said.lines().filter(|line| line.contains("Index timestamp: "));
+fn without_empty_batches(output: &str) -> String {
+    let times = output.lines().filter(|line| line.contains("Index timestamp: "));
     let all_empty = times.clone().all(|line| line.ends_with("log timestamp: -1"));
-    if all_empty { said.replace("Found timestamp mismatch in ", "") } else { said.to_owned() }
+    if all_empty { output.replace("Found timestamp mismatch in ", "") } else { output.to_owned() }
 }
 
 /// Asserts that Kafka's tool finds no problem in a partition's files, and reports gaps only if the log is compacted.
-fn read_without_a_complaint(folder: &Path, is_compacted: bool) {
+fn assert_dump_is_clean(folder: &Path, is_compacted: bool) {
     let joined = |files: Vec<PathBuf>| {
         assert!(!files.is_empty());
         files.iter().map(|file| file.display().to_string()).collect::<Vec<_>>().join(",")
     };
-    let all = |ending: &str, arguments: &str| dump_all(&joined(files(folder, ending)), arguments);
+    let all = |suffix: &str, arguments: &str| dump_all(&joined(files(folder, suffix)), arguments);
     let logs = all(".log", "--deep-iteration --print-data-log");
     assert!(logs.contains("isvalid: true") && !logs.contains("isvalid: false"), "{logs}");
     assert_eq!(gaps(&logs) > 0, is_compacted, "{logs}");
     let indexes = files(folder, "index").len();
-    let said = all("index", "--index-sanity-check");
+    let output = all("index", "--index-sanity-check");
     assert_eq!(
-        said.matches("passed sanity check").count() + files(folder, ".txnindex").len(),
+        output.matches("passed sanity check").count() + files(folder, ".txnindex").len(),
         indexes
     );
     let mut verified = all("index", "--verify-index-only");
     if is_compacted {
         verified = without_empty_batches(&verified);
     }
-    for said in [logs, verified, all(".snapshot", "")] {
-        for complaint in ["ismatch", "out of order", "Exception", "nknown", "orrupt"] {
-            assert!(!said.contains(complaint), "{complaint}: {said}");
+    for output in [logs, verified, all(".snapshot", "")] {
+        for problem in ["ismatch", "out of order", "Exception", "nknown", "orrupt"] {
+            assert!(!output.contains(problem), "{problem}: {output}");
         }
     }
 }
 
 #[test]
-fn compressed_compacted_and_aborted_records_are_read_and_shown_alike() {
+fn dumps_compressed_compacted_and_aborted_records() {
     let directory = tempfile::tempdir().unwrap();
     let dir = directory.path();
     let config = LogConfig { segment_bytes: 40_000, ..compaction::config() };
     let folder = dir.join(compaction::partition().dir_name());
     for is_compacted in [false, true] {
-        let logs = open_logs(dir, config.clone(), BEGIN_MS);
+        let logs = open_logs(dir, config.clone(), START_MS);
         let partition = compaction::partition();
         let log =
             logs.get_or_create(&partition, Uuid::ONE, config.clone(), Placement::Any).unwrap();
         lead_alone(&log, 3);
         if is_compacted {
-            let done = logs.clean_now(&partition, &At(BEGIN_MS + 100_000)).unwrap();
+            let done = logs.clean_now(&partition, &FixedClock(START_MS + 100_000)).unwrap();
             assert!(done.records_kept < done.records_read);
-            log.tick(BEGIN_MS + 200_000);
+            log.tick(START_MS + 200_000);
         } else {
             compaction::produce(&log, 11, &Compression::ALL);
         }
         assert!(logs.close(1));
         drop((log, logs));
-        read_without_a_complaint(&folder, is_compacted);
+        assert_dump_is_clean(&folder, is_compacted);
         let lines = compare_with_kafkas_tool(&folder);
         assert!(lines.iter().all(|lines| *lines > 0), "{lines:?}");
     }

@@ -1,24 +1,24 @@
 //! `kafka-features`: finalized levels, and rejected or no-op updates.
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 use tests::tool::run;
 
 #[test]
-fn levels_of_the_cluster() {
-    both(|bootstrap| {
-        let asked = [
+fn describes_and_updates_feature_levels() {
+    compare_with_kafka(|bootstrap| {
+        let commands = [
             "describe",
             "downgrade --feature metadata.version=20",
             "upgrade --feature metadata.version=33 --dry-run",
         ];
-        let answers = asked.map(|arguments| {
+        let outputs = commands.map(|arguments| {
             let arguments = format!("--bootstrap-server {bootstrap} {arguments}");
-            let answer = run("kafka-features", &arguments);
+            let output = run("kafka-features", &arguments);
             // Kafka has more features, and the epoch is that of its metadata log.
-            let lines = answer.stdout.lines().filter(|line| line.contains("metadata.version"));
+            let lines = output.stdout.lines().filter(|line| line.contains("metadata.version"));
             let lines = lines.map(|line| line.split("Epoch:").next().unwrap_or_default());
-            format!("{} {}\n", answer.success, lines.collect::<Vec<_>>().join("\n"))
+            format!("{} {}\n", output.success, lines.collect::<Vec<_>>().join("\n"))
         });
-        answers.concat()
+        outputs.concat()
     });
 }

@@ -1,9 +1,9 @@
 //! `kafka-consumer-groups` and `kafka-groups`: list, describe, reset, delete.
 
-use crate::against::both;
-use tests::tool::{Answer, run, run_with_input};
+use crate::against::compare_with_kafka;
+use tests::tool::{ToolOutput, run, run_with_input};
 
-fn groups(bootstrap: &str, arguments: &str) -> Answer {
+fn groups(bootstrap: &str, arguments: &str) -> ToolOutput {
     run("kafka-consumer-groups", &format!("--bootstrap-server {bootstrap} {arguments}"))
 }
 
@@ -26,16 +26,16 @@ fn consumed_topic(bootstrap: &str, topic: &str, group: &str) {
 }
 
 /// Normalizes the whitespace in a table, because column widths depend on names.
-fn words(text: &str) -> String {
+fn normalize(text: &str) -> String {
     let lines = text.lines().filter(|line| !line.trim().is_empty());
     lines.map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ") + "\n").collect()
 }
 
 #[test]
 fn offsets_are_committed_described_and_reset() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         consumed_topic(bootstrap, "groups-reset", "groups-g1");
-        let mut said = words(&groups(bootstrap, "--describe --group groups-g1").ok());
+        let mut transcript = normalize(&groups(bootstrap, "--describe --group groups-g1").ok());
         for reset in [
             "--to-earliest",
             "--shift-by 2",
@@ -43,7 +43,7 @@ fn offsets_are_committed_described_and_reset() {
             "--to-latest",
             "--to-datetime 2020-01-01T00:00:00.000",
         ] {
-            said += &words(
+            transcript += &normalize(
                 &groups(
                     bootstrap,
                     &format!(
@@ -53,27 +53,30 @@ fn offsets_are_committed_described_and_reset() {
                 .ok(),
             );
         }
-        said += &words(&groups(bootstrap, "--describe --group groups-g1 --members").ok());
-        said += &words(&groups(bootstrap, "--describe --group groups-g1 --state").ok())
+        transcript += &normalize(&groups(bootstrap, "--describe --group groups-g1 --members").ok());
+        transcript += &normalize(&groups(bootstrap, "--describe --group groups-g1 --state").ok())
             .replace(bootstrap, "BOOTSTRAP");
-        said
+        transcript
     });
 }
 
 #[test]
 fn groups_are_listed_and_deleted() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         consumed_topic(bootstrap, "groups-delete", "groups-g2");
-        let mut said = String::new();
+        let mut transcript = String::new();
         let listed = groups(bootstrap, "--list --state").ok();
-        said += &words(listed.lines().find(|line| line.contains("groups-g2")).unwrap_or_default());
+        transcript +=
+            &normalize(listed.lines().find(|line| line.contains("groups-g2")).unwrap_or_default());
         let typed = run("kafka-groups", &format!("--bootstrap-server {bootstrap} --list")).ok();
-        said += &words(typed.lines().find(|line| line.contains("groups-g2")).unwrap_or_default());
-        said += &groups(bootstrap, "--delete-offsets --group groups-g2 --topic groups-delete").ok();
-        said += &words(&groups(bootstrap, "--describe --group groups-g2 --offsets").ok());
-        said += &groups(bootstrap, "--delete --group groups-g2").ok();
-        said += &words(&groups(bootstrap, "--delete --group groups-g2").stdout);
-        said += &words(&groups(bootstrap, "--describe --group groups-missing").stdout);
-        said
+        transcript +=
+            &normalize(typed.lines().find(|line| line.contains("groups-g2")).unwrap_or_default());
+        transcript +=
+            &groups(bootstrap, "--delete-offsets --group groups-g2 --topic groups-delete").ok();
+        transcript += &normalize(&groups(bootstrap, "--describe --group groups-g2 --offsets").ok());
+        transcript += &groups(bootstrap, "--delete --group groups-g2").ok();
+        transcript += &normalize(&groups(bootstrap, "--delete --group groups-g2").stdout);
+        transcript += &normalize(&groups(bootstrap, "--describe --group groups-missing").stdout);
+        transcript
     });
 }

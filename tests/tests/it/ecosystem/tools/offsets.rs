@@ -1,6 +1,6 @@
 //! `kafka-get-offsets`, `kafka-delete-records` and `kafka-log-dirs`.
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 use tests::tool::{run, run_with_input};
 
 fn produced_topic(bootstrap: &str, topic: &str) {
@@ -10,15 +10,15 @@ fn produced_topic(bootstrap: &str, topic: &str) {
 }
 
 #[test]
-fn every_special_offset_is_answered() {
-    both(|bootstrap| {
+fn resolves_every_special_offset() {
+    compare_with_kafka(|bootstrap| {
         produced_topic(bootstrap, "offsets-special");
         ["-1", "-2", "-4", "-5", "0", "4102444800000"]
             .map(|time| {
                 let arguments =
                     format!("--bootstrap-server {bootstrap} --topic offsets-special --time {time}");
-                let said = run("kafka-get-offsets", &arguments);
-                format!("{time}: {}", said.stdout)
+                let output = run("kafka-get-offsets", &arguments);
+                format!("{time}: {}", output.stdout)
             })
             .concat()
     });
@@ -26,11 +26,11 @@ fn every_special_offset_is_answered() {
 
 #[test]
 fn deleted_records_are_gone() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         produced_topic(bootstrap, "offsets-delete");
         let directory = tempfile::tempdir().expect("the temporary directory is writable");
         let file = directory.path().join("delete.json");
-        let mut said = String::new();
+        let mut output = String::new();
         for offset in [4, 99, -1] {
             let json = format!(
                 r#"{{"partitions":[{{"topic":"offsets-delete","partition":0,"offset":{offset}}}],"version":1}}"#
@@ -38,27 +38,27 @@ fn deleted_records_are_gone() {
             std::fs::write(&file, json).expect("the temporary directory is writable");
             let arguments =
                 format!("--bootstrap-server {bootstrap} --offset-json-file {}", file.display());
-            let answer = run("kafka-delete-records", &arguments);
-            said += &answer.stdout;
+            let result = run("kafka-delete-records", &arguments);
+            output += &result.stdout;
             let arguments =
                 format!("--bootstrap-server {bootstrap} --topic offsets-delete --time -2");
-            said += &run("kafka-get-offsets", &arguments).ok();
+            output += &run("kafka-get-offsets", &arguments).ok();
         }
-        said
+        output
     });
 }
 
 /// The output is one JSON document. The directory path differs, but the partitions must match.
 #[test]
 fn log_directories_list_their_partitions() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         produced_topic(bootstrap, "offsets-dirs");
         let arguments =
             format!("--bootstrap-server {bootstrap} --describe --topic-list offsets-dirs");
-        let said = run("kafka-log-dirs", &arguments).ok();
-        let start = said.find("\"partitions\"").expect("the document lists partitions");
-        let end = said.find("\"logDir\"").expect("the document names the directory");
-        let parts = said[start..end].split("\"size\":");
+        let output = run("kafka-log-dirs", &arguments).ok();
+        let start = output.find("\"partitions\"").expect("the document lists partitions");
+        let end = output.find("\"logDir\"").expect("the document names the directory");
+        let parts = output[start..end].split("\"size\":");
         let sizes = parts.map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit()));
         sizes.collect::<Vec<_>>().join("\"size\":N")
     });

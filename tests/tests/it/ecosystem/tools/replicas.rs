@@ -1,11 +1,11 @@
 //! `kafka-reassign-partitions` and `kafka-leader-election` on a single node.
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 use tests::tool::run;
 
 #[test]
 fn reassignments_on_one_node() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let create = "--create --topic replicas-move --partitions 2";
         let _ = run("kafka-topics", &format!("--bootstrap-server {bootstrap} {create}")).ok();
         let directory = tempfile::tempdir().expect("the temporary directory is writable");
@@ -13,7 +13,7 @@ fn reassignments_on_one_node() {
         let partition = |number: i32, broker: i32| {
             format!(r#"{{"topic":"replicas-move","partition":{number},"replicas":[{broker}]}}"#)
         };
-        let mut said = String::new();
+        let mut transcript = String::new();
         for brokers in [[1, 1], [1, 9]] {
             let partitions = [partition(0, brokers[0]), partition(1, brokers[1])].join(",");
             let json = format!(r#"{{"version":1,"partitions":[{partitions}]}}"#);
@@ -28,20 +28,20 @@ fn reassignments_on_one_node() {
                     }
                 };
                 let arguments = format!("--bootstrap-server {bootstrap} {step} {file}");
-                let answer = run("kafka-reassign-partitions", &arguments);
+                let output = run("kafka-reassign-partitions", &arguments);
                 // The current assignment contains the log directory, which differs between runs.
-                let lines = answer.stdout.lines().filter(|line| !line.contains("log_dirs"));
-                said += &format!("{step} {}\n", answer.success);
-                lines.for_each(|line| said += &format!("{line}\n"));
+                let lines = output.stdout.lines().filter(|line| !line.contains("log_dirs"));
+                transcript += &format!("{step} {}\n", output.success);
+                lines.for_each(|line| transcript += &format!("{line}\n"));
             }
         }
-        said
+        transcript
     });
 }
 
 #[test]
 fn elections_on_one_node() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let create = "--create --topic replicas-elect --partitions 2";
         let _ = run("kafka-topics", &format!("--bootstrap-server {bootstrap} {create}")).ok();
         let wanted = [
@@ -50,11 +50,11 @@ fn elections_on_one_node() {
             "--election-type preferred --topic replicas-missing --partition 0",
             "--election-type preferred --all-topic-partitions",
         ];
-        let answers = wanted.map(|arguments| {
+        let outputs = wanted.map(|arguments| {
             let arguments = format!("--bootstrap-server {bootstrap} {arguments}");
-            let answer = run("kafka-leader-election", &arguments);
-            format!("{} {}\n", answer.success, answer.stdout)
+            let output = run("kafka-leader-election", &arguments);
+            format!("{} {}\n", output.success, output.stdout)
         });
-        answers.concat()
+        outputs.concat()
     });
 }

@@ -1,22 +1,22 @@
 //! `kafka-topics`: create, list, describe, alter, delete and common errors.
 
-use crate::against::both;
-use tests::tool::{Answer, run};
+use crate::against::compare_with_kafka;
+use tests::tool::{ToolOutput, run};
 
-fn topics(bootstrap: &str, arguments: &str) -> Answer {
+fn topics(bootstrap: &str, arguments: &str) -> ToolOutput {
     run("kafka-topics", &format!("--bootstrap-server {bootstrap} {arguments}"))
 }
 
 /// Describes a topic, without its random ID.
 fn describe(bootstrap: &str, topic: &str) -> String {
     let text = topics(bootstrap, &format!("--describe --topic {topic}")).ok();
-    let words = text.split('\t').filter(|field| !field.starts_with("TopicId:"));
-    words.collect::<Vec<_>>().join("\t")
+    let fields = text.split('\t').filter(|field| !field.starts_with("TopicId:"));
+    fields.collect::<Vec<_>>().join("\t")
 }
 
 #[test]
 fn create_describe_grow_delete() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let mut transcript = topics(
             bootstrap,
             "--create --topic topics-life --partitions 3 --replication-factor 1 \
@@ -34,8 +34,8 @@ fn create_describe_grow_delete() {
 }
 
 #[test]
-fn mistakes_get_kafkas_sentences() {
-    both(|bootstrap| {
+fn errors_match_kafkas_messages() {
+    compare_with_kafka(|bootstrap| {
         let _ = topics(bootstrap, "--create --topic topics.errors --partitions 2").ok();
         let wrong = [
             "--create --topic topics.errors",
@@ -49,18 +49,19 @@ fn mistakes_get_kafkas_sentences() {
             "--delete --topic topics-missing",
             "--describe --topic topics-missing",
         ];
-        let sentences = wrong.map(|arguments| {
-            let said = topics(bootstrap, arguments).failed();
-            let line = said.lines().find(|line| line.contains("rror") || line.contains("xception"));
-            let line = line.map(without_clock).unwrap_or_default();
+        let messages = wrong.map(|arguments| {
+            let output = topics(bootstrap, arguments).failed();
+            let line =
+                output.lines().find(|line| line.contains("rror") || line.contains("xception"));
+            let line = line.map(without_timestamp).unwrap_or_default();
             format!("{arguments}\n  {line}\n")
         });
-        sentences.concat()
+        messages.concat()
     });
 }
 
 /// Removes the timestamp from a line such as `[2026-01-31 10:00:00,000] ERROR ...`.
-fn without_clock(line: &str) -> String {
+fn without_timestamp(line: &str) -> String {
     match line.split_once(" ERROR ") {
         Some((_, text)) => text.to_owned(),
         None => line.to_owned(),

@@ -1,11 +1,11 @@
 //! Kafka's verifiable clients and performance tools account for every record.
 
-use crate::against::both;
+use crate::against::compare_with_kafka;
 use tests::tool::run;
 
 #[test]
 fn every_verifiable_record_is_acked_and_consumed() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let arguments = format!(
             "--bootstrap-server {bootstrap} --topic verifiable --max-messages 2000 --acks -1"
         );
@@ -29,7 +29,7 @@ fn every_verifiable_record_is_acked_and_consumed() {
 /// Rates differ; the counts must not.
 #[test]
 fn performance_tools_move_every_record() {
-    both(|bootstrap| {
+    compare_with_kafka(|bootstrap| {
         let arguments = format!(
             "--topic perf --num-records 20000 --record-size 100 --throughput -1 \
              --bootstrap-server {bootstrap} --command-property acks=all"

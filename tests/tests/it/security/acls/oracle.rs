@@ -4,23 +4,23 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use broker_common::principal::Principal;
-use broker_config::Exceptions;
+use broker_config::AuthorizerConfig;
 use broker_security::standard;
-use broker_security::standard::{AclIndex, Client};
+use broker_security::standard::{AclIndex, Requester};
 use broker_security::{Decision, Operation, ResourceType};
 use controller::acl::{
-    AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, word,
+    AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, code_name,
 };
 use controller::image::security::AclsImage;
 use tests::environment::{kafka_libs, rounds};
 use tests::java::java;
-use tests::numbers::Numbers;
+use tests::numbers::SeededRng;
 use tests::tool::output_of;
 
 /// Only the wildcard starts with an asterisk, because Kafka misses wildcard ACLs for other such names.
 const NAMES: [&str; 9] = ["a", "ab", "abc", "abd", "abcde", "b", "ä", "äö", "*"];
 const KINDS: [ResourceType; 2] = [ResourceType::Topic, ResourceType::Group];
-const ASKED: [Operation; 8] = [
+const CHECKED_OPERATIONS: [Operation; 8] = [
     Operation::Read,
     Operation::Write,
     Operation::Create,
@@ -31,7 +31,7 @@ const ASKED: [Operation; 8] = [
     Operation::AlterConfigs,
 ];
 const ENTRIES_MAX: u64 = 10;
-const QUESTIONS: usize = 12;
+const CHECKS_PER_SET: usize = 12;
 
 /// The input for Kafka's authorizer, and our decisions.
 #[derive(Default)]
@@ -41,32 +41,32 @@ struct Script {
 }
 
 #[test]
-fn random_entries_decide_as_in_kafka() {
-    let mut numbers = Numbers::new(7);
+fn random_acls_match_kafkas_authorizer() {
+    let mut numbers = SeededRng::new(7);
     let mut script = Script::default();
     for _ in 0..rounds(3000, 100_000) {
         script.add_set(&mut numbers);
     }
     let theirs = output_of(&mut java(&kafka_libs(), "Authorize.java"), &script.input).ok();
-    let questions = script.input.lines().enumerate().filter(|(_, line)| is_question(line));
-    let answers = script.ours.lines().zip(theirs.lines());
+    let checks = script.input.lines().enumerate().filter(|(_, line)| is_check(line));
+    let decisions = script.ours.lines().zip(theirs.lines());
     assert_eq!(script.ours.lines().count(), theirs.lines().count());
-    let different = questions.zip(answers).find(|(_, (ours, theirs))| ours != theirs);
-    if let Some(((at, question), (ours, theirs))) = different {
-        let before: Vec<&str> = script.input.lines().take(at).collect();
-        let begun = before.iter().rposition(|line| line.starts_with("new")).unwrap_or_default();
-        let entries = before[begun..].join("\n");
-        panic!("{question}: {ours} here, {theirs} in Kafka\n{entries}");
+    let different = checks.zip(decisions).find(|(_, (ours, theirs))| ours != theirs);
+    if let Some(((index, check), (ours, theirs))) = different {
+        let before: Vec<&str> = script.input.lines().take(index).collect();
+        let set_start = before.iter().rposition(|line| line.starts_with("new")).unwrap_or_default();
+        let entries = before[set_start..].join("\n");
+        panic!("{check}: {ours} here, {theirs} in Kafka\n{entries}");
     }
 }
 
-fn is_question(line: &str) -> bool {
+fn is_check(line: &str) -> bool {
     line.starts_with("ask") || line.starts_with("any")
 }
 
 impl Script {
     /// Adds a random set of ACLs, and checks against it.
-    fn add_set(&mut self, numbers: &mut Numbers) {
+    fn add_set(&mut self, numbers: &mut SeededRng) {
         let everyone_if_no_acl_found = numbers.below(4) == 0;
         writeln!(self.input, "new {everyone_if_no_acl_found}").unwrap();
         // The set removes duplicates.
@@ -76,51 +76,58 @@ impl Script {
             writeln!(
                 self.input,
                 "acl {} {} {} {} {} {} {}",
-                word(RESOURCE_TYPES, acl.resource_type),
+                code_name(RESOURCE_TYPES, acl.resource_type),
                 acl.resource_name,
-                word(PATTERN_TYPES, acl.pattern_type),
+                code_name(PATTERN_TYPES, acl.pattern_type),
                 acl.principal,
                 acl.host,
-                word(OPERATIONS, acl.operation),
-                word(PERMISSION_TYPES, acl.permission_type),
+                code_name(OPERATIONS, acl.operation),
+                code_name(PERMISSION_TYPES, acl.permission_type),
             )
             .unwrap();
         }
         let index =
-            AclIndex::default().following(&AclsImage::default(), &acls.iter().cloned().collect());
-        let exceptions = Exceptions { everyone_if_no_acl_found, ..Exceptions::default() };
-        for _ in 0..QUESTIONS {
-            self.ask(numbers, &exceptions, &index);
+            AclIndex::default().updated(&AclsImage::default(), &acls.iter().cloned().collect());
+        let exceptions =
+            AuthorizerConfig { everyone_if_no_acl_found, ..AuthorizerConfig::default() };
+        for _ in 0..CHECKS_PER_SET {
+            self.add_check(numbers, &exceptions, &index);
         }
     }
 
-    fn ask(&mut self, numbers: &mut Numbers, exceptions: &Exceptions, index: &AclIndex) {
-        let mut one_of = |words: &[&'static str]| words[numbers.index(words.len())];
+    fn add_check(
+        &mut self,
+        numbers: &mut SeededRng,
+        exceptions: &AuthorizerConfig,
+        index: &AclIndex,
+    ) {
+        let mut one_of = |choices: &[&'static str]| choices[numbers.index(choices.len())];
         let principal = one_of(&["User:alice", "User:bob", "User:ANONYMOUS"]);
         let host = one_of(&["10.0.0.1", "10.0.0.2", "10.0.0.9", "2001:db8::1"]);
         let name = one_of(&["a", "ab", "abcd", "abcdef", "abe", "äöü", "äü", "c", "*"]);
-        let (operation, kind) = (ASKED[numbers.index(ASKED.len())], KINDS[numbers.index(2)]);
-        let asked = format!(
+        let (operation, kind) =
+            (CHECKED_OPERATIONS[numbers.index(CHECKED_OPERATIONS.len())], KINDS[numbers.index(2)]);
+        let action = format!(
             "{principal} {host} {} {}",
-            word(OPERATIONS, operation.code()),
-            word(RESOURCE_TYPES, kind.code())
+            code_name(OPERATIONS, operation.code()),
+            code_name(RESOURCE_TYPES, kind.code())
         );
         let principal = Principal::parse(principal).unwrap();
-        let client = Client { principal: &principal, address: host.parse().unwrap() };
+        let client = Requester { principal: &principal, address: host.parse().unwrap() };
         let is_allowed = if numbers.below(4) == 0 {
-            writeln!(self.input, "any {asked}").unwrap();
+            writeln!(self.input, "any {action}").unwrap();
             standard::allow_any(exceptions, index, client, operation, kind)
         } else {
-            writeln!(self.input, "ask {asked} {name}").unwrap();
+            writeln!(self.input, "ask {action} {name}").unwrap();
             let found = index.find(client, operation, kind, name);
-            standard::judge(exceptions, found).decision() == Decision::Allowed
+            standard::matching_rule(exceptions, found).decision() == Decision::Allowed
         };
         self.ours.push_str(if is_allowed { "ALLOWED\n" } else { "DENIED\n" });
     }
 }
 
-fn acl(numbers: &mut Numbers) -> AclBinding {
-    let mut one_of = |words: &[&'static str]| words[numbers.index(words.len())];
+fn acl(numbers: &mut SeededRng) -> AclBinding {
+    let mut one_of = |choices: &[&'static str]| choices[numbers.index(choices.len())];
     let resource_name = one_of(&NAMES).into();
     let principal = one_of(&["User:alice", "User:alice", "User:bob", "User:*"]).into();
     let host = one_of(&["*", "*", "10.0.0.1", "10.0.0.0/30", "2001:db8::/32"]).into();

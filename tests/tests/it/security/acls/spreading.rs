@@ -18,11 +18,11 @@ const DESCRIBE: i8 = 8;
 const ANY: i8 = 1;
 
 #[test]
-fn an_acl_holds_on_every_broker_when_its_maker_is_answered() {
+fn acl_change_reaches_all_brokers_before_the_response() {
     let cluster = Cluster::start(SETTINGS);
     let mut clients = NODES.map(|id| Client::connect(&cluster.bootstrap_of(id)));
     for round in 0..rounds(30, 1000) {
-        let maker = &mut clients[round % NODES.len()];
+        let admin = &mut clients[round % NODES.len()];
         let denial = AclCreation {
             resource_type: 2,
             resource_name: TOPIC.into(),
@@ -32,8 +32,8 @@ fn an_acl_holds_on_every_broker_when_its_maker_is_answered() {
             operation: DESCRIBE,
             permission_type: DENY,
         };
-        let made = maker.call(3, &create_acls::Request { creations: vec![denial] });
-        assert_eq!(made.results[0].error_code, 0, "{made:?}");
+        let created = admin.call(3, &create_acls::Request { creations: vec![denial] });
+        assert_eq!(created.results[0].error_code, 0, "{created:?}");
         assert_eq!(clients.each_mut().map(entries), [1; 3], "round {round}");
 
         let filter = DeleteAclsFilter {
@@ -45,9 +45,9 @@ fn an_acl_holds_on_every_broker_when_its_maker_is_answered() {
             permission_type: DENY,
             ..Default::default()
         };
-        let maker = &mut clients[(round + 1) % NODES.len()];
-        let taken = maker.call(3, &delete_acls::Request { filters: vec![filter] });
-        assert_eq!(taken.filter_results[0].matching_acls.len(), 1, "{taken:?}");
+        let admin = &mut clients[(round + 1) % NODES.len()];
+        let deleted = admin.call(3, &delete_acls::Request { filters: vec![filter] });
+        assert_eq!(deleted.filter_results[0].matching_acls.len(), 1, "{deleted:?}");
         assert_eq!(clients.each_mut().map(entries), [0; 3], "round {round}");
     }
 }

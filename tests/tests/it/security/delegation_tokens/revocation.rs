@@ -37,14 +37,14 @@ fn authenticate(bootstrap: &str, scram: &ScramClient) -> Option<Client> {
     assert_eq!(client.call(1, &handshake).error_code, 0);
     let mut send =
         |bytes: Vec<u8>| client.call(2, &sasl_authenticate::Request { auth_bytes: bytes.into() });
-    let (proof, _) = scram.answer(&send(scram.first()).auth_bytes).unwrap();
+    let (proof, _) = scram.respond(&send(scram.first()).auth_bytes).unwrap();
     (send(proof).error_code == 0).then_some(client)
 }
 
 fn use_token(bootstrap: &str, token: &Token) -> Option<Client> {
     let secret = BASE64_STANDARD.encode(&token.hmac);
     let scram = ScramClient::new(ScramMechanism::Sha256, &token.token_id, &secret, "nonce");
-    authenticate(bootstrap, &scram.by_token())
+    authenticate(bootstrap, &scram.with_token_auth())
 }
 
 fn create(client: &mut Client) -> Token {

@@ -27,8 +27,8 @@ fn allow(admin: &mut Client, user: &str, operation: i8, (resource_type, name): (
         operation,
         permission_type: 3,
     };
-    let answer = admin.call(3, &create_acls::Request { creations: vec![acl] });
-    assert_eq!(answer.results[0].error_code, 0, "{answer:?}");
+    let response = admin.call(3, &create_acls::Request { creations: vec![acl] });
+    assert_eq!(response.results[0].error_code, 0, "{response:?}");
 }
 
 /// Requests a token owned by alice.
@@ -45,15 +45,16 @@ fn create(client: &mut Client, renewer_type: &str) -> create_delegation_token::R
 }
 
 /// Describes the tokens that `client` can see, optionally only those of one owner.
-fn seen(client: &mut Client, version: i16, owner: Option<&str>) -> (i16, Vec<String>) {
+fn visible_tokens(client: &mut Client, version: i16, owner: Option<&str>) -> (i16, Vec<String>) {
     let owner = owner.map(|name| DescribeDelegationTokenOwner {
         principal_type: "User".into(),
         principal_name: name.into(),
     });
     let request = describe_delegation_token::Request { owners: owner.map(|owner| vec![owner]) };
-    let answer = client.call(version, &request);
+    let response = client.call(version, &request);
     let shown = |token: &describe_delegation_token::DescribedDelegationToken| {
-        let renewers: Vec<&str> = token.renewers.iter().map(|one| &*one.principal_name).collect();
+        let renewers: Vec<&str> =
+            token.renewers.iter().map(|renewer| &*renewer.principal_name).collect();
         format!(
             "{} by {:?} until {} renewers {renewers:?} secret {}",
             token.principal_name,
@@ -62,66 +63,66 @@ fn seen(client: &mut Client, version: i16, owner: Option<&str>) -> (i16, Vec<Str
             token.hmac.len(),
         )
     };
-    (answer.error_code, answer.tokens.iter().map(shown).collect())
+    (response.error_code, response.tokens.iter().map(shown).collect())
 }
 
-fn wait_until_seen(client: &mut Client, count: usize) {
-    let sees = eventually(|| (seen(client, 3, None).1.len() == count).then_some(()));
-    assert!(sees.is_some(), "{count} tokens never became visible");
+fn wait_until_visible(client: &mut Client, count: usize) {
+    let visible = eventually(|| (visible_tokens(client, 3, None).1.len() == count).then_some(()));
+    assert!(visible.is_some(), "{count} tokens never became visible");
 }
 
-fn ask(bootstrap: &str, secured: &Secured) -> Vec<String> {
+fn run_scenario(bootstrap: &str, secured: &Secured) -> Vec<String> {
     let client = |user: &str| Client::connect_as(&secured.access(user), bootstrap);
     let [mut admin, mut alice, mut bob, mut carol] = ["admin", "alice", "bob", "carol"].map(client);
     let refused = [create(&mut bob, "User").error_code, create(&mut bob, "Group").error_code];
-    let mut said = vec![format!("{refused:?}")];
+    let mut transcript = vec![format!("{refused:?}")];
     allow(&mut admin, "bob", CREATE_TOKENS, (USER, "User:alice"));
-    let made = eventually(|| Some(create(&mut bob, "User")).filter(|made| made.error_code == 0));
-    let made = made.expect("bob is authorized");
-    said.push(format!(
+    let token = eventually(|| Some(create(&mut bob, "User")).filter(|token| token.error_code == 0));
+    let token = token.expect("bob is authorized");
+    transcript.push(format!(
         "{} for {} {} {} secret {}",
-        made.token_requester_principal_name,
-        made.principal_name,
-        made.expiry_timestamp_ms - made.issue_timestamp_ms,
-        made.max_timestamp_ms - made.issue_timestamp_ms,
-        made.hmac.len(),
+        token.token_requester_principal_name,
+        token.principal_name,
+        token.expiry_timestamp_ms - token.issue_timestamp_ms,
+        token.max_timestamp_ms - token.issue_timestamp_ms,
+        token.hmac.len(),
     ));
-    said.push(format!("{}", create(&mut bob, "Group").error_code));
+    transcript.push(format!("{}", create(&mut bob, "Group").error_code));
 
     // Kafka's brokers apply the new token only after they have responded.
-    wait_until_seen(&mut alice, 1);
+    wait_until_visible(&mut alice, 1);
     for client in [&mut admin, &mut alice, &mut bob, &mut carol] {
         for version in 1..=3 {
-            said.push(format!("{:?}", seen(client, version, None)));
+            transcript.push(format!("{:?}", visible_tokens(client, version, None)));
         }
         let none = describe_delegation_token::Request { owners: Some(Vec::new()) };
-        said.push(format!("{:?}", client.call(3, &none)));
-        said.push(format!("{:?}", seen(client, 3, Some("alice"))));
-        said.push(format!("{:?}", seen(client, 3, Some("bob"))));
+        transcript.push(format!("{:?}", client.call(3, &none)));
+        transcript.push(format!("{:?}", visible_tokens(client, 3, Some("alice"))));
+        transcript.push(format!("{:?}", visible_tokens(client, 3, Some("bob"))));
     }
     assert_eq!(create(&mut bob, "User").error_code, 0);
-    wait_until_seen(&mut alice, 2);
-    allow(&mut admin, "carol", DESCRIBE, (DELEGATION_TOKEN, &made.token_id));
-    wait_until_seen(&mut carol, 1);
+    wait_until_visible(&mut alice, 2);
+    allow(&mut admin, "carol", DESCRIBE, (DELEGATION_TOKEN, &token.token_id));
+    wait_until_visible(&mut carol, 1);
     allow(&mut admin, "carol", DESCRIBE_TOKENS, (USER, "User:alice"));
-    wait_until_seen(&mut carol, 2);
+    wait_until_visible(&mut carol, 2);
 
     // Permission to describe a token does not allow changing it.
-    let hmac = made.hmac;
+    let hmac = token.hmac;
     let renew = renew_delegation_token::Request { hmac: hmac.clone(), renew_period_ms: -1 };
     let expire = expire_delegation_token::Request { hmac, expiry_time_period_ms: 0 };
     for client in [&mut bob, &mut carol] {
-        said.push(format!("{:?} {:?}", client.call(2, &renew), client.call(2, &expire)));
+        transcript.push(format!("{:?} {:?}", client.call(2, &renew), client.call(2, &expire)));
     }
     // The token expires now, and the next expiry check removes it.
-    said.push(alice.call(2, &expire).error_code.to_string());
-    wait_until_seen(&mut alice, 1);
-    said.push(alice.call(2, &renew).error_code.to_string());
-    said
+    transcript.push(alice.call(2, &expire).error_code.to_string());
+    wait_until_visible(&mut alice, 1);
+    transcript.push(alice.call(2, &renew).error_code.to_string());
+    transcript
 }
 
 #[test]
-fn who_may_have_tokens_made_and_sees_them() {
+fn token_permissions_match_kafka() {
     let secured = Secured::new("SASL_PLAINTEXT")
         .with_authorizer()
         .with(KEY, "t-hush")
@@ -129,7 +130,7 @@ fn who_may_have_tokens_made_and_sees_them() {
         .with("delegation.token.expiry.time.ms", "600000")
         .with("delegation.token.expiry.check.interval.ms", "200");
     let broker = secured.node().start();
-    let ours = ask(&broker.bootstrap(), &secured);
+    let ours = run_scenario(&broker.bootstrap(), &secured);
     broker.stop();
-    assert_eq!(ours, ask(&secured.kafka().bootstrap(), &secured));
+    assert_eq!(ours, run_scenario(&secured.kafka().bootstrap(), &secured));
 }

@@ -1,7 +1,7 @@
 //! A client with its own IP address and permissions, and the topic, group and transactional ID that it uses.
 
 use super::facts::facts;
-use super::rules::Who;
+use super::rules::CallerIdentity;
 use protocol_codec::messages::{Request, metadata};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use std::collections::BTreeSet;
@@ -10,11 +10,11 @@ use tests::client::Client;
 use tests::coordinator::eventually;
 
 /// The length of the request text in a failure message.
-const QUESTION_CHARS: usize = 200;
+const REQUEST_CHARS: usize = 200;
 
 /// The resources that one caller's requests refer to.
 #[derive(Debug)]
-pub(super) struct Own {
+pub(super) struct OwnResources {
     pub(super) topic: StrBytes,
     pub(super) topic_id: Uuid,
     pub(super) group: StrBytes,
@@ -23,7 +23,7 @@ pub(super) struct Own {
     pub(super) open_transactional_id: StrBytes,
 }
 
-impl Own {
+impl OwnResources {
     pub(super) fn of(caller: &str) -> Self {
         let named = |kind: &str| StrBytes::from(format!("{kind}-{caller}"));
         Self {
@@ -52,8 +52,8 @@ impl Own {
 
 /// A request and the facts that its response revealed.
 #[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) question: String,
+pub(super) struct Observation {
+    pub(super) request: String,
     pub(super) facts: BTreeSet<String>,
 }
 
@@ -61,15 +61,15 @@ pub(super) struct Answer {
 #[derive(Debug)]
 pub(super) struct Caller<'a> {
     bootstrap: &'a str,
-    who: &'a Who,
+    identity: &'a CallerIdentity,
     client: Client,
-    pub(super) answers: Vec<Answer>,
+    pub(super) responses: Vec<Observation>,
 }
 
 impl<'a> Caller<'a> {
-    pub(super) fn connect(bootstrap: &'a str, who: &'a Who) -> Self {
-        let client = Client::connect_from(who.address, bootstrap);
-        Self { bootstrap, who, client, answers: Vec::new() }
+    pub(super) fn connect(bootstrap: &'a str, identity: &'a CallerIdentity) -> Self {
+        let client = Client::connect_from(identity.address, bootstrap);
+        Self { bootstrap, identity, client, responses: Vec::new() }
     }
 
     /// Repeats a request until `condition` holds, without recording it.
@@ -77,16 +77,16 @@ impl<'a> Caller<'a> {
         &mut self,
         version: i16,
         request: &R,
-        is_so: impl Fn(&R::Response) -> bool,
+        condition: impl Fn(&R::Response) -> bool,
     ) {
-        let so = eventually(|| is_so(&self.client.call(version, request)).then_some(()));
-        assert!(so.is_some(), "{} {version} never met the condition", R::NAME);
+        let met = eventually(|| condition(&self.client.call(version, request)).then_some(()));
+        assert!(met.is_some(), "{} {version} never met the condition", R::NAME);
     }
 
     /// If the last response reports a successful deletion, waits until the broker has applied it. Kafka does that only
     /// after it has responded.
     pub(super) fn wait_for_deletion(&self, topic: &StrBytes) {
-        let last = self.answers.last().expect("a previous request");
+        let last = self.responses.last().expect("a previous request");
         if !last.facts.contains("error_code: 0") {
             return;
         }
@@ -101,38 +101,38 @@ impl<'a> Caller<'a> {
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
         // The operator's address has all permissions.
         let mut operator = Client::connect(self.bootstrap);
-        let is_gone = |answer: metadata::Response| answer.topics[0].error_code == unknown;
+        let is_gone = |response: metadata::Response| response.topics[0].error_code == unknown;
         let gone = eventually(|| is_gone(operator.call(12, &request)).then_some(()));
         assert!(gone.is_some(), "{topic:?} was never deleted");
     }
 
-    pub(super) fn ask<R: Request + Debug>(&mut self, version: i16, request: &R)
+    pub(super) fn call<R: Request + Debug>(&mut self, version: i16, request: &R)
     where
         R::Response: Debug,
     {
-        let ask = || Some(self.try_ask(version, request)).filter(|text| !is_loading(text));
-        let text = eventually(ask).expect("a coordinator that has loaded");
-        let request: String = format!("{request:?}").chars().take(QUESTION_CHARS).collect();
-        let question = format!("{} {version} {request}", R::NAME);
+        let attempt = || Some(self.try_call(version, request)).filter(|text| !is_loading(text));
+        let text = eventually(attempt).expect("a coordinator that has loaded");
+        let request: String = format!("{request:?}").chars().take(REQUEST_CHARS).collect();
+        let summary = format!("{} {version} {request}", R::NAME);
         // Masking the caller's name makes the responses of different callers comparable.
-        let facts = facts(&text.replace(&self.who.name, "OWN"));
-        self.answers.push(Answer { question, facts });
+        let facts = facts(&text.replace(&self.identity.name, "OWN"));
+        self.responses.push(Observation { request: summary, facts });
     }
 
-    fn try_ask<R: Request>(&mut self, version: i16, request: &R) -> String
+    fn try_call<R: Request>(&mut self, version: i16, request: &R) -> String
     where
         R::Response: Debug,
     {
-        let answer = self.client.try_call(version, request);
-        if answer.is_none() {
-            self.client = Client::connect_from(self.who.address, self.bootstrap);
+        let response = self.client.try_call(version, request);
+        if response.is_none() {
+            self.client = Client::connect_from(self.identity.address, self.bootstrap);
         }
-        answer.map_or("closed: the connection".to_owned(), |answer| format!("{answer:#?}"))
+        response.map_or("closed: the connection".to_owned(), |response| format!("{response:#?}"))
     }
 }
 
 /// Kafka's coordinators load a partition on its first request.
-fn is_loading(answer: &str) -> bool {
+fn is_loading(response: &str) -> bool {
     let loading = ErrorCode::CoordinatorLoadInProgress.code();
-    answer.contains(&format!("error_code: {loading},"))
+    response.contains(&format!("error_code: {loading},"))
 }

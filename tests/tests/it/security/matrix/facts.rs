@@ -33,36 +33,36 @@ const VARIES: &[&str] = &[
 const LISTENERS: [&str; 2] = ["\"PLAINTEXT\"", "\"CONTROLLER\""];
 
 /// Values that reveal nothing.
-const NOTHING: &[&str] = &["-1", "0", "\"\"", "None", "AAAAAAAAAAAAAAAAAAAAAA"];
+const EMPTY_VALUES: &[&str] = &["-1", "0", "\"\"", "None", "AAAAAAAAAAAAAAAAAAAAAA"];
 
 /// The fields that are compared for allowed requests. Other tests compare the rest.
-const OF_ALLOWED: &[&str] =
+const COMPARED_IF_ALLOWED: &[&str] =
     &["error_code", "name", "topic", "group_id", "transactional_id", "operations"];
 
 /// Kafka's authorization error codes.
 const DENIALS: &[&str] = &["29", "30", "31", "53", "65"];
 
 /// Returns the set of relevant fields in a pretty-printed response.
-pub(super) fn facts(answer: &str) -> BTreeSet<String> {
-    let fields = fields(answer);
+pub(super) fn facts(response: &str) -> BTreeSet<String> {
+    let fields = fields(response);
     let is_denied =
         fields.iter().any(|(name, value)| name.ends_with("error_code") && DENIALS.contains(value));
     let counts = |name: &str| {
         !name.ends_with("message")
-            && (is_denied || OF_ALLOWED.iter().any(|kept| name.ends_with(kept)))
+            && (is_denied || COMPARED_IF_ALLOWED.iter().any(|kept| name.ends_with(kept)))
     };
     let kept = fields.into_iter().filter(|(name, _)| counts(name));
     kept.map(|(name, value)| {
         let varies =
-            VARIES.contains(&name) && !NOTHING.contains(&value) || LISTENERS.contains(&value);
+            VARIES.contains(&name) && !EMPTY_VALUES.contains(&value) || LISTENERS.contains(&value);
         format!("{name}: {}", if varies { "TOLD" } else { value })
     })
     .collect()
 }
 
 /// Parses the field names and values. An optional value is on a separate line.
-fn fields(answer: &str) -> Vec<(&str, &str)> {
-    let mut lines = answer.lines().map(|line| line.trim().trim_end_matches(','));
+fn fields(response: &str) -> Vec<(&str, &str)> {
+    let mut lines = response.lines().map(|line| line.trim().trim_end_matches(','));
     let mut fields = Vec::new();
     while let Some(line) = lines.next() {
         let Some((name, mut value)) = line.split_once(": ") else { continue };

@@ -7,12 +7,12 @@ mod groups;
 mod records;
 mod shares;
 
-use super::caller::{Caller, Own};
+use super::caller::{Caller, OwnResources};
 
 /// Sends the requests for an API and version. Returns `false` if it does not cover that API.
-type Ask = fn(&mut Caller<'_>, &str, i16, &Own) -> bool;
+type SendRequests = fn(&mut Caller<'_>, &str, i16, &OwnResources) -> bool;
 
-const ALL: [Ask; 18] = [
+const ALL: [SendRequests; 18] = [
     records::produce,
     records::records,
     records::metadata,
@@ -37,9 +37,9 @@ const ALL: [Ask; 18] = [
 ///
 /// # Panics
 /// If the API has no requests here.
-pub(super) fn ask(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) {
+pub(super) fn send(caller: &mut Caller<'_>, api: &str, version: i16, own: &OwnResources) {
     assert!(
-        ALL.iter().any(|ask| ask(caller, api, version, own)),
+        ALL.iter().any(|send_requests| send_requests(caller, api, version, own)),
         "the matrix has no request for {api}"
     );
 }

@@ -1,35 +1,35 @@
 //! The served APIs that Kafka also has, with the permissions that each one checks.
 
 use broker_security::ResourceType;
-use broker_server::api::check::Question;
+use broker_server::api::check::Action;
 use broker_server::api::{APIS, Api, Serves};
 use protocol_codec::ApiKey;
 use std::ops::RangeInclusive;
 
 /// One served API.
 #[derive(Debug)]
-pub(super) struct Row {
+pub(super) struct ApiRow {
     pub(super) name: &'static str,
     pub(super) versions: RangeInclusive<i16>,
-    pub(super) questions: Vec<Question>,
+    pub(super) permissions: Vec<Action>,
 }
 
 /// Kafka serves these only with a telemetry plugin.
 const BY_PLUGIN: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
 
 /// Returns all APIs except the quorum and telemetry APIs.
-pub(super) fn read() -> Vec<Row> {
+pub(super) fn read() -> Vec<ApiRow> {
     let is_kafkas = |api: &&Api| api.serves != Serves::Quorum && !BY_PLUGIN.contains(&api.key);
     APIS.iter().filter(is_kafkas).map(row).collect()
 }
 
-fn row(api: &'static Api) -> Row {
-    let mut questions = api.check.questions().to_vec();
+fn row(api: &'static Api) -> ApiRow {
+    let mut permissions = api.check.actions().to_vec();
     // Unauthenticated callers are rejected before these checks. `security/delegation_tokens.rs` covers them.
-    questions
+    permissions
         .retain(|(_, kind)| ![ResourceType::DelegationToken, ResourceType::User].contains(kind));
     if api.key == ApiKey::ExpireDelegationToken {
-        questions.clear();
+        permissions.clear();
     }
-    Row { name: api.key.name(), versions: api.versions.clone(), questions }
+    ApiRow { name: api.key.name(), versions: api.versions.clone(), permissions }
 }

@@ -1,9 +1,9 @@
 //! The caller identities and their ACLs.
 
-use super::caller::Own;
-use super::rows::Row;
+use super::caller::OwnResources;
+use super::rows::ApiRow;
 use broker_security::{CLUSTER_NAME, ResourceType};
-use broker_server::api::check::Question;
+use broker_server::api::check::Action;
 use protocol_codec::messages::{
     create_acls, create_topics, describe_groups, describe_transactions, init_producer_id,
 };
@@ -11,7 +11,9 @@ use protocol_codec::{StrBytes, Uuid};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use tests::client::Client;
-use tests::coordinator::{OF_GROUP, OF_SHARE, OF_TRANSACTION, settled, wait_for_coordinator};
+use tests::coordinator::{
+    GROUP_KEY_TYPE, SHARE_KEY_TYPE, TRANSACTION_KEY_TYPE, retry_transient, wait_for_coordinator,
+};
 use tests::transactions::Producer;
 
 const ALL: i8 = 2;
@@ -34,105 +36,116 @@ pub(super) enum Rights {
     None,
     All,
     /// Only this permission, for all resources of its type.
-    Only(Question),
+    Only(Action),
     /// Only this permission, for the caller's own resource.
-    OnlyTo(Question),
+    OnlyTo(Action),
     /// Only this permission, for a prefix of the caller's own resource.
-    OnlyBelow(Question),
-    AllBut(Question),
+    OnlyPrefixed(Action),
+    AllBut(Action),
 }
 
 #[derive(Debug)]
-pub(super) struct Who {
+pub(super) struct CallerIdentity {
     pub(super) name: String,
     pub(super) address: Ipv4Addr,
     pub(super) rights: Rights,
-    pub(super) own: Own,
+    pub(super) own: OwnResources,
 }
 
 impl Rights {
     /// Returns whether to test an API with these permissions. An unrelated permission is tested too, because it must
     /// not grant access.
-    pub(super) fn matter_to(&self, row: &Row) -> bool {
+    pub(super) fn matter_to(&self, row: &ApiRow) -> bool {
         match self {
             Self::None | Self::All | Self::Only(_) => true,
-            Self::OnlyTo(question) | Self::OnlyBelow(question) | Self::AllBut(question) => {
-                row.questions.contains(question)
-            }
+            Self::OnlyTo(permission)
+            | Self::OnlyPrefixed(permission)
+            | Self::AllBut(permission) => row.permissions.contains(permission),
         }
     }
 }
 
 /// Returns one identity for each combination of permissions to test.
-pub(super) fn everybody(rows: &[Row]) -> Vec<Who> {
-    let questions: BTreeSet<Question> =
-        rows.iter().flat_map(|row| row.questions.iter().copied()).collect();
+pub(super) fn all_identities(rows: &[ApiRow]) -> Vec<CallerIdentity> {
+    let permissions: BTreeSet<Action> =
+        rows.iter().flat_map(|row| row.permissions.iter().copied()).collect();
     let mut rights = vec![Rights::None, Rights::All];
-    for question in questions {
-        rights.push(Rights::Only(question));
-        rights.push(Rights::AllBut(question));
-        if question.1 != ResourceType::Cluster {
-            rights.push(Rights::OnlyTo(question));
-            rights.push(Rights::OnlyBelow(question));
+    for permission in permissions {
+        rights.push(Rights::Only(permission));
+        rights.push(Rights::AllBut(permission));
+        if permission.1 != ResourceType::Cluster {
+            rights.push(Rights::OnlyTo(permission));
+            rights.push(Rights::OnlyPrefixed(permission));
         }
     }
-    let who = |(number, rights): (u8, Rights)| {
+    let identity = |(number, rights): (u8, Rights)| {
         let name = name(&rights);
-        Who { own: Own::of(&name), name, address: Ipv4Addr::new(127, 0, 1, number), rights }
+        CallerIdentity {
+            own: OwnResources::of(&name),
+            name,
+            address: Ipv4Addr::new(127, 0, 1, number),
+            rights,
+        }
     };
-    (1..).zip(rights).map(who).collect()
+    (1..).zip(rights).map(identity).collect()
 }
 
 fn name(rights: &Rights) -> String {
-    let of = |how: &str, (operation, kind): &Question| format!("{how}-{operation:?}-{kind:?}");
+    let build =
+        |prefix: &str, (operation, kind): &Action| format!("{prefix}-{operation:?}-{kind:?}");
     match rights {
         Rights::None => "nothing".to_owned(),
         Rights::All => "everything".to_owned(),
-        Rights::Only(question) => of("only", question),
-        Rights::OnlyTo(question) => of("only-own", question),
-        Rights::OnlyBelow(question) => of("only-below", question),
-        Rights::AllBut(question) => of("all-but", question),
+        Rights::Only(permission) => build("only", permission),
+        Rights::OnlyTo(permission) => build("only-own", permission),
+        Rights::OnlyPrefixed(permission) => build("only-below", permission),
+        Rights::AllBut(permission) => build("all-but", permission),
     }
 }
 
 /// Creates the ACLs and topics of all identities.
-pub(super) fn prepare(bootstrap: &str, everybody: &mut [Who]) {
-    let mut operator = close(bootstrap);
-    create(&mut operator, everybody.iter().flat_map(rules).collect());
-    let topic = |who: &Who| create_topics::CreatableTopic {
-        name: who.own.topic.clone(),
+pub(super) fn prepare(bootstrap: &str, identities: &mut [CallerIdentity]) {
+    let mut operator = lock_down(bootstrap);
+    create(&mut operator, identities.iter().flat_map(rules).collect());
+    let topic = |identity: &CallerIdentity| create_topics::CreatableTopic {
+        name: identity.own.topic.clone(),
         num_partitions: 1,
         replication_factor: 1,
         ..Default::default()
     };
-    let topics = everybody.iter().map(topic).collect();
+    let topics = identities.iter().map(topic).collect();
     let created = operator.call(7, &create_topics::Request { topics, ..Default::default() });
     let init = init_producer_id::Request { transactional_id: None, ..Default::default() };
-    let _ = settled(|| operator.call(4, &init).error_code);
+    let _ = retry_transient(|| operator.call(4, &init).error_code);
     // Otherwise the first caller would create the state topic, and later responses would depend on timing.
-    wait_for_coordinator(&mut operator, OF_SHARE, &format!("any:{}:0", Uuid::ONE));
-    for who in &*everybody {
-        wait_for_coordinator(&mut operator, OF_GROUP, &who.own.group);
-        wait_for_coordinator(&mut operator, OF_TRANSACTION, &who.own.transactional_id);
-        let group =
-            describe_groups::Request { groups: vec![who.own.group.clone()], ..Default::default() };
-        let _ = settled(|| operator.call(5, &group).groups[0].error_code);
-        let id = describe_transactions::Request {
-            transactional_ids: vec![who.own.transactional_id.clone()],
+    wait_for_coordinator(&mut operator, SHARE_KEY_TYPE, &format!("any:{}:0", Uuid::ONE));
+    for identity in &*identities {
+        wait_for_coordinator(&mut operator, GROUP_KEY_TYPE, &identity.own.group);
+        wait_for_coordinator(&mut operator, TRANSACTION_KEY_TYPE, &identity.own.transactional_id);
+        let group = describe_groups::Request {
+            groups: vec![identity.own.group.clone()],
+            ..Default::default()
         };
-        let _ = settled(|| operator.call(0, &id).transaction_states[0].error_code);
-        let open = Producer::begin(&mut operator, &who.own.open_transactional_id);
-        assert_eq!(settled(|| open.add_partition(&mut operator, 3, &who.own.topic)), 0);
+        let _ = retry_transient(|| operator.call(5, &group).groups[0].error_code);
+        let id = describe_transactions::Request {
+            transactional_ids: vec![identity.own.transactional_id.clone()],
+        };
+        let _ = retry_transient(|| operator.call(0, &id).transaction_states[0].error_code);
+        let open = Producer::start(&mut operator, &identity.own.open_transactional_id);
+        assert_eq!(
+            retry_transient(|| open.add_partition(&mut operator, 3, &identity.own.topic)),
+            0
+        );
     }
     for topic in created.topics {
         assert_eq!(topic.error_code, 0, "{topic:?}");
-        let who = everybody.iter_mut().find(|who| who.own.topic == topic.name);
-        who.expect("a requested topic").own.topic_id = topic.topic_id;
+        let identity = identities.iter_mut().find(|identity| identity.own.topic == topic.name);
+        identity.expect("a requested topic").own.topic_id = topic.topic_id;
     }
 }
 
 /// Creates the first ACLs, which end the default access and allow only the operator's address.
-pub(super) fn close(bootstrap: &str) -> Client {
+pub(super) fn lock_down(bootstrap: &str) -> Client {
     let mut operator = Client::connect(bootstrap);
     create(&mut operator, all_of("127.0.0.1"));
     operator
@@ -143,33 +156,35 @@ fn create(operator: &mut Client, creations: Vec<create_acls::AclCreation>) {
     assert!(created.results.iter().all(|result| result.error_code == 0), "{created:?}");
 }
 
-fn rules(who: &Who) -> Vec<create_acls::AclCreation> {
-    let host = who.address.to_string();
-    let rule = |(operation, kind): &Question, permission, (pattern, name): (i8, &str)| {
+fn rules(identity: &CallerIdentity) -> Vec<create_acls::AclCreation> {
+    let host = identity.address.to_string();
+    let rule = |(operation, kind): &Action, permission, (pattern, name): (i8, &str)| {
         rule(&host, (kind.code(), name, pattern), operation.code(), permission)
     };
-    match &who.rights {
+    match &identity.rights {
         Rights::None => Vec::new(),
         Rights::All => all_of(&host),
-        Rights::Only(question) => vec![rule(question, ALLOW, (LITERAL, whole(question.1)))],
-        Rights::OnlyTo(question) => vec![rule(question, ALLOW, (LITERAL, own(who, question)))],
-        Rights::OnlyBelow(question) => {
-            let name = own(who, question);
-            vec![rule(question, ALLOW, (PREFIXED, &name[..name.len() - 1]))]
+        Rights::Only(permission) => vec![rule(permission, ALLOW, (LITERAL, whole(permission.1)))],
+        Rights::OnlyTo(permission) => {
+            vec![rule(permission, ALLOW, (LITERAL, own(identity, permission)))]
         }
-        Rights::AllBut(question) => {
+        Rights::OnlyPrefixed(permission) => {
+            let name = own(identity, permission);
+            vec![rule(permission, ALLOW, (PREFIXED, &name[..name.len() - 1]))]
+        }
+        Rights::AllBut(permission) => {
             let mut rules = all_of(&host);
-            rules.push(rule(question, DENY, (LITERAL, whole(question.1))));
+            rules.push(rule(permission, DENY, (LITERAL, whole(permission.1))));
             rules
         }
     }
 }
 
-fn own<'a>(who: &'a Who, (_, kind): &Question) -> &'a str {
+fn own<'a>(identity: &'a CallerIdentity, (_, kind): &Action) -> &'a str {
     match kind {
-        ResourceType::Topic => &who.own.topic,
-        ResourceType::Group => &who.own.group,
-        _ => &who.own.transactional_id,
+        ResourceType::Topic => &identity.own.topic,
+        ResourceType::Group => &identity.own.group,
+        _ => &identity.own.transactional_id,
     }
 }
 
@@ -178,8 +193,8 @@ fn whole(kind: ResourceType) -> &'static str {
 }
 
 fn all_of(host: &str) -> Vec<create_acls::AclCreation> {
-    let of = |kind: ResourceType| rule(host, (kind.code(), whole(kind), LITERAL), ALL, ALLOW);
-    KINDS.into_iter().map(of).collect()
+    let build = |kind: ResourceType| rule(host, (kind.code(), whole(kind), LITERAL), ALL, ALLOW);
+    KINDS.into_iter().map(build).collect()
 }
 
 fn rule(

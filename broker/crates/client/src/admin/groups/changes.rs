@@ -6,10 +6,10 @@ use protocol_codec::messages::offset_commit::{
 };
 use protocol_codec::messages::{delete_groups, offset_commit};
 
-use super::{GroupDescription, GroupKind, about, share};
+use super::{GroupDescription, GroupKind, share, with_group_context};
 use crate::admin::asking::by_topic;
 use crate::admin::offsets::Offsets;
-use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
+use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 
 /// Sets the offsets from which an inactive group resumes.
 ///
@@ -22,12 +22,12 @@ pub async fn commit(
 ) -> Result<(), ClusterError> {
     let (kind, group) = (group.kind, &*group.group);
     if kind == Some(GroupKind::Share) {
-        return share::begin(cluster, group, offsets).await;
+        return share::alter_offsets(cluster, group, offsets).await;
     }
     /// The last version that identifies topics by name.
     const BY_NAME: i16 = 9;
     /// The generation that marks a commit from outside the group.
-    const NOBODY: i32 = -1;
+    const NO_GENERATION: i32 = -1;
     let topic = |(name, partitions): (&str, Vec<i32>)| OffsetCommitRequestTopic {
         name: name.into(),
         partitions: (partitions.into_iter())
@@ -45,17 +45,19 @@ pub async fn commit(
     };
     let request = offset_commit::Request {
         group_id: group.into(),
-        generation_id_or_member_epoch: NOBODY,
+        generation_id_or_member_epoch: NO_GENERATION,
         topics: by_topic(offsets.keys()).into_iter().map(topic).collect(),
         ..Default::default()
     };
-    let ask = || async {
-        let coordinator = To::Coordinator(Coordinated::Group, group);
-        let answer = cluster.ask_up_to(BY_NAME, coordinator, &request).await?;
-        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-        partitions.try_for_each(|one| check(one.error_code, None).map_err(|e| about(e, group)))
+    let attempt = || async {
+        let coordinator = SendTo::Coordinator(CoordinatorKeyType::Group, group);
+        let response = cluster.send_up_to(BY_NAME, coordinator, &request).await?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|result| {
+            check(result.error_code, None).map_err(|e| with_group_context(e, group))
+        })
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 /// Deletes an inactive group and its offsets.
@@ -64,9 +66,10 @@ pub async fn commit(
 /// The group has members or does not exist, or the request fails.
 pub async fn delete(cluster: &Cluster, group: &str) -> Result<(), ClusterError> {
     let request = delete_groups::Request { groups_names: vec![group.into()] };
-    let coordinator = To::Coordinator(Coordinated::Group, group);
-    let answer = cluster.ask(coordinator, &request).await?;
-    answer.results.iter().try_for_each(|one| {
-        check(one.error_code, one.error_message.as_deref()).map_err(|error| about(error, group))
+    let coordinator = SendTo::Coordinator(CoordinatorKeyType::Group, group);
+    let response = cluster.send(coordinator, &request).await?;
+    response.results.iter().try_for_each(|result| {
+        check(result.error_code, result.error_message.as_deref())
+            .map_err(|error| with_group_context(error, group))
     })
 }

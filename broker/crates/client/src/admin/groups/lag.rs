@@ -7,13 +7,13 @@ use serde::Serialize;
 use storage::TopicPartition;
 use tokio::task::JoinSet;
 
-use super::share::{self, Progress};
-use super::{DEAD, GroupDescription, GroupKind, Member, about, describe};
-use crate::admin::offsets::{self, At, Offsets};
-use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
+use super::share::{self, GroupOffsets};
+use super::{DEAD, GroupDescription, GroupKind, MemberDescription, describe, with_group_context};
+use crate::admin::offsets::{self, OffsetSpec, Offsets};
+use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 
 /// The maximum number of groups queried concurrently.
-const ASKED_MAX: usize = 100;
+const CONCURRENT_GROUPS: usize = 100;
 
 /// The lag of a group, in records.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -27,13 +27,13 @@ pub struct GroupLag {
 
 impl GroupLag {
     /// Returns whether the group exists or still has committed offsets.
-    pub fn is_there(&self) -> bool {
+    pub fn exists(&self) -> bool {
         self.state != DEAD || !self.topics.is_empty()
     }
 
     /// Returns the leaderless partitions, which the total omits.
-    pub fn unserved(&self) -> impl Iterator<Item = TopicPartition> {
-        self.topics.iter().flat_map(TopicLag::unserved)
+    pub fn leaderless(&self) -> impl Iterator<Item = TopicPartition> {
+        self.topics.iter().flat_map(TopicLag::leaderless)
     }
 }
 
@@ -65,9 +65,9 @@ pub struct PartitionLag {
 
 impl TopicLag {
     /// Returns the leaderless partitions, which the total omits.
-    pub fn unserved(&self) -> impl Iterator<Item = TopicPartition> {
-        let unserved = self.partitions.iter().filter(|one| one.is_unserved);
-        unserved.map(|one| TopicPartition::new(self.topic.as_str(), one.partition))
+    pub fn leaderless(&self) -> impl Iterator<Item = TopicPartition> {
+        let leaderless = self.partitions.iter().filter(|entry| entry.is_unserved);
+        leaderless.map(|entry| TopicPartition::new(self.topic.as_str(), entry.partition))
     }
 }
 
@@ -80,41 +80,41 @@ pub async fn committed(
     group: &GroupDescription,
 ) -> Result<Offsets, ClusterError> {
     match group.kind {
-        Some(GroupKind::Share) => Ok(share::progress(cluster, &group.group).await?.starts),
-        _ => cluster.persist(|| committed_once(cluster, &group.group)).await,
+        Some(GroupKind::Share) => Ok(share::fetch_offsets(cluster, &group.group).await?.starts),
+        _ => cluster.retry(|| committed_once(cluster, &group.group)).await,
     }
 }
 
 /// Fetches a group's description and offsets.
-async fn look(
+async fn describe_with_offsets(
     cluster: &Cluster,
     group: &str,
-) -> Result<(GroupDescription, Progress), ClusterError> {
-    let committed = cluster.persist(|| committed_once(cluster, group));
+) -> Result<(GroupDescription, GroupOffsets), ClusterError> {
+    let committed = cluster.retry(|| committed_once(cluster, group));
     let (described, committed) = tokio::join!(describe(cluster, group), committed);
     let described = described?;
     let progress = match described.kind {
-        Some(GroupKind::Share) => share::progress(cluster, group).await?,
-        _ => Progress { starts: committed?, left: Offsets::new() },
+        Some(GroupKind::Share) => share::fetch_offsets(cluster, group).await?,
+        _ => GroupOffsets { starts: committed?, lag: Offsets::new() },
     };
     Ok((described, progress))
 }
 
 async fn committed_once(cluster: &Cluster, group: &str) -> Result<Offsets, ClusterError> {
     /// The last single-group version, which all brokers support.
-    const OF_ONE_GROUP: i16 = 7;
+    const SINGLE_GROUP_VERSION: i16 = 7;
     let request =
         offset_fetch::Request { group_id: group.into(), topics: None, ..Default::default() };
-    let coordinator = To::Coordinator(Coordinated::Group, group);
-    let answer = cluster.ask_up_to(OF_ONE_GROUP, coordinator, &request).await?;
-    check(answer.error_code, None).map_err(|error| about(error, group))?;
+    let coordinator = SendTo::Coordinator(CoordinatorKeyType::Group, group);
+    let response = cluster.send_up_to(SINGLE_GROUP_VERSION, coordinator, &request).await?;
+    check(response.error_code, None).map_err(|error| with_group_context(error, group))?;
     let mut offsets = Offsets::new();
-    for topic in &answer.topics {
-        for one in &topic.partitions {
-            check(one.error_code, None).map_err(|error| about(error, group))?;
-            if one.committed_offset >= 0 {
-                let partition = TopicPartition::new(&*topic.name, one.partition_index);
-                offsets.insert(partition, one.committed_offset);
+    for topic in &response.topics {
+        for entry in &topic.partitions {
+            check(entry.error_code, None).map_err(|error| with_group_context(error, group))?;
+            if entry.committed_offset >= 0 {
+                let partition = TopicPartition::new(&*topic.name, entry.partition_index);
+                offsets.insert(partition, entry.committed_offset);
             }
         }
     }
@@ -126,108 +126,114 @@ async fn committed_once(cluster: &Cluster, group: &str) -> Result<Offsets, Clust
 /// # Errors
 /// A request to a coordinator or partition leader fails.
 pub async fn lag(cluster: &Cluster, groups: &[String]) -> Result<Vec<GroupLag>, ClusterError> {
-    let mut known: BTreeMap<usize, (GroupDescription, Progress)> = BTreeMap::new();
-    let mut asked = JoinSet::new();
-    for (at, group) in groups.iter().enumerate() {
-        if asked.len() == ASKED_MAX {
-            known.extend(asked.join_next().await.map(joined).transpose()?);
+    let mut states: BTreeMap<usize, (GroupDescription, GroupOffsets)> = BTreeMap::new();
+    let mut tasks = JoinSet::new();
+    for (index, group) in groups.iter().enumerate() {
+        if tasks.len() == CONCURRENT_GROUPS {
+            states.extend(tasks.join_next().await.map(joined).transpose()?);
         }
         let (cluster, group) = (cluster.clone(), group.clone());
-        asked.spawn(async move { look(&cluster, &group).await.map(|seen| (at, seen)) });
+        tasks.spawn(async move {
+            describe_with_offsets(&cluster, &group).await.map(|state| (index, state))
+        });
     }
-    while let Some(ended) = asked.join_next().await {
-        known.extend([joined(ended)?]);
+    while let Some(result) = tasks.join_next().await {
+        states.extend([joined(result)?]);
     }
-    let assigned = known.values().flat_map(|(described, _)| described.assigned());
-    let read = known.values().flat_map(|(_, progress)| progress.starts.keys().cloned());
+    let assigned = states.values().flat_map(|(described, _)| described.assigned());
+    let read = states.values().flat_map(|(_, progress)| progress.starts.keys().cloned());
     let partitions: BTreeSet<TopicPartition> = assigned.chain(read).collect();
-    let ends = Ends::find(cluster, partitions).await?;
-    Ok(known.values().map(|(described, progress)| of_group(described, progress, &ends)).collect())
+    let ends = EndOffsets::find(cluster, partitions).await?;
+    Ok(states.values().map(|(described, progress)| group_lag(described, progress, &ends)).collect())
 }
 
 /// The end offsets of a set of partitions.
-struct Ends {
+struct EndOffsets {
     known: Offsets,
     /// Partitions that exist but have no leader. Partitions in neither field were deleted.
-    unserved: BTreeSet<TopicPartition>,
+    leaderless: BTreeSet<TopicPartition>,
 }
 
-impl Ends {
+impl EndOffsets {
     async fn find(
         cluster: &Cluster,
         mut partitions: BTreeSet<TopicPartition>,
     ) -> Result<Self, ClusterError> {
-        let known = offsets::find(cluster, &Vec::from_iter(partitions.clone()), At::End).await?;
-        partitions.retain(|one| !known.contains_key(one));
+        let known =
+            offsets::find(cluster, &Vec::from_iter(partitions.clone()), OffsetSpec::End).await?;
+        partitions.retain(|entry| !known.contains_key(entry));
         if partitions.is_empty() {
-            return Ok(Self { known, unserved: partitions });
+            return Ok(Self { known, leaderless: partitions });
         }
-        let topics = partitions.iter().map(|one| &*one.topic).collect::<BTreeSet<&str>>();
-        let said = cluster.metadata(Some(&Vec::from_iter(topics))).await?;
-        let there = said.topics.iter().flat_map(|topic| {
+        let topics = partitions.iter().map(|entry| &*entry.topic).collect::<BTreeSet<&str>>();
+        let metadata = cluster.metadata(Some(&Vec::from_iter(topics))).await?;
+        let existing = metadata.topics.iter().flat_map(|topic| {
             let name = topic.name.as_deref().unwrap_or_default();
-            topic.partitions.iter().map(move |one| TopicPartition::new(name, one.partition_index))
+            topic
+                .partitions
+                .iter()
+                .map(move |entry| TopicPartition::new(name, entry.partition_index))
         });
-        let unserved = there.filter(|one| partitions.contains(one)).collect();
-        Ok(Self { known, unserved })
+        let leaderless = existing.filter(|entry| partitions.contains(entry)).collect();
+        Ok(Self { known, leaderless })
     }
 }
 
 fn joined<T>(
-    ended: Result<Result<T, ClusterError>, tokio::task::JoinError>,
+    result: Result<Result<T, ClusterError>, tokio::task::JoinError>,
 ) -> Result<T, ClusterError> {
     // The task panicked or the runtime is shutting down.
-    ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+    result.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
-fn of_group(group: &GroupDescription, progress: &Progress, ends: &Ends) -> GroupLag {
+fn group_lag(group: &GroupDescription, progress: &GroupOffsets, ends: &EndOffsets) -> GroupLag {
     // A Kafka Streams task can have a partition number that some of its source topics lack.
-    let is_there =
-        |one: &TopicPartition| ends.known.contains_key(one) || ends.unserved.contains(one);
-    let mut partitions: BTreeSet<TopicPartition> = group.assigned().filter(is_there).collect();
+    let exists =
+        |entry: &TopicPartition| ends.known.contains_key(entry) || ends.leaderless.contains(entry);
+    let mut partitions: BTreeSet<TopicPartition> = group.assigned().filter(exists).collect();
     partitions.extend(progress.starts.keys().cloned());
     let mut topics: Vec<TopicLag> = Vec::new();
-    for one in &partitions {
-        let partition = of_partition(group, one, progress, ends);
+    for entry in &partitions {
+        let partition = partition_lag(group, entry, progress, ends);
         match topics.last_mut() {
-            Some(topic) if *topic.topic == *one.topic => topic.partitions.push(partition),
+            Some(topic) if *topic.topic == *entry.topic => topic.partitions.push(partition),
             _ => topics.push(TopicLag {
-                topic: one.topic.to_string(),
+                topic: entry.topic.to_string(),
                 lag: None,
                 partitions: vec![partition],
             }),
         }
     }
     for topic in &mut topics {
-        topic.lag = sum(topic.partitions.iter().map(|one| one.lag));
+        topic.lag = sum(topic.partitions.iter().map(|entry| entry.lag));
     }
     GroupLag {
         group: group.group.clone(),
         state: group.state.clone(),
-        lag: sum(topics.iter().map(|one| one.lag)),
+        lag: sum(topics.iter().map(|entry| entry.lag)),
         topics,
     }
 }
 
-fn of_partition(
+fn partition_lag(
     group: &GroupDescription,
     partition: &TopicPartition,
-    progress: &Progress,
-    ends: &Ends,
+    progress: &GroupOffsets,
+    ends: &EndOffsets,
 ) -> PartitionLag {
     let committed = progress.starts.get(partition).copied();
     let end = ends.known.get(partition).copied();
     // A recreated topic can end before the offset committed for the old topic.
-    let behind = committed.zip(end).map(|(committed, end)| (end - committed).max(0));
-    let readers: Vec<&Member> = group.readers(partition).collect();
+    let distance = committed.zip(end).map(|(committed, end)| (end - committed).max(0));
+    let assignees: Vec<&MemberDescription> = group.assignees(partition).collect();
     PartitionLag {
         partition: partition.partition,
         committed_offset: committed,
         end_offset: end,
-        lag: progress.left.get(partition).copied().or(behind),
-        is_unserved: ends.unserved.contains(partition),
-        member: if let [one] = &readers[..] { Some(one.member.clone()) } else { None },
-        members: readers.len(),
+        lag: progress.lag.get(partition).copied().or(distance),
+        is_unserved: ends.leaderless.contains(partition),
+        member: if let [entry] = &assignees[..] { Some(entry.member.clone()) } else { None },
+        members: assignees.len(),
     }
 }
 
@@ -241,15 +247,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lag_is_one_number_for_each_partition_topic_and_group() {
+    fn sums_lag_per_partition_topic_and_group() {
         let at = |topic: &str, partition, offset| (TopicPartition::new(topic, partition), offset);
         let starts = Offsets::from([at("a", 0, 5), at("a", 1, 7), at("b", 0, 9), at("gone", 0, 1)]);
-        let progress = Progress { starts, left: Offsets::new() };
-        let ends = Ends {
+        let progress = GroupOffsets { starts, lag: Offsets::new() };
+        let ends = EndOffsets {
             known: Offsets::from([at("a", 0, 15), at("a", 1, 7), at("a", 2, 4)]),
-            unserved: BTreeSet::from([TopicPartition::new("b", 0)]),
+            leaderless: BTreeSet::from([TopicPartition::new("b", 0)]),
         };
-        let member = Member {
+        let member = MemberDescription {
             member: "m".to_owned(),
             instance: None,
             client_id: "c".to_owned(),
@@ -263,21 +269,21 @@ mod tests {
             assignor: "range".to_owned(),
             members: vec![member],
         };
-        let lag = of_group(&group, &progress, &ends);
-        let topics: Vec<_> = lag.topics.iter().map(|one| (&*one.topic, one.lag)).collect();
+        let lag = group_lag(&group, &progress, &ends);
+        let topics: Vec<_> = lag.topics.iter().map(|entry| (&*entry.topic, entry.lag)).collect();
         assert_eq!(
             (lag.lag, &topics[..]),
             (Some(10), &[("a", Some(10)), ("b", None), ("gone", None)][..])
         );
         // A leaderless partition is reported, but a deleted one is not.
-        assert_eq!(lag.unserved().collect::<Vec<_>>(), [TopicPartition::new("b", 0)]);
-        let of = |one: &PartitionLag| (one.partition, one.lag, one.member.is_some());
+        assert_eq!(lag.leaderless().collect::<Vec<_>>(), [TopicPartition::new("b", 0)]);
+        let of = |entry: &PartitionLag| (entry.partition, entry.lag, entry.member.is_some());
         let partitions: Vec<_> = lag.topics[0].partitions.iter().map(of).collect();
         assert_eq!(partitions, [(0, Some(10), true), (1, Some(0), false), (2, None, true)]);
 
         // A partition shared by several members has no single owner.
         group.members.push(group.members[0].clone());
-        let shared = &of_group(&group, &progress, &ends).topics[0].partitions[0];
+        let shared = &group_lag(&group, &progress, &ends).topics[0].partitions[0];
         assert_eq!((shared.members, &shared.member), (2, &None));
     }
 }

@@ -9,17 +9,17 @@ use protocol_codec::messages::{
 };
 use storage::TopicPartition;
 
-use super::{GroupDescription, GroupKind, Member, about, host};
+use super::{GroupDescription, GroupKind, MemberDescription, host, with_group_context};
 use crate::admin::asking::by_topic;
 use crate::admin::offsets::Offsets;
-use crate::cluster::{Cluster, ClusterError, Coordinated, To, check};
+use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 
 /// A group's position in each partition.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct GroupOffsets {
     pub(super) starts: Offsets,
     /// The lag, where the broker reports it. Some records after the start offset may already be acknowledged.
-    pub(super) left: Offsets,
+    pub(super) lag: Offsets,
 }
 
 pub(super) async fn describe(
@@ -28,54 +28,63 @@ pub(super) async fn describe(
 ) -> Result<GroupDescription, ClusterError> {
     let request =
         share_group_describe::Request { group_ids: vec![group.into()], ..Default::default() };
-    let answer = cluster.ask(To::Coordinator(Coordinated::Group, group), &request).await?;
-    let said = answer.groups.into_iter().next().unwrap_or_default();
-    check(said.error_code, said.error_message.as_deref()).map_err(|error| about(error, group))?;
-    let member = |said: share_group_describe::Member| Member {
-        member: said.member_id.to_string(),
+    let response =
+        cluster.send(SendTo::Coordinator(CoordinatorKeyType::Group, group), &request).await?;
+    let described = response.groups.into_iter().next().unwrap_or_default();
+    check(described.error_code, described.error_message.as_deref())
+        .map_err(|error| with_group_context(error, group))?;
+    let member = |entry: share_group_describe::Member| MemberDescription {
+        member: entry.member_id.to_string(),
         instance: None,
-        client_id: said.client_id.to_string(),
-        host: host(&said.client_host),
-        assigned: (said.assignment.topic_partitions.into_iter())
-            .map(|one| (one.topic_name.to_string(), one.partitions))
+        client_id: entry.client_id.to_string(),
+        host: host(&entry.client_host),
+        assigned: (entry.assignment.topic_partitions.into_iter())
+            .map(|item| (item.topic_name.to_string(), item.partitions))
             .collect(),
     };
     Ok(GroupDescription {
         group: group.to_owned(),
         kind: Some(GroupKind::Share),
-        state: said.group_state.to_string(),
-        assignor: said.assignor_name.to_string(),
-        members: said.members.into_iter().map(member).collect(),
+        state: described.group_state.to_string(),
+        assignor: described.assignor_name.to_string(),
+        members: described.members.into_iter().map(member).collect(),
     })
 }
 
-pub(super) async fn progress(cluster: &Cluster, group: &str) -> Result<Progress, ClusterError> {
-    let asked = DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
-    let request = describe_share_group_offsets::Request { groups: vec![asked] };
-    let ask = || async {
-        let answer = cluster.ask(To::Coordinator(Coordinated::Group, group), &request).await?;
-        let said = answer.groups.into_iter().next().unwrap_or_default();
-        check(said.error_code, said.error_message.as_deref()).map_err(|e| about(e, group))?;
-        let mut progress = Progress::default();
-        for topic in said.topics {
-            for one in topic.partitions {
-                check(one.error_code, one.error_message.as_deref()).map_err(|e| about(e, group))?;
-                let partition = TopicPartition::new(&*topic.topic_name, one.partition_index);
-                if one.lag >= 0 {
-                    progress.left.insert(partition.clone(), one.lag);
+pub(super) async fn fetch_offsets(
+    cluster: &Cluster,
+    group: &str,
+) -> Result<GroupOffsets, ClusterError> {
+    let request_group =
+        DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None };
+    let request = describe_share_group_offsets::Request { groups: vec![request_group] };
+    let attempt = || async {
+        let response =
+            cluster.send(SendTo::Coordinator(CoordinatorKeyType::Group, group), &request).await?;
+        let entry = response.groups.into_iter().next().unwrap_or_default();
+        check(entry.error_code, entry.error_message.as_deref())
+            .map_err(|e| with_group_context(e, group))?;
+        let mut offsets = GroupOffsets::default();
+        for topic in entry.topics {
+            for item in topic.partitions {
+                check(item.error_code, item.error_message.as_deref())
+                    .map_err(|e| with_group_context(e, group))?;
+                let partition = TopicPartition::new(&*topic.topic_name, item.partition_index);
+                if item.lag >= 0 {
+                    offsets.lag.insert(partition.clone(), item.lag);
                 }
-                if one.start_offset >= 0 {
-                    progress.starts.insert(partition, one.start_offset);
+                if item.start_offset >= 0 {
+                    offsets.starts.insert(partition, item.start_offset);
                 }
             }
         }
-        Ok(progress)
+        Ok(offsets)
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }
 
 /// Sets the start offsets of a share group.
-pub(super) async fn begin(
+pub(super) async fn alter_offsets(
     cluster: &Cluster,
     group: &str,
     offsets: &Offsets,
@@ -93,13 +102,16 @@ pub(super) async fn begin(
         group_id: group.into(),
         topics: by_topic(offsets.keys()).into_iter().map(topic).collect(),
     };
-    let ask = || async {
-        let answer = cluster.ask(To::Coordinator(Coordinated::Group, group), &request).await?;
-        check(answer.error_code, answer.error_message.as_deref()).map_err(|e| about(e, group))?;
-        let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        partitions.try_for_each(|one| {
-            check(one.error_code, one.error_message.as_deref()).map_err(|e| about(e, group))
+    let attempt = || async {
+        let response =
+            cluster.send(SendTo::Coordinator(CoordinatorKeyType::Group, group), &request).await?;
+        check(response.error_code, response.error_message.as_deref())
+            .map_err(|e| with_group_context(e, group))?;
+        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        partitions.try_for_each(|item| {
+            check(item.error_code, item.error_message.as_deref())
+                .map_err(|e| with_group_context(e, group))
         })
     };
-    cluster.persist(ask).await
+    cluster.retry(attempt).await
 }

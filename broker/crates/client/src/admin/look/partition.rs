@@ -13,9 +13,9 @@ use storage::TopicPartition;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 
-use super::{Part, Record, Wanted};
+use super::{PageQuery, Record, RecordField};
 use crate::admin::asking::by_leader;
-use crate::admin::offsets::not_led;
+use crate::admin::offsets::no_leader_error;
 use crate::cluster::{Broker, Cluster, ClusterError, check};
 use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
 use crate::list_offsets::Isolation;
@@ -25,7 +25,7 @@ use crate::registry;
 const FETCH_BYTES: i32 = 256 << 10;
 
 /// The limit on the decompressed size of one fetch. The data is untrusted, and any console user can request it.
-const PLAIN_BYTES_MAX: usize = 64 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// The number of fetch responses that are decompressed at a time. Each needs memory for one record and the codec's window.
 const DECOMPRESSIONS_MAX: usize = 2;
@@ -39,7 +39,7 @@ const HEADER_PART_BYTES: usize = 1024;
 
 /// The limits for reading one partition.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Limits {
+pub(super) struct ScanLimits {
     /// Fetched and decompressed bytes.
     pub(super) read_bytes: usize,
     /// The memory of the returned records.
@@ -48,19 +48,19 @@ pub(super) struct Limits {
 
 /// A half-open range of offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Span {
+pub(super) struct OffsetRange {
     pub(super) from: i64,
     pub(super) to: i64,
 }
 
 /// The result of scanning one partition.
 #[derive(Debug)]
-pub(super) struct Seen {
+pub(super) struct PartitionScan {
     pub(super) partition: i32,
     /// The range that was fully scanned.
-    pub(super) span: Span,
+    pub(super) span: OffsetRange,
     pub(super) records: Vec<Record>,
-    pub(super) looked_at: usize,
+    pub(super) scanned: usize,
     /// Fetched and decompressed bytes.
     pub(super) bytes: usize,
     /// The memory of `records`.
@@ -71,7 +71,7 @@ pub(super) struct Seen {
 
 /// When a scan stops. The next scan resumes there.
 #[derive(Clone, Copy, Debug)]
-enum End {
+enum StopCondition {
     /// At the requested number of records, or at a limit.
     Enough,
     /// As soon as it is clear that the whole span exceeds a limit.
@@ -79,82 +79,85 @@ enum End {
 }
 
 /// Scans from the start of the range until there are enough records.
-pub(super) async fn look_on(
+pub(super) async fn scan_forward(
     broker: &Broker,
     partition: &TopicPartition,
-    span: Span,
-    wanted: &Wanted,
-    limits: Limits,
-) -> Result<Seen, ClusterError> {
-    look(broker, partition, span, wanted, limits, End::Enough).await
+    span: OffsetRange,
+    query: &PageQuery,
+    limits: ScanLimits,
+) -> Result<PartitionScan, ClusterError> {
+    scan_range(broker, partition, span, query, limits, StopCondition::Enough).await
 }
 
 /// Scans as much of the end of the range as the limits allow.
-pub(super) async fn look_back(
+pub(super) async fn scan_backward(
     broker: &Broker,
     partition: &TopicPartition,
-    span: Span,
-    wanted: &Wanted,
-    limits: Limits,
-) -> Result<Seen, ClusterError> {
+    span: OffsetRange,
+    query: &PageQuery,
+    limits: ScanLimits,
+) -> Result<PartitionScan, ClusterError> {
     let mut span = span;
     loop {
-        let seen = look(broker, partition, span, wanted, limits, End::TooLarge).await?;
+        let scan =
+            scan_range(broker, partition, span, query, limits, StopCondition::TooLarge).await?;
         let length = span.to - span.from;
         // Records after the start of an open transaction are not visible yet.
-        if seen.span.to >= span.to || seen.is_last || length <= 1 {
-            return Ok(Seen { span, is_last: false, ..seen });
+        if scan.span.to >= span.to || scan.is_last || length <= 1 {
+            return Ok(PartitionScan { span, is_last: false, ..scan });
         }
-        span.from = span.to - fitting(&seen, limits.read_bytes).clamp(1, length / 2);
+        span.from = span.to - estimate_offsets(&scan, limits.read_bytes).clamp(1, length / 2);
     }
 }
 
 /// Estimates how many offsets fit into `bytes`, based on the records scanned so far.
-fn fitting(seen: &Seen, bytes: usize) -> i64 {
-    let offsets = usize::try_from(seen.span.to - seen.span.from).unwrap_or_default();
-    i64::try_from(offsets.saturating_mul(bytes) / seen.bytes.max(1)).unwrap_or(i64::MAX)
+fn estimate_offsets(scan: &PartitionScan, bytes: usize) -> i64 {
+    let offsets = usize::try_from(scan.span.to - scan.span.from).unwrap_or_default();
+    i64::try_from(offsets.saturating_mul(bytes) / scan.bytes.max(1)).unwrap_or(i64::MAX)
 }
 
-async fn look(
+async fn scan_range(
     broker: &Broker,
     partition: &TopicPartition,
-    span: Span,
-    wanted: &Wanted,
-    limits: Limits,
-    end: End,
-) -> Result<Seen, ClusterError> {
+    span: OffsetRange,
+    query: &PageQuery,
+    limits: ScanLimits,
+    end: StopCondition,
+) -> Result<PartitionScan, ClusterError> {
     let number = partition.partition;
-    let mut seen = Seen {
+    let mut scan = PartitionScan {
         partition: number,
-        span: Span { from: span.from, to: span.from },
+        span: OffsetRange { from: span.from, to: span.from },
         records: Vec::new(),
-        looked_at: 0,
+        scanned: 0,
         bytes: 0,
         kept_bytes: 0,
         is_last: false,
     };
-    let records_max = wanted.records;
-    let is_full = move |seen: &Seen| {
-        seen.kept_bytes >= limits.kept_bytes
-            || matches!(end, End::Enough) && seen.records.len() >= records_max
+    let records_max = query.records;
+    let is_full = move |scan: &PartitionScan| {
+        scan.kept_bytes >= limits.kept_bytes
+            || matches!(end, StopCondition::Enough) && scan.records.len() >= records_max
     };
-    let goes_on = |seen: &Seen| match end {
-        End::Enough => seen.bytes < limits.read_bytes,
-        End::TooLarge => seen.bytes == 0 || fitting(seen, limits.read_bytes) >= span.to - span.from,
+    let has_budget = |scan: &PartitionScan| match end {
+        StopCondition::Enough => scan.bytes < limits.read_bytes,
+        StopCondition::TooLarge => {
+            scan.bytes == 0 || estimate_offsets(scan, limits.read_bytes) >= span.to - span.from
+        }
     };
-    while seen.span.to < span.to && !is_full(&seen) && goes_on(&seen) {
-        let data = fetch(broker, partition, seen.span.to).await?;
-        seen.bytes += data.records.as_ref().map_or(0, Records::len);
-        let before = seen.span.to;
-        let wanted = wanted.clone();
-        let work = move || read(data, span.to, &wanted, is_full, &mut seen).map(|()| seen);
-        seen = decompress(work).await?;
-        if seen.span.to == before {
-            seen.is_last = true;
+    while scan.span.to < span.to && !is_full(&scan) && has_budget(&scan) {
+        let data = fetch(broker, partition, scan.span.to).await?;
+        scan.bytes += data.records.as_ref().map_or(0, Records::len);
+        let before = scan.span.to;
+        let query = query.clone();
+        let work = move || read(data, span.to, &query, is_full, &mut scan).map(|()| scan);
+        scan = decompress(work).await?;
+        if scan.span.to == before {
+            scan.is_last = true;
             break;
         }
     }
-    Ok(seen)
+    Ok(scan)
 }
 
 /// Runs `work` on one of a few dedicated threads, which exit when they are idle.
@@ -162,8 +165,8 @@ async fn look(
 /// The allocator keeps freed memory for the thread that allocated it. On the shared blocking pool, the retained memory would
 /// grow with the number of threads.
 async fn decompress(
-    work: impl FnOnce() -> Result<Seen, ClusterError> + Send + 'static,
-) -> Result<Seen, ClusterError> {
+    work: impl FnOnce() -> Result<PartitionScan, ClusterError> + Send + 'static,
+) -> Result<PartitionScan, ClusterError> {
     static PERMITS: Semaphore = Semaphore::const_new(DECOMPRESSIONS_MAX);
     static THREADS: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
         Builder::new_current_thread()
@@ -189,22 +192,25 @@ async fn decompress(
 ///
 /// # Errors
 /// The partition has no leader, or the fetch fails.
-pub async fn whole(
+pub async fn read_record(
     cluster: &Cluster,
     partition: &TopicPartition,
     offset: i64,
 ) -> Result<Option<Record>, ClusterError> {
-    let wanted =
-        Wanted { records: 1, text: String::new(), part_bytes: usize::MAX, schema_bytes: 0 };
-    let span = Span { from: offset, to: offset.saturating_add(1) };
-    let look_once = || async {
+    let query =
+        PageQuery { records: 1, text: String::new(), field_bytes: usize::MAX, schema_bytes: 0 };
+    let span = OffsetRange { from: offset, to: offset.saturating_add(1) };
+    let attempt = || async {
         let leaders = by_leader(cluster, std::slice::from_ref(partition)).await?;
-        let leader = leaders.into_keys().next().ok_or_else(|| not_led(partition))?;
+        let leader = leaders.into_keys().next().ok_or_else(|| no_leader_error(partition))?;
         let broker = cluster.broker(leader).await?;
-        let limits = Limits { read_bytes: 1, kept_bytes: 1 };
-        Ok(look(&broker, partition, span, &wanted, limits, End::Enough).await?.records.pop())
+        let limits = ScanLimits { read_bytes: 1, kept_bytes: 1 };
+        Ok(scan_range(&broker, partition, span, &query, limits, StopCondition::Enough)
+            .await?
+            .records
+            .pop())
     };
-    cluster.persist(look_once).await
+    cluster.retry(attempt).await
 }
 
 async fn fetch(
@@ -215,7 +221,7 @@ async fn fetch(
     /// The last version that identifies topics by name, which older brokers also support.
     const BY_NAME: i16 = 12;
     const READ_COMMITTED: i8 = 1;
-    let wanted = FetchPartition {
+    let fetch_partition = FetchPartition {
         partition: partition.partition,
         fetch_offset: offset,
         partition_max_bytes: FETCH_BYTES,
@@ -223,7 +229,7 @@ async fn fetch(
     };
     let topic = FetchTopic {
         topic: (&*partition.topic).into(),
-        partitions: vec![wanted],
+        partitions: vec![fetch_partition],
         ..Default::default()
     };
     let request = fetch::Request {
@@ -233,9 +239,9 @@ async fn fetch(
         topics: vec![topic],
         ..Default::default()
     };
-    let answer = broker.call_up_to(BY_NAME, &request).await?;
-    check(answer.error_code, None)?;
-    let data = answer.responses.into_iter().flat_map(|topic| topic.partitions).next();
+    let response = broker.call_up_to(BY_NAME, &request).await?;
+    check(response.error_code, None)?;
+    let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
     let data = data.unwrap_or_default();
     check(data.error_code, None)?;
     Ok(data)
@@ -245,50 +251,50 @@ async fn fetch(
 fn read(
     data: PartitionData,
     end: i64,
-    wanted: &Wanted,
-    is_full: impl Fn(&Seen) -> bool,
-    seen: &mut Seen,
+    query: &PageQuery,
+    is_full: impl Fn(&PartitionScan) -> bool,
+    scan: &mut PartitionScan,
 ) -> Result<(), ClusterError> {
-    let (partition, from) = (seen.partition, seen.span.to);
+    let (partition, from) = (scan.partition, scan.span.to);
     let unreadable = |error: UnreadableRecords| ClusterError::Refused {
         code: ErrorCode::InvalidRecord,
         message: Some(format!("partition {partition}, starting at offset {from}: {error}")),
     };
     let fetched =
         Fetched::read(data, (from, Some(end)), Isolation::ReadCommitted).map_err(unreadable)?;
-    let mut records = fetched.records_within(PLAIN_BYTES_MAX);
-    while !is_full(seen) {
+    let mut records = fetched.records_within(DECOMPRESSED_BYTES_MAX);
+    while !is_full(scan) {
         match records.next_record() {
             Ok(Some(record)) => {
-                seen.looked_at += 1;
-                seen.span.to = record.offset + 1;
-                if has(&record, wanted.text.as_bytes()) {
-                    let record = kept(&record, wanted);
-                    seen.kept_bytes += memory(&record);
-                    seen.records.push(record);
+                scan.scanned += 1;
+                scan.span.to = record.offset + 1;
+                if contains_text(&record, query.text.as_bytes()) {
+                    let record = to_display_record(&record, query);
+                    scan.kept_bytes += memory(&record);
+                    scan.records.push(record);
                 }
                 continue;
             }
-            Ok(None) => seen.span.to = fetched.next_offset.min(end),
+            Ok(None) => scan.span.to = fetched.next_offset.min(end),
             // The next fetch starts at this batch and has the whole limit for it.
             Err(UnreadableRecords::Decompress(DecompressError::TooLarge { .. }))
-                if seen.span.to > from => {}
+                if scan.span.to > from => {}
             Err(error @ UnreadableRecords::Decompress(DecompressError::TooLarge { .. })) => {
                 let batch = records.batch().ok_or_else(|| unreadable(error))?;
-                seen.span.to = batch.next_offset().min(end);
-                seen.records.push(placeholder(partition, from, batch));
+                scan.span.to = batch.next_offset().min(end);
+                scan.records.push(placeholder(partition, from, batch));
             }
             Err(error) => return Err(unreadable(error)),
         }
         break;
     }
-    seen.bytes += records.decompressed_bytes();
+    scan.bytes += records.decompressed_bytes();
     Ok(())
 }
 
 /// Returns a record that stands for the part of a batch, from `offset` on, that is too large to decompress.
 fn placeholder(partition: i32, offset: i64, batch: &BatchHeader) -> Record {
-    let (last, limit) = (batch.last_offset(), PLAIN_BYTES_MAX >> 20);
+    let (last, limit) = (batch.last_offset(), DECOMPRESSED_BYTES_MAX >> 20);
     let note = format!(
         "Offsets {offset} to {last} are not shown because their batch decompresses to more than {limit} MiB. Use barnabas consume to read them."
     );
@@ -316,11 +322,11 @@ fn memory(record: &Record) -> usize {
         + headers.sum::<usize>()
 }
 
-fn length(part: Option<&Part>) -> usize {
-    part.map_or(0, |part| part.beginning.len())
+fn length(part: Option<&RecordField>) -> usize {
+    part.map_or(0, |part| part.prefix.len())
 }
 
-fn has(record: &ConsumerRecord<'_>, text: &[u8]) -> bool {
+fn contains_text(record: &ConsumerRecord<'_>, text: &[u8]) -> bool {
     let is_in = |part: Option<&[u8]>| {
         part.is_some_and(|part| part.windows(text.len()).any(|window| window == text))
     };
@@ -328,18 +334,17 @@ fn has(record: &ConsumerRecord<'_>, text: &[u8]) -> bool {
     text.is_empty()
         || is_in(record.key)
         || is_in(record.value)
-        || headers.any(|one| is_in(Some(one.key)) || is_in(one.value))
+        || headers.any(|header| is_in(Some(header.key)) || is_in(header.value))
 }
 
-fn kept(record: &ConsumerRecord<'_>, wanted: &Wanted) -> Record {
-    let prefix = |part: &[u8], bytes: usize| Part {
-        beginning: Bytes::copy_from_slice(part.get(..bytes).unwrap_or(part)),
+fn to_display_record(record: &ConsumerRecord<'_>, query: &PageQuery) -> Record {
+    let prefix = |part: &[u8], bytes: usize| RecordField {
+        prefix: Bytes::copy_from_slice(part.get(..bytes).unwrap_or(part)),
         size: part.len(),
     };
     let part = |part: &[u8]| {
-        let has_schema =
-            part.first() == Some(&registry::MAGIC) && part.len() <= wanted.schema_bytes;
-        prefix(part, if has_schema { part.len() } else { wanted.part_bytes })
+        let has_schema = part.first() == Some(&registry::MAGIC) && part.len() <= query.schema_bytes;
+        prefix(part, if has_schema { part.len() } else { query.field_bytes })
     };
     let (mut headers, mut header_bytes) = (Vec::new(), 0);
     for header in record.headers.take(HEADERS_MAX) {

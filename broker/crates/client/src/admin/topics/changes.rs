@@ -9,8 +9,8 @@ use protocol_codec::messages::{create_partitions, create_topics, delete_topics};
 use serde::Serialize;
 
 use crate::admin::TIMEOUT_MS;
-use crate::admin::offsets::{self, At};
-use crate::cluster::{Cluster, ClusterError, To, check};
+use crate::admin::offsets::{self, OffsetSpec};
+use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
 /// A topic to create. `None` selects the cluster's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,37 +58,40 @@ pub async fn create(
         timeout_ms: TIMEOUT_MS,
         validate_only: is_dry_run,
     };
-    let answer = cluster.ask(To::Controller, &request).await?;
+    let response = cluster.send(SendTo::Controller, &request).await?;
     let mut created = CreatedTopic {
         name: topic.name.clone(),
         partitions: topic.partitions,
         replication_factor: topic.replication_factor,
     };
-    for result in answer.topics {
+    for result in response.topics {
         check(result.error_code, result.error_message.as_deref())
-            .map_err(|error| error.about(&format!("topic {}", topic.name)))?;
+            .map_err(|error| error.with_context(&format!("topic {}", topic.name)))?;
         created.partitions =
-            Some(result.num_partitions).filter(|one| *one > 0).or(created.partitions);
-        let replicas = Some(result.replication_factor).filter(|one| *one > 0);
+            Some(result.num_partitions).filter(|count| *count > 0).or(created.partitions);
+        let replicas = Some(result.replication_factor).filter(|factor| *factor > 0);
         created.replication_factor = replicas.or(created.replication_factor);
     }
     if !is_dry_run {
         // The topic exists even if this check fails.
-        let _unseen = cluster.persist(|| is_served(cluster, &topic.name)).await;
+        let _ignored = cluster.retry(|| check_online(cluster, &topic.name)).await;
     }
     Ok(created)
 }
 
 /// Checks that all partitions of a new topic are online. The controller confirms a topic before brokers apply it.
-async fn is_served(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
-    let later = |error: ClusterError| match error.code() {
+async fn check_online(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
+    let make_retriable = |error: ClusterError| match error.code() {
         Some(ErrorCode::UnknownTopicOrPartition) => {
             ClusterError::Refused { code: ErrorCode::LeaderNotAvailable, message: None }
         }
         _ => error,
     };
-    let partitions = super::partitions_now(cluster, &[name]).await.map_err(later)?;
-    offsets::find_now(cluster, &partitions, At::End).await.map(|_| ()).map_err(later)
+    let partitions = super::partitions_once(cluster, &[name]).await.map_err(make_retriable)?;
+    offsets::find_once(cluster, &partitions, OffsetSpec::End)
+        .await
+        .map(|_| ())
+        .map_err(make_retriable)
 }
 
 /// Increases a topic's partition count to `count`. This cannot be undone.
@@ -107,10 +110,10 @@ pub async fn set_partitions(
         timeout_ms: TIMEOUT_MS,
         validate_only: is_dry_run,
     };
-    let answer = cluster.ask(To::Controller, &request).await?;
-    answer.results.iter().try_for_each(|one| {
-        check(one.error_code, one.error_message.as_deref())
-            .map_err(|error| error.about(&format!("topic {name}")))
+    let response = cluster.send(SendTo::Controller, &request).await?;
+    response.results.iter().try_for_each(|result| {
+        check(result.error_code, result.error_message.as_deref())
+            .map_err(|error| error.with_context(&format!("topic {name}")))
     })
 }
 
@@ -126,9 +129,9 @@ pub async fn delete(cluster: &Cluster, name: &str) -> Result<(), ClusterError> {
         timeout_ms: TIMEOUT_MS,
         ..Default::default()
     };
-    let answer = cluster.ask_up_to(BY_NAME, To::Controller, &request).await?;
-    answer.responses.iter().try_for_each(|one| {
-        check(one.error_code, one.error_message.as_deref())
-            .map_err(|error| error.about(&format!("topic {name}")))
+    let response = cluster.send_up_to(BY_NAME, SendTo::Controller, &request).await?;
+    response.responses.iter().try_for_each(|result| {
+        check(result.error_code, result.error_message.as_deref())
+            .map_err(|error| error.with_context(&format!("topic {name}")))
     })
 }

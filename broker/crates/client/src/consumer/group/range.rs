@@ -19,24 +19,25 @@ pub(super) fn assign(
     subscribers: &[Subscriber],
     partitions: &BTreeMap<StrBytes, usize>,
 ) -> Vec<(StrBytes, Vec<TopicPartition>)> {
-    let mut shares: BTreeMap<&StrBytes, Vec<TopicPartition>> =
-        subscribers.iter().map(|one| (&one.id, Vec::new())).collect();
+    let mut assignments: BTreeMap<&StrBytes, Vec<TopicPartition>> =
+        subscribers.iter().map(|member| (&member.id, Vec::new())).collect();
     for (topic, count) in partitions {
         let mut readers: Vec<&Subscriber> =
-            subscribers.iter().filter(|one| one.topics.contains(topic)).collect();
-        readers.sort_by_key(|one| (one.instance.is_none(), &one.instance, &one.id));
-        let (each, more) = (count / readers.len().max(1), count % readers.len().max(1));
+            subscribers.iter().filter(|member| member.topics.contains(topic)).collect();
+        readers.sort_by_key(|member| (member.instance.is_none(), &member.instance, &member.id));
+        let (quota, remainder) = (count / readers.len().max(1), count % readers.len().max(1));
         let mut next = 0;
-        for (at, reader) in readers.into_iter().enumerate() {
-            let end = next + each + usize::from(at < more);
-            let own: Vec<i32> = (next..end).filter_map(|one| i32::try_from(one).ok()).collect();
+        for (index, reader) in readers.into_iter().enumerate() {
+            let end = next + quota + usize::from(index < remainder);
+            let own: Vec<i32> =
+                (next..end).filter_map(|partition| i32::try_from(partition).ok()).collect();
             next = end;
-            if let Some(share) = shares.get_mut(&reader.id).filter(|_| !own.is_empty()) {
-                share.push(TopicPartition { topic: topic.clone(), partitions: own });
+            if let Some(assignment) = assignments.get_mut(&reader.id).filter(|_| !own.is_empty()) {
+                assignment.push(TopicPartition { topic: topic.clone(), partitions: own });
             }
         }
     }
-    shares.into_iter().map(|(id, share)| (id.clone(), share)).collect()
+    assignments.into_iter().map(|(id, assignment)| (id.clone(), assignment)).collect()
 }
 
 #[cfg(test)]
@@ -53,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbouring_partitions_are_shared_out_and_each_is_read_once() {
+    fn assigns_consecutive_partitions_exactly_once() {
         let subscribers = [
             subscriber("b", None, &["t"]),
             subscriber("c", Some("i"), &["t", "u"]),
@@ -62,12 +63,13 @@ mod tests {
         ];
         let partitions = [("t", 5), ("u", 1), ("gone", 0)];
         let partitions = partitions.map(|(topic, count)| (StrBytes::from_static(topic), count));
-        let shares = assign(&subscribers, &partitions.into());
-        let shown: Vec<String> = shares
+        let assignments = assign(&subscribers, &partitions.into());
+        let shown: Vec<String> = assignments
             .iter()
-            .map(|(id, share)| {
-                let share = share.iter().map(|one| format!("{}{:?}", one.topic, one.partitions));
-                format!("{id}: {}", share.collect::<Vec<_>>().join(" "))
+            .map(|(id, assignment)| {
+                let assignment =
+                    assignment.iter().map(|entry| format!("{}{:?}", entry.topic, entry.partitions));
+                format!("{id}: {}", assignment.collect::<Vec<_>>().join(" "))
             })
             .collect();
         assert_eq!(shown, ["a: t[2, 3]", "b: t[4]", "c: t[0, 1] u[0]", "d: "]);

@@ -9,7 +9,7 @@ use super::*;
 /// Config keys, with the file and the name of the test of their effect. A topic key also covers the broker keys that
 /// hold its default: `each_implemented_log_key_changes_its_own_field` shows that they set the same field.
 #[rustfmt::skip]
-const SHOWN: &[(&str, &str, &str)] = &[
+const EFFECT_TESTS: &[(&str, &str, &str)] = &[
     ("advertised.listeners auto.create.topics.enable broker.rack delete.topic.enable \
       fetch.max.bytes max.request.partition.size.limit num.partitions",
      "tests/tests/it/effects.rs", "topics_are_made_shown_and_kept_as_configured"),
@@ -332,30 +332,30 @@ const SHOWN: &[(&str, &str, &str)] = &[
 ];
 
 #[test]
-fn every_acted_on_key_has_a_test_that_shows_its_effect() {
-    let acted = |scope| keys(scope).filter(|key| key.treatment == Treatment::Acted);
-    let of_logs: BTreeSet<&str> =
-        acted(Scope::Topic).flat_map(|key| key.broker_defaults.iter().copied()).collect();
-    let wanted: BTreeSet<&str> = SCOPES
+fn every_implemented_key_has_an_effect_test() {
+    let implemented = |scope| keys(scope).filter(|key| key.support == Support::Implemented);
+    let log_defaults: BTreeSet<&str> =
+        implemented(Scope::Topic).flat_map(|key| key.broker_defaults.iter().copied()).collect();
+    let expected: BTreeSet<&str> = SCOPES
         .into_iter()
-        .flat_map(|scope| acted(scope).map(move |key| (scope, key.name)))
-        .filter(|(scope, name)| *scope != Scope::Broker || !of_logs.contains(name))
+        .flat_map(|scope| implemented(scope).map(move |key| (scope, key.name)))
+        .filter(|(scope, name)| *scope != Scope::Broker || !log_defaults.contains(name))
         .map(|(_, name)| name)
         .collect();
 
     let mut listed: Vec<&str> =
-        SHOWN.iter().flat_map(|(keys, ..)| keys.split_whitespace()).collect();
+        EFFECT_TESTS.iter().flat_map(|(keys, ..)| keys.split_whitespace()).collect();
     listed.sort_unstable();
-    let wanted: Vec<&str> = wanted.into_iter().collect();
-    assert_eq!(listed, wanted, "left: the keys in the list; right: the implemented keys");
+    let expected: Vec<&str> = expected.into_iter().collect();
+    assert_eq!(listed, expected, "left: the keys in the list; right: the implemented keys");
 
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
     let mut sources = BTreeMap::new();
-    for (keys, file, test) in SHOWN {
+    for (keys, file, test) in EFFECT_TESTS {
         let source = sources
             .entry(file)
             .or_insert_with(|| fs::read_to_string(root.join(file)).unwrap_or_default());
-        let is_there = source.contains(&format!("fn {test}() {{"));
-        assert!(is_there, "{file} has no test {test}, which should cover {keys}");
+        let exists = source.contains(&format!("fn {test}() {{"));
+        assert!(exists, "{file} has no test {test}, which should cover {keys}");
     }
 }

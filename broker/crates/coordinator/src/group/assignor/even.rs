@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protocol_codec::{StrBytes, Uuid};
 
-use super::Topic;
-use super::holder::Holder;
+use super::TopicSpec;
+use super::holder::MemberAssignment;
 
-pub(super) type Topics<'a> = BTreeMap<Uuid, &'a Topic>;
+pub(super) type Topics<'a> = BTreeMap<Uuid, &'a TopicSpec>;
 
 /// Returns the number of assignable partitions.
 pub(super) fn partition_count(topics: &Topics<'_>) -> usize {
@@ -23,61 +23,62 @@ pub(super) fn partition_count(topics: &Topics<'_>) -> usize {
 }
 
 /// Assigns each partition of `topics` to `sharing` members. `members` holds indexes into `assignments`.
-pub(super) fn deal(
-    holders: &mut [Holder<'_>],
-    players: &[usize],
+pub(super) fn distribute(
+    assignments: &mut [MemberAssignment<'_>],
+    members: &[usize],
     topics: &Topics<'_>,
     sharing: usize,
 ) {
-    if players.is_empty() {
+    if members.is_empty() {
         return;
     }
     let total = sharing * partition_count(topics);
-    let mut table = Table {
-        holders,
+    let mut distribution = Distribution {
+        assignments,
         topics,
         lacking: topics.iter().map(|(id, topic)| (*id, lacking(topic, sharing))).collect(),
-        least: total / players.len(),
-        extra: total % players.len(),
+        min_quota: total / members.len(),
+        extra: total % members.len(),
     };
-    let counts: Vec<_> = players.iter().map(|player| (*player, table.keep(*player))).collect();
-    table.fill(&counts);
+    let counts: Vec<_> =
+        members.iter().map(|member| (*member, distribution.keep(*member))).collect();
+    distribution.fill(&counts);
 }
 
-struct Table<'a, 'h> {
-    holders: &'a mut [Holder<'h>],
+struct Distribution<'a, 'h> {
+    assignments: &'a mut [MemberAssignment<'h>],
     topics: &'a Topics<'a>,
     /// How many members each partition still needs.
     lacking: BTreeMap<Uuid, Vec<usize>>,
     /// The minimum number of partitions per member.
-    least: usize,
+    min_quota: usize,
     /// The number of members that may get one extra partition.
     extra: usize,
 }
 
-fn lacking(topic: &Topic, sharing: usize) -> Vec<usize> {
-    (0..topic.partition_count).map(|p| if topic.has(p) { sharing } else { 0 }).collect()
+fn lacking(topic: &TopicSpec, sharing: usize) -> Vec<usize> {
+    (0..topic.partition_count).map(|p| if topic.is_assignable(p) { sharing } else { 0 }).collect()
 }
 
-impl Table<'_, '_> {
+impl Distribution<'_, '_> {
     /// Keeps the member's partitions up to its quota and returns how many it keeps.
-    fn keep(&mut self, player: usize) -> usize {
-        let mut held = self.by_worth(player);
+    fn keep(&mut self, member: usize) -> usize {
+        let mut held = self.by_preference(member);
         // First revoke the partitions that already have enough members.
         held.retain(|&(.., topic_id, partition)| {
             let is_free = self.lacking(topic_id, partition).is_some_and(|lacking| *lacking > 0);
             if !is_free {
-                self.holders[player].give_up(topic_id, partition);
+                self.assignments[member].revoke(topic_id, partition);
             }
             is_free
         });
-        let mut quota = self.least;
+        let mut quota = self.min_quota;
         if held.len() > quota && self.extra > 0 {
             self.extra -= 1;
             quota += 1;
         }
         for &(.., topic_id, partition) in held.iter().skip(quota) {
-            self.holders[player].give_up(topic_id, partition);
+            self.assignments[member].revoke(topic_id, partition);
         }
         held.truncate(quota);
         for &(.., topic_id, partition) in &held {
@@ -90,16 +91,16 @@ impl Table<'_, '_> {
 
     /// Returns the member's partitions, with those to revoke first at the end. Rack-local partitions come first, and
     /// topics are interleaved.
-    fn by_worth(&self, player: usize) -> Vec<(bool, usize, Uuid, i32)> {
-        let holder = &self.holders[player];
-        let rack = holder.member.rack.as_ref();
+    fn by_preference(&self, member: usize) -> Vec<(bool, usize, Uuid, i32)> {
+        let assignment = &self.assignments[member];
+        let rack = assignment.member.rack.as_ref();
         let mut held = Vec::new();
-        for (topic_id, partitions) in holder.partitions() {
+        for (topic_id, partitions) in assignment.partitions() {
             let Some(topic) = self.topics.get(topic_id) else { continue };
             for (rank, &partition) in partitions.iter().enumerate() {
                 let racks = topic.racks_of(partition);
-                let is_far = rack.zip(racks).is_some_and(|(rack, racks)| !racks.contains(rack));
-                held.push((is_far, rank, *topic_id, partition));
+                let is_remote = rack.zip(racks).is_some_and(|(rack, racks)| !racks.contains(rack));
+                held.push((is_remote, rank, *topic_id, partition));
             }
         }
         held.sort_unstable();
@@ -112,69 +113,73 @@ impl Table<'_, '_> {
 
     /// Assigns the remaining partitions round-robin to members below quota. `counts` holds (member, partition count).
     fn fill(&mut self, counts: &[(usize, usize)]) {
-        let mut open = Vec::new();
+        let mut unassigned = Vec::new();
         for (topic_id, lacking) in &self.lacking {
             for (partition, times) in (0..).zip(lacking) {
-                open.extend(std::iter::repeat_n((*topic_id, partition), *times));
+                unassigned.extend(std::iter::repeat_n((*topic_id, partition), *times));
             }
         }
-        if open.is_empty() {
+        if unassigned.is_empty() {
             return;
         }
         let needs =
-            counts.iter().map(|(player, count)| (*player, self.least.saturating_sub(*count)));
-        let mut room = Room::new(self.holders, needs, usize::MAX);
-        self.hand_out(&mut open, &mut room);
-        let others = counts.iter().filter(|(_, count)| *count <= self.least);
-        let others = others.map(|(player, _)| (*player, 1));
-        let mut room = Room::new(self.holders, others, self.extra);
-        self.hand_out(&mut open, &mut room);
-        debug_assert!(open.is_empty(), "the quotas cover all partitions");
+            counts.iter().map(|(member, count)| (*member, self.min_quota.saturating_sub(*count)));
+        let mut capacity = CapacityQueues::new(self.assignments, needs, usize::MAX);
+        self.assign_all(&mut unassigned, &mut capacity);
+        let others = counts.iter().filter(|(_, count)| *count <= self.min_quota);
+        let others = others.map(|(member, _)| (*member, 1));
+        let mut capacity = CapacityQueues::new(self.assignments, others, self.extra);
+        self.assign_all(&mut unassigned, &mut capacity);
+        debug_assert!(unassigned.is_empty(), "the quotas cover all partitions");
     }
 
-    fn hand_out(&mut self, open: &mut Vec<(Uuid, i32)>, room: &mut Room<'_>) {
+    fn assign_all(&mut self, unassigned: &mut Vec<(Uuid, i32)>, capacity: &mut CapacityQueues<'_>) {
         if self.topics.values().any(|topic| !topic.racks.is_empty()) {
-            open.retain(|&(topic_id, partition)| {
+            unassigned.retain(|&(topic_id, partition)| {
                 let racks = self.topics.get(&topic_id).and_then(|topic| topic.racks_of(partition));
-                !racks.is_some_and(|racks| self.hand(room, Some(racks), topic_id, partition))
+                !racks.is_some_and(|racks| {
+                    self.try_assign(capacity, Some(racks), topic_id, partition)
+                })
             });
         }
-        open.retain(|&(topic_id, partition)| !self.hand(room, None, topic_id, partition));
+        unassigned
+            .retain(|&(topic_id, partition)| !self.try_assign(capacity, None, topic_id, partition));
     }
 
     /// Assigns a partition to the next member, restricted to `racks` if given. Returns whether one was available.
-    fn hand(
+    fn try_assign(
         &mut self,
-        room: &mut Room<'_>,
+        capacity: &mut CapacityQueues<'_>,
         racks: Option<&BTreeSet<StrBytes>>,
         topic_id: Uuid,
         partition: i32,
     ) -> bool {
-        let player = room.next(racks, |player| self.holders[player].has(topic_id, partition));
-        if let Some(player) = player {
-            self.holders[player].take(topic_id, partition);
+        let member =
+            capacity.next(racks, |member| self.assignments[member].has(topic_id, partition));
+        if let Some(member) = member {
+            self.assignments[member].assign(topic_id, partition);
         }
-        player.is_some()
+        member.is_some()
     }
 }
 
 /// Per-rack round-robin queues of members and their remaining capacity.
-struct Room<'a> {
+struct CapacityQueues<'a> {
     by_rack: BTreeMap<Option<&'a StrBytes>, VecDeque<(usize, usize)>>,
     /// The total remaining capacity.
     left: usize,
 }
 
-impl<'a> Room<'a> {
+impl<'a> CapacityQueues<'a> {
     fn new(
-        holders: &[Holder<'a>],
-        players: impl Iterator<Item = (usize, usize)>,
+        assignments: &[MemberAssignment<'a>],
+        members: impl Iterator<Item = (usize, usize)>,
         left: usize,
     ) -> Self {
         let mut by_rack = BTreeMap::<_, VecDeque<_>>::new();
-        for (player, room) in players.filter(|(_, room)| *room > 0) {
-            let rack = holders[player].member.rack.as_ref();
-            by_rack.entry(rack).or_default().push_back((player, room));
+        for (member, capacity) in members.filter(|(_, capacity)| *capacity > 0) {
+            let rack = assignments[member].member.rack.as_ref();
+            by_rack.entry(rack).or_default().push_back((member, capacity));
         }
         Self { by_rack, left }
     }
@@ -183,25 +188,27 @@ impl<'a> Room<'a> {
     fn next(
         &mut self,
         racks: Option<&BTreeSet<StrBytes>>,
-        refuses: impl Fn(usize) -> bool,
+        is_excluded: impl Fn(usize) -> bool,
     ) -> Option<usize> {
         if self.left == 0 {
             return None;
         }
-        let is_near = |rack: &Option<&StrBytes>| {
+        let is_local = |rack: &Option<&StrBytes>| {
             racks.is_none_or(|racks| rack.is_some_and(|rack| racks.contains(rack)))
         };
-        let queues = self.by_rack.iter_mut().filter(|(rack, _)| is_near(rack));
+        let queues = self.by_rack.iter_mut().filter(|(rack, _)| is_local(rack));
         let mut queues: Vec<_> = queues.map(|(_, queue)| queue).collect();
         queues.sort_by_key(|queue| std::cmp::Reverse(queue.len()));
         for queue in queues {
-            let Some(at) = queue.iter().position(|(player, _)| !refuses(*player)) else { continue };
-            let (player, room) = queue.remove(at)?;
-            if room > 1 {
-                queue.push_back((player, room - 1));
+            let Some(at) = queue.iter().position(|(member, _)| !is_excluded(*member)) else {
+                continue;
+            };
+            let (member, capacity) = queue.remove(at)?;
+            if capacity > 1 {
+                queue.push_back((member, capacity - 1));
             }
             self.left -= 1;
-            return Some(player);
+            return Some(member);
         }
         None
     }

@@ -5,32 +5,36 @@ use std::sync::Arc;
 
 use protocol_codec::{StrBytes, Uuid};
 
-use super::{Assignment, Group, Member, Partitions};
+use super::{Assignment, GroupSpec, MemberSpec, Partitions};
 
-pub(super) struct Holder<'a> {
+pub(super) struct MemberAssignment<'a> {
     pub(super) id: &'a StrBytes,
-    pub(super) member: &'a Member,
+    pub(super) member: &'a MemberSpec,
     /// Shared with the member's previous assignment until the first change.
     partitions: Arc<Partitions>,
 }
 
 /// Returns each member's previous assignment, without deleted, withheld or unsubscribed partitions.
-pub(super) fn holders(group: &Group) -> Vec<Holder<'_>> {
-    group.members.iter().map(|(id, member)| Holder::new(group, id, member)).collect()
+pub(super) fn current_assignments(group: &GroupSpec) -> Vec<MemberAssignment<'_>> {
+    group.members.iter().map(|(id, member)| MemberAssignment::new(group, id, member)).collect()
 }
 
-pub(super) fn assignment(holders: Vec<Holder<'_>>) -> Assignment {
-    holders.into_iter().map(|holder| (holder.id.clone(), holder.partitions)).collect()
+pub(super) fn into_assignment(assignments: Vec<MemberAssignment<'_>>) -> Assignment {
+    assignments
+        .into_iter()
+        .map(|assignment| (assignment.id.clone(), assignment.partitions))
+        .collect()
 }
 
-impl<'a> Holder<'a> {
-    fn new(group: &Group, id: &'a StrBytes, member: &'a Member) -> Self {
-        let mut holder = Self { id, member, partitions: member.assigned.clone() };
-        holder.retain(|topic_id, partition| {
+impl<'a> MemberAssignment<'a> {
+    fn new(group: &GroupSpec, id: &'a StrBytes, member: &'a MemberSpec) -> Self {
+        let mut assignment = Self { id, member, partitions: member.assigned.clone() };
+        assignment.retain(|topic_id, partition| {
             let topic = group.topics.get(&topic_id);
-            member.topics.contains(&topic_id) && topic.is_some_and(|topic| topic.has(partition))
+            member.topics.contains(&topic_id)
+                && topic.is_some_and(|topic| topic.is_assignable(partition))
         });
-        holder
+        assignment
     }
 
     /// Keeps the partitions that `may_stay` accepts. Calls it exactly once per partition.
@@ -38,7 +42,7 @@ impl<'a> Holder<'a> {
         let all = self.partitions.iter().flat_map(|(id, held)| held.iter().map(|p| (*id, *p)));
         let leaving: Vec<_> = all.filter(|(id, partition)| !may_stay(*id, *partition)).collect();
         for (topic_id, partition) in leaving {
-            self.give_up(topic_id, partition);
+            self.revoke(topic_id, partition);
         }
     }
 
@@ -55,11 +59,11 @@ impl<'a> Holder<'a> {
         self.partitions.get(&topic_id).is_some_and(|held| held.contains(&partition))
     }
 
-    pub(super) fn take(&mut self, topic_id: Uuid, partition: i32) {
+    pub(super) fn assign(&mut self, topic_id: Uuid, partition: i32) {
         Arc::make_mut(&mut self.partitions).entry(topic_id).or_default().insert(partition);
     }
 
-    pub(super) fn give_up(&mut self, topic_id: Uuid, partition: i32) {
+    pub(super) fn revoke(&mut self, topic_id: Uuid, partition: i32) {
         let partitions = Arc::make_mut(&mut self.partitions);
         let Some(held) = partitions.get_mut(&topic_id) else { return };
         held.remove(&partition);

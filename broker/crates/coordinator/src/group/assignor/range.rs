@@ -7,25 +7,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol_codec::{StrBytes, Uuid};
 
-use super::{Assignment, Group, Member, Partitions, keep};
+use super::{Assignment, GroupSpec, MemberSpec, Partitions, reuse_if_unchanged};
 
-pub(super) fn assign(group: &Group) -> Assignment {
-    let mut pieces = pieces(group);
+pub(super) fn assign(group: &GroupSpec) -> Assignment {
+    let mut ranges = ranges_by_topic(group);
     let mut assignment = Assignment::new();
-    for (member_id, member) in in_order(group) {
+    for (member_id, member) in sorted_members(group) {
         let mut partitions = Partitions::new();
         for topic_id in member.topics.iter() {
-            let piece = pieces.get_mut(topic_id).map(Pieces::next).unwrap_or_default();
-            if !piece.is_empty() {
-                partitions.insert(*topic_id, piece);
+            let range = ranges.get_mut(topic_id).map(TopicRanges::next).unwrap_or_default();
+            if !range.is_empty() {
+                partitions.insert(*topic_id, range);
             }
         }
-        assignment.insert(member_id.clone(), keep(member, partitions));
+        assignment.insert(member_id.clone(), reuse_if_unchanged(member, partitions));
     }
     assignment
 }
 
-fn in_order(group: &Group) -> Vec<(&StrBytes, &Member)> {
+fn sorted_members(group: &GroupSpec) -> Vec<(&StrBytes, &MemberSpec)> {
     let mut members: Vec<_> = group.members.iter().collect();
     // Sort dynamic members last, although `None` orders before `Some`.
     members.sort_by_key(|(id, member)| (member.instance_id.is_none(), &member.instance_id, *id));
@@ -33,32 +33,32 @@ fn in_order(group: &Group) -> Vec<(&StrBytes, &Member)> {
 }
 
 /// A topic's unassigned partitions and the number of subscribers that still need a range.
-struct Pieces {
+struct TopicRanges {
     partitions: Vec<i32>,
-    given: usize,
+    assigned: usize,
     subscribers_left: usize,
 }
 
-fn pieces(group: &Group) -> BTreeMap<Uuid, Pieces> {
-    let mut pieces = BTreeMap::new();
+fn ranges_by_topic(group: &GroupSpec) -> BTreeMap<Uuid, TopicRanges> {
+    let mut ranges = BTreeMap::new();
     for topic_id in group.members.values().flat_map(|member| member.topics.iter()) {
         let Some(topic) = group.topics.get(topic_id) else { continue };
-        let of_topic = pieces.entry(*topic_id).or_insert_with(|| Pieces {
+        let topic_ranges = ranges.entry(*topic_id).or_insert_with(|| TopicRanges {
             partitions: topic.partitions().collect(),
-            given: 0,
+            assigned: 0,
             subscribers_left: 0,
         });
-        of_topic.subscribers_left += 1;
+        topic_ranges.subscribers_left += 1;
     }
-    pieces
+    ranges
 }
 
-impl Pieces {
+impl TopicRanges {
     /// Returns the next range: an equal share of the remainder, rounded up, so larger ranges come first.
     fn next(&mut self) -> BTreeSet<i32> {
-        let rest = self.partitions.get(self.given..).unwrap_or_default();
+        let rest = self.partitions.get(self.assigned..).unwrap_or_default();
         let length = rest.len().div_ceil(self.subscribers_left.max(1));
-        self.given += length;
+        self.assigned += length;
         self.subscribers_left = self.subscribers_left.saturating_sub(1);
         rest.iter().take(length).copied().collect()
     }

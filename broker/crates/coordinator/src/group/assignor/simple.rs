@@ -1,33 +1,33 @@
 //! The `simple` assignor of share groups (KIP-932). Partitions are shared only as far as needed to give every member
 //! one.
 
-use super::even::{Topics, deal, partition_count};
-use super::holder::{Holder, assignment, holders};
-use super::{Assignment, Group};
+use super::even::{Topics, distribute, partition_count};
+use super::holder::{MemberAssignment, current_assignments, into_assignment};
+use super::{Assignment, GroupSpec};
 
-pub(super) fn assign(group: &Group) -> Assignment {
-    let mut holders = holders(group);
+pub(super) fn assign(group: &GroupSpec) -> Assignment {
+    let mut assignments = current_assignments(group);
     if let Some(topics) = group.common_topics() {
-        let all: Vec<_> = (0..holders.len()).collect();
-        share(&mut holders, &all, &topics);
-        return assignment(holders);
+        let all: Vec<_> = (0..assignments.len()).collect();
+        share(&mut assignments, &all, &topics);
+        return into_assignment(assignments);
     }
     // With different subscriptions, distribute each topic separately, least loaded members first.
     for (topic_id, topic) in &group.topics {
-        let mut subscribers: Vec<_> = holders
+        let mut subscribers: Vec<_> = assignments
             .iter()
             .enumerate()
-            .filter(|(_, holder)| holder.member.topics.contains(topic_id))
-            .map(|(at, holder)| (holder.count(), at))
+            .filter(|(_, assignment)| assignment.member.topics.contains(topic_id))
+            .map(|(index, assignment)| (assignment.count(), index))
             .collect();
         subscribers.sort_unstable();
-        let players: Vec<_> = subscribers.into_iter().map(|(_, at)| at).collect();
-        share(&mut holders, &players, &Topics::from([(*topic_id, topic)]));
+        let members: Vec<_> = subscribers.into_iter().map(|(_, index)| index).collect();
+        share(&mut assignments, &members, &Topics::from([(*topic_id, topic)]));
     }
-    assignment(holders)
+    into_assignment(assignments)
 }
 
-fn share(holders: &mut [Holder<'_>], players: &[usize], topics: &Topics<'_>) {
-    let sharing = players.len().div_ceil(partition_count(topics).max(1));
-    deal(holders, players, topics, sharing);
+fn share(assignments: &mut [MemberAssignment<'_>], members: &[usize], topics: &Topics<'_>) {
+    let sharing = members.len().div_ceil(partition_count(topics).max(1));
+    distribute(assignments, members, topics, sharing);
 }

@@ -19,11 +19,11 @@ fn racks() -> impl Strategy<Value = BTreeSet<StrBytes>> {
     btree_set((0..3u8).prop_map(|rack| id(format!("rack-{rack}"))), 1..3)
 }
 
-fn topic() -> impl Strategy<Value = Topic> {
+fn topic() -> impl Strategy<Value = TopicSpec> {
     let withheld = btree_set(0..12i32, 0..3);
     (0..12i32, any::<bool>(), withheld).prop_flat_map(|(partition_count, has_racks, withheld)| {
         let count = if has_racks { usize::try_from(partition_count).unwrap() } else { 0 };
-        vec(racks(), count).prop_map(move |racks| Topic {
+        vec(racks(), count).prop_map(move |racks| TopicSpec {
             partition_count,
             racks,
             withheld: withheld.clone(),
@@ -37,12 +37,12 @@ fn subscription() -> impl Strategy<Value = Arc<BTreeSet<Uuid>>> {
 }
 
 /// Generates members with either equal or independent subscriptions.
-fn members() -> impl Strategy<Value = BTreeMap<StrBytes, Member>> {
+fn members() -> impl Strategy<Value = BTreeMap<StrBytes, MemberSpec>> {
     let member = (any::<Option<u8>>(), 0..4u8, subscription());
     let all = btree_map(0..12u8, member, 0..12);
     (all, prop::option::of(subscription())).prop_map(|(members, common)| {
         let member = |(number, (instance, rack, topics)): (u8, (Option<u8>, u8, _))| {
-            let member = Member {
+            let member = MemberSpec {
                 instance_id: instance.map(|instance| id(format!("i{instance}-{number}"))),
                 rack: (rack < 3).then(|| id(format!("rack-{rack}"))),
                 topics: common.clone().unwrap_or(topics),
@@ -54,16 +54,16 @@ fn members() -> impl Strategy<Value = BTreeMap<StrBytes, Member>> {
     })
 }
 
-fn group() -> impl Strategy<Value = Group> {
+fn group() -> impl Strategy<Value = GroupSpec> {
     let topics = vec(topic(), usize::from(TOPICS));
-    (members(), topics).prop_map(|(members, topics)| Group {
+    (members(), topics).prop_map(|(members, topics)| GroupSpec {
         members,
         topics: (0..).map(topic_id).zip(topics).collect(),
     })
 }
 
 /// Gives the group's members their partitions from a previous `assignment`.
-fn with(mut group: Group, assignment: &Assignment) -> Group {
+fn with_assignment(mut group: GroupSpec, assignment: &Assignment) -> GroupSpec {
     for (member_id, member) in &mut group.members {
         member.assigned = assignment.get(member_id).cloned().unwrap_or_default();
     }
@@ -84,11 +84,11 @@ fn spread(loads: impl IntoIterator<Item = usize>) -> usize {
 }
 
 /// Counts the owners of each subscribed partition, and asserts that no other partition is assigned.
-fn holders_of_each(group: &Group, assignment: &Assignment) -> BTreeMap<(Uuid, i32), usize> {
-    let mut holders = BTreeMap::new();
+fn owner_counts(group: &GroupSpec, assignment: &Assignment) -> BTreeMap<(Uuid, i32), usize> {
+    let mut owners = BTreeMap::new();
     for topic_id in group.members.values().flat_map(|member| member.topics.iter()) {
-        let partitions = group.topics.get(topic_id).into_iter().flat_map(Topic::partitions);
-        holders.extend(partitions.map(|partition| ((*topic_id, partition), 0)));
+        let partitions = group.topics.get(topic_id).into_iter().flat_map(TopicSpec::partitions);
+        owners.extend(partitions.map(|partition| ((*topic_id, partition), 0)));
     }
     assert!(assignment.keys().eq(group.members.keys()), "every member has an assignment");
     for (member_id, partitions) in assignment {
@@ -98,10 +98,10 @@ fn holders_of_each(group: &Group, assignment: &Assignment) -> BTreeMap<(Uuid, i3
                 group.members[member_id].topics.contains(&pair.0),
                 "the member subscribes to the topic"
             );
-            *holders.get_mut(&pair).expect("the partition is assignable") += 1;
+            *owners.get_mut(&pair).expect("the partition is assignable") += 1;
         }
     }
-    holders
+    owners
 }
 
 /// Returns the minimum sum of squared loads, by brute force.
@@ -123,9 +123,9 @@ proptest! {
     fn every_partition_has_one_member(first in group(), then in group()) {
         for assignor in [Assignor::Uniform, Assignor::Range] {
             let before = assignor.assign(&first);
-            for group in [first.clone(), with(then.clone(), &before)] {
+            for group in [first.clone(), with_assignment(then.clone(), &before)] {
                 let assignment = assignor.assign(&group);
-                prop_assert!(holders_of_each(&group, &assignment).values().all(|n| *n == 1));
+                prop_assert!(owner_counts(&group, &assignment).values().all(|n| *n == 1));
                 prop_assert_eq!(&assignment, &assignor.assign(&group));
             }
         }
@@ -133,25 +133,25 @@ proptest! {
 
     /// The previous assignment may be invalid, for example with two owners of one partition.
     #[test]
-    fn whatever_members_have_before_nobody_shares_after(
+    fn invalid_previous_assignment_is_repaired(
         group in group(),
         before in btree_map(0..12u8, btree_map((0..7u8).prop_map(topic_id), btree_set(-1..14i32, 1..9), 0..4), 0..12),
     ) {
         let before = before.into_iter().map(|(m, held)| (id(format!("m{m:02}")), Arc::new(held)));
-        let group = with(group, &before.collect());
+        let group = with_assignment(group, &before.collect());
         for assignor in [Assignor::Uniform, Assignor::Range] {
-            let holders = holders_of_each(&group, &assignor.assign(&group));
-            prop_assert!(holders.values().all(|n| *n == 1));
+            let owners = owner_counts(&group, &assignor.assign(&group));
+            prop_assert!(owners.values().all(|n| *n == 1));
         }
-        let holders = holders_of_each(&group, &Assignor::Simple.assign(&group));
-        prop_assert!(holders.values().all(|n| *n >= 1));
+        let owners = owner_counts(&group, &Assignor::Simple.assign(&group));
+        prop_assert!(owners.values().all(|n| *n >= 1));
     }
 
     #[test]
-    fn uniform_and_simple_change_nothing_where_nothing_has_changed(group in group()) {
+    fn uniform_and_simple_are_stable_for_unchanged_group(group in group()) {
         for assignor in [Assignor::Uniform, Assignor::Simple] {
             let first = assignor.assign(&group);
-            let again = assignor.assign(&with(group.clone(), &first));
+            let again = assignor.assign(&with_assignment(group.clone(), &first));
             prop_assert_eq!(&first, &again);
             prop_assert!(first.values().zip(again.values()).all(|(a, b)| Arc::ptr_eq(a, b)));
         }
@@ -159,14 +159,14 @@ proptest! {
 
     /// With equal subscriptions, loads differ by at most one and no partition moves unnecessarily.
     #[test]
-    fn uniform_is_even_and_moves_as_little_as_that_allows(first in group(), then in group()) {
+    fn uniform_is_balanced_and_sticky(first in group(), then in group()) {
         prop_assume!(then.common_topics().is_some());
-        let group = with(then, &Assignor::Uniform.assign(&first));
+        let group = with_assignment(then, &Assignor::Uniform.assign(&first));
         let assignment = Assignor::Uniform.assign(&group);
         let loads = loads(&assignment);
         prop_assert!(spread(loads.iter().copied()) <= 1);
 
-        let held: Vec<_> = holder::holders(&group).iter().map(holder::Holder::count).collect();
+        let held: Vec<_> = holder::current_assignments(&group).iter().map(holder::MemberAssignment::count).collect();
         let total: usize = loads.iter().sum();
         let (least, extra) = (total / loads.len(), total % loads.len());
         let over = held.iter().filter(|count| **count > least).count();
@@ -185,48 +185,48 @@ proptest! {
         subscriptions in vec(btree_set(0..4u8, 0..4), 1..5),
         before in vec(btree_map((0..4u8).prop_map(topic_id), btree_set(0..3i32, 1..3), 0..4), 4),
     ) {
-        let topic = |partition_count| Topic { partition_count, ..Topic::default() };
-        let member = |topics: &BTreeSet<u8>, assigned| Member {
+        let topic = |partition_count| TopicSpec { partition_count, ..TopicSpec::default() };
+        let member = |topics: &BTreeSet<u8>, assigned| MemberSpec {
             topics: Arc::new(topics.iter().copied().map(topic_id).collect()),
             assigned: Arc::new(assigned),
-            ..Member::default()
+            ..MemberSpec::default()
         };
         let members = subscriptions.iter().zip(before).enumerate();
-        let group = Group {
+        let group = GroupSpec {
             topics: (0..).map(topic_id).zip(counts.into_iter().map(topic)).collect(),
             members: members.map(|(n, (s, b))| (id(format!("m{n}")), member(s, b))).collect(),
         };
         let assignment = Assignor::Uniform.assign(&group);
-        let holders = holders_of_each(&group, &assignment);
+        let owners = owner_counts(&group, &assignment);
         let takers = |topic: &Uuid| {
             let all = group.members.values().enumerate();
             all.filter(|(_, m)| m.topics.contains(topic)).map(|(at, _)| at).collect::<Vec<_>>()
         };
-        let choices: Vec<_> = holders.keys().map(|(topic, _)| takers(topic)).collect();
+        let choices: Vec<_> = owners.keys().map(|(topic, _)| takers(topic)).collect();
         let squares = loads(&assignment).iter().map(|load| load * load).sum::<usize>();
         prop_assert_eq!(squares, least_squares(&choices, &mut vec![0; group.members.len()]));
     }
 
     /// No member is idle, and all partitions have the same number of members.
     #[test]
-    fn simple_lets_members_share_where_partitions_are_few(first in group(), then in group()) {
-        let group = with(then, &Assignor::Simple.assign(&first));
+    fn simple_shares_partitions_among_extra_members(first in group(), then in group()) {
+        let group = with_assignment(then, &Assignor::Simple.assign(&first));
         let assignment = Assignor::Simple.assign(&group);
-        let holders = holders_of_each(&group, &assignment);
-        if group.common_topics().is_some() && !holders.is_empty() {
-            let sharing = group.members.len().div_ceil(holders.len());
-            prop_assert!(holders.values().all(|count| *count == sharing));
+        let owners = owner_counts(&group, &assignment);
+        if group.common_topics().is_some() && !owners.is_empty() {
+            let sharing = group.members.len().div_ceil(owners.len());
+            prop_assert!(owners.values().all(|count| *count == sharing));
             prop_assert!(spread(loads(&assignment)) <= 1);
             prop_assert!(loads(&assignment).iter().all(|load| *load >= 1));
         }
-        prop_assert!(holders.values().all(|count| *count >= 1));
+        prop_assert!(owners.values().all(|count| *count >= 1));
     }
 
     /// Joins need topics of equal size to be split in the same way.
     #[test]
-    fn range_gives_equal_topics_alike(mut group in group()) {
+    fn range_co_partitions_equal_topics(mut group in group()) {
         prop_assume!(group.common_topics().is_some());
-        let alike = Topic { partition_count: 7, ..Topic::default() };
+        let alike = TopicSpec { partition_count: 7, ..TopicSpec::default() };
         group.topics.extend([0, 1].map(|topic| (topic_id(topic), alike.clone())));
         for member in group.members.values_mut() {
             member.topics = Arc::new([0, 1].map(topic_id).into());
@@ -237,26 +237,31 @@ proptest! {
     }
 }
 
-fn plain_group(members: &[&str], topics: &[i32]) -> Group {
-    let topic =
-        |partition_count: &i32| Topic { partition_count: *partition_count, ..Topic::default() };
+fn plain_group(members: &[&str], topics: &[i32]) -> GroupSpec {
+    let topic = |partition_count: &i32| TopicSpec {
+        partition_count: *partition_count,
+        ..TopicSpec::default()
+    };
     let topics: BTreeMap<_, _> = (0..).map(topic_id).zip(topics.iter().map(topic)).collect();
     let subscription = Arc::new(topics.keys().copied().collect::<BTreeSet<_>>());
-    let member =
-        |name: &&str| (id(*name), Member { topics: subscription.clone(), ..Member::default() });
-    Group { members: members.iter().map(member).collect(), topics }
+    let member = |name: &&str| {
+        (id(*name), MemberSpec { topics: subscription.clone(), ..MemberSpec::default() })
+    };
+    GroupSpec { members: members.iter().map(member).collect(), topics }
 }
 
 fn text(assignment: &Assignment) -> Vec<String> {
-    let one = |(topic, partition): (Uuid, i32)| format!("{}-{partition}", topic.as_bytes()[0]);
-    let all =
-        |partitions: &Arc<Partitions>| pairs(partitions).map(one).collect::<Vec<_>>().join(" ");
+    let format_partition =
+        |(topic, partition): (Uuid, i32)| format!("{}-{partition}", topic.as_bytes()[0]);
+    let all = |partitions: &Arc<Partitions>| {
+        pairs(partitions).map(format_partition).collect::<Vec<_>>().join(" ")
+    };
     assignment.iter().map(|(member, partitions)| format!("{member}: {}", all(partitions))).collect()
 }
 
 /// As in Kafka, the first members get the larger ranges.
 #[test]
-fn range_cuts_topics_in_the_order_of_static_members_then_others() {
+fn range_orders_static_members_first() {
     let mut group = plain_group(&["a", "b", "c"], &[4, 3]);
     group.members.get_mut("c").unwrap().instance_id = Some(id("static"));
     let assignment = text(&Assignor::Range.assign(&group));
@@ -271,7 +276,7 @@ fn uniform_spreads_each_topic() {
 }
 
 #[test]
-fn uniform_gives_members_what_lies_in_their_rack() {
+fn uniform_prefers_rack_local_partitions() {
     let mut group = plain_group(&["a", "b"], &[4]);
     let racks = ["west", "west", "east", "east"];
     let topic = group.topics.values_mut().next().unwrap();

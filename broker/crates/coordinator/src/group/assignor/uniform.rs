@@ -3,18 +3,18 @@
 
 mod mixed;
 
-use super::even::deal;
-use super::holder::{assignment, holders};
-use super::{Assignment, Group};
+use super::even::distribute;
+use super::holder::{current_assignments, into_assignment};
+use super::{Assignment, GroupSpec};
 
-pub(super) fn assign(group: &Group) -> Assignment {
-    let mut holders = holders(group);
+pub(super) fn assign(group: &GroupSpec) -> Assignment {
+    let mut assignments = current_assignments(group);
     match group.common_topics() {
         Some(topics) => {
-            let all: Vec<_> = (0..holders.len()).collect();
-            deal(&mut holders, &all, &topics, 1);
+            let all: Vec<_> = (0..assignments.len()).collect();
+            distribute(&mut assignments, &all, &topics, 1);
         }
-        None => mixed::deal(&mut holders, &group.topics),
+        None => mixed::distribute(&mut assignments, &group.topics),
     }
-    assignment(holders)
+    into_assignment(assignments)
 }

@@ -14,7 +14,7 @@ use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::GroupMetadataValue;
 use protocol_codec::messages::join_group;
 
-use super::member::Member;
+use super::member::ClassicMember;
 use super::state::GroupState;
 use crate::group::event::Now;
 use crate::group::subscription;
@@ -45,7 +45,7 @@ pub(crate) struct ClassicGroup {
     pub(crate) generation: i32,
     pub(crate) leader: Option<StrBytes>,
     /// Ordered by member ID, so that choices among members are deterministic.
-    pub(crate) members: BTreeMap<StrBytes, Member>,
+    pub(crate) members: BTreeMap<StrBytes, ClassicMember>,
     /// Instance id to member id.
     pub(crate) static_members: BTreeMap<StrBytes, StrBytes>,
     /// Member IDs returned with `MEMBER_ID_REQUIRED` that have not been used to join yet.
@@ -90,7 +90,11 @@ impl ClassicGroup {
     }
 
     pub(crate) fn transition_to(&mut self, next: GroupState, now: Now) {
-        assert!(self.state.may_become(next), "invalid transition from {} to {next}", self.state);
+        assert!(
+            self.state.can_transition_to(next),
+            "invalid transition from {} to {next}",
+            self.state
+        );
         self.previous_state = self.state;
         self.state = next;
         self.state_timestamp_ms = Some(now.wall_ms);
@@ -122,12 +126,13 @@ impl ClassicGroup {
         if self.is_in(GroupState::Empty) {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
         }
-        self.protocol_type.as_ref() == Some(&request.protocol_type) && self.has_in_common(request)
+        self.protocol_type.as_ref() == Some(&request.protocol_type)
+            && self.has_common_protocol(request)
     }
 
     /// Returns whether all members support one of the request's protocols. Runs in linear time: both may list
     /// thousands.
-    fn has_in_common(&self, request: &join_group::Request) -> bool {
+    fn has_common_protocol(&self, request: &join_group::Request) -> bool {
         // Counts the members that support each protocol, up to the first member that does not.
         let names = request.protocols.iter().map(|protocol| (&protocol.name, 0));
         let mut offered: HashMap<&StrBytes, usize> = names.collect();
@@ -149,7 +154,7 @@ impl ClassicGroup {
     }
 
     /// Adds a member. The first member sets the protocol type and becomes the leader.
-    pub(crate) fn add(&mut self, member: Member, protocol_type: &StrBytes) {
+    pub(crate) fn add(&mut self, member: ClassicMember, protocol_type: &StrBytes) {
         if self.members.is_empty() {
             self.protocol_type = Some(owned_str(protocol_type));
         }
@@ -164,7 +169,7 @@ impl ClassicGroup {
     }
 
     /// Removes a member or pending member. The caller must complete its pending requests.
-    pub(crate) fn remove(&mut self, member_id: &str) -> Option<Member> {
+    pub(crate) fn remove(&mut self, member_id: &str) -> Option<ClassicMember> {
         self.pending_join.remove(member_id);
         self.pending_sync.remove(member_id);
         let removed = self.members.remove(member_id);
@@ -179,7 +184,7 @@ impl ClassicGroup {
 
     /// Ensures that the leader is a member that has rejoined. Returns `false` if there is none.
     pub(crate) fn elect_joined_leader(&mut self) -> bool {
-        let has_joined = |m: &Member| m.awaiting_join.is_some();
+        let has_joined = |m: &ClassicMember| m.awaiting_join.is_some();
         let leader = self.leader.as_ref().and_then(|id| self.members.get(id));
         if leader.is_some_and(has_joined) {
             return true;
@@ -196,7 +201,7 @@ impl ClassicGroup {
     /// Selects the protocol that all members support and most prefer. The smallest name breaks ties deterministically.
     pub(crate) fn select_protocol(&self) -> Option<StrBytes> {
         let mut offers: HashMap<&StrBytes, usize> = HashMap::new();
-        for name in self.members.values().flat_map(Member::protocol_names) {
+        for name in self.members.values().flat_map(ClassicMember::protocol_names) {
             *offers.entry(name).or_default() += 1;
         }
         let mut votes: BTreeMap<&StrBytes, usize> = BTreeMap::new();
@@ -259,7 +264,10 @@ impl ClassicGroup {
     }
 
     /// Builds the group metadata record, with each member's assignment from `assignment`.
-    pub(crate) fn to_record(&self, assignment: impl Fn(&Member) -> Bytes) -> GroupMetadataValue {
+    pub(crate) fn to_record(
+        &self,
+        assignment: impl Fn(&ClassicMember) -> Bytes,
+    ) -> GroupMetadataValue {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = self.members.values();
         GroupMetadataValue {
@@ -291,11 +299,11 @@ impl ClassicGroup {
         self.static_members.clear();
         for member_record in &record.members {
             let member = match before.remove(&member_record.member_id) {
-                Some(mut known) => {
-                    known.replay(record.protocol.as_ref(), member_record);
-                    known
+                Some(mut existing) => {
+                    existing.replay(record.protocol.as_ref(), member_record);
+                    existing
                 }
-                None => Member::from_record(record.protocol.as_ref(), member_record),
+                None => ClassicMember::from_record(record.protocol.as_ref(), member_record),
             };
             if let Some(instance_id) = &member.instance_id {
                 self.static_members.insert(instance_id.clone(), member.id.clone());

@@ -8,12 +8,12 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tracing::debug;
 
 use super::group::ClassicGroup;
-use super::member::{Member, client_reason};
+use super::member::{ClassicMember, client_reason};
 use super::rebalance::{current_generation, prepare_or_complete};
 use super::state::GroupState;
 use super::static_members;
 use crate::group::context::Context;
-use crate::group::event::{Client, Join, Token};
+use crate::group::event::{ClientInfo, JoinRequest, Token};
 use crate::runtime::owned::owned_str;
 
 /// The session timeout of a new member, which cannot send heartbeats while its JoinGroup is pending. It stops retrying
@@ -22,7 +22,7 @@ pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: i32 = 5 * 60 * 1000;
 
 /// Limits the protocol metadata of all members to this multiple of the maximum record size. The record stores only the
 /// selected protocol, and clients usually offer one or two.
-const RECORDS_KEPT_MAX: usize = 8;
+const METADATA_RECORDS_MAX: usize = 8;
 
 /// The maximum number of issued but unused member IDs per group.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
@@ -31,11 +31,16 @@ pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
 pub(crate) const VERSION_MEMBER_ID_REQUIRED: i16 = 4;
 
 /// Handles a JoinGroup. [`super::super::machine`] has already created the group if it was missing.
-pub(crate) fn join(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, join: &Join) {
+pub(crate) fn join(
+    ctx: &mut Context<'_>,
+    group: &mut ClassicGroup,
+    token: Token,
+    join: &JoinRequest,
+) {
     let request = &join.request;
-    if !has_room(ctx, group, &request.member_id) || !has_memory(ctx, group, request) {
+    if !has_capacity(ctx, group, &request.member_id) || !metadata_fits(ctx, group, request) {
         if let Some(member) = group.remove(&request.member_id) {
-            ctx.dismiss(&group.id, member);
+            ctx.on_member_removed(&group.id, member);
         }
         ctx.reply_join_error(token, &StrBytes::default(), ErrorCode::GroupMaxSizeReached);
     } else if !group.supports(request) {
@@ -43,13 +48,13 @@ pub(crate) fn join(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token
     } else if request.member_id.is_empty() {
         join_new(ctx, group, token, join);
     } else {
-        join_known(ctx, group, token, join);
+        join_existing(ctx, group, token, join);
     }
 }
 
 /// Returns whether `group.max.size` admits the member. During the join phase only rejoined members count, so a lowered
 /// limit excludes the last to arrive.
-fn has_room(ctx: &Context<'_>, group: &ClassicGroup, member_id: &str) -> bool {
+fn has_capacity(ctx: &Context<'_>, group: &ClassicGroup, member_id: &str) -> bool {
     let member = group.members.get(member_id);
     match group.state {
         GroupState::Empty | GroupState::Dead => true,
@@ -65,16 +70,15 @@ fn has_room(ctx: &Context<'_>, group: &ClassicGroup, member_id: &str) -> bool {
 
 /// Returns whether the group can hold the member's protocol metadata. The selected protocol's metadata must fit in one
 /// record, and new members stay after their clients disconnect, so more would only waste memory.
-fn has_memory(ctx: &Context<'_>, group: &ClassicGroup, request: &join_group::Request) -> bool {
-    let brought =
-        request.protocols.iter().map(|one| one.name.len() + one.metadata.len()).sum::<usize>();
+fn metadata_fits(ctx: &Context<'_>, group: &ClassicGroup, request: &join_group::Request) -> bool {
+    let added = request.protocols.iter().map(|p| p.name.len() + p.metadata.len()).sum::<usize>();
     let others = group.members.values().filter(|member| member.id != request.member_id);
-    let kept =
-        others.flat_map(|member| &member.protocols).map(|one| one.name.len() + one.metadata.len());
-    brought + kept.sum::<usize>() <= RECORDS_KEPT_MAX * ctx.config.record_bytes_max
+    let existing =
+        others.flat_map(|member| &member.protocols).map(|p| p.name.len() + p.metadata.len());
+    added + existing.sum::<usize>() <= METADATA_RECORDS_MAX * ctx.config.record_bytes_max
 }
 
-fn join_new(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, join: &Join) {
+fn join_new(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, join: &JoinRequest) {
     let request = &join.request;
     let prefix = request.group_instance_id.as_ref().unwrap_or(&join.client.id);
     let new_id = StrBytes::from(format!("{prefix}-{}", join.member_id_suffix));
@@ -95,7 +99,12 @@ fn join_new(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, join:
     }
 }
 
-fn join_known(ctx: &mut Context<'_>, group: &mut ClassicGroup, token: Token, join: &Join) {
+fn join_existing(
+    ctx: &mut Context<'_>,
+    group: &mut ClassicGroup,
+    token: Token,
+    join: &JoinRequest,
+) {
     let request = &join.request;
     let member_id = &request.member_id;
     if request.group_instance_id.is_none() && group.pending_join.contains(member_id) {
@@ -132,11 +141,11 @@ pub(crate) fn add_member(
     ctx: &mut Context<'_>,
     group: &mut ClassicGroup,
     token: Token,
-    join: &Join,
+    join: &JoinRequest,
     member_id: StrBytes,
 ) {
-    let client: Client = join.client.clone();
-    let mut member = Member::from_join(member_id.clone(), client, &join.request);
+    let client: ClientInfo = join.client.clone();
+    let mut member = ClassicMember::from_join(member_id.clone(), client, &join.request);
     member.awaiting_join = Some(token);
     if group.is_in(GroupState::PreparingRebalance) && group.previous_state == GroupState::Empty {
         group.new_member_added = true;
@@ -164,7 +173,7 @@ fn rejoin(
 
 /// Stores the member's pending JoinGroup. An older one, whose connection has probably closed, gets
 /// `REBALANCE_IN_PROGRESS`.
-pub(crate) fn set_awaiting_join(ctx: &mut Context<'_>, member: &mut Member, token: Token) {
+pub(crate) fn set_awaiting_join(ctx: &mut Context<'_>, member: &mut ClassicMember, token: Token) {
     if let Some(old) = member.awaiting_join.replace(token) {
         ctx.reply_join_error(old, &member.id, ErrorCode::RebalanceInProgress);
     }

@@ -18,7 +18,7 @@ pub(crate) fn leave(
 ) -> Vec<MemberResponse> {
     let mut responses = Vec::with_capacity(request.members.len());
     for identity in &request.members {
-        let error = leave_one(ctx, group, identity).err().unwrap_or(ErrorCode::None);
+        let error = leave_member(ctx, group, identity).err().unwrap_or(ErrorCode::None);
         responses.push(member_response(identity, error));
     }
     let left = responses.iter().filter(|r| r.error_code == i16::from(ErrorCode::None)).count();
@@ -43,7 +43,7 @@ pub(crate) fn member_response(identity: &MemberIdentity, error: ErrorCode) -> Me
     }
 }
 
-fn leave_one(
+fn leave_member(
     ctx: &mut Context<'_>,
     group: &mut ClassicGroup,
     identity: &MemberIdentity,
@@ -65,7 +65,7 @@ fn leave_one(
 
 fn remove(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_id: &StrBytes) {
     match group.remove(member_id) {
-        Some(member) => ctx.dismiss(&group.id, member),
+        Some(member) => ctx.on_member_removed(&group.id, member),
         // A pending member has only a session timer.
         None => ctx.cancel_session(&group.id, member_id),
     }

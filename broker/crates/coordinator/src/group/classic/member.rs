@@ -10,7 +10,7 @@ use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::group_metadata::MemberMetadata;
 use protocol_codec::messages::{describe_groups, join_group};
 
-use crate::group::event::{Client, Token};
+use crate::group::event::{ClientInfo, Token};
 use crate::runtime::owned::{owned_bytes, owned_str};
 
 /// A protocol, such as an assignor, with the member's metadata for it.
@@ -21,11 +21,11 @@ pub(crate) struct Protocol {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Member {
+pub(crate) struct ClassicMember {
     pub(crate) id: StrBytes,
     /// The identity of a static member across restarts.
     pub(crate) instance_id: Option<StrBytes>,
-    pub(crate) client: Client,
+    pub(crate) client: ClientInfo,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
     /// In the member's order of preference.
@@ -39,13 +39,17 @@ pub(crate) struct Member {
     pub(crate) is_new: bool,
 }
 
-impl Member {
+impl ClassicMember {
     /// Creates a member from a JoinGroup request, copying the data out of the request frame.
-    pub(crate) fn from_join(id: StrBytes, client: Client, request: &join_group::Request) -> Self {
+    pub(crate) fn from_join(
+        id: StrBytes,
+        client: ClientInfo,
+        request: &join_group::Request,
+    ) -> Self {
         Self {
             id,
             instance_id: request.group_instance_id.as_ref().map(owned_str),
-            client: Client { id: owned_str(&client.id), host: owned_str(&client.host) },
+            client: ClientInfo { id: owned_str(&client.id), host: owned_str(&client.host) },
             rebalance_timeout_ms: request.rebalance_timeout_ms,
             session_timeout_ms: request.session_timeout_ms,
             protocols: owned_protocols(request),
@@ -60,7 +64,7 @@ impl Member {
         let mut member = Self {
             id: owned_str(&record.member_id),
             instance_id: None,
-            client: Client::default(),
+            client: ClientInfo::default(),
             rebalance_timeout_ms: 0,
             session_timeout_ms: 0,
             protocols: Vec::new(),
@@ -78,7 +82,7 @@ impl Member {
     pub(crate) fn replay(&mut self, protocol: Option<&StrBytes>, record: &MemberMetadata) {
         self.instance_id = record.group_instance_id.as_ref().map(owned_str);
         self.client =
-            Client { id: owned_str(&record.client_id), host: owned_str(&record.client_host) };
+            ClientInfo { id: owned_str(&record.client_id), host: owned_str(&record.client_host) };
         self.session_timeout_ms = record.session_timeout;
         // Records before version 1 have no rebalance timeout.
         self.rebalance_timeout_ms = match record.rebalance_timeout {

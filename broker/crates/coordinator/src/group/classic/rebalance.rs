@@ -10,7 +10,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
 use super::group::{ClassicGroup, JoinPhase};
-use super::member::Member;
+use super::member::ClassicMember;
 use super::state::GroupState;
 use crate::group::context::Context;
 use crate::group::timer::TimerKey;
@@ -96,7 +96,7 @@ pub(crate) fn complete(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
         info!("Group {} with generation {} is now empty", group.id, group.generation);
         ctx.write_group(group);
     } else {
-        hand_out_generation(ctx, group);
+        send_join_responses(ctx, group);
     }
 }
 
@@ -107,7 +107,7 @@ fn wait_for_members(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
 }
 
 fn drop_missing_members(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
-    let is_missing = |m: &&Member| m.awaiting_join.is_none() && m.instance_id.is_none();
+    let is_missing = |m: &&ClassicMember| m.awaiting_join.is_none() && m.instance_id.is_none();
     let missing: Vec<StrBytes> =
         group.members.values().filter(is_missing).map(|m| m.id.clone()).collect();
     if !missing.is_empty() {
@@ -116,13 +116,13 @@ fn drop_missing_members(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     }
     for member_id in missing {
         if let Some(member) = group.remove(&member_id) {
-            ctx.dismiss(&group.id, member);
+            ctx.on_member_removed(&group.id, member);
         }
     }
 }
 
 /// Completes the pending JoinGroup requests and starts the sync timer.
-fn hand_out_generation(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
+fn send_join_responses(ctx: &mut Context<'_>, group: &mut ClassicGroup) {
     info!(
         "Stabilized group {} generation {} with {} members",
         group.id,

@@ -30,10 +30,10 @@ impl GroupState {
 
     /// Returns whether a new rebalance can start in this state.
     pub(super) fn can_rebalance(self) -> bool {
-        self.may_become(GroupState::PreparingRebalance)
+        self.can_transition_to(GroupState::PreparingRebalance)
     }
 
-    pub(super) fn may_become(self, next: GroupState) -> bool {
+    pub(super) fn can_transition_to(self, next: GroupState) -> bool {
         use GroupState::{CompletingRebalance, Dead, Empty, PreparingRebalance, Stable};
         match next {
             Empty | CompletingRebalance => self == PreparingRebalance,

@@ -8,11 +8,11 @@ use protocol_codec::messages::join_group;
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::group::ClassicGroup;
-use super::member::{Member, client_reason};
+use super::member::{ClassicMember, client_reason};
 use super::rebalance::{current_generation, maybe_complete, prepare, prepare_or_complete};
 use super::state::GroupState;
 use crate::group::context::Context;
-use crate::group::event::{Join, Token};
+use crate::group::event::{JoinRequest, Token};
 
 /// The first JoinGroup version with `skip_assignment` (KIP-814).
 const VERSION_SKIP_ASSIGNMENT: i16 = 9;
@@ -22,7 +22,7 @@ pub(crate) fn validate<'g>(
     group: &'g ClassicGroup,
     member_id: &str,
     instance_id: &Option<StrBytes>,
-) -> Result<&'g Member, ErrorCode> {
+) -> Result<&'g ClassicMember, ErrorCode> {
     if let Some(instance_id) = instance_id {
         match group.static_members.get(instance_id) {
             None => return Err(ErrorCode::UnknownMemberId),
@@ -38,7 +38,7 @@ pub(crate) fn replace(
     ctx: &mut Context<'_>,
     group: &mut ClassicGroup,
     token: Token,
-    join: &Join,
+    join: &JoinRequest,
     old_id: &StrBytes,
     new_id: StrBytes,
 ) {
@@ -94,7 +94,7 @@ pub(crate) fn replace(
 }
 
 /// Cancels the old ID's session and fails its pending requests with `FENCED_INSTANCE_ID`.
-fn fence(ctx: &mut Context<'_>, group_id: &StrBytes, member: &mut Member) {
+fn fence(ctx: &mut Context<'_>, group_id: &StrBytes, member: &mut ClassicMember) {
     ctx.cancel_session(group_id, &member.id);
     if let Some(token) = member.awaiting_join.take() {
         ctx.reply_join_error(token, &member.id, ErrorCode::FencedInstanceId);

@@ -18,7 +18,7 @@ use super::static_members;
 use crate::group::context::Context;
 use crate::group::event::Token;
 use crate::group::metrics::GroupEvent;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 use crate::group::size;
 use crate::group::timer::TimerKey;
 use crate::runtime::machine::MachineRecord as _;
@@ -38,7 +38,7 @@ pub(crate) fn sync(
             ctx.reply_sync_error(token, ErrorCode::RebalanceInProgress);
         }
         GroupState::CompletingRebalance => {
-            has_synced(ctx, group, &request.member_id);
+            mark_synced(ctx, group, &request.member_id);
             let Some(member) = group.members.get_mut(&request.member_id) else { return };
             if let Some(old) = member.awaiting_sync.replace(token) {
                 ctx.reply_sync_error(old, ErrorCode::RebalanceInProgress);
@@ -48,7 +48,7 @@ pub(crate) fn sync(
             }
         }
         GroupState::Stable => {
-            has_synced(ctx, group, &request.member_id);
+            mark_synced(ctx, group, &request.member_id);
             let member = group.members.get(&request.member_id);
             let assignment = member.map(|m| m.assignment.clone()).unwrap_or_default();
             ctx.reply_assignment(token, group, assignment);
@@ -76,7 +76,7 @@ fn validate(group: &ClassicGroup, request: &sync_group::Request) -> Result<(), E
     Ok(())
 }
 
-fn has_synced(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_id: &StrBytes) {
+fn mark_synced(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_id: &StrBytes) {
     group.pending_sync.remove(member_id);
     if group.pending_sync.is_empty() {
         ctx.timers.cancel(&TimerKey::Sync { group: group.id.clone() });
@@ -85,13 +85,13 @@ fn has_synced(ctx: &mut Context<'_>, group: &mut ClassicGroup, member_id: &StrBy
 
 /// Writes the leader's assignment and completes the pending SyncGroup requests. Omitted members get an empty one.
 fn assign(ctx: &mut Context<'_>, group: &mut ClassicGroup, request: &sync_group::Request) {
-    let given: HashMap<&StrBytes, &Bytes> =
+    let assignments: HashMap<&StrBytes, &Bytes> =
         request.assignments.iter().map(|a| (&a.member_id, &a.assignment)).collect();
     let value = GroupMetadataValue {
         current_state_timestamp: ctx.now.wall_ms,
-        ..group.to_record(|m| given.get(&m.id).map(|b| owned_bytes(b)).unwrap_or_default())
+        ..group.to_record(|m| assignments.get(&m.id).map(|b| owned_bytes(b)).unwrap_or_default())
     };
-    let record = Record::group(&group.id, Some(value.clone()));
+    let record = GroupRecord::group(&group.id, Some(value.clone()));
     if record.batch_size() > ctx.config.record_bytes_max {
         warn!("The assignment of group {} does not fit into a record", group.id);
         cancel_syncs(ctx, group, ErrorCode::UnknownServerError);

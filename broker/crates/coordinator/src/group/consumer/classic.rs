@@ -14,25 +14,30 @@ use protocol_codec::data::{
 use protocol_codec::messages::{heartbeat, join_group, leave_group, sync_group};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::group::{Asks, ConsumerGroup, Member, Waiting};
+use super::group::{ConsumerGroup, Member, PendingRequest, RequestKind};
 use super::heartbeat::write_subscription;
-use super::member::{Classic, Subscription};
+use super::member::{ClassicMetadata, Subscription};
 use crate::group::assignor::Partitions;
 use crate::group::classic::group::CONSUMER_PROTOCOL_TYPE;
 use crate::group::classic::join::VERSION_MEMBER_ID_REQUIRED;
 use crate::group::classic::leave::member_response;
 use crate::group::context::Context;
-use crate::group::event::Join;
-use crate::group::modern::assigning::answer_in_time;
-use crate::group::modern::epochs::Heard;
-use crate::group::modern::joining::{Speaker, is_full};
+use crate::group::event::JoinRequest;
+use crate::group::modern::assigning::respond_when_ready;
+use crate::group::modern::epochs::EpochMatch;
+use crate::group::modern::joining::{SenderKind, is_full};
 use crate::group::modern::leaving::remove;
-use crate::group::modern::progress::{self, Step};
+use crate::group::modern::progress::{self, MemberState};
 use crate::group::timer::TimerKey;
 use crate::runtime::Token;
 use crate::runtime::owned::{owned_bytes, owned_str};
 
-pub(crate) fn join(ctx: &mut Context<'_>, group: &mut ConsumerGroup, token: Token, join: &Join) {
+pub(crate) fn join(
+    ctx: &mut Context<'_>,
+    group: &mut ConsumerGroup,
+    token: Token,
+    join: &JoinRequest,
+) {
     if let Err((member_id, error)) = try_join(ctx, group, token, join) {
         ctx.reply_join_error(token, &member_id, error);
     }
@@ -42,46 +47,48 @@ fn try_join(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
     token: Token,
-    join: &Join,
+    join: &JoinRequest,
 ) -> Result<(), (StrBytes, ErrorCode)> {
     let request = &join.request;
-    let known = |error| (request.member_id.clone(), error);
+    let with_member_id = |error| (request.member_id.clone(), error);
     if ctx.config.consumer.migration == MigrationPolicy::Disabled {
-        return Err(known(ErrorCode::InconsistentGroupProtocol));
+        return Err(with_member_id(ErrorCode::InconsistentGroupProtocol));
     }
     let read = read_subscription(group, request);
-    let subscription = read.ok_or_else(|| known(ErrorCode::InconsistentGroupProtocol))?;
-    let is_nameless = request.member_id.is_empty();
-    let member_id = if is_nameless {
+    let subscription = read.ok_or_else(|| with_member_id(ErrorCode::InconsistentGroupProtocol))?;
+    let has_no_id = request.member_id.is_empty();
+    let member_id = if has_no_id {
         let prefix = request.group_instance_id.as_ref().unwrap_or(&join.client.id);
         StrBytes::from(format!("{prefix}-{}", join.member_id_suffix))
     } else {
         owned_str(&request.member_id)
     };
-    let holder = request.group_instance_id.as_ref().and_then(|id| group.static_members.get(id));
-    let speaker = match holder {
-        Some(holder) if is_nameless => Speaker::Instead(holder.clone()),
-        Some(holder) if *holder != member_id => return Err(known(ErrorCode::FencedInstanceId)),
-        _ if group.members.contains_key(&member_id) => Speaker::Known(Heard::All),
-        _ => Speaker::New,
+    let owner = request.group_instance_id.as_ref().and_then(|id| group.static_members.get(id));
+    let kind = match owner {
+        Some(owner) if has_no_id => SenderKind::Replacing(owner.clone()),
+        Some(owner) if *owner != member_id => {
+            return Err(with_member_id(ErrorCode::FencedInstanceId));
+        }
+        _ if group.members.contains_key(&member_id) => SenderKind::Existing(EpochMatch::Current),
+        _ => SenderKind::New,
     };
-    if speaker == Speaker::New && is_full(ctx, group).is_some() {
+    if kind == SenderKind::New && is_full(ctx, group).is_some() {
         return Err((StrBytes::default(), ErrorCode::GroupMaxSizeReached));
     }
-    let has_to_come_back = is_nameless
+    let needs_member_id = has_no_id
         && request.group_instance_id.is_none()
         && join.version >= VERSION_MEMBER_ID_REQUIRED;
-    if has_to_come_back {
+    if needs_member_id {
         return Err((member_id, ErrorCode::MemberIdRequired));
     }
     let owned = owned_partitions(ctx, &subscription);
-    let said = describe(join, &subscription);
-    write_subscription(ctx, group, &member_id, &speaker, said)
+    let metadata = member_metadata(join, &subscription);
+    write_subscription(ctx, group, &member_id, &kind, metadata)
         .map_err(|refusal| (member_id.clone(), refusal.code))?;
     ctx.set_session(&group.id, &member_id, request.session_timeout_ms);
     let (epoch, owned) = (group.epochs.group, Some(owned));
-    let waiting = Waiting { token, epoch, owned, asks: Asks::ToJoin };
-    answer_in_time(ctx, group, &member_id, waiting);
+    let pending = PendingRequest { token, epoch, owned, kind: RequestKind::Join };
+    respond_when_ready(ctx, group, &member_id, pending);
     Ok(())
 }
 
@@ -91,7 +98,7 @@ fn read_subscription(
     request: &join_group::Request,
 ) -> Option<ConsumerProtocolSubscription> {
     let is_offered_by_all = |name: &StrBytes| {
-        let mut others = group.members.values().filter_map(|m| m.said.classic.as_ref());
+        let mut others = group.members.values().filter_map(|m| m.metadata.classic.as_ref());
         others.all(|other| other.protocols.iter().any(|(offered, _)| offered == name))
     };
     if *request.protocol_type != *CONSUMER_PROTOCOL_TYPE
@@ -112,12 +119,17 @@ fn owned_partitions(ctx: &Context<'_>, subscription: &ConsumerProtocolSubscripti
     topics.collect()
 }
 
-fn describe(join: &Join, subscription: &ConsumerProtocolSubscription) -> Subscription {
+fn member_metadata(
+    join: &JoinRequest,
+    subscription: &ConsumerProtocolSubscription,
+) -> Subscription {
     let request = &join.request;
     let protocols = request.protocols.iter();
-    let protocols = protocols.map(|one| (owned_str(&one.name), owned_bytes(&one.metadata)));
-    let classic =
-        Classic { session_timeout_ms: request.session_timeout_ms, protocols: protocols.collect() };
+    let protocols = protocols.map(|p| (owned_str(&p.name), owned_bytes(&p.metadata)));
+    let classic = ClassicMetadata {
+        session_timeout_ms: request.session_timeout_ms,
+        protocols: protocols.collect(),
+    };
     Subscription {
         instance_id: request.group_instance_id.as_ref().map(owned_str),
         rack_id: subscription.rack_id.as_ref().map(owned_str),
@@ -132,17 +144,17 @@ fn describe(join: &Join, subscription: &ConsumerProtocolSubscription) -> Subscri
 }
 
 /// Responds to JoinGroup after a reconciliation step, and starts the timer for the member's SyncGroup.
-pub(super) fn joined(
+pub(super) fn respond_to_join(
     ctx: &mut Context<'_>,
     group: &ConsumerGroup,
     member_id: &StrBytes,
     token: Token,
 ) {
     let Some(member) = group.members.get(member_id) else { return };
-    let Some(classic) = &member.said.classic else { return };
-    ctx.set_timer(next_step(group, member_id), member.said.rebalance_timeout_ms);
+    let Some(classic) = &member.metadata.classic else { return };
+    ctx.set_timer(rebalance_timer(group, member_id), member.metadata.rebalance_timeout_ms);
     let response = join_group::Response {
-        generation_id: member.progress.epochs.current,
+        generation_id: member.assignment.epochs.current,
         protocol_type: Some(StrBytes::from_static(CONSUMER_PROTOCOL_TYPE)),
         protocol_name: classic.protocols.first().map(|(name, _)| name.clone()),
         member_id: member_id.clone(),
@@ -152,26 +164,26 @@ pub(super) fn joined(
 }
 
 /// Returns the key of the timer for the member's next JoinGroup or SyncGroup.
-fn next_step(group: &ConsumerGroup, member_id: &StrBytes) -> TimerKey {
+fn rebalance_timer(group: &ConsumerGroup, member_id: &StrBytes) -> TimerKey {
     TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() }
 }
 
-fn find<'g>(
+fn validate_member<'g>(
     group: &'g ConsumerGroup,
     member_id: &StrBytes,
     instance_id: &Option<StrBytes>,
     generation: i32,
-) -> Result<(&'g Member, &'g Classic), ErrorCode> {
+) -> Result<(&'g Member, &'g ClassicMetadata), ErrorCode> {
     if let Some(instance_id) = instance_id {
         match group.static_members.get(instance_id) {
             None => return Err(ErrorCode::UnknownMemberId),
-            Some(holder) if holder != member_id => return Err(ErrorCode::FencedInstanceId),
+            Some(owner) if owner != member_id => return Err(ErrorCode::FencedInstanceId),
             Some(_) => {}
         }
     }
     let member = group.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-    let classic = member.said.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
-    if generation == member.progress.epochs.current {
+    let classic = member.metadata.classic.as_ref().ok_or(ErrorCode::UnknownMemberId)?;
+    if generation == member.assignment.epochs.current {
         Ok((member, classic))
     } else {
         Err(ErrorCode::IllegalGeneration)
@@ -185,7 +197,7 @@ pub(crate) fn sync(
     request: &sync_group::Request,
 ) -> Result<sync_group::Response, ErrorCode> {
     let (id, instance_id) = (&owned_str(&request.member_id), &request.group_instance_id);
-    let (member, classic) = find(group, id, instance_id, request.generation_id)?;
+    let (member, classic) = validate_member(group, id, instance_id, request.generation_id)?;
     let protocol = classic.protocols.first();
     let is_other_type =
         request.protocol_type.as_deref().is_some_and(|name| name != CONSUMER_PROTOCOL_TYPE);
@@ -196,19 +208,23 @@ pub(crate) fn sync(
     if is_other_type || is_other_name {
         return Err(ErrorCode::InconsistentGroupProtocol);
     }
-    let is_outdated = group.epochs.group > member.progress.epochs.current;
-    if is_outdated && member.progress.step != Step::Revoking {
-        has_to_rejoin(ctx, group, id, member);
+    let is_outdated = group.epochs.group > member.assignment.epochs.current;
+    if is_outdated && member.assignment.state != MemberState::UnrevokedPartitions {
+        start_rejoin_timer(ctx, group, id, member);
         return Err(ErrorCode::RebalanceInProgress);
     }
-    ctx.timers.cancel(&next_step(group, id));
+    ctx.timers.cancel(&rebalance_timer(group, id));
     ctx.set_session(&group.id, id, classic.session_timeout_ms);
     let version = protocol.and_then(|(_, metadata)| metadata.first_chunk::<2>());
     let version = version.map_or(0, |version| i16::from_be_bytes(*version));
     Ok(sync_group::Response {
         protocol_type: request.protocol_type.clone(),
         protocol_name: request.protocol_name.clone(),
-        assignment: assignment(ctx, &progress::parts(&member.progress.assigned), version),
+        assignment: assignment(
+            ctx,
+            &progress::without_epochs(&member.assignment.assigned),
+            version,
+        ),
         ..Default::default()
     })
 }
@@ -233,32 +249,37 @@ pub(crate) fn heartbeat(
 ) -> Result<(), ErrorCode> {
     // Timers keep the ID, and a slice would keep the whole request in memory.
     let (id, instance_id) = (&owned_str(&request.member_id), &request.group_instance_id);
-    let (member, classic) = find(group, id, instance_id, request.generation_id)?;
+    let (member, classic) = validate_member(group, id, instance_id, request.generation_id)?;
     ctx.set_session(&group.id, id, classic.session_timeout_ms);
-    let progress = &member.progress;
-    let may_have_more = || {
+    let current = &member.assignment;
+    let can_acquire_rest = || {
         let target = group.target(id);
         let missing = target.iter().flat_map(|(topic_id, partitions)| {
             partitions.iter().map(|partition| (*topic_id, *partition))
         });
         let mut missing =
-            missing.filter(|(topic_id, partition)| !progress.holds(topic_id, *partition));
+            missing.filter(|(topic_id, partition)| !current.holds(topic_id, *partition));
         missing.all(|(topic_id, partition)| group.has_no_owner(topic_id, partition))
     };
-    let has_to = group.epochs.group > progress.epochs.current
-        || progress.step == Step::Revoking
-        || (progress.step == Step::Waiting && may_have_more());
-    if has_to {
-        has_to_rejoin(ctx, group, id, member);
+    let must_rejoin = group.epochs.group > current.epochs.current
+        || current.state == MemberState::UnrevokedPartitions
+        || (current.state == MemberState::UnreleasedPartitions && can_acquire_rest());
+    if must_rejoin {
+        start_rejoin_timer(ctx, group, id, member);
         return Err(ErrorCode::RebalanceInProgress);
     }
     Ok(())
 }
 
-fn has_to_rejoin(ctx: &mut Context<'_>, group: &ConsumerGroup, id: &StrBytes, member: &Member) {
-    let key = next_step(group, id);
+fn start_rejoin_timer(
+    ctx: &mut Context<'_>,
+    group: &ConsumerGroup,
+    id: &StrBytes,
+    member: &Member,
+) {
+    let key = rebalance_timer(group, id);
     if !ctx.timers.is_set(&key) {
-        ctx.set_timer(key, member.said.rebalance_timeout_ms);
+        ctx.set_timer(key, member.metadata.rebalance_timeout_ms);
     }
 }
 
@@ -271,14 +292,14 @@ pub(crate) fn leave(
     let mut leaving = Vec::new();
     let mut responses = Vec::with_capacity(request.members.len());
     for identity in &request.members {
-        let holder =
+        let owner =
             identity.group_instance_id.as_ref().map(|id| group.static_members.get(id).cloned());
-        let found = match holder {
+        let found = match owner {
             None => Ok(identity.member_id.clone()),
             Some(None) => Err(ErrorCode::UnknownMemberId),
             // Admin clients send only the instance ID.
-            Some(Some(holder)) if identity.member_id.is_empty() || identity.member_id == holder => {
-                Ok(holder)
+            Some(Some(owner)) if identity.member_id.is_empty() || identity.member_id == owner => {
+                Ok(owner)
             }
             Some(Some(_)) => Err(ErrorCode::FencedInstanceId),
         };

@@ -16,17 +16,17 @@ use tracing::info;
 
 use super::classic::assignment;
 use super::group::{Consumer, ConsumerGroup, Member};
-use super::member::{Classic, Subscription};
+use super::member::{ClassicMetadata, Subscription};
 use super::record;
 use crate::group::assignor::Partitions;
 use crate::group::classic::group::{CONSUMER_PROTOCOL_TYPE, ClassicGroup};
-use crate::group::classic::member::Member as ClassicMember;
+use crate::group::classic::member::ClassicMember;
 use crate::group::classic::rebalance;
 use crate::group::context::Context;
 use crate::group::modern::epochs::{Epochs, MemberEpochs};
-use crate::group::modern::progress::{Held, Progress};
+use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::protocol::Records;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
 
@@ -34,10 +34,10 @@ use crate::runtime::owned::owned_str;
 const STOCK_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
 /// A classic member, converted for the consumer group.
-struct Moved {
+struct ConvertedMember {
     id: StrBytes,
-    said: Subscription,
-    has: Partitions,
+    metadata: Subscription,
+    partitions: Partitions,
 }
 
 /// Why a classic group cannot be upgraded. The text completes Kafka's error message.
@@ -79,42 +79,42 @@ pub(crate) fn upgrade(
     if classic.members.len() > config.max_size {
         return Err(UpgradeError::TooManyMembers);
     }
-    let mut moved = Vec::with_capacity(classic.members.len());
+    let mut converted = Vec::with_capacity(classic.members.len());
     for member in classic.members.values() {
-        moved.push(read_member(ctx, classic, member)?);
+        converted.push(read_member(ctx, classic, member)?);
     }
-    ctx.out.records.push(Record::group(&classic.id, None));
+    ctx.out.records.push(GroupRecord::group(&classic.id, None));
     let mut group = ConsumerGroup::new(&classic.id);
     let epoch = classic.generation.max(group.epochs.group);
     let next = Epochs { group: epoch, ..group.epochs }.next();
-    for member in &moved {
-        group.write(ctx, Consumer::member_record(&classic.id, &member.id, &member.said));
+    for member in &converted {
+        group.write(ctx, Consumer::member_record(&classic.id, &member.id, &member.metadata));
     }
     let hash = group.hash_of(ctx.image);
     group.write(ctx, record::epoch(&classic.id, next, hash));
-    for member in &moved {
-        group.write(ctx, Consumer::target_record(&classic.id, &member.id, &member.has));
+    for member in &converted {
+        group.write(ctx, Consumer::target_record(&classic.id, &member.id, &member.partitions));
     }
     group.write(ctx, Consumer::assignment_record(&classic.id, epoch, ctx.now.wall_ms));
-    for Moved { id, has, .. } in moved {
+    for ConvertedMember { id, partitions: owned, .. } in converted {
         // Give each partition one owner, even if the leader assigned it twice.
-        let mut assigned = Held::<Uuid>::new();
-        for (topic_id, partitions) in has {
-            let free = partitions.into_iter().filter(|one| group.has_no_owner(topic_id, *one));
-            let free: BTreeMap<i32, i32> = free.map(|one| (one, epoch)).collect();
+        let mut assigned = PartitionEpochs::<Uuid>::new();
+        for (topic_id, partitions) in owned {
+            let free = partitions.into_iter().filter(|item| group.has_no_owner(topic_id, *item));
+            let free: BTreeMap<i32, i32> = free.map(|item| (item, epoch)).collect();
             if !free.is_empty() {
                 assigned.insert(topic_id, free);
             }
         }
         let epochs = MemberEpochs { current: epoch, previous: epoch };
-        let progress = Progress { epochs, assigned, ..Progress::default() };
-        group.write(ctx, Consumer::progress_record(&classic.id, &id, &progress));
+        let current = CurrentAssignment { epochs, assigned, ..CurrentAssignment::default() };
+        group.write(ctx, Consumer::current_record(&classic.id, &id, &current));
     }
     Ok(group)
 }
 
 /// Fails the pending requests of an upgraded group, so that its members rejoin.
-pub(crate) fn send_back(ctx: &mut Context<'_>, classic: &ClassicGroup) {
+pub(crate) fn request_rejoin(ctx: &mut Context<'_>, classic: &ClassicGroup) {
     info!("[GroupId {}] Upgrading the group to the consumer protocol", classic.id);
     for (member_id, member) in &classic.members {
         if let Some(token) = member.awaiting_join {
@@ -131,7 +131,7 @@ fn read_member(
     ctx: &Context<'_>,
     group: &ClassicGroup,
     member: &ClassicMember,
-) -> Result<Moved, UpgradeError> {
+) -> Result<ConvertedMember, UpgradeError> {
     let protocol = match &group.protocol {
         Some(protocol) if member.offers(protocol) => member.metadata(protocol),
         _ => member.protocols.first().ok_or(UpgradeError::Malformed)?.metadata.clone(),
@@ -148,16 +148,16 @@ fn read_member(
     if !is_stock && assignment.user_data.as_ref().is_some_and(|data| !data.is_empty()) {
         return Err(UpgradeError::CustomAssignor);
     }
-    let has = assignment.assigned_partitions.iter().filter_map(|topic| {
+    let owned = assignment.assigned_partitions.iter().filter_map(|topic| {
         let id = ctx.image.topics.by_name(&topic.topic)?.id;
         Some((id, topic.partitions.iter().copied().collect()))
     });
     let protocols = member.protocols.iter();
-    let classic = Classic {
+    let classic = ClassicMetadata {
         session_timeout_ms: member.session_timeout_ms,
-        protocols: protocols.map(|one| (one.name.clone(), one.metadata.clone())).collect(),
+        protocols: protocols.map(|item| (item.name.clone(), item.metadata.clone())).collect(),
     };
-    let said = Subscription {
+    let metadata = Subscription {
         instance_id: member.instance_id.clone(),
         rack_id: subscription.rack_id.as_ref().map(owned_str),
         client_id: member.client.id.clone(),
@@ -167,17 +167,17 @@ fn read_member(
         classic: Some(classic),
         ..Subscription::default()
     };
-    let record = Consumer::member_record(&group.id, &member.id, &said);
+    let record = Consumer::member_record(&group.id, &member.id, &metadata);
     if record.batch_size() > ctx.config.record_bytes_max {
         return Err(UpgradeError::SubscriptionTooLarge);
     }
-    Ok(Moved { id: member.id.clone(), said, has: has.collect() })
+    Ok(ConvertedMember { id: member.id.clone(), metadata, partitions: owned.collect() })
 }
 
 /// Returns whether only classic members remain and the config allows a downgrade.
-pub(crate) fn is_to_go_back(ctx: &Context<'_>, group: &ConsumerGroup) -> bool {
+pub(crate) fn should_downgrade(ctx: &Context<'_>, group: &ConsumerGroup) -> bool {
     !group.members.is_empty()
-        && group.members.values().all(Member::speaks_classic)
+        && group.members.values().all(Member::is_classic)
         && ctx.config.consumer.migration.downgrades()
         && group.members.len() <= ctx.config.max_size
 }
@@ -187,16 +187,16 @@ pub(crate) fn is_to_go_back(ctx: &Context<'_>, group: &ConsumerGroup) -> bool {
 pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<ClassicGroup> {
     let protocol = common_protocol(group)?;
     let members = group.members.iter().filter_map(|(id, member)| {
-        let said = &member.said;
-        let classic = said.classic.as_ref()?;
+        let subscription = &member.metadata;
+        let classic = subscription.classic.as_ref()?;
         let (_, metadata) = classic.protocols.iter().find(|(name, _)| *name == protocol)?;
         let version = metadata.first_chunk::<2>().map_or(0, |version| i16::from_be_bytes(*version));
         Some(MemberMetadata {
             member_id: id.clone(),
-            group_instance_id: said.instance_id.clone(),
-            client_id: said.client_id.clone(),
-            client_host: said.client_host.clone(),
-            rebalance_timeout: said.rebalance_timeout_ms,
+            group_instance_id: subscription.instance_id.clone(),
+            client_id: subscription.client_id.clone(),
+            client_host: subscription.client_host.clone(),
+            rebalance_timeout: subscription.rebalance_timeout_ms,
             session_timeout: classic.session_timeout_ms,
             subscription: metadata.clone(),
             assignment: assignment(ctx, &group.target(id), version),
@@ -205,14 +205,14 @@ pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<
     let value = GroupMetadataValue {
         protocol_type: StrBytes::from_static(CONSUMER_PROTOCOL_TYPE),
         // Members at this epoch only have to rejoin and are not fenced.
-        generation: group.members.values().map(|one| one.progress.epochs.current).max()?,
+        generation: group.members.values().map(|item| item.assignment.epochs.current).max()?,
         protocol: Some(protocol.clone()),
         leader: group.members.keys().next().cloned(),
         // Marks the group as not yet stable, so that a reload also starts a rebalance.
         current_state_timestamp: -1,
         members: members.collect(),
     };
-    let record = Record::group(&group.id, Some(value.clone()));
+    let record = GroupRecord::group(&group.id, Some(value.clone()));
     if record.batch_size() > ctx.config.record_bytes_max {
         return None;
     }
@@ -231,7 +231,7 @@ pub(crate) fn downgrade(ctx: &mut Context<'_>, group: &ConsumerGroup) -> Option<
 
 /// Returns the first member's most preferred protocol that all members support.
 fn common_protocol(group: &ConsumerGroup) -> Option<StrBytes> {
-    let mut offers = group.members.values().filter_map(|one| one.said.classic.as_ref());
+    let mut offers = group.members.values().filter_map(|item| item.metadata.classic.as_ref());
     let first = offers.next()?;
     let others: Vec<_> = offers.collect();
     let is_common = |name: &&StrBytes| {

@@ -41,28 +41,28 @@ impl ConsumerGroup {
         member: &Member,
         image: &MetadataImage,
     ) -> DescribedMember {
-        let said = &member.said;
+        let metadata = &member.metadata;
         let (classic, modern) = MEMBER_TYPES;
         DescribedMember {
             member_id: id.clone(),
-            instance_id: said.instance_id.clone(),
-            rack_id: said.rack_id.clone(),
-            member_epoch: member.progress.epochs.current,
-            client_id: said.client_id.clone(),
-            client_host: said.client_host.clone(),
-            subscribed_topic_names: said.topics.iter().cloned().collect(),
+            instance_id: metadata.instance_id.clone(),
+            rack_id: metadata.rack_id.clone(),
+            member_epoch: member.assignment.epochs.current,
+            client_id: metadata.client_id.clone(),
+            client_host: metadata.client_host.clone(),
+            subscribed_topic_names: metadata.topics.iter().cloned().collect(),
             // Older clients do not accept null.
-            subscribed_topic_regex: Some(said.pattern.clone().unwrap_or_default()),
+            subscribed_topic_regex: Some(metadata.pattern.clone().unwrap_or_default()),
             // As in Kafka, this includes partitions that are pending revocation.
             assignment: assignment(&self.held_by(member), image),
             target_assignment: assignment(&self.target(id), image),
-            member_type: if member.speaks_classic() { classic } else { modern },
+            member_type: if member.is_classic() { classic } else { modern },
         }
     }
 
     fn held_by(&self, member: &Member) -> Partitions {
-        let mut held = progress::parts(&member.progress.assigned);
-        for (topic_id, partitions) in progress::parts(&member.progress.revoking) {
+        let mut held = progress::without_epochs(&member.assignment.assigned);
+        for (topic_id, partitions) in progress::without_epochs(&member.assignment.revoking) {
             held.entry(topic_id).or_default().extend(partitions);
         }
         held
@@ -76,15 +76,15 @@ impl ConsumerGroup {
     ) -> describe_groups::DescribedGroup {
         let assignor = self.preferred_assignor().unwrap_or(config.consumer.default_assignor());
         let members = self.members.iter().map(|(id, member)| {
-            let said = &member.said;
-            let topics = self.topics_of(said).into_iter().cloned().collect();
+            let metadata = &member.metadata;
+            let topics = self.topics_of(metadata).into_iter().cloned().collect();
             let held = self.held_by(member);
             let assigned = named(&held, image);
             let assigned =
                 assigned.map(|(_, topic, partitions)| TopicPartition { topic, partitions });
-            let client = (&said.client_id, &said.client_host);
+            let client = (&metadata.client_id, &metadata.client_host);
             describe_groups::DescribedGroupMember {
-                group_instance_id: said.instance_id.clone(),
+                group_instance_id: metadata.instance_id.clone(),
                 ..classic_member(id, client, topics, assigned.collect())
             }
         });

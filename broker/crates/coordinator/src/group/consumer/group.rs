@@ -10,18 +10,18 @@ use protocol_codec::{StrBytes, Uuid};
 use super::member::Subscription;
 use crate::group::modern::group::{self, ModernGroup};
 use crate::group::modern::topics;
-use crate::group::order::Viewer;
+use crate::group::order::Subscriber;
 
 pub(crate) type ConsumerGroup = ModernGroup<Consumer>;
 pub(crate) type Member = group::Member<Consumer>;
-pub(crate) type Waiting = group::Waiting<Consumer>;
+pub(crate) type PendingRequest = group::PendingRequest<Consumer>;
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Consumer {
     /// The [`topics::hash`] of the subscribed topics at the last epoch bump.
     pub(crate) metadata_hash: i64,
     /// The topics that each regex subscription matches.
-    pub(crate) patterns: BTreeMap<StrBytes, Matches>,
+    pub(crate) patterns: BTreeMap<StrBytes, ResolvedRegex>,
     /// The owner of each partition, including partitions that are pending revocation.
     pub(super) owners: BTreeMap<(Uuid, i32), StrBytes>,
     /// Whether Kafka before 4.1 wrote a partition metadata record, which must be deleted with the group.
@@ -30,7 +30,7 @@ pub(crate) struct Consumer {
 
 /// The topics that a pattern matches.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) struct Matches {
+pub(crate) struct ResolvedRegex {
     pub(crate) topics: Arc<BTreeSet<StrBytes>>,
     /// The metadata version at which the pattern was resolved.
     pub(crate) version: i64,
@@ -39,33 +39,34 @@ pub(crate) struct Matches {
 
 /// Transient state, which is not stored in records.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) struct Live {
+pub(crate) struct ConsumerLiveState {
     /// Patterns to resolve, because they are new or the set of topics changed.
     pub(super) unmatched: BTreeSet<StrBytes>,
     /// Patterns whose matches exceeded the memory limit. The next heartbeat retries them.
     pub(super) over_limit: BTreeSet<StrBytes>,
     /// For each pattern, the principal of one subscriber. Only topics that it may describe are matched.
-    pub(super) viewers: BTreeMap<StrBytes, Viewer>,
+    pub(super) viewers: BTreeMap<StrBytes, Subscriber>,
 }
 
 /// The type of a pending request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Asks {
+pub(crate) enum RequestKind {
     /// ConsumerGroupHeartbeat.
-    Progress {
+    Heartbeat {
         /// The member may not know its assignment, so the response must include it.
         wants_assignment: bool,
     },
     /// JoinGroup.
-    ToJoin,
+    Join,
 }
 
 impl ConsumerGroup {
     /// Returns the topics that a member subscribes to by name or by pattern.
-    pub(crate) fn topics_of<'g>(&'g self, said: &'g Subscription) -> BTreeSet<&'g StrBytes> {
-        let matches = said.matches_by().and_then(|one| self.own.patterns.get(one));
+    pub(crate) fn topics_of<'g>(&'g self, metadata: &'g Subscription) -> BTreeSet<&'g StrBytes> {
+        let matches =
+            metadata.active_pattern().and_then(|pattern| self.specific.patterns.get(pattern));
         let matches = matches.into_iter().flat_map(|matches| &*matches.topics);
-        said.topics.iter().chain(matches).collect()
+        metadata.topics.iter().chain(matches).collect()
     }
 
     /// Returns the topics that any member subscribes to.
@@ -73,25 +74,25 @@ impl ConsumerGroup {
         let mut named: Option<&Arc<BTreeSet<StrBytes>>> = None;
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            let own = &member.said.topics;
+            let own = &member.metadata.topics;
             // Most groups have one subscription, shared by all.
             if !named.is_some_and(|last| Arc::ptr_eq(last, own)) {
                 topics.extend(own.iter());
                 named = Some(own);
             }
         }
-        topics.extend(self.own.patterns.values().flat_map(|matches| &*matches.topics));
+        topics.extend(self.specific.patterns.values().flat_map(|matches| &*matches.topics));
         topics
     }
 
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        self.own.patterns.values().any(|matches| matches.topics.contains(topic))
-            || self.members.values().any(|member| member.said.topics.contains(topic))
+        self.specific.patterns.values().any(|matches| matches.topics.contains(topic))
+            || self.members.values().any(|member| member.metadata.topics.contains(topic))
     }
 
     /// Returns whether the assignor needs rack information.
     pub(super) fn has_racks(&self) -> bool {
-        self.members.values().any(|member| member.said.rack_id.is_some())
+        self.members.values().any(|member| member.metadata.rack_id.is_some())
     }
 
     /// Hashes the topic metadata that the assignment depends on.
@@ -102,7 +103,7 @@ impl ConsumerGroup {
     /// Returns the assignor that most members selected. The smallest name breaks ties.
     pub(crate) fn preferred_assignor(&self) -> Option<Assignor> {
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-        for name in self.members.values().filter_map(|member| member.said.assignor.as_deref()) {
+        for name in self.members.values().filter_map(|member| member.metadata.assignor.as_deref()) {
             *votes.entry(name).or_default() += 1;
         }
         let most = votes.values().copied().max()?;
@@ -112,6 +113,6 @@ impl ConsumerGroup {
 
     /// Whether no member has this partition.
     pub(super) fn has_no_owner(&self, topic_id: Uuid, partition: i32) -> bool {
-        !self.own.owners.contains_key(&(topic_id, partition))
+        !self.specific.owners.contains_key(&(topic_id, partition))
     }
 }

@@ -10,19 +10,21 @@ use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
-use super::assigning::{forget_patterns, raise_epoch};
-use super::group::{Asks, Consumer, ConsumerGroup, Waiting};
+use super::assigning::{bump_epoch, remove_unused_patterns};
+use super::group::{Consumer, ConsumerGroup, PendingRequest, RequestKind};
 use super::member::Subscription;
 use crate::group::assignor::Partitions;
 use crate::group::context::Context;
-use crate::group::event::Client;
-use crate::group::modern::assigning::answer_in_time;
-use crate::group::modern::epochs::{JOINS, LEAVES_FOR_NOW};
-use crate::group::modern::joining::{Sender, Speaker, hear, identify, replace};
+use crate::group::event::ClientInfo;
+use crate::group::modern::assigning::respond_when_ready;
+use crate::group::modern::epochs::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::group::modern::joining::{
+    HeartbeatSender, SenderKind, identify, record_heartbeat, replace,
+};
 use crate::group::modern::leaving;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::refusal::Refusal;
-use crate::group::order::Viewer;
+use crate::group::order::Subscriber;
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;
@@ -32,18 +34,18 @@ const UNCHANGED: i32 = -1;
 
 /// A heartbeat request and its sender.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Beat {
+pub struct ConsumerHeartbeat {
     pub request: Request,
-    pub client: Client,
+    pub client: ClientInfo,
     /// The principal that is authorized for the topics that a pattern matches.
-    pub viewer: Viewer,
+    pub viewer: Subscriber,
     /// The partitions that the member owns, or `None` if they are unchanged.
     pub owned: Option<Partitions>,
 }
 
-impl Beat {
+impl ConsumerHeartbeat {
     /// Wraps a request and indexes its owned partitions.
-    pub fn new(request: Request, client: Client, viewer: Viewer) -> Self {
+    pub fn new(request: Request, client: ClientInfo, viewer: Subscriber) -> Self {
         let owned = request.topic_partitions.as_ref().map(|topics| {
             let mut owned = Partitions::new();
             for topic in topics {
@@ -55,8 +57,8 @@ impl Beat {
         Self { request, client, viewer, owned }
     }
 
-    pub(crate) fn sender(&self) -> Sender<'_, Consumer> {
-        Sender {
+    pub(crate) fn sender(&self) -> HeartbeatSender<'_, Consumer> {
+        HeartbeatSender {
             member_id: &self.request.member_id,
             member_epoch: self.request.member_epoch,
             instance_id: self.request.instance_id.as_ref(),
@@ -79,30 +81,32 @@ pub(crate) fn heartbeat(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
     token: Token,
-    beat: &Beat,
+    beat: &ConsumerHeartbeat,
 ) -> Result<(), Refusal> {
     let member_id = owned_str(&beat.request.member_id);
     let sender = beat.sender();
-    let speaker = identify(ctx, group, &sender)?;
-    let subscription = updated(speaker.known(group, &member_id).map(|member| &member.said), beat);
-    write_subscription(ctx, group, &member_id, &speaker, subscription)?;
-    if let Some(pattern) = group.members.get(&member_id).and_then(|m| m.said.matches_by()) {
+    let kind = identify(ctx, group, &sender)?;
+    let subscription =
+        updated(kind.existing(group, &member_id).map(|member| &member.metadata), beat);
+    write_subscription(ctx, group, &member_id, &kind, subscription)?;
+    if let Some(pattern) = group.members.get(&member_id).and_then(|m| m.metadata.active_pattern()) {
         let pattern = pattern.clone();
-        if group.live.own.over_limit.remove(&pattern) || !group.own.patterns.contains_key(&pattern)
+        if group.live.specific.over_limit.remove(&pattern)
+            || !group.specific.patterns.contains_key(&pattern)
         {
-            group.live.own.unmatched.insert(pattern.clone());
+            group.live.specific.unmatched.insert(pattern.clone());
         }
-        group.live.own.viewers.insert(pattern, beat.viewer.clone());
+        group.live.specific.viewers.insert(pattern, beat.viewer.clone());
     }
-    let may_lack_some = hear(ctx, group, &member_id, &speaker, sender.connection);
-    let wants_assignment = may_lack_some || beat.is_full();
-    let waiting = Waiting {
+    let may_be_stale = record_heartbeat(ctx, group, &member_id, &kind, sender.connection);
+    let wants_assignment = may_be_stale || beat.is_full();
+    let pending = PendingRequest {
         token,
         epoch: group.epochs.group,
         owned: beat.owned.clone(),
-        asks: Asks::Progress { wants_assignment },
+        kind: RequestKind::Heartbeat { wants_assignment },
     };
-    answer_in_time(ctx, group, &member_id, waiting);
+    respond_when_ready(ctx, group, &member_id, pending);
     Ok(())
 }
 
@@ -110,7 +114,7 @@ pub(crate) fn heartbeat(
 pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
-    beat: &Beat,
+    beat: &ConsumerHeartbeat,
 ) -> Result<Response, Refusal> {
     leaving::leave(ctx, group, &beat.sender())?;
     let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
@@ -118,7 +122,7 @@ pub(crate) fn leave(
 }
 
 /// Builds an error response.
-pub(super) fn refusal(refused: &Refusal) -> Response {
+pub(super) fn error_response(refused: &Refusal) -> Response {
     Response {
         error_code: refused.code.into(),
         error_message: refused.message(),
@@ -131,17 +135,17 @@ pub(super) fn write_subscription(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
     member_id: &StrBytes,
-    speaker: &Speaker,
+    kind: &SenderKind,
     subscription: Subscription,
 ) -> Result<(), Refusal> {
-    ctx.charges.admit(&group.id, speaker.growth(group, member_id, &subscription))?;
-    let before = speaker.known(group, member_id).map(|member| member.said.clone());
+    ctx.charges.admit(&group.id, kind.growth(group, member_id, &subscription))?;
+    let before = kind.existing(group, member_id).map(|member| member.metadata.clone());
     let has_changed = before.as_ref() != Some(&subscription);
     let record = has_changed.then(|| Consumer::member_record(&group.id, member_id, &subscription));
-    if record.as_ref().is_some_and(|one| one.batch_size() > ctx.config.record_bytes_max) {
+    if record.as_ref().is_some_and(|record| record.batch_size() > ctx.config.record_bytes_max) {
         return Err(Refusal::invalid("The subscription does not fit into a record."));
     }
-    if let Speaker::Instead(old_id) = speaker {
+    if let SenderKind::Replacing(old_id) = kind {
         replace(ctx, group, old_id, member_id);
     }
     let Some(record) = record else { return Ok(()) };
@@ -150,42 +154,42 @@ pub(super) fn write_subscription(
     }
     group.write(ctx, record);
     if before.as_ref().is_some_and(|before| before.pattern != subscription.pattern) {
-        forget_patterns(ctx, group);
+        remove_unused_patterns(ctx, group);
     }
-    if before.is_none_or(|before| subscription.concerns_others(&before)) {
-        raise_epoch(ctx, group);
+    if before.is_none_or(|before| subscription.affects_assignment(&before)) {
+        bump_epoch(ctx, group);
     }
     Ok(())
 }
 
 /// Returns the member's subscription after this heartbeat. A null field keeps its previous value, even when the member
 /// rejoins with epoch 0.
-fn updated(before: Option<&Subscription>, beat: &Beat) -> Subscription {
+fn updated(before: Option<&Subscription>, beat: &ConsumerHeartbeat) -> Subscription {
     let request = &beat.request;
-    let mut said = before.cloned().unwrap_or_default();
+    let mut metadata = before.cloned().unwrap_or_default();
     let update = |field: &mut Option<StrBytes>, new: &Option<StrBytes>| {
         if let Some(new) = new {
             *field = Some(owned_str(new));
         }
     };
-    update(&mut said.instance_id, &request.instance_id);
-    update(&mut said.rack_id, &request.rack_id);
-    update(&mut said.pattern, &request.subscribed_topic_regex);
-    update(&mut said.assignor, &request.server_assignor);
+    update(&mut metadata.instance_id, &request.instance_id);
+    update(&mut metadata.rack_id, &request.rack_id);
+    update(&mut metadata.pattern, &request.subscribed_topic_regex);
+    update(&mut metadata.assignor, &request.server_assignor);
     if request.rebalance_timeout_ms != UNCHANGED {
-        said.rebalance_timeout_ms = request.rebalance_timeout_ms;
+        metadata.rebalance_timeout_ms = request.rebalance_timeout_ms;
     }
     if let Some(topics) = &request.subscribed_topic_names {
         let topics: BTreeSet<StrBytes> = topics.iter().map(owned_str).collect();
-        if *said.topics != topics {
-            said.topics = Arc::new(topics);
+        if *metadata.topics != topics {
+            metadata.topics = Arc::new(topics);
         }
     }
-    said.client_id = owned_str(&beat.client.id);
-    said.client_host = owned_str(&beat.client.host);
+    metadata.client_id = owned_str(&beat.client.id);
+    metadata.client_host = owned_str(&beat.client.host);
     // The member now uses the consumer protocol.
-    said.classic = None;
-    said
+    metadata.classic = None;
+    metadata
 }
 
 /// Validates a request, with the same order of checks and the same messages as Kafka.
@@ -205,7 +209,7 @@ pub(crate) fn check(request: &Request, assignors: &[&str]) -> Result<(), Refusal
         return Err(Refusal::invalid("RackId can't be empty."));
     }
     match request.member_epoch {
-        JOINS => {
+        JOIN_EPOCH => {
             if request.rebalance_timeout_ms == UNCHANGED {
                 return Err(Refusal::invalid(
                     "RebalanceTimeoutMs must be provided in first request.",
@@ -221,10 +225,12 @@ pub(crate) fn check(request: &Request, assignors: &[&str]) -> Result<(), Refusal
                 return Err(Refusal::invalid(message));
             }
         }
-        LEAVES_FOR_NOW if request.instance_id.is_none() => {
+        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => {
             return Err(Refusal::invalid("InstanceId can't be null."));
         }
-        epoch if epoch < LEAVES_FOR_NOW => return Err(Refusal::invalid("MemberEpoch is invalid.")),
+        epoch if epoch < STATIC_LEAVE_EPOCH => {
+            return Err(Refusal::invalid("MemberEpoch is invalid."));
+        }
         _ => {}
     }
     if let Some(expression) = request.subscribed_topic_regex.as_deref()

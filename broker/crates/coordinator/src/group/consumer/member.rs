@@ -19,12 +19,12 @@ pub(crate) struct Subscription {
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) assignor: Option<StrBytes>,
     /// Set if the member uses the classic protocol during an online migration.
-    pub(crate) classic: Option<Classic>,
+    pub(crate) classic: Option<ClassicMetadata>,
 }
 
 /// The metadata specific to a classic-protocol member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Classic {
+pub(crate) struct ClassicMetadata {
     pub(crate) session_timeout_ms: i32,
     /// Protocol names and their metadata, in order of preference.
     pub(crate) protocols: Vec<(StrBytes, Bytes)>,
@@ -32,7 +32,7 @@ pub(crate) struct Classic {
 
 impl Subscription {
     /// Returns whether the change from `before` requires a new target assignment.
-    pub(super) fn concerns_others(&self, before: &Self) -> bool {
+    pub(super) fn affects_assignment(&self, before: &Self) -> bool {
         self.topics != before.topics
             || self.pattern != before.pattern
             || self.assignor != before.assignor
@@ -40,7 +40,7 @@ impl Subscription {
     }
 
     /// Returns the pattern, unless it is empty, which clears the regex subscription.
-    pub(super) fn matches_by(&self) -> Option<&StrBytes> {
+    pub(super) fn active_pattern(&self) -> Option<&StrBytes> {
         self.pattern.as_ref().filter(|pattern| !pattern.is_empty())
     }
 }

@@ -5,22 +5,24 @@ use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{Asks, Consumer, ConsumerGroup, Live, Member, Waiting};
+use super::group::{
+    Consumer, ConsumerGroup, ConsumerLiveState, Member, PendingRequest, RequestKind,
+};
 use super::member::Subscription;
 use super::{assigning, replay};
 use crate::group::GroupConfig;
 use crate::group::context::Context;
-use crate::group::modern::progress::Held;
-use crate::group::modern::protocol::{Protocol, Solved};
+use crate::group::modern::progress::PartitionEpochs;
+use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::refusal::Refusal;
-use crate::group::order::{Question, Solution};
+use crate::group::order::{TaskResult, TaskSpec};
 use crate::group::settings;
 
 impl Protocol for Consumer {
     const NAME: &'static str = "consumer";
 
-    type Live = Live;
-    type Asks = Asks;
+    type LiveState = ConsumerLiveState;
+    type RequestKind = RequestKind;
 
     fn max_size(config: &GroupConfig) -> usize {
         config.consumer.max_size
@@ -34,16 +36,16 @@ impl Protocol for Consumer {
         settings::session_timeout_ms(ctx, group_id)
     }
 
-    fn rebalance_timeout_ms(said: &Subscription) -> i32 {
-        said.rebalance_timeout_ms
+    fn rebalance_timeout_ms(metadata: &Subscription) -> i32 {
+        metadata.rebalance_timeout_ms
     }
 
-    fn instance_id(said: &Subscription) -> Option<&StrBytes> {
-        said.instance_id.as_ref()
+    fn instance_id(metadata: &Subscription) -> Option<&StrBytes> {
+        metadata.instance_id.as_ref()
     }
 
-    fn classic_session_timeout_ms(said: &Subscription) -> Option<i32> {
-        said.classic.as_ref().map(|classic| classic.session_timeout_ms)
+    fn classic_session_timeout_ms(metadata: &Subscription) -> Option<i32> {
+        metadata.classic.as_ref().map(|classic| classic.session_timeout_ms)
     }
 
     fn group_of(key: &Key) -> Option<&StrBytes> {
@@ -54,14 +56,14 @@ impl Protocol for Consumer {
         group.replay(key, value);
     }
 
-    fn set_holder(&mut self, member_id: &StrBytes, held: &Held<Uuid>, has: bool) {
+    fn set_owner(&mut self, member_id: &StrBytes, held: &PartitionEpochs<Uuid>, is_owner: bool) {
         for (topic_id, partitions) in held {
             for partition in partitions.keys() {
-                let place = (*topic_id, *partition);
-                if has {
-                    self.owners.insert(place, member_id.clone());
-                } else if self.owners.get(&place) == Some(member_id) {
-                    self.owners.remove(&place);
+                let key = (*topic_id, *partition);
+                if is_owner {
+                    self.owners.insert(key, member_id.clone());
+                } else if self.owners.get(&key) == Some(member_id) {
+                    self.owners.remove(&key);
                 }
             }
         }
@@ -71,69 +73,74 @@ impl Protocol for Consumer {
         group.has_no_owner(*topic_id, partition)
     }
 
-    fn reads_since(
+    fn assigned_epoch(
         _: &ConsumerGroup,
         member: &Member,
         topic: &OffsetCommitRequestTopic,
         partition: i32,
     ) -> Option<i32> {
-        member.progress.since(&topic.topic_id, partition)
+        member.assignment.assigned_epoch(&topic.topic_id, partition)
     }
 
-    fn shrink(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
-        assigning::forget_patterns(ctx, group);
-        assigning::raise_epoch(ctx, group);
+    fn on_members_removed(ctx: &mut Context<'_>, group: &mut ConsumerGroup) {
+        assigning::remove_unused_patterns(ctx, group);
+        assigning::bump_epoch(ctx, group);
     }
 
-    fn question_before(ctx: &mut Context<'_>, group: &mut ConsumerGroup) -> Option<Question> {
-        assigning::question_of_topics(ctx, group)
+    fn prerequisite_task(ctx: &mut Context<'_>, group: &mut ConsumerGroup) -> Option<TaskSpec> {
+        assigning::regex_task(ctx, group)
     }
 
-    fn question(ctx: &Context<'_>, group: &ConsumerGroup) -> Question {
-        assigning::question(ctx, group)
+    fn assignment_task(ctx: &Context<'_>, group: &ConsumerGroup) -> TaskSpec {
+        assigning::assignment_task(ctx, group)
     }
 
-    fn solved(
+    fn on_task_result(
         ctx: &mut Context<'_>,
         group: &mut ConsumerGroup,
-        solution: Option<Solution>,
-    ) -> Solved<Uuid> {
-        match solution {
-            Some(Solution::Partitions(assignment)) => Solved::Assignment(assignment),
-            Some(Solution::Topics(matches, version)) => {
-                assigning::matched(ctx, group, matches, version);
-                Solved::Before
+        result: Option<TaskResult>,
+    ) -> TaskOutcome<Uuid> {
+        match result {
+            Some(TaskResult::Partitions(assignment)) => TaskOutcome::Assignment(assignment),
+            Some(TaskResult::Topics(matches, version)) => {
+                assigning::apply_matches(ctx, group, matches, version);
+                TaskOutcome::PrerequisiteDone
             }
-            Some(Solution::Begun(_) | Solution::Tasks(_)) | None => Solved::Failed,
+            Some(TaskResult::Initialized(_) | TaskResult::Tasks(_)) | None => TaskOutcome::Failed,
         }
     }
 
-    fn answer(
+    fn respond(
         ctx: &mut Context<'_>,
         group: &mut ConsumerGroup,
         member_id: &StrBytes,
-        waiting: &Waiting,
+        pending: &PendingRequest,
         has_changed: bool,
     ) {
-        assigning::answer(ctx, group, member_id, waiting, has_changed);
+        assigning::respond(ctx, group, member_id, pending, has_changed);
     }
 
-    fn refuse(ctx: &mut Context<'_>, member_id: &StrBytes, waiting: &Waiting, refusal: &Refusal) {
-        assigning::refuse_waiting(ctx, member_id, waiting, refusal);
+    fn reject(
+        ctx: &mut Context<'_>,
+        member_id: &StrBytes,
+        pending: &PendingRequest,
+        refusal: &Refusal,
+    ) {
+        assigning::reject_pending(ctx, member_id, pending, refusal);
     }
 
     fn check(group: &ConsumerGroup) {
         let mut owned = 0;
         for (id, member) in &group.members {
-            let progress = &member.progress;
-            for (topic_id, partitions) in progress.assigned.iter().chain(&progress.revoking) {
+            let current = &member.assignment;
+            for (topic_id, partitions) in current.assigned.iter().chain(&current.revoking) {
                 for partition in partitions.keys() {
                     owned += 1;
-                    let owner = group.own.owners.get(&(*topic_id, *partition));
+                    let owner = group.specific.owners.get(&(*topic_id, *partition));
                     assert_eq!(owner, Some(id), "{topic_id}-{partition} has one owner");
                 }
             }
         }
-        assert_eq!(owned, group.own.owners.len(), "only members own partitions");
+        assert_eq!(owned, group.specific.owners.len(), "only members own partitions");
     }
 }

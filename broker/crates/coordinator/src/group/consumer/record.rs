@@ -16,37 +16,41 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 };
 use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{Consumer, ConsumerGroup, Matches};
-use super::member::{Classic, Subscription};
+use super::group::{Consumer, ConsumerGroup, ResolvedRegex};
+use super::member::{ClassicMetadata, Subscription};
 use crate::group::assignor::Partitions;
-use crate::group::modern::progress::{Held, Progress};
+use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::protocol::Records;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 
-fn record(key: Key, value: Option<Value>) -> Record {
-    Record::Modern { key, value }
+fn record(key: Key, value: Option<Value>) -> GroupRecord {
+    GroupRecord::Modern { key, value }
 }
 
 impl Records for Consumer {
-    type Place = Uuid;
-    type Said = Subscription;
+    type Resource = Uuid;
+    type MemberMetadata = Subscription;
 
-    fn member_record(group: &StrBytes, member_id: &StrBytes, said: &Subscription) -> Record {
+    fn member_record(
+        group: &StrBytes,
+        member_id: &StrBytes,
+        metadata: &Subscription,
+    ) -> GroupRecord {
         let value = ConsumerGroupMemberMetadataValue {
-            instance_id: said.instance_id.clone(),
-            rack_id: said.rack_id.clone(),
-            client_id: said.client_id.clone(),
-            client_host: said.client_host.clone(),
-            subscribed_topic_names: said.topics.iter().cloned().collect(),
-            subscribed_topic_regex: said.pattern.clone(),
-            rebalance_timeout_ms: said.rebalance_timeout_ms,
-            server_assignor: said.assignor.clone(),
-            classic_member_metadata: said.classic.as_ref().map(classic),
+            instance_id: metadata.instance_id.clone(),
+            rack_id: metadata.rack_id.clone(),
+            client_id: metadata.client_id.clone(),
+            client_host: metadata.client_host.clone(),
+            subscribed_topic_names: metadata.topics.iter().cloned().collect(),
+            subscribed_topic_regex: metadata.pattern.clone(),
+            rebalance_timeout_ms: metadata.rebalance_timeout_ms,
+            server_assignor: metadata.assignor.clone(),
+            classic_member_metadata: metadata.classic.as_ref().map(classic),
         };
         record(member_key(group, member_id), Some(Value::ConsumerGroupMemberMetadata(value)))
     }
 
-    fn target_record(group: &StrBytes, member_id: &StrBytes, target: &Partitions) -> Record {
+    fn target_record(group: &StrBytes, member_id: &StrBytes, target: &Partitions) -> GroupRecord {
         let topic_partitions = target.iter().map(|(topic_id, partitions)| TopicPartition {
             topic_id: *topic_id,
             partitions: partitions.iter().copied().collect(),
@@ -57,36 +61,36 @@ impl Records for Consumer {
         record(target_key(group, member_id), Some(value))
     }
 
-    fn progress_record(
+    fn current_record(
         group: &StrBytes,
         member_id: &StrBytes,
-        progress: &Progress<Uuid>,
-    ) -> Record {
+        current: &CurrentAssignment<Uuid>,
+    ) -> GroupRecord {
         let value = ConsumerGroupCurrentMemberAssignmentValue {
-            member_epoch: progress.epochs.current,
-            previous_member_epoch: progress.epochs.previous,
-            state: progress.step as i8,
-            assigned_partitions: topic_partitions(&progress.assigned),
-            partitions_pending_revocation: topic_partitions(&progress.revoking),
+            member_epoch: current.epochs.current,
+            previous_member_epoch: current.epochs.previous,
+            state: current.state as i8,
+            assigned_partitions: topic_partitions(&current.assigned),
+            partitions_pending_revocation: topic_partitions(&current.revoking),
         };
         let value = Value::ConsumerGroupCurrentMemberAssignment(value);
-        record(progress_key(group, member_id), Some(value))
+        record(current_key(group, member_id), Some(value))
     }
 
-    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> Record {
+    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> GroupRecord {
         let assignment_timestamp = at_ms;
         let value =
             ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp };
         record(assignment_key(group), Some(Value::ConsumerGroupTargetAssignmentMetadata(value)))
     }
 
-    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [Record; 3] {
-        [progress_key, target_key, member_key].map(|key| record(key(group, member_id), None))
+    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [GroupRecord; 3] {
+        [current_key, target_key, member_key].map(|key| record(key(group, member_id), None))
     }
 }
 
 /// Builds the group metadata record with the group epoch and the metadata hash.
-pub(super) fn epoch(group: &StrBytes, epoch: i32, metadata_hash: i64) -> Record {
+pub(super) fn epoch(group: &StrBytes, epoch: i32, metadata_hash: i64) -> GroupRecord {
     let key = ConsumerGroupMetadataKey { group_id: group.clone() };
     let value = ConsumerGroupMetadataValue { epoch, metadata_hash };
     record(Key::ConsumerGroupMetadata(key), Some(Value::ConsumerGroupMetadata(value)))
@@ -97,7 +101,7 @@ fn member_key(group: &StrBytes, member_id: &StrBytes) -> Key {
     Key::ConsumerGroupMemberMetadata(ConsumerGroupMemberMetadataKey { group_id, member_id })
 }
 
-fn classic(classic: &Classic) -> ClassicMemberMetadata {
+fn classic(classic: &ClassicMetadata) -> ClassicMemberMetadata {
     let protocols = classic.protocols.iter();
     let protocols = protocols
         .map(|(name, metadata)| ClassicProtocol { name: name.clone(), metadata: metadata.clone() });
@@ -118,13 +122,13 @@ fn assignment_key(group: &StrBytes) -> Key {
     Key::ConsumerGroupTargetAssignmentMetadata(key)
 }
 
-fn progress_key(group: &StrBytes, member_id: &StrBytes) -> Key {
+fn current_key(group: &StrBytes, member_id: &StrBytes) -> Key {
     let (group_id, member_id) = (group.clone(), member_id.clone());
     let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
     Key::ConsumerGroupCurrentMemberAssignment(key)
 }
 
-fn topic_partitions(held: &Held<Uuid>) -> Vec<TopicPartitions> {
+fn topic_partitions(held: &PartitionEpochs<Uuid>) -> Vec<TopicPartitions> {
     let topics = held.iter().map(|(topic_id, partitions)| TopicPartitions {
         topic_id: *topic_id,
         partitions: partitions.keys().copied().collect(),
@@ -140,7 +144,11 @@ fn pattern_key(group: &StrBytes, pattern: &StrBytes) -> Key {
 }
 
 /// Builds the record of a resolved pattern, or its tombstone if `matches` is `None`.
-pub(super) fn pattern(group: &StrBytes, pattern: &StrBytes, matches: Option<&Matches>) -> Record {
+pub(super) fn pattern(
+    group: &StrBytes,
+    pattern: &StrBytes,
+    matches: Option<&ResolvedRegex>,
+) -> GroupRecord {
     let value = matches.map(|matches| ConsumerGroupRegularExpressionValue {
         topics: matches.topics.iter().cloned().collect(),
         version: matches.version,
@@ -150,12 +158,12 @@ pub(super) fn pattern(group: &StrBytes, pattern: &StrBytes, matches: Option<&Mat
 }
 
 /// Returns the tombstones that delete a group.
-pub(crate) fn tombstones(group: &ConsumerGroup) -> Vec<Record> {
+pub(crate) fn tombstones(group: &ConsumerGroup) -> Vec<GroupRecord> {
     let id = &group.id;
-    let patterns = group.own.patterns.keys().map(|one| pattern(id, one, None));
-    let mut records: Vec<Record> = patterns.collect();
+    let patterns = group.specific.patterns.keys().map(|key| pattern(id, key, None));
+    let mut records: Vec<GroupRecord> = patterns.collect();
     records.extend(group.members.keys().flat_map(|member| Consumer::member_tombstones(id, member)));
-    if group.own.has_partition_metadata {
+    if group.specific.has_partition_metadata {
         let key = ConsumerGroupPartitionMetadataKey { group_id: id.clone() };
         records.push(record(Key::ConsumerGroupPartitionMetadata(key), None));
     }

@@ -9,9 +9,9 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 };
 use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{ConsumerGroup, Matches};
-use super::member::{Classic, Subscription};
-use crate::group::modern::progress::Progress;
+use super::group::{ConsumerGroup, ResolvedRegex};
+use super::member::{ClassicMetadata, Subscription};
+use crate::group::modern::progress::CurrentAssignment;
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::{owned_bytes, owned_str};
 
@@ -34,19 +34,19 @@ impl ConsumerGroup {
         match (key, value) {
             (Key::ConsumerGroupMetadata(_), Some(Value::ConsumerGroupMetadata(value))) => {
                 self.epochs.group = value.epoch;
-                self.own.metadata_hash = value.metadata_hash;
+                self.specific.metadata_hash = value.metadata_hash;
             }
             (Key::ConsumerGroupPartitionMetadata(_), value) => {
-                self.own.has_partition_metadata = value.is_some();
+                self.specific.has_partition_metadata = value.is_some();
             }
             (Key::ConsumerGroupMemberMetadata(key), value) => {
-                let said = match value {
+                let metadata = match value {
                     Some(Value::ConsumerGroupMemberMetadata(value)) => {
                         Some(self.sharing_topics(subscription_of(value)))
                     }
                     _ => None,
                 };
-                self.set_said(&key.member_id, said);
+                self.set_metadata(&key.member_id, metadata);
             }
             (
                 Key::ConsumerGroupTargetAssignmentMetadata(_),
@@ -56,31 +56,31 @@ impl ConsumerGroup {
                 let target = match value {
                     Some(Value::ConsumerGroupTargetAssignmentMember(value)) => {
                         let topics = value.topic_partitions.iter();
-                        Some(topics.map(|one| (one.topic_id, set(&one.partitions))).collect())
+                        Some(topics.map(|item| (item.topic_id, set(&item.partitions))).collect())
                     }
                     _ => None,
                 };
                 self.set_target(&key.member_id, target);
             }
             (Key::ConsumerGroupCurrentMemberAssignment(key), value) => {
-                let progress = match value {
+                let current = match value {
                     Some(Value::ConsumerGroupCurrentMemberAssignment(value)) => {
-                        Some(progress_of(value))
+                        Some(current_assignment_of(value))
                     }
                     _ => None,
                 };
-                self.set_progress(&key.member_id, progress);
+                self.set_current(&key.member_id, current);
             }
             (Key::ConsumerGroupRegularExpression(key), value) => match value {
                 Some(Value::ConsumerGroupRegularExpression(value)) => {
-                    let matches = Matches {
+                    let matches = ResolvedRegex {
                         topics: Arc::new(value.topics.iter().map(owned_str).collect()),
                         version: value.version,
                         timestamp_ms: value.timestamp,
                     };
-                    self.own.patterns.insert(owned_str(&key.regular_expression), matches);
+                    self.specific.patterns.insert(owned_str(&key.regular_expression), matches);
                 }
-                _ => drop(self.own.patterns.remove(&key.regular_expression)),
+                _ => drop(self.specific.patterns.remove(&key.regular_expression)),
             },
             // The state machine handles the group's own tombstones by removing it.
             _ => {}
@@ -88,11 +88,11 @@ impl ConsumerGroup {
     }
 
     /// Shares the topic set with another member if it is equal, as it is in most groups.
-    fn sharing_topics(&self, said: Subscription) -> Subscription {
-        let known = self.members.values().next().map(|member| &member.said.topics);
-        match known.filter(|known| **known == said.topics) {
-            Some(known) => Subscription { topics: Arc::clone(known), ..said },
-            None => said,
+    fn sharing_topics(&self, metadata: Subscription) -> Subscription {
+        let existing = self.members.values().next().map(|member| &member.metadata.topics);
+        match existing.filter(|existing| **existing == metadata.topics) {
+            Some(existing) => Subscription { topics: Arc::clone(existing), ..metadata },
+            None => metadata,
         }
     }
 }
@@ -100,10 +100,10 @@ impl ConsumerGroup {
 fn subscription_of(value: &ConsumerGroupMemberMetadataValue) -> Subscription {
     let classic = value.classic_member_metadata.as_ref().map(|classic| {
         let protocols = classic.supported_protocols.iter();
-        Classic {
+        ClassicMetadata {
             session_timeout_ms: classic.session_timeout_ms,
             protocols: protocols
-                .map(|one| (owned_str(&one.name), owned_bytes(&one.metadata)))
+                .map(|item| (owned_str(&item.name), owned_bytes(&item.metadata)))
                 .collect(),
         }
     });
@@ -120,18 +120,25 @@ fn subscription_of(value: &ConsumerGroupMemberMetadataValue) -> Subscription {
     }
 }
 
-fn progress_of(value: &ConsumerGroupCurrentMemberAssignmentValue) -> Progress<Uuid> {
+fn current_assignment_of(
+    value: &ConsumerGroupCurrentMemberAssignmentValue,
+) -> CurrentAssignment<Uuid> {
     let epoch = value.member_epoch;
     let held = |topics: &[TopicPartitions]| {
-        let topics = topics.iter().map(|one| {
-            let epochs = one.assignment_epochs.as_deref();
-            (one.topic_id, with_epochs(&one.partitions, epochs, epoch))
+        let topics = topics.iter().map(|item| {
+            let epochs = item.assignment_epochs.as_deref();
+            (item.topic_id, with_epochs(&item.partitions, epochs, epoch))
         });
         topics.collect()
     };
     let assigned = held(&value.assigned_partitions);
     let revoking = held(&value.partitions_pending_revocation);
-    replay::progress((epoch, value.previous_member_epoch), value.state, assigned, revoking)
+    replay::current_assignment(
+        (epoch, value.previous_member_epoch),
+        value.state,
+        assigned,
+        revoking,
+    )
 }
 
 fn set(partitions: &[i32]) -> BTreeSet<i32> {

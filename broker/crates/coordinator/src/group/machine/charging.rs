@@ -2,17 +2,17 @@
 
 use protocol_codec::coordinator_records::consumer_offsets::Key;
 
-use super::Machine;
+use super::GroupMachine;
 use crate::group::charges::Change;
 use crate::group::consumer::group::Consumer;
 use crate::group::event::{Event, Outcome};
 use crate::group::modern::protocol::Protocol as _;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 use crate::group::share::group::Share;
 use crate::group::streams::group::Streams;
 use crate::group::timer::TimerKey;
 
-impl Machine {
+impl GroupMachine {
     /// The members of a classic group join and leave without a record.
     pub(super) fn mark_event(&mut self, event: &Event) {
         match event {
@@ -46,18 +46,18 @@ impl Machine {
     pub(super) fn update_charges(&mut self, out: Outcome) -> Outcome {
         for record in &out.records {
             match record {
-                Record::Offset { key, .. } => self.charges.mark(&key.group, Change::Offsets),
-                Record::Group { key, .. } => self.charges.mark(&key.group, Change::Group),
+                GroupRecord::Offset { key, .. } => self.charges.mark(&key.group, Change::Offsets),
+                GroupRecord::Group { key, .. } => self.charges.mark(&key.group, Change::Group),
                 // The charge for the target assignment covers these. Every member writes one in every rebalance, so
                 // measuring the group would take quadratic time. The next cleanup releases revoked partitions.
-                Record::Modern {
+                GroupRecord::Modern {
                     key:
                         Key::ConsumerGroupCurrentMemberAssignment(_)
                         | Key::StreamsGroupCurrentMemberAssignment(_)
                         | Key::ShareGroupCurrentMemberAssignment(_),
                     ..
                 } => {}
-                Record::Modern { key, .. } => {
+                GroupRecord::Modern { key, .. } => {
                     let group_id = Consumer::group_of(key).or_else(|| Streams::group_of(key));
                     if let Some(group_id) = group_id.or_else(|| Share::group_of(key)) {
                         self.charges.mark(group_id, Change::Group);

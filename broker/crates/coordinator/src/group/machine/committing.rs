@@ -5,16 +5,16 @@ use protocol_codec::{ErrorCode, StrBytes};
 use storage::{EndTransaction, ProducerBatch};
 use tracing::info;
 
-use super::Machine;
+use super::GroupMachine;
 use crate::group::describe;
-use crate::group::event::{Answer, Now, OffsetFetch, Outcome, Token, TxnCommit};
+use crate::group::event::{GroupResponse, Now, OffsetFetch, Outcome, Token, TxnCommit};
 use crate::group::kind::Group;
 use crate::group::offsets;
 use crate::group::record::STRING_BYTES_MAX;
 use crate::runtime::StateMachine;
-use crate::runtime::machine::Entry;
+use crate::runtime::machine::EntryKind;
 
-impl Machine {
+impl GroupMachine {
     pub(super) fn commit(
         &mut self,
         now: Now,
@@ -38,7 +38,7 @@ impl Machine {
             }
         };
         let response = self.write_offsets(now, out, admitted, request);
-        out.reply(token, Answer::OffsetCommit(response));
+        out.reply(token, GroupResponse::OffsetCommit(response));
     }
 
     /// Handles TxnOffsetCommit. The records take effect when the transaction commits.
@@ -51,9 +51,9 @@ impl Machine {
         let mut out = Outcome::default();
         let TxnCommit { producer_id, producer_epoch, version, verification, request } = commit;
         let batch = ProducerBatch::of_coordinator(*producer_id, *producer_epoch);
-        let goes_on = self.offsets.has_transaction(*producer_id, *producer_epoch);
-        if !goes_on && !self.verifications.admits(&batch, *verification) {
-            out.reply(token, Answer::Unverified(self.verifications.begin(&batch)));
+        let is_ongoing = self.offsets.has_transaction(*producer_id, *producer_epoch);
+        if !is_ongoing && !self.verifications.admits(&batch, *verification) {
+            out.reply(token, GroupResponse::Unverified(self.verifications.begin(&batch)));
             return out;
         }
         let admitted = if request.group_id.len() > STRING_BYTES_MAX {
@@ -78,9 +78,9 @@ impl Machine {
                 .and_then(|()| self.producers.admit_commit(*producer_id, *producer_epoch))
         };
         let response = self.write_offsets(now, &mut out, admitted, request);
-        out.reply(token, Answer::OffsetCommit(response));
+        out.reply(token, GroupResponse::OffsetCommit(response));
         let (producer_id, producer_epoch) = (*producer_id, *producer_epoch);
-        out.entry = Entry::InTransaction { producer_id, producer_epoch };
+        out.entry = EntryKind::InTransaction { producer_id, producer_epoch };
         if !out.records.is_empty() {
             self.verifications.end(producer_id);
         }
@@ -111,31 +111,31 @@ impl Machine {
         if admitted.is_ok() {
             self.verifications.end(end.producer_id);
             self.replay_end(end.producer_id, end.marker.committed);
-            out.entry = Entry::End(end);
+            out.entry = EntryKind::End(end);
         }
-        out.reply(token, Answer::TransactionEnded(admitted));
+        out.reply(token, GroupResponse::TransactionEnded(admitted));
     }
 
-    pub(super) fn fetch(&self, request: &OffsetFetch) -> Answer {
+    pub(super) fn fetch(&self, request: &OffsetFetch) -> GroupResponse {
         let admitted = match self.groups.get(&request.group_id) {
             Some(Group::Consumer(group)) => group.admit_fetch(request),
             Some(Group::Streams(group)) => group.admit_fetch(request),
             _ => Ok(()),
         };
-        Answer::OffsetFetch(match admitted {
+        GroupResponse::OffsetFetch(match admitted {
             Ok(()) => offsets::fetch::fetch(&self.offsets, request),
-            Err(error) => offsets::fetch::refused(&request.group_id, error),
+            Err(error) => offsets::fetch::error_response(&request.group_id, error),
         })
     }
 
-    pub(super) fn describe_groups(&self, version: i16, group_ids: &[StrBytes]) -> Answer {
+    pub(super) fn describe_groups(&self, version: i16, group_ids: &[StrBytes]) -> GroupResponse {
         let describe =
             |id| describe::describe(&self.config, &self.image, self.groups.get(id), id, version);
-        Answer::DescribeGroups(group_ids.iter().map(describe).collect())
+        GroupResponse::DescribeGroups(group_ids.iter().map(describe).collect())
     }
 
-    pub(super) fn list_groups(&self) -> Answer {
-        Answer::ListGroups(describe::list(self.groups.values()))
+    pub(super) fn list_groups(&self) -> GroupResponse {
+        GroupResponse::ListGroups(describe::list(self.groups.values()))
     }
 
     pub(super) fn delete_offsets(
@@ -148,7 +148,7 @@ impl Machine {
         let group = self.groups.get(&request.group_id);
         let mut ctx = context!(self, now, out);
         let response = offsets::delete::delete(&mut ctx, group, &self.offsets, request);
-        out.reply(token, Answer::OffsetDelete(response));
+        out.reply(token, GroupResponse::OffsetDelete(response));
     }
 
     pub(super) fn delete_groups(
@@ -170,7 +170,7 @@ impl Machine {
             }
             results.push(describe::delete_result(group_id, error));
         }
-        out.reply(token, Answer::DeleteGroups(results));
+        out.reply(token, GroupResponse::DeleteGroups(results));
     }
 
     /// Expires offsets, and removes groups that have neither members nor offsets left.

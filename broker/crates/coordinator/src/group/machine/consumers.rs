@@ -3,57 +3,57 @@
 use protocol_codec::messages::leave_group;
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::Machine;
+use super::GroupMachine;
 use crate::group::classic::state::GroupState;
-use crate::group::consumer::assigning::refuse;
+use crate::group::consumer::assigning::reject;
 use crate::group::consumer::classic;
-use crate::group::consumer::conversion::{downgrade, is_to_go_back, send_back, upgrade};
-use crate::group::consumer::heartbeat::{Beat, heartbeat, leave};
+use crate::group::consumer::conversion::{downgrade, request_rejoin, should_downgrade, upgrade};
+use crate::group::consumer::heartbeat::{ConsumerHeartbeat, heartbeat, leave};
 use crate::group::consumer::record::tombstones;
 use crate::group::context::Context;
-use crate::group::event::{Answer, Join, Now, Outcome, Token};
+use crate::group::event::{GroupResponse, JoinRequest, Now, Outcome, Token};
 use crate::group::kind::Group;
-use crate::group::modern::assigning::give_up;
-use crate::group::modern::epochs::JOINS;
+use crate::group::modern::assigning::reject_all_pending;
+use crate::group::modern::epochs::JOIN_EPOCH;
 use crate::group::modern::joining::identify;
-use crate::group::modern::leaving::watch;
+use crate::group::modern::leaving::start_timers;
 use crate::group::modern::refusal::Refusal;
 use crate::group::size;
 use crate::runtime::StateMachine;
 
-impl Machine {
+impl GroupMachine {
     /// Handles ConsumerGroupHeartbeat. Its records are replayed as they are written.
     pub(super) fn consumer_heartbeat(
         &mut self,
         now: Now,
         out: &mut Outcome,
         token: Token,
-        beat: &Beat,
+        beat: &ConsumerHeartbeat,
     ) {
-        if let Err(refusal) = self.take_beat(now, out, token, beat) {
+        if let Err(refusal) = self.try_consumer_heartbeat(now, out, token, beat) {
             let mut ctx = context!(self, now, out);
-            refuse(&mut ctx, token, &refusal);
+            reject(&mut ctx, token, &refusal);
         }
     }
 
-    fn take_beat(
+    fn try_consumer_heartbeat(
         &mut self,
         now: Now,
         out: &mut Outcome,
         token: Token,
-        beat: &Beat,
+        beat: &ConsumerHeartbeat,
     ) -> Result<(), Refusal> {
         let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
-        if member_epoch >= JOINS {
-            if member_epoch == JOINS {
+        if member_epoch >= JOIN_EPOCH {
+            if member_epoch == JOIN_EPOCH {
                 self.upgrade(now, out, beat)?;
             }
-            let take = |ctx: &mut Context<'_>, group: &mut _| heartbeat(ctx, group, token, beat);
-            return self.beat(now, out, (group_id, member_epoch), take);
+            let handle = |ctx: &mut Context<'_>, group: &mut _| heartbeat(ctx, group, token, beat);
+            return self.with_heartbeat_group(now, out, (group_id, member_epoch), handle);
         }
-        self.beat(now, out, (group_id, member_epoch), |ctx, group| {
+        self.with_heartbeat_group(now, out, (group_id, member_epoch), |ctx, group| {
             let response = leave(ctx, group, beat)?;
-            ctx.out.reply(token, Answer::ConsumerHeartbeat(response));
+            ctx.out.reply(token, GroupResponse::ConsumerHeartbeat(response));
             Ok(())
         })?;
         self.downgrade(now, out, group_id);
@@ -61,7 +61,12 @@ impl Machine {
     }
 
     /// Upgrades a non-empty classic group when a consumer-protocol member joins. A rejected join changes nothing.
-    fn upgrade(&mut self, now: Now, out: &mut Outcome, beat: &Beat) -> Result<(), Refusal> {
+    fn upgrade(
+        &mut self,
+        now: Now,
+        out: &mut Outcome,
+        beat: &ConsumerHeartbeat,
+    ) -> Result<(), Refusal> {
         let group_id = &beat.request.group_id;
         let Some(Group::Classic(group)) = self.groups.get(group_id) else { return Ok(()) };
         if group.is_in(GroupState::Empty) {
@@ -82,11 +87,11 @@ impl Machine {
             out.records.truncate(written);
             return Err(refusal);
         }
-        send_back(&mut ctx, group);
+        request_rejoin(&mut ctx, group);
         if let Some(Group::Classic(group)) = self.groups.remove(group_id) {
-            self.forget_classic(&group);
+            self.cancel_classic_timers(&group);
         }
-        watch(&mut context!(self, now, out), &upgraded);
+        start_timers(&mut context!(self, now, out), &upgraded);
         self.groups.insert(upgraded.id.clone(), Group::Consumer(upgraded));
         Ok(())
     }
@@ -95,16 +100,16 @@ impl Machine {
     pub(super) fn downgrade(&mut self, now: Now, out: &mut Outcome, group_id: &StrBytes) {
         let mut ctx = context!(self, now, out);
         let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else { return };
-        if !is_to_go_back(&ctx, group) {
+        if !should_downgrade(&ctx, group) {
             return;
         }
-        give_up(&mut ctx, group, &ErrorCode::RebalanceInProgress.into());
+        reject_all_pending(&mut ctx, group, &ErrorCode::RebalanceInProgress.into());
         let group = group.clone();
-        self.forget_members(&group.id, group.members.keys());
+        self.cancel_member_timers(&group.id, group.members.keys());
         if let Some(classic) = downgrade(&mut context!(self, now, out), &group) {
             self.groups.insert(classic.id.clone(), Group::Classic(classic));
         } else {
-            watch(&mut context!(self, now, out), &group);
+            start_timers(&mut context!(self, now, out), &group);
         }
     }
 
@@ -115,7 +120,7 @@ impl Machine {
         now: Now,
         out: &mut Outcome,
         token: Token,
-        join: &Join,
+        join: &JoinRequest,
     ) -> bool {
         let group_id = &join.request.group_id;
         let Some(Group::Consumer(group)) = self.groups.get_mut(group_id) else { return false };

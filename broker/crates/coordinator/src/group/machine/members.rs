@@ -4,17 +4,17 @@ use protocol_codec::coordinator_records::consumer_offsets::GroupMetadataValue;
 use protocol_codec::messages::{heartbeat, join_group, leave_group, sync_group};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::Machine;
+use super::GroupMachine;
 use crate::group::classic::{heartbeat as beat, join, leave, sync};
-use crate::group::event::{Answer, Join, Now, Outcome, Token};
+use crate::group::event::{GroupResponse, JoinRequest, Now, Outcome, Token};
 use crate::group::kind::Group;
-use crate::group::record::{Record, STRING_BYTES_MAX};
+use crate::group::record::{GroupRecord, STRING_BYTES_MAX};
 use crate::group::{GroupConfig, consumer, size};
 use crate::runtime::StateMachine;
 use crate::runtime::machine::MachineRecord as _;
 
-impl Machine {
-    pub(super) fn join(&mut self, now: Now, token: Token, join: &Join) -> Outcome {
+impl GroupMachine {
+    pub(super) fn join(&mut self, now: Now, token: Token, join: &JoinRequest) -> Outcome {
         let mut out = Outcome::default();
         let request = &join.request;
         if let Err(error) = check_join(&self.config, now, join).and_then(|()| self.admit_join(join))
@@ -22,7 +22,7 @@ impl Machine {
             let member_id = request.member_id.clone();
             let response =
                 join_group::Response { error_code: error.into(), member_id, ..Default::default() };
-            out.reply(token, Answer::Join(Box::new(response)));
+            out.reply(token, GroupResponse::Join(Box::new(response)));
             return out;
         }
         if self.join_consumers(now, &mut out, token, join)
@@ -51,7 +51,7 @@ impl Machine {
     }
 
     /// Reserves memory for a member of a classic group, before the request can create that group.
-    fn admit_join(&mut self, join: &Join) -> Result<(), ErrorCode> {
+    fn admit_join(&mut self, join: &JoinRequest) -> Result<(), ErrorCode> {
         let request = &join.request;
         let group = match self.groups.get(&request.group_id) {
             Some(Group::Classic(group)) => Some(group),
@@ -82,7 +82,7 @@ impl Machine {
             Some(Group::Classic(group)) => sync::sync(&mut ctx, group, token, request),
             Some(Group::Consumer(group)) => match consumer::classic::sync(&mut ctx, group, request)
             {
-                Ok(response) => ctx.out.reply(token, Answer::Sync(response)),
+                Ok(response) => ctx.out.reply(token, GroupResponse::Sync(response)),
                 Err(error) => ctx.reply_sync_error(token, error),
             },
             Some(Group::Share(_) | Group::Streams(_)) | None => {
@@ -102,8 +102,8 @@ impl Machine {
         let error = match self.groups.get_mut(&request.group_id) {
             Some(Group::Classic(group)) => beat::heartbeat(&mut ctx, group, request),
             Some(Group::Consumer(group)) => {
-                let beaten = consumer::classic::heartbeat(&mut ctx, group, request);
-                beaten.err().unwrap_or(ErrorCode::None)
+                let result = consumer::classic::heartbeat(&mut ctx, group, request);
+                result.err().unwrap_or(ErrorCode::None)
             }
             Some(Group::Share(_) | Group::Streams(_)) | None => ErrorCode::UnknownMemberId,
         };
@@ -119,7 +119,7 @@ impl Machine {
     ) {
         if let Some(members) = self.leave_consumers(now, out, request) {
             let response = leave_group::Response { members, ..Default::default() };
-            return out.reply(token, Answer::Leave(response));
+            return out.reply(token, GroupResponse::Leave(response));
         }
         let mut ctx = context!(self, now, out);
         let members = match self.groups.get_mut(&request.group_id).and_then(Group::classic_mut) {
@@ -130,25 +130,25 @@ impl Machine {
             }
         };
         let response = leave_group::Response { members, ..Default::default() };
-        out.reply(token, Answer::Leave(response));
+        out.reply(token, GroupResponse::Leave(response));
     }
 }
 
 /// Returns the record of an empty group. The first valid JoinGroup request of a new member creates the group, even if the
 /// member never completes the join. As in Kafka, the group stays on disk until a cleanup finds it empty.
-fn new_group(group_id: &StrBytes, now: Now) -> Record {
+fn new_group(group_id: &StrBytes, now: Now) -> GroupRecord {
     let value = GroupMetadataValue {
         protocol: None,
         leader: None,
         current_state_timestamp: now.wall_ms,
         ..GroupMetadataValue::default()
     };
-    Record::group(group_id, Some(value))
+    GroupRecord::group(group_id, Some(value))
 }
 
 /// Rejects a request that would not fit in the group's record.
-fn check_join(config: &GroupConfig, now: Now, join: &Join) -> Result<(), ErrorCode> {
-    let Join { request, client, .. } = join;
+fn check_join(config: &GroupConfig, now: Now, join: &JoinRequest) -> Result<(), ErrorCode> {
+    let JoinRequest { request, client, .. } = join;
     if new_group(&request.group_id, now).batch_size() > config.record_bytes_max {
         return Err(ErrorCode::InvalidGroupId);
     }

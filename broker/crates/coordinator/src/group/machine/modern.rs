@@ -3,49 +3,49 @@
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::Machine;
+use super::GroupMachine;
 use crate::group::consumer::group::Consumer;
 use crate::group::context::Context;
-use crate::group::described::Described;
+use crate::group::described::GroupDescription;
 use crate::group::event::{Now, Outcome};
 use crate::group::kind::{Group, Kind};
-use crate::group::modern::assigning::{ask, solved};
-use crate::group::modern::epochs::JOINS;
+use crate::group::modern::assigning::{on_task_result, schedule_assignment};
+use crate::group::modern::epochs::JOIN_EPOCH;
 use crate::group::modern::group::ModernGroup;
 use crate::group::modern::leaving::expire;
 use crate::group::modern::protocol::Protocol;
 use crate::group::modern::refusal::Refusal;
-use crate::group::order::Solution;
+use crate::group::order::TaskResult;
 use crate::group::share::group::Share;
 use crate::group::streams::group::Streams;
 use crate::group::{consumer, share, size, streams};
 use crate::runtime::owned::owned_str;
 
-impl Machine {
+impl GroupMachine {
     /// Calls `handle` with the heartbeat's group, which a joining member creates if needed. Records are replayed as
     /// they are written.
-    pub(super) fn beat<P: Kind>(
+    pub(super) fn with_heartbeat_group<P: Kind>(
         &mut self,
         now: Now,
         out: &mut Outcome,
         (group_id, member_epoch): (&StrBytes, i32),
-        take: impl FnOnce(&mut Context<'_>, &mut ModernGroup<P>) -> Result<(), Refusal>,
+        handle: impl FnOnce(&mut Context<'_>, &mut ModernGroup<P>) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
         let mut ctx = context!(self, now, out);
-        let joins = member_epoch == JOINS;
+        let joins = member_epoch == JOIN_EPOCH;
         let not_found = |message: String| Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         match self.groups.get_mut(group_id) {
             Some(any) => {
-                let may_go = joins && any.gives_way();
+                let is_replaceable = joins && any.is_replaceable();
                 if let Some(group) = P::of_mut(any) {
-                    return take(&mut ctx, group);
+                    return handle(&mut ctx, group);
                 }
-                if !may_go {
+                if !is_replaceable {
                     return not_found(format!("Group {group_id} is not a {} group.", P::NAME));
                 }
             }
             // Kafka uses different messages for these two cases.
-            None if member_epoch > JOINS => {
+            None if member_epoch > JOIN_EPOCH => {
                 let (first, rest) = P::NAME.split_at(1);
                 let first = first.to_uppercase();
                 return not_found(format!("{first}{rest} group {group_id} not found."));
@@ -57,7 +57,7 @@ impl Machine {
             ctx.charges.admit(group_id, size::empty_group(group_id))?;
         }
         let mut group = ModernGroup::new(group_id);
-        take(&mut ctx, &mut group)?;
+        handle(&mut ctx, &mut group)?;
         let tombstones = self.groups.get(group_id).map(Group::tombstones).unwrap_or_default();
         ctx.out.records.splice(0..0, tombstones);
         self.groups.insert(group.id.clone(), P::into_group(group));
@@ -65,26 +65,26 @@ impl Machine {
     }
 
     /// Renews a member's session for a heartbeat that could not be handled.
-    pub(super) fn hear(
+    pub(super) fn renew_session(
         &mut self,
         now: Now,
         out: &mut Outcome,
         group_id: &StrBytes,
         member_id: &StrBytes,
     ) {
-        fn hear<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>, member_id: &StrBytes) {
+        fn renew<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>, member_id: &StrBytes) {
             if let Some(member) = group.members.get(member_id) {
-                let of_classic = P::classic_session_timeout_ms(&member.said);
+                let classic_timeout_ms = P::classic_session_timeout_ms(&member.metadata);
                 let session_timeout_ms =
-                    of_classic.unwrap_or_else(|| P::session_timeout_ms(ctx, &group.id));
+                    classic_timeout_ms.unwrap_or_else(|| P::session_timeout_ms(ctx, &group.id));
                 ctx.set_session(&group.id, member_id, session_timeout_ms);
             }
         }
         let mut ctx = context!(self, now, out);
         match self.groups.get(group_id) {
-            Some(Group::Consumer(group)) => hear(&mut ctx, group, member_id),
-            Some(Group::Streams(group)) => hear(&mut ctx, group, member_id),
-            Some(Group::Share(group)) => hear(&mut ctx, group, member_id),
+            Some(Group::Consumer(group)) => renew(&mut ctx, group, member_id),
+            Some(Group::Streams(group)) => renew(&mut ctx, group, member_id),
+            Some(Group::Share(group)) => renew(&mut ctx, group, member_id),
             Some(Group::Classic(_)) | None => {}
         }
     }
@@ -93,33 +93,33 @@ impl Machine {
     pub(super) fn assign(&mut self, now: Now, out: &mut Outcome, group_id: &StrBytes) {
         let mut ctx = context!(self, now, out);
         match self.groups.get_mut(group_id) {
-            Some(Group::Consumer(group)) => ask(&mut ctx, group),
-            Some(Group::Streams(group)) => ask(&mut ctx, group),
-            Some(Group::Share(group)) => ask(&mut ctx, group),
+            Some(Group::Consumer(group)) => schedule_assignment(&mut ctx, group),
+            Some(Group::Streams(group)) => schedule_assignment(&mut ctx, group),
+            Some(Group::Share(group)) => schedule_assignment(&mut ctx, group),
             Some(Group::Classic(_)) | None => {}
         }
     }
 
     /// Passes a background task's result to its group.
-    pub(super) fn solved(
+    pub(super) fn on_task_result(
         &mut self,
         now: Now,
         out: &mut Outcome,
         group_id: &StrBytes,
         epoch: i32,
-        solution: Option<Solution>,
+        result: Option<TaskResult>,
     ) {
         let mut ctx = context!(self, now, out);
         match self.groups.get_mut(group_id) {
-            Some(Group::Consumer(group)) => solved(&mut ctx, group, epoch, solution),
-            Some(Group::Streams(group)) => solved(&mut ctx, group, epoch, solution),
-            Some(Group::Share(group)) => solved(&mut ctx, group, epoch, solution),
+            Some(Group::Consumer(group)) => on_task_result(&mut ctx, group, epoch, result),
+            Some(Group::Streams(group)) => on_task_result(&mut ctx, group, epoch, result),
+            Some(Group::Share(group)) => on_task_result(&mut ctx, group, epoch, result),
             Some(Group::Classic(_)) | None => {}
         }
     }
 
     /// Describes groups of protocol `P`, in the order of `group_ids`.
-    pub(super) fn describe<P: Kind, D: Described>(
+    pub(super) fn describe<P: Kind, D: GroupDescription>(
         &self,
         group_ids: &[StrBytes],
         describe: impl Fn(&ModernGroup<P>) -> D,
@@ -182,14 +182,14 @@ impl Machine {
     /// Replays a record if it belongs to protocol `P`, and returns whether it does.
     fn replay_of<P: Kind>(&mut self, key: &Key, value: Option<&Value>) -> bool {
         let Some(group_id) = P::group_of(key) else { return false };
-        let is_of_group = matches!(
+        let is_group_record = matches!(
             key,
             Key::ConsumerGroupMetadata(_)
                 | Key::StreamsGroupMetadata(_)
                 | Key::ShareGroupMetadata(_)
         );
         match self.groups.get_mut(group_id).and_then(P::of_mut) {
-            Some(_) if is_of_group && value.is_none() => self.forget_group(group_id),
+            Some(_) if is_group_record && value.is_none() => self.remove_group(group_id),
             Some(group) => P::replay(group, key, value),
             // A leftover tombstone of a deleted group.
             None if value.is_none() => {}

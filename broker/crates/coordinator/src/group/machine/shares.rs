@@ -4,40 +4,40 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
-use super::Machine;
-use crate::group::event::{Answer, Now, Outcome, Token};
+use super::GroupMachine;
+use crate::group::event::{GroupResponse, Now, Outcome, Token};
 use crate::group::kind::Group;
-use crate::group::modern::assigning::ask;
-use crate::group::modern::epochs::JOINS;
+use crate::group::modern::assigning::schedule_assignment;
+use crate::group::modern::epochs::JOIN_EPOCH;
 use crate::group::modern::refusal::Refusal;
 use crate::group::record::STRING_BYTES_MAX;
-use crate::group::share::assigning::{raise_epoch, refuse};
-use crate::group::share::group::{ShareGroup, States};
-use crate::group::share::heartbeat::{Beat, heartbeat, leave};
-use crate::group::share::states::{self, Begun, Deletion, StatesError};
+use crate::group::share::assigning::{bump_epoch, reject};
+use crate::group::share::group::{ShareGroup, StatePartitions};
+use crate::group::share::heartbeat::{ShareHeartbeat, heartbeat, leave};
+use crate::group::share::states::{self, Deletion, InitializedPartition, StatesError};
 use crate::group::size;
 use crate::runtime::owned::owned_str;
 
-impl Machine {
+impl GroupMachine {
     /// Handles ShareGroupHeartbeat. Its records are replayed as they are written.
     pub(super) fn share_heartbeat(
         &mut self,
         now: Now,
         out: &mut Outcome,
         token: Token,
-        beat: &Beat,
+        beat: &ShareHeartbeat,
     ) {
-        if let Err(refusal) = self.take_share_beat(now, out, token, beat) {
-            refuse(&mut context!(self, now, out), token, &refusal);
+        if let Err(refusal) = self.try_share_heartbeat(now, out, token, beat) {
+            reject(&mut context!(self, now, out), token, &refusal);
         }
     }
 
-    fn take_share_beat(
+    fn try_share_heartbeat(
         &mut self,
         now: Now,
         out: &mut Outcome,
         token: Token,
-        beat: &Beat,
+        beat: &ShareHeartbeat,
     ) -> Result<(), Refusal> {
         let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
         // As in Kafka, a share group never replaces another group, even an empty one.
@@ -45,12 +45,12 @@ impl Machine {
             let message = format!("Group {group_id} is not a share group.");
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         }
-        self.beat(now, out, (group_id, member_epoch), |ctx, group| {
-            if member_epoch >= JOINS {
+        self.with_heartbeat_group(now, out, (group_id, member_epoch), |ctx, group| {
+            if member_epoch >= JOIN_EPOCH {
                 return heartbeat(ctx, group, token, beat);
             }
             let response = leave(ctx, group, beat)?;
-            ctx.out.reply(token, Answer::ShareHeartbeat(response));
+            ctx.out.reply(token, GroupResponse::ShareHeartbeat(response));
             Ok(())
         })
     }
@@ -60,51 +60,51 @@ impl Machine {
         &self,
         group_id: &StrBytes,
         is_change: bool,
-    ) -> Result<(i32, States), StatesError> {
+    ) -> Result<(i32, StatePartitions), StatesError> {
         match self.groups.get(group_id) {
             Some(Group::Share(group)) if is_change && !group.members.is_empty() => {
                 Err(ErrorCode::NonEmptyGroup.into())
             }
-            Some(Group::Share(group)) => Ok((group.epochs.next(), group.own.states.clone())),
+            Some(Group::Share(group)) => Ok((group.epochs.next(), group.specific.states.clone())),
             Some(_) => Err(StatesError::NotShareGroup),
             None if is_change && group_id.is_empty() => Err(ErrorCode::InvalidGroupId.into()),
             None => Err(StatesError::NotFound),
         }
     }
 
-    pub(super) fn forget_shares(
+    pub(super) fn delete_shares(
         &mut self,
         now: Now,
         out: &mut Outcome,
         group_id: &StrBytes,
         topics: &[Uuid],
         deletion: Deletion,
-    ) -> Result<(i32, States), StatesError> {
+    ) -> Result<(i32, StatePartitions), StatesError> {
         let mut ctx = context!(self, now, out);
         let Some(Group::Share(group)) = self.groups.get_mut(group_id) else {
             return Err(StatesError::NotFound);
         };
-        states::forget(&mut ctx, group, topics, deletion);
+        states::delete(&mut ctx, group, topics, deletion);
         if !group.members.is_empty() {
             // Members have joined in the meantime, so their partitions must be initialized again.
-            raise_epoch(&mut ctx, group);
-            ask(&mut ctx, group);
+            bump_epoch(&mut ctx, group);
+            schedule_assignment(&mut ctx, group);
         }
-        Ok((group.epochs.group, group.own.states.clone()))
+        Ok((group.epochs.group, group.specific.states.clone()))
     }
 
     /// Bumps the epoch of an empty group before an offset reset, which fences the state that partition leaders have
     /// cached.
-    pub(super) fn raise_share_epoch(
+    pub(super) fn bump_share_epoch(
         &mut self,
         now: Now,
         out: &mut Outcome,
         group_id: &StrBytes,
         partitions: &BTreeSet<(Uuid, i32)>,
-    ) -> Result<(i32, States), StatesError> {
+    ) -> Result<(i32, StatePartitions), StatesError> {
         let growth = match self.groups.get(group_id) {
             Some(Group::Share(group)) => {
-                let states = &group.own.states;
+                let states = &group.specific.states;
                 let added = partitions.iter().filter(|(id, index)| !states.contains(*id, *index));
                 size::share_partitions(group_id, added.count())
             }
@@ -120,23 +120,23 @@ impl Machine {
             return Err(ErrorCode::NonEmptyGroup.into());
         }
         states::prepare(&mut ctx, group, partitions);
-        raise_epoch(&mut ctx, group);
-        ask(&mut ctx, group);
-        Ok((group.epochs.group, group.own.states.clone()))
+        bump_epoch(&mut ctx, group);
+        schedule_assignment(&mut ctx, group);
+        Ok((group.epochs.group, group.specific.states.clone()))
     }
 
     /// Marks partitions as initialized after an offset reset.
-    pub(super) fn begin_shares(
+    pub(super) fn initialize_shares(
         &mut self,
         now: Now,
         out: &mut Outcome,
         group_id: &StrBytes,
-        places: &[Begun],
-    ) -> Result<(i32, States), StatesError> {
+        partitions: &[InitializedPartition],
+    ) -> Result<(i32, StatePartitions), StatesError> {
         let mut ctx = context!(self, now, out);
         let group = entry(&mut self.groups, group_id)?;
-        states::set(&mut ctx, group, places);
-        Ok((group.epochs.group, group.own.states.clone()))
+        states::set_initialized(&mut ctx, group, partitions);
+        Ok((group.epochs.group, group.specific.states.clone()))
     }
 }
 

@@ -3,35 +3,35 @@
 use protocol_codec::messages::join_group;
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::Machine;
-use crate::group::event::{Answer, Now, Outcome, Token};
+use super::GroupMachine;
+use crate::group::event::{GroupResponse, Now, Outcome, Token};
 use crate::group::kind::Group;
-use crate::group::modern::epochs::JOINS;
-use crate::group::streams::assigning::refuse;
-use crate::group::streams::heartbeat::{Beat, heartbeat, leave};
+use crate::group::modern::epochs::JOIN_EPOCH;
+use crate::group::streams::assigning::reject;
+use crate::group::streams::heartbeat::{StreamsHeartbeat, heartbeat, leave};
 use crate::group::streams::record::tombstones;
 use crate::runtime::StateMachine;
 
-impl Machine {
+impl GroupMachine {
     /// Handles StreamsGroupHeartbeat. Its records are replayed as they are written.
     pub(super) fn streams_heartbeat(
         &mut self,
         now: Now,
         out: &mut Outcome,
         token: Token,
-        beat: &Beat,
+        beat: &StreamsHeartbeat,
     ) {
         let (group_id, member_epoch) = (&beat.request.group_id, beat.request.member_epoch);
-        let taken = self.beat(now, out, (group_id, member_epoch), |ctx, group| {
-            if member_epoch >= JOINS {
+        let result = self.with_heartbeat_group(now, out, (group_id, member_epoch), |ctx, group| {
+            if member_epoch >= JOIN_EPOCH {
                 return heartbeat(ctx, group, token, beat);
             }
-            let answer = leave(ctx, group, beat)?;
-            ctx.out.reply(token, Answer::StreamsHeartbeat(Box::new(answer)));
+            let response = leave(ctx, group, beat)?;
+            ctx.out.reply(token, GroupResponse::StreamsHeartbeat(Box::new(response)));
             Ok(())
         });
-        if let Err(refusal) = taken {
-            refuse(&mut context!(self, now, out), token, &refusal);
+        if let Err(refusal) = result {
+            reject(&mut context!(self, now, out), token, &refusal);
         }
     }
 

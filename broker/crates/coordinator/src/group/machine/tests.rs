@@ -20,9 +20,9 @@ use storage::{
     EndTransaction, MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion, Verification,
 };
 
-use super::Machine;
+use super::GroupMachine;
 use crate::group::GroupConfig;
-use crate::group::event::{Answer, Event, Now, Token, TxnCommit};
+use crate::group::event::{Event, GroupResponse, Now, Token, TxnCommit};
 use crate::runtime::StateMachine;
 
 /// One test for each script in `scripts/`.
@@ -65,7 +65,7 @@ const NOW: Now = Now { ms: 0, wall_ms: 0 };
 
 /// Commits an offset as producer 7. Returns the number of records, or the verification to retry with.
 fn commit(
-    machine: &mut Machine,
+    machine: &mut GroupMachine,
     producer_epoch: i16,
     verification: Verification,
 ) -> Result<usize, Verification> {
@@ -85,7 +85,7 @@ fn commit(
     let commit = TxnCommit { producer_id, producer_epoch, version, verification, request };
     let mut outcome = machine.handle(NOW, Event::TxnOffsetCommit(Token(1), commit));
     match outcome.replies.remove(0).1 {
-        Answer::Unverified(guard) => Err(Verification::Done(guard)),
+        GroupResponse::Unverified(guard) => Err(Verification::Done(guard)),
         _ => Ok(outcome.records.len()),
     }
 }
@@ -93,8 +93,8 @@ fn commit(
 /// Its offsets would stay pending forever, because the transaction coordinator would never end that transaction.
 #[test]
 fn a_late_commit_opens_no_transaction() {
-    let mut machine = Machine::new(Arc::new(GroupConfig::default()));
-    let commit = |machine: &mut Machine, verification| commit(machine, 0, verification);
+    let mut machine = GroupMachine::new(Arc::new(GroupConfig::default()));
+    let commit = |machine: &mut GroupMachine, verification| commit(machine, 0, verification);
     let marker = EndTransactionMarker { committed: true, coordinator_epoch: 0 };
     let end = EndTransaction {
         producer_id: 7,
@@ -103,20 +103,20 @@ fn a_late_commit_opens_no_transaction() {
         version: TransactionVersion(0),
         fence: None,
     };
-    let asked = commit(&mut machine, Verification::Missing).unwrap_err();
-    assert_eq!(commit(&mut machine, asked), Ok(1));
+    let verified = commit(&mut machine, Verification::Missing).unwrap_err();
+    assert_eq!(commit(&mut machine, verified), Ok(1));
     assert_eq!(commit(&mut machine, Verification::Missing), Ok(1), "the transaction is ongoing");
     machine.handle(NOW, Event::EndTransaction(Token(2), end));
-    let asked = commit(&mut machine, Verification::Missing).unwrap_err();
+    let verified = commit(&mut machine, Verification::Missing).unwrap_err();
     // The transaction ends between the verification and the commit.
     machine.handle(NOW, Event::EndTransaction(Token(3), end));
-    assert!(commit(&mut machine, asked).is_err());
+    assert!(commit(&mut machine, verified).is_err());
 }
 
 /// Otherwise the real transaction's marker would be rejected for its older epoch.
 #[test]
-fn nobody_joins_an_open_transaction_with_another_epoch() {
-    let mut machine = Machine::new(Arc::new(GroupConfig::default()));
+fn another_epoch_cannot_join_open_transaction() {
+    let mut machine = GroupMachine::new(Arc::new(GroupConfig::default()));
     assert_eq!(commit(&mut machine, 5, Verification::Off), Ok(1));
     assert!(commit(&mut machine, i16::MAX, Verification::Missing).is_err());
     assert_eq!(commit(&mut machine, 5, Verification::Missing), Ok(1), "the transaction is ongoing");
@@ -125,8 +125,8 @@ fn nobody_joins_an_open_transaction_with_another_epoch() {
 /// The log cannot reject the marker while the attempt that supersedes it is still in the write queue.
 #[test]
 fn a_delayed_marker_does_not_commit_the_offsets_of_the_next_transaction() {
-    let mut machine = Machine::new(Arc::new(GroupConfig::default()));
-    let is_written = |machine: &mut Machine, sequence| {
+    let mut machine = GroupMachine::new(Arc::new(GroupConfig::default()));
+    let is_written = |machine: &mut GroupMachine, sequence| {
         let topic_id = protocol_codec::Uuid::ONE;
         let target = MarkerTarget { topic_id, leader_epoch: 0, broker_epoch: 0 };
         let end = EndTransaction {
@@ -140,7 +140,7 @@ fn a_delayed_marker_does_not_commit_the_offsets_of_the_next_transaction() {
             }),
         };
         let outcome = machine.handle(NOW, Event::EndTransaction(Token(2), end));
-        outcome.entry == crate::runtime::machine::Entry::End(end)
+        outcome.entry == crate::runtime::machine::EntryKind::End(end)
     };
     assert_eq!(commit(&mut machine, 0, Verification::Off), Ok(1));
     assert!(is_written(&mut machine, 2));

@@ -7,31 +7,31 @@
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::error;
 
-use super::group::{ModernGroup, Waiting};
-use super::progress::{self, Parts, Step};
-use super::protocol::{Assignment, Protocol, Solved};
+use super::group::{ModernGroup, PendingRequest};
+use super::progress::{self, MemberState, PartitionSet};
+use super::protocol::{Assignment, Protocol, TaskOutcome};
 use super::refusal::Refusal;
 use crate::group::context::Context;
-use crate::group::order::{Order, Solution};
-use crate::group::record::Record;
+use crate::group::order::{BackgroundTask, TaskResult};
+use crate::group::record::GroupRecord;
 use crate::group::settings::assignment_interval_ms;
 use crate::group::size;
 use crate::group::timer::TimerKey;
 use crate::runtime::machine::MachineRecord as _;
 
 /// The maximum size ratio of a current assignment record to its target assignment record.
-const PROGRESS_TO_TARGET_MAX: usize = 4;
+const CURRENT_TO_TARGET_MAX: usize = 4;
 
 /// The backoff before an assignment that exceeded the memory limit is computed again without a heartbeat.
 const ASSIGNMENT_RETRY_MS: i32 = 5_000;
 
 /// Schedules a background task if the target assignment is outdated and none is running.
-pub(crate) fn ask<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>) {
-    if group.live.asked.is_some() {
+pub(crate) fn schedule_assignment<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>) {
+    if group.live.task_epoch.is_some() {
         return;
     }
-    let question = match P::question_before(ctx, group) {
-        Some(question) => question,
+    let spec = match P::prerequisite_task(ctx, group) {
+        Some(spec) => spec,
         None if !group.epochs.lacks_assignment() => return,
         None if group.members.is_empty() => {
             // An empty group needs no assignor. This record's timestamp starts the offset retention period.
@@ -39,11 +39,11 @@ pub(crate) fn ask<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>
             return group.write(ctx, record);
         }
         None if P::is_assignment_delayed(ctx, group) || is_too_soon(ctx, group) => return,
-        None => P::question(ctx, group),
+        None => P::assignment_task(ctx, group),
     };
     let epoch = group.epochs.group;
-    group.live.asked = Some(epoch);
-    ctx.out.orders.push(Order { group_id: group.id.clone(), epoch, question });
+    group.live.task_epoch = Some(epoch);
+    ctx.out.tasks.push(BackgroundTask { group_id: group.id.clone(), epoch, spec });
 }
 
 /// Returns whether the assignment interval has not elapsed yet. If so, sets a timer for its end.
@@ -63,44 +63,48 @@ fn is_too_soon<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>) -> bo
 }
 
 /// Applies a task's result, which is `None` if it failed. Members that joined since wait for the next task.
-pub(crate) fn solved<P: Protocol>(
+pub(crate) fn on_task_result<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     epoch: i32,
-    solution: Option<Solution>,
+    result: Option<TaskResult>,
 ) {
-    if group.live.asked != Some(epoch) {
+    if group.live.task_epoch != Some(epoch) {
         // The result belongs to an earlier group with the same ID.
         return;
     }
-    group.live.asked = None;
-    let is_done = match P::solved(ctx, group, solution) {
-        Solved::Assignment(assignment) => {
+    group.live.task_epoch = None;
+    let is_done = match P::on_task_result(ctx, group, result) {
+        TaskOutcome::Assignment(assignment) => {
             let bytes = size::target_assignment(assignment.values());
             if ctx.charges.admit_assignment(&group.id, bytes).is_err() {
                 return postpone(ctx, group);
             }
-            take(ctx, group, epoch, &assignment)
+            write_targets(ctx, group, epoch, &assignment)
         }
-        Solved::Before => true,
-        Solved::NotNow => {
-            return give_up(ctx, group, &ErrorCode::CoordinatorNotAvailable.into());
+        TaskOutcome::PrerequisiteDone => true,
+        TaskOutcome::Unavailable => {
+            return reject_all_pending(ctx, group, &ErrorCode::CoordinatorNotAvailable.into());
         }
-        Solved::Failed => false,
+        TaskOutcome::Failed => false,
     };
     group.live.renamed.clear();
     if !is_done {
         let message = format!("Failed to compute a new target assignment for epoch {epoch}");
         error!("[GroupId {}] {message}", group.id);
-        return give_up(ctx, group, &Refusal::new(ErrorCode::UnknownServerError, message));
+        return reject_all_pending(
+            ctx,
+            group,
+            &Refusal::new(ErrorCode::UnknownServerError, message),
+        );
     }
-    ask(ctx, group);
-    for (member_id, waiting) in std::mem::take(&mut group.live.waiting) {
+    schedule_assignment(ctx, group);
+    for (member_id, pending) in std::mem::take(&mut group.live.pending) {
         // If no task is running, the next assignment is delayed, so respond with the current one.
-        if waiting.epoch <= group.epochs.assignment || group.live.asked.is_none() {
-            answer(ctx, group, &member_id, &waiting);
+        if pending.epoch <= group.epochs.assignment || group.live.task_epoch.is_none() {
+            respond(ctx, group, &member_id, &pending);
         } else {
-            group.live.waiting.insert(member_id, waiting);
+            group.live.pending.insert(member_id, pending);
         }
     }
 }
@@ -109,30 +113,30 @@ pub(crate) fn solved<P: Protocol>(
 fn postpone<P: Protocol>(ctx: &mut Context<'_>, group: &mut ModernGroup<P>) {
     group.live.renamed.clear();
     ctx.set_timer(TimerKey::Assignment { group: group.id.clone() }, ASSIGNMENT_RETRY_MS);
-    for (member_id, waiting) in std::mem::take(&mut group.live.waiting) {
-        answer(ctx, group, &member_id, &waiting);
+    for (member_id, pending) in std::mem::take(&mut group.live.pending) {
+        respond(ctx, group, &member_id, &pending);
     }
 }
 
 /// Writes the changed target assignments. Returns `false` if one does not fit into a record.
-fn take<P: Protocol>(
+fn write_targets<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     epoch: i32,
-    assignment: &Assignment<P::Place>,
+    assignment: &Assignment<P::Resource>,
 ) -> bool {
     let targets = assignment.iter().map(|(member_id, target)| {
         (group.live.renamed.get(member_id).unwrap_or(member_id), target)
     });
     // An unknown member was replaced twice during the task, or belongs to an earlier group with the same ID.
-    let is_for_others =
+    let has_non_members =
         targets.clone().any(|(member_id, _)| !group.members.contains_key(member_id));
     let changed = targets.filter(|(member_id, target)| {
         group.members.contains_key(*member_id) && group.target(member_id) != **target
     });
     let records = changed.map(|(id, target)| P::target_record(&group.id, id, target));
-    let records: Vec<Record> = records.collect();
-    let size_max = ctx.config.record_bytes_max / PROGRESS_TO_TARGET_MAX;
+    let records: Vec<GroupRecord> = records.collect();
+    let size_max = ctx.config.record_bytes_max / CURRENT_TO_TARGET_MAX;
     if records.iter().any(|record| record.batch_size() > size_max) {
         return false;
     }
@@ -141,76 +145,79 @@ fn take<P: Protocol>(
     }
     let record = P::assignment_record(&group.id, epoch, ctx.now.wall_ms);
     group.write(ctx, record);
-    if is_for_others && !group.epochs.lacks_assignment() {
+    if has_non_members && !group.epochs.lacks_assignment() {
         // Bump the epoch to reassign their partitions to the current members.
-        P::shrink(ctx, group);
+        P::on_members_removed(ctx, group);
     }
     true
 }
 
 /// Fails all pending requests. The clients retry.
-pub(crate) fn give_up<P: Protocol>(
+pub(crate) fn reject_all_pending<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     refusal: &Refusal,
 ) {
-    for (member_id, waiting) in &std::mem::take(&mut group.live.waiting) {
-        P::refuse(ctx, member_id, waiting, refusal);
+    for (member_id, pending) in &std::mem::take(&mut group.live.pending) {
+        P::reject(ctx, member_id, pending, refusal);
     }
 }
 
 /// Responds to a request immediately, or after the running background task if there is one.
-pub(crate) fn answer_in_time<P: Protocol>(
+pub(crate) fn respond_when_ready<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
-    waiting: Waiting<P>,
+    pending: PendingRequest<P>,
 ) {
-    ask(ctx, group);
-    if group.live.asked.is_none() {
-        return answer(ctx, group, member_id, &waiting);
+    schedule_assignment(ctx, group);
+    if group.live.task_epoch.is_none() {
+        return respond(ctx, group, member_id, &pending);
     }
-    if let Some(older) = group.live.waiting.insert(member_id.clone(), waiting) {
+    if let Some(older) = group.live.pending.insert(member_id.clone(), pending) {
         // A member has one heartbeat in flight, so the client has abandoned the older one.
-        P::refuse(ctx, member_id, &older, &ErrorCode::CoordinatorLoadInProgress.into());
+        P::reject(ctx, member_id, &older, &ErrorCode::CoordinatorLoadInProgress.into());
     }
 }
 
 /// Advances the member's reconciliation by one step, if possible, and responds to its request.
-fn answer<P: Protocol>(
+fn respond<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
-    waiting: &Waiting<P>,
+    pending: &PendingRequest<P>,
 ) {
     if !group.members.contains_key(member_id) {
         let refusal = Refusal::unknown_member(member_id, &group.id);
-        return P::refuse(ctx, member_id, waiting, &refusal);
+        return P::reject(ctx, member_id, pending, &refusal);
     }
-    let has_changed = lead_on(ctx, group, member_id, waiting.owned.as_ref()) == Some(true);
-    P::answer(ctx, group, member_id, waiting, has_changed);
+    let has_changed = reconcile(ctx, group, member_id, pending.owned.as_ref()) == Some(true);
+    P::respond(ctx, group, member_id, pending, has_changed);
 }
 
 /// Runs one reconciliation step. Returns whether the assigned partitions changed, or `None` if there is no step.
-fn lead_on<P: Protocol>(
+fn reconcile<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
-    owned: Option<&Parts<P::Place>>,
+    owned: Option<&PartitionSet<P::Resource>>,
 ) -> Option<bool> {
     let member = group.members.get(member_id)?;
-    let is_free = |place: &P::Place, part| P::is_free(group, member_id, place, part);
+    let is_free = |resource: &P::Resource, part| P::is_free(group, member_id, resource, part);
     let (epoch, target) = (group.epochs.assignment, group.target(member_id));
-    let next = member.progress.next(epoch, &target, owned, is_free)?;
+    let next = member.assignment.next(epoch, &target, owned, is_free)?;
     let key = TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() };
-    if next.step != Step::Revoking || member.speaks_classic() {
+    if next.state != MemberState::UnrevokedPartitions || member.is_classic() {
         // Classic members have a timer for each JoinGroup and SyncGroup instead.
         ctx.timers.cancel(&key);
-    } else if member.progress.step != Step::Revoking || next.epochs != member.progress.epochs {
-        ctx.set_timer(key, P::rebalance_timeout_ms(&member.said));
+    } else if member.assignment.state != MemberState::UnrevokedPartitions
+        || next.epochs != member.assignment.epochs
+    {
+        ctx.set_timer(key, P::rebalance_timeout_ms(&member.metadata));
     }
-    let has_changed = progress::parts(&next.assigned) != progress::parts(&member.progress.assigned);
-    let record = P::progress_record(&group.id, member_id, &next);
+    let has_changed = progress::without_epochs(&next.assigned)
+        != progress::without_epochs(&member.assignment.assigned);
+    let record = P::current_record(&group.id, member_id, &next);
     group.write(ctx, record);
     Some(has_changed)
 }

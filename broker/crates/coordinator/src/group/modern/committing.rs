@@ -22,27 +22,26 @@ impl<P: Protocol> ModernGroup<P> {
         request: &Request,
     ) -> Result<(), ErrorCode> {
         let epoch = request.generation_id_or_member_epoch;
-        let names_nobody = request.member_id.is_empty() && request.group_instance_id.is_none();
+        let is_anonymous = request.member_id.is_empty() && request.group_instance_id.is_none();
         // The commit comes from a consumer with manual assignment or from an admin client.
-        if epoch < 0 && (self.members.is_empty() || (version.is_none() && names_nobody)) {
+        if epoch < 0 && (self.members.is_empty() || (version.is_none() && is_anonymous)) {
             return Ok(());
         }
         let member = self.members.get(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        if !member.speaks_classic() && version.is_some_and(|version| version < VERSION_MEMBER_EPOCH)
-        {
+        if !member.is_classic() && version.is_some_and(|version| version < VERSION_MEMBER_EPOCH) {
             return Err(ErrorCode::UnsupportedVersion);
         }
-        let current = member.progress.epochs.current;
-        let had_all = || {
+        let current = member.assignment.epochs.current;
+        let owned_all = || {
             request.topics.iter().all(|topic| {
-                let mut partitions = topic.partitions.iter().map(|one| one.partition_index);
-                partitions.all(|one| {
-                    P::reads_since(self, member, topic, one).is_some_and(|since| since <= epoch)
+                let mut partitions = topic.partitions.iter().map(|p| p.partition_index);
+                partitions.all(|p| {
+                    P::assigned_epoch(self, member, topic, p).is_some_and(|since| since <= epoch)
                 })
             })
         };
         let is_older = (0..current).contains(&epoch);
-        if epoch == current || (is_older && had_all()) { Ok(()) } else { Err(stale(member)) }
+        if epoch == current || (is_older && owned_all()) { Ok(()) } else { Err(stale(member)) }
     }
 
     /// Validates an offset fetch. A request with a member ID needs the current epoch, so that a stale member cannot
@@ -52,11 +51,11 @@ impl<P: Protocol> ModernGroup<P> {
             return if request.member_epoch < 0 { Ok(()) } else { Err(ErrorCode::UnknownMemberId) };
         };
         let member = self.members.get(member_id).ok_or(ErrorCode::UnknownMemberId)?;
-        let is_current = request.member_epoch == member.progress.epochs.current;
+        let is_current = request.member_epoch == member.assignment.epochs.current;
         if is_current { Ok(()) } else { Err(stale(member)) }
     }
 }
 
 fn stale<P: Protocol>(member: &Member<P>) -> ErrorCode {
-    if member.speaks_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
+    if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }

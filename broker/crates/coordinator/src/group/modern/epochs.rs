@@ -6,14 +6,14 @@
 use super::refusal::Refusal;
 
 /// The member epoch of a joining member.
-pub(crate) const JOINS: i32 = 0;
+pub(crate) const JOIN_EPOCH: i32 = 0;
 /// The member epoch of a leaving member.
-pub(crate) const LEAVES: i32 = -1;
+pub(crate) const LEAVE_EPOCH: i32 = -1;
 /// The member epoch of a static member that leaves temporarily.
-pub(crate) const LEAVES_FOR_NOW: i32 = -2;
+pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The epoch of a new group. 0 is reserved for joining members.
-const NEW_GROUP: i32 = 1;
+const INITIAL_EPOCH: i32 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Epochs {
@@ -25,11 +25,11 @@ pub(crate) struct Epochs {
 
 impl Epochs {
     pub(crate) fn new() -> Self {
-        Self { group: NEW_GROUP, assignment: NEW_GROUP, assigned_at_ms: 0 }
+        Self { group: INITIAL_EPOCH, assignment: INITIAL_EPOCH, assigned_at_ms: 0 }
     }
 
     pub(crate) fn next(self) -> i32 {
-        self.group.wrapping_add(1).max(NEW_GROUP)
+        self.group.wrapping_add(1).max(INITIAL_EPOCH)
     }
 
     /// Returns whether the target assignment is older than the group epoch.
@@ -52,15 +52,15 @@ impl MemberEpochs {
         self,
         kind: &str,
         received: i32,
-        claims_only_its_own: impl FnOnce() -> bool,
-    ) -> Result<Heard, Refusal> {
+        owns_subset: impl FnOnce() -> bool,
+    ) -> Result<EpochMatch, Refusal> {
         if received == self.current {
-            return Ok(Heard::All);
+            return Ok(EpochMatch::Current);
         }
         // A member that has left cannot have missed a response.
         let may_have_missed_one = received == self.previous && received > 0 && self.current > 0;
-        if may_have_missed_one && claims_only_its_own() {
-            return Ok(Heard::NotTheLast);
+        if may_have_missed_one && owns_subset() {
+            return Ok(EpochMatch::Stale);
         }
         let order = if received > self.current { "greater" } else { "smaller" };
         Err(Refusal::fenced(format!(
@@ -73,9 +73,9 @@ impl MemberEpochs {
 
 /// Whether a member has received the latest response, according to its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Heard {
-    All,
-    NotTheLast,
+pub(crate) enum EpochMatch {
+    Current,
+    Stale,
 }
 
 #[cfg(test)]
@@ -83,14 +83,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_member_goes_on_or_has_missed_one_answer() {
+    fn accepts_current_or_previous_epoch() {
         let member = MemberEpochs { current: 7, previous: 4 };
         let admit = |received, claim: bool| {
             member.admit("consumer", received, || claim).map_err(|refusal| refusal.code)
         };
         let fenced = Err(protocol_codec::ErrorCode::FencedMemberEpoch);
-        assert_eq!(admit(7, false), Ok(Heard::All));
-        assert_eq!(admit(4, true), Ok(Heard::NotTheLast));
+        assert_eq!(admit(7, false), Ok(EpochMatch::Current));
+        assert_eq!(admit(4, true), Ok(EpochMatch::Stale));
         assert_eq!(admit(4, false), fenced);
         for received in [3, 5, 6, 8] {
             assert_eq!(admit(received, true), fenced, "{received}");

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use protocol_codec::StrBytes;
 
 use super::epochs::Epochs;
-use super::progress::{Parts, Progress};
+use super::progress::{CurrentAssignment, PartitionSet};
 use super::protocol::Protocol;
-pub(crate) use super::state::State;
+pub(crate) use super::state::ModernGroupState;
 use crate::runtime::Token;
 use crate::runtime::owned::owned_str;
 
@@ -24,63 +24,63 @@ pub(crate) struct ModernGroup<P: Protocol> {
     /// Instance id to member id.
     pub(crate) static_members: BTreeMap<StrBytes, StrBytes>,
     /// The target assignment, by member ID.
-    pub(crate) targets: BTreeMap<StrBytes, Arc<Parts<P::Place>>>,
+    pub(crate) targets: BTreeMap<StrBytes, Arc<PartitionSet<P::Resource>>>,
     /// The protocol-specific state.
-    pub(crate) own: P,
+    pub(crate) specific: P,
     /// Transient state, which is not stored in records.
-    pub(crate) live: Live<P>,
+    pub(crate) live: LiveState<P>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Member<P: Protocol> {
-    pub(crate) said: P::Said,
-    pub(crate) progress: Progress<P::Place>,
+    pub(crate) metadata: P::MemberMetadata,
+    pub(crate) assignment: CurrentAssignment<P::Resource>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Live<P: Protocol> {
+pub(crate) struct LiveState<P: Protocol> {
     /// The group epoch of the running background task, if any.
-    pub(crate) asked: Option<i32>,
+    pub(crate) task_epoch: Option<i32>,
     /// Maps old to new IDs of static members that were replaced during the running task.
     pub(crate) renamed: BTreeMap<StrBytes, StrBytes>,
     /// Requests that wait for the running task.
-    pub(crate) waiting: BTreeMap<StrBytes, Waiting<P>>,
+    pub(crate) pending: BTreeMap<StrBytes, PendingRequest<P>>,
     /// The newest connection of each member. Requests on older connections are stale.
     pub(crate) connections: BTreeMap<StrBytes, u64>,
-    pub(crate) own: P::Live,
+    pub(crate) specific: P::LiveState,
 }
 
 /// A member's request that has no response yet.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Waiting<P: Protocol> {
+pub(crate) struct PendingRequest<P: Protocol> {
     pub(crate) token: Token,
     /// The group epoch after the request was applied.
     pub(crate) epoch: i32,
     /// The partitions that the member reported as owned, if any.
-    pub(crate) owned: Option<Parts<P::Place>>,
-    pub(crate) asks: P::Asks,
+    pub(crate) owned: Option<PartitionSet<P::Resource>>,
+    pub(crate) kind: P::RequestKind,
 }
 
 impl<P: Protocol> Member<P> {
-    pub(crate) fn speaks_classic(&self) -> bool {
-        P::classic_session_timeout_ms(&self.said).is_some()
+    pub(crate) fn is_classic(&self) -> bool {
+        P::classic_session_timeout_ms(&self.metadata).is_some()
     }
 }
 
 impl<P: Protocol> Default for Member<P> {
     fn default() -> Self {
-        Self { said: P::Said::default(), progress: Progress::default() }
+        Self { metadata: P::MemberMetadata::default(), assignment: CurrentAssignment::default() }
     }
 }
 
-impl<P: Protocol> Default for Live<P> {
+impl<P: Protocol> Default for LiveState<P> {
     fn default() -> Self {
         Self {
-            asked: None,
+            task_epoch: None,
             renamed: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            pending: BTreeMap::new(),
             connections: BTreeMap::new(),
-            own: P::Live::default(),
+            specific: P::LiveState::default(),
         }
     }
 }
@@ -93,23 +93,23 @@ impl<P: Protocol> ModernGroup<P> {
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
             targets: BTreeMap::new(),
-            own: P::default(),
-            live: Live::default(),
+            specific: P::default(),
+            live: LiveState::default(),
         }
     }
 
-    pub(crate) fn state(&self) -> State {
-        if self.members.is_empty() { State::Empty } else { P::state(self) }
+    pub(crate) fn state(&self) -> ModernGroupState {
+        if self.members.is_empty() { ModernGroupState::Empty } else { P::state(self) }
     }
 
     /// Derives the state of a non-empty group from its members' reconciliation.
-    pub(crate) fn reconciliation(&self) -> State {
+    pub(crate) fn reconciliation(&self) -> ModernGroupState {
         if self.epochs.lacks_assignment() {
-            State::Assigning
-        } else if self.members.values().all(|m| m.progress.is_at(self.epochs.assignment)) {
-            State::Stable
+            ModernGroupState::Assigning
+        } else if self.members.values().all(|m| m.assignment.is_at(self.epochs.assignment)) {
+            ModernGroupState::Stable
         } else {
-            State::Reconciling
+            ModernGroupState::Reconciling
         }
     }
 
@@ -119,27 +119,27 @@ impl<P: Protocol> ModernGroup<P> {
         (self.members.is_empty() && at_ms > 0).then_some(at_ms)
     }
 
-    pub(crate) fn target(&self, member_id: &str) -> Arc<Parts<P::Place>> {
+    pub(crate) fn target(&self, member_id: &str) -> Arc<PartitionSet<P::Resource>> {
         self.targets.get(member_id).cloned().unwrap_or_default()
     }
 
     /// Returns a copy without the transient state.
     #[cfg(test)]
     pub(crate) fn recorded(&self) -> Self {
-        Self { live: Live::default(), ..self.clone() }
+        Self { live: LiveState::default(), ..self.clone() }
     }
 
     pub(crate) fn check(&self) {
         for (id, member) in &self.members {
-            assert!(member.progress.epochs.current <= self.epochs.assignment);
-            if let Some(instance_id) = P::instance_id(&member.said) {
+            assert!(member.assignment.epochs.current <= self.epochs.assignment);
+            if let Some(instance_id) = P::instance_id(&member.metadata) {
                 assert_eq!(self.static_members.get(instance_id), Some(id));
             }
         }
         let is_member = |id: &StrBytes| self.members.contains_key(id);
         assert!(self.static_members.values().all(is_member));
-        assert!(self.live.waiting.keys().all(is_member));
-        assert!(self.live.waiting.is_empty() || self.live.asked.is_some());
+        assert!(self.live.pending.keys().all(is_member));
+        assert!(self.live.pending.is_empty() || self.live.task_epoch.is_some());
         P::check(self);
     }
 }

@@ -3,9 +3,9 @@
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
-use super::epochs::{Heard, JOINS, LEAVES_FOR_NOW, MemberEpochs};
+use super::epochs::{EpochMatch, JOIN_EPOCH, MemberEpochs, STATIC_LEAVE_EPOCH};
 use super::group::{Member, ModernGroup};
-use super::progress::{Parts, Progress};
+use super::progress::{CurrentAssignment, PartitionSet};
 use super::protocol::Protocol;
 use super::refusal::Refusal;
 use crate::group::context::Context;
@@ -15,36 +15,36 @@ use crate::runtime::budget::Size;
 
 /// The sender fields that the heartbeats of all protocols have.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sender<'a, P: Protocol> {
+pub(crate) struct HeartbeatSender<'a, P: Protocol> {
     pub(crate) member_id: &'a StrBytes,
     pub(crate) member_epoch: i32,
     pub(crate) instance_id: Option<&'a StrBytes>,
     /// The connection number, which increases with each new connection.
     pub(crate) connection: u64,
     /// The partitions that the member owns, or `None` if they are unchanged.
-    pub(crate) owned: Option<&'a Parts<P::Place>>,
+    pub(crate) owned: Option<&'a PartitionSet<P::Resource>>,
 }
 
 /// How the sender of a heartbeat relates to the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Speaker {
+pub(crate) enum SenderKind {
     New,
-    Known(Heard),
+    Existing(EpochMatch),
     /// Replaces the member with this ID, which has the same instance ID.
-    Instead(StrBytes),
+    Replacing(StrBytes),
 }
 
-impl Speaker {
+impl SenderKind {
     /// Returns the existing member, which may be stored under the old ID.
-    pub(crate) fn known<'g, P: Protocol>(
+    pub(crate) fn existing<'g, P: Protocol>(
         &self,
         group: &'g ModernGroup<P>,
         member_id: &StrBytes,
     ) -> Option<&'g Member<P>> {
         match self {
-            Speaker::New => None,
-            Speaker::Known(_) => group.members.get(member_id),
-            Speaker::Instead(old_id) => group.members.get(old_id),
+            SenderKind::New => None,
+            SenderKind::Existing(_) => group.members.get(member_id),
+            SenderKind::Replacing(old_id) => group.members.get(old_id),
         }
     }
 
@@ -53,10 +53,10 @@ impl Speaker {
         &self,
         group: &ModernGroup<P>,
         member_id: &StrBytes,
-        metadata: &P::Said,
+        metadata: &P::MemberMetadata,
     ) -> Size {
-        let known_id = if let Speaker::Instead(old_id) = self { old_id } else { member_id };
-        let before = self.known(group, member_id).map(|member| (known_id, &member.said));
+        let existing_id = if let SenderKind::Replacing(old_id) = self { old_id } else { member_id };
+        let before = self.existing(group, member_id).map(|member| (existing_id, &member.metadata));
         size::member_growth(before, (member_id, metadata))
     }
 }
@@ -64,14 +64,14 @@ impl Speaker {
 pub(crate) fn identify<P: Protocol>(
     ctx: &Context<'_>,
     group: &ModernGroup<P>,
-    sender: &Sender<'_, P>,
-) -> Result<Speaker, Refusal> {
-    let (member_id, joins) = (sender.member_id, sender.member_epoch == JOINS);
+    sender: &HeartbeatSender<'_, P>,
+) -> Result<SenderKind, Refusal> {
+    let (member_id, joins) = (sender.member_id, sender.member_epoch == JOIN_EPOCH);
     if let Some(instance_id) = sender.instance_id {
         match group.static_members.get(instance_id) {
-            Some(holder) if holder == member_id => {}
-            Some(holder) if joins => return take_place(group, member_id, instance_id, holder),
-            Some(holder) => return Err(Refusal::fenced_instance(member_id, instance_id, holder)),
+            Some(owner) if owner == member_id => {}
+            Some(owner) if joins => return check_replacement(group, member_id, instance_id, owner),
+            Some(owner) => return Err(Refusal::fenced_instance(member_id, instance_id, owner)),
             None if joins => {}
             None => return Err(Refusal::unknown_instance(instance_id)),
         }
@@ -80,22 +80,25 @@ pub(crate) fn identify<P: Protocol>(
         if !joins {
             return Err(Refusal::unknown_member(member_id, &group.id));
         }
-        return is_full(ctx, group).map_or(Ok(Speaker::New), Err);
+        return is_full(ctx, group).map_or(Ok(SenderKind::New), Err);
     };
-    if is_late(group, sender) {
+    if is_superseded(group, sender) {
         return Err(ErrorCode::CoordinatorLoadInProgress.into());
     }
     if joins {
-        return Ok(Speaker::Known(Heard::NotTheLast));
+        return Ok(SenderKind::Existing(EpochMatch::Stale));
     }
-    let claims_only_its_own = || sender.owned.is_none_or(|owned| member.progress.covers(owned));
-    let epochs = member.progress.epochs;
-    epochs.admit(P::NAME, sender.member_epoch, claims_only_its_own).map(Speaker::Known)
+    let owns_subset = || sender.owned.is_none_or(|owned| member.assignment.covers(owned));
+    let epochs = member.assignment.epochs;
+    epochs.admit(P::NAME, sender.member_epoch, owns_subset).map(SenderKind::Existing)
 }
 
 /// Returns whether the member has since used a newer connection. The client has abandoned such a request, and its
 /// contents may be outdated.
-pub(super) fn is_late<P: Protocol>(group: &ModernGroup<P>, sender: &Sender<'_, P>) -> bool {
+pub(super) fn is_superseded<P: Protocol>(
+    group: &ModernGroup<P>,
+    sender: &HeartbeatSender<'_, P>,
+) -> bool {
     let newest = group.live.connections.get(sender.member_id);
     newest.is_some_and(|newest| *newest > sender.connection)
 }
@@ -112,19 +115,19 @@ pub(crate) fn is_full<P: Protocol>(ctx: &Context<'_>, group: &ModernGroup<P>) ->
 
 /// Lets a static member replace its previous instance only if that instance has left. A closed connection is not enough,
 /// because a disconnected client keeps consuming until its session expires.
-fn take_place<P: Protocol>(
+fn check_replacement<P: Protocol>(
     group: &ModernGroup<P>,
     member_id: &StrBytes,
     instance_id: &StrBytes,
-    holder: &StrBytes,
-) -> Result<Speaker, Refusal> {
+    owner: &StrBytes,
+) -> Result<SenderKind, Refusal> {
     // A classic member is always replaced, as in a classic group.
-    let gives_way =
-        |old: &Member<P>| old.progress.epochs.current == LEAVES_FOR_NOW || old.speaks_classic();
-    if group.members.get(holder).is_none_or(gives_way) {
-        return Ok(Speaker::Instead(holder.clone()));
+    let is_replaceable =
+        |old: &Member<P>| old.assignment.epochs.current == STATIC_LEAVE_EPOCH || old.is_classic();
+    if group.members.get(owner).is_none_or(is_replaceable) {
+        return Ok(SenderKind::Replacing(owner.clone()));
     }
-    Err(Refusal::unreleased_instance(member_id, instance_id, holder))
+    Err(Refusal::unreleased_instance(member_id, instance_id, owner))
 }
 
 /// Moves a static member's metadata and assignments to its new ID, without a rebalance.
@@ -137,27 +140,31 @@ pub(crate) fn replace<P: Protocol>(
     let Some(old) = group.members.get(old_id).cloned() else { return };
     info!("[GroupId {}] Static member {new_id} replaces {old_id}", group.id);
     let target = group.target(old_id);
-    dismiss(ctx, group, old_id, &Refusal::fenced_instance(old_id, "", new_id));
+    clean_up_member(ctx, group, old_id, &Refusal::fenced_instance(old_id, "", new_id));
     for record in P::member_tombstones(&group.id, old_id) {
         group.write(ctx, record);
     }
     // The old instance has stopped consuming, so no revocation is pending.
-    let epochs = MemberEpochs { current: JOINS, previous: JOINS };
-    let progress = Progress { epochs, assigned: old.progress.assigned, ..Progress::default() };
+    let epochs = MemberEpochs { current: JOIN_EPOCH, previous: JOIN_EPOCH };
+    let current = CurrentAssignment {
+        epochs,
+        assigned: old.assignment.assigned,
+        ..CurrentAssignment::default()
+    };
     for record in [
-        P::member_record(&group.id, new_id, &old.said),
+        P::member_record(&group.id, new_id, &old.metadata),
         P::target_record(&group.id, new_id, &target),
-        P::progress_record(&group.id, new_id, &progress),
+        P::current_record(&group.id, new_id, &current),
     ] {
         group.write(ctx, record);
     }
-    if group.live.asked.is_some() {
+    if group.live.task_epoch.is_some() {
         group.live.renamed.insert(old_id.clone(), new_id.clone());
     }
 }
 
 /// Cancels the timers and fails the pending request of a member that is about to be removed.
-pub(super) fn dismiss<P: Protocol>(
+pub(super) fn clean_up_member<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
@@ -166,23 +173,23 @@ pub(super) fn dismiss<P: Protocol>(
     ctx.cancel_session(&group.id, member_id);
     let key = TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() };
     ctx.timers.cancel(&key);
-    if let Some(waiting) = group.live.waiting.remove(member_id) {
-        P::refuse(ctx, member_id, &waiting, reason);
+    if let Some(pending) = group.live.pending.remove(member_id) {
+        P::reject(ctx, member_id, &pending, reason);
     }
     group.live.connections.remove(member_id);
 }
 
 /// Renews the member's session and records its connection. Returns whether the member may not know its assignment,
 /// because it is new, missed a response or reconnected.
-pub(crate) fn hear<P: Protocol>(
+pub(crate) fn record_heartbeat<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
-    speaker: &Speaker,
+    kind: &SenderKind,
     connection: u64,
 ) -> bool {
     let session_timeout_ms = P::session_timeout_ms(ctx, &group.id);
     ctx.set_session(&group.id, member_id, session_timeout_ms);
     let before = group.live.connections.insert(member_id.clone(), connection);
-    before != Some(connection) || *speaker != Speaker::Known(Heard::All)
+    before != Some(connection) || *kind != SenderKind::Existing(EpochMatch::Current)
 }

@@ -3,11 +3,11 @@
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
-use super::assigning::ask;
-use super::epochs::{LEAVES_FOR_NOW, MemberEpochs};
+use super::assigning::schedule_assignment;
+use super::epochs::{MemberEpochs, STATIC_LEAVE_EPOCH};
 use super::group::ModernGroup;
-use super::joining::{Sender, dismiss, is_late};
-use super::progress::{Held, Step};
+use super::joining::{HeartbeatSender, clean_up_member, is_superseded};
+use super::progress::{MemberState, PartitionEpochs};
 use super::protocol::Protocol;
 use super::refusal::Refusal;
 use crate::group::context::Context;
@@ -17,24 +17,24 @@ use crate::group::timer::TimerKey;
 pub(crate) fn leave<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
-    sender: &Sender<'_, P>,
+    sender: &HeartbeatSender<'_, P>,
 ) -> Result<(), Refusal> {
     let member_id = sender.member_id;
     match sender.instance_id {
         None if group.members.contains_key(member_id) => {}
         None => return Err(Refusal::unknown_member(member_id, &group.id)),
         Some(instance_id) => match group.static_members.get(instance_id) {
-            Some(holder) if holder == member_id => {}
-            Some(holder) => return Err(Refusal::fenced_instance(member_id, instance_id, holder)),
+            Some(owner) if owner == member_id => {}
+            Some(owner) => return Err(Refusal::fenced_instance(member_id, instance_id, owner)),
             None => return Err(Refusal::unknown_instance(instance_id)),
         },
     }
-    if is_late(group, sender) {
+    if is_superseded(group, sender) {
         return Err(ErrorCode::CoordinatorLoadInProgress.into());
     }
-    if sender.member_epoch == LEAVES_FOR_NOW {
+    if sender.member_epoch == STATIC_LEAVE_EPOCH {
         info!("[GroupId {}] Static member {member_id} temporarily left the group", group.id);
-        leave_for_now(ctx, group, member_id);
+        leave_temporarily(ctx, group, member_id);
     } else {
         info!("[GroupId {}] Member {member_id} has left the {} group", group.id, P::NAME);
         remove(ctx, group, std::slice::from_ref(member_id));
@@ -43,7 +43,7 @@ pub(crate) fn leave<P: Protocol>(
 }
 
 /// Keeps a static member's assignment until it rejoins or its session expires.
-fn leave_for_now<P: Protocol>(
+fn leave_temporarily<P: Protocol>(
     ctx: &mut Context<'_>,
     group: &mut ModernGroup<P>,
     member_id: &StrBytes,
@@ -52,13 +52,13 @@ fn leave_for_now<P: Protocol>(
     // Leaving completes any pending revocation.
     let revocation = TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() };
     ctx.timers.cancel(&revocation);
-    let mut progress = member.progress.clone();
-    progress.epochs = MemberEpochs { current: LEAVES_FOR_NOW, previous: progress.epochs.current };
-    progress.revoking = Held::new();
-    if progress.step == Step::Revoking {
-        progress.step = Step::Stable;
+    let mut current = member.assignment.clone();
+    current.epochs = MemberEpochs { current: STATIC_LEAVE_EPOCH, previous: current.epochs.current };
+    current.revoking = PartitionEpochs::new();
+    if current.state == MemberState::UnrevokedPartitions {
+        current.state = MemberState::Stable;
     }
-    let record = P::progress_record(&group.id, member_id, &progress);
+    let record = P::current_record(&group.id, member_id, &current);
     group.write(ctx, record);
 }
 
@@ -82,24 +82,24 @@ pub(crate) fn remove<P: Protocol>(
     member_ids: &[StrBytes],
 ) {
     for member_id in member_ids {
-        dismiss(ctx, group, member_id, &Refusal::unknown_member(member_id, &group.id));
+        clean_up_member(ctx, group, member_id, &Refusal::unknown_member(member_id, &group.id));
         for record in P::member_tombstones(&group.id, member_id) {
             group.write(ctx, record);
         }
     }
-    P::shrink(ctx, group);
-    ask(ctx, group);
+    P::on_members_removed(ctx, group);
+    schedule_assignment(ctx, group);
 }
 
 /// Starts the session and revocation timers of a newly loaded group.
-pub(crate) fn watch<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>) {
+pub(crate) fn start_timers<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>) {
     let session_timeout_ms = P::session_timeout_ms(ctx, &group.id);
     for (member_id, member) in &group.members {
-        let of_classic = P::classic_session_timeout_ms(&member.said);
-        ctx.set_session(&group.id, member_id, of_classic.unwrap_or(session_timeout_ms));
-        if member.progress.step == Step::Revoking {
+        let classic_timeout_ms = P::classic_session_timeout_ms(&member.metadata);
+        ctx.set_session(&group.id, member_id, classic_timeout_ms.unwrap_or(session_timeout_ms));
+        if member.assignment.state == MemberState::UnrevokedPartitions {
             let key = TimerKey::Revocation { group: group.id.clone(), member: member_id.clone() };
-            ctx.set_timer(key, P::rebalance_timeout_ms(&member.said));
+            ctx.set_timer(key, P::rebalance_timeout_ms(&member.metadata));
         }
     }
 }

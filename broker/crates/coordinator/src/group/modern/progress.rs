@@ -12,43 +12,48 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::epochs::MemberEpochs;
 
 /// Partition numbers by resource.
-pub(crate) type Parts<K> = BTreeMap<K, BTreeSet<i32>>;
+pub(crate) type PartitionSet<K> = BTreeMap<K, BTreeSet<i32>>;
 
 /// Partition numbers by resource, each with the epoch in which it was assigned (KIP-1251).
-pub(crate) type Held<K> = BTreeMap<K, BTreeMap<i32, i32>>;
+pub(crate) type PartitionEpochs<K> = BTreeMap<K, BTreeMap<i32, i32>>;
 
 /// The reconciliation state of a member. The values are those of Kafka's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Step {
+pub(crate) enum MemberState {
     /// The member has its full assignment for its epoch.
     #[default]
     Stable = 0,
     /// The member must revoke partitions.
-    Revoking = 1,
+    UnrevokedPartitions = 1,
     /// The member waits for other members to release partitions.
-    Waiting = 2,
+    UnreleasedPartitions = 2,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Progress<K> {
+pub(crate) struct CurrentAssignment<K> {
     pub(crate) epochs: MemberEpochs,
-    pub(crate) step: Step,
+    pub(crate) state: MemberState,
     /// The partitions assigned to the member.
-    pub(crate) assigned: Held<K>,
+    pub(crate) assigned: PartitionEpochs<K>,
     /// The partitions pending revocation, which the member may still be consuming.
-    pub(crate) revoking: Held<K>,
+    pub(crate) revoking: PartitionEpochs<K>,
 }
 
-impl<K> Default for Progress<K> {
+impl<K> Default for CurrentAssignment<K> {
     fn default() -> Self {
         let epochs = MemberEpochs { current: 0, previous: 0 };
-        Self { epochs, step: Step::Stable, assigned: Held::new(), revoking: Held::new() }
+        Self {
+            epochs,
+            state: MemberState::Stable,
+            assigned: PartitionEpochs::new(),
+            revoking: PartitionEpochs::new(),
+        }
     }
 }
 
-impl<K: Ord + Clone> Progress<K> {
+impl<K: Ord + Clone> CurrentAssignment<K> {
     pub(crate) fn is_at(&self, target_epoch: i32) -> bool {
-        self.step == Step::Stable && self.epochs.current == target_epoch
+        self.state == MemberState::Stable && self.epochs.current == target_epoch
     }
 
     /// Returns whether the partition is assigned or pending revocation.
@@ -57,13 +62,14 @@ impl<K: Ord + Clone> Progress<K> {
     }
 
     /// Returns the epoch in which the member got the partition.
-    pub(crate) fn since(&self, key: &K, part: i32) -> Option<i32> {
-        let of = |held: &Held<K>| held.get(key).and_then(|parts| parts.get(&part).copied());
+    pub(crate) fn assigned_epoch(&self, key: &K, part: i32) -> Option<i32> {
+        let of =
+            |held: &PartitionEpochs<K>| held.get(key).and_then(|parts| parts.get(&part).copied());
         of(&self.assigned).or_else(|| of(&self.revoking))
     }
 
     /// Returns whether the member holds all partitions in `owned`.
-    pub(crate) fn covers(&self, owned: &Parts<K>) -> bool {
+    pub(crate) fn covers(&self, owned: &PartitionSet<K>) -> bool {
         owned.iter().all(|(key, parts)| parts.iter().all(|part| self.holds(key, *part)))
     }
 
@@ -72,22 +78,22 @@ impl<K: Ord + Clone> Progress<K> {
     pub(crate) fn next(
         &self,
         target_epoch: i32,
-        target: &Parts<K>,
-        owned: Option<&Parts<K>>,
+        target: &PartitionSet<K>,
+        owned: Option<&PartitionSet<K>>,
         is_free: impl Fn(&K, i32) -> bool,
     ) -> Option<Self> {
-        let next = match self.step {
-            Step::Stable if self.epochs.current == target_epoch => return None,
-            Step::Revoking if owns(owned, &self.revoking) => return None,
+        let next = match self.state {
+            MemberState::Stable if self.epochs.current == target_epoch => return None,
+            MemberState::UnrevokedPartitions if owns(owned, &self.revoking) => return None,
             // The revocation is acknowledged, so that epoch is complete even if newer assignments exist.
-            Step::Revoking => self.towards(
+            MemberState::UnrevokedPartitions => self.towards(
                 self.epochs.current.saturating_add(1),
                 target_epoch,
                 target,
                 owned,
                 is_free,
             ),
-            Step::Stable | Step::Waiting => {
+            MemberState::Stable | MemberState::UnreleasedPartitions => {
                 self.towards(self.epochs.current, target_epoch, target, owned, is_free)
             }
         };
@@ -98,27 +104,32 @@ impl<K: Ord + Clone> Progress<K> {
         &self,
         epoch: i32,
         target_epoch: i32,
-        target: &Parts<K>,
-        owned: Option<&Parts<K>>,
+        target: &PartitionSet<K>,
+        owned: Option<&PartitionSet<K>>,
         is_free: impl Fn(&K, i32) -> bool,
     ) -> Self {
         let is_wanted = |key: &K, part| target.get(key).is_some_and(|parts| parts.contains(&part));
         let (mut assigned, revoking) = split(&self.assigned, is_wanted);
         if owns(owned, &revoking) {
-            return Self { epochs: self.at(epoch), step: Step::Revoking, assigned, revoking };
+            return Self {
+                epochs: self.at(epoch),
+                state: MemberState::UnrevokedPartitions,
+                assigned,
+                revoking,
+            };
         }
-        let mut step = Step::Stable;
+        let mut state = MemberState::Stable;
         for (key, parts) in target {
             for part in parts.iter().filter(|part| !contains(&self.assigned, key, **part)) {
                 // Partitions that this member has just revoked are also available to it.
                 if is_free(key, *part) || self.holds(key, *part) {
                     assigned.entry(key.clone()).or_default().insert(*part, target_epoch);
                 } else {
-                    step = Step::Waiting;
+                    state = MemberState::UnreleasedPartitions;
                 }
             }
         }
-        Self { epochs: self.at(target_epoch), step, assigned, revoking: Held::new() }
+        Self { epochs: self.at(target_epoch), state, assigned, revoking: PartitionEpochs::new() }
     }
 
     /// Returns the member's epochs after it moves to `epoch`.
@@ -131,22 +142,22 @@ impl<K: Ord + Clone> Progress<K> {
     }
 }
 
-pub(crate) fn contains<K: Ord>(held: &Held<K>, key: &K, part: i32) -> bool {
+pub(crate) fn contains<K: Ord>(held: &PartitionEpochs<K>, key: &K, part: i32) -> bool {
     held.get(key).is_some_and(|parts| parts.contains_key(&part))
 }
 
 /// Returns whether the member may still be consuming any partition in `held`.
-fn owns<K: Ord>(owned: Option<&Parts<K>>, held: &Held<K>) -> bool {
+fn owns<K: Ord>(owned: Option<&PartitionSet<K>>, held: &PartitionEpochs<K>) -> bool {
     let Some(owned) = owned else { return !held.is_empty() };
     owned.iter().any(|(key, parts)| parts.iter().any(|part| contains(held, key, *part)))
 }
 
 /// Splits `held` into the wanted partitions and the rest.
 fn split<K: Ord + Clone>(
-    held: &Held<K>,
+    held: &PartitionEpochs<K>,
     is_wanted: impl Fn(&K, i32) -> bool,
-) -> (Held<K>, Held<K>) {
-    let (mut wanted, mut rest) = (Held::new(), Held::new());
+) -> (PartitionEpochs<K>, PartitionEpochs<K>) {
+    let (mut wanted, mut rest) = (PartitionEpochs::new(), PartitionEpochs::new());
     for (key, parts) in held {
         for (part, epoch) in parts {
             let side = if is_wanted(key, *part) { &mut wanted } else { &mut rest };
@@ -157,7 +168,7 @@ fn split<K: Ord + Clone>(
 }
 
 /// Returns the partitions without their epochs.
-pub(crate) fn parts<K: Ord + Clone>(held: &Held<K>) -> Parts<K> {
+pub(crate) fn without_epochs<K: Ord + Clone>(held: &PartitionEpochs<K>) -> PartitionSet<K> {
     held.iter().map(|(key, parts)| (key.clone(), parts.keys().copied().collect())).collect()
 }
 
@@ -165,59 +176,65 @@ pub(crate) fn parts<K: Ord + Clone>(held: &Held<K>) -> Parts<K> {
 mod tests {
     use super::*;
 
-    fn parts_of(parts: &[i32]) -> Parts<char> {
+    fn parts_of(parts: &[i32]) -> PartitionSet<char> {
         if parts.is_empty() {
-            return Parts::new();
+            return PartitionSet::new();
         }
-        Parts::from([('t', parts.iter().copied().collect())])
+        PartitionSet::from([('t', parts.iter().copied().collect())])
     }
 
     /// Formats the epoch, state, assigned partitions and partitions pending revocation.
-    fn shown(progress: &Progress<char>) -> String {
-        let list = |held: &Held<char>| {
+    fn shown(current: &CurrentAssignment<char>) -> String {
+        let list = |held: &PartitionEpochs<char>| {
             let parts = held.values().flatten().map(|(part, epoch)| format!("{part}@{epoch}"));
             parts.collect::<Vec<_>>().join(",")
         };
         format!(
             "{} {:?} [{}] [{}]",
-            progress.epochs.current,
-            progress.step,
-            list(&progress.assigned),
-            list(&progress.revoking)
+            current.epochs.current,
+            current.state,
+            list(&current.assigned),
+            list(&current.revoking)
         )
     }
 
     #[test]
-    fn a_member_gives_up_first_and_keeps_what_stays() {
-        let nobody = |_: &char, _| true;
-        let joined =
-            Progress::default().next(2, &parts_of(&[0, 1, 2]), Some(&parts_of(&[])), nobody);
+    fn revokes_before_acquiring() {
+        let all_free = |_: &char, _| true;
+        let joined = CurrentAssignment::default().next(
+            2,
+            &parts_of(&[0, 1, 2]),
+            Some(&parts_of(&[])),
+            all_free,
+        );
         let joined = joined.unwrap();
         assert_eq!(shown(&joined), "2 Stable [0@2,1@2,2@2] []");
-        assert_eq!(joined.next(2, &parts_of(&[0, 1, 2]), None, nobody), None);
+        assert_eq!(joined.next(2, &parts_of(&[0, 1, 2]), None, all_free), None);
 
-        let told = joined.next(4, &parts_of(&[1, 3]), None, |_, part| part != 3).unwrap();
-        assert_eq!(shown(&told), "2 UnrevokedPartitions [1@2] [0@2,2@2]");
-        let still = told.next(4, &parts_of(&[1, 3]), Some(&parts_of(&[1, 2])), nobody);
+        let revoking = joined.next(4, &parts_of(&[1, 3]), None, |_, part| part != 3).unwrap();
+        assert_eq!(shown(&revoking), "2 UnrevokedPartitions [1@2] [0@2,2@2]");
+        let still = revoking.next(4, &parts_of(&[1, 3]), Some(&parts_of(&[1, 2])), all_free);
         assert_eq!(still, None);
 
-        let waits = told.next(4, &parts_of(&[1, 3]), Some(&parts_of(&[1])), |_, part| part != 3);
+        let waits =
+            revoking.next(4, &parts_of(&[1, 3]), Some(&parts_of(&[1])), |_, part| part != 3);
         let waits = waits.unwrap();
         assert_eq!(shown(&waits), "4 UnreleasedPartitions [1@2] []");
         assert_eq!(waits.epochs.previous, 2);
-        let done = waits.next(4, &parts_of(&[1, 3]), None, nobody).unwrap();
+        let done = waits.next(4, &parts_of(&[1, 3]), None, all_free).unwrap();
         assert_eq!(shown(&done), "4 Stable [1@2,3@4] []");
         assert_eq!(done.epochs.previous, 2, "the response with this epoch may still be lost");
     }
 
     #[test]
-    fn another_assignment_comes_while_a_member_gives_up() {
-        let nobody = |_: &char, _| true;
-        let of = |parts| Progress::default().next(2, &parts_of(parts), None, nobody).unwrap();
-        let told = of(&[0, 1]).next(3, &parts_of(&[1]), None, nobody).unwrap();
-        let again = told.next(9, &parts_of(&[0]), Some(&parts_of(&[1])), nobody).unwrap();
+    fn target_changes_during_revocation() {
+        let all_free = |_: &char, _| true;
+        let of =
+            |parts| CurrentAssignment::default().next(2, &parts_of(parts), None, all_free).unwrap();
+        let revoking = of(&[0, 1]).next(3, &parts_of(&[1]), None, all_free).unwrap();
+        let again = revoking.next(9, &parts_of(&[0]), Some(&parts_of(&[1])), all_free).unwrap();
         assert_eq!(shown(&again), "3 UnrevokedPartitions [] [1@2]");
-        let back = again.next(9, &parts_of(&[0]), Some(&parts_of(&[])), nobody).unwrap();
+        let back = again.next(9, &parts_of(&[0]), Some(&parts_of(&[])), all_free).unwrap();
         assert_eq!(shown(&back), "9 Stable [0@9] []");
     }
 }

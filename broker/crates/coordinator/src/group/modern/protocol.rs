@@ -10,52 +10,56 @@ use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 
-use super::group::{Member, ModernGroup, State, Waiting};
-use super::progress::{Held, Parts, Progress};
+use super::group::{Member, ModernGroup, ModernGroupState, PendingRequest};
+use super::progress::{CurrentAssignment, PartitionEpochs, PartitionSet};
 use super::refusal::Refusal;
 use crate::group::GroupConfig;
 use crate::group::context::Context;
-use crate::group::order::{Question, Solution};
-use crate::group::record::Record;
+use crate::group::order::{TaskResult, TaskSpec};
+use crate::group::record::GroupRecord;
 use crate::group::size::{AssignedSize, MemberSize};
 
 /// A target assignment, by member ID.
-pub(crate) type Assignment<K> = BTreeMap<StrBytes, Arc<Parts<K>>>;
+pub(crate) type Assignment<K> = BTreeMap<StrBytes, Arc<PartitionSet<K>>>;
 
 /// The protocol's interpretation of a background task's result.
-pub(crate) enum Solved<K> {
+pub(crate) enum TaskOutcome<K> {
     Assignment(Assignment<K>),
     /// A prerequisite task finished, so the next task can be scheduled.
-    Before,
+    PrerequisiteDone,
     /// Another coordinator is unreachable. The members retry.
-    NotNow,
+    Unavailable,
     Failed,
 }
 
 /// Builds the records that all protocols have.
 pub(crate) trait Records {
     /// What partition numbers refer to: a topic, or a subtopology and task role.
-    type Place: Debug + Clone + Ord + AssignedSize;
+    type Resource: Debug + Clone + Ord + AssignedSize;
     /// A member's metadata, as stored in its record.
-    type Said: Debug + Clone + PartialEq + Default + MemberSize;
+    type MemberMetadata: Debug + Clone + PartialEq + Default + MemberSize;
 
-    fn member_record(group_id: &StrBytes, member_id: &StrBytes, said: &Self::Said) -> Record;
+    fn member_record(
+        group_id: &StrBytes,
+        member_id: &StrBytes,
+        metadata: &Self::MemberMetadata,
+    ) -> GroupRecord;
     /// Builds a member's target assignment record.
     fn target_record(
         group_id: &StrBytes,
         member_id: &StrBytes,
-        target: &Parts<Self::Place>,
-    ) -> Record;
+        target: &PartitionSet<Self::Resource>,
+    ) -> GroupRecord;
     /// Builds a member's current assignment record.
-    fn progress_record(
+    fn current_record(
         group_id: &StrBytes,
         member_id: &StrBytes,
-        progress: &Progress<Self::Place>,
-    ) -> Record;
+        current: &CurrentAssignment<Self::Resource>,
+    ) -> GroupRecord;
     /// Builds the record that sets the assignment epoch.
-    fn assignment_record(group_id: &StrBytes, epoch: i32, at_ms: i64) -> Record;
+    fn assignment_record(group_id: &StrBytes, epoch: i32, at_ms: i64) -> GroupRecord;
     /// Builds a member's tombstones, in Kafka's order. Any record left without the others would recreate the member.
-    fn member_tombstones(group_id: &StrBytes, member_id: &StrBytes) -> [Record; 3];
+    fn member_tombstones(group_id: &StrBytes, member_id: &StrBytes) -> [GroupRecord; 3];
 }
 
 /// The behavior of one protocol.
@@ -64,9 +68,9 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     const NAME: &'static str;
 
     /// The protocol-specific transient state.
-    type Live: Debug + Clone + PartialEq + Default;
+    type LiveState: Debug + Clone + PartialEq + Default;
     /// The protocol-specific details of a pending request.
-    type Asks: Debug + Clone + PartialEq;
+    type RequestKind: Debug + Clone + PartialEq;
 
     // Members.
 
@@ -74,10 +78,10 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     fn assignment_interval(config: &GroupConfig) -> AssignmentInterval;
     fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32;
     /// Returns the time that a member has to revoke partitions.
-    fn rebalance_timeout_ms(said: &Self::Said) -> i32;
-    fn instance_id(said: &Self::Said) -> Option<&StrBytes>;
+    fn rebalance_timeout_ms(metadata: &Self::MemberMetadata) -> i32;
+    fn instance_id(metadata: &Self::MemberMetadata) -> Option<&StrBytes>;
     /// Returns the session timeout of a member that uses the classic protocol during an online migration.
-    fn classic_session_timeout_ms(_said: &Self::Said) -> Option<i32> {
+    fn classic_session_timeout_ms(_metadata: &Self::MemberMetadata) -> Option<i32> {
         None
     }
 
@@ -91,16 +95,22 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     // Ownership.
 
     /// Records that a member has acquired or released `held`.
-    fn set_holder(&mut self, _member_id: &StrBytes, _held: &Held<Self::Place>, _has: bool) {}
+    fn set_owner(
+        &mut self,
+        _member_id: &StrBytes,
+        _held: &PartitionEpochs<Self::Resource>,
+        _is_owner: bool,
+    ) {
+    }
     /// Returns whether the member may acquire the partition now.
     fn is_free(
         group: &ModernGroup<Self>,
         member_id: &StrBytes,
-        place: &Self::Place,
+        resource: &Self::Resource,
         part: i32,
     ) -> bool;
     /// Returns the epoch in which the member got this partition, or the task that consumes it.
-    fn reads_since(
+    fn assigned_epoch(
         group: &ModernGroup<Self>,
         member: &Member<Self>,
         topic: &OffsetCommitRequestTopic,
@@ -110,9 +120,9 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
     // Target assignment.
 
     /// Bumps the group epoch after members were removed.
-    fn shrink(ctx: &mut Context<'_>, group: &mut ModernGroup<Self>);
+    fn on_members_removed(ctx: &mut Context<'_>, group: &mut ModernGroup<Self>);
     /// Returns a task that must finish before the assignor can run.
-    fn question_before(_: &mut Context<'_>, _: &mut ModernGroup<Self>) -> Option<Question> {
+    fn prerequisite_task(_: &mut Context<'_>, _: &mut ModernGroup<Self>) -> Option<TaskSpec> {
         None
     }
     /// Returns whether the assignor must not run yet. A timer ends the delay.
@@ -120,33 +130,33 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
         false
     }
     /// Returns the task that runs the assignor.
-    fn question(ctx: &Context<'_>, group: &ModernGroup<Self>) -> Question;
+    fn assignment_task(ctx: &Context<'_>, group: &ModernGroup<Self>) -> TaskSpec;
     /// Interprets a task's result, which is `None` if the task failed.
-    fn solved(
+    fn on_task_result(
         ctx: &mut Context<'_>,
         group: &mut ModernGroup<Self>,
-        solution: Option<Solution>,
-    ) -> Solved<Self::Place>;
+        result: Option<TaskResult>,
+    ) -> TaskOutcome<Self::Resource>;
 
     // Responses.
 
     /// Responds to a member after reconciliation. `has_changed` is whether its assigned partitions changed.
-    fn answer(
+    fn respond(
         ctx: &mut Context<'_>,
         group: &mut ModernGroup<Self>,
         member_id: &StrBytes,
-        waiting: &Waiting<Self>,
+        pending: &PendingRequest<Self>,
         has_changed: bool,
     );
-    fn refuse(
+    fn reject(
         ctx: &mut Context<'_>,
         member_id: &StrBytes,
-        waiting: &Waiting<Self>,
+        pending: &PendingRequest<Self>,
         refusal: &Refusal,
     );
 
     /// Returns the state of a non-empty group.
-    fn state(group: &ModernGroup<Self>) -> State {
+    fn state(group: &ModernGroup<Self>) -> ModernGroupState {
         group.reconciliation()
     }
     /// Checks the protocol-specific invariants.

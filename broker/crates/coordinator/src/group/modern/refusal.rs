@@ -29,17 +29,17 @@ impl Refusal {
         Self::new(ErrorCode::UnknownMemberId, message)
     }
 
-    pub(crate) fn fenced_instance(member_id: &str, instance_id: &str, holder: &str) -> Self {
+    pub(crate) fn fenced_instance(member_id: &str, instance_id: &str, owner: &str) -> Self {
         let message = format!(
-            "Static member {member_id} with instance id {instance_id} was fenced by member {holder}."
+            "Static member {member_id} with instance id {instance_id} was fenced by member {owner}."
         );
         Self::new(ErrorCode::FencedInstanceId, message)
     }
 
-    pub(crate) fn unreleased_instance(member_id: &str, instance_id: &str, holder: &str) -> Self {
+    pub(crate) fn unreleased_instance(member_id: &str, instance_id: &str, owner: &str) -> Self {
         let message = format!(
             "Static member {member_id} with instance id {instance_id} cannot join the group because the instance \
-             id is owned by {holder} member."
+             id is owned by {owner} member."
         );
         Self::new(ErrorCode::UnreleasedInstanceId, message)
     }

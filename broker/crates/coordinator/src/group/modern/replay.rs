@@ -8,16 +8,16 @@ use protocol_codec::StrBytes;
 
 use super::epochs::MemberEpochs;
 use super::group::ModernGroup;
-use super::progress::{Held, Parts, Progress, Step};
+use super::progress::{CurrentAssignment, MemberState, PartitionEpochs, PartitionSet};
 use super::protocol::Protocol;
 use crate::group::context::Context;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 use crate::runtime::owned::owned_str;
 
 impl<P: Protocol> ModernGroup<P> {
     /// Writes a record and applies it immediately.
-    pub(crate) fn write(&mut self, ctx: &mut Context<'_>, record: Record) {
-        if let Record::Modern { key, value } = &record {
+    pub(crate) fn write(&mut self, ctx: &mut Context<'_>, record: GroupRecord) {
+        if let GroupRecord::Modern { key, value } = &record {
             P::replay(self, key, value.as_ref());
         }
         ctx.out.records.push(record);
@@ -30,37 +30,45 @@ impl<P: Protocol> ModernGroup<P> {
     }
 
     /// Sets a member's metadata, or removes the member if it is `None`.
-    pub(crate) fn set_said(&mut self, member_id: &StrBytes, said: Option<P::Said>) {
-        let Some(said) = said else { return self.forget(member_id) };
-        let instance_id = P::instance_id(&said).cloned();
+    pub(crate) fn set_metadata(
+        &mut self,
+        member_id: &StrBytes,
+        metadata: Option<P::MemberMetadata>,
+    ) {
+        let Some(metadata) = metadata else { return self.remove_member(member_id) };
+        let instance_id = P::instance_id(&metadata).cloned();
         let member_id = owned_str(member_id);
         let member = self.members.entry(member_id.clone()).or_default();
-        let before = std::mem::replace(&mut member.said, said);
+        let before = std::mem::replace(&mut member.metadata, metadata);
         let former = P::instance_id(&before);
         if former != instance_id.as_ref() {
-            self.forget_instance(former, &member_id);
+            self.remove_instance(former, &member_id);
         }
         if let Some(instance_id) = instance_id {
             self.static_members.insert(instance_id, member_id);
         }
     }
 
-    fn forget_instance(&mut self, instance_id: Option<&StrBytes>, member_id: &StrBytes) {
+    fn remove_instance(&mut self, instance_id: Option<&StrBytes>, member_id: &StrBytes) {
         let Some(instance_id) = instance_id else { return };
         if self.static_members.get(instance_id) == Some(member_id) {
             self.static_members.remove(instance_id);
         }
     }
 
-    fn forget(&mut self, member_id: &StrBytes) {
+    fn remove_member(&mut self, member_id: &StrBytes) {
         self.targets.remove(member_id);
         let Some(member) = self.members.remove(member_id) else { return };
-        self.own.set_holder(member_id, &member.progress.assigned, false);
-        self.own.set_holder(member_id, &member.progress.revoking, false);
-        self.forget_instance(P::instance_id(&member.said), member_id);
+        self.specific.set_owner(member_id, &member.assignment.assigned, false);
+        self.specific.set_owner(member_id, &member.assignment.revoking, false);
+        self.remove_instance(P::instance_id(&member.metadata), member_id);
     }
 
-    pub(crate) fn set_target(&mut self, member_id: &StrBytes, target: Option<Parts<P::Place>>) {
+    pub(crate) fn set_target(
+        &mut self,
+        member_id: &StrBytes,
+        target: Option<PartitionSet<P::Resource>>,
+    ) {
         match target {
             Some(target) => drop(self.targets.insert(owned_str(member_id), Arc::new(target))),
             None => drop(self.targets.remove(member_id)),
@@ -68,51 +76,52 @@ impl<P: Protocol> ModernGroup<P> {
     }
 
     /// Sets a member's current assignment, or clears it if it is `None`.
-    pub(crate) fn set_progress(
+    pub(crate) fn set_current(
         &mut self,
         member_id: &StrBytes,
-        progress: Option<Progress<P::Place>>,
+        new: Option<CurrentAssignment<P::Resource>>,
     ) {
-        if progress.is_none() && !self.members.contains_key(member_id) {
+        if new.is_none() && !self.members.contains_key(member_id) {
             return;
         }
-        let (member_id, progress) = (owned_str(member_id), progress.unwrap_or_default());
-        let before = self.members.get_mut(&member_id).map(|one| std::mem::take(&mut one.progress));
+        let (member_id, new) = (owned_str(member_id), new.unwrap_or_default());
+        let before =
+            self.members.get_mut(&member_id).map(|member| std::mem::take(&mut member.assignment));
         let before = before.unwrap_or_default();
-        for (held, has) in [
+        for (held, is_owner) in [
             (&before.assigned, false),
             (&before.revoking, false),
-            (&progress.assigned, true),
-            (&progress.revoking, true),
+            (&new.assigned, true),
+            (&new.revoking, true),
         ] {
-            self.own.set_holder(&member_id, held, has);
+            self.specific.set_owner(&member_id, held, is_owner);
         }
-        self.members.entry(member_id).or_default().progress = progress;
+        self.members.entry(member_id).or_default().assignment = new;
     }
 }
 
 /// Builds a current assignment from the fields of its record.
-pub(crate) fn progress<K: Ord>(
+pub(crate) fn current_assignment<K: Ord>(
     (current, previous): (i32, i32),
-    step: i8,
-    assigned: Held<K>,
-    revoking: Held<K>,
-) -> Progress<K> {
+    state: i8,
+    assigned: PartitionEpochs<K>,
+    revoking: PartitionEpochs<K>,
+) -> CurrentAssignment<K> {
     let epochs = MemberEpochs { current, previous };
-    let mut progress = Progress { epochs, step: Step::Stable, assigned, revoking };
-    match step {
+    let mut new = CurrentAssignment { epochs, state: MemberState::Stable, assigned, revoking };
+    match state {
         0 => {}
-        1 => progress.step = Step::Revoking,
-        2 => progress.step = Step::Waiting,
+        1 => new.state = MemberState::UnrevokedPartitions,
+        2 => new.state = MemberState::UnreleasedPartitions,
         // An unknown state from a later release: the member revokes everything and starts over.
         _ => {
-            for (place, parts) in std::mem::take(&mut progress.assigned) {
-                progress.revoking.entry(place).or_default().extend(parts);
+            for (resource, parts) in std::mem::take(&mut new.assigned) {
+                new.revoking.entry(resource).or_default().extend(parts);
             }
-            progress.step = Step::Revoking;
+            new.state = MemberState::UnrevokedPartitions;
         }
     }
-    progress
+    new
 }
 
 /// Pairs partitions with their assignment epochs. Records from Kafka before 4.4 and of share groups have none, so the

@@ -4,7 +4,7 @@ use crate::group::classic::state::GroupState;
 
 /// The state of a group. ListGroups and the describe APIs expose these names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum ModernGroupState {
     Empty,
     /// The topics of a streams group are missing or incorrectly partitioned.
     NotReady,
@@ -15,24 +15,26 @@ pub(crate) enum State {
     Stable,
 }
 
-impl State {
+impl ModernGroupState {
     pub(crate) const fn name(self) -> &'static str {
         match self {
-            State::Empty => "Empty",
-            State::NotReady => "NotReady",
-            State::Assigning => "Assigning",
-            State::Reconciling => "Reconciling",
-            State::Stable => "Stable",
+            ModernGroupState::Empty => "Empty",
+            ModernGroupState::NotReady => "NotReady",
+            ModernGroupState::Assigning => "Assigning",
+            ModernGroupState::Reconciling => "Reconciling",
+            ModernGroupState::Stable => "Stable",
         }
     }
 
     /// Returns the closest classic group state.
     pub(crate) const fn as_classic(self) -> GroupState {
         match self {
-            State::Empty => GroupState::Empty,
-            State::NotReady | State::Assigning => GroupState::PreparingRebalance,
-            State::Reconciling => GroupState::CompletingRebalance,
-            State::Stable => GroupState::Stable,
+            ModernGroupState::Empty => GroupState::Empty,
+            ModernGroupState::NotReady | ModernGroupState::Assigning => {
+                GroupState::PreparingRebalance
+            }
+            ModernGroupState::Reconciling => GroupState::CompletingRebalance,
+            ModernGroupState::Stable => GroupState::Stable,
         }
     }
 }

@@ -10,10 +10,10 @@ use controller::MetadataImage;
 use controller::image::topics::TopicImage;
 use protocol_codec::{StrBytes, Uuid};
 
-use crate::group::assignor::Topic;
+use crate::group::assignor::TopicSpec;
 
 /// The hash of a group without topics, as in Kafka.
-const HASH_OF_NOTHING: i64 = 0;
+const EMPTY_HASH: i64 = 0;
 
 /// Returns the named topics that exist.
 pub(crate) fn existing<'a>(
@@ -42,7 +42,7 @@ pub(crate) fn hash<'a>(
             }
         }
     }
-    if is_empty { HASH_OF_NOTHING } else { hash.0.cast_signed() }
+    if is_empty { EMPTY_HASH } else { hash.0.cast_signed() }
 }
 
 /// The topics as an assignor sees them.
@@ -50,11 +50,11 @@ pub(crate) fn for_assignor<'a>(
     image: &'a MetadataImage,
     names: impl IntoIterator<Item = &'a StrBytes>,
     with_racks: bool,
-) -> BTreeMap<Uuid, Topic> {
+) -> BTreeMap<Uuid, TopicSpec> {
     let topics = existing(image, names).map(|topic| {
         let racks = if with_racks { racks(image, topic) } else { Vec::new() };
         let partition_count = topic.partition_count();
-        (topic.id, Topic { partition_count, racks, ..Topic::default() })
+        (topic.id, TopicSpec { partition_count, racks, ..TopicSpec::default() })
     });
     topics.collect()
 }

@@ -18,7 +18,7 @@ use crate::group::classic::static_members;
 use crate::group::context::Context;
 use crate::group::event::Now;
 use crate::group::metrics::GroupEvent;
-use crate::group::record::{Record, STRING_BYTES_MAX};
+use crate::group::record::{GroupRecord, STRING_BYTES_MAX};
 use crate::group::size;
 use crate::runtime::budget::Size;
 
@@ -81,8 +81,8 @@ pub(crate) fn admit_transactional(
             _ => Err(ErrorCode::IllegalGeneration),
         };
     };
-    let names_nobody = request.member_id.is_empty() && instance_id.is_none();
-    if generation < 0 && (names_nobody || group.is_in(GroupState::Empty)) {
+    let is_anonymous = request.member_id.is_empty() && instance_id.is_none();
+    if generation < 0 && (is_anonymous || group.is_in(GroupState::Empty)) {
         return Ok(());
     }
     static_members::validate(group, &request.member_id, instance_id)?;
@@ -102,9 +102,9 @@ pub(crate) fn in_transaction(error: ErrorCode, version: i16) -> ErrorCode {
 /// Returns by how much a request grows the `committed` offsets of its group.
 fn growth(committed: Option<&GroupOffsets>, request: &Request) -> Size {
     let topics = request.topics.iter().map(|topic| {
-        let known = committed.and_then(|topics| topics.get(&topic.name));
-        let offsets = topic.partitions.iter().map(|partition| offset_growth(known, partition));
-        known.map_or_else(|| size::offset_topic(&topic.name), |_| Size::ZERO) + offsets.sum()
+        let existing = committed.and_then(|topics| topics.get(&topic.name));
+        let offsets = topic.partitions.iter().map(|partition| offset_growth(existing, partition));
+        existing.map_or_else(|| size::offset_topic(&topic.name), |_| Size::ZERO) + offsets.sum()
     });
     topics.sum()
 }
@@ -147,17 +147,17 @@ pub(crate) fn commit(
     };
     let topics = request.topics.iter();
     let topics = topics.map(|topic| {
-        let known = || committed?.get(&topic.name);
+        let existing = || committed?.get(&topic.name);
         let partitions = topic.partitions.iter();
         let partitions = partitions.map(|partition| {
             let value = offset_value(topic, partition, ctx.now, expire_timestamp_ms);
             let index = partition.partition_index;
-            let record = Record::offset(&request.group_id, &topic.name, index, Some(value));
+            let record = GroupRecord::offset(&request.group_id, &topic.name, index, Some(value));
             let is_too_large =
-                is_metadata_too_large(ctx.config, partition) || !ctx.takes_offset(&record);
+                is_metadata_too_large(ctx.config, partition) || !ctx.offset_fits(&record);
             let error = if is_too_large {
                 ErrorCode::OffsetMetadataTooLarge
-            } else if !may_grow && offset_growth(known(), partition) != Size::ZERO {
+            } else if !may_grow && offset_growth(existing(), partition) != Size::ZERO {
                 ErrorCode::InvalidCommitOffsetSize
             } else {
                 ctx.out.records.push(record);

@@ -9,12 +9,12 @@ use protocol_codec::messages::offset_delete::{
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::Offsets;
-use super::pending::Place;
+use super::pending::OffsetKey;
 use crate::group::context::Context;
 use crate::group::event::DeletedTopic;
 use crate::group::kind::Group;
 use crate::group::metrics::GroupEvent;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 
 /// Handles OffsetDelete. An active consumer group may delete offsets of unsubscribed topics. Other non-empty groups are
 /// rejected, because their subscriptions are unknown.
@@ -52,9 +52,9 @@ fn delete_topic(
     };
     let partitions = topic.partitions.iter().map(|partition| {
         let index = partition.partition_index;
-        let place = (group.id().clone(), topic.name.clone(), index);
-        if error == ErrorCode::None && offsets.at(&place).next().is_some() {
-            ctx.out.records.push(Record::offset(group.id(), &topic.name, index, None));
+        let key = (group.id().clone(), topic.name.clone(), index);
+        if error == ErrorCode::None && offsets.at(&key).next().is_some() {
+            ctx.out.records.push(GroupRecord::offset(group.id(), &topic.name, index, None));
             ctx.count(GroupEvent::OffsetDeletion, 1);
         }
         OffsetDeleteResponsePartition { partition_index: index, error_code: error.into() }
@@ -68,8 +68,9 @@ pub(crate) fn delete_all(ctx: &mut Context<'_>, offsets: &Offsets, group_id: &St
     let committed = committed.flat_map(|(topic, partitions)| {
         partitions.keys().map(move |index| (group_id.clone(), topic.clone(), *index))
     });
-    let places: BTreeSet<Place> = committed.chain(offsets.pending_of(group_id).cloned()).collect();
-    ctx.out.records.extend(places.into_iter().map(tombstone));
+    let keys: BTreeSet<OffsetKey> =
+        committed.chain(offsets.pending_of(group_id).cloned()).collect();
+    ctx.out.records.extend(keys.into_iter().map(tombstone));
 }
 
 /// Writes tombstones for the offsets of deleted topics in all groups. A key that already has an offset for a recreated
@@ -81,12 +82,12 @@ pub(crate) fn delete_of_topics(ctx: &mut Context<'_>, offsets: &Offsets, topics:
             partitions.map(move |(index, _)| (group_id.clone(), topic.name.clone(), *index))
         });
         let pending = offsets.pending().filter(|(_, name, _)| *name == topic.name).cloned();
-        let places: BTreeSet<Place> = committed.chain(pending).collect();
-        let is_gone = |place: &Place| offsets.at(place).all(|offset| offset.is_for(topic.id));
-        ctx.out.records.extend(places.into_iter().filter(is_gone).map(tombstone));
+        let keys: BTreeSet<OffsetKey> = committed.chain(pending).collect();
+        let is_gone = |key: &OffsetKey| offsets.at(key).all(|offset| offset.is_for(topic.id));
+        ctx.out.records.extend(keys.into_iter().filter(is_gone).map(tombstone));
     }
 }
 
-fn tombstone((group_id, topic, partition): Place) -> Record {
-    Record::offset(&group_id, &topic, partition, None)
+fn tombstone((group_id, topic, partition): OffsetKey) -> GroupRecord {
+    GroupRecord::offset(&group_id, &topic, partition, None)
 }

@@ -8,7 +8,7 @@ use super::{CommittedOffset, NO_EXPIRY, Offsets};
 use crate::group::context::Context;
 use crate::group::kind::Group;
 use crate::group::metrics::GroupEvent;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 
 /// Writes tombstones for expired offsets. Returns `true` if the group has no committed or pending offsets left.
 pub(crate) fn expire(ctx: &mut Context<'_>, group: &Group, offsets: &Offsets) -> bool {
@@ -19,14 +19,14 @@ pub(crate) fn expire(ctx: &mut Context<'_>, group: &Group, offsets: &Offsets) ->
     }
     let mut nothing_left = nothing_pending;
     for (topic, partitions) in by_topic {
-        let is_read = group.is_subscribed_to(topic);
+        let is_subscribed = group.is_subscribed_to(topic);
         for (index, offset) in partitions {
             // A tombstone would also delete the pending offset.
             let is_pending = || {
                 !nothing_pending && offsets.is_pending(&(group.id().clone(), topic.clone(), *index))
             };
-            if !is_read && is_expired(ctx, group, offset) && !is_pending() {
-                ctx.out.records.push(Record::offset(group.id(), topic, *index, None));
+            if !is_subscribed && is_expired(ctx, group, offset) && !is_pending() {
+                ctx.out.records.push(GroupRecord::offset(group.id(), topic, *index, None));
                 ctx.count(GroupEvent::OffsetExpiration, 1);
             } else {
                 nothing_left = false;

@@ -29,18 +29,19 @@ pub(crate) fn fetch(all: &Offsets, request: &OffsetFetch) -> OffsetFetchResponse
     };
     if request.require_stable && all.pending_of(group_id).next().is_some() {
         for topic in &mut topics {
-            let place = |index| (group_id.clone(), topic.name.clone(), index);
-            let is_open = |index| all.is_pending(&place(index));
-            for one in topic.partitions.iter_mut().filter(|one| is_open(one.partition_index)) {
-                *one = partition(one.partition_index, None);
-                one.error_code = ErrorCode::UnstableOffsetCommit.into();
+            let key = |index| (group_id.clone(), topic.name.clone(), index);
+            let is_open = |index| all.is_pending(&key(index));
+            for entry in topic.partitions.iter_mut().filter(|entry| is_open(entry.partition_index))
+            {
+                *entry = partition(entry.partition_index, None);
+                entry.error_code = ErrorCode::UnstableOffsetCommit.into();
             }
         }
     }
     OffsetFetchResponseGroup { group_id: request.group_id.clone(), topics, ..Default::default() }
 }
 
-pub(crate) fn refused(group_id: &StrBytes, error: ErrorCode) -> OffsetFetchResponseGroup {
+pub(crate) fn error_response(group_id: &StrBytes, error: ErrorCode) -> OffsetFetchResponseGroup {
     let (group_id, error_code) = (group_id.clone(), error.into());
     OffsetFetchResponseGroup { group_id, error_code, ..Default::default() }
 }

@@ -7,20 +7,20 @@ use protocol_codec::StrBytes;
 use super::CommittedOffset;
 
 /// Group, topic and partition.
-pub(crate) type Place = (StrBytes, StrBytes, i32);
+pub(crate) type OffsetKey = (StrBytes, StrBytes, i32);
 
 /// Pending offsets, indexed by key and by producer. The indexes are consistent and have no empty entries.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct PendingOffsets {
-    by_place: BTreeMap<Place, BTreeMap<i64, CommittedOffset>>,
-    by_producer: BTreeMap<i64, Open>,
+    by_key: BTreeMap<OffsetKey, BTreeMap<i64, CommittedOffset>>,
+    by_producer: BTreeMap<i64, OpenTransaction>,
 }
 
 /// A producer's transaction.
 #[derive(Debug, Clone, PartialEq, Default)]
-struct Open {
+struct OpenTransaction {
     producer_epoch: i16,
-    places: BTreeSet<Place>,
+    keys: BTreeSet<OffsetKey>,
 }
 
 impl PendingOffsets {
@@ -28,21 +28,21 @@ impl PendingOffsets {
     pub(super) fn put(
         &mut self,
         (producer_id, producer_epoch): (i64, i16),
-        place: Place,
+        key: OffsetKey,
         offset: CommittedOffset,
     ) -> Option<CommittedOffset> {
         let open = self.by_producer.entry(producer_id).or_default();
         open.producer_epoch = producer_epoch;
-        open.places.insert(place.clone());
-        self.by_place.entry(place).or_default().insert(producer_id, offset)
+        open.keys.insert(key.clone());
+        self.by_key.entry(key).or_default().insert(producer_id, offset)
     }
 
     /// Removes all pending offsets for `key`, so that no transaction restores a deleted offset.
-    pub(super) fn remove(&mut self, place: &Place) {
-        for producer_id in self.by_place.remove(place).into_iter().flatten().map(|(id, _)| id) {
+    pub(super) fn remove(&mut self, key: &OffsetKey) {
+        for producer_id in self.by_key.remove(key).into_iter().flatten().map(|(id, _)| id) {
             if let Some(open) = self.by_producer.get_mut(&producer_id) {
-                open.places.remove(place);
-                if open.places.is_empty() {
+                open.keys.remove(key);
+                if open.keys.is_empty() {
                     self.by_producer.remove(&producer_id);
                 }
             }
@@ -55,36 +55,36 @@ impl PendingOffsets {
     }
 
     /// Removes and returns the offsets of a producer's transaction.
-    pub(super) fn end(&mut self, producer_id: i64) -> Vec<(Place, CommittedOffset)> {
-        let places = self.by_producer.remove(&producer_id).unwrap_or_default().places;
-        let take = |place: Place| {
-            let offsets = self.by_place.get_mut(&place)?;
+    pub(super) fn end(&mut self, producer_id: i64) -> Vec<(OffsetKey, CommittedOffset)> {
+        let keys = self.by_producer.remove(&producer_id).unwrap_or_default().keys;
+        let take = |key: OffsetKey| {
+            let offsets = self.by_key.get_mut(&key)?;
             let offset = offsets.remove(&producer_id)?;
             if offsets.is_empty() {
-                self.by_place.remove(&place);
+                self.by_key.remove(&key);
             }
-            Some((place, offset))
+            Some((key, offset))
         };
-        places.into_iter().filter_map(take).collect()
+        keys.into_iter().filter_map(take).collect()
     }
 
     /// Returns the pending offsets for `key`.
-    pub(super) fn at(&self, place: &Place) -> impl Iterator<Item = &CommittedOffset> {
-        self.by_place.get(place).into_iter().flat_map(BTreeMap::values)
+    pub(super) fn at(&self, key: &OffsetKey) -> impl Iterator<Item = &CommittedOffset> {
+        self.by_key.get(key).into_iter().flat_map(BTreeMap::values)
     }
 
-    pub(super) fn holder(&self, place: &Place) -> Option<i64> {
-        self.by_place.get(place)?.first_key_value().map(|(producer_id, _)| *producer_id)
+    pub(super) fn first_producer(&self, key: &OffsetKey) -> Option<i64> {
+        self.by_key.get(key)?.first_key_value().map(|(producer_id, _)| *producer_id)
     }
 
     /// Returns the keys of a group's pending offsets.
-    pub(super) fn of_group<'p>(&'p self, group_id: &'p str) -> impl Iterator<Item = &'p Place> {
+    pub(super) fn of_group<'p>(&'p self, group_id: &'p str) -> impl Iterator<Item = &'p OffsetKey> {
         let first = (StrBytes::from(group_id), StrBytes::default(), i32::MIN);
-        let places = self.by_place.range(first..).map(|(place, _)| place);
-        places.take_while(move |(group, _, _)| **group == *group_id)
+        let keys = self.by_key.range(first..).map(|(key, _)| key);
+        keys.take_while(move |(group, _, _)| **group == *group_id)
     }
 
-    pub(super) fn places(&self) -> impl Iterator<Item = &Place> {
-        self.by_place.keys()
+    pub(super) fn keys(&self) -> impl Iterator<Item = &OffsetKey> {
+        self.by_key.keys()
     }
 }

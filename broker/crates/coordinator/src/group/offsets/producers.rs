@@ -9,10 +9,10 @@ use protocol_codec::ErrorCode;
 use storage::{EndTransaction, MarkerAttempt};
 
 /// The minimum number of cached producers, which exceeds the number that can have queued writes.
-const REMEMBERED: usize = 4096;
+const CACHE_SIZE: usize = 4096;
 
 #[derive(Debug, Clone, Copy)]
-struct Epochs {
+struct ProducerEpochs {
     producer: i16,
     /// The epoch of the coordinator that wrote the producer's last marker.
     coordinator: i32,
@@ -23,65 +23,67 @@ struct Epochs {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Producers {
-    recent: HashMap<i64, Epochs>,
+pub(crate) struct ProducerCache {
+    recent: HashMap<i64, ProducerEpochs>,
     /// The previous generation of the cache, which is dropped when `recent` fills up.
-    older: HashMap<i64, Epochs>,
+    older: HashMap<i64, ProducerEpochs>,
 }
 
-impl Producers {
+impl ProducerCache {
     /// Validates and records a transactional offset commit.
     pub(crate) fn admit_commit(
         &mut self,
         producer_id: i64,
         producer_epoch: i16,
     ) -> Result<(), ErrorCode> {
-        let known = self.known(producer_id);
+        let cached = self.get(producer_id);
         let (coordinator, attempt) =
-            known.map_or((-1, None), |known| (known.coordinator, known.attempt));
-        let epochs = Epochs { producer: producer_epoch, coordinator, attempt, is_open: true };
+            cached.map_or((-1, None), |cached| (cached.coordinator, cached.attempt));
+        let epochs =
+            ProducerEpochs { producer: producer_epoch, coordinator, attempt, is_open: true };
         self.admit(producer_id, epochs)
     }
 
     /// Validates and records a transaction marker.
     pub(crate) fn admit_end(&mut self, end: &EndTransaction) -> Result<(), ErrorCode> {
         let (producer, coordinator) = (end.producer_epoch, end.marker.coordinator_epoch);
-        let known = self.known(end.producer_id);
+        let cached = self.get(end.producer_id);
         // With KIP-890 each transaction has its own epoch, so a late duplicate marker must not end the next
         // transaction.
         let is_late = end.version.has_epoch_per_transaction()
             && producer < i16::MAX
-            && known.is_some_and(|known| known.is_open && known.producer == producer);
+            && cached.is_some_and(|cached| cached.is_open && cached.producer == producer);
         if is_late {
             return Err(ErrorCode::InvalidProducerEpoch);
         }
-        let last = known.filter(|known| known.coordinator == coordinator);
-        let last = last.and_then(|known| known.attempt);
+        let last = cached.filter(|cached| cached.coordinator == coordinator);
+        let last = last.and_then(|cached| cached.attempt);
         let attempt = end.fence.map(|fence| fence.attempt);
         if attempt.is_some() && attempt <= last {
             return Err(ErrorCode::DuplicateSequenceNumber);
         }
-        let epochs = Epochs { producer, coordinator, attempt: attempt.or(last), is_open: false };
+        let epochs =
+            ProducerEpochs { producer, coordinator, attempt: attempt.or(last), is_open: false };
         self.admit(end.producer_id, epochs)
     }
 
-    fn admit(&mut self, producer_id: i64, epochs: Epochs) -> Result<(), ErrorCode> {
-        if let Some(known) = self.known(producer_id) {
-            if epochs.producer < known.producer {
+    fn admit(&mut self, producer_id: i64, epochs: ProducerEpochs) -> Result<(), ErrorCode> {
+        if let Some(cached) = self.get(producer_id) {
+            if epochs.producer < cached.producer {
                 return Err(ErrorCode::InvalidProducerEpoch);
             }
-            if epochs.coordinator < known.coordinator {
+            if epochs.coordinator < cached.coordinator {
                 return Err(ErrorCode::TransactionCoordinatorFenced);
             }
         }
-        if self.recent.len() >= REMEMBERED {
+        if self.recent.len() >= CACHE_SIZE {
             self.older = std::mem::take(&mut self.recent);
         }
         self.recent.insert(producer_id, epochs);
         Ok(())
     }
 
-    fn known(&self, producer_id: i64) -> Option<Epochs> {
+    fn get(&self, producer_id: i64) -> Option<ProducerEpochs> {
         self.recent.get(&producer_id).or_else(|| self.older.get(&producer_id)).copied()
     }
 }

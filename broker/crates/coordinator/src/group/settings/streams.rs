@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use broker_config::value::split_list;
 use protocol_codec::StrBytes;
 
-use super::{own, own_text};
+use super::{group_config, group_config_text};
 use crate::group::context::Context;
 
 /// Kafka's defaults for warm-up tasks. Members receive them, although the assignor creates no such tasks.
@@ -24,37 +24,38 @@ const ASSIGNED_RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
 
 pub(in crate::group) fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
     let config = &ctx.config.streams;
-    let own = own(ctx, group_id, SESSION_TIMEOUT);
+    let value = group_config(ctx, group_id, SESSION_TIMEOUT);
     // The broker's bounds may have changed since the group config was set.
-    own.map_or(config.session_timeout_ms, |ms| {
+    value.map_or(config.session_timeout_ms, |ms| {
         ms.min(config.session_timeout_ms_max).max(config.session_timeout_ms_min)
     })
 }
 
 pub(in crate::group) fn heartbeat_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
     let config = &ctx.config.streams;
-    let own = own(ctx, group_id, HEARTBEAT_INTERVAL);
-    own.map_or(config.heartbeat_ms, |ms| {
+    let value = group_config(ctx, group_id, HEARTBEAT_INTERVAL);
+    value.map_or(config.heartbeat_ms, |ms| {
         ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min)
     })
 }
 
 pub(in crate::group) fn standby_replicas(ctx: &Context<'_>, group_id: &StrBytes) -> usize {
     let config = &ctx.config.streams;
-    let own = own(ctx, group_id, STANDBY_REPLICAS);
-    let replicas = own.map_or(config.standby_replicas, |own| own.min(config.standby_replicas_max));
+    let value = group_config(ctx, group_id, STANDBY_REPLICAS);
+    let replicas =
+        value.map_or(config.standby_replicas, |value| value.min(config.standby_replicas_max));
     usize::try_from(replicas).unwrap_or(0)
 }
 
 /// Returns how long the first assignment of an empty group is delayed.
 pub(in crate::group) fn initial_rebalance_delay_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
-    own(ctx, group_id, INITIAL_REBALANCE_DELAY)
+    group_config(ctx, group_id, INITIAL_REBALANCE_DELAY)
         .unwrap_or(ctx.config.streams.initial_rebalance_delay_ms)
 }
 
 /// Returns the keys of the client tags that every member of the group is expected to send.
 pub(in crate::group) fn rack_aware_tags(ctx: &Context<'_>, group_id: &StrBytes) -> Vec<String> {
-    own_text(ctx, group_id, RACK_AWARE_TAGS)
+    group_config_text(ctx, group_id, RACK_AWARE_TAGS)
         .map_or_else(|| ctx.config.streams.rack_aware_tags.clone(), |tags| split_list(&tags))
 }
 

@@ -6,34 +6,34 @@ use protocol_codec::messages::share_group_describe::DescribedGroup;
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
-use super::group::States;
-use super::heartbeat::{Beat, check, refusal};
-use super::states::{Begun, Deletion, StatesError};
+use super::group::StatePartitions;
+use super::heartbeat::{ShareHeartbeat, check, error_response};
+use super::states::{Deletion, InitializedPartition, StatesError};
 use crate::group::GroupCoordinator;
-use crate::group::api::unexpected;
-use crate::group::event::{Answer, Client, Event};
+use crate::group::api::reply_error;
+use crate::group::event::{ClientInfo, Event, GroupResponse};
+use crate::runtime::await_reply;
 use crate::runtime::owned::owned_str;
-use crate::runtime::parked;
 
 impl GroupCoordinator {
     /// Handles ShareGroupHeartbeat.
-    pub async fn share_group_heartbeat(&self, client: Client, request: Request) -> Response {
+    pub async fn share_group_heartbeat(&self, client: ClientInfo, request: Request) -> Response {
         if let Err(refused) = check(&request) {
-            return refusal(&refused);
+            return error_response(&refused);
         }
         let (group_id, member_id) = (owned_str(&request.group_id), owned_str(&request.member_id));
-        let beat = Box::new(Beat { request, client });
+        let beat = Box::new(ShareHeartbeat { request, client });
         let event = |token| Event::ShareHeartbeat(token, beat);
-        match self.beat(group_id, member_id, event).await {
-            Ok(Answer::ShareHeartbeat(response)) => response,
-            other => refusal(&unexpected(other).into()),
+        match self.submit_heartbeat(group_id, member_id, event).await {
+            Ok(GroupResponse::ShareHeartbeat(response)) => response,
+            other => error_response(&reply_error(other).into()),
         }
     }
 
     /// Describes share groups, in the order of the request.
     pub async fn describe_share_groups(&self, group_ids: Vec<StrBytes>) -> Vec<DescribedGroup> {
-        let described = |answer| match answer {
-            Answer::DescribeShares(groups) => Some(groups),
+        let described = |response| match response {
+            GroupResponse::DescribeShares(groups) => Some(groups),
             _ => None,
         };
         self.describe_each(group_ids, Event::DescribeShares, described).await
@@ -47,60 +47,62 @@ impl GroupCoordinator {
         &self,
         group_id: &StrBytes,
         is_change: bool,
-    ) -> Result<(i32, States), StatesError> {
+    ) -> Result<(i32, StatePartitions), StatesError> {
         let group = owned_str(group_id);
         let event = |token| Event::ShareStates { token, group_id: group, is_change };
-        states(parked(self.ask(group_id, event)).await)
+        states(await_reply(self.submit_read(group_id, event)).await)
     }
 
     /// Records the deletion of a share group's state for `topics`.
     ///
     /// # Errors
     /// The share group does not exist, or its coordinator is unavailable.
-    pub async fn forget_shares(
+    pub async fn delete_shares(
         &self,
         group_id: &StrBytes,
         topics: Vec<Uuid>,
         deletion: Deletion,
-    ) -> Result<(i32, States), StatesError> {
+    ) -> Result<(i32, StatePartitions), StatesError> {
         let group = owned_str(group_id);
-        let event = |token| Event::ForgetShares(token, group, topics, deletion);
-        states(parked(self.submit(group_id, event)).await)
+        let event = |token| Event::DeleteShares(token, group, topics, deletion);
+        states(await_reply(self.submit(group_id, event)).await)
     }
 
     /// Bumps a share group's epoch before an offset reset and returns the new epoch.
     ///
     /// # Errors
     /// The group is invalid, not empty or over the memory limit, or its coordinator is unavailable.
-    pub async fn raise_share_epoch(
+    pub async fn bump_share_epoch(
         &self,
         group_id: &StrBytes,
         partitions: BTreeSet<(Uuid, i32)>,
     ) -> Result<i32, StatesError> {
         let group = owned_str(group_id);
-        let event = |token| Event::RaiseShareEpoch(token, group, partitions);
-        let raised = states(parked(self.submit(group_id, event)).await);
-        raised.map(|(epoch, _)| epoch)
+        let event = |token| Event::BumpShareEpoch(token, group, partitions);
+        let bumped = states(await_reply(self.submit(group_id, event)).await);
+        bumped.map(|(epoch, _)| epoch)
     }
 
     /// Marks partitions as initialized after an offset reset.
     ///
     /// # Errors
     /// The ID is not that of a share group, or its coordinator is unavailable.
-    pub async fn begin_shares(
+    pub async fn initialize_shares(
         &self,
         group_id: &StrBytes,
-        places: Vec<Begun>,
-    ) -> Result<(i32, States), StatesError> {
+        partitions: Vec<InitializedPartition>,
+    ) -> Result<(i32, StatePartitions), StatesError> {
         let group = owned_str(group_id);
-        let event = |token| Event::BeginShares(token, group, places);
-        states(parked(self.submit(group_id, event)).await)
+        let event = |token| Event::InitializeShares(token, group, partitions);
+        states(await_reply(self.submit(group_id, event)).await)
     }
 }
 
-fn states(answer: Result<Answer, ErrorCode>) -> Result<(i32, States), StatesError> {
-    match answer {
-        Ok(Answer::ShareStates(states)) => states,
-        other => Err(unexpected(other).into()),
+fn states(
+    response: Result<GroupResponse, ErrorCode>,
+) -> Result<(i32, StatePartitions), StatesError> {
+    match response {
+        Ok(GroupResponse::ShareStates(states)) => states,
+        other => Err(reply_error(other).into()),
     }
 }

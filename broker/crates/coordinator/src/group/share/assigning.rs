@@ -8,23 +8,23 @@ use protocol_codec::messages::share_group_heartbeat::{Assignment, Response, Topi
 use protocol_codec::{StrBytes, Uuid};
 use tracing::info;
 
-use super::group::{ShareGroup, Waiting};
-use super::heartbeat::refusal;
+use super::group::{PendingRequest, ShareGroup};
+use super::heartbeat::error_response;
 use super::record;
 use crate::group::assignor;
 use crate::group::context::Context;
-use crate::group::event::Answer;
+use crate::group::event::GroupResponse;
 use crate::group::metrics::GroupEvent;
-use crate::group::modern::assigning::ask;
-use crate::group::modern::progress::Held;
+use crate::group::modern::assigning::schedule_assignment;
+use crate::group::modern::progress::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
-use crate::group::order::Question;
+use crate::group::order::TaskSpec;
 use crate::group::settings;
 use crate::runtime::Token;
 
 /// Bumps the group epoch, which triggers a new target assignment.
-pub(crate) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ShareGroup) {
+pub(crate) fn bump_epoch(ctx: &mut Context<'_>, group: &mut ShareGroup) {
     let hash = group.hash_of(ctx.image);
     let record = record::epoch(&group.id, group.epochs.next(), hash);
     group.write(ctx, record);
@@ -35,57 +35,58 @@ pub(crate) fn raise_epoch(ctx: &mut Context<'_>, group: &mut ShareGroup) {
 
 /// Bumps the epoch if the subscribed topics changed, and schedules any outstanding background task.
 pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut ShareGroup) {
-    if !group.members.is_empty() && group.hash_of(ctx.image) != group.own.metadata_hash {
+    if !group.members.is_empty() && group.hash_of(ctx.image) != group.specific.metadata_hash {
         info!("[GroupId {}] The share group's subscribed topics changed", group.id);
-        raise_epoch(ctx, group);
+        bump_epoch(ctx, group);
     }
-    ask(ctx, group);
+    schedule_assignment(ctx, group);
 }
 
 /// Returns the task that runs the assignor.
-pub(super) fn question(ctx: &Context<'_>, group: &ShareGroup) -> Question {
+pub(super) fn assignment_task(ctx: &Context<'_>, group: &ShareGroup) -> TaskSpec {
     let mut shared: BTreeMap<&BTreeSet<StrBytes>, Arc<BTreeSet<Uuid>>> = BTreeMap::new();
     let members = group.members.iter().map(|(member_id, member)| {
-        let ids =
-            || Arc::new(topics::existing(ctx.image, &*member.said.topics).map(|t| t.id).collect());
-        let topics = Arc::clone(shared.entry(&member.said.topics).or_insert_with(ids));
-        let rack = member.said.rack_id.clone();
+        let ids = || {
+            Arc::new(topics::existing(ctx.image, &*member.metadata.topics).map(|t| t.id).collect())
+        };
+        let topics = Arc::clone(shared.entry(&member.metadata.topics).or_insert_with(ids));
+        let rack = member.metadata.rack_id.clone();
         let assigned = group.target(member_id);
-        (member_id.clone(), assignor::Member { instance_id: None, rack, topics, assigned })
+        (member_id.clone(), assignor::MemberSpec { instance_id: None, rack, topics, assigned })
     });
     let members = members.collect();
     let mut topics = topics::for_assignor(ctx.image, group.topics(), false);
     for (topic_id, topic) in &mut topics {
         // Withhold the partitions whose share state is not initialized yet.
-        let begun = group.own.states.begun.get(topic_id);
-        let is_begun =
-            |partition: &i32| begun.is_some_and(|one| one.partitions.contains(partition));
-        topic.withheld = (0..topic.partition_count).filter(|one| !is_begun(one)).collect();
+        let initialized = group.specific.states.initialized.get(topic_id);
+        let is_initialized =
+            |partition: &i32| initialized.is_some_and(|item| item.partitions.contains(partition));
+        topic.withheld = (0..topic.partition_count).filter(|item| !is_initialized(item)).collect();
     }
-    Question::Partitions(Assignor::Simple, Box::new(assignor::Group { members, topics }))
+    TaskSpec::Partitions(Assignor::Simple, Box::new(assignor::GroupSpec { members, topics }))
 }
 
 /// Responds to a member with its epoch and assignment.
-pub(super) fn answer(
+pub(super) fn respond(
     ctx: &mut Context<'_>,
     group: &ShareGroup,
     member_id: &StrBytes,
-    waiting: &Waiting,
+    pending: &PendingRequest,
     has_changed: bool,
 ) {
     let Some(member) = group.members.get(member_id) else { return };
-    let is_told = has_changed || waiting.asks.wants_assignment;
+    let sends_assignment = has_changed || pending.kind.wants_assignment;
     let response = Response {
         member_id: Some(member_id.clone()),
-        member_epoch: member.progress.epochs.current,
+        member_epoch: member.assignment.epochs.current,
         heartbeat_interval_ms: settings::share_heartbeat_interval_ms(ctx, &group.id),
-        assignment: is_told.then(|| told(&member.progress.assigned)),
+        assignment: sends_assignment.then(|| assignment(&member.assignment.assigned)),
         ..Response::default()
     };
-    ctx.out.reply(waiting.token, Answer::ShareHeartbeat(response));
+    ctx.out.reply(pending.token, GroupResponse::ShareHeartbeat(response));
 }
 
-fn told(assigned: &Held<Uuid>) -> Assignment {
+fn assignment(assigned: &PartitionEpochs<Uuid>) -> Assignment {
     let topics = assigned.iter().map(|(topic_id, partitions)| TopicPartitions {
         topic_id: *topic_id,
         partitions: partitions.keys().copied().collect(),
@@ -94,6 +95,6 @@ fn told(assigned: &Held<Uuid>) -> Assignment {
 }
 
 /// Fails a heartbeat.
-pub(crate) fn refuse(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
-    ctx.out.reply(token, Answer::ShareHeartbeat(refusal(refused)));
+pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
+    ctx.out.reply(token, GroupResponse::ShareHeartbeat(error_response(refused)));
 }

@@ -19,12 +19,12 @@ impl ShareGroup {
     pub(crate) fn describe(&self, image: &MetadataImage) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| Member {
             member_id: id.clone(),
-            rack_id: member.said.rack_id.clone(),
-            member_epoch: member.progress.epochs.current,
-            client_id: member.said.client_id.clone(),
-            client_host: member.said.client_host.clone(),
-            subscribed_topic_names: member.said.topics.iter().cloned().collect(),
-            assignment: assignment(&progress::parts(&member.progress.assigned), image),
+            rack_id: member.metadata.rack_id.clone(),
+            member_epoch: member.assignment.epochs.current,
+            client_id: member.metadata.client_id.clone(),
+            client_host: member.metadata.client_host.clone(),
+            subscribed_topic_names: member.metadata.topics.iter().cloned().collect(),
+            assignment: assignment(&progress::without_epochs(&member.assignment.assigned), image),
         });
         DescribedGroup {
             group_id: self.id.clone(),
@@ -43,14 +43,15 @@ impl ShareGroup {
         image: &MetadataImage,
     ) -> describe_groups::DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let said = &member.said;
-            let assigned = assignment(&progress::parts(&member.progress.assigned), image);
+            let metadata = &member.metadata;
+            let assigned =
+                assignment(&progress::without_epochs(&member.assignment.assigned), image);
             let assigned = assigned.topic_partitions.into_iter().map(|topic| TopicPartition {
                 topic: topic.topic_name,
                 partitions: topic.partitions,
             });
-            let topics = said.topics.iter().cloned().collect();
-            let client = (&said.client_id, &said.client_host);
+            let topics = metadata.topics.iter().cloned().collect();
+            let client = (&metadata.client_id, &metadata.client_host);
             classic_member(id, client, topics, assigned.collect())
         });
         describe_groups::DescribedGroup {

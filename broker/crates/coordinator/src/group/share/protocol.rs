@@ -5,21 +5,23 @@ use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{Asks, Live, Member, Said, Share, ShareGroup, Waiting};
+use super::group::{
+    Member, PendingRequest, RequestKind, Share, ShareGroup, ShareLiveState, ShareMemberMetadata,
+};
 use super::{assigning, replay, states};
 use crate::group::GroupConfig;
 use crate::group::context::Context;
-use crate::group::modern::protocol::{Protocol, Solved};
+use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::refusal::Refusal;
-use crate::group::modern::state::State;
-use crate::group::order::{Question, Solution};
+use crate::group::modern::state::ModernGroupState;
+use crate::group::order::{TaskResult, TaskSpec};
 use crate::group::settings;
 
 impl Protocol for Share {
     const NAME: &'static str = "share";
 
-    type Live = Live;
-    type Asks = Asks;
+    type LiveState = ShareLiveState;
+    type RequestKind = RequestKind;
 
     fn max_size(config: &GroupConfig) -> usize {
         config.share.max_size
@@ -34,11 +36,11 @@ impl Protocol for Share {
     }
 
     /// Share group members never have to revoke partitions.
-    fn rebalance_timeout_ms(_: &Said) -> i32 {
+    fn rebalance_timeout_ms(_: &ShareMemberMetadata) -> i32 {
         0
     }
 
-    fn instance_id(_: &Said) -> Option<&StrBytes> {
+    fn instance_id(_: &ShareMemberMetadata) -> Option<&StrBytes> {
         None
     }
 
@@ -55,7 +57,7 @@ impl Protocol for Share {
     }
 
     /// Share groups commit no offsets.
-    fn reads_since(
+    fn assigned_epoch(
         _: &ShareGroup,
         _: &Member,
         _: &OffsetCommitRequestTopic,
@@ -64,56 +66,56 @@ impl Protocol for Share {
         None
     }
 
-    fn shrink(ctx: &mut Context<'_>, group: &mut ShareGroup) {
-        assigning::raise_epoch(ctx, group);
+    fn on_members_removed(ctx: &mut Context<'_>, group: &mut ShareGroup) {
+        assigning::bump_epoch(ctx, group);
     }
 
     /// Initializes new partitions at the share coordinator, at most once per group epoch.
-    fn question_before(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Question> {
+    fn prerequisite_task(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<TaskSpec> {
         let epoch = Some(group.epochs.group);
-        let has_to_begin = group.epochs.lacks_assignment() && !group.members.is_empty();
-        if !has_to_begin || group.live.own.told == epoch {
+        let needs_assignment = group.epochs.lacks_assignment() && !group.members.is_empty();
+        if !needs_assignment || group.live.specific.initialize_epoch == epoch {
             return None;
         }
-        group.live.own.told = epoch;
-        states::begin(ctx, group).map(Question::Errand)
+        group.live.specific.initialize_epoch = epoch;
+        states::start_initializing(ctx, group).map(TaskSpec::ShareState)
     }
 
-    fn question(ctx: &Context<'_>, group: &ShareGroup) -> Question {
-        assigning::question(ctx, group)
+    fn assignment_task(ctx: &Context<'_>, group: &ShareGroup) -> TaskSpec {
+        assigning::assignment_task(ctx, group)
     }
 
-    fn solved(
+    fn on_task_result(
         ctx: &mut Context<'_>,
         group: &mut ShareGroup,
-        solution: Option<Solution>,
-    ) -> Solved<Uuid> {
-        match solution {
-            Some(Solution::Partitions(assignment)) => Solved::Assignment(assignment),
-            Some(Solution::Begun(places)) => {
-                states::begun(ctx, group, &places);
-                Solved::Before
+        result: Option<TaskResult>,
+    ) -> TaskOutcome<Uuid> {
+        match result {
+            Some(TaskResult::Partitions(assignment)) => TaskOutcome::Assignment(assignment),
+            Some(TaskResult::Initialized(partitions)) => {
+                states::finish_initializing(ctx, group, &partitions);
+                TaskOutcome::PrerequisiteDone
             }
-            _ => Solved::NotNow,
+            _ => TaskOutcome::Unavailable,
         }
     }
 
-    fn answer(
+    fn respond(
         ctx: &mut Context<'_>,
         group: &mut ShareGroup,
         member_id: &StrBytes,
-        waiting: &Waiting,
+        pending: &PendingRequest,
         has_changed: bool,
     ) {
-        assigning::answer(ctx, group, member_id, waiting, has_changed);
+        assigning::respond(ctx, group, member_id, pending, has_changed);
     }
 
-    fn refuse(ctx: &mut Context<'_>, _: &StrBytes, waiting: &Waiting, refusal: &Refusal) {
-        assigning::refuse(ctx, waiting.token, refusal);
+    fn reject(ctx: &mut Context<'_>, _: &StrBytes, pending: &PendingRequest, refusal: &Refusal) {
+        assigning::reject(ctx, pending.token, refusal);
     }
 
     /// Kafka always reports a non-empty share group as `Stable`.
-    fn state(_: &ShareGroup) -> State {
-        State::Stable
+    fn state(_: &ShareGroup) -> ModernGroupState {
+        ModernGroupState::Stable
     }
 }

@@ -17,31 +17,35 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 };
 use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{Named, Said, Share, ShareGroup, States};
+use super::group::{NamedPartitions, Share, ShareGroup, ShareMemberMetadata, StatePartitions};
 use crate::group::assignor::Partitions;
-use crate::group::modern::progress::Progress;
+use crate::group::modern::progress::CurrentAssignment;
 use crate::group::modern::protocol::Records;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 
-fn record(key: Key, value: Option<Value>) -> Record {
-    Record::Modern { key, value }
+fn record(key: Key, value: Option<Value>) -> GroupRecord {
+    GroupRecord::Modern { key, value }
 }
 
 impl Records for Share {
-    type Place = Uuid;
-    type Said = Said;
+    type Resource = Uuid;
+    type MemberMetadata = ShareMemberMetadata;
 
-    fn member_record(group: &StrBytes, member_id: &StrBytes, said: &Said) -> Record {
+    fn member_record(
+        group: &StrBytes,
+        member_id: &StrBytes,
+        metadata: &ShareMemberMetadata,
+    ) -> GroupRecord {
         let value = ShareGroupMemberMetadataValue {
-            rack_id: said.rack_id.clone(),
-            client_id: said.client_id.clone(),
-            client_host: said.client_host.clone(),
-            subscribed_topic_names: said.topics.iter().cloned().collect(),
+            rack_id: metadata.rack_id.clone(),
+            client_id: metadata.client_id.clone(),
+            client_host: metadata.client_host.clone(),
+            subscribed_topic_names: metadata.topics.iter().cloned().collect(),
         };
         record(member_key(group, member_id), Some(Value::ShareGroupMemberMetadata(value)))
     }
 
-    fn target_record(group: &StrBytes, member_id: &StrBytes, target: &Partitions) -> Record {
+    fn target_record(group: &StrBytes, member_id: &StrBytes, target: &Partitions) -> GroupRecord {
         let topic_partitions = target.iter().map(|(topic_id, partitions)| TopicPartition {
             topic_id: *topic_id,
             partitions: partitions.iter().copied().collect(),
@@ -52,39 +56,39 @@ impl Records for Share {
         record(target_key(group, member_id), Some(value))
     }
 
-    fn progress_record(
+    fn current_record(
         group: &StrBytes,
         member_id: &StrBytes,
-        progress: &Progress<Uuid>,
-    ) -> Record {
-        let assigned = progress.assigned.iter().map(|(topic_id, partitions)| TopicPartitions {
+        current: &CurrentAssignment<Uuid>,
+    ) -> GroupRecord {
+        let assigned = current.assigned.iter().map(|(topic_id, partitions)| TopicPartitions {
             topic_id: *topic_id,
             partitions: partitions.keys().copied().collect(),
         });
         let value = ShareGroupCurrentMemberAssignmentValue {
-            member_epoch: progress.epochs.current,
-            previous_member_epoch: progress.epochs.previous,
-            state: progress.step as i8,
+            member_epoch: current.epochs.current,
+            previous_member_epoch: current.epochs.previous,
+            state: current.state as i8,
             assigned_partitions: assigned.collect(),
         };
         let value = Value::ShareGroupCurrentMemberAssignment(value);
-        record(progress_key(group, member_id), Some(value))
+        record(current_key(group, member_id), Some(value))
     }
 
-    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> Record {
+    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> GroupRecord {
         let assignment_timestamp = at_ms;
         let value =
             ShareGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp };
         record(assignment_key(group), Some(Value::ShareGroupTargetAssignmentMetadata(value)))
     }
 
-    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [Record; 3] {
-        [progress_key, target_key, member_key].map(|key| record(key(group, member_id), None))
+    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [GroupRecord; 3] {
+        [current_key, target_key, member_key].map(|key| record(key(group, member_id), None))
     }
 }
 
 /// Builds the group metadata record with the group epoch and the metadata hash.
-pub(super) fn epoch(group: &StrBytes, epoch: i32, metadata_hash: i64) -> Record {
+pub(super) fn epoch(group: &StrBytes, epoch: i32, metadata_hash: i64) -> GroupRecord {
     let key = ShareGroupMetadataKey { group_id: group.clone() };
     let value = ShareGroupMetadataValue { epoch, metadata_hash };
     record(Key::ShareGroupMetadata(key), Some(Value::ShareGroupMetadata(value)))
@@ -108,7 +112,7 @@ fn assignment_key(group: &StrBytes) -> Key {
     Key::ShareGroupTargetAssignmentMetadata(key)
 }
 
-fn progress_key(group: &StrBytes, member_id: &StrBytes) -> Key {
+fn current_key(group: &StrBytes, member_id: &StrBytes) -> Key {
     let (group_id, member_id) = (group.clone(), member_id.clone());
     let key = ShareGroupCurrentMemberAssignmentKey { group_id, member_id };
     Key::ShareGroupCurrentMemberAssignment(key)
@@ -120,8 +124,8 @@ fn states_key(group: &StrBytes) -> Key {
 }
 
 /// Builds the record of the partitions that have state at the share coordinator.
-pub(super) fn states(group: &StrBytes, states: &States) -> Record {
-    let infos = |topics: &BTreeMap<Uuid, Named>| {
+pub(super) fn states(group: &StrBytes, states: &StatePartitions) -> GroupRecord {
+    let infos = |topics: &BTreeMap<Uuid, NamedPartitions>| {
         let infos = topics.iter().map(|(topic_id, named)| TopicPartitionsInfo {
             topic_id: *topic_id,
             topic_name: named.name.clone(),
@@ -129,23 +133,23 @@ pub(super) fn states(group: &StrBytes, states: &States) -> Record {
         });
         infos.collect()
     };
-    let ending = states
-        .ending
+    let deleting = states
+        .deleting
         .iter()
         .map(|(topic_id, name)| TopicInfo { topic_id: *topic_id, topic_name: name.clone() });
     let value = ShareGroupStatePartitionMetadataValue {
-        initializing_topics: infos(&states.beginning),
-        initialized_topics: infos(&states.begun),
-        deleting_topics: ending.collect(),
+        initializing_topics: infos(&states.initializing),
+        initialized_topics: infos(&states.initialized),
+        deleting_topics: deleting.collect(),
     };
     record(states_key(group), Some(Value::ShareGroupStatePartitionMetadata(value)))
 }
 
 /// Returns the tombstones that delete a group.
-pub(crate) fn tombstones(group: &ShareGroup) -> Vec<Record> {
+pub(crate) fn tombstones(group: &ShareGroup) -> Vec<GroupRecord> {
     let id = &group.id;
     let members = group.members.keys().flat_map(|member| Share::member_tombstones(id, member));
-    let mut records: Vec<Record> = members.collect();
+    let mut records: Vec<GroupRecord> = members.collect();
     records.extend([states_key(id), assignment_key(id)].map(|key| record(key, None)));
     let key = ShareGroupMetadataKey { group_id: id.clone() };
     records.push(record(Key::ShareGroupMetadata(key), None));

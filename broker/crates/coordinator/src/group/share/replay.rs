@@ -10,8 +10,8 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 };
 use protocol_codec::{StrBytes, Uuid};
 
-use super::group::{Named, Said, ShareGroup, States};
-use crate::group::modern::progress::{Held, Progress};
+use super::group::{NamedPartitions, ShareGroup, ShareMemberMetadata, StatePartitions};
+use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::owned_str;
 
@@ -33,20 +33,20 @@ impl ShareGroup {
         match (key, value) {
             (Key::ShareGroupMetadata(_), Some(Value::ShareGroupMetadata(value))) => {
                 self.epochs.group = value.epoch;
-                self.own.metadata_hash = value.metadata_hash;
+                self.specific.metadata_hash = value.metadata_hash;
             }
             (Key::ShareGroupStatePartitionMetadata(_), value) => {
-                self.own.states = match value {
+                self.specific.states = match value {
                     Some(Value::ShareGroupStatePartitionMetadata(value)) => states_of(value),
-                    _ => States::default(),
+                    _ => StatePartitions::default(),
                 };
             }
             (Key::ShareGroupMemberMetadata(key), value) => {
-                let said = match value {
-                    Some(Value::ShareGroupMemberMetadata(value)) => Some(self.said_of(value)),
+                let metadata = match value {
+                    Some(Value::ShareGroupMemberMetadata(value)) => Some(self.metadata_of(value)),
                     _ => None,
                 };
-                self.set_said(&key.member_id, said);
+                self.set_metadata(&key.member_id, metadata);
             }
             (
                 Key::ShareGroupTargetAssignmentMetadata(_),
@@ -56,61 +56,64 @@ impl ShareGroup {
                 let target = match value {
                     Some(Value::ShareGroupTargetAssignmentMember(value)) => {
                         let topics = value.topic_partitions.iter();
-                        Some(topics.map(|one| (one.topic_id, set(&one.partitions))).collect())
+                        Some(topics.map(|topic| (topic.topic_id, set(&topic.partitions))).collect())
                     }
                     _ => None,
                 };
                 self.set_target(&key.member_id, target);
             }
             (Key::ShareGroupCurrentMemberAssignment(key), value) => {
-                let progress = match value {
+                let current = match value {
                     Some(Value::ShareGroupCurrentMemberAssignment(value)) => {
-                        Some(progress_of(value))
+                        Some(current_assignment_of(value))
                     }
                     _ => None,
                 };
-                self.set_progress(&key.member_id, progress);
+                self.set_current(&key.member_id, current);
             }
             // The state machine handles the group's own tombstones by removing it.
             _ => {}
         }
     }
 
-    fn said_of(&self, value: &ShareGroupMemberMetadataValue) -> Said {
+    fn metadata_of(&self, value: &ShareGroupMemberMetadataValue) -> ShareMemberMetadata {
         let topics: BTreeSet<_> = value.subscribed_topic_names.iter().map(owned_str).collect();
         // Share the topic set with another member if it is equal, as it is in most groups.
-        let known = self.members.values().next().map(|member| &member.said.topics);
-        let known = known.filter(|known| ***known == topics).cloned();
-        Said {
+        let shared = self.members.values().next().map(|member| &member.metadata.topics);
+        let shared = shared.filter(|shared| ***shared == topics).cloned();
+        ShareMemberMetadata {
             rack_id: value.rack_id.as_ref().map(owned_str),
             client_id: owned_str(&value.client_id),
             client_host: owned_str(&value.client_host),
-            topics: known.unwrap_or_else(|| Arc::new(topics)),
+            topics: shared.unwrap_or_else(|| Arc::new(topics)),
         }
     }
 }
 
-fn progress_of(value: &ShareGroupCurrentMemberAssignmentValue) -> Progress<Uuid> {
+fn current_assignment_of(
+    value: &ShareGroupCurrentMemberAssignmentValue,
+) -> CurrentAssignment<Uuid> {
     let epoch = value.member_epoch;
     let assigned = value.assigned_partitions.iter();
-    let assigned = assigned.map(|one| (one.topic_id, with_epochs(&one.partitions, None, epoch)));
+    let assigned =
+        assigned.map(|topic| (topic.topic_id, with_epochs(&topic.partitions, None, epoch)));
     let epochs = (epoch, value.previous_member_epoch);
-    replay::progress(epochs, value.state, assigned.collect(), Held::new())
+    replay::current_assignment(epochs, value.state, assigned.collect(), PartitionEpochs::new())
 }
 
-fn states_of(value: &ShareGroupStatePartitionMetadataValue) -> States {
-    let named = |infos: &[TopicPartitionsInfo]| -> BTreeMap<Uuid, Named> {
+fn states_of(value: &ShareGroupStatePartitionMetadataValue) -> StatePartitions {
+    let named = |infos: &[TopicPartitionsInfo]| -> BTreeMap<Uuid, NamedPartitions> {
         let named = infos.iter().map(|info| {
             let name = owned_str(&info.topic_name);
-            (info.topic_id, Named { name, partitions: set(&info.partitions) })
+            (info.topic_id, NamedPartitions { name, partitions: set(&info.partitions) })
         });
         named.collect()
     };
-    let ending = value.deleting_topics.iter();
-    States {
-        beginning: named(&value.initializing_topics),
-        begun: named(&value.initialized_topics),
-        ending: ending.map(|info| (info.topic_id, owned_str(&info.topic_name))).collect(),
+    let deleting = value.deleting_topics.iter();
+    StatePartitions {
+        initializing: named(&value.initializing_topics),
+        initialized: named(&value.initialized_topics),
+        deleting: deleting.map(|info| (info.topic_id, owned_str(&info.topic_name))).collect(),
     }
 }
 

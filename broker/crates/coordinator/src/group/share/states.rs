@@ -8,23 +8,23 @@ use std::collections::BTreeSet;
 
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
-use super::group::{Named, ShareGroup, States};
+use super::group::{NamedPartitions, ShareGroup, StatePartitions};
 use super::record;
 use crate::group::context::Context;
 use crate::group::modern::topics;
 use crate::group::size;
-use crate::share::coordinator::event::Question;
+use crate::share::coordinator::event::StateRequest;
 use crate::share::state::NO_OFFSET;
 
 /// The requests to send to the share coordinators, by topic ID and partition.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Errand {
-    pub partitions: Vec<(Uuid, i32, Question)>,
+pub struct ShareStateUpdate {
+    pub partitions: Vec<(Uuid, i32, StateRequest)>,
 }
 
 /// A partition that an offset reset has initialized.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Begun {
+pub struct InitializedPartition {
     pub topic_id: Uuid,
     pub name: StrBytes,
     pub partition: i32,
@@ -64,61 +64,73 @@ impl From<StatesError> for ErrorCode {
 }
 
 /// Marks the uninitialized subscribed partitions as initializing and returns their requests.
-pub(super) fn begin(ctx: &mut Context<'_>, group: &mut ShareGroup) -> Option<Errand> {
-    let mut states = group.own.states.clone();
-    states.begun.retain(|topic_id, _| ctx.image.topics.by_id(topic_id).is_some());
+pub(super) fn start_initializing(
+    ctx: &mut Context<'_>,
+    group: &mut ShareGroup,
+) -> Option<ShareStateUpdate> {
+    let mut states = group.specific.states.clone();
+    states.initialized.retain(|topic_id, _| ctx.image.topics.by_id(topic_id).is_some());
     // The share coordinator may know of these even if no member subscribes to them, so they stay charged to the group.
-    states.beginning.retain(|topic_id, _| ctx.image.topics.by_id(topic_id).is_some());
+    states.initializing.retain(|topic_id, _| ctx.image.topics.by_id(topic_id).is_some());
     let mut partitions = Vec::new();
     let mut is_over_limit = false;
     for topic in topics::existing(ctx.image, group.topics()) {
-        let begun = states.begun.get(&topic.id).map(|named| &named.partitions);
-        let start_offset = if begun.is_some() { 0 } else { NO_OFFSET };
-        let is_new = |partition: &i32| begun.is_none_or(|begun| !begun.contains(partition));
+        let initialized = states.initialized.get(&topic.id).map(|named| &named.partitions);
+        let start_offset = if initialized.is_some() { 0 } else { NO_OFFSET };
+        let is_new = |partition: &i32| {
+            initialized.is_none_or(|initialized| !initialized.contains(partition))
+        };
         let new: Vec<i32> = (0..topic.partition_count()).filter(is_new).collect();
         if new.is_empty() {
-            states.beginning.remove(&topic.id);
+            states.initializing.remove(&topic.id);
             continue;
         }
-        let added = new.iter().filter(|one| !group.own.states.contains(topic.id, **one)).count();
+        let added =
+            new.iter().filter(|index| !group.specific.states.contains(topic.id, **index)).count();
         if ctx.charges.admit(&group.id, size::share_partitions(&group.id, added)).is_err() {
             is_over_limit = true;
             continue;
         }
         let state_epoch = group.epochs.group;
-        let question = Question::Initialize { state_epoch, start_offset };
-        partitions.extend(new.iter().map(|partition| (topic.id, *partition, question.clone())));
+        let request = StateRequest::Initialize { state_epoch, start_offset };
+        partitions.extend(new.iter().map(|partition| (topic.id, *partition, request.clone())));
         let name = StrBytes::from(&*topic.name);
-        states.ending.remove(&topic.id);
-        states.beginning.insert(topic.id, Named { name, partitions: new.into_iter().collect() });
+        states.deleting.remove(&topic.id);
+        states
+            .initializing
+            .insert(topic.id, NamedPartitions { name, partitions: new.into_iter().collect() });
     }
-    group.live.own.is_over_limit = is_over_limit;
+    group.live.specific.is_over_limit = is_over_limit;
     write(ctx, group, states);
-    (!partitions.is_empty()).then_some(Errand { partitions })
+    (!partitions.is_empty()).then_some(ShareStateUpdate { partitions })
 }
 
 /// Marks partitions as initialized after their share coordinators have confirmed it.
-pub(super) fn begun(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[(Uuid, i32)]) {
-    let mut states = group.own.states.clone();
-    for (topic_id, partition) in places {
-        let Some(named) = states.beginning.get_mut(topic_id) else { continue };
+pub(super) fn finish_initializing(
+    ctx: &mut Context<'_>,
+    group: &mut ShareGroup,
+    partitions: &[(Uuid, i32)],
+) {
+    let mut states = group.specific.states.clone();
+    for (topic_id, partition) in partitions {
+        let Some(named) = states.initializing.get_mut(topic_id) else { continue };
         if named.partitions.remove(partition) {
             let name = named.name.clone();
-            let begun = states.begun.entry(*topic_id).or_default();
-            begun.name = name;
-            begun.partitions.insert(*partition);
+            let initialized = states.initialized.entry(*topic_id).or_default();
+            initialized.name = name;
+            initialized.partitions.insert(*partition);
         }
     }
     // Initialize a topic as a whole. A missing partition would count as added later and start at offset 0.
-    for (topic_id, all) in &group.own.states.beginning {
-        let is_part =
-            states.beginning.get(topic_id).is_some_and(|left| !left.partitions.is_empty());
-        if is_part && !group.own.states.begun.contains_key(topic_id) {
-            states.begun.remove(topic_id);
-            states.beginning.insert(*topic_id, all.clone());
+    for (topic_id, all) in &group.specific.states.initializing {
+        let is_partial =
+            states.initializing.get(topic_id).is_some_and(|left| !left.partitions.is_empty());
+        if is_partial && !group.specific.states.initialized.contains_key(topic_id) {
+            states.initialized.remove(topic_id);
+            states.initializing.insert(*topic_id, all.clone());
         }
     }
-    states.beginning.retain(|_, named| !named.partitions.is_empty());
+    states.initializing.retain(|_, named| !named.partitions.is_empty());
     write(ctx, group, states);
 }
 
@@ -129,54 +141,63 @@ pub(in crate::group) fn prepare(
     group: &mut ShareGroup,
     partitions: &BTreeSet<(Uuid, i32)>,
 ) {
-    let mut states = group.own.states.clone();
+    let mut states = group.specific.states.clone();
     for &(topic_id, partition) in partitions {
         if let Some(topic) = ctx.image.topics.by_id(&topic_id)
             && !states.contains(topic_id, partition)
         {
-            let new = || Named { name: StrBytes::from(&*topic.name), partitions: BTreeSet::new() };
-            states.beginning.entry(topic_id).or_insert_with(new).partitions.insert(partition);
+            let new = || NamedPartitions {
+                name: StrBytes::from(&*topic.name),
+                partitions: BTreeSet::new(),
+            };
+            states.initializing.entry(topic_id).or_insert_with(new).partitions.insert(partition);
         }
     }
     write(ctx, group, states);
 }
 
 /// Marks partitions as initialized after an offset reset.
-pub(in crate::group) fn set(ctx: &mut Context<'_>, group: &mut ShareGroup, places: &[Begun]) {
-    let mut states = group.own.states.clone();
-    for Begun { topic_id, name, partition } in places {
-        states.ending.remove(topic_id);
-        if let Some(beginning) = states.beginning.get_mut(topic_id) {
-            beginning.partitions.remove(partition);
+pub(in crate::group) fn set_initialized(
+    ctx: &mut Context<'_>,
+    group: &mut ShareGroup,
+    partitions: &[InitializedPartition],
+) {
+    let mut states = group.specific.states.clone();
+    for InitializedPartition { topic_id, name, partition } in partitions {
+        states.deleting.remove(topic_id);
+        if let Some(initializing) = states.initializing.get_mut(topic_id) {
+            initializing.partitions.remove(partition);
         }
-        let begun = states.begun.entry(*topic_id).or_default();
-        begun.name = name.clone();
-        begun.partitions.insert(*partition);
+        let initialized = states.initialized.entry(*topic_id).or_default();
+        initialized.name = name.clone();
+        initialized.partitions.insert(*partition);
     }
-    states.beginning.retain(|_, named| !named.partitions.is_empty());
+    states.initializing.retain(|_, named| !named.partitions.is_empty());
     write(ctx, group, states);
 }
 
 /// Marks topics as deleting, or removes them once deleted. New members initialize them again.
-pub(in crate::group) fn forget(
+pub(in crate::group) fn delete(
     ctx: &mut Context<'_>,
     group: &mut ShareGroup,
     topics: &[Uuid],
     deletion: Deletion,
 ) {
-    let mut states = group.own.states.clone();
+    let mut states = group.specific.states.clone();
     for topic_id in topics {
-        let known = states.begun.remove(topic_id).or(states.beginning.remove(topic_id));
+        let removed = states.initialized.remove(topic_id).or(states.initializing.remove(topic_id));
         match deletion {
-            Deletion::Pending => states.ending.extend(known.map(|named| (*topic_id, named.name))),
-            Deletion::Done => _ = states.ending.remove(topic_id),
+            Deletion::Pending => {
+                states.deleting.extend(removed.map(|named| (*topic_id, named.name)))
+            }
+            Deletion::Done => _ = states.deleting.remove(topic_id),
         }
     }
     write(ctx, group, states);
 }
 
-fn write(ctx: &mut Context<'_>, group: &mut ShareGroup, states: States) {
-    if states != group.own.states {
+fn write(ctx: &mut Context<'_>, group: &mut ShareGroup, states: StatePartitions) {
+    if states != group.specific.states {
         let record = record::states(&group.id, &states);
         group.write(ctx, record);
     }

@@ -9,28 +9,28 @@ use controller::{LogPosition, MetadataImage, MetadataRecord};
 use protocol_codec::messages::share_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, Uuid};
 
-use super::heartbeat::Beat;
-use super::states::{Begun, Deletion, Errand};
+use super::heartbeat::ShareHeartbeat;
+use super::states::{Deletion, InitializedPartition, ShareStateUpdate};
 use crate::group::GroupConfig;
-use crate::group::event::{Answer, Client, Event, Now, Outcome, Token};
-use crate::group::machine::Machine;
-use crate::group::order::{Question, Solution};
-use crate::group::record::Record;
+use crate::group::event::{ClientInfo, Event, GroupResponse, Now, Outcome, Token};
+use crate::group::machine::GroupMachine;
+use crate::group::order::{TaskResult, TaskSpec};
+use crate::group::record::GroupRecord;
 use crate::runtime::StateMachine;
 use crate::runtime::machine::MachineRecord;
-use crate::share::coordinator::event::Question as Asked;
+use crate::share::coordinator::event::StateRequest;
 
 /// A state machine and its log. Background tasks run synchronously.
 struct Coordinator {
-    machine: Machine,
+    machine: GroupMachine,
     now_ms: i64,
     image: Arc<MetadataImage>,
-    log: Vec<Record>,
-    answers: Vec<Response>,
+    log: Vec<GroupRecord>,
+    responses: Vec<Response>,
     /// The requests that the share coordinators received.
-    told: Vec<Asked>,
+    requests: Vec<StateRequest>,
     /// The share coordinators of this and all higher partitions are unreachable.
-    away_from: i32,
+    unreachable_from: i32,
 }
 
 impl Coordinator {
@@ -39,16 +39,16 @@ impl Coordinator {
             share: ShareMembersConfig { max_size: 2, ..ShareMembersConfig::default() },
             ..GroupConfig::default()
         };
-        let machine = Machine::new(Arc::new(config));
-        let (log, answers, told) = Default::default();
+        let machine = GroupMachine::new(Arc::new(config));
+        let (log, responses, requests) = Default::default();
         let mut coordinator = Self {
             machine,
             now_ms: 0,
             image: Arc::default(),
             log,
-            answers,
-            told,
-            away_from: i32::MAX,
+            responses,
+            requests,
+            unreachable_from: i32::MAX,
         };
         let topic_id = Uuid::ONE;
         let mut records = vec![MetadataRecord::Topic { name: "t".into(), topic_id }];
@@ -64,40 +64,41 @@ impl Coordinator {
     fn change(&mut self, records: &[MetadataRecord]) {
         let at = LogPosition { index: self.image.last_applied.index + 1, ..LogPosition::default() };
         self.image = Arc::new(controller::apply(&self.image, at, records).unwrap());
-        self.machine.learn(self.now(), &self.image);
-        self.pass(0);
+        self.machine.on_metadata(self.now(), &self.image);
+        self.advance(0);
     }
 
-    fn pass(&mut self, ms: i64) {
+    fn advance(&mut self, ms: i64) {
         self.now_ms += ms;
         let out = self.machine.on_time(self.now());
-        self.take(out);
+        self.apply(out);
     }
 
-    fn take(&mut self, mut out: Outcome) {
+    fn apply(&mut self, mut out: Outcome) {
         self.log.append(&mut out.records);
-        for (_, answer) in out.replies {
-            let Answer::ShareHeartbeat(response) = answer else { panic!("{answer:?}") };
-            self.answers.push(response);
+        for (_, reply) in out.replies {
+            let GroupResponse::ShareHeartbeat(response) = reply else { panic!("{reply:?}") };
+            self.responses.push(response);
         }
-        for order in out.orders {
-            let solution = match order.question {
-                Question::Errand(Errand { mut partitions }) => {
-                    partitions.retain(|(_, at, _)| *at < self.away_from);
-                    let begun = partitions.iter().map(|(topic, at, _)| (*topic, *at)).collect();
-                    self.told.extend(partitions.into_iter().map(|(_, _, asked)| asked));
-                    Solution::Begun(begun)
+        for task in out.tasks {
+            let result = match task.spec {
+                TaskSpec::ShareState(ShareStateUpdate { mut partitions }) => {
+                    partitions.retain(|(_, at, _)| *at < self.unreachable_from);
+                    let initialized =
+                        partitions.iter().map(|(topic, at, _)| (*topic, *at)).collect();
+                    self.requests.extend(partitions.into_iter().map(|(_, _, request)| request));
+                    TaskResult::Initialized(initialized)
                 }
-                question => question.solve(|_, _| true),
+                spec => spec.run(|_, _| true),
             };
-            let (group_id, epoch) = (order.group_id, order.epoch);
-            let solved = Event::Solved { group_id, epoch, solution: Some(solution) };
-            let out = self.machine.handle(self.now(), solved);
-            self.take(out);
+            let (group_id, epoch) = (task.group_id, task.epoch);
+            let event = Event::TaskDone { group_id, epoch, result: Some(result) };
+            let out = self.machine.handle(self.now(), event);
+            self.apply(out);
         }
     }
 
-    fn beat(&mut self, member: &str, member_epoch: i32) -> Response {
+    fn heartbeat(&mut self, member: &str, member_epoch: i32) -> Response {
         let topics = (member_epoch == 0).then(|| vec!["t".into()]);
         let request = Request {
             group_id: "g".into(),
@@ -106,11 +107,11 @@ impl Coordinator {
             subscribed_topic_names: topics,
             ..Default::default()
         };
-        let beat = Box::new(Beat { request, client: Client::default() });
+        let beat = Box::new(ShareHeartbeat { request, client: ClientInfo::default() });
         let event = Event::ShareHeartbeat(Token(0), beat);
         let out = self.machine.handle(self.now(), event);
-        self.take(out);
-        self.answers.pop().expect("every heartbeat has a response after its tasks finish")
+        self.apply(out);
+        self.responses.pop().expect("every heartbeat has a response after its tasks finish")
     }
 
     /// Replaces the state machine with one that is loaded from the encoded log.
@@ -119,14 +120,14 @@ impl Coordinator {
             share: ShareMembersConfig { max_size: 2, ..ShareMembersConfig::default() },
             ..GroupConfig::default()
         };
-        self.machine = Machine::new(Arc::new(config));
+        self.machine = GroupMachine::new(Arc::new(config));
         for record in &self.log {
             let (key, value) = record.encode().unwrap();
-            self.machine.replay(&Record::decode(key, value).unwrap().unwrap());
+            self.machine.replay(&GroupRecord::decode(key, value).unwrap().unwrap());
         }
-        self.machine.learn(self.now(), &self.image);
+        self.machine.on_metadata(self.now(), &self.image);
         let out = self.machine.on_loaded(self.now());
-        self.take(out);
+        self.apply(out);
     }
 }
 
@@ -136,66 +137,66 @@ fn partition(partition_id: i32) -> MetadataRecord {
 }
 
 /// Returns the assigned partitions, if the response has an assignment.
-fn partitions(answer: &Response) -> Option<Vec<i32>> {
-    assert_eq!(answer.error_code, 0, "{:?}", answer.error_message);
-    let topics = &answer.assignment.as_ref()?.topic_partitions;
+fn partitions(reply: &Response) -> Option<Vec<i32>> {
+    assert_eq!(reply.error_code, 0, "{:?}", reply.error_message);
+    let topics = &reply.assignment.as_ref()?.topic_partitions;
     Some(topics.iter().flat_map(|topic| topic.partitions.clone()).collect())
 }
 
 #[test]
-fn a_member_has_its_partitions_with_its_first_answer() {
+fn first_response_has_assignment() {
     let mut coordinator = Coordinator::new(2);
-    let first = coordinator.beat("a", 0);
+    let first = coordinator.heartbeat("a", 0);
     assert_eq!(partitions(&first), Some(vec![0, 1]));
-    let where_settings_say = Asked::Initialize { state_epoch: 2, start_offset: -1 };
-    assert_eq!(coordinator.told, [where_settings_say.clone(), where_settings_say]);
-    assert_eq!(partitions(&coordinator.beat("a", first.member_epoch)), None, "nothing is new");
+    let initialize = StateRequest::Initialize { state_epoch: 2, start_offset: -1 };
+    assert_eq!(coordinator.requests, [initialize.clone(), initialize]);
+    assert_eq!(partitions(&coordinator.heartbeat("a", first.member_epoch)), None, "nothing is new");
 
-    let second = coordinator.beat("b", 0);
+    let second = coordinator.heartbeat("b", 0);
     assert!(second.member_epoch > first.member_epoch);
-    let after = coordinator.beat("a", first.member_epoch);
+    let after = coordinator.heartbeat("a", first.member_epoch);
     let (of_a, of_b) = (partitions(&after).unwrap(), partitions(&second).unwrap());
     assert_eq!((of_a.len(), of_b.len()), (1, 1), "two members and two partitions");
     // A lost response is resent.
-    assert_eq!(partitions(&coordinator.beat("a", first.member_epoch)), Some(of_a));
-    assert_eq!(coordinator.beat("a", 99).error_code, ErrorCode::FencedMemberEpoch.code());
-    assert_eq!(coordinator.beat("c", 0).error_code, ErrorCode::GroupMaxSizeReached.code());
-    assert_eq!(coordinator.beat("c", 1).error_code, ErrorCode::UnknownMemberId.code());
+    assert_eq!(partitions(&coordinator.heartbeat("a", first.member_epoch)), Some(of_a));
+    assert_eq!(coordinator.heartbeat("a", 99).error_code, ErrorCode::FencedMemberEpoch.code());
+    assert_eq!(coordinator.heartbeat("c", 0).error_code, ErrorCode::GroupMaxSizeReached.code());
+    assert_eq!(coordinator.heartbeat("c", 1).error_code, ErrorCode::UnknownMemberId.code());
 
     coordinator.reload();
-    assert_eq!(partitions(&coordinator.beat("a", after.member_epoch)), None);
-    assert_eq!(coordinator.beat("b", -1).member_epoch, -1);
-    let alone = coordinator.beat("a", after.member_epoch);
+    assert_eq!(partitions(&coordinator.heartbeat("a", after.member_epoch)), None);
+    assert_eq!(coordinator.heartbeat("b", -1).member_epoch, -1);
+    let alone = coordinator.heartbeat("a", after.member_epoch);
     assert_eq!(partitions(&alone), Some(vec![0, 1]));
 }
 
 #[test]
-fn members_go_on_without_the_partitions_of_a_share_coordinator_that_is_away() {
+fn partitions_of_unreachable_share_coordinator_are_withheld() {
     let mut coordinator = Coordinator::new(2);
-    coordinator.away_from = 0;
-    let first = coordinator.beat("a", 0);
+    coordinator.unreachable_from = 0;
+    let first = coordinator.heartbeat("a", 0);
     assert_eq!(partitions(&first), Some(Vec::new()));
     // The next coordinator knows which partitions are still uninitialized.
     coordinator.reload();
-    let second = coordinator.beat("a", first.member_epoch);
+    let second = coordinator.heartbeat("a", first.member_epoch);
     assert_eq!(partitions(&second), None, "nothing is new");
-    coordinator.away_from = i32::MAX;
-    assert_eq!(partitions(&coordinator.beat("a", second.member_epoch)), Some(vec![0, 1]));
+    coordinator.unreachable_from = i32::MAX;
+    assert_eq!(partitions(&coordinator.heartbeat("a", second.member_epoch)), Some(vec![0, 1]));
 }
 
 /// Otherwise the second partition would count as added later and start at offset 0.
 #[test]
-fn a_topic_begins_as_a_whole() {
+fn topic_is_initialized_as_a_whole() {
     let mut coordinator = Coordinator::new(2);
-    coordinator.away_from = 1;
-    let first = coordinator.beat("a", 0);
-    coordinator.away_from = i32::MAX;
-    assert_eq!(partitions(&coordinator.beat("a", first.member_epoch)), Some(vec![0, 1]));
-    let from = |asked: &Asked| match asked {
-        Asked::Initialize { start_offset, .. } => Some(*start_offset),
+    coordinator.unreachable_from = 1;
+    let first = coordinator.heartbeat("a", 0);
+    coordinator.unreachable_from = i32::MAX;
+    assert_eq!(partitions(&coordinator.heartbeat("a", first.member_epoch)), Some(vec![0, 1]));
+    let from = |request: &StateRequest| match request {
+        StateRequest::Initialize { start_offset, .. } => Some(*start_offset),
         _ => None,
     };
-    assert_eq!(coordinator.told.iter().map(from).collect::<Vec<_>>(), [Some(-1); 3]);
+    assert_eq!(coordinator.requests.iter().map(from).collect::<Vec<_>>(), [Some(-1); 3]);
 }
 
 /// The share coordinator may have initialized the partitions before the client disconnected.
@@ -208,59 +209,60 @@ fn partitions_of_a_cancelled_offset_change_stay_with_the_group() {
         MetadataRecord::Topic { name: "other".into(), topic_id: other },
         MetadataRecord::Partition { topic_id: other, partition_id: 0, registration },
     ]);
-    let event = Event::RaiseShareEpoch(Token(0), "g".into(), [(other, 0)].into());
+    let event = Event::BumpShareEpoch(Token(0), "g".into(), [(other, 0)].into());
     let _ = coordinator.machine.handle(coordinator.now(), event);
-    let epoch = coordinator.beat("a", 0).member_epoch;
-    assert_eq!(coordinator.beat("a", epoch).member_epoch, epoch, "the group is stable");
+    let epoch = coordinator.heartbeat("a", 0).member_epoch;
+    assert_eq!(coordinator.heartbeat("a", epoch).member_epoch, epoch, "the group is stable");
 
     let event = Event::ShareStates { token: Token(0), group_id: "g".into(), is_change: false };
-    let (_, answer) = coordinator.machine.handle(coordinator.now(), event).replies.remove(0);
-    let Answer::ShareStates(Ok((_, states))) = answer else { panic!("{answer:?}") };
+    let (_, reply) = coordinator.machine.handle(coordinator.now(), event).replies.remove(0);
+    let GroupResponse::ShareStates(Ok((_, states))) = reply else { panic!("{reply:?}") };
     assert!(states.contains(other, 0));
 }
 
 #[test]
-fn a_group_goes_on_where_an_operator_lets_it_begin() {
+fn reset_partitions_are_not_initialized_again() {
     let mut coordinator = Coordinator::new(2);
     let mut handle = |event| {
         let mut out = coordinator.machine.handle(coordinator.now(), event);
         coordinator.log.append(&mut out.records);
         match out.replies.remove(0) {
-            (_, Answer::ShareStates(Ok((epoch, _)))) => epoch,
+            (_, GroupResponse::ShareStates(Ok((epoch, _)))) => epoch,
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(handle(Event::RaiseShareEpoch(Token(0), "g".into(), [].into())), 2);
-    let begun = vec![Begun { topic_id: Uuid::ONE, name: "t".into(), partition: 0 }];
-    let _ = handle(Event::BeginShares(Token(0), "g".into(), begun));
+    assert_eq!(handle(Event::BumpShareEpoch(Token(0), "g".into(), [].into())), 2);
+    let initialized =
+        vec![InitializedPartition { topic_id: Uuid::ONE, name: "t".into(), partition: 0 }];
+    let _ = handle(Event::InitializeShares(Token(0), "g".into(), initialized));
     coordinator.reload();
-    assert_eq!(partitions(&coordinator.beat("a", 0)), Some(vec![0, 1]));
-    let [Asked::Initialize { state_epoch, .. }] = coordinator.told[..] else {
-        panic!("only the other partition is initialized: {:?}", coordinator.told)
+    assert_eq!(partitions(&coordinator.heartbeat("a", 0)), Some(vec![0, 1]));
+    let [StateRequest::Initialize { state_epoch, .. }] = coordinator.requests[..] else {
+        panic!("only the other partition is initialized: {:?}", coordinator.requests)
     };
     assert!(state_epoch > 2);
 }
 
 #[test]
-fn what_is_added_to_a_topic_is_read_from_its_beginning() {
+fn added_partition_starts_at_offset_zero() {
     let mut coordinator = Coordinator::new(1);
-    let first = coordinator.beat("a", 0);
-    coordinator.told.clear();
+    let first = coordinator.heartbeat("a", 0);
+    coordinator.requests.clear();
     coordinator.change(&[partition(1)]);
-    assert!(matches!(coordinator.told[..], [Asked::Initialize { start_offset: 0, .. }]));
-    assert_eq!(partitions(&coordinator.beat("a", first.member_epoch)), Some(vec![0, 1]));
+    assert!(matches!(coordinator.requests[..], [StateRequest::Initialize { start_offset: 0, .. }]));
+    assert_eq!(partitions(&coordinator.heartbeat("a", first.member_epoch)), Some(vec![0, 1]));
 }
 
 #[test]
-fn members_are_heard_of_as_configured() {
+fn heartbeat_and_session_configs_apply() {
     let mut coordinator = Coordinator::new(1);
-    let first = coordinator.beat("a", 0);
+    let first = coordinator.heartbeat("a", 0);
     assert_eq!(first.heartbeat_interval_ms, 5_000);
-    coordinator.pass(44_999);
-    assert_eq!(coordinator.beat("a", first.member_epoch).error_code, 0);
-    coordinator.pass(45_000);
+    coordinator.advance(44_999);
+    assert_eq!(coordinator.heartbeat("a", first.member_epoch).error_code, 0);
+    coordinator.advance(45_000);
     let unknown = ErrorCode::UnknownMemberId.code();
-    assert_eq!(coordinator.beat("a", first.member_epoch).error_code, unknown);
+    assert_eq!(coordinator.heartbeat("a", first.member_epoch).error_code, unknown);
 
     let resource = ConfigResource::new(ConfigResourceType::Group, "g");
     let set = |name: &str, value: &str| MetadataRecord::Config {
@@ -273,25 +275,28 @@ fn members_are_heard_of_as_configured() {
         set("share.heartbeat.interval.ms", "20000"),
         set("share.session.timeout.ms", "50000"),
     ]);
-    let again = coordinator.beat("a", 0);
+    let again = coordinator.heartbeat("a", 0);
     assert_eq!(again.heartbeat_interval_ms, 15_000);
-    coordinator.pass(49_999);
-    assert_eq!(coordinator.beat("a", again.member_epoch).error_code, 0);
+    coordinator.advance(49_999);
+    assert_eq!(coordinator.heartbeat("a", again.member_epoch).error_code, 0);
 }
 
 #[test]
-fn members_begin_anew_after_a_deletion_that_was_cut_off() {
+fn interrupted_deletion_is_followed_by_initialization() {
     let mut coordinator = Coordinator::new(1);
-    let _ = (coordinator.beat("a", 0), coordinator.beat("a", -1));
-    let forget = Event::ForgetShares(Token(0), "g".into(), vec![Uuid::ONE], Deletion::Pending);
-    let mut out = coordinator.machine.handle(coordinator.now(), forget);
-    let (_, Answer::ShareStates(Ok((_, states)))) = &out.replies[0] else {
+    let _ = (coordinator.heartbeat("a", 0), coordinator.heartbeat("a", -1));
+    let delete = Event::DeleteShares(Token(0), "g".into(), vec![Uuid::ONE], Deletion::Pending);
+    let mut out = coordinator.machine.handle(coordinator.now(), delete);
+    let (_, GroupResponse::ShareStates(Ok((_, states)))) = &out.replies[0] else {
         panic!("the deletion was rejected")
     };
     assert_eq!(states.topics(), [Uuid::ONE].into(), "a retry still finds the topic");
     coordinator.log.append(&mut out.records);
     coordinator.reload();
-    coordinator.told.clear();
-    assert_eq!(partitions(&coordinator.beat("a", 0)), Some(vec![0]));
-    assert!(matches!(coordinator.told[..], [Asked::Initialize { start_offset: -1, .. }]));
+    coordinator.requests.clear();
+    assert_eq!(partitions(&coordinator.heartbeat("a", 0)), Some(vec![0]));
+    assert!(matches!(
+        coordinator.requests[..],
+        [StateRequest::Initialize { start_offset: -1, .. }]
+    ));
 }

@@ -3,20 +3,20 @@
 use protocol_codec::StrBytes;
 use protocol_codec::messages::streams_group_heartbeat::{Response, Status, TaskIds};
 
-use super::assignor::{self, Role};
+use super::assignor::{self, TaskRole};
 use super::endpoints;
-use super::group::{StreamsGroup, Waiting};
-use super::heartbeat::refusal;
-use super::member::{Said, TaskKey};
+use super::group::{PendingRequest, StreamsGroup};
+use super::heartbeat::error_response;
+use super::member::{StreamsMemberMetadata, TaskKey};
 use super::record;
-use super::topology::Problem;
+use super::topology::TopologyError;
 use crate::group::context::Context;
-use crate::group::event::{Answer, StreamsAnswer};
+use crate::group::event::{GroupResponse, StreamsResponse};
 use crate::group::metrics::GroupEvent;
-use crate::group::modern::assigning::ask;
-use crate::group::modern::progress::Held;
+use crate::group::modern::assigning::schedule_assignment;
+use crate::group::modern::progress::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
-use crate::group::order::Question;
+use crate::group::order::TaskSpec;
 use crate::group::settings::streams as settings;
 use crate::group::timer::TimerKey;
 use crate::runtime::Token;
@@ -43,10 +43,10 @@ pub(super) fn is_in_initial_delay(ctx: &Context<'_>, group: &StreamsGroup) -> bo
 }
 
 /// Bumps the group epoch if `force` is set or the topics or configs have changed.
-pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut StreamsGroup, is_other: bool) {
+pub(super) fn bump_epoch(ctx: &mut Context<'_>, group: &mut StreamsGroup, force: bool) {
     let configs = settings::for_assignor(ctx, &group.id);
-    let basis = group.look(ctx.image, configs);
-    if is_other || basis != group.own.basis {
+    let basis = group.resolve(ctx.image, configs);
+    if force || basis != group.specific.basis {
         let record = record::epoch(&group.id, group.epochs.next(), &basis);
         group.write(ctx, record);
         if !group.members.is_empty() {
@@ -58,110 +58,119 @@ pub(super) fn raise_epoch(ctx: &mut Context<'_>, group: &mut StreamsGroup, is_ot
 /// Bumps the epoch if topics or configs changed, and schedules any outstanding background task.
 pub(crate) fn refresh(ctx: &mut Context<'_>, group: &mut StreamsGroup) {
     if !group.members.is_empty() {
-        raise_epoch(ctx, group, false);
+        bump_epoch(ctx, group, false);
     }
-    ask(ctx, group);
+    schedule_assignment(ctx, group);
 }
 
 /// Returns the task that runs the assignor.
-pub(super) fn question(ctx: &Context<'_>, group: &StreamsGroup) -> Question {
+pub(super) fn assignment_task(ctx: &Context<'_>, group: &StreamsGroup) -> TaskSpec {
     let members = group.members.iter().map(|(member_id, member)| {
-        let process_id = member.said.process_id.clone();
-        (member_id.clone(), assignor::Member { process_id, assigned: group.target(member_id) })
+        let process_id = member.metadata.process_id.clone();
+        (
+            member_id.clone(),
+            assignor::StreamsMemberSpec { process_id, assigned: group.target(member_id) },
+        )
     });
-    Question::Tasks(Box::new(assignor::Group {
+    TaskSpec::Tasks(Box::new(assignor::StreamsGroupSpec {
         members: members.collect(),
         // No tasks are assigned while topics are missing.
-        parts: group.ready().map(|configured| configured.parts.clone()).unwrap_or_default(),
+        subtopologies: group
+            .ready()
+            .map(|configured| configured.subtopologies.clone())
+            .unwrap_or_default(),
         standby_replicas: settings::standby_replicas(ctx, &group.id),
     }))
 }
 
 /// Responds to a member with its epoch, tasks and status.
-pub(super) fn answer(
+pub(super) fn respond(
     ctx: &mut Context<'_>,
     group: &mut StreamsGroup,
     member_id: &StrBytes,
-    waiting: &Waiting,
+    pending: &PendingRequest,
     has_changed: bool,
 ) {
     let Some(member) = group.members.get(member_id) else { return };
-    if has_changed && member.said.endpoint.is_some() {
-        group.live.own.endpoint_epoch += 1;
+    if has_changed && member.metadata.endpoint.is_some() {
+        group.live.specific.endpoint_epoch += 1;
     }
-    let assigned = &member.progress.assigned;
+    let assigned = &member.assignment.assigned;
     let tasks =
-        |role| (waiting.asks.wants_assignment || has_changed).then(|| tasks(assigned, role));
+        |role| (pending.kind.wants_assignment || has_changed).then(|| tasks(assigned, role));
     let recovery_lag = settings::ACCEPTABLE_RECOVERY_LAG;
-    let endpoint_epoch = group.live.own.endpoint_epoch;
+    let endpoint_epoch = group.live.specific.endpoint_epoch;
     let response = Response {
         member_id: member_id.clone(),
-        member_epoch: member.progress.epochs.current,
+        member_epoch: member.assignment.epochs.current,
         heartbeat_interval_ms: settings::heartbeat_interval_ms(ctx, &group.id),
         acceptable_recovery_lag_legacy: recovery_lag,
         acceptable_recovery_lag: recovery_lag.into(),
         task_offset_interval_ms: settings::TASK_OFFSET_INTERVAL_MS,
-        status: Some(status(ctx, group, &member.said)),
-        active_tasks: tasks(Role::Active),
-        standby_tasks: tasks(Role::Standby),
-        warmup_tasks: tasks(Role::Warmup),
+        status: Some(status(ctx, group, &member.metadata)),
+        active_tasks: tasks(TaskRole::Active),
+        standby_tasks: tasks(TaskRole::Standby),
+        warmup_tasks: tasks(TaskRole::Warmup),
         endpoint_information_epoch: endpoint_epoch,
-        partitions_by_user_endpoint: (waiting.asks.endpoint_epoch != endpoint_epoch)
+        partitions_by_user_endpoint: (pending.kind.endpoint_epoch != endpoint_epoch)
             .then(|| endpoints::of(group, ctx.image)),
         ..Response::default()
     };
-    let configured = group.live.own.configured.as_ref().and_then(|one| one.as_ref().ok());
+    let configured = group.live.specific.configured.as_ref().and_then(|item| item.as_ref().ok());
     let missing = configured.map(|configured| configured.missing.clone()).unwrap_or_default();
-    let answer = Answer::StreamsHeartbeat(Box::new(StreamsAnswer { response, missing }));
-    ctx.out.reply(waiting.token, answer);
+    let reply = GroupResponse::StreamsHeartbeat(Box::new(StreamsResponse { response, missing }));
+    ctx.out.reply(pending.token, reply);
 }
 
-fn tasks(assigned: &Held<TaskKey>, role: Role) -> Vec<TaskIds> {
-    let tasks = assigned.iter().filter(|((one, _), _)| *one == role);
-    let tasks = tasks.map(|((_, part), numbers)| TaskIds {
-        subtopology_id: part.clone(),
+fn tasks(assigned: &PartitionEpochs<TaskKey>, role: TaskRole) -> Vec<TaskIds> {
+    let tasks = assigned.iter().filter(|((item, _), _)| *item == role);
+    let tasks = tasks.map(|((_, subtopology), numbers)| TaskIds {
+        subtopology_id: subtopology.clone(),
         partitions: numbers.keys().copied().collect(),
     });
     tasks.collect()
 }
 
 /// Returns the conditions that prevent the group or this member from running.
-fn status(ctx: &Context<'_>, group: &StreamsGroup, member: &Said) -> Vec<Status> {
+fn status(ctx: &Context<'_>, group: &StreamsGroup, member: &StreamsMemberMetadata) -> Vec<Status> {
     let topology_epoch = member.topology_epoch;
     let mut status = Vec::new();
-    let mut say = |status_code, detail: String| {
+    let mut add = |status_code, detail: String| {
         status.push(Status { status_code, status_detail: StrBytes::from(detail) });
     };
-    let current = group.own.topology.as_ref().map_or(topology_epoch, |topology| topology.epoch);
+    let current =
+        group.specific.topology.as_ref().map_or(topology_epoch, |topology| topology.epoch);
     if topology_epoch < current {
         let message = format!(
             "The member's topology epoch {topology_epoch} is behind the group's topology epoch {current}."
         );
-        say(STALE_TOPOLOGY, message);
+        add(STALE_TOPOLOGY, message);
     }
     if let Some(cause) = delay_cause(ctx, group) {
-        say(ASSIGNMENT_DELAYED, format!("Assignment delayed due to the configured {cause}."));
+        add(ASSIGNMENT_DELAYED, format!("Assignment delayed due to the configured {cause}."));
     }
-    match &group.live.own.configured {
+    match &group.live.specific.configured {
         Some(Ok(configured)) if !configured.missing.is_empty() => {
             let names: Vec<&str> = configured.missing.iter().map(|topic| &*topic.name).collect();
             let message = format!("Internal topics are missing: [{}]", names.join(", "));
-            say(MISSING_INTERNAL_TOPICS, message);
+            add(MISSING_INTERNAL_TOPICS, message);
         }
-        Some(Err(Problem::MissingSourceTopics(message))) => {
-            say(MISSING_SOURCE_TOPICS, message.clone());
+        Some(Err(TopologyError::MissingSourceTopics(message))) => {
+            add(MISSING_SOURCE_TOPICS, message.clone());
         }
-        Some(Err(Problem::IncorrectlyPartitioned(message) | Problem::Invalid(message))) => {
-            say(INCORRECTLY_PARTITIONED_TOPICS, message.clone());
+        Some(Err(
+            TopologyError::IncorrectlyPartitioned(message) | TopologyError::Invalid(message),
+        )) => {
+            add(INCORRECTLY_PARTITIONED_TOPICS, message.clone());
         }
         Some(Ok(_)) | None => {}
     }
-    if let Some(member_id) = &group.live.own.shutdown {
+    if let Some(member_id) = &group.live.specific.shutdown {
         let message = format!(
             "Streams group member {member_id} encountered a fatal error and requested a shutdown for the entire \
              application."
         );
-        say(SHUTDOWN_APPLICATION, message);
+        add(SHUTDOWN_APPLICATION, message);
     }
     let mut missing_tags = settings::rack_aware_tags(ctx, &group.id);
     missing_tags.retain(|tag| !member.tags.contains_key(tag.as_str()));
@@ -171,7 +180,7 @@ fn status(ctx: &Context<'_>, group: &StreamsGroup, member: &Said) -> Vec<Status>
              'client.tag.<tagKey>' in your Streams config.",
             missing_tags.join(", ")
         );
-        say(MISSING_CLIENT_TAGS, message);
+        add(MISSING_CLIENT_TAGS, message);
     }
     status
 }
@@ -186,6 +195,6 @@ fn delay_cause(ctx: &Context<'_>, group: &StreamsGroup) -> Option<&'static str> 
 }
 
 /// Fails a heartbeat.
-pub(crate) fn refuse(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
-    ctx.out.reply(token, Answer::StreamsHeartbeat(Box::new(refusal(refused))));
+pub(crate) fn reject(ctx: &mut Context<'_>, token: Token, refused: &Refusal) {
+    ctx.out.reply(token, GroupResponse::StreamsHeartbeat(Box::new(error_response(refused))));
 }

@@ -11,7 +11,7 @@ use protocol_codec::StrBytes;
 
 /// The role in which a member runs a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Role {
+pub enum TaskRole {
     Active,
     Standby,
     /// Never assigned here and internal to Kafka 4.4, but Kafka's records may contain it.
@@ -19,26 +19,26 @@ pub enum Role {
 }
 
 /// Task partition numbers by role and subtopology.
-pub type Tasks = BTreeMap<(Role, StrBytes), BTreeSet<i32>>;
+pub type Tasks = BTreeMap<(TaskRole, StrBytes), BTreeSet<i32>>;
 
 /// A subtopology as the assignor sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Part {
+pub struct SubtopologySpec {
     pub task_count: i32,
     pub is_stateful: bool,
 }
 
 /// The input of the assignor.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Group {
-    pub members: BTreeMap<StrBytes, Member>,
-    pub parts: BTreeMap<StrBytes, Part>,
+pub struct StreamsGroupSpec {
+    pub members: BTreeMap<StrBytes, StreamsMemberSpec>,
+    pub subtopologies: BTreeMap<StrBytes, SubtopologySpec>,
     pub standby_replicas: usize,
 }
 
 /// A member as the assignor sees it.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Member {
+pub struct StreamsMemberSpec {
     /// Members of one process share its state directory.
     pub process_id: StrBytes,
     /// The previous target assignment.
@@ -51,17 +51,17 @@ pub type Assignment = BTreeMap<StrBytes, Arc<Tasks>>;
 type Task<'a> = (&'a StrBytes, i32);
 
 /// Computes the group's target assignment.
-pub fn assign(group: &Group) -> Assignment {
-    let mut table = Table::new(group);
-    if !table.members.is_empty() {
+pub fn assign(group: &StreamsGroupSpec) -> Assignment {
+    let mut state = AssignorState::new(group);
+    if !state.members.is_empty() {
         let stateful = tasks(group, true);
-        table.place_active(&stateful);
-        table.place_active(&tasks(group, false));
+        state.assign_active(&stateful);
+        state.assign_active(&tasks(group, false));
         for _ in 0..group.standby_replicas {
-            table.place_standbys(&stateful);
+            state.assign_standbys(&stateful);
         }
     }
-    let members = table.members.into_iter();
+    let members = state.members.into_iter();
     members
         .map(|(id, member, tasks)| {
             let is_same = *member.assigned == tasks;
@@ -70,130 +70,140 @@ pub fn assign(group: &Group) -> Assignment {
         .collect()
 }
 
-fn tasks(group: &Group, is_stateful: bool) -> Vec<Task<'_>> {
-    let parts = group.parts.iter().filter(|(_, part)| part.is_stateful == is_stateful);
-    parts.flat_map(|(id, part)| (0..part.task_count).map(move |task| (id, task))).collect()
+fn tasks(group: &StreamsGroupSpec, is_stateful: bool) -> Vec<Task<'_>> {
+    let subtopologies = group
+        .subtopologies
+        .iter()
+        .filter(|(_, subtopology)| subtopology.is_stateful == is_stateful);
+    subtopologies
+        .flat_map(|(id, subtopology)| (0..subtopology.task_count).map(move |task| (id, task)))
+        .collect()
 }
 
 /// The number of tasks per member that keeps loads within one of each other.
 #[derive(Default)]
 struct Quota {
-    least: usize,
+    min: usize,
     /// The number of members that may get one extra task.
     extra: usize,
 }
 
 /// The state of the algorithm. Members are identified by their index in `members`.
-struct Table<'a> {
-    members: Vec<(&'a StrBytes, &'a Member, Tasks)>,
+struct AssignorState<'a> {
+    members: Vec<(&'a StrBytes, &'a StreamsMemberSpec, Tasks)>,
     /// (task count, member), least loaded first.
     by_load: BTreeSet<(usize, usize)>,
     loads: Vec<usize>,
     /// The members that have each task so far, in any role.
-    places: BTreeMap<Task<'a>, Vec<usize>>,
+    owners: BTreeMap<Task<'a>, Vec<usize>>,
     quota: Quota,
     /// The previous active and standby members of each task.
-    before: BTreeMap<(Role, Task<'a>), Vec<usize>>,
+    before: BTreeMap<(TaskRole, Task<'a>), Vec<usize>>,
 }
 
-impl<'a> Table<'a> {
-    fn new(group: &'a Group) -> Self {
+impl<'a> AssignorState<'a> {
+    fn new(group: &'a StreamsGroupSpec) -> Self {
         let mut before = BTreeMap::<_, Vec<usize>>::new();
-        for (at, member) in group.members.values().enumerate() {
-            for ((role, part), tasks) in member.assigned.iter() {
-                let role = if *role == Role::Active { Role::Active } else { Role::Standby };
+        for (index, member) in group.members.values().enumerate() {
+            for ((role, subtopology), tasks) in member.assigned.iter() {
+                let role =
+                    if *role == TaskRole::Active { TaskRole::Active } else { TaskRole::Standby };
                 for task in tasks {
-                    before.entry((role, (part, *task))).or_default().push(at);
+                    before.entry((role, (subtopology, *task))).or_default().push(index);
                 }
             }
         }
         let members = group.members.iter().map(|(id, member)| (id, member, Tasks::new())).collect();
         let count = group.members.len();
-        let by_load = (0..count).map(|at| (0, at)).collect();
-        let (loads, places, quota) = (vec![0; count], BTreeMap::new(), Quota::default());
-        Self { members, by_load, loads, places, quota, before }
+        let by_load = (0..count).map(|index| (0, index)).collect();
+        let (loads, owners, quota) = (vec![0; count], BTreeMap::new(), Quota::default());
+        Self { members, by_load, loads, owners, quota, before }
     }
 
-    fn place_active(&mut self, tasks: &[Task<'a>]) {
-        self.expect_more(tasks.len());
-        let mut open = Vec::new();
+    fn assign_active(&mut self, tasks: &[Task<'a>]) {
+        self.raise_quota(tasks.len());
+        let mut unassigned = Vec::new();
         for task in tasks {
-            let was_at = self.before.get(&(Role::Active, *task)).and_then(|places| places.first());
-            match was_at.copied().filter(|at| self.has_room(*at)) {
-                Some(at) => self.place(Role::Active, *task, at),
-                None => open.push(*task),
+            let previous =
+                self.before.get(&(TaskRole::Active, *task)).and_then(|owners| owners.first());
+            match previous.copied().filter(|index| self.has_capacity(*index)) {
+                Some(index) => self.assign(TaskRole::Active, *task, index),
+                None => unassigned.push(*task),
             }
         }
-        open.retain(|task| {
-            let states = self.before.get(&(Role::Standby, *task));
+        unassigned.retain(|task| {
+            let states = self.before.get(&(TaskRole::Standby, *task));
             let states = states.into_iter().flatten().copied();
-            let at = states.filter(|at| self.has_room(*at)).min_by_key(|at| self.loads[*at]);
-            if let Some(at) = at {
-                self.place(Role::Active, *task, at);
+            let index = states
+                .filter(|index| self.has_capacity(*index))
+                .min_by_key(|index| self.loads[*index]);
+            if let Some(index) = index {
+                self.assign(TaskRole::Active, *task, index);
             }
-            at.is_none()
+            index.is_none()
         });
-        for task in open {
-            if let Some((_, at)) = self.by_load.first().copied() {
-                self.place(Role::Active, task, at);
+        for task in unassigned {
+            if let Some((_, index)) = self.by_load.first().copied() {
+                self.assign(TaskRole::Active, task, index);
             }
         }
     }
 
     /// Adds one standby for each task, if a process without that task exists.
-    fn place_standbys(&mut self, tasks: &[Task<'a>]) {
-        self.expect_more(tasks.len());
-        let mut open = Vec::new();
+    fn assign_standbys(&mut self, tasks: &[Task<'a>]) {
+        self.raise_quota(tasks.len());
+        let mut unassigned = Vec::new();
         for task in tasks {
             match self.with_state(*task) {
-                Some(at) => self.place(Role::Standby, *task, at),
-                None => open.push(*task),
+                Some(index) => self.assign(TaskRole::Standby, *task, index),
+                None => unassigned.push(*task),
             }
         }
-        for task in open {
-            let mut places = self.by_load.iter().map(|(_, at)| *at);
-            if let Some(at) = places.find(|at| self.is_elsewhere(task, *at)) {
-                self.place(Role::Standby, task, at);
+        for task in unassigned {
+            let mut owners = self.by_load.iter().map(|(_, index)| *index);
+            if let Some(index) = owners.find(|index| self.is_elsewhere(task, *index)) {
+                self.assign(TaskRole::Standby, task, index);
             }
         }
     }
 
     /// Returns a member that has the task's state and can take its standby.
     fn with_state(&self, task: Task<'a>) -> Option<usize> {
-        let before = [Role::Standby, Role::Active].map(|role| self.before.get(&(role, task)));
+        let before =
+            [TaskRole::Standby, TaskRole::Active].map(|role| self.before.get(&(role, task)));
         let mut before = before.into_iter().flatten().flatten().copied();
-        before.find(|at| self.has_room(*at) && self.is_elsewhere(task, *at))
+        before.find(|index| self.has_capacity(*index) && self.is_elsewhere(task, *index))
     }
 
-    fn expect_more(&mut self, tasks: usize) {
+    fn raise_quota(&mut self, tasks: usize) {
         let total = self.loads.iter().sum::<usize>() + tasks;
         let (least, extra) = (total / self.members.len(), total % self.members.len());
         let above = self.by_load.range((least + 1, 0)..).count();
-        self.quota = Quota { least, extra: extra.saturating_sub(above) };
+        self.quota = Quota { min: least, extra: extra.saturating_sub(above) };
     }
 
-    fn has_room(&self, at: usize) -> bool {
-        let (load, quota) = (self.loads[at], &self.quota);
-        load < quota.least || (load == quota.least && quota.extra > 0)
+    fn has_capacity(&self, index: usize) -> bool {
+        let (load, quota) = (self.loads[index], &self.quota);
+        load < quota.min || (load == quota.min && quota.extra > 0)
     }
 
     /// Returns whether no member of this member's process has the task.
-    fn is_elsewhere(&self, task: Task<'a>, at: usize) -> bool {
-        let process = |at: usize| &self.members[at].1.process_id;
-        let mut places = self.places.get(&task).into_iter().flatten();
-        places.all(|other| process(*other) != process(at))
+    fn is_elsewhere(&self, task: Task<'a>, index: usize) -> bool {
+        let process = |index: usize| &self.members[index].1.process_id;
+        let mut owners = self.owners.get(&task).into_iter().flatten();
+        owners.all(|other| process(*other) != process(index))
     }
 
-    fn place(&mut self, role: Role, task: Task<'a>, at: usize) {
-        let (part, number) = task;
-        self.members[at].2.entry((role, part.clone())).or_default().insert(number);
-        self.places.entry(task).or_default().push(at);
-        if self.loads[at] == self.quota.least {
+    fn assign(&mut self, role: TaskRole, task: Task<'a>, index: usize) {
+        let (subtopology, number) = task;
+        self.members[index].2.entry((role, subtopology.clone())).or_default().insert(number);
+        self.owners.entry(task).or_default().push(index);
+        if self.loads[index] == self.quota.min {
             self.quota.extra = self.quota.extra.saturating_sub(1);
         }
-        self.by_load.remove(&(self.loads[at], at));
-        self.loads[at] += 1;
-        self.by_load.insert((self.loads[at], at));
+        self.by_load.remove(&(self.loads[index], index));
+        self.loads[index] += 1;
+        self.by_load.insert((self.loads[index], index));
     }
 }
 

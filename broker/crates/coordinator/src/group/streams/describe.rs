@@ -12,7 +12,7 @@ use protocol_codec::messages::streams_group_describe::{
     TaskIds, TopicInfo, Topology as DescribedTopology,
 };
 
-use super::assignor::{Role, Tasks};
+use super::assignor::{TaskRole, Tasks};
 use super::group::{Member, StreamsGroup};
 use super::topology::Topology;
 use crate::group::described::classic_member;
@@ -32,7 +32,11 @@ impl StreamsGroup {
             group_state: StrBytes::from_static(self.state().name()),
             group_epoch: self.epochs.group,
             assignment_epoch: self.epochs.assignment,
-            topology: self.own.topology.as_ref().map(|topology| self.describe_topology(topology)),
+            topology: self
+                .specific
+                .topology
+                .as_ref()
+                .map(|topology| self.describe_topology(topology)),
             members: members.map(|(id, member)| self.describe_member(id, member)).collect(),
             assignor_name: Some(StrBytes::from_static(ASSIGNOR)),
             ..DescribedGroup::default()
@@ -41,7 +45,7 @@ impl StreamsGroup {
 
     /// Describes the topology, with the partition counts of internal topics if they are known.
     fn describe_topology(&self, topology: &Topology) -> DescribedTopology {
-        let configured = self.live.own.configured.as_ref().and_then(|one| one.as_ref().ok());
+        let configured = self.live.specific.configured.as_ref().and_then(|item| item.as_ref().ok());
         let topic = |topic: &record_of::TopicInfo| {
             let count = configured.and_then(|configured| configured.counts.get(&topic.name));
             let configs = topic.topic_configs.iter();
@@ -50,7 +54,7 @@ impl StreamsGroup {
                 partitions: count.copied().unwrap_or(topic.partitions),
                 replication_factor: topic.replication_factor,
                 topic_configs: configs
-                    .map(|one| KeyValue { key: one.key.clone(), value: one.value.clone() })
+                    .map(|item| KeyValue { key: item.key.clone(), value: item.value.clone() })
                     .collect(),
             }
         };
@@ -65,23 +69,23 @@ impl StreamsGroup {
     }
 
     fn describe_member(&self, id: &StrBytes, member: &Member) -> DescribedMember {
-        let said = &member.said;
-        let endpoint = said.endpoint.clone();
-        let tags = said.tags.iter();
+        let metadata = &member.metadata;
+        let endpoint = metadata.endpoint.clone();
+        let tags = metadata.tags.iter();
         DescribedMember {
             member_id: id.clone(),
-            member_epoch: member.progress.epochs.current,
-            instance_id: said.instance_id.clone(),
-            rack_id: said.rack_id.clone(),
-            client_id: said.client_id.clone(),
-            client_host: said.client_host.clone(),
-            topology_epoch: said.topology_epoch,
-            process_id: said.process_id.clone(),
+            member_epoch: member.assignment.epochs.current,
+            instance_id: metadata.instance_id.clone(),
+            rack_id: metadata.rack_id.clone(),
+            client_id: metadata.client_id.clone(),
+            client_host: metadata.client_host.clone(),
+            topology_epoch: metadata.topology_epoch,
+            process_id: metadata.process_id.clone(),
             user_endpoint: endpoint.map(|(host, port)| Endpoint { host, port }),
             client_tags: tags
                 .map(|(key, value)| KeyValue { key: key.clone(), value: value.clone() })
                 .collect(),
-            assignment: assignment(&progress::parts(&member.progress.assigned)),
+            assignment: assignment(&progress::without_epochs(&member.assignment.assigned)),
             target_assignment: assignment(&self.target(id)),
             ..DescribedMember::default()
         }
@@ -93,12 +97,12 @@ impl StreamsGroup {
         image: &MetadataImage,
     ) -> describe_groups::DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let said = &member.said;
+            let metadata = &member.metadata;
             let read = self.read_by(member, image);
-            let topics = read.iter().map(|one| one.topic.clone()).collect();
-            let client = (&said.client_id, &said.client_host);
+            let topics = read.iter().map(|item| item.topic.clone()).collect();
+            let client = (&metadata.client_id, &metadata.client_host);
             describe_groups::DescribedGroupMember {
-                group_instance_id: said.instance_id.clone(),
+                group_instance_id: metadata.instance_id.clone(),
                 ..classic_member(id, client, topics, read)
             }
         });
@@ -114,15 +118,15 @@ impl StreamsGroup {
 
     fn read_by(&self, member: &Member, image: &MetadataImage) -> Vec<TopicPartition> {
         let mut read: BTreeMap<&StrBytes, Vec<i32>> = BTreeMap::new();
-        for part in self.own.topology.iter().flat_map(|topology| &topology.subtopologies) {
-            let place = (Role::Active, part.subtopology_id.clone());
-            let Some(tasks) = member.progress.assigned.get(&place) else { continue };
+        for part in self.specific.topology.iter().flat_map(|topology| &topology.subtopologies) {
+            let key = (TaskRole::Active, part.subtopology_id.clone());
+            let Some(tasks) = member.assignment.assigned.get(&key) else { continue };
             let internal = part.repartition_source_topics.iter().map(|topic| &topic.name);
             for name in part.source_topics.iter().chain(internal) {
                 let Some(topic) = image.topics.by_name(name) else { continue };
                 // Another topic of the subtopology may have more partitions.
-                let is_there = |number: &i32| topic.partition(*number).is_some();
-                read.entry(name).or_default().extend(tasks.keys().copied().filter(is_there));
+                let exists = |number: &i32| topic.partition(*number).is_some();
+                read.entry(name).or_default().extend(tasks.keys().copied().filter(exists));
             }
         }
         let read = read.into_iter().filter(|(_, partitions)| !partitions.is_empty());
@@ -133,7 +137,7 @@ impl StreamsGroup {
 
 fn assignment(tasks: &Tasks) -> Assignment {
     let of = |role| {
-        let tasks = tasks.iter().filter(|((one, _), _)| *one == role);
+        let tasks = tasks.iter().filter(|((item, _), _)| *item == role);
         let tasks = tasks.map(|((_, part), numbers)| TaskIds {
             subtopology_id: part.clone(),
             partitions: numbers.iter().copied().collect(),
@@ -141,8 +145,8 @@ fn assignment(tasks: &Tasks) -> Assignment {
         tasks.collect()
     };
     Assignment {
-        active_tasks: of(Role::Active),
-        standby_tasks: of(Role::Standby),
-        warmup_tasks: of(Role::Warmup),
+        active_tasks: of(TaskRole::Active),
+        standby_tasks: of(TaskRole::Standby),
+        warmup_tasks: of(TaskRole::Warmup),
     }
 }

@@ -11,7 +11,7 @@ use protocol_codec::messages::streams_group_heartbeat::{
     Endpoint, EndpointToPartitions, TopicPartition,
 };
 
-use super::assignor::Role;
+use super::assignor::TaskRole;
 use super::group::{Member, StreamsGroup};
 use super::topology::Topology;
 
@@ -19,13 +19,13 @@ use super::topology::Topology;
 type Partitions = BTreeMap<StrBytes, BTreeSet<i32>>;
 
 pub(super) fn of(group: &StreamsGroup, image: &MetadataImage) -> Vec<EndpointToPartitions> {
-    let Some(topology) = &group.own.topology else { return Vec::new() };
+    let Some(topology) = &group.specific.topology else { return Vec::new() };
     let mut endpoints: BTreeMap<&(StrBytes, u16), (Partitions, Partitions)> = BTreeMap::new();
     for member in group.members.values() {
-        let Some(endpoint) = &member.said.endpoint else { continue };
+        let Some(endpoint) = &member.metadata.endpoint else { continue };
         let (active, standby) = endpoints.entry(endpoint).or_default();
-        add_partitions(active, topology, member, Role::Active, image);
-        add_partitions(standby, topology, member, Role::Standby, image);
+        add_partitions(active, topology, member, TaskRole::Active, image);
+        add_partitions(standby, topology, member, TaskRole::Standby, image);
     }
     let entry = |((host, port), (active, standby)): (&(StrBytes, u16), _)| EndpointToPartitions {
         user_endpoint: Endpoint { host: host.clone(), port: *port },
@@ -47,11 +47,11 @@ fn add_partitions(
     partitions: &mut Partitions,
     topology: &Topology,
     member: &Member,
-    role: Role,
+    role: TaskRole,
     image: &MetadataImage,
 ) {
     for part in &topology.subtopologies {
-        let tasks = member.progress.assigned.get(&(role, part.subtopology_id.clone()));
+        let tasks = member.assignment.assigned.get(&(role, part.subtopology_id.clone()));
         let Some(tasks) = tasks else { continue };
         let internal = part.repartition_source_topics.iter().map(|topic| &topic.name);
         for topic in part.source_topics.iter().chain(internal) {

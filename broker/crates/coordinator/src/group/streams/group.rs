@@ -6,15 +6,15 @@ use std::sync::Arc;
 use controller::MetadataImage;
 use protocol_codec::StrBytes;
 
-use super::assignor::Role;
-use super::topology::{Configured, Problem, Topology, configure};
-use crate::group::modern::epochs::LEAVES_FOR_NOW;
+use super::assignor::TaskRole;
+use super::topology::{ConfiguredTopology, Topology, TopologyError, configure};
+use crate::group::modern::epochs::STATIC_LEAVE_EPOCH;
 use crate::group::modern::group::{self, ModernGroup};
 use crate::group::modern::topics;
 
 pub(crate) type StreamsGroup = ModernGroup<Streams>;
 pub(crate) type Member = group::Member<Streams>;
-pub(crate) type Waiting = group::Waiting<Streams>;
+pub(crate) type PendingRequest = group::PendingRequest<Streams>;
 
 /// The validated epoch of a topology that cannot run yet.
 pub(super) const NOT_VALIDATED: i32 = -1;
@@ -22,15 +22,15 @@ pub(super) const NOT_VALIDATED: i32 = -1;
 #[derive(Debug, Clone, PartialEq, Default)]
 pub(crate) struct Streams {
     /// The assignment inputs at the last epoch bump.
-    pub(crate) basis: Basis,
+    pub(crate) basis: AssignmentBasis,
     pub(crate) topology: Option<Arc<Topology>>,
     /// The members that hold each task and their roles, including tasks that are pending revocation.
-    pub(super) holders: BTreeMap<(StrBytes, i32), BTreeMap<StrBytes, Role>>,
+    pub(super) owners: BTreeMap<(StrBytes, i32), BTreeMap<StrBytes, TaskRole>>,
 }
 
 /// The inputs whose change requires a new target assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Basis {
+pub(crate) struct AssignmentBasis {
     /// The [`topics::hash`] of the topology's topics.
     pub(crate) metadata_hash: i64,
     /// The epoch of the topology, or [`NOT_VALIDATED`].
@@ -39,7 +39,7 @@ pub(crate) struct Basis {
     pub(crate) configs: BTreeMap<StrBytes, StrBytes>,
 }
 
-impl Default for Basis {
+impl Default for AssignmentBasis {
     fn default() -> Self {
         let validated_topology_epoch = NOT_VALIDATED;
         Self { metadata_hash: 0, validated_topology_epoch, configs: BTreeMap::new() }
@@ -48,9 +48,9 @@ impl Default for Basis {
 
 /// Transient state, which is not stored in records.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) struct Live {
+pub(crate) struct StreamsLiveState {
     /// The topology, resolved against the existing topics.
-    pub(super) configured: Option<Result<Configured, Problem>>,
+    pub(super) configured: Option<Result<ConfiguredTopology, TopologyError>>,
     /// Bumped when a member's endpoint changes, or the tasks of a member with an endpoint.
     pub(super) endpoint_epoch: i32,
     /// The member that requested the application's shutdown.
@@ -59,7 +59,7 @@ pub(crate) struct Live {
 
 /// The details of a pending heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Asks {
+pub(crate) struct RequestKind {
     /// The member may not know its assignment, so the response must include it.
     pub(super) wants_assignment: bool,
     /// The endpoint information epoch that the member has.
@@ -68,35 +68,39 @@ pub(crate) struct Asks {
 
 impl StreamsGroup {
     /// Returns the resolved topology if all its topics exist.
-    pub(crate) fn ready(&self) -> Option<&Configured> {
-        let configured = self.live.own.configured.as_ref()?.as_ref().ok()?;
+    pub(crate) fn ready(&self) -> Option<&ConfiguredTopology> {
+        let configured = self.live.specific.configured.as_ref()?.as_ref().ok()?;
         configured.missing.is_empty().then_some(configured)
     }
 
     /// Clears the shutdown request once all members have left, including static members that left temporarily.
     pub(super) fn end_shutdown_if_done(&mut self) {
-        if self.members.values().all(|member| member.progress.epochs.current == LEAVES_FOR_NOW) {
-            self.live.own.shutdown = None;
+        if self
+            .members
+            .values()
+            .all(|member| member.assignment.epochs.current == STATIC_LEAVE_EPOCH)
+        {
+            self.live.specific.shutdown = None;
         }
     }
 
     /// Resolves the topology against `image` and returns the current assignment inputs.
-    pub(super) fn look(
+    pub(super) fn resolve(
         &mut self,
         image: &MetadataImage,
         configs: BTreeMap<StrBytes, StrBytes>,
-    ) -> Basis {
-        let Some(topology) = &self.own.topology else { return Basis::default() };
+    ) -> AssignmentBasis {
+        let Some(topology) = &self.specific.topology else { return AssignmentBasis::default() };
         let partitions_of =
             |name: &StrBytes| image.topics.by_name(name).map(|topic| topic.partition_count());
-        self.live.own.configured = Some(configure(topology, partitions_of));
+        self.live.specific.configured = Some(configure(topology, partitions_of));
         let epoch = if self.ready().is_some() { topology.epoch } else { NOT_VALIDATED };
         let metadata_hash = topics::hash(image, topics_of(topology), false);
-        Basis { metadata_hash, validated_topology_epoch: epoch, configs }
+        AssignmentBasis { metadata_hash, validated_topology_epoch: epoch, configs }
     }
 
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
-        let parts = self.own.topology.iter().flat_map(|topology| &topology.subtopologies);
+        let parts = self.specific.topology.iter().flat_map(|topology| &topology.subtopologies);
         let mut sources = parts.flat_map(|part| {
             let internal = part.repartition_source_topics.iter().map(|topic| &topic.name);
             part.source_topics.iter().chain(internal)

@@ -9,17 +9,19 @@ use protocol_codec::messages::streams_group_heartbeat::{Request, Response};
 use protocol_codec::{ErrorCode, StrBytes};
 use tracing::info;
 
-use super::assigning::{raise_epoch, start_initial_delay};
-use super::assignor::{Role, Tasks};
-use super::group::{Asks, Streams, StreamsGroup, Waiting};
-use super::member::Said;
+use super::assigning::{bump_epoch, start_initial_delay};
+use super::assignor::{TaskRole, Tasks};
+use super::group::{PendingRequest, RequestKind, Streams, StreamsGroup};
+use super::member::StreamsMemberMetadata;
 use super::record;
-use super::topology::{Problem, Topology, configure};
+use super::topology::{Topology, TopologyError, configure};
 use crate::group::context::Context;
-use crate::group::event::{Client, StreamsAnswer};
-use crate::group::modern::assigning::answer_in_time;
-use crate::group::modern::epochs::{JOINS, LEAVES_FOR_NOW};
-use crate::group::modern::joining::{Sender, Speaker, hear, identify, replace};
+use crate::group::event::{ClientInfo, StreamsResponse};
+use crate::group::modern::assigning::respond_when_ready;
+use crate::group::modern::epochs::{JOIN_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::group::modern::joining::{
+    HeartbeatSender, SenderKind, identify, record_heartbeat, replace,
+};
 use crate::group::modern::leaving;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::refusal::Refusal;
@@ -33,30 +35,30 @@ const UNCHANGED: i32 = -1;
 
 /// A heartbeat request and its sender.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Beat {
+pub struct StreamsHeartbeat {
     pub request: Request,
-    pub client: Client,
+    pub client: ClientInfo,
     /// The connection number, which increases with each new connection.
     pub connection: u64,
     /// The tasks that the member owns, or `None` if they are unchanged.
     pub owned: Option<Tasks>,
 }
 
-impl Beat {
+impl StreamsHeartbeat {
     /// Wraps a request and indexes its owned tasks.
-    pub fn new(request: Request, client: Client, connection: u64) -> Self {
+    pub fn new(request: Request, client: ClientInfo, connection: u64) -> Self {
         let roles = [
-            (Role::Active, &request.active_tasks),
-            (Role::Standby, &request.standby_tasks),
-            (Role::Warmup, &request.warmup_tasks),
+            (TaskRole::Active, &request.active_tasks),
+            (TaskRole::Standby, &request.standby_tasks),
+            (TaskRole::Warmup, &request.warmup_tasks),
         ];
-        let says_so = request.active_tasks.is_some();
-        let owned = says_so.then(|| {
+        let has_tasks = request.active_tasks.is_some();
+        let owned = has_tasks.then(|| {
             let mut owned = Tasks::new();
             for (role, tasks) in roles {
-                for one in tasks.iter().flatten() {
-                    let key = (role, owned_str(&one.subtopology_id));
-                    owned.entry(key).or_default().extend(&one.partitions);
+                for item in tasks.iter().flatten() {
+                    let key = (role, owned_str(&item.subtopology_id));
+                    owned.entry(key).or_default().extend(&item.partitions);
                 }
             }
             owned
@@ -64,8 +66,8 @@ impl Beat {
         Self { request, client, connection, owned }
     }
 
-    fn sender(&self) -> Sender<'_, Streams> {
-        Sender {
+    fn sender(&self) -> HeartbeatSender<'_, Streams> {
+        HeartbeatSender {
             member_id: &self.request.member_id,
             member_epoch: self.request.member_epoch,
             instance_id: self.request.instance_id.as_ref(),
@@ -79,23 +81,23 @@ pub(crate) fn heartbeat(
     ctx: &mut Context<'_>,
     group: &mut StreamsGroup,
     token: Token,
-    beat: &Beat,
+    beat: &StreamsHeartbeat,
 ) -> Result<(), Refusal> {
     let request = &beat.request;
     let member_id = owned_str(&request.member_id);
-    let speaker = identify(ctx, group, &beat.sender())?;
-    let before = speaker.known(group, &member_id).map(|member| member.said.clone());
-    let said = updated(before.as_ref(), beat);
-    let topology = new_topology(ctx, group, &speaker, &member_id, request)?;
+    let kind = identify(ctx, group, &beat.sender())?;
+    let before = kind.existing(group, &member_id).map(|member| member.metadata.clone());
+    let metadata = updated(before.as_ref(), beat);
+    let topology = new_topology(ctx, group, &kind, &member_id, request)?;
     check_tasks(group, beat.owned.as_ref())?;
-    let mut growth = speaker.growth(group, &member_id, &said);
+    let mut growth = kind.growth(group, &member_id, &metadata);
     if let Some(topology) = &topology {
-        let current = group.own.topology.as_deref().map(size::topology);
+        let current = group.specific.topology.as_deref().map(size::topology);
         growth += size::topology(topology).saturating_sub(current.unwrap_or_default());
     }
     ctx.charges.admit(&group.id, growth)?;
-    let has_changed = before.as_ref() != Some(&said);
-    let member = has_changed.then(|| Streams::member_record(&group.id, &member_id, &said));
+    let has_changed = before.as_ref() != Some(&metadata);
+    let member = has_changed.then(|| Streams::member_record(&group.id, &member_id, &metadata));
     let is_new_topology = topology.is_some();
     let topology = topology.map(|topology| record::topology(&group.id, topology));
     let records: Vec<_> = member.into_iter().chain(topology).collect();
@@ -106,7 +108,7 @@ pub(crate) fn heartbeat(
     if group.members.is_empty() {
         start_initial_delay(ctx, group);
     }
-    if let Speaker::Instead(old_id) = &speaker {
+    if let SenderKind::Replacing(old_id) = &kind {
         replace(ctx, group, old_id, &member_id);
     }
     if before.is_none() {
@@ -115,26 +117,27 @@ pub(crate) fn heartbeat(
     for record in records {
         group.write(ctx, record);
     }
-    if before.as_ref().is_some_and(|before| before.endpoint != said.endpoint) {
-        group.live.own.endpoint_epoch += 1;
+    if before.as_ref().is_some_and(|before| before.endpoint != metadata.endpoint) {
+        group.live.specific.endpoint_epoch += 1;
     }
-    let is_other = is_new_topology || before.is_none_or(|before| said.concerns_others(&before));
+    let affects_assignment =
+        is_new_topology || before.is_none_or(|before| metadata.affects_assignment(&before));
     // `refresh` handles changes to topics and configs.
-    if is_other || group.live.own.configured.is_none() {
-        raise_epoch(ctx, group, is_other);
+    if affects_assignment || group.live.specific.configured.is_none() {
+        bump_epoch(ctx, group, affects_assignment);
     }
     if request.shutdown_application {
-        group.live.own.shutdown = Some(member_id.clone());
+        group.live.specific.shutdown = Some(member_id.clone());
     }
-    let wants_assignment = hear(ctx, group, &member_id, &speaker, beat.connection);
+    let wants_assignment = record_heartbeat(ctx, group, &member_id, &kind, beat.connection);
     let endpoint_epoch = request.endpoint_information_epoch;
-    let waiting = Waiting {
+    let pending = PendingRequest {
         token,
         epoch: group.epochs.group,
         owned: beat.owned.clone(),
-        asks: Asks { wants_assignment, endpoint_epoch },
+        kind: RequestKind { wants_assignment, endpoint_epoch },
     };
-    answer_in_time(ctx, group, &member_id, waiting);
+    respond_when_ready(ctx, group, &member_id, pending);
     Ok(())
 }
 
@@ -142,58 +145,62 @@ pub(crate) fn heartbeat(
 pub(crate) fn leave(
     ctx: &mut Context<'_>,
     group: &mut StreamsGroup,
-    beat: &Beat,
-) -> Result<StreamsAnswer, Refusal> {
+    beat: &StreamsHeartbeat,
+) -> Result<StreamsResponse, Refusal> {
     leaving::leave(ctx, group, &beat.sender())?;
     let (member_id, member_epoch) = (beat.request.member_id.clone(), beat.request.member_epoch);
     if beat.request.shutdown_application {
-        group.live.own.shutdown = Some(owned_str(&member_id));
+        group.live.specific.shutdown = Some(owned_str(&member_id));
     }
     group.end_shutdown_if_done();
     let response = Response { member_id, member_epoch, ..Response::default() };
-    Ok(StreamsAnswer { response, missing: Vec::new() })
+    Ok(StreamsResponse { response, missing: Vec::new() })
 }
 
 /// Builds an error response.
-pub(super) fn refusal(refused: &Refusal) -> StreamsAnswer {
+pub(super) fn error_response(refused: &Refusal) -> StreamsResponse {
     let response = Response {
         error_code: refused.code.into(),
         error_message: refused.message(),
         ..Response::default()
     };
-    StreamsAnswer { response, missing: Vec::new() }
+    StreamsResponse { response, missing: Vec::new() }
 }
 
 /// Returns the member's metadata after this heartbeat. Null fields keep their previous value except on a join, because
 /// a restarted application may no longer have an endpoint.
-fn updated(before: Option<&Said>, beat: &Beat) -> Said {
+fn updated(
+    before: Option<&StreamsMemberMetadata>,
+    beat: &StreamsHeartbeat,
+) -> StreamsMemberMetadata {
     let request = &beat.request;
-    let before = before.filter(|_| request.member_epoch != JOINS);
-    let mut said = before.cloned().unwrap_or_default();
+    let before = before.filter(|_| request.member_epoch != JOIN_EPOCH);
+    let mut metadata = before.cloned().unwrap_or_default();
     if let Some(instance_id) = &request.instance_id {
-        said.instance_id = Some(owned_str(instance_id));
+        metadata.instance_id = Some(owned_str(instance_id));
     }
     if let Some(rack_id) = &request.rack_id {
-        said.rack_id = Some(owned_str(rack_id));
+        metadata.rack_id = Some(owned_str(rack_id));
     }
     if let Some(process_id) = &request.process_id {
-        said.process_id = owned_str(process_id);
+        metadata.process_id = owned_str(process_id);
     }
     if request.rebalance_timeout_ms != UNCHANGED {
-        said.rebalance_timeout_ms = request.rebalance_timeout_ms;
+        metadata.rebalance_timeout_ms = request.rebalance_timeout_ms;
     }
     if let Some(topology) = &request.topology {
-        said.topology_epoch = topology.epoch;
+        metadata.topology_epoch = topology.epoch;
     }
     if let Some(endpoint) = &request.user_endpoint {
-        said.endpoint = Some((owned_str(&endpoint.host), endpoint.port));
+        metadata.endpoint = Some((owned_str(&endpoint.host), endpoint.port));
     }
     if let Some(tags) = &request.client_tags {
-        said.tags = tags.iter().map(|tag| (owned_str(&tag.key), owned_str(&tag.value))).collect();
+        metadata.tags =
+            tags.iter().map(|tag| (owned_str(&tag.key), owned_str(&tag.value))).collect();
     }
-    said.client_id = owned_str(&beat.client.id);
-    said.client_host = owned_str(&beat.client.host);
-    said
+    metadata.client_id = owned_str(&beat.client.id);
+    metadata.client_host = owned_str(&beat.client.host);
+    metadata
 }
 
 /// Returns a joining member's topology if it replaces the group's.
@@ -203,17 +210,17 @@ fn updated(before: Option<&Said>, beat: &Beat) -> Said {
 fn new_topology(
     ctx: &Context<'_>,
     group: &StreamsGroup,
-    speaker: &Speaker,
+    kind: &SenderKind,
     member_id: &StrBytes,
     request: &Request,
 ) -> Result<Option<Topology>, Refusal> {
     let Some(given) = &request.topology else { return Ok(None) };
     let topology = as_record(given);
-    if let Some(current) = &group.own.topology {
+    if let Some(current) = &group.specific.topology {
         if **current == topology {
             return Ok(None);
         }
-        let own_id = if let Speaker::Instead(old_id) = speaker { old_id } else { member_id };
+        let own_id = if let SenderKind::Replacing(old_id) = kind { old_id } else { member_id };
         if group.members.keys().any(|other| other != own_id) {
             if current.epoch > topology.epoch {
                 return Ok(None);
@@ -225,7 +232,7 @@ fn new_topology(
     let partitions_of =
         |name: &StrBytes| image.topics.by_name(name).map(|topic| topic.partition_count());
     match configure(&topology, partitions_of) {
-        Err(Problem::Invalid(message)) => {
+        Err(TopologyError::Invalid(message)) => {
             Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message))
         }
         _ => Ok(Some(topology)),
@@ -257,7 +264,7 @@ fn as_record(given: &wire::Topology) -> Topology {
 fn topic(topic: &wire::TopicInfo) -> record_of::TopicInfo {
     let configs = topic.topic_configs.iter();
     let configs = configs
-        .map(|one| record_of::TopicConfig { key: one.key.clone(), value: one.value.clone() });
+        .map(|item| record_of::TopicConfig { key: item.key.clone(), value: item.value.clone() });
     record_of::TopicInfo {
         name: topic.name.clone(),
         partitions: topic.partitions,
@@ -270,7 +277,7 @@ fn topic(topic: &wire::TopicInfo) -> record_of::TopicInfo {
 fn check_tasks(group: &StreamsGroup, owned: Option<&Tasks>) -> Result<(), Refusal> {
     let Some(configured) = group.ready() else { return Ok(()) };
     for ((_, id), tasks) in owned.into_iter().flatten() {
-        let Some(part) = configured.parts.get(id) else {
+        let Some(part) = configured.subtopologies.get(id) else {
             let message = format!("Subtopology {id} does not exist in the topology.");
             return Err(Refusal::invalid(message));
         };
@@ -290,21 +297,21 @@ pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
     let is_blank =
         |text: &Option<StrBytes>| text.as_ref().is_some_and(|text| text.trim().is_empty());
     let parts = || request.topology.iter().flat_map(|topology| &topology.subtopologies);
-    let refuse = |message: &str| Err(Refusal::invalid(message));
+    let reject = |message: &str| Err(Refusal::invalid(message));
     if parts().any(|part| !part.source_topic_regex.is_empty()) {
-        return refuse("Regular expressions for source topics are not supported yet.");
+        return reject("Regular expressions for source topics are not supported yet.");
     }
     if request.member_id.trim().is_empty() {
-        return refuse("MemberId can't be empty.");
+        return reject("MemberId can't be empty.");
     }
     if request.group_id.trim().is_empty() {
-        return refuse("GroupId can't be empty.");
+        return reject("GroupId can't be empty.");
     }
     if is_blank(&request.instance_id) {
-        return refuse("InstanceId can't be empty.");
+        return reject("InstanceId can't be empty.");
     }
     if is_blank(&request.rack_id) {
-        return refuse("RackId can't be empty.");
+        return reject("RackId can't be empty.");
     }
     let tasks = [
         ("ActiveTasks", &request.active_tasks),
@@ -312,17 +319,17 @@ pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
         ("WarmupTasks", &request.warmup_tasks),
     ];
     match request.member_epoch {
-        JOINS => {
+        JOIN_EPOCH => {
             if request.rebalance_timeout_ms == UNCHANGED {
-                return refuse("RebalanceTimeoutMs must be provided in first request.");
+                return reject("RebalanceTimeoutMs must be provided in first request.");
             }
             if let Some((name, _)) =
-                tasks.iter().find(|(_, one)| one.as_ref().is_some_and(|one| !one.is_empty()))
+                tasks.iter().find(|(_, item)| item.as_ref().is_some_and(|item| !item.is_empty()))
             {
-                return refuse(&format!("{name} must be empty when (re-)joining."));
+                return reject(&format!("{name} must be empty when (re-)joining."));
             }
             if request.topology.is_none() {
-                return refuse("Topology must be non-null when (re-)joining.");
+                return reject("Topology must be non-null when (re-)joining.");
             }
             let mut changelogs = parts().flat_map(|part| &part.state_changelog_topics);
             if let Some(topic) = changelogs.find(|topic| topic.partitions != 0) {
@@ -333,22 +340,23 @@ pub(crate) fn check(request: &Request) -> Result<(), Refusal> {
                 return Err(Refusal::new(ErrorCode::StreamsInvalidTopology, message));
             }
         }
-        LEAVES_FOR_NOW if request.instance_id.is_none() => {
-            return refuse("InstanceId can't be null.");
+        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => {
+            return reject("InstanceId can't be null.");
         }
-        epoch if epoch < LEAVES_FOR_NOW => {
+        epoch if epoch < STATIC_LEAVE_EPOCH => {
             let message = format!(
-                "MemberEpoch is {epoch}, but must be greater than or equal to {LEAVES_FOR_NOW}."
+                "MemberEpoch is {epoch}, but must be greater than or equal to {STATIC_LEAVE_EPOCH}."
             );
-            return refuse(&message);
+            return reject(&message);
         }
         _ => {}
     }
-    if tasks.iter().any(|(_, one)| one.is_some()) && tasks.iter().any(|(_, one)| one.is_none()) {
-        return refuse("If one task-type is non-null, all must be non-null.");
+    if tasks.iter().any(|(_, item)| item.is_some()) && tasks.iter().any(|(_, item)| item.is_none())
+    {
+        return reject("If one task-type is non-null, all must be non-null.");
     }
-    if request.member_epoch != JOINS && request.topology.is_some() {
-        return refuse("Topology can only be provided when (re-)joining.");
+    if request.member_epoch != JOIN_EPOCH && request.topology.is_some() {
+        return reject("Topology can only be provided when (re-)joining.");
     }
     Ok(())
 }

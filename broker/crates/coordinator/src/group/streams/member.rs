@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use protocol_codec::StrBytes;
 
-use super::assignor::Role;
+use super::assignor::TaskRole;
 
 /// Tasks of a subtopology, in one role.
-pub(crate) type TaskKey = (Role, StrBytes);
+pub(crate) type TaskKey = (TaskRole, StrBytes);
 
 /// A member's metadata, as stored in its record.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Said {
+pub(crate) struct StreamsMemberMetadata {
     pub(crate) instance_id: Option<StrBytes>,
     pub(crate) rack_id: Option<StrBytes>,
     pub(crate) client_id: StrBytes,
@@ -24,9 +24,9 @@ pub(crate) struct Said {
     pub(crate) tags: BTreeMap<StrBytes, StrBytes>,
 }
 
-impl Said {
+impl StreamsMemberMetadata {
     /// Returns whether the change from `before` requires a new target assignment.
-    pub(super) fn concerns_others(&self, before: &Self) -> bool {
+    pub(super) fn affects_assignment(&self, before: &Self) -> bool {
         self.topology_epoch != before.topology_epoch
             || self.rack_id != before.rack_id
             || self.process_id != before.process_id

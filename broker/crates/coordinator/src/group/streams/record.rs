@@ -12,36 +12,40 @@ use protocol_codec::coordinator_records::consumer_offsets::{
     streams_group_target_assignment_member as target,
 };
 
-use super::assignor::{Role, Tasks};
-use super::group::{Basis, Streams, StreamsGroup};
-use super::member::{Said, TaskKey};
+use super::assignor::{TaskRole, Tasks};
+use super::group::{AssignmentBasis, Streams, StreamsGroup};
+use super::member::{StreamsMemberMetadata, TaskKey};
 use super::topology::Topology;
-use crate::group::modern::progress::{Held, Progress};
+use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::protocol::Records;
-use crate::group::record::Record;
+use crate::group::record::GroupRecord;
 
 /// Kafka numbers the states of these members from 1 (`streams.MemberState`), those of other groups from 0.
 pub(super) const FIRST_STATE: i8 = 1;
 
-fn record(key: Key, value: Option<Value>) -> Record {
-    Record::Modern { key, value }
+fn record(key: Key, value: Option<Value>) -> GroupRecord {
+    GroupRecord::Modern { key, value }
 }
 
 impl Records for Streams {
-    type Place = TaskKey;
-    type Said = Said;
+    type Resource = TaskKey;
+    type MemberMetadata = StreamsMemberMetadata;
 
-    fn member_record(group: &StrBytes, member_id: &StrBytes, said: &Said) -> Record {
-        let endpoint = said.endpoint.as_ref();
-        let tags = said.tags.iter();
+    fn member_record(
+        group: &StrBytes,
+        member_id: &StrBytes,
+        member: &StreamsMemberMetadata,
+    ) -> GroupRecord {
+        let endpoint = member.endpoint.as_ref();
+        let tags = member.tags.iter();
         let value = StreamsGroupMemberMetadataValue {
-            instance_id: said.instance_id.clone(),
-            rack_id: said.rack_id.clone(),
-            client_id: said.client_id.clone(),
-            client_host: said.client_host.clone(),
-            rebalance_timeout_ms: said.rebalance_timeout_ms,
-            topology_epoch: said.topology_epoch,
-            process_id: said.process_id.clone(),
+            instance_id: member.instance_id.clone(),
+            rack_id: member.rack_id.clone(),
+            client_id: member.client_id.clone(),
+            client_host: member.client_host.clone(),
+            rebalance_timeout_ms: member.rebalance_timeout_ms,
+            topology_epoch: member.topology_epoch,
+            process_id: member.process_id.clone(),
             user_endpoint: endpoint
                 .map(|(host, port)| metadata::Endpoint { host: host.clone(), port: *port }),
             client_tags: tags
@@ -51,9 +55,9 @@ impl Records for Streams {
         record(member_key(group, member_id), Some(Value::StreamsGroupMemberMetadata(value)))
     }
 
-    fn target_record(group: &StrBytes, member_id: &StrBytes, tasks: &Tasks) -> Record {
+    fn target_record(group: &StrBytes, member_id: &StrBytes, tasks: &Tasks) -> GroupRecord {
         let of = |role| {
-            let tasks = tasks.iter().filter(|((one, _), _)| *one == role);
+            let tasks = tasks.iter().filter(|((task_role, _), _)| *task_role == role);
             let tasks = tasks.map(|((_, part), numbers)| target::TaskIds {
                 subtopology_id: part.clone(),
                 partitions: numbers.iter().copied().collect(),
@@ -61,43 +65,43 @@ impl Records for Streams {
             tasks.collect()
         };
         let value = StreamsGroupTargetAssignmentMemberValue {
-            active_tasks: of(Role::Active),
-            standby_tasks: of(Role::Standby),
-            warmup_tasks: of(Role::Warmup),
+            active_tasks: of(TaskRole::Active),
+            standby_tasks: of(TaskRole::Standby),
+            warmup_tasks: of(TaskRole::Warmup),
         };
         record(target_key(group, member_id), Some(Value::StreamsGroupTargetAssignmentMember(value)))
     }
 
-    fn progress_record(
+    fn current_record(
         group: &StrBytes,
         member_id: &StrBytes,
-        progress: &Progress<TaskKey>,
-    ) -> Record {
-        let (assigned, revoking) = (&progress.assigned, &progress.revoking);
+        assignment: &CurrentAssignment<TaskKey>,
+    ) -> GroupRecord {
+        let (assigned, revoking) = (&assignment.assigned, &assignment.revoking);
         let value = StreamsGroupCurrentMemberAssignmentValue {
-            member_epoch: progress.epochs.current,
-            previous_member_epoch: progress.epochs.previous,
-            state: progress.step as i8 + FIRST_STATE,
-            active_tasks: held(assigned, Role::Active),
-            standby_tasks: held(assigned, Role::Standby),
-            warmup_tasks: held(assigned, Role::Warmup),
-            active_tasks_pending_revocation: held(revoking, Role::Active),
-            standby_tasks_pending_revocation: held(revoking, Role::Standby),
-            warmup_tasks_pending_revocation: held(revoking, Role::Warmup),
+            member_epoch: assignment.epochs.current,
+            previous_member_epoch: assignment.epochs.previous,
+            state: assignment.state as i8 + FIRST_STATE,
+            active_tasks: held(assigned, TaskRole::Active),
+            standby_tasks: held(assigned, TaskRole::Standby),
+            warmup_tasks: held(assigned, TaskRole::Warmup),
+            active_tasks_pending_revocation: held(revoking, TaskRole::Active),
+            standby_tasks_pending_revocation: held(revoking, TaskRole::Standby),
+            warmup_tasks_pending_revocation: held(revoking, TaskRole::Warmup),
         };
         let value = Value::StreamsGroupCurrentMemberAssignment(value);
-        record(progress_key(group, member_id), Some(value))
+        record(current_key(group, member_id), Some(value))
     }
 
-    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> Record {
+    fn assignment_record(group: &StrBytes, assignment_epoch: i32, at_ms: i64) -> GroupRecord {
         let assignment_timestamp = at_ms;
         let value =
             StreamsGroupTargetAssignmentMetadataValue { assignment_epoch, assignment_timestamp };
         record(assignment_key(group), Some(Value::StreamsGroupTargetAssignmentMetadata(value)))
     }
 
-    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [Record; 3] {
-        [progress_key, target_key, member_key].map(|key| record(key(group, member_id), None))
+    fn member_tombstones(group: &StrBytes, member_id: &StrBytes) -> [GroupRecord; 3] {
+        [current_key, target_key, member_key].map(|key| record(key(group, member_id), None))
     }
 }
 
@@ -106,7 +110,7 @@ fn epoch_key(group: &StrBytes) -> Key {
 }
 
 /// Builds the group metadata record with the group epoch and the assignment inputs.
-pub(super) fn epoch(group: &StrBytes, epoch: i32, basis: &Basis) -> Record {
+pub(super) fn epoch(group: &StrBytes, epoch: i32, basis: &AssignmentBasis) -> GroupRecord {
     let configs = basis.configs.iter();
     let configs =
         configs.map(|(key, value)| LastAssignmentConfig { key: key.clone(), value: value.clone() });
@@ -124,7 +128,7 @@ fn topology_key(group: &StrBytes) -> Key {
     Key::StreamsGroupTopology(StreamsGroupTopologyKey { group_id: group.clone() })
 }
 
-pub(super) fn topology(group: &StrBytes, topology: Topology) -> Record {
+pub(super) fn topology(group: &StrBytes, topology: Topology) -> GroupRecord {
     record(topology_key(group), Some(Value::StreamsGroupTopology(topology)))
 }
 
@@ -144,25 +148,25 @@ fn assignment_key(group: &StrBytes) -> Key {
     Key::StreamsGroupTargetAssignmentMetadata(key)
 }
 
-fn progress_key(group: &StrBytes, member_id: &StrBytes) -> Key {
+fn current_key(group: &StrBytes, member_id: &StrBytes) -> Key {
     let (group_id, member_id) = (group.clone(), member_id.clone());
     let key = StreamsGroupCurrentMemberAssignmentKey { group_id, member_id };
     Key::StreamsGroupCurrentMemberAssignment(key)
 }
 
-fn held(held: &Held<TaskKey>, role: Role) -> Vec<current::TaskIds> {
-    let tasks = held.iter().filter(|((one, _), _)| *one == role);
+fn held(held: &PartitionEpochs<TaskKey>, role: TaskRole) -> Vec<current::TaskIds> {
+    let tasks = held.iter().filter(|((task_role, _), _)| *task_role == role);
     let tasks = tasks.map(|((_, part), numbers)| current::TaskIds {
         subtopology_id: part.clone(),
         partitions: numbers.keys().copied().collect(),
         // Only active tasks commit offsets.
-        assignment_epochs: (role == Role::Active).then(|| numbers.values().copied().collect()),
+        assignment_epochs: (role == TaskRole::Active).then(|| numbers.values().copied().collect()),
     });
     tasks.collect()
 }
 
 /// Returns the tombstones that delete a group.
-pub(crate) fn tombstones(group: &StreamsGroup) -> Vec<Record> {
+pub(crate) fn tombstones(group: &StreamsGroup) -> Vec<GroupRecord> {
     let id = &group.id;
     let members = group.members.keys().flat_map(|member| Streams::member_tombstones(id, member));
     let keys = [assignment_key(id), topology_key(id), epoch_key(id)];

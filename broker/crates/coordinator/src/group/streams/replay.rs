@@ -9,12 +9,12 @@ use protocol_codec::coordinator_records::consumer_offsets::{
     streams_group_current_member_assignment as current,
 };
 
-use super::assignor::{Role, Tasks};
-use super::group::{Basis, StreamsGroup};
-use super::member::{Said, TaskKey};
+use super::assignor::{TaskRole, Tasks};
+use super::group::{AssignmentBasis, StreamsGroup};
+use super::member::{StreamsMemberMetadata, TaskKey};
 use super::record::FIRST_STATE;
 use super::topology::Topology;
-use crate::group::modern::progress::{Held, Progress};
+use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::owned_str;
 
@@ -36,21 +36,21 @@ impl StreamsGroup {
         match (key, value) {
             (Key::StreamsGroupMetadata(_), Some(Value::StreamsGroupMetadata(value))) => {
                 self.epochs.group = value.epoch;
-                self.own.basis = basis_of(value);
+                self.specific.basis = basis_of(value);
             }
             (Key::StreamsGroupTopology(_), value) => {
-                self.own.topology = match value {
+                self.specific.topology = match value {
                     Some(Value::StreamsGroupTopology(value)) => Some(Arc::new(owned(value))),
                     _ => None,
                 };
-                self.live.own.configured = None;
+                self.live.specific.configured = None;
             }
             (Key::StreamsGroupMemberMetadata(key), value) => {
-                let said = match value {
-                    Some(Value::StreamsGroupMemberMetadata(value)) => Some(said_of(value)),
+                let metadata = match value {
+                    Some(Value::StreamsGroupMemberMetadata(value)) => Some(metadata_of(value)),
                     _ => None,
                 };
-                self.set_said(&key.member_id, said);
+                self.set_metadata(&key.member_id, metadata);
             }
             (
                 Key::StreamsGroupTargetAssignmentMetadata(_),
@@ -66,13 +66,13 @@ impl StreamsGroup {
                 self.set_target(&key.member_id, target);
             }
             (Key::StreamsGroupCurrentMemberAssignment(key), value) => {
-                let progress = match value {
+                let assignment = match value {
                     Some(Value::StreamsGroupCurrentMemberAssignment(value)) => {
-                        Some(progress_of(value))
+                        Some(current_assignment_of(value))
                     }
                     _ => None,
                 };
-                self.set_progress(&key.member_id, progress);
+                self.set_current(&key.member_id, assignment);
             }
             // The state machine handles the group's own tombstones by removing it.
             _ => {}
@@ -80,12 +80,12 @@ impl StreamsGroup {
     }
 }
 
-fn basis_of(value: &StreamsGroupMetadataValue) -> Basis {
+fn basis_of(value: &StreamsGroupMetadataValue) -> AssignmentBasis {
     let configs = value.last_assignment_configs.iter().flatten();
-    Basis {
+    AssignmentBasis {
         metadata_hash: value.metadata_hash,
         validated_topology_epoch: value.validated_topology_epoch,
-        configs: configs.map(|one| (owned_str(&one.key), owned_str(&one.value))).collect(),
+        configs: configs.map(|item| (owned_str(&item.key), owned_str(&item.value))).collect(),
     }
 }
 
@@ -110,10 +110,10 @@ fn owned(topology: &Topology) -> Topology {
     topology
 }
 
-fn said_of(value: &StreamsGroupMemberMetadataValue) -> Said {
+fn metadata_of(value: &StreamsGroupMemberMetadataValue) -> StreamsMemberMetadata {
     let tags = value.client_tags.iter();
     let endpoint = value.user_endpoint.as_ref();
-    Said {
+    StreamsMemberMetadata {
         instance_id: value.instance_id.as_ref().map(owned_str),
         rack_id: value.rack_id.as_ref().map(owned_str),
         client_id: owned_str(&value.client_id),
@@ -128,55 +128,66 @@ fn said_of(value: &StreamsGroupMemberMetadataValue) -> Said {
 
 fn target_of(value: &StreamsGroupTargetAssignmentMemberValue) -> Tasks {
     let roles = [
-        (Role::Active, &value.active_tasks),
-        (Role::Standby, &value.standby_tasks),
-        (Role::Warmup, &value.warmup_tasks),
+        (TaskRole::Active, &value.active_tasks),
+        (TaskRole::Standby, &value.standby_tasks),
+        (TaskRole::Warmup, &value.warmup_tasks),
     ];
     let tasks = roles.into_iter().flat_map(|(role, tasks)| {
-        tasks.iter().map(move |one| {
-            ((role, owned_str(&one.subtopology_id)), one.partitions.iter().copied().collect())
+        tasks.iter().map(move |item| {
+            ((role, owned_str(&item.subtopology_id)), item.partitions.iter().copied().collect())
         })
     });
     tasks.collect()
 }
 
-fn progress_of(value: &StreamsGroupCurrentMemberAssignmentValue) -> Progress<TaskKey> {
+fn current_assignment_of(
+    value: &StreamsGroupCurrentMemberAssignmentValue,
+) -> CurrentAssignment<TaskKey> {
     let epoch = value.member_epoch;
-    let held = |roles: [(Role, &Vec<current::TaskIds>); 3]| -> Held<TaskKey> {
+    let held = |roles: [(TaskRole, &Vec<current::TaskIds>); 3]| -> PartitionEpochs<TaskKey> {
         let tasks = roles.into_iter().flat_map(|(role, tasks)| {
-            tasks.iter().map(move |one| {
-                let epochs = one.assignment_epochs.as_deref();
-                let numbers = with_epochs(&one.partitions, epochs, epoch);
-                ((role, owned_str(&one.subtopology_id)), numbers)
+            tasks.iter().map(move |item| {
+                let epochs = item.assignment_epochs.as_deref();
+                let numbers = with_epochs(&item.partitions, epochs, epoch);
+                ((role, owned_str(&item.subtopology_id)), numbers)
             })
         });
         tasks.collect()
     };
     let assigned = held([
-        (Role::Active, &value.active_tasks),
-        (Role::Standby, &value.standby_tasks),
-        (Role::Warmup, &value.warmup_tasks),
+        (TaskRole::Active, &value.active_tasks),
+        (TaskRole::Standby, &value.standby_tasks),
+        (TaskRole::Warmup, &value.warmup_tasks),
     ]);
     let revoking = held([
-        (Role::Active, &value.active_tasks_pending_revocation),
-        (Role::Standby, &value.standby_tasks_pending_revocation),
-        (Role::Warmup, &value.warmup_tasks_pending_revocation),
+        (TaskRole::Active, &value.active_tasks_pending_revocation),
+        (TaskRole::Standby, &value.standby_tasks_pending_revocation),
+        (TaskRole::Warmup, &value.warmup_tasks_pending_revocation),
     ]);
-    let step = value.state.saturating_sub(FIRST_STATE);
-    replay::progress((epoch, value.previous_member_epoch), step, assigned, revoking)
+    let member_state = value.state.saturating_sub(FIRST_STATE);
+    replay::current_assignment(
+        (epoch, value.previous_member_epoch),
+        member_state,
+        assigned,
+        revoking,
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::modern::progress::Step;
+    use crate::group::modern::progress::MemberState;
 
     /// `machine/tests/streams.rs` checks that writing and reading agree.
     #[test]
-    fn states_of_members_have_kafkas_numbers() {
-        for (state, step) in [(1, Step::Stable), (2, Step::Revoking), (3, Step::Waiting)] {
+    fn member_states_use_kafka_values() {
+        for (state, member_state) in [
+            (1, MemberState::Stable),
+            (2, MemberState::UnrevokedPartitions),
+            (3, MemberState::UnreleasedPartitions),
+        ] {
             let value = StreamsGroupCurrentMemberAssignmentValue { state, ..Default::default() };
-            assert_eq!(progress_of(&value).step, step);
+            assert_eq!(current_assignment_of(&value).state, member_state);
         }
     }
 }

@@ -12,7 +12,7 @@ use protocol_codec::coordinator_records::consumer_offsets::streams_group_topolog
     CopartitionGroup, Subtopology, TopicInfo,
 };
 
-use super::assignor::Part;
+use super::assignor::SubtopologySpec;
 
 /// A topology in its record form.
 pub(crate) type Topology = StreamsGroupTopologyValue;
@@ -28,9 +28,9 @@ const REPARTITION_TOPICS_MAX: usize = 2 * SUBTOPOLOGIES_MAX;
 const TASKS_MAX: i64 = 200_000;
 
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) struct Configured {
+pub(crate) struct ConfiguredTopology {
     /// By subtopology ID.
-    pub(crate) parts: BTreeMap<StrBytes, Part>,
+    pub(crate) subtopologies: BTreeMap<StrBytes, SubtopologySpec>,
     /// The required partition count of each internal topic.
     pub(crate) counts: BTreeMap<StrBytes, i32>,
     /// Internal topics that do not exist yet. No tasks are assigned until they do.
@@ -39,7 +39,7 @@ pub(crate) struct Configured {
 
 /// Why a topology cannot be assigned.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Problem {
+pub(crate) enum TopologyError {
     MissingSourceTopics(String),
     IncorrectlyPartitioned(String),
     /// The topology is invalid regardless of the existing topics.
@@ -50,35 +50,39 @@ pub(crate) enum Problem {
 pub(crate) fn configure(
     topology: &Topology,
     partitions_of: impl Fn(&StrBytes) -> Option<i32>,
-) -> Result<Configured, Problem> {
-    let parts = &topology.subtopologies;
-    if parts.len() > SUBTOPOLOGIES_MAX {
-        return Err(Problem::Invalid(format!("More than {SUBTOPOLOGIES_MAX} subtopologies.")));
+) -> Result<ConfiguredTopology, TopologyError> {
+    let subtopologies = &topology.subtopologies;
+    if subtopologies.len() > SUBTOPOLOGIES_MAX {
+        return Err(TopologyError::Invalid(format!(
+            "More than {SUBTOPOLOGIES_MAX} subtopologies."
+        )));
     }
-    let repartitioned = parts.iter().flat_map(|part| &part.repartition_source_topics);
+    let repartitioned = subtopologies.iter().flat_map(|part| &part.repartition_source_topics);
     if repartitioned.count() > REPARTITION_TOPICS_MAX {
-        return Err(Problem::Invalid(format!(
+        return Err(TopologyError::Invalid(format!(
             "More than {REPARTITION_TOPICS_MAX} repartition topics."
         )));
     }
-    let sources = parts.iter().flat_map(|part| &part.source_topics);
+    let sources = subtopologies.iter().flat_map(|part| &part.source_topics);
     let missing: BTreeSet<&str> =
         sources.filter(|topic| partitions_of(topic).is_none()).map(|topic| &**topic).collect();
     if !missing.is_empty() {
         let names = Vec::from_iter(missing).join(", ");
-        return Err(Problem::MissingSourceTopics(format!("Source topics {names} are missing.")));
+        return Err(TopologyError::MissingSourceTopics(format!(
+            "Source topics {names} are missing."
+        )));
     }
-    let mut counts = repartition_counts(parts, &partitions_of)?;
-    for part in parts {
+    let mut counts = repartition_counts(subtopologies, &partitions_of)?;
+    for part in subtopologies {
         for group in &part.copartition_groups {
             copartition(part, group, &mut counts, &partitions_of)?;
         }
     }
-    let mut configured = Configured::default();
-    for part in parts {
-        let task_count = part_count(part, &counts, &partitions_of).ok_or_else(|| {
+    let mut configured = ConfiguredTopology::default();
+    for part in subtopologies {
+        let task_count = max_input_partitions(part, &counts, &partitions_of).ok_or_else(|| {
             let id = &part.subtopology_id;
-            Problem::Invalid(format!("No source topics found for subtopology {id}"))
+            TopologyError::Invalid(format!("No source topics found for subtopology {id}"))
         })?;
         let sources: BTreeSet<&StrBytes> = part.source_topics.iter().collect();
         for changelog in &part.state_changelog_topics {
@@ -88,59 +92,65 @@ pub(crate) fn configure(
             }
         }
         let is_stateful = !part.state_changelog_topics.is_empty();
-        configured.parts.insert(part.subtopology_id.clone(), Part { task_count, is_stateful });
+        configured
+            .subtopologies
+            .insert(part.subtopology_id.clone(), SubtopologySpec { task_count, is_stateful });
     }
-    if configured.parts.len() < parts.len() {
-        return Err(Problem::Invalid("Two subtopologies have the same id.".into()));
+    if configured.subtopologies.len() < subtopologies.len() {
+        return Err(TopologyError::Invalid("Two subtopologies have the same id.".into()));
     }
-    if configured.parts.values().map(|part| i64::from(part.task_count)).sum::<i64>() > TASKS_MAX {
-        return Err(Problem::Invalid(format!("More than {TASKS_MAX} tasks.")));
+    if configured.subtopologies.values().map(|part| i64::from(part.task_count)).sum::<i64>()
+        > TASKS_MAX
+    {
+        return Err(TopologyError::Invalid(format!("More than {TASKS_MAX} tasks.")));
     }
-    configured.missing = missing_topics(parts, &counts, &partitions_of)?;
+    configured.missing = missing_topics(subtopologies, &counts, &partitions_of)?;
     configured.counts = counts;
     Ok(configured)
 }
 
 /// Computes the partition counts of the repartition topics, before co-partitioning.
 fn repartition_counts(
-    parts: &[Subtopology],
+    subtopologies: &[Subtopology],
     partitions_of: &impl Fn(&StrBytes) -> Option<i32>,
-) -> Result<BTreeMap<StrBytes, i32>, Problem> {
-    let topics = parts.iter().flat_map(|part| &part.repartition_source_topics);
+) -> Result<BTreeMap<StrBytes, i32>, TopologyError> {
+    let topics = subtopologies.iter().flat_map(|part| &part.repartition_source_topics);
     let fixed = topics.clone().filter(|topic| topic.partitions > 0);
     let mut counts: BTreeMap<_, _> =
         fixed.map(|topic| (topic.name.clone(), topic.partitions)).collect();
     // A subtopology that reads a repartition topic must wait until that topic's count is known.
-    let mut open: Vec<&Subtopology> = parts.iter().collect();
+    let mut unresolved: Vec<&Subtopology> = subtopologies.iter().collect();
     loop {
-        let before = open.len();
-        open.retain(|part| {
-            let Some(count) = part_count(part, &counts, partitions_of) else { return true };
+        let before = unresolved.len();
+        unresolved.retain(|part| {
+            let Some(count) = max_input_partitions(part, &counts, partitions_of) else {
+                return true;
+            };
             for topic in &part.repartition_sink_topics {
                 counts.entry(topic.clone()).or_insert(count);
             }
             false
         });
-        if open.len() == before {
+        if unresolved.len() == before {
             break;
         }
     }
-    let mut written = open.iter().flat_map(|part| &part.repartition_sink_topics);
+    let mut written = unresolved.iter().flat_map(|part| &part.repartition_sink_topics);
     if written.any(|topic| !counts.contains_key(topic)) {
         let message = "Failed to compute number of partitions for all repartition topics. There may be \
                        loops in the topology that cannot be resolved.";
-        return Err(Problem::Invalid(message.into()));
+        return Err(TopologyError::Invalid(message.into()));
     }
     if topics.clone().any(|topic| !counts.contains_key(&topic.name)) {
         let message = "Failed to compute number of partitions for all repartition topics, because a \
                        repartition source topic is never used as a sink topic.";
-        return Err(Problem::Invalid(message.into()));
+        return Err(TopologyError::Invalid(message.into()));
     }
     Ok(counts)
 }
 
 /// Returns the largest known partition count among a subtopology's input topics.
-fn part_count(
+fn max_input_partitions(
     part: &Subtopology,
     counts: &BTreeMap<StrBytes, i32>,
     partitions_of: &impl Fn(&StrBytes) -> Option<i32>,
@@ -156,17 +166,18 @@ fn copartition(
     group: &CopartitionGroup,
     counts: &mut BTreeMap<StrBytes, i32>,
     partitions_of: &impl Fn(&StrBytes) -> Option<i32>,
-) -> Result<(), Problem> {
-    let unknown = || Problem::Invalid("A copartition group refers to a nonexistent topic.".into());
-    let place = |index: &i16| usize::try_from(*index).map_err(|_| unknown());
+) -> Result<(), TopologyError> {
+    let unknown =
+        || TopologyError::Invalid("A copartition group refers to a nonexistent topic.".into());
+    let position = |index: &i16| usize::try_from(*index).map_err(|_| unknown());
     let (mut external, mut internal) = (BTreeMap::new(), BTreeMap::new());
     for index in &group.source_topics {
-        let topic = part.source_topics.get(place(index)?).ok_or_else(unknown)?;
+        let topic = part.source_topics.get(position(index)?).ok_or_else(unknown)?;
         external.insert(topic, partitions_of(topic).unwrap_or(0));
     }
     let mut fixed = BTreeMap::new();
     for index in &group.repartition_source_topics {
-        let topic = part.repartition_source_topics.get(place(index)?).ok_or_else(unknown)?;
+        let topic = part.repartition_source_topics.get(position(index)?).ok_or_else(unknown)?;
         let count = counts.get(&topic.name).copied().unwrap_or(0);
         internal.insert(&topic.name, count);
         if topic.partitions > 0 {
@@ -177,14 +188,14 @@ fn copartition(
     let given: BTreeMap<_, _> = external.iter().chain(&fixed).map(|(k, v)| (*k, *v)).collect();
     let count = given.values().chain(internal.values().filter(|_| given.is_empty())).max();
     let Some(count) = count.copied() else { return Ok(()) };
-    if given.values().any(|one| *one != count) {
+    if given.values().any(|item| *item != count) {
         let topics: Vec<_> =
             given.iter().map(|(topic, count)| format!("{topic}={count}")).collect();
         let message = format!(
             "Following topics do not have the same number of partitions: [{{{}}}]",
             topics.join(", ")
         );
-        return Err(Problem::IncorrectlyPartitioned(message));
+        return Err(TopologyError::IncorrectlyPartitioned(message));
     }
     counts.extend(internal.into_keys().map(|topic| (topic.clone(), count)));
     Ok(())
@@ -192,12 +203,12 @@ fn copartition(
 
 /// Returns the internal topics to create, with their partition counts.
 fn missing_topics(
-    parts: &[Subtopology],
+    subtopologies: &[Subtopology],
     counts: &BTreeMap<StrBytes, i32>,
     partitions_of: &impl Fn(&StrBytes) -> Option<i32>,
-) -> Result<Vec<TopicInfo>, Problem> {
+) -> Result<Vec<TopicInfo>, TopologyError> {
     let mut missing = BTreeMap::new();
-    for part in parts {
+    for part in subtopologies {
         for topic in part.repartition_source_topics.iter().chain(&part.state_changelog_topics) {
             let Some(&expected) = counts.get(&topic.name) else { continue };
             match partitions_of(&topic.name) {
@@ -208,7 +219,7 @@ fn missing_topics(
                          {found}",
                         topic.name
                     );
-                    return Err(Problem::IncorrectlyPartitioned(message));
+                    return Err(TopologyError::IncorrectlyPartitioned(message));
                 }
                 None => {
                     let topic = TopicInfo { partitions: expected, ..topic.clone() };
@@ -240,8 +251,8 @@ mod tests {
     fn existing(name: &StrBytes) -> Option<i32> {
         [("a", 3), ("b", 5), ("logged", 3)]
             .into_iter()
-            .find(|(one, _)| *one == &**name)
-            .map(|one| one.1)
+            .find(|(item, _)| *item == &**name)
+            .map(|item| item.1)
     }
 
     /// Subtopology "0" reads a and writes r. "1" joins r with `others` and has a changelog.
@@ -268,20 +279,20 @@ mod tests {
         topology(vec![to, from])
     }
 
-    fn counts(topology: &Topology) -> Result<Vec<(String, i32)>, Problem> {
+    fn counts(topology: &Topology) -> Result<Vec<(String, i32)>, TopologyError> {
         let configured = configure(topology, existing)?;
         let missing = configured.missing.iter();
         Ok(missing.map(|topic| (topic.name.to_string(), topic.partitions)).collect())
     }
 
     #[test]
-    fn internal_topics_follow_what_they_are_written_from_and_joined_with() {
+    fn internal_topic_counts_follow_writers_and_joins() {
         let expected = |r, log| Ok(vec![("log".to_owned(), log), ("r".to_owned(), r)]);
         assert_eq!(counts(&joining(&[], 0, "log")), expected(3, 3));
         assert_eq!(counts(&joining(&["b"], 0, "log")), expected(5, 5));
         assert_eq!(counts(&joining(&[], 7, "log")), expected(7, 7));
-        let part = &configure(&joining(&["b"], 0, "log"), existing).unwrap().parts["1"];
-        assert_eq!(*part, Part { task_count: 5, is_stateful: true });
+        let part = &configure(&joining(&["b"], 0, "log"), existing).unwrap().subtopologies["1"];
+        assert_eq!(*part, SubtopologySpec { task_count: 5, is_stateful: true });
         // An existing changelog, and a changelog that is a source topic.
         assert_eq!(counts(&joining(&[], 0, "logged")), Ok(vec![("r".to_owned(), 3)]));
         assert_eq!(counts(&joining(&["b"], 0, "b")), Ok(vec![("r".to_owned(), 5)]));
@@ -289,16 +300,16 @@ mod tests {
 
     /// The topic has the right count as a changelog, so no topic creation would reject the huge count.
     #[test]
-    fn nobody_gets_billions_of_tasks() {
+    fn rejects_too_many_tasks() {
         let mut greedy = joining(&[], 0, "log");
         greedy.subtopologies[0].repartition_source_topics = vec![topic("logged", i32::MAX)];
         greedy.subtopologies[0].state_changelog_topics.clear();
         greedy.subtopologies[1].state_changelog_topics = vec![topic("logged", 0)];
-        assert_eq!(counts(&greedy), Err(Problem::Invalid("More than 200000 tasks.".into())));
+        assert_eq!(counts(&greedy), Err(TopologyError::Invalid("More than 200000 tasks.".into())));
     }
 
     #[test]
-    fn a_long_chain_does_not_ask_for_its_source_again_and_again() {
+    fn long_chain_needs_few_source_lookups() {
         let link = |number: usize| Subtopology {
             subtopology_id: number.to_string().into(),
             source_topics: names(if number == 0 { &["a"] } else { &[] }),
@@ -306,23 +317,23 @@ mod tests {
             repartition_sink_topics: names(&[&format!("r{}", (number + 1) % 100)]),
             ..Subtopology::default()
         };
-        let asked = std::cell::Cell::new(0);
-        let counting = |name: &StrBytes| existing(name).inspect(|_| asked.set(asked.get() + 1));
+        let lookups = std::cell::Cell::new(0);
+        let counting = |name: &StrBytes| existing(name).inspect(|_| lookups.set(lookups.get() + 1));
         let configured = configure(&topology((0..100).rev().map(link).collect()), counting);
-        assert_eq!(configured.unwrap().parts["99"].task_count, 3);
-        assert!(asked.get() < 5, "{asked:?}");
+        assert_eq!(configured.unwrap().subtopologies["99"].task_count, 3);
+        assert!(lookups.get() < 5, "{lookups:?}");
     }
 
     #[test]
-    fn what_does_not_fit_is_said() {
-        let partitioned = |result| matches!(result, Err(Problem::IncorrectlyPartitioned(_)));
+    fn reports_invalid_and_mispartitioned_topologies() {
+        let partitioned = |result| matches!(result, Err(TopologyError::IncorrectlyPartitioned(_)));
         assert!(partitioned(counts(&joining(&["a", "b"], 0, "log"))));
         assert!(partitioned(counts(&joining(&["b"], 7, "log"))));
         assert!(partitioned(counts(&joining(&["b"], 0, "logged"))));
-        let missing = Problem::MissingSourceTopics("Source topics x, y are missing.".into());
+        let missing = TopologyError::MissingSourceTopics("Source topics x, y are missing.".into());
         assert_eq!(counts(&joining(&["y", "a", "x"], 0, "log")), Err(missing));
 
-        let invalid = |topology| matches!(counts(&topology), Err(Problem::Invalid(_)));
+        let invalid = |topology| matches!(counts(&topology), Err(TopologyError::Invalid(_)));
         let lonely = Subtopology {
             repartition_source_topics: vec![topic("r", 0)],
             ..Subtopology::default()

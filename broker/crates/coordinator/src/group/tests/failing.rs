@@ -7,61 +7,61 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::*;
-use crate::group::event::Answer;
+use crate::group::event::GroupResponse;
 use crate::runtime::Reply;
 use crate::runtime::log::{AppendDone, Write};
 
 /// Submits a request that panics in the state machine.
-fn panic_in_the_machine(rig: &Rig) -> oneshot::Receiver<Reply<Answer>> {
-    rig.coordinator.submit(GROUP, |_| panic!("on purpose")).unwrap()
+fn panic_in_the_machine(fixture: &Fixture) -> oneshot::Receiver<Reply<GroupResponse>> {
+    fixture.coordinator.submit(GROUP, |_| panic!("on purpose")).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_panic_fails_its_request_and_reloads_its_shard() {
-    let rig = Rig::start(&new_log()).await;
-    let member = rig.stable_member().await;
-    let newcomer = rig.join("").await;
-    let mut joining = Box::pin(rig.join(&newcomer.member_id));
+    let fixture = Fixture::start(&new_log()).await;
+    let member = fixture.stable_member().await;
+    let newcomer = fixture.join("").await;
+    let mut joining = Box::pin(fixture.join(&newcomer.member_id));
     tokio::select! {
         biased;
         _ = &mut joining => panic!("the other member has not rejoined"),
         () = tokio::task::yield_now() => {}
     }
-    let asker = panic_in_the_machine(&rig);
-    assert_eq!(asker.await.unwrap(), Err(ErrorCode::UnknownServerError));
+    let reply = panic_in_the_machine(&fixture);
+    assert_eq!(reply.await.unwrap(), Err(ErrorCode::UnknownServerError));
     assert_eq!(joining.await.error_code, ErrorCode::NotCoordinator.code());
-    rig.until_loaded().await;
-    assert_eq!(rig.heartbeat(&member).await, 0);
+    fixture.until_loaded().await;
+    assert_eq!(fixture.heartbeat(&member).await, 0);
     // Timers still run after the reload.
     tokio::time::sleep(Duration::from_millis(10_100)).await;
-    assert_eq!(rig.state().await, "Empty");
+    assert_eq!(fixture.state().await, "Empty");
 }
 
 /// The fault that a [`PanickingLog`] injects once.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Once {
+enum LogFault {
     PanicInReplay,
     PanicInAppend,
     /// Drops the callback, as after a panic of the fsync thread.
-    ForgetAppend,
+    DropAppend,
 }
 
 /// A log that violates its contract once.
 struct PanickingLog {
     log: Arc<MemoryLog>,
-    once: Mutex<Option<Once>>,
+    once: Mutex<Option<LogFault>>,
 }
 
 impl PanickingLog {
-    fn fails(&self, way: Once) -> bool {
-        self.once.lock().take_if(|once| *once == way).is_some()
+    fn fails(&self, fault: LogFault) -> bool {
+        self.once.lock().take_if(|once| *once == fault).is_some()
     }
 }
 
 impl CoordinatorLog for PanickingLog {
     fn append(&self, partition: i32, epoch: i32, write: Write, done: AppendDone) {
-        assert!(!self.fails(Once::PanicInAppend), "on purpose");
-        if !self.fails(Once::ForgetAppend) {
+        assert!(!self.fails(LogFault::PanicInAppend), "on purpose");
+        if !self.fails(LogFault::DropAppend) {
             self.log.append(partition, epoch, write, done);
         }
     }
@@ -84,54 +84,54 @@ impl CoordinatorLog for PanickingLog {
         epoch: i32,
         sink: &mut dyn FnMut(Bytes) -> Result<(), ReplayError>,
     ) -> Result<(), ReplayError> {
-        assert!(!self.fails(Once::PanicInReplay), "on purpose");
+        assert!(!self.fails(LogFault::PanicInReplay), "on purpose");
         self.log.replay(partition, epoch, sink)
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_while_loading_is_tried_again() {
+async fn load_is_retried_after_panic() {
     let log = new_log();
-    assert_eq!(Rig::start(&log).await.commit(42).await, 0);
-    let log = Arc::new(PanickingLog { log, once: Mutex::new(Some(Once::PanicInReplay)) });
-    let rig = Rig::start(&log).await;
+    assert_eq!(Fixture::start(&log).await.commit(42).await, 0);
+    let log = Arc::new(PanickingLog { log, once: Mutex::new(Some(LogFault::PanicInReplay)) });
+    let fixture = Fixture::start(&log).await;
     assert!(log.once.lock().is_none());
-    assert_eq!(rig.fetch().await, 42);
+    assert_eq!(fixture.fetch().await, 42);
 }
 
 /// The outcome of the write is unknown, so pending requests get a retriable error.
 #[tokio::test(start_paused = true)]
-async fn a_write_that_is_never_answered_ends_its_shard_and_no_request_waits_for_ever() {
-    for way in [Once::PanicInAppend, Once::ForgetAppend] {
+async fn lost_write_callback_fails_requests_and_reloads() {
+    for fault in [LogFault::PanicInAppend, LogFault::DropAppend] {
         let log = Arc::new(PanickingLog { log: new_log(), once: Mutex::new(None) });
-        let rig = Rig::start(&log).await;
-        assert_eq!(rig.commit(1).await, 0);
-        *log.once.lock() = Some(way);
-        assert_eq!(rig.commit(2).await, ErrorCode::NotCoordinator.code());
-        rig.until_loaded().await;
-        assert_eq!(rig.fetch().await, 1);
-        assert_eq!(rig.commit(3).await, 0);
+        let fixture = Fixture::start(&log).await;
+        assert_eq!(fixture.commit(1).await, 0);
+        *log.once.lock() = Some(fault);
+        assert_eq!(fixture.commit(2).await, ErrorCode::NotCoordinator.code());
+        fixture.until_loaded().await;
+        assert_eq!(fixture.fetch().await, 1);
+        assert_eq!(fixture.commit(3).await, 0);
     }
 }
 
 /// The write runs on the timer task, which all groups depend on.
 #[tokio::test(start_paused = true)]
-async fn a_panic_in_the_write_of_a_timer_ends_no_timer() {
+async fn timer_task_survives_panic_in_write() {
     let log = Arc::new(PanickingLog { log: new_log(), once: Mutex::new(None) });
-    let rig = Rig::start(&log).await;
-    rig.stable_member().await;
-    *log.once.lock() = Some(Once::PanicInAppend);
+    let fixture = Fixture::start(&log).await;
+    fixture.stable_member().await;
+    *log.once.lock() = Some(LogFault::PanicInAppend);
     while log.once.lock().is_some() {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    rig.until_loaded().await;
-    assert_eq!(rig.state().await, "Stable", "the write was lost");
+    fixture.until_loaded().await;
+    assert_eq!(fixture.state().await, "Stable", "the write was lost");
     tokio::time::sleep(Duration::from_secs(11)).await;
-    assert_eq!(rig.state().await, "Empty");
+    assert_eq!(fixture.state().await, "Empty");
 }
 
 /// A commit of about 900 KB.
-async fn commit_much(rig: &Rig) -> i16 {
+async fn large_commit(fixture: &Fixture) -> i16 {
     let partition = |partition_index| offset_commit::OffsetCommitRequestPartition {
         partition_index,
         committed_metadata: Some("x".repeat(4_000).into()),
@@ -141,19 +141,19 @@ async fn commit_much(rig: &Rig) -> i16 {
     let topic = offset_commit::OffsetCommitRequestTopic { partitions, ..Default::default() };
     let topics = vec![topic];
     let request = offset_commit::Request { group_id: GROUP.into(), topics, ..Default::default() };
-    let response = rig.coordinator.offset_commit(7, request).await;
+    let response = fixture.coordinator.offset_commit(7, request).await;
     response.topics[0].partitions[0].error_code
 }
 
 /// The total exceeds the write queue limit, but the queued bytes never do.
 #[tokio::test(start_paused = true)]
-async fn a_log_that_is_always_busy_refuses_nobody() {
+async fn busy_log_rejects_no_requests() {
     let log = new_log();
-    let rig = Rig::start(&log).await;
+    let fixture = Fixture::start(&log).await;
     log.hold();
     let mut waiting = VecDeque::new();
     for _ in 0..25 {
-        let mut commit = Box::pin(commit_much(&rig));
+        let mut commit = Box::pin(large_commit(&fixture));
         tokio::select! {
             biased;
             error = &mut commit => panic!("responded before the batch was durable: {error}"),

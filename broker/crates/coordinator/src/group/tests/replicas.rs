@@ -4,51 +4,55 @@ use super::*;
 
 /// Only writes are rejected. Timers are deferred, and the shard is not reloaded.
 #[tokio::test(start_paused = true)]
-async fn without_enough_replicas_writes_are_refused_and_the_shard_goes_on() {
+async fn under_min_isr_rejects_only_writes() {
     let log = new_log();
-    let rig = Rig::start(&log).await;
-    let member = rig.stable_member().await;
-    assert_eq!(rig.commit(1).await, ErrorCode::UnknownMemberId.code(), "only members may commit");
+    let fixture = Fixture::start(&log).await;
+    let member = fixture.stable_member().await;
+    assert_eq!(
+        fixture.commit(1).await,
+        ErrorCode::UnknownMemberId.code(),
+        "only members may commit"
+    );
     log.set_short_of_replicas(true);
-    assert_eq!(rig.commit(2).await, ErrorCode::CoordinatorNotAvailable.code());
-    assert_eq!(rig.list().await.error_code, 0, "the shard is not reloaded");
-    assert_eq!(rig.heartbeat(&member).await, 0);
+    assert_eq!(fixture.commit(2).await, ErrorCode::CoordinatorNotAvailable.code());
+    assert_eq!(fixture.list().await.error_code, 0, "the shard is not reloaded");
+    assert_eq!(fixture.heartbeat(&member).await, 0);
     // Expiring the session would need a write.
     tokio::time::sleep(Duration::from_secs(11)).await;
-    assert_eq!(rig.state().await, "Stable");
+    assert_eq!(fixture.state().await, "Stable");
 
     log.set_short_of_replicas(false);
-    rig.coordinator.replicas_changed();
-    while rig.state().await != "Empty" {
+    fixture.coordinator.replicas_changed();
+    while fixture.state().await != "Empty" {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    assert_eq!(rig.commit(3).await, 0);
-    assert_eq!(rig.fetch().await, 3);
+    assert_eq!(fixture.commit(3).await, 0);
+    assert_eq!(fixture.fetch().await, 3);
 }
 
 /// The notification is sent only once, so it must not be dropped.
 #[tokio::test(start_paused = true)]
-async fn what_is_told_without_enough_replicas_is_done_later() {
+async fn notification_under_min_isr_is_deferred() {
     let log = new_log();
-    let rig = Rig::start(&log).await;
-    assert_eq!(rig.commit(1).await, 0);
+    let fixture = Fixture::start(&log).await;
+    assert_eq!(fixture.commit(1).await, 0);
     log.set_short_of_replicas(true);
-    delete_topic(&rig);
-    assert_eq!(rig.fetch().await, 1);
+    delete_topic(&fixture);
+    assert_eq!(fixture.fetch().await, 1);
     log.set_short_of_replicas(false);
-    rig.coordinator.replicas_changed();
-    while rig.fetch().await != -1 {
+    fixture.coordinator.replicas_changed();
+    while fixture.fetch().await != -1 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 }
 
 /// The previous leader may have written records that no other replica has, which can still be truncated.
 #[tokio::test(start_paused = true)]
-async fn who_takes_over_answers_when_what_it_replayed_is_committed() {
+async fn new_leader_waits_until_replayed_records_commit() {
     let log = new_log();
-    assert_eq!(Rig::start(&log).await.commit(42).await, 0);
+    assert_eq!(Fixture::start(&log).await.commit(42).await, 0);
     log.hold();
-    let mut starting = Box::pin(Rig::start(&log));
+    let mut starting = Box::pin(Fixture::start(&log));
     tokio::select! {
         _ = &mut starting => panic!("responded from uncommitted state"),
         () = tokio::time::sleep(Duration::from_secs(1)) => {}
@@ -59,26 +63,26 @@ async fn who_takes_over_answers_when_what_it_replayed_is_committed() {
 
 /// A heartbeat that would wait for the in-flight write is rejected, but still renews the session.
 #[tokio::test(start_paused = true)]
-async fn members_that_live_without_enough_replicas_stay_in_their_group() {
+async fn heartbeats_under_min_isr_renew_sessions() {
     let log = new_log();
-    let rig = Rig::start(&log).await;
-    assert_eq!(rig.commit(1).await, 0);
-    let member = rig.stable_member().await;
+    let fixture = Fixture::start(&log).await;
+    assert_eq!(fixture.commit(1).await, 0);
+    let member = fixture.stable_member().await;
     log.hold();
-    delete_topic(&rig);
+    delete_topic(&fixture);
     log.set_short_of_replicas(true);
     for _ in 0..4 {
-        assert_eq!(rig.heartbeat(&member).await, ErrorCode::CoordinatorNotAvailable.code());
+        assert_eq!(fixture.heartbeat(&member).await, ErrorCode::CoordinatorNotAvailable.code());
         tokio::time::sleep(Duration::from_secs(6)).await;
     }
     log.set_short_of_replicas(false);
     assert!(log.release_one());
-    rig.coordinator.replicas_changed();
+    fixture.coordinator.replicas_changed();
     tokio::time::sleep(Duration::from_millis(1)).await;
-    assert_eq!(rig.heartbeat(&member).await, 0);
+    assert_eq!(fixture.heartbeat(&member).await, 0);
 }
 
-fn delete_topic(rig: &Rig) {
+fn delete_topic(fixture: &Fixture) {
     let topic = DeletedTopic { name: "t".into(), id: Uuid::ZERO };
-    rig.coordinator.tell_all(|| Event::TopicsDeleted(vec![topic.clone()]));
+    fixture.coordinator.notify_all(|| Event::TopicsDeleted(vec![topic.clone()]));
 }

@@ -9,21 +9,21 @@ use tokio::sync::oneshot;
 use super::{NEVER, Reply};
 use crate::runtime::log::AppendError;
 use crate::runtime::machine::{Now, OutcomeOf, StateMachine, Token};
-use crate::runtime::queue::{Due, WriteQueue};
+use crate::runtime::queue::{Deferred, WriteQueue};
 
-pub(super) struct Inner<M: StateMachine> {
+pub(super) struct ShardState<M: StateMachine> {
     /// `None` after the shard has closed.
     pub(super) machine: Option<Box<M>>,
     /// The error that closed the shard, unless the coordinator closed it.
     pub(super) failure: Option<AppendError>,
     pub(super) next_token: u64,
-    pub(super) waiters: HashMap<Token, oneshot::Sender<Reply<M::Answer>>>,
+    pub(super) waiters: HashMap<Token, oneshot::Sender<Reply<M::Response>>>,
     pub(super) writes: WriteQueue<M>,
     /// Released background tasks that have not been taken yet.
-    pub(super) orders: Vec<M::Order>,
+    pub(super) tasks: Vec<M::Task>,
 }
 
-impl<M: StateMachine> Inner<M> {
+impl<M: StateMachine> ShardState<M> {
     pub(super) fn new(machine: M, batch_bytes_max: usize) -> Self {
         Self {
             machine: Some(Box::new(machine)),
@@ -31,7 +31,7 @@ impl<M: StateMachine> Inner<M> {
             next_token: 0,
             waiters: HashMap::new(),
             writes: WriteQueue::after_replay(batch_bytes_max),
-            orders: Vec::new(),
+            tasks: Vec::new(),
         }
     }
 
@@ -45,35 +45,35 @@ impl<M: StateMachine> Inner<M> {
         let Some(mut machine) = self.machine.take() else { return Err(AppendError::NotLeader) };
         let stepped = catch_unwind(AssertUnwindSafe(|| {
             let outcome = step(&mut machine);
-            let due = self.writes.push(outcome, now)?;
-            self.deliver(due);
+            let deferred = self.writes.push(outcome, now)?;
+            self.deliver(deferred);
             Ok(machine.next_deadline().unwrap_or(NEVER))
         }));
         self.machine = Some(machine);
         stepped.unwrap_or(Err(AppendError::Panicked))
     }
 
-    pub(super) fn deliver(&mut self, due: Due<M>) {
-        for (token, answer) in due.replies {
+    pub(super) fn deliver(&mut self, deferred: Deferred<M>) {
+        for (token, response) in deferred.replies {
             if let Some(waiter) = self.waiters.remove(&token) {
                 // The client may have disconnected.
-                let _ = waiter.send(Ok(answer));
+                let _ = waiter.send(Ok(response));
             }
         }
-        self.orders.extend(due.orders);
+        self.tasks.extend(deferred.tasks);
     }
 
     /// Fails one pending request with `error`.
-    pub(super) fn refuse(&mut self, token: Option<Token>, error: ErrorCode) {
+    pub(super) fn reject(&mut self, token: Option<Token>, error: ErrorCode) {
         if let Some(waiter) = token.and_then(|token| self.waiters.remove(&token)) {
             let _ = waiter.send(Err(error));
         }
     }
 
-    pub(super) fn end(&mut self, error: ErrorCode) {
+    pub(super) fn close(&mut self, error: ErrorCode) {
         self.machine = None;
         self.writes = WriteQueue::after_replay(0);
-        self.orders.clear();
+        self.tasks.clear();
         for (_, waiter) in self.waiters.drain() {
             let _ = waiter.send(Err(error));
         }

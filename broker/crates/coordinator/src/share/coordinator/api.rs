@@ -4,11 +4,11 @@ use protocol_codec::ErrorCode;
 use tokio::time::timeout;
 
 use super::ShareCoordinator;
-use super::event::{Answer, Event, Question, Refusal, Summary};
+use super::event::{Event, Refusal, StateRequest, StateResponse, StateSummary};
 use super::stamp::Stamp;
-use crate::runtime::parked;
+use crate::runtime::await_reply;
 use crate::share::key::ShareKey;
-use crate::share::state::KeptState;
+use crate::share::state::PersistedState;
 
 impl ShareCoordinator {
     /// Returns a share partition's state epoch and state, and fences earlier leaders.
@@ -20,10 +20,12 @@ impl ShareCoordinator {
         key: &ShareKey,
         leader_epoch: i32,
         stamp: Option<Stamp>,
-    ) -> Result<(i32, KeptState), Refusal> {
-        match self.question(key, Question::Read { leader_epoch }, stamp).await? {
-            Answer::State(state) => state,
-            Answer::Done(_) | Answer::Summary(_) => Err(ErrorCode::UnknownServerError.into()),
+    ) -> Result<(i32, PersistedState), Refusal> {
+        match self.call(key, StateRequest::Read { leader_epoch }, stamp).await? {
+            StateResponse::State(state) => state,
+            StateResponse::Done(_) | StateResponse::Summary(_) => {
+                Err(ErrorCode::UnknownServerError.into())
+            }
         }
     }
 
@@ -34,12 +36,14 @@ impl ShareCoordinator {
     pub async fn change(
         &self,
         key: &ShareKey,
-        question: Question,
+        request: StateRequest,
         stamp: Option<Stamp>,
     ) -> Result<(), Refusal> {
-        match self.question(key, question, stamp).await? {
-            Answer::Done(done) => done,
-            Answer::State(_) | Answer::Summary(_) => Err(ErrorCode::UnknownServerError.into()),
+        match self.call(key, request, stamp).await? {
+            StateResponse::Done(done) => done,
+            StateResponse::State(_) | StateResponse::Summary(_) => {
+                Err(ErrorCode::UnknownServerError.into())
+            }
         }
     }
 
@@ -47,28 +51,30 @@ impl ShareCoordinator {
     ///
     /// # Errors
     /// The partition is unknown, or the coordinator is unavailable.
-    pub async fn summarize(&self, key: &ShareKey) -> Result<Summary, Refusal> {
-        match self.question(key, Question::Summarize, None).await? {
-            Answer::Summary(summary) => summary,
-            Answer::State(_) | Answer::Done(_) => Err(ErrorCode::UnknownServerError.into()),
+    pub async fn summarize(&self, key: &ShareKey) -> Result<StateSummary, Refusal> {
+        match self.call(key, StateRequest::Summarize, None).await? {
+            StateResponse::Summary(summary) => summary,
+            StateResponse::State(_) | StateResponse::Done(_) => {
+                Err(ErrorCode::UnknownServerError.into())
+            }
         }
     }
 
-    async fn question(
+    async fn call(
         &self,
         key: &ShareKey,
-        question: Question,
+        request: StateRequest,
         stamp: Option<Stamp>,
-    ) -> Result<Answer, ErrorCode> {
+    ) -> Result<StateResponse, ErrorCode> {
         let id = key.coordinator_id();
-        let event = |token| Event { token, key: key.clone(), question: question.clone(), stamp };
-        let waiter = match question {
-            Question::Summarize => self.ask(&id, event),
+        let event = |token| Event { token, key: key.clone(), request: request.clone(), stamp };
+        let waiter = match request {
+            StateRequest::Summarize => self.submit_read(&id, event),
             // A read also writes a record, which stores the leader epoch.
             _ => self.submit(&id, event),
         };
         // A write that times out may still be committed. The stamp makes its retry idempotent.
-        let answer = timeout(self.config().write_timeout, parked(waiter)).await;
-        answer.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
+        let reply = timeout(self.config().write_timeout, await_reply(waiter)).await;
+        reply.unwrap_or(Err(ErrorCode::CoordinatorNotAvailable))
     }
 }

@@ -2,25 +2,25 @@
 
 use protocol_codec::ErrorCode;
 
-use super::record::Record;
+use super::record::ShareStateRecord;
 use super::stamp::Stamp;
 use crate::runtime::Token;
 use crate::share::key::ShareKey;
-use crate::share::state::KeptState;
+use crate::share::state::PersistedState;
 
 /// A request for one share partition.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Event {
     pub token: Token,
     pub key: ShareKey,
-    pub question: Question,
+    pub request: StateRequest,
     /// `None` if the sender does not stamp its requests. Only Kafka's epochs are checked then.
     pub stamp: Option<Stamp>,
 }
 
 /// An operation on a share partition's state.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Question {
+pub enum StateRequest {
     /// Creates or resets the state. A start offset of -1 means `share.auto.offset.reset`.
     Initialize {
         state_epoch: i32,
@@ -33,7 +33,7 @@ pub enum Question {
     Write {
         state_epoch: i32,
         leader_epoch: i32,
-        state: KeptState,
+        state: PersistedState,
     },
     Summarize,
     Delete,
@@ -41,21 +41,21 @@ pub enum Question {
 
 /// The response to a [`StateRequest`].
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum StateResponse {
     Done(Result<(), Refusal>),
     /// The state epoch and the state.
-    State(Result<(i32, KeptState), Refusal>),
-    Summary(Result<Summary, Refusal>),
+    State(Result<(i32, PersistedState), Refusal>),
+    Summary(Result<StateSummary, Refusal>),
 }
 
-impl Question {
+impl StateRequest {
     /// Builds the error response for this request.
-    pub(super) fn refused(&self, refusal: Refusal) -> Answer {
+    pub(super) fn error_response(&self, refusal: Refusal) -> StateResponse {
         match self {
-            Question::Read { .. } => Answer::State(Err(refusal)),
-            Question::Summarize => Answer::Summary(Err(refusal)),
-            Question::Initialize { .. } | Question::Write { .. } | Question::Delete => {
-                Answer::Done(Err(refusal))
+            StateRequest::Read { .. } => StateResponse::State(Err(refusal)),
+            StateRequest::Summarize => StateResponse::Summary(Err(refusal)),
+            StateRequest::Initialize { .. } | StateRequest::Write { .. } | StateRequest::Delete => {
+                StateResponse::Done(Err(refusal))
             }
         }
     }
@@ -63,7 +63,7 @@ impl Question {
 
 /// The progress of a share group in one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Summary {
+pub struct StateSummary {
     pub state_epoch: i32,
     pub leader_epoch: i32,
     /// -1 if the start offset is not set yet.
@@ -93,4 +93,4 @@ impl std::fmt::Display for Refusal {
 }
 
 /// The outcome of one event of the share coordinator.
-pub type Outcome = crate::runtime::Outcome<Record, Answer>;
+pub type Outcome = crate::runtime::EventOutcome<ShareStateRecord, StateResponse>;

@@ -10,8 +10,8 @@ use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 use super::stamp::Stamp;
 use crate::runtime::machine::MachineRecord;
 use crate::share::key::ShareKey;
-use crate::share::runs::Runs;
-use crate::share::state::{KeptRuns, KeptState, batches_of, kept};
+use crate::share::runs::OffsetRanges;
+use crate::share::state::{PersistedRanges, PersistedState, batches_of, persisted_state};
 
 /// The known record types: `ShareSnapshot` and `ShareUpdate`.
 const RECORD_TYPES: std::ops::RangeInclusive<i16> = 0..=1;
@@ -19,24 +19,24 @@ const VALUE_VERSION: i16 = 0;
 
 /// A record of `__share_group_state`.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Record {
+pub struct ShareStateRecord {
     pub key: ShareKey,
-    pub change: Change,
+    pub change: StateChange,
 }
 
 /// The value of a record.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Change {
-    Whole(Known),
-    Part(Part),
-    Gone,
+pub enum StateChange {
+    Snapshot(ShareSnapshot),
+    Update(ShareUpdate),
+    Tombstone,
 }
 
 /// An incremental update that Kafka wrote.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Part {
+pub struct ShareUpdate {
     pub leader_epoch: i32,
-    pub state: KeptState,
+    pub state: PersistedState,
 }
 
 /// The leader epoch of a state that no leader has read yet.
@@ -44,7 +44,7 @@ pub const UNREAD: i32 = -1;
 
 /// The full stored state of a share partition.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Known {
+pub struct ShareSnapshot {
     pub snapshot_epoch: i32,
     /// Increases when the share partition is initialized again.
     pub state_epoch: i32,
@@ -53,14 +53,14 @@ pub struct Known {
     pub complete_count: i32,
     pub created_ms: i64,
     pub written_ms: i64,
-    pub records: KeptRuns,
+    pub records: PersistedRanges,
     /// The stamp of the request that initialized this state.
     pub group_stamp: Option<Stamp>,
     /// The highest stamp of a read or write in `leader_epoch`.
     pub leader_stamp: Option<Stamp>,
 }
 
-impl Known {
+impl ShareSnapshot {
     pub(super) fn new(now_ms: i64, state_epoch: i32, start_offset: i64) -> Self {
         Self {
             snapshot_epoch: 0,
@@ -70,7 +70,7 @@ impl Known {
             complete_count: 0,
             created_ms: now_ms,
             written_ms: now_ms,
-            records: Runs::default(),
+            records: OffsetRanges::default(),
             group_stamp: None,
             leader_stamp: None,
         }
@@ -83,7 +83,7 @@ impl Known {
     }
 
     /// Merges a leader's state batches and start offset into the snapshot.
-    pub(super) fn take(&mut self, state: &KeptState) {
+    pub(super) fn merge(&mut self, state: &PersistedState) {
         for batch in &state.batches {
             self.records.set(batch.first, batch.last, (batch.state, batch.deliveries));
         }
@@ -91,20 +91,20 @@ impl Known {
         if state.start_offset >= 0 {
             self.start_offset = state.start_offset;
         }
-        self.records.forget_before(self.start_offset);
+        self.records.remove_before(self.start_offset);
         self.complete_count = state.complete_count;
     }
 }
 
-impl MachineRecord for Record {
+impl MachineRecord for ShareStateRecord {
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let ShareKey { group, topic_id, partition } = &self.key;
         let (group_id, topic_id, partition) = (group.clone(), *topic_id, *partition);
         let key = Key::ShareSnapshot(ShareSnapshotKey { group_id, topic_id, partition });
         let value = match &self.change {
-            Change::Whole(known) => Some(value_of(known).encode(VALUE_VERSION)?),
+            StateChange::Snapshot(snapshot) => Some(value_of(snapshot).encode(VALUE_VERSION)?),
             // Updates are never written.
-            Change::Part(_) | Change::Gone => None,
+            StateChange::Update(_) | StateChange::Tombstone => None,
         };
         Ok((key.encode()?, value))
     }
@@ -120,11 +120,11 @@ impl MachineRecord for Record {
         };
         let value = value.map(|value| Value::decode(record_type, value)).transpose()?;
         let change = match value {
-            None => Change::Gone,
-            Some(Value::ShareSnapshot(value)) => Change::Whole(known_of(&value)),
-            Some(Value::ShareUpdate(value)) => Change::Part(Part {
+            None => StateChange::Tombstone,
+            Some(Value::ShareSnapshot(value)) => StateChange::Snapshot(snapshot_of(&value)),
+            Some(Value::ShareUpdate(value)) => StateChange::Update(ShareUpdate {
                 leader_epoch: value.leader_epoch,
-                state: KeptState {
+                state: PersistedState {
                     start_offset: value.start_offset,
                     complete_count: value.delivery_complete_count,
                     batches: batches_of!(value.state_batches),
@@ -135,18 +135,18 @@ impl MachineRecord for Record {
     }
 }
 
-fn value_of(known: &Known) -> Value {
-    let state = kept(known.start_offset, known.complete_count, &known.records);
-    let (barnabas_group_index, barnabas_group_sequence) = Stamp::encode(known.group_stamp);
-    let (barnabas_leader_index, barnabas_leader_sequence) = Stamp::encode(known.leader_stamp);
+fn value_of(snapshot: &ShareSnapshot) -> Value {
+    let state = persisted_state(snapshot.start_offset, snapshot.complete_count, &snapshot.records);
+    let (barnabas_group_index, barnabas_group_sequence) = Stamp::encode(snapshot.group_stamp);
+    let (barnabas_leader_index, barnabas_leader_sequence) = Stamp::encode(snapshot.leader_stamp);
     Value::ShareSnapshot(ShareSnapshotValue {
-        snapshot_epoch: known.snapshot_epoch,
-        state_epoch: known.state_epoch,
-        leader_epoch: known.leader_epoch,
-        start_offset: known.start_offset,
-        delivery_complete_count: known.complete_count,
-        create_timestamp: known.created_ms,
-        write_timestamp: known.written_ms,
+        snapshot_epoch: snapshot.snapshot_epoch,
+        state_epoch: snapshot.state_epoch,
+        leader_epoch: snapshot.leader_epoch,
+        start_offset: snapshot.start_offset,
+        delivery_complete_count: snapshot.complete_count,
+        create_timestamp: snapshot.created_ms,
+        write_timestamp: snapshot.written_ms,
         state_batches: batches_of!(StateBatch, state.batches),
         barnabas_group_index,
         barnabas_group_sequence,
@@ -155,17 +155,19 @@ fn value_of(known: &Known) -> Value {
     })
 }
 
-fn known_of(value: &ShareSnapshotValue) -> Known {
-    let mut known = Known::new(value.create_timestamp, value.state_epoch, value.start_offset);
-    known.snapshot_epoch = value.snapshot_epoch;
-    known.leader_epoch = value.leader_epoch;
-    known.written_ms = value.write_timestamp;
-    known.group_stamp = Stamp::decode(value.barnabas_group_index, value.barnabas_group_sequence);
-    known.leader_stamp = Stamp::decode(value.barnabas_leader_index, value.barnabas_leader_sequence);
-    known.take(&KeptState {
+fn snapshot_of(value: &ShareSnapshotValue) -> ShareSnapshot {
+    let mut snapshot =
+        ShareSnapshot::new(value.create_timestamp, value.state_epoch, value.start_offset);
+    snapshot.snapshot_epoch = value.snapshot_epoch;
+    snapshot.leader_epoch = value.leader_epoch;
+    snapshot.written_ms = value.write_timestamp;
+    snapshot.group_stamp = Stamp::decode(value.barnabas_group_index, value.barnabas_group_sequence);
+    snapshot.leader_stamp =
+        Stamp::decode(value.barnabas_leader_index, value.barnabas_leader_sequence);
+    snapshot.merge(&PersistedState {
         start_offset: value.start_offset,
         complete_count: value.delivery_complete_count,
         batches: batches_of!(value.state_batches),
     });
-    known
+    snapshot
 }

@@ -11,35 +11,35 @@ use protocol_codec::coordinator_records::share_group_state::{
 };
 use protocol_codec::{ErrorCode, Uuid};
 
-use super::event::{Answer, Event, Question, Refusal};
-use super::record::{Change, Record};
+use super::event::{Event, Refusal, StateRequest, StateResponse};
+use super::record::{ShareStateRecord, StateChange};
 use super::stamp::Stamp;
-use super::{Machine, ShareCoordinator, ShareCoordinatorConfig};
+use super::{ShareCoordinator, ShareCoordinatorConfig, ShareStateMachine};
 use crate::runtime::log::memory::MemoryLog;
 use crate::runtime::machine::MachineRecord;
 use crate::runtime::{Now, StateMachine, Token};
 use crate::share::key::ShareKey;
-use crate::share::state::{KeptState, RecordState, StateBatch};
+use crate::share::state::{PersistedState, RecordState, StateBatch};
 
 const NOW: Now = Now { ms: 1, wall_ms: 1_000 };
 
 /// A state machine and its log.
-struct Written {
-    machine: Machine,
-    log: Vec<Record>,
+struct Fixture {
+    machine: ShareStateMachine,
+    log: Vec<ShareStateRecord>,
     /// The stamp of the next requests.
     stamp: Option<Stamp>,
 }
 
-impl Written {
+impl Fixture {
     fn new() -> Self {
         let config = ShareCoordinatorConfig {
             topic_partitions: 1,
             record_bytes_max: 1 << 20,
             write_timeout: Duration::from_secs(5),
         };
-        let mut machine = Machine::new(Arc::new(config));
-        machine.learn(NOW, &with_topic());
+        let mut machine = ShareStateMachine::new(Arc::new(config));
+        machine.on_metadata(NOW, &with_topic());
         Self { machine, log: Vec::new(), stamp: None }
     }
 
@@ -48,23 +48,23 @@ impl Written {
         self
     }
 
-    fn ask(&mut self, question: Question) -> Answer {
-        let event = Event { token: Token(0), key: key(), question, stamp: self.stamp };
+    fn handle(&mut self, request: StateRequest) -> StateResponse {
+        let event = Event { token: Token(0), key: key(), request, stamp: self.stamp };
         let mut out = self.machine.handle(NOW, event);
         self.log.append(&mut out.records);
         out.replies.remove(0).1
     }
 
-    fn done(&mut self, question: Question) -> Result<(), ErrorCode> {
-        match self.ask(question) {
-            Answer::Done(done) => done.map_err(|refusal: Refusal| refusal.error),
+    fn done(&mut self, request: StateRequest) -> Result<(), ErrorCode> {
+        match self.handle(request) {
+            StateResponse::Done(done) => done.map_err(|refusal: Refusal| refusal.error),
             other => panic!("{other:?}"),
         }
     }
 
-    fn read(&mut self, leader_epoch: i32) -> Result<(i32, KeptState), ErrorCode> {
-        match self.ask(Question::Read { leader_epoch }) {
-            Answer::State(state) => state.map_err(|refusal| refusal.error),
+    fn read(&mut self, leader_epoch: i32) -> Result<(i32, PersistedState), ErrorCode> {
+        match self.handle(StateRequest::Read { leader_epoch }) {
+            StateResponse::State(state) => state.map_err(|refusal| refusal.error),
             other => panic!("{other:?}"),
         }
     }
@@ -74,7 +74,7 @@ impl Written {
         let mut again = Self::new();
         for record in &self.log {
             let (key, value) = record.encode().unwrap();
-            let record = Record::decode(key, value).unwrap().unwrap();
+            let record = ShareStateRecord::decode(key, value).unwrap().unwrap();
             again.machine.replay(&record);
             again.log.push(record);
         }
@@ -103,19 +103,19 @@ fn batch(first: i64, last: i64, state: RecordState) -> StateBatch {
     StateBatch { first, last, state, deliveries: 1 }
 }
 
-fn write(leader_epoch: i32, start_offset: i64, batches: &[StateBatch]) -> Question {
-    let state = KeptState { start_offset, complete_count: 2, batches: batches.to_vec() };
-    Question::Write { state_epoch: 1, leader_epoch, state }
+fn write(leader_epoch: i32, start_offset: i64, batches: &[StateBatch]) -> StateRequest {
+    let state = PersistedState { start_offset, complete_count: 2, batches: batches.to_vec() };
+    StateRequest::Write { state_epoch: 1, leader_epoch, state }
 }
 
 #[test]
-fn a_leader_that_was_replaced_writes_no_more() {
-    let mut coordinator = Written::new();
+fn replaced_leader_is_fenced() {
+    let mut coordinator = Fixture::new();
     assert_eq!(coordinator.read(0), Err(ErrorCode::InvalidRequest));
     assert_eq!(coordinator.done(write(0, 0, &[])), Err(ErrorCode::InvalidRequest));
-    let begin = |state_epoch| Question::Initialize { state_epoch, start_offset: -1 };
-    assert_eq!(coordinator.done(begin(1)), Ok(()));
-    assert_eq!(coordinator.done(begin(0)), Err(ErrorCode::FencedStateEpoch));
+    let initialize = |state_epoch| StateRequest::Initialize { state_epoch, start_offset: -1 };
+    assert_eq!(coordinator.done(initialize(1)), Ok(()));
+    assert_eq!(coordinator.done(initialize(0)), Err(ErrorCode::FencedStateEpoch));
     assert_eq!(coordinator.read(4).map(|(epoch, state)| (epoch, state.start_offset)), Ok((1, -1)));
     assert_eq!(coordinator.done(write(4, 10, &[batch(12, 15, RecordState::Acknowledged)])), Ok(()));
     assert_eq!(coordinator.done(write(4, 10, &[batch(14, 20, RecordState::Available)])), Ok(()));
@@ -128,20 +128,20 @@ fn a_leader_that_was_replaced_writes_no_more() {
     assert_eq!(coordinator.done(write(4, 99, &[])), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(coordinator.read(4), Err(ErrorCode::FencedLeaderEpoch));
     // After an offset reset, the leader must read the state again before it writes.
-    assert_eq!(coordinator.done(begin(2)), Ok(()));
+    assert_eq!(coordinator.done(initialize(2)), Ok(()));
     assert_eq!(coordinator.done(write(5, 99, &[])), Err(ErrorCode::FencedStateEpoch));
 
-    assert_eq!(coordinator.done(Question::Delete), Ok(()));
-    assert_eq!(coordinator.done(Question::Delete), Ok(()));
+    assert_eq!(coordinator.done(StateRequest::Delete), Ok(()));
+    assert_eq!(coordinator.done(StateRequest::Delete), Ok(()));
     assert_eq!(coordinator.reloaded().read(9), Err(ErrorCode::InvalidRequest));
 }
 
 #[test]
 fn delayed_and_duplicated_requests_do_not_undo_later_ones() {
-    let initialize = || Question::Initialize { state_epoch: 1, start_offset: 0 };
+    let initialize = || StateRequest::Initialize { state_epoch: 1, start_offset: 0 };
     let release = || write(4, 0, &[batch(12, 15, RecordState::Available)]);
     let accepted = [batch(12, 15, RecordState::Acknowledged)];
-    let mut coordinator = Written::new();
+    let mut coordinator = Fixture::new();
     coordinator.at(7, 50).done(initialize()).unwrap();
     coordinator.at(6, 0).read(4).unwrap();
     coordinator.at(6, 1).done(release()).unwrap();
@@ -151,7 +151,7 @@ fn delayed_and_duplicated_requests_do_not_undo_later_ones() {
     let mut coordinator = coordinator.reloaded();
     let delayed = Err(ErrorCode::FencedStateEpoch);
     assert_eq!(coordinator.at(6, 1).done(release()), delayed);
-    assert_eq!(coordinator.at(7, 49).done(Question::Delete), delayed);
+    assert_eq!(coordinator.at(7, 49).done(StateRequest::Delete), delayed);
     assert_eq!(coordinator.at(6, 99).done(initialize()), delayed);
     assert_eq!(coordinator.at(7, 50).done(initialize()), Ok(()), "a retry is acknowledged");
 
@@ -160,25 +160,25 @@ fn delayed_and_duplicated_requests_do_not_undo_later_ones() {
     assert_eq!((state.start_offset, &*state.batches), (10, &accepted[..]));
     assert_eq!(coordinator.at(6, 3).done(release()), delayed);
 
-    assert_eq!(coordinator.at(7, 51).done(Question::Delete), Ok(()));
+    assert_eq!(coordinator.at(7, 51).done(StateRequest::Delete), Ok(()));
     assert_eq!(coordinator.at(8, 1).read(4), Err(ErrorCode::InvalidRequest));
 }
 
 #[test]
-fn partitions_of_deleted_topics_are_forgotten() {
-    let mut coordinator = Written::new();
-    coordinator.done(Question::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
-    coordinator.machine.learn(NOW, &Arc::default());
+fn state_of_deleted_topics_is_removed() {
+    let mut coordinator = Fixture::new();
+    coordinator.done(StateRequest::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
+    coordinator.machine.on_metadata(NOW, &Arc::default());
     assert!(coordinator.machine.next_deadline().is_some());
     let out = coordinator.machine.on_time(NOW);
-    assert_eq!(out.records, [Record { key: key(), change: Change::Gone }]);
+    assert_eq!(out.records, [ShareStateRecord { key: key(), change: StateChange::Tombstone }]);
     assert_eq!(coordinator.machine.next_deadline(), None);
 }
 
 #[test]
-fn changes_that_kafka_wrote_count() {
-    let mut coordinator = Written::new();
-    coordinator.done(Question::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
+fn replays_updates_written_by_kafka() {
+    let mut coordinator = Fixture::new();
+    coordinator.done(StateRequest::Initialize { state_epoch: 0, start_offset: 0 }).unwrap();
     let ShareKey { group: group_id, topic_id, partition } = key();
     let update = ShareUpdateValue {
         leader_epoch: 7,
@@ -193,7 +193,7 @@ fn changes_that_kafka_wrote_count() {
     };
     let key = Key::ShareUpdate(ShareUpdateKey { group_id, topic_id, partition }).encode().unwrap();
     let value = Value::ShareUpdate(update).encode(0).unwrap();
-    coordinator.machine.replay(&Record::decode(key, Some(value)).unwrap().unwrap());
+    coordinator.machine.replay(&ShareStateRecord::decode(key, Some(value)).unwrap().unwrap());
     assert_eq!(coordinator.read(6), Err(ErrorCode::FencedLeaderEpoch));
     let (_, state) = coordinator.read(7).unwrap();
     let batches = [StateBatch { deliveries: 3, ..batch(4, 5, RecordState::Archived) }];
@@ -201,8 +201,10 @@ fn changes_that_kafka_wrote_count() {
 
     // The topic will be compacted, so the load rewrites updates as a snapshot.
     let loaded = coordinator.machine.on_loaded(NOW).records;
-    let [Record { change: Change::Whole(known), .. }] = &loaded[..] else { panic!("{loaded:?}") };
-    assert_eq!((known.start_offset, known.leader_epoch), (2, 7));
+    let [ShareStateRecord { change: StateChange::Snapshot(snapshot), .. }] = &loaded[..] else {
+        panic!("{loaded:?}")
+    };
+    assert_eq!((snapshot.start_offset, snapshot.leader_epoch), (2, 7));
     assert!(coordinator.machine.on_loaded(NOW).records.is_empty());
 }
 
@@ -213,14 +215,14 @@ async fn a_write_times_out_as_configured() {
     let log = Arc::new(MemoryLog::default());
     let coordinator =
         ShareCoordinator::new(ShareCoordinatorConfig::new(&config), log.clone(), Arc::new(|| NOW));
-    coordinator.tell_metadata(&with_topic());
+    coordinator.update_metadata(&with_topic());
     coordinator.elected(coordinator.partition_for(&key().coordinator_id()), 0);
     log.hold();
     let key = key();
     for (seconds, expected) in [(6, Ok(())), (8, Err(ErrorCode::CoordinatorNotAvailable))] {
         let write = coordinator.change(
             &key,
-            Question::Initialize { state_epoch: 1, start_offset: 0 },
+            StateRequest::Initialize { state_epoch: 1, start_offset: 0 },
             None,
         );
         let commit = async {

@@ -3,9 +3,9 @@
 //! They take effect once the share coordinator has persisted them. If that write fails, the member keeps the records
 //! until their original locks expire.
 
-use broker_config::share_group::Settings;
+use broker_config::share_group::SharePartitionConfig;
 
-use super::{Reason, Record, SharePartition, State, Verdict};
+use super::{AckOutcome, ArchiveReason, DeliveryState, InFlightState, SharePartition};
 
 /// The type of an acknowledgement (KIP-932).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,31 +58,31 @@ impl SharePartition {
         member: &str,
         acks: &[Ack],
     ) -> Result<Option<u64>, AckError> {
-        let mut last_settled = None;
+        let mut last_acked = None;
         for ack in acks {
             self.check(member, ack)?;
             // A range may start at the last offset of the previous one, but only a renewed record is still acquired.
-            if last_settled == Some(ack.first) && ack.first >= self.start {
+            if last_acked == Some(ack.first) && ack.first >= self.start {
                 return Err(AckError::NotAcquired);
             }
-            last_settled = (ack.kind != AckType::Renew).then_some(ack.last);
+            last_acked = (ack.kind != AckType::Renew).then_some(ack.last);
         }
         let mut write = None;
         for ack in acks {
             // Offsets below the start offset have been deleted from the log or completed.
-            for run in self.rows(ack.first.max(self.start), ack.last) {
-                let State::Acquired(mut lock) = run.value.state.clone() else { continue };
-                let deliveries = run.value.deliveries;
+            for range in self.ranges(ack.first.max(self.start), ack.last) {
+                let DeliveryState::Acquired(mut lock) = range.value.state.clone() else { continue };
+                let deliveries = range.value.deliveries;
                 let state = if ack.kind == AckType::Renew {
-                    lock.until_ms = now_ms.saturating_add(self.settings.lock_ms);
-                    State::Acquired(lock)
+                    lock.until_ms = now_ms.saturating_add(self.config.lock_ms);
+                    DeliveryState::Acquired(lock)
                 } else {
-                    let verdict = self.verdict(now_ms, ack.kind, deliveries);
-                    let number = self.notes.add(run.first, run.last);
+                    let outcome = self.outcome_of(now_ms, ack.kind, deliveries);
+                    let number = self.writes.add(range.first, range.last);
                     write = Some(number);
-                    State::Settling(lock, verdict, number)
+                    DeliveryState::Committing(lock, outcome, number)
                 };
-                self.records.set(run.first, run.last, run.value.with_state(state));
+                self.records.set(range.first, range.last, range.value.with_state(state));
             }
         }
         Ok(write)
@@ -98,76 +98,78 @@ impl SharePartition {
         } else if ack.last >= self.end {
             return Err(AckError::LastOffsetUnknown);
         }
-        for run in self.records.between(ack.first.max(self.start), ack.last) {
-            match &run.value.state {
-                state if state.is_with(member) => {}
-                State::Acquired(_) => return Err(AckError::NotOwner),
+        for range in self.records.between(ack.first.max(self.start), ack.last) {
+            match &range.value.state {
+                state if state.is_held_by(member) => {}
+                DeliveryState::Acquired(_) => return Err(AckError::NotOwner),
                 _ => return Err(AckError::NotAcquired),
             }
         }
-        if ack.kind == AckType::Renew && !self.settings.renews {
+        if ack.kind == AckType::Renew && !self.config.renews {
             return Err(AckError::NoRenewal);
         }
         Ok(())
     }
 
-    fn verdict(&self, now_ms: i64, kind: AckType, deliveries: i16) -> Verdict {
+    fn outcome_of(&self, now_ms: i64, kind: AckType, deliveries: i16) -> AckOutcome {
         match kind {
-            AckType::Accept => Verdict::Acknowledged,
-            AckType::Release if deliveries < self.settings.deliveries_max => {
-                Verdict::Available { from_ms: self.free_from(now_ms, deliveries) }
+            AckType::Accept => AckOutcome::Acknowledged,
+            AckType::Release if deliveries < self.config.deliveries_max => {
+                AckOutcome::Available { from_ms: self.available_from(now_ms, deliveries) }
             }
-            AckType::Release => self.given_up(Reason::Exhausted),
-            AckType::Reject => self.given_up(Reason::Rejected),
-            AckType::Gap | AckType::Renew => Verdict::Gap,
+            AckType::Release => self.archive_outcome(ArchiveReason::Exhausted),
+            AckType::Reject => self.archive_outcome(ArchiveReason::Rejected),
+            AckType::Gap | AckType::Renew => AckOutcome::Gap,
         }
     }
 
-    pub(super) fn given_up(&self, reason: Reason) -> Verdict {
-        Verdict::GivenUp { reason, is_kept: self.settings.has_dead_letters }
+    pub(super) fn archive_outcome(&self, reason: ArchiveReason) -> AckOutcome {
+        AckOutcome::Archive { reason, needs_dlq: self.config.has_dead_letters }
     }
 
     /// Returns when a released record becomes available. The backoff doubles with each delivery.
-    fn free_from(&self, now_ms: i64, deliveries: i16) -> i64 {
-        let Settings { backoff_ms, backoff_max_ms, .. } = self.settings;
+    fn available_from(&self, now_ms: i64, deliveries: i16) -> i64 {
+        let SharePartitionConfig { backoff_ms, backoff_max_ms, .. } = self.config;
         if backoff_ms <= 0 {
             return i64::MIN;
         }
         let doublings = u32::from(deliveries.max(1).unsigned_abs()) - 1;
-        let pause_ms = backoff_ms.saturating_mul(1_i64.checked_shl(doublings.min(40)).unwrap_or(1));
-        now_ms.saturating_add(pause_ms.min(backoff_max_ms.max(backoff_ms)))
+        let delay_ms = backoff_ms.saturating_mul(1_i64.checked_shl(doublings.min(40)).unwrap_or(1));
+        now_ms.saturating_add(delay_ms.min(backoff_max_ms.max(backoff_ms)))
     }
 
     /// Applies the acknowledgements that this write has persisted.
-    pub(super) fn settled(&mut self, first: i64, last: i64, write: u64) {
-        for run in self.rows(first, last) {
-            let State::Settling(_, verdict, by) = run.value.state else { continue };
+    pub(super) fn commit_acks(&mut self, first: i64, last: i64, write: u64) {
+        for range in self.ranges(first, last) {
+            let DeliveryState::Committing(_, outcome, by) = range.value.state else { continue };
             if by != write {
                 continue;
             }
-            match verdict {
-                Verdict::GivenUp { reason, is_kept } => self.note_given_up(&run, reason, is_kept),
-                Verdict::Available { from_ms } if from_ms != i64::MIN => self.wake_at(from_ms),
-                Verdict::Available { .. } | Verdict::Acknowledged | Verdict::Gap => {}
+            match outcome {
+                AckOutcome::Archive { reason, needs_dlq } => {
+                    self.note_archived(&range, reason, needs_dlq)
+                }
+                AckOutcome::Available { from_ms } if from_ms != i64::MIN => self.wake_at(from_ms),
+                AckOutcome::Available { .. } | AckOutcome::Acknowledged | AckOutcome::Gap => {}
             }
-            let record = match verdict {
-                Verdict::Acknowledged => Record::DONE,
-                _ => run.value.with_state(verdict.into()),
+            let record = match outcome {
+                AckOutcome::Acknowledged => InFlightState::DONE,
+                _ => range.value.with_state(outcome.into()),
             };
-            self.records.set(run.first, run.last, record);
+            self.records.set(range.first, range.last, record);
         }
     }
 
     /// Returns the records of a failed write to their members.
-    pub(super) fn unsettled(&mut self, first: i64, last: i64, write: u64) {
-        for run in self.rows(first, last) {
-            let State::Settling(lock, _, by) = &run.value.state else { continue };
+    pub(super) fn roll_back_acks(&mut self, first: i64, last: i64, write: u64) {
+        for range in self.ranges(first, last) {
+            let DeliveryState::Committing(lock, _, by) = &range.value.state else { continue };
             if *by != write {
                 continue;
             }
             self.wake_at(lock.until_ms);
-            let record = run.value.with_state(State::Acquired(lock.clone()));
-            self.records.set(run.first, run.last, record);
+            let record = range.value.with_state(DeliveryState::Acquired(lock.clone()));
+            self.records.set(range.first, range.last, record);
         }
     }
 }

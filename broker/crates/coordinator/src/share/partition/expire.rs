@@ -1,7 +1,7 @@
 //! Releases records whose acquisition lock expired or whose member's session ended, and tracks retry backoffs.
 
-use super::{Reason, Record, SharePartition, State};
-use crate::share::runs::Run;
+use super::{ArchiveReason, DeliveryState, InFlightState, SharePartition};
+use crate::share::runs::OffsetRange;
 
 impl SharePartition {
     /// Expires locks and backoffs. Returns whether records may have become available.
@@ -9,70 +9,85 @@ impl SharePartition {
         if self.deadline_ms > now_ms {
             return false;
         }
-        let is_over =
-            |state: &State| matches!(state, State::Acquired(lock) if lock.until_ms <= now_ms);
-        for run in self.all_that(is_over) {
-            self.free(&run);
+        let is_expired = |state: &DeliveryState| matches!(state, DeliveryState::Acquired(lock) if lock.until_ms <= now_ms);
+        for range in self.ranges_where(is_expired) {
+            self.unlock(&range);
         }
-        self.deadline_ms = self.soonest(now_ms);
-        self.move_start();
+        self.deadline_ms = self.earliest_deadline(now_ms);
+        self.advance_start();
         true
     }
 
     /// Releases all records of a member. Returns whether it had any.
     pub fn release(&mut self, member: &str) -> bool {
-        let its_own = self.all_that(|state| state.is_with(member));
-        for run in &its_own {
-            self.free(run);
+        let held = self.ranges_where(|state| state.is_held_by(member));
+        for range in &held {
+            self.unlock(range);
         }
-        self.move_start();
-        !its_own.is_empty()
+        self.advance_start();
+        !held.is_empty()
     }
 
     /// Returns the ranges in a retry backoff with its end time. Kafka's record format cannot store this.
-    pub fn pauses(&self, now_ms: i64) -> Vec<Run<i64>> {
-        let pauses =
-            self.records.iter().filter_map(|Run { first, last, value }| match value.state {
-                State::Available { from_ms } if from_ms > now_ms => {
-                    Some(Run { first, last, value: from_ms })
+    pub fn backoffs(&self, now_ms: i64) -> Vec<OffsetRange<i64>> {
+        let backoffs = self.records.iter().filter_map(|OffsetRange { first, last, value }| {
+            match value.state {
+                DeliveryState::Available { from_ms } if from_ms > now_ms => {
+                    Some(OffsetRange { first, last, value: from_ms })
                 }
                 _ => None,
-            });
-        pauses.collect()
+            }
+        });
+        backoffs.collect()
     }
 
     /// Restores the backoffs of an earlier instance. After an offset reset, no range matches them.
-    pub fn resume(&mut self, pauses: &[Run<i64>]) {
-        for &Run { first, last, value: from_ms } in pauses {
-            for run in
-                self.rows(first, last).into_iter().filter(|run| run.value.state == State::FREE)
+    pub fn restore_backoffs(&mut self, backoffs: &[OffsetRange<i64>]) {
+        for &OffsetRange { first, last, value: from_ms } in backoffs {
+            for range in self
+                .ranges(first, last)
+                .into_iter()
+                .filter(|range| range.value.state == DeliveryState::FREE)
             {
-                let state = State::Available { from_ms };
-                self.records.set(run.first, run.last, Record { state, ..run.value });
+                let state = DeliveryState::Available { from_ms };
+                self.records.set(range.first, range.last, InFlightState { state, ..range.value });
                 self.wake_at(from_ms);
             }
         }
     }
 
     /// Ends a lock without waiting for the state write. If that is lost, the record gets one extra delivery.
-    fn free(&mut self, run: &Run<Record>) {
-        let deliveries = run.value.deliveries;
-        if deliveries < self.settings.deliveries_max {
-            return self.put_back(run);
+    fn unlock(&mut self, range: &OffsetRange<InFlightState>) {
+        let deliveries = range.value.deliveries;
+        if deliveries < self.config.deliveries_max {
+            return self.make_available(range);
         }
-        let state = self.given_up(Reason::Exhausted).into();
-        self.note_given_up(run, Reason::Exhausted, self.settings.has_dead_letters);
-        self.records.set(run.first, run.last, run.value.with_state(state));
-        self.notes.add(run.first, run.last);
+        let state = self.archive_outcome(ArchiveReason::Exhausted).into();
+        self.note_archived(range, ArchiveReason::Exhausted, self.config.has_dead_letters);
+        self.records.set(range.first, range.last, range.value.with_state(state));
+        self.writes.add(range.first, range.last);
     }
 
-    fn put_back(&mut self, run: &Run<Record>) {
-        self.records.set(run.first, run.last, Record { state: State::FREE, ..run.value });
-        self.notes.add(run.first, run.last);
+    fn make_available(&mut self, range: &OffsetRange<InFlightState>) {
+        self.records.set(
+            range.first,
+            range.last,
+            InFlightState { state: DeliveryState::FREE, ..range.value },
+        );
+        self.writes.add(range.first, range.last);
     }
 
-    fn all_that(&self, is_meant: impl Fn(&State) -> bool) -> Vec<Run<Record>> {
-        let rows = self.records.iter().filter(|run| is_meant(&run.value.state));
-        rows.map(|Run { first, last, value }| Run { first, last, value: value.clone() }).collect()
+    fn ranges_where(
+        &self,
+        predicate: impl Fn(&DeliveryState) -> bool,
+    ) -> Vec<OffsetRange<InFlightState>> {
+        let ranges = self.records.iter().filter(|range| predicate(&range.value.state));
+        ranges
+            .map(|OffsetRange { first, last, value }| OffsetRange {
+                first,
+                last,
+                value: value.clone(),
+            })
+            .collect()
     }
 }

@@ -4,54 +4,54 @@ use protocol_codec::messages::{describe_transactions, list_transactions};
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::TransactionVersion;
 
-use super::record::Record;
-use super::state::{Decision, Partitions, Producer};
-use super::view::Filter;
+use super::record::TxnRecord;
+use super::state::{Decision, Partitions, ProducerIdAndEpoch};
+use super::view::TransactionFilter;
 pub use crate::runtime::{Now, Token};
 
 /// An input of the transaction state machine.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
-    Init(Token, Init),
-    Add(Token, Add),
+    Init(Token, InitProducer),
+    Add(Token, AddPartitions),
     /// Like `Add`, but never waits for the previous transaction to complete.
-    AddNow(Token, Add),
+    AddNow(Token, AddPartitions),
     /// Checks that the partitions are in the producer's transaction.
-    Verify(Token, Add),
-    End(Token, End),
+    Verify(Token, AddPartitions),
+    End(Token, EndTxn),
     /// All markers of this producer's transaction are written.
-    Finished {
+    MarkersWritten {
         transactional_id: StrBytes,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
     },
     Describe(Token, Vec<StrBytes>),
-    List(Token, Filter),
+    List(Token, TransactionFilter),
 }
 
 /// An InitProducerId request.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Init {
+pub struct InitProducer {
     pub transactional_id: StrBytes,
     pub timeout_ms: i32,
     /// The current ID and epoch of a producer that recovers from an error (KIP-360).
-    pub producer: Option<Producer>,
+    pub producer: Option<ProducerIdAndEpoch>,
     /// An unused producer ID, in case a new one is needed.
     pub new_producer_id: Option<i64>,
 }
 
 /// A request to add partitions to a transaction, or to verify them.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Add {
+pub struct AddPartitions {
     pub transactional_id: StrBytes,
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     pub partitions: Partitions,
 }
 
 /// An EndTxn request.
 #[derive(Debug, Clone, PartialEq)]
-pub struct End {
+pub struct EndTxn {
     pub transactional_id: StrBytes,
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     pub decision: Decision,
     /// Determines whether the producer's epoch is bumped (KIP-890).
     pub version: TransactionVersion,
@@ -61,9 +61,9 @@ pub struct End {
 
 /// The response of the transaction state machine to an [`Event`].
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum TxnResponse {
     /// The producer's ID and epoch after InitProducerId or EndTxn.
-    Producer(Result<Producer, ErrorCode>),
+    Producer(Result<ProducerIdAndEpoch, ErrorCode>),
     /// The caller must repeat the request with a new producer ID.
     NeedsProducerId,
     Done(ErrorCode),
@@ -75,9 +75,9 @@ pub enum Answer {
 
 /// The background task that writes a transaction's markers to its partitions.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Markers {
+pub struct MarkerTask {
     pub transactional_id: StrBytes,
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     pub decision: Decision,
     /// The transaction version that the leaders validate the markers with.
     pub version: TransactionVersion,
@@ -85,4 +85,4 @@ pub struct Markers {
 }
 
 /// The outcome of one event of the transaction state machine.
-pub type Outcome = crate::runtime::Outcome<Record, Answer, Markers>;
+pub type Outcome = crate::runtime::EventOutcome<TxnRecord, TxnResponse, MarkerTask>;

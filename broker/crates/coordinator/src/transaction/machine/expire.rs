@@ -4,11 +4,11 @@
 //! INVALID_PRODUCER_ID_MAPPING until it sends InitProducerId again.
 
 use super::event::{Now, Outcome};
-use super::record::Record;
+use super::record::TxnRecord;
 use super::state::{Transaction, TransactionState};
-use super::{Machine, TimerKey};
+use super::{TimerKey, TransactionMachine};
 
-impl Machine {
+impl TransactionMachine {
     pub(super) fn arm_cleanup(&mut self, now: Now) {
         if self.transactions.len() > 0 && !self.timers.is_set(&TimerKey::Cleanup) {
             let at_ms = now.ms.saturating_add(self.config.cleanup_interval_ms);
@@ -18,16 +18,19 @@ impl Machine {
 
     pub(super) fn clean_up(&mut self, now: Now, out: &mut Outcome) {
         let idle_since = now.wall_ms.saturating_sub(self.config.id_expiration_ms);
-        let is_idle = |known: &Transaction| {
-            known.updated_ms <= idle_since
-                && matches!(known.state, TransactionState::Empty | TransactionState::Complete(_))
+        let is_idle = |transaction: &Transaction| {
+            transaction.updated_ms <= idle_since
+                && matches!(
+                    transaction.state,
+                    TransactionState::Empty | TransactionState::Complete(_)
+                )
         };
-        let idle = self.transactions.iter().filter(|(_, known)| is_idle(known));
+        let idle = self.transactions.iter().filter(|(_, transaction)| is_idle(transaction));
         let mut idle: Vec<_> = idle.map(|(id, _)| id).collect();
         // The IDs come from a hash set, and the records must not depend on its order.
         idle.sort_unstable();
         for transactional_id in idle {
-            self.write_record(out, Record { transactional_id, transaction: None });
+            self.write_record(out, TxnRecord { transactional_id, transaction: None });
         }
     }
 }

@@ -18,14 +18,14 @@ use crate::runtime::budget::{Size, StateBudget, StateLimitExceeded};
 
 /// Transactions by ID. Each ID is in either `busy` or `idle`.
 #[derive(Debug, Default)]
-pub(in crate::transaction) struct Known {
+pub(in crate::transaction) struct TransactionStore {
     /// The IDs in an Ongoing or Prepare state.
     busy: BTreeMap<StrBytes, (Transaction, IdOwner)>,
-    idle: HashSet<Idle>,
+    idle: HashSet<IdleEntry>,
     pub(super) charges: Charges,
 }
 
-impl Known {
+impl TransactionStore {
     pub(super) fn new(budget: Arc<StateBudget>) -> Self {
         Self { charges: Charges::new(budget), ..Self::default() }
     }
@@ -64,12 +64,12 @@ impl Known {
         let owner = self.charges.resize(owner, before, charges::size(id, transaction));
         let is_idle =
             matches!(transaction.state, TransactionState::Empty | TransactionState::Complete(_));
-        if let Some(idle) = is_idle.then(|| Idle::new(id, transaction)).flatten() {
+        if let Some(idle) = is_idle.then(|| IdleEntry::new(id, transaction)).flatten() {
             self.busy.remove(id);
-            self.idle.replace(Idle(idle.0, owner));
-        } else if let Some(known) = self.busy.get_mut(id) {
-            known.0.clone_from(transaction);
-            known.1 = owner;
+            self.idle.replace(IdleEntry(idle.0, owner));
+        } else if let Some(entry) = self.busy.get_mut(id) {
+            entry.0.clone_from(transaction);
+            entry.1 = owner;
         } else {
             self.idle.remove(id.as_bytes());
             self.busy.insert(id.into(), (transaction.clone(), owner));
@@ -92,7 +92,7 @@ impl Known {
     pub(in crate::transaction) fn iter(
         &self,
     ) -> impl Iterator<Item = (StrBytes, Cow<'_, Transaction>)> {
-        let busy = self.busy().map(|(id, known)| (id.clone(), Cow::Borrowed(known)));
+        let busy = self.busy().map(|(id, entry)| (id.clone(), Cow::Borrowed(entry)));
         let idle = self.idle.iter().filter_map(|idle| {
             let id = std::str::from_utf8(idle.id()).ok()?;
             Some((id.into(), Cow::Owned(idle.transaction()?)))
@@ -103,9 +103,9 @@ impl Known {
 
 /// An idle ID in one allocation (a two-byte length, the ID and its record value), and its owner.
 #[derive(Debug)]
-struct Idle(Box<[u8]>, IdOwner);
+struct IdleEntry(Box<[u8]>, IdOwner);
 
-impl Idle {
+impl IdleEntry {
     /// Returns `None` if the ID is too long or the state cannot be encoded.
     fn new(id: &str, transaction: &Transaction) -> Option<Self> {
         let length = u16::try_from(id.len()).ok()?.to_be_bytes();
@@ -129,34 +129,34 @@ impl Idle {
     }
 }
 
-impl Borrow<[u8]> for Idle {
+impl Borrow<[u8]> for IdleEntry {
     fn borrow(&self) -> &[u8] {
         self.id()
     }
 }
 
-impl Hash for Idle {
+impl Hash for IdleEntry {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.id().hash(state);
     }
 }
 
-impl PartialEq for Idle {
+impl PartialEq for IdleEntry {
     fn eq(&self, other: &Self) -> bool {
         self.id() == other.id()
     }
 }
 
-impl Eq for Idle {}
+impl Eq for IdleEntry {}
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transaction::state::{Decision, Producer};
+    use crate::transaction::state::{Decision, ProducerIdAndEpoch};
 
     #[test]
-    fn an_id_is_known_once_and_whole_whatever_it_does() {
-        let (mut known, id) = (Known::default(), StrBytes::from("id-ä"));
+    fn id_is_stored_once_in_every_state() {
+        let (mut store, id) = (TransactionStore::default(), StrBytes::from("id-ä"));
         let mut transaction = Transaction::new(7, 60_000, 1_000);
         for state in [
             TransactionState::Empty,
@@ -168,25 +168,26 @@ mod tests {
         ] {
             transaction.state = state;
             transaction.previous = transaction.producer;
-            transaction.producer = Producer { id: 7, epoch: transaction.producer.epoch + 1 };
+            transaction.producer =
+                ProducerIdAndEpoch { id: 7, epoch: transaction.producer.epoch + 1 };
             transaction.updated_ms += 1;
-            known.set(&id, &transaction);
-            assert_eq!(known.get(&id).as_deref(), Some(&transaction));
+            store.set(&id, &transaction);
+            assert_eq!(store.get(&id).as_deref(), Some(&transaction));
             assert_eq!(
-                known.iter().collect::<Vec<_>>(),
+                store.iter().collect::<Vec<_>>(),
                 [(id.clone(), Cow::Borrowed(&transaction))]
             );
-            assert_eq!(known.len(), 1);
+            assert_eq!(store.len(), 1);
         }
-        known.remove(&id);
-        assert_eq!((known.len(), known.get(&id)), (0, None));
+        store.remove(&id);
+        assert_eq!((store.len(), store.get(&id)), (0, None));
     }
 
     #[test]
-    fn an_idle_id_takes_little_room() {
+    fn idle_id_is_compact() {
         let id = "transactional-id-of-a-sink-1234567";
         let transaction = Transaction::new(1_000_000, 60_000, 1_700_000_000_000);
-        let idle = Idle::new(id, &transaction).unwrap();
+        let idle = IdleEntry::new(id, &transaction).unwrap();
         assert!(idle.0.len() <= 90, "{}", idle.0.len());
     }
 }

@@ -12,7 +12,7 @@ use protocol_codec::coordinator_records::transaction_state::{
 use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 use storage::TransactionVersion;
 
-use super::state::{EPOCH_LAST, NO_EPOCH, Producer, Transaction, TransactionState};
+use super::state::{EPOCH_LAST, NO_EPOCH, ProducerIdAndEpoch, Transaction, TransactionState};
 use crate::runtime::machine::MachineRecord;
 use crate::runtime::owned::owned_str;
 
@@ -24,13 +24,13 @@ const NO_PRODUCER_ID: i64 = -1;
 
 /// A record with the full state of one transactional ID.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Record {
+pub struct TxnRecord {
     pub transactional_id: StrBytes,
     /// `None` for a tombstone.
     pub transaction: Option<Transaction>,
 }
 
-impl MachineRecord for Record {
+impl MachineRecord for TxnRecord {
     fn encode(&self) -> Result<(Bytes, Option<Bytes>), EncodeError> {
         let transactional_id = self.transactional_id.clone();
         let key = Key::TransactionLog(TransactionLogKey { transactional_id });
@@ -46,7 +46,7 @@ impl MachineRecord for Record {
         let transaction = match value.map(decode_value).transpose()? {
             // An unknown state, possibly from a later release.
             Some(None) => return Ok(None),
-            known => known.flatten(),
+            decoded => decoded.flatten(),
         };
         Ok(Some(Self { transactional_id: owned_str(&key.transactional_id), transaction }))
     }
@@ -69,7 +69,7 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
     });
     // Kafka writes null partitions in the Empty state.
     let has_none = transaction.state == TransactionState::Empty;
-    let (producer, next) = (transaction.shown(), transaction.producer);
+    let (producer, next) = (transaction.reported_producer(), transaction.producer);
     let mut value = TransactionLogValue {
         producer_id: producer.id,
         previous_producer_id: transaction.previous.id,
@@ -90,16 +90,22 @@ fn value_of(transaction: &Transaction) -> TransactionLogValue {
 }
 
 fn transaction_of(value: &TransactionLogValue) -> Option<Transaction> {
-    let named = Producer { id: value.producer_id, epoch: value.producer_epoch };
+    let named = ProducerIdAndEpoch { id: value.producer_id, epoch: value.producer_epoch };
     let is_replaced = value.next_producer_id != NO_PRODUCER_ID;
-    let producer =
-        if is_replaced { Producer { id: value.next_producer_id, epoch: 0 } } else { named };
+    let producer = if is_replaced {
+        ProducerIdAndEpoch { id: value.next_producer_id, epoch: 0 }
+    } else {
+        named
+    };
     let partitions = value.transaction_partitions.iter().flatten();
     let partitions = partitions
         .map(|topic| (owned_str(&topic.topic), topic.partition_ids.iter().copied().collect()));
     Some(Transaction {
         producer,
-        previous: Producer { id: value.previous_producer_id, epoch: previous_epoch(value) },
+        previous: ProducerIdAndEpoch {
+            id: value.previous_producer_id,
+            epoch: previous_epoch(value),
+        },
         version: TransactionVersion(value.client_transaction_version),
         timeout_ms: value.transaction_timeout_ms,
         state: TransactionState::from_code(value.transaction_status)?,

@@ -39,7 +39,7 @@ pub enum Decision {
 
 /// A producer ID and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Producer {
+pub struct ProducerIdAndEpoch {
     pub id: i64,
     pub epoch: i16,
 }
@@ -51,10 +51,10 @@ pub type Partitions = BTreeMap<StrBytes, BTreeSet<i32>>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
     /// The current producer. In a Prepare state, the producer for the next transaction.
-    pub producer: Producer,
+    pub producer: ProducerIdAndEpoch,
     /// The producer's previous ID and epoch, with which a retry after a lost response is not fenced. The epoch is
     /// `NO_EPOCH` once the new epoch has been used or another producer has taken over.
-    pub previous: Producer,
+    pub previous: ProducerIdAndEpoch,
     /// The transaction version with which the last transaction ended.
     pub version: TransactionVersion,
     pub timeout_ms: i32,
@@ -71,11 +71,11 @@ pub(super) struct NeedsProducerId;
 
 /// How a request's producer ID and epoch match the stored ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Claim {
+pub(super) enum ProducerMatch {
     /// They are the current ones.
     Current,
     /// They are the previous ones, so the producer may have missed the response with the new epoch.
-    Repeated,
+    Previous,
 }
 
 impl TransactionState {
@@ -94,7 +94,9 @@ impl TransactionState {
     /// Returns all states.
     pub fn all() -> impl Iterator<Item = Self> {
         let both = [Decision::Commit, Decision::Abort];
-        let ended = both.into_iter().flat_map(|how| [Self::Prepare(how), Self::Complete(how)]);
+        let ended = both
+            .into_iter()
+            .flat_map(|decision| [Self::Prepare(decision), Self::Complete(decision)]);
         [Self::Empty, Self::Ongoing].into_iter().chain(ended)
     }
 
@@ -132,8 +134,8 @@ impl Transaction {
     /// Creates the state of a new transactional ID.
     pub(super) fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
-            producer: Producer { id: producer_id, epoch: 0 },
-            previous: Producer { id: producer_id, epoch: NO_EPOCH },
+            producer: ProducerIdAndEpoch { id: producer_id, epoch: 0 },
+            previous: ProducerIdAndEpoch { id: producer_id, epoch: NO_EPOCH },
             version: TransactionVersion::default(),
             timeout_ms,
             state: TransactionState::Empty,
@@ -147,12 +149,15 @@ impl Transaction {
     ///
     /// # Errors
     /// `PRODUCER_FENCED` for another epoch, or `INVALID_PRODUCER_ID_MAPPING` for another producer ID.
-    pub(super) fn claim(&self, asker: Producer) -> Result<Claim, ErrorCode> {
-        if asker == self.producer {
-            Ok(Claim::Current)
-        } else if asker == self.previous && asker.epoch != NO_EPOCH {
-            Ok(Claim::Repeated)
-        } else if asker.id == self.producer.id {
+    pub(super) fn match_producer(
+        &self,
+        caller: ProducerIdAndEpoch,
+    ) -> Result<ProducerMatch, ErrorCode> {
+        if caller == self.producer {
+            Ok(ProducerMatch::Current)
+        } else if caller == self.previous && caller.epoch != NO_EPOCH {
+            Ok(ProducerMatch::Previous)
+        } else if caller.id == self.producer.id {
             Err(ErrorCode::ProducerFenced)
         } else {
             Err(ErrorCode::InvalidProducerIdMapping)
@@ -165,18 +170,19 @@ impl Transaction {
     /// The epochs are exhausted and `new_producer_id` is `None`.
     pub(super) fn advance(
         &mut self,
-        claim: Claim,
+        claim: ProducerMatch,
         epoch_last: i16,
         new_producer_id: Option<i64>,
     ) -> Result<(), NeedsProducerId> {
-        let (from, is_used_up) = match claim {
-            Claim::Current => (self.producer, self.producer.epoch >= epoch_last),
+        let (from, is_exhausted) = match claim {
+            ProducerMatch::Current => (self.producer, self.producer.epoch >= epoch_last),
             // The producer must not get the epoch that is reserved for fencing.
-            Claim::Repeated => (self.previous, self.producer.epoch > epoch_last),
+            ProducerMatch::Previous => (self.previous, self.producer.epoch > epoch_last),
         };
-        if is_used_up {
-            self.producer = Producer { id: new_producer_id.ok_or(NeedsProducerId)?, epoch: 0 };
-        } else if claim == Claim::Current {
+        if is_exhausted {
+            self.producer =
+                ProducerIdAndEpoch { id: new_producer_id.ok_or(NeedsProducerId)?, epoch: 0 };
+        } else if claim == ProducerMatch::Current {
             self.producer.epoch += 1;
         }
         self.previous = from;
@@ -191,24 +197,24 @@ impl Transaction {
     }
 
     /// Stops accepting retries with the previous epoch.
-    pub(super) fn forget_previous(&mut self) {
-        self.previous = Producer { id: self.producer.id, epoch: NO_EPOCH };
+    pub(super) fn clear_previous(&mut self) {
+        self.previous = ProducerIdAndEpoch { id: self.producer.id, epoch: NO_EPOCH };
     }
 
     /// Returns the producer for records and admin tools. In a Prepare state, that is the one in the markers.
-    pub(super) fn shown(&self) -> Producer {
+    pub(super) fn reported_producer(&self) -> ProducerIdAndEpoch {
         match self.state {
-            TransactionState::Prepare(_) => self.ending(),
+            TransactionState::Prepare(_) => self.marker_producer(),
             _ => self.producer,
         }
     }
 
     /// Returns the producer ID and epoch for the markers of a prepared transaction.
-    pub(super) fn ending(&self) -> Producer {
+    pub(super) fn marker_producer(&self) -> ProducerIdAndEpoch {
         if !self.version.has_epoch_per_transaction() {
             return self.producer;
         }
-        Producer { id: self.previous.id, epoch: self.previous.epoch.saturating_add(1) }
+        ProducerIdAndEpoch { id: self.previous.id, epoch: self.previous.epoch.saturating_add(1) }
     }
 
     /// Resets the state to Empty.
@@ -222,7 +228,7 @@ impl Transaction {
 
     pub(super) fn contains(&self, partitions: &Partitions) -> bool {
         partitions.iter().all(|(topic, wanted)| {
-            self.partitions.get(topic).is_some_and(|known| wanted.is_subset(known))
+            self.partitions.get(topic).is_some_and(|added| wanted.is_subset(added))
         })
     }
 }

@@ -3,13 +3,13 @@
 use protocol_codec::messages::{describe_transactions, list_transactions};
 use protocol_codec::{ErrorCode, StrBytes};
 
-use super::Machine;
+use super::TransactionMachine;
 use super::event::Now;
 use super::state::{Transaction, TransactionState};
 
 /// The filters of ListTransactions. An ID must match all of them.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Filter {
+pub struct TransactionFilter {
     /// `None` matches any state.
     pub states: Option<Vec<TransactionState>>,
     /// Sorted in ascending order. An empty list matches any producer.
@@ -18,24 +18,24 @@ pub struct Filter {
     pub longer_than_ms: i64,
 }
 
-impl Filter {
-    fn lets_through(&self, now: Now, known: &Transaction) -> bool {
-        let lasts_ms = now.wall_ms.saturating_sub(known.started_ms);
-        self.states.as_ref().is_none_or(|states| states.contains(&known.state))
+impl TransactionFilter {
+    fn matches(&self, now: Now, transaction: &Transaction) -> bool {
+        let lasts_ms = now.wall_ms.saturating_sub(transaction.started_ms);
+        self.states.as_ref().is_none_or(|states| states.contains(&transaction.state))
             && (self.producer_ids.is_empty()
-                || self.producer_ids.binary_search(&known.shown().id).is_ok())
+                || self.producer_ids.binary_search(&transaction.reported_producer().id).is_ok())
             && (self.longer_than_ms < 0 || lasts_ms > self.longer_than_ms)
     }
 }
 
 /// The number of transactional IDs in each state.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub struct Census {
+pub struct StateCounts {
     /// In the order of [`TransactionState::all`].
     counts: [usize; 6],
 }
 
-impl Census {
+impl StateCounts {
     /// Counts a state change. `None` means that the ID does not exist.
     pub(super) fn moved(&mut self, from: Option<TransactionState>, to: Option<TransactionState>) {
         if let Some(count) = from.and_then(|state| self.of(state)) {
@@ -59,36 +59,36 @@ impl Census {
     }
 
     fn of(&mut self, state: TransactionState) -> Option<&mut usize> {
-        let place = TransactionState::all().position(|one| one == state)?;
-        self.counts.get_mut(place)
+        let index = TransactionState::all().position(|other| other == state)?;
+        self.counts.get_mut(index)
     }
 }
 
-impl Machine {
+impl TransactionMachine {
     /// Returns the number of transactional IDs in each state.
-    pub fn census(&self) -> &Census {
-        &self.census
+    pub fn state_counts(&self) -> &StateCounts {
+        &self.state_counts
     }
 
     pub(super) fn describe(&self, id: &StrBytes) -> describe_transactions::TransactionState {
-        let Some(known) = self.transactions.get(id) else {
+        let Some(transaction) = self.transactions.get(id) else {
             return describe_transactions::TransactionState {
                 error_code: ErrorCode::TransactionalIdNotFound.into(),
                 transactional_id: id.clone(),
                 ..Default::default()
             };
         };
-        let producer = known.shown();
-        let topics = known.partitions.iter().map(|(topic, partitions)| {
+        let producer = transaction.reported_producer();
+        let topics = transaction.partitions.iter().map(|(topic, partitions)| {
             let partitions = partitions.iter().copied().collect();
             describe_transactions::TopicData { topic: topic.clone(), partitions }
         });
         describe_transactions::TransactionState {
             error_code: ErrorCode::None.into(),
             transactional_id: id.clone(),
-            transaction_state: known.state.name().into(),
-            transaction_timeout_ms: known.timeout_ms,
-            transaction_start_time_ms: known.started_ms,
+            transaction_state: transaction.state.name().into(),
+            transaction_timeout_ms: transaction.timeout_ms,
+            transaction_start_time_ms: transaction.started_ms,
             producer_id: producer.id,
             producer_epoch: producer.epoch,
             topics: topics.collect(),
@@ -98,14 +98,15 @@ impl Machine {
     pub(super) fn list(
         &self,
         now: Now,
-        filter: &Filter,
+        filter: &TransactionFilter,
     ) -> Vec<list_transactions::TransactionState> {
-        let wanted = self.transactions.iter().filter(|(_, known)| filter.lets_through(now, known));
+        let wanted =
+            self.transactions.iter().filter(|(_, transaction)| filter.matches(now, transaction));
         wanted
-            .map(|(id, known)| list_transactions::TransactionState {
+            .map(|(id, transaction)| list_transactions::TransactionState {
                 transactional_id: id.clone(),
-                producer_id: known.shown().id,
-                transaction_state: known.state.name().into(),
+                producer_id: transaction.reported_producer().id,
+                transaction_state: transaction.state.name().into(),
             })
             .collect()
     }

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::*;
-use crate::transaction::machine::end::FINISHED_DELAY_MS;
+use crate::transaction::machine::end::COMPLETE_DELAY_MS;
 
 const DECISIONS: [Decision; 2] = [Decision::Commit, Decision::Abort];
 
@@ -17,11 +17,17 @@ impl World {
     }
 
     /// Runs a whole transaction and returns the producer for the next one.
-    fn transaction(&mut self, producer: Producer, decision: Decision) -> Producer {
+    fn transaction(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        decision: Decision,
+    ) -> ProducerIdAndEpoch {
         assert_eq!(self.add(producer, 0), DONE);
         let waiting = self.end_as(EPOCH_PER_TRANSACTION, producer, decision).unwrap_err();
         self.finish();
-        let Some(Answer::Producer(Ok(next))) = self.answer(waiting) else { panic!("not ended") };
+        let Some(TxnResponse::Producer(Ok(next))) = self.take_response(waiting) else {
+            panic!("not ended")
+        };
         next
     }
 }
@@ -37,11 +43,11 @@ const STATES: [&str; 6] = [
 ];
 
 /// Brings the ID into one of these states and returns its current producer.
-fn reach(world: &mut World, state: &str) -> Producer {
-    let producer = world.begin();
+fn reach(world: &mut World, state: &str) -> ProducerIdAndEpoch {
+    let producer = world.new_producer();
     match state {
         "Empty" => {
-            let Ok(Answer::Producer(Ok(next))) = world.init(Some(producer)) else { panic!() };
+            let Ok(TxnResponse::Producer(Ok(next))) = world.init(Some(producer)) else { panic!() };
             return next;
         }
         "CompleteCommit" => return world.transaction(producer, Decision::Commit),
@@ -49,7 +55,7 @@ fn reach(world: &mut World, state: &str) -> Producer {
         _ => assert_eq!(world.add(producer, 0), DONE),
     }
     match state {
-        "timed out" => world.pass(ABORTED_AFTER_MS),
+        "timed out" => world.advance(ABORTED_AFTER_MS),
         "CompleteCommit by an old client" => {
             world.end(producer, Decision::Commit).unwrap_err();
         }
@@ -62,28 +68,28 @@ fn reach(world: &mut World, state: &str) -> Producer {
 /// Returns the EndTxn result: `+1` for success with the next epoch, `=` with the current one, or an error code.
 fn ended(state: &str, difference: i16, version: TransactionVersion, decision: Decision) -> String {
     let mut world = World::new();
-    let known = reach(&mut world, state);
+    let current = reach(&mut world, state);
     world.restart();
     world.finish();
-    let asker = Producer { epoch: known.epoch + difference, ..known };
-    let answer = world.end_as(version, asker, decision).unwrap_or_else(|token| {
+    let caller = ProducerIdAndEpoch { epoch: current.epoch + difference, ..current };
+    let response = world.end_as(version, caller, decision).unwrap_or_else(|token| {
         world.finish();
-        world.answer(token).unwrap()
+        world.take_response(token).unwrap()
     });
-    match answer {
-        Answer::Producer(Ok(next)) if next == known => "=".to_owned(),
-        Answer::Producer(Ok(next)) => format!("+{}", next.epoch - known.epoch),
-        Answer::Producer(Err(error)) => error.code().to_string(),
+    match response {
+        TxnResponse::Producer(Ok(next)) if next == current => "=".to_owned(),
+        TxnResponse::Producer(Ok(next)) => format!("+{}", next.epoch - current.epoch),
+        TxnResponse::Producer(Err(error)) => error.code().to_string(),
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
-fn whoever_ends_whatever_is_answered_as_by_kafka() {
+fn end_txn_results_match_kafka() {
     let mut table = String::from("\n");
     for state in STATES {
-        for (asker, difference) in [("current", 0), ("last", -1), ("other", 5)] {
-            write!(table, "{state}, {asker}:").unwrap();
+        for (caller, difference) in [("current", 0), ("last", -1), ("other", 5)] {
+            write!(table, "{state}, {caller}:").unwrap();
             for version in [EPOCH_PER_TRANSACTION, TransactionVersion::default()] {
                 for decision in DECISIONS {
                     write!(table, " {}", ended(state, difference, version, decision)).unwrap();
@@ -119,36 +125,36 @@ timed out, other: 90 90 90 90
 }
 
 #[test]
-fn no_answer_that_is_lost_costs_anything_when_epochs_are_used_up() {
+fn lost_responses_are_safe_across_epoch_exhaustion() {
     for lost in 0..8 {
         let mut world = World::with_last_epoch(2);
-        let mut producer = world.begin();
+        let mut producer = world.new_producer();
         let first = producer;
         for number in 0..8 {
             let decision = DECISIONS[number % 2];
             assert_eq!(world.add(producer, 0), DONE);
-            let markers = |world: &World| world.orders[0].clone();
+            let markers = |world: &World| world.tasks[0].clone();
             let waiting = world.end_as(EPOCH_PER_TRANSACTION, producer, decision).unwrap_err();
-            let told = markers(&world);
-            let ending = Producer { epoch: producer.epoch + 1, ..producer };
-            assert_eq!((told.producer, told.version), (ending, EPOCH_PER_TRANSACTION));
+            let task = markers(&world);
+            let ending = ProducerIdAndEpoch { epoch: producer.epoch + 1, ..producer };
+            assert_eq!((task.producer, task.version), (ending, EPOCH_PER_TRANSACTION));
             let mut next = None;
             if number == lost {
                 // The coordinator fails over both before and after the markers are written.
                 world.restart();
-                assert_eq!(markers(&world), told);
+                assert_eq!(markers(&world), task);
                 let again = world.end_as(EPOCH_PER_TRANSACTION, producer, decision).unwrap_err();
                 world.finish();
-                next = world.answer(again);
-                world.pass(FINISHED_DELAY_MS);
+                next = world.take_response(again);
+                world.advance(COMPLETE_DELAY_MS);
                 world.restart();
                 let again = world.end_as(EPOCH_PER_TRANSACTION, producer, decision).ok();
                 assert_eq!(again, next);
             } else {
                 world.finish();
             }
-            let next = next.or_else(|| world.answer(waiting));
-            let Some(Answer::Producer(Ok(next))) = next else { panic!("not ended: {next:?}") };
+            let next = next.or_else(|| world.take_response(waiting));
+            let Some(TxnResponse::Producer(Ok(next))) = next else { panic!("not ended: {next:?}") };
             let is_replaced = producer.epoch == 2;
             assert_eq!(next.epoch, if is_replaced { 0 } else { producer.epoch + 1 });
             assert_eq!(next.id != producer.id, is_replaced);
@@ -161,41 +167,43 @@ fn no_answer_that_is_lost_costs_anything_when_epochs_are_used_up() {
 
 /// The timeout fences the producer with the last epoch of its ID.
 #[test]
-fn who_is_late_with_the_last_epoch_gets_another_id() {
-    for begins_anew in [false, true] {
+fn timeout_at_last_epoch_gives_new_producer_id() {
+    for reinitializes in [false, true] {
         let mut world = World::with_last_epoch(0);
-        let producer = world.begin();
+        let producer = world.new_producer();
         assert_eq!(world.add(producer, 0), DONE);
-        world.pass(ABORTED_AFTER_MS);
+        world.advance(ABORTED_AFTER_MS);
         world.finish();
-        let mut go_on = || match begins_anew {
+        let mut recover = || match reinitializes {
             true => world.init(Some(producer)),
             false => world.end_as(EPOCH_PER_TRANSACTION, producer, Decision::Abort),
         };
-        let next = go_on();
-        let Ok(Answer::Producer(Ok(next_producer))) = next else { panic!("{next:?}") };
+        let next = recover();
+        let Ok(TxnResponse::Producer(Ok(next_producer))) = next else { panic!("{next:?}") };
         assert_eq!((next_producer.epoch, next_producer.id != producer.id), (0, true));
-        assert_eq!(go_on(), next, "a retry gets the same response");
+        assert_eq!(recover(), next, "a retry gets the same response");
         assert_eq!(world.add(next_producer, 0), DONE);
         assert_eq!(world.add(producer, 0), refused(ErrorCode::InvalidProducerIdMapping));
     }
 }
 
 #[test]
-fn who_waits_in_vain_hears_as_whom_it_goes_on() {
+fn timed_out_wait_returns_next_producer() {
     let mut world = World::with_last_epoch(0);
-    let producer = world.begin();
+    let producer = world.new_producer();
     assert_eq!(world.add(producer, 0), DONE);
     let ending = world.end_as(EPOCH_PER_TRANSACTION, producer, Decision::Commit).unwrap_err();
-    world.pass(MARKER_WAIT_MS);
-    let Some(Answer::Producer(Ok(next))) = world.answer(ending) else { panic!("no response") };
+    world.advance(MARKER_WAIT_MS);
+    let Some(TxnResponse::Producer(Ok(next))) = world.take_response(ending) else {
+        panic!("no response")
+    };
     assert_eq!((next.epoch, next.id != producer.id), (0, true));
     // Both the next transaction and its EndTxn wait for this one.
     let adding = world.add(next, 0).unwrap_err();
     let nothing = world.end_as(EPOCH_PER_TRANSACTION, next, Decision::Commit).unwrap_err();
-    world.pass(MARKER_WAIT_MS);
-    assert_eq!(world.answer(adding), refused(ErrorCode::ConcurrentTransactions).ok());
-    assert_eq!(world.answer(nothing), fenced(ErrorCode::ConcurrentTransactions).ok());
+    world.advance(MARKER_WAIT_MS);
+    assert_eq!(world.take_response(adding), refused(ErrorCode::ConcurrentTransactions).ok());
+    assert_eq!(world.take_response(nothing), fenced(ErrorCode::ConcurrentTransactions).ok());
     world.finish();
     assert_eq!(world.add(next, 0), DONE);
 }
@@ -204,29 +212,29 @@ fn who_waits_in_vain_hears_as_whom_it_goes_on() {
 #[test]
 fn an_old_client_may_repeat_the_commit_of_a_new_one() {
     let mut world = World::new();
-    let producer = world.begin();
+    let producer = world.new_producer();
     let next = world.transaction(producer, Decision::Commit);
-    assert_eq!(world.end(producer, Decision::Commit), goes_on(next));
+    assert_eq!(world.end(producer, Decision::Commit), succeeded(next));
     assert_eq!(world.end(producer, Decision::Abort), fenced(ErrorCode::ProducerFenced));
 }
 
 #[test]
-fn nobody_waits_until_the_log_says_that_a_transaction_is_finished() {
-    for goes_on in [false, true] {
+fn complete_record_is_deferred() {
+    for continues in [false, true] {
         let mut world = World::new();
-        let producer = world.begin();
+        let producer = world.new_producer();
         let next = world.transaction(producer, Decision::Commit);
         let last = |world: &World| world.log.last().unwrap().transaction.clone().unwrap().state;
         assert_eq!(last(&world), TransactionState::Prepare(Decision::Commit));
         let mut loaded = TransactionState::Complete(Decision::Commit);
-        if goes_on {
+        if continues {
             assert_eq!(world.add(next, 0), DONE);
             loaded = TransactionState::Ongoing;
         }
         let written = world.log.len();
-        world.pass(FINISHED_DELAY_MS);
-        assert_eq!(world.log.len(), written + usize::from(!goes_on));
+        world.advance(COMPLETE_DELAY_MS);
+        assert_eq!(world.log.len(), written + usize::from(!continues));
         world.restart();
-        assert_eq!((world.state(), world.orders.len()), (loaded, 0));
+        assert_eq!((world.state(), world.tasks.len()), (loaded, 0));
     }
 }

@@ -38,7 +38,7 @@ impl ScramClient {
     }
 
     /// Marks the username and password as the ID and HMAC of a delegation token.
-    pub fn by_token(mut self) -> Self {
+    pub fn with_token_auth(mut self) -> Self {
         self.bare.push_str(",tokenauth=true");
         self
     }
@@ -52,7 +52,7 @@ impl ScramClient {
     ///
     /// # Errors
     /// The challenge is malformed, or has a wrong nonce or an unacceptable iteration count.
-    pub fn answer(&self, challenge: &[u8]) -> Result<(Vec<u8>, ExpectedProof), String> {
+    pub fn respond(&self, challenge: &[u8]) -> Result<(Vec<u8>, ExpectedProof), String> {
         let challenge =
             ServerFirst::parse(challenge).ok_or("the server sent a malformed SCRAM challenge")?;
         if !challenge.nonce.starts_with(&self.nonce) || challenge.nonce == self.nonce {
@@ -83,8 +83,8 @@ impl ScramClient {
 
 impl ExpectedProof {
     /// Returns whether the server's final message proves that it has the user's credential.
-    pub fn is(&self, answer: &[u8]) -> bool {
-        answer.ct_eq(self.0.as_bytes()).into()
+    pub fn matches(&self, server_final: &[u8]) -> bool {
+        server_final.ct_eq(self.0.as_bytes()).into()
     }
 }
 

@@ -10,12 +10,12 @@ use super::*;
 const ROUNDS: NonZeroU32 = NonZeroU32::new(4096).unwrap();
 
 #[derive(Debug)]
-struct One {
+struct SingleUser {
     name: &'static str,
     keys: ScramKeys,
 }
 
-impl ScramUsers for One {
+impl ScramUsers for SingleUser {
     fn user(&self, _: ScramMechanism, name: &str) -> Option<(ScramKeys, Login)> {
         let login = Login {
             principal: Principal::user(name),
@@ -38,12 +38,12 @@ fn server(mechanism: ScramMechanism, name: &'static str, password: &str) -> Scra
     let salt = b"[m\x99h\x9d\x125\x8e\xec\xa0K\x14\x126\xfa\x81".to_vec();
     let keys = ScramKeys::from_password(mechanism, password, salt, ROUNDS);
     let nonce = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0".to_owned();
-    ScramServer::new(mechanism, Arc::new(One { name, keys }), nonce)
+    ScramServer::new(mechanism, Arc::new(SingleUser { name, keys }), nonce)
 }
 
 fn challenge(server: &mut ScramServer, message: &[u8]) -> Vec<u8> {
     match server.step(message, 0) {
-        Ok(Step::Challenge(challenge)) => challenge,
+        Ok(SaslStep::Challenge(challenge)) => challenge,
         other => panic!("{}: {other:?}", message.escape_ascii()),
     }
 }
@@ -59,50 +59,53 @@ fn the_example_of_rfc_7677() {
         String::from_utf8_lossy(&challenge),
         "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
     );
-    let (last, expected) = client.answer(&challenge).unwrap();
+    let (last, expected) = client.respond(&challenge).unwrap();
     assert_eq!(
         String::from_utf8_lossy(&last),
         "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
          p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="
     );
-    let Ok(Step::Done { answer, login }) = server.step(&last, 0) else { panic!("refused") };
-    assert_eq!(answer, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
-    assert!(expected.is(&answer) && !expected.is(b"v="));
+    let Ok(SaslStep::Done { response, login }) = server.step(&last, 0) else { panic!("refused") };
+    assert_eq!(response, b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=");
+    assert!(expected.matches(&response) && !expected.matches(b"v="));
     assert_eq!(login.principal.to_string(), "User:user");
     assert!(server.step(&last, 0).is_err());
 }
 
 #[test]
-fn both_sides_agree_whatever_the_name_and_the_password() {
+fn authenticates_with_special_characters() {
     for mechanism in ScramMechanism::ALL {
         for (name, password) in [("a,b=c", "=2C,"), ("K.", "Schloss ä"), ("=3D", "\u{a0}")] {
             let mut server = server(mechanism, name, password);
             let client = ScramClient::new(mechanism, name, password, "abc");
-            let (last, expected) = client.answer(&challenge(&mut server, &client.first())).unwrap();
-            let Ok(Step::Done { answer, login }) = server.step(&last, 0) else { panic!("{name}") };
-            assert!(expected.is(&answer));
+            let (last, expected) =
+                client.respond(&challenge(&mut server, &client.first())).unwrap();
+            let Ok(SaslStep::Done { response, login }) = server.step(&last, 0) else {
+                panic!("{name}")
+            };
+            assert!(expected.matches(&response));
             assert_eq!(&*login.principal.name, name);
         }
     }
 }
 
 #[test]
-fn who_does_not_exist_is_refused_like_one_with_a_wrong_password() {
+fn unknown_user_fails_like_wrong_password() {
     let refusal = |name: &str, password: &str| {
         let mut server = server(ScramMechanism::Sha512, "frieda", "secret");
         let client = ScramClient::new(ScramMechanism::Sha512, name, password, "abc");
         let challenge = challenge(&mut server, &client.first());
-        let (last, _) = client.answer(&challenge).unwrap();
-        assert_eq!(server.claims(), Some(name));
-        (server.step(&last, 0).unwrap_err().told, challenge.len())
+        let (last, _) = client.respond(&challenge).unwrap();
+        assert_eq!(server.claimed_user(), Some(name));
+        (server.step(&last, 0).unwrap_err().client_message, challenge.len())
     };
-    let (wrong, nobody) = (refusal("frieda", "Secret"), refusal("sixteen-letters!", "secret"));
-    assert_eq!((wrong.clone(), wrong.0), (nobody, None));
+    let (wrong, unknown) = (refusal("frieda", "Secret"), refusal("sixteen-letters!", "secret"));
+    assert_eq!((wrong.clone(), wrong.0), (unknown, None));
 }
 
 /// Old librdkafka sends and signs the client nonce twice.
 #[test]
-fn old_librdkafka_gets_in() {
+fn accepts_old_librdkafka_nonce() {
     let mechanism = ScramMechanism::Sha256;
     let mut server = server(mechanism, "user", "pencil");
     let client = ScramClient::new(mechanism, "user", "pencil", "abc");
@@ -115,16 +118,16 @@ fn old_librdkafka_gets_in() {
     let signed = format!("n=user,r=abc,{},{without_proof}", challenge.text());
     let signature = mechanism.hmac(&mechanism.digest(&client_key), signed.as_bytes());
     let last = messages::client_final(&without_proof, &xor(&client_key, &signature));
-    assert!(matches!(server.step(last.as_bytes(), 0), Ok(Step::Done { .. })));
+    assert!(matches!(server.step(last.as_bytes(), 0), Ok(SaslStep::Done { .. })));
 }
 
 /// A recorded or modified exchange must not authenticate.
 #[test]
-fn forged_final_messages_are_refused() {
+fn rejects_forged_final_messages() {
     let forge = |alter: &dyn Fn(String) -> String| {
         let mut server = server(ScramMechanism::Sha256, "user", "pencil");
         let client = ScramClient::new(ScramMechanism::Sha256, "user", "pencil", "abc");
-        let (last, _) = client.answer(&challenge(&mut server, &client.first())).unwrap();
+        let (last, _) = client.respond(&challenge(&mut server, &client.first())).unwrap();
         server.step(alter(String::from_utf8(last).unwrap()).as_bytes(), 0)
     };
     assert!(forge(&|last| last).is_ok());
@@ -145,7 +148,7 @@ fn forged_final_messages_are_refused() {
 }
 
 #[test]
-fn first_messages_that_kafka_takes_are_taken() {
+fn accepts_same_first_messages_as_kafka() {
     for good in [
         "n,,n=user,r=abc",
         "n,a=user,n=user,r=abc",
@@ -170,13 +173,13 @@ fn first_messages_that_kafka_takes_are_taken() {
         "n,,n=user,r=abc,1=2",
         "n,,n=user,r=abc,",
     ] {
-        let refused = server(ScramMechanism::Sha256, "user", "x").step(bad.as_bytes(), 0);
-        assert!(refused.is_err(), "{bad}");
+        let rejected = server(ScramMechanism::Sha256, "user", "x").step(bad.as_bytes(), 0);
+        assert!(rejected.is_err(), "{bad}");
     }
 }
 
 #[test]
-fn a_server_that_wants_something_else_gets_no_proof() {
+fn client_rejects_invalid_challenge() {
     for challenge in [
         "",
         "r=abc,s=AAAA,i=4096",
@@ -186,17 +189,17 @@ fn a_server_that_wants_something_else_gets_no_proof() {
         "r=abcdef,s=A,i=4096",
     ] {
         let client = ScramClient::new(ScramMechanism::Sha256, "user", "pencil", "abc");
-        assert!(client.answer(challenge.as_bytes()).is_err(), "{challenge}");
+        assert!(client.respond(challenge.as_bytes()).is_err(), "{challenge}");
     }
 }
 
 #[test]
-fn nobody_is_kept_or_repeated_who_says_more_than_a_name_and_a_nonce() {
+fn rejects_oversized_first_message() {
     let step = |bytes: usize| {
         let nonce = "a".repeat(bytes);
         server(ScramMechanism::Sha256, "user", "pencil")
             .step(format!("n,,n=user,r={nonce}").as_bytes(), 0)
     };
     assert!(step(1000).is_ok());
-    assert!(step(500_000).unwrap_err().why.contains("500012 bytes"));
+    assert!(step(500_000).unwrap_err().reason.contains("500012 bytes"));
 }

@@ -41,34 +41,34 @@ pub(super) fn replace(
     out: &mut String,
 ) -> Result<(), &'static str> {
     let text = |at: usize| found.get(at).map_or("", |group| group.as_str());
-    let mut letters = replacement.chars().peekable();
-    while let Some(letter) = letters.next() {
-        match letter {
-            '\\' => out.push(letters.next().ok_or("it ends with an unescaped \\")?),
-            '$' if letters.next_if_eq(&'{').is_some() => {
-                let name: String = letters.by_ref().take_while(|letter| *letter != '}').collect();
+    let mut chars = replacement.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => out.push(chars.next().ok_or("it ends with an unescaped \\")?),
+            '$' if chars.next_if_eq(&'{').is_some() => {
+                let name: String = chars.by_ref().take_while(|c| *c != '}').collect();
                 if !expression.capture_names().flatten().any(|known| known == name) {
                     return Err("it refers to a group that the expression does not have");
                 }
                 out.push_str(found.name(&name).map_or("", |group| group.as_str()));
             }
             '$' => {
-                let digit = |letter: char| letter.to_digit(10).map(|digit| digit as usize);
-                let first = letters.next().and_then(digit);
+                let digit = |c: char| c.to_digit(10).map(|digit| digit as usize);
+                let first = chars.next().and_then(digit);
                 let mut group = first.ok_or("expected a group number after $")?;
                 if group >= found.len() {
                     return Err("it refers to a group that the expression does not have");
                 }
-                while let Some(next) = letters.peek().copied().and_then(digit) {
+                while let Some(next) = chars.peek().copied().and_then(digit) {
                     if group * 10 + next >= found.len() {
                         break;
                     }
                     group = group * 10 + next;
-                    letters.next();
+                    chars.next();
                 }
                 out.push_str(text(group));
             }
-            letter => out.push(letter),
+            c => out.push(c),
         }
     }
     Ok(())

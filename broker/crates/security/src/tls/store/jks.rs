@@ -15,9 +15,9 @@ use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{FromDer as _, OctetString, Sequence};
 
-use super::{Passwords, Purpose, Store, StoreError};
+use super::{Passwords, Store, StoreError, StoreUsage};
 
-const SUM_BYTES: usize = 20;
+const SHA1_BYTES: usize = 20;
 
 /// A cursor over the unread bytes.
 struct Reader<'a>(&'a [u8]);
@@ -25,13 +25,13 @@ struct Reader<'a>(&'a [u8]);
 pub(super) fn read(
     bytes: &[u8],
     passwords: Passwords<'_>,
-    purpose: Purpose,
+    purpose: StoreUsage,
 ) -> Result<Store, StoreError> {
-    let (content, sum) = bytes.split_last_chunk::<SUM_BYTES>().ok_or_else(cut)?;
+    let (content, checksum) = bytes.split_last_chunk::<SHA1_BYTES>().ok_or_else(truncated)?;
     // As in Java, a truststore can be opened without a password, which skips the integrity check.
     if let Some(password) = passwords.store {
         let computed = sha1(&[&utf16(password), b"Mighty Aphrodite", content]);
-        verify_slices_are_equal(&computed, sum).map_err(|_| StoreError::WrongPassword)?;
+        verify_slices_are_equal(&computed, checksum).map_err(|_| StoreError::WrongPassword)?;
     }
     let mut reader = Reader(content);
     let (_magic, version, entries) = (reader.u32()?, reader.u32()?, reader.u32()?);
@@ -47,7 +47,7 @@ pub(super) fn read(
                 for _ in 0..reader.u32()? {
                     chain.push(reader.certificate(version)?);
                 }
-                if purpose == Purpose::Identity {
+                if purpose == StoreUsage::Identity {
                     let password = passwords.key.or(passwords.store);
                     store.keys.push(decrypt(key, password.ok_or(StoreError::NoPassword)?)?);
                 }
@@ -59,35 +59,35 @@ pub(super) fn read(
                 store.trusted.push(certificate.clone());
                 store.certificates.push(certificate);
             }
-            tag => return Err(StoreError::Damaged(format!("it has an entry of type {tag}"))),
+            tag => return Err(StoreError::Corrupt(format!("it has an entry of type {tag}"))),
         }
     }
     Ok(store)
 }
 
-fn cut() -> StoreError {
-    StoreError::Damaged("it is truncated".to_owned())
+fn truncated() -> StoreError {
+    StoreError::Corrupt("it is truncated".to_owned())
 }
 
 impl<'a> Reader<'a> {
     fn take(&mut self, length: usize) -> Result<&'a [u8], StoreError> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or_else(cut)?;
+        let (taken, rest) = self.0.split_at_checked(length).ok_or_else(truncated)?;
         self.0 = rest;
         Ok(taken)
     }
 
     fn u32(&mut self) -> Result<u32, StoreError> {
-        let bytes = self.take(4)?.try_into().map_err(|_| cut())?;
+        let bytes = self.take(4)?.try_into().map_err(|_| truncated())?;
         Ok(u32::from_be_bytes(bytes))
     }
 
     fn bytes(&mut self) -> Result<&'a [u8], StoreError> {
         let length = self.u32()?;
-        self.take(usize::try_from(length).map_err(|_| cut())?)
+        self.take(usize::try_from(length).map_err(|_| truncated())?)
     }
 
     fn text(&mut self) -> Result<&'a [u8], StoreError> {
-        let length = self.take(2)?.try_into().map_err(|_| cut())?;
+        let length = self.take(2)?.try_into().map_err(|_| truncated())?;
         self.take(usize::from(u16::from_be_bytes(length)))
     }
 
@@ -103,20 +103,20 @@ impl<'a> Reader<'a> {
 /// checksum of password and key.
 fn decrypt(protected: &[u8], password: &str) -> Result<PrivateKeyDer<'static>, StoreError> {
     let wrong = || StoreError::WrongKeyPassword;
-    let damaged = |_| StoreError::Damaged("its private key cannot be read".to_owned());
-    let (_, info) = Sequence::from_der(protected).map_err(damaged)?;
-    let (encrypted, _scheme) = Sequence::from_der(&info.content).map_err(damaged)?;
-    let (_, encrypted) = OctetString::from_der(encrypted).map_err(damaged)?;
-    let (salt, rest) = encrypted.as_ref().split_first_chunk::<SUM_BYTES>().ok_or_else(wrong)?;
-    let (mixed, sum) = rest.split_last_chunk::<SUM_BYTES>().ok_or_else(wrong)?;
+    let corrupt = |_| StoreError::Corrupt("its private key cannot be read".to_owned());
+    let (_, info) = Sequence::from_der(protected).map_err(corrupt)?;
+    let (encrypted, _scheme) = Sequence::from_der(&info.content).map_err(corrupt)?;
+    let (_, encrypted) = OctetString::from_der(encrypted).map_err(corrupt)?;
+    let (salt, rest) = encrypted.as_ref().split_first_chunk::<SHA1_BYTES>().ok_or_else(wrong)?;
+    let (ciphertext, checksum) = rest.split_last_chunk::<SHA1_BYTES>().ok_or_else(wrong)?;
     let password = utf16(password);
-    let mut key = Vec::with_capacity(mixed.len());
+    let mut key = Vec::with_capacity(ciphertext.len());
     let mut stream = *salt;
-    for chunk in mixed.chunks(SUM_BYTES) {
+    for chunk in ciphertext.chunks(SHA1_BYTES) {
         stream = sha1(&[&password, &stream]);
         key.extend(chunk.iter().zip(stream).map(|(byte, mask)| byte ^ mask));
     }
-    verify_slices_are_equal(&sha1(&[&password, &key]), sum).map_err(|_| wrong())?;
+    verify_slices_are_equal(&sha1(&[&password, &key]), checksum).map_err(|_| wrong())?;
     Ok(PrivateKeyDer::Pkcs8(key.into()))
 }
 
@@ -124,12 +124,12 @@ fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-fn sha1(parts: &[&[u8]]) -> [u8; SUM_BYTES] {
+fn sha1(parts: &[&[u8]]) -> [u8; SHA1_BYTES] {
     let mut context = Context::new(&SHA1_FOR_LEGACY_USE_ONLY);
     for part in parts {
         context.update(part);
     }
-    let mut sum = [0; SUM_BYTES];
-    sum.copy_from_slice(context.finish().as_ref());
-    sum
+    let mut checksum = [0; SHA1_BYTES];
+    checksum.copy_from_slice(context.finish().as_ref());
+    checksum
 }

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 
-use super::{Purpose, Store, StoreError, pkcs12};
+use super::{Store, StoreError, StoreUsage, pkcs12};
 
 const BEGIN: &str = "-----BEGIN ";
 const DASHES: &str = "-----";
@@ -25,7 +25,7 @@ pub(super) fn is_pem(bytes: &[u8]) -> bool {
 pub(super) fn read(
     text: &str,
     password: Option<&str>,
-    purpose: Purpose,
+    purpose: StoreUsage,
 ) -> Result<Store, StoreError> {
     let mut keys = Vec::new();
     let mut certificates = Vec::new();
@@ -34,7 +34,7 @@ pub(super) fn read(
             "CERTIFICATE" | "X509 CERTIFICATE" => {
                 certificates.push(CertificateDer::from(block.decode()?));
             }
-            _ if purpose == Purpose::Trust => {}
+            _ if purpose == StoreUsage::Trust => {}
             "PRIVATE KEY" => keys.push(PrivateKeyDer::Pkcs8(block.decode()?.into())),
             "RSA PRIVATE KEY" => keys.push(PrivateKeyDer::Pkcs1(block.decode()?.into())),
             "EC PRIVATE KEY" => keys.push(PrivateKeyDer::Sec1(block.decode()?.into())),
@@ -44,18 +44,18 @@ pub(super) fn read(
             _ => {}
         }
     }
-    Ok(Store { keys, ..Store::of_certificates(certificates) })
+    Ok(Store { keys, ..Store::from_certificates(certificates) })
 }
 
 fn blocks(text: &str) -> Result<Vec<Block<'_>>, StoreError> {
     let mut blocks = Vec::new();
     let mut rest = text;
-    while let Some((_, begun)) = rest.split_once(BEGIN) {
+    while let Some((_, block)) = rest.split_once(BEGIN) {
         let end_is_missing = |label: &str| {
-            let why = format!("the line -----END {label}----- is missing");
-            StoreError::Damaged(why)
+            let reason = format!("the line -----END {label}----- is missing");
+            StoreError::Corrupt(reason)
         };
-        let (label, body) = begun.split_once(DASHES).ok_or_else(|| end_is_missing("..."))?;
+        let (label, body) = block.split_once(DASHES).ok_or_else(|| end_is_missing("..."))?;
         let end = format!("-----END {label}-----");
         let (body, after) = body.split_once(&end).ok_or_else(|| end_is_missing(label))?;
         blocks.push(Block { label, body });
@@ -73,7 +73,7 @@ impl Block<'_> {
         let body = self.body.replace("\\n", "").replace("\\r", "");
         let digits: String = body.split_whitespace().collect();
         let decoded = STANDARD.decode(digits);
-        decoded.map_err(|error| StoreError::Damaged(format!("its {}: {error}", self.label)))
+        decoded.map_err(|error| StoreError::Corrupt(format!("its {}: {error}", self.label)))
     }
 }
 

@@ -11,9 +11,9 @@ pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Store, Stor
     let password = passwords.store.or(passwords.key);
     let archive = Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or_default());
     let archive = archive.map_err(|error| match error {
-        _ if is_password(&error) && password.is_none() => StoreError::NoPassword,
-        _ if is_password(&error) => StoreError::WrongPassword,
-        error => StoreError::Damaged(error.to_string()),
+        _ if is_wrong_password(&error) && password.is_none() => StoreError::NoPassword,
+        _ if is_wrong_password(&error) => StoreError::WrongPassword,
+        error => StoreError::Corrupt(error.to_string()),
     })?;
     let der = |cert: &p12_keystore::Certificate| CertificateDer::from(cert.as_der().to_vec());
     // Java trusts the certificates that keytool marked as trusted and the certificate of a key, but not the rest of
@@ -37,7 +37,7 @@ fn key(bag: &PrivateKeyBag) -> PrivateKeyDer<'static> {
 
 /// Returns whether the error indicates a wrong password. Without a MAC, a wrong password shows up as a decryption
 /// error.
-fn is_password(error: &Error) -> bool {
+fn is_wrong_password(error: &Error) -> bool {
     matches!(error, Error::MacError(_) | Error::Pkcs5Error(_) | Error::UnpadError)
 }
 

@@ -15,13 +15,13 @@ fn pem() -> String {
 }
 
 fn read(bytes: impl AsRef<[u8]>) -> Result<(usize, usize), StoreError> {
-    let store = Store::read(bytes.as_ref(), PASSWORDS, Purpose::Identity)?;
+    let store = Store::read(bytes.as_ref(), PASSWORDS, StoreUsage::Identity)?;
     assert_eq!(store.certificates, store.trusted);
     Ok((store.keys.len(), store.certificates.len()))
 }
 
 #[test]
-fn pem_has_many_forms() {
+fn reads_pem_variants() {
     let pem = pem();
     for form in [
         pem.clone(),
@@ -36,26 +36,26 @@ fn pem_has_many_forms() {
         read(pem.replace("-----END CERT", "")).unwrap_err().to_string(),
         "it is corrupt: the line -----END CERTIFICATE----- is missing"
     );
-    assert!(matches!(read(pem.replace("MII", "M!I")), Err(StoreError::Damaged(_))));
+    assert!(matches!(read(pem.replace("MII", "M!I")), Err(StoreError::Corrupt(_))));
 }
 
 #[test]
-fn what_is_no_store_is_said() {
+fn rejects_unknown_formats() {
     assert_eq!(read(""), Err(StoreError::Empty));
     assert_eq!(read("hello"), Err(StoreError::Unknown));
     assert_eq!(read([0xce, 0xce, 0xce, 0xce, 0]), Err(StoreError::Jceks));
-    assert!(matches!(read([0x30, 1, 0]), Err(StoreError::Damaged(_))));
-    assert!(matches!(read([0xfe, 0xed, 0xfe, 0xed, 0]), Err(StoreError::Damaged(_))));
+    assert!(matches!(read([0x30, 1, 0]), Err(StoreError::Corrupt(_))));
+    assert!(matches!(read([0xfe, 0xed, 0xfe, 0xed, 0]), Err(StoreError::Corrupt(_))));
 }
 
 #[test]
-fn a_cut_or_lying_jks_ends_with_an_error() {
+fn rejects_truncated_jks() {
     // One entry, whose certificate claims 4 GiB.
     let header = [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2, 0, 0, 0, 1, 0, 0, 0, 2, 0, 1, b'a'];
     let entry = [&[0; 8][..], &[0, 4], b"X509", &[0xff; 4], &[0; 20]].concat();
     let store = [&header[..], &entry].concat();
     for length in 4..=store.len() {
-        let read = Store::read(&store[..length], Passwords::default(), Purpose::Trust);
+        let read = Store::read(&store[..length], Passwords::default(), StoreUsage::Trust);
         assert!(read.is_err(), "{length}");
     }
 }

@@ -84,12 +84,13 @@ pub(super) fn validate_legacy(
     let candidates: Vec<_> = candidates.filter_map(|der| rules::parse(der).ok()).collect();
     let (mut link, mut feature) = (leaf, None);
     for below in 0..=INTERMEDIATES_MAX {
-        in_time(link, now)?;
+        check_validity(link, now)?;
         feature = feature.or(LegacyFeature::of(link, peer, below == 0));
         let issuer = link.issuer().as_raw();
-        let named = anchors.iter().filter(|one| one.is_authority && one.subject == issuer);
-        let named: Vec<_> = named.filter_map(|one| rules::parse(&one.certificate).ok()).collect();
-        if named.iter().any(|anchor| limits_no_names(anchor) && is_signed_by(link, anchor)) {
+        let named = anchors.iter().filter(|anchor| anchor.is_ca && anchor.subject == issuer);
+        let named: Vec<_> =
+            named.filter_map(|anchor| rules::parse(&anchor.certificate).ok()).collect();
+        if named.iter().any(|anchor| is_unconstrained(anchor) && is_signed_by(link, anchor)) {
             return feature.ok_or(None);
         }
         let Some(above) = candidates.iter().find(|above| above.subject().as_raw() == issuer) else {
@@ -99,7 +100,7 @@ pub(super) fn validate_legacy(
             });
         };
         let is_deep_enough = path_length(above).is_none_or(|length| below <= length as usize);
-        if !limits_no_names(above) || !is_deep_enough {
+        if !is_unconstrained(above) || !is_deep_enough {
             return Err(None);
         }
         if !is_signed_by(link, above) {
@@ -110,16 +111,18 @@ pub(super) fn validate_legacy(
     Err(None)
 }
 
-fn in_time(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Option<Error>> {
+fn check_validity(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), Option<Error>> {
     let seconds = |time: ASN1Time| u64::try_from(time.timestamp()).unwrap_or(0);
-    let moment = |time| UnixTime::since_unix_epoch(std::time::Duration::from_secs(time));
+    let unix_time = |time| UnixTime::since_unix_epoch(std::time::Duration::from_secs(time));
     let validity = certificate.validity();
     let (from, to) = (seconds(validity.not_before), seconds(validity.not_after));
     let error = match now.as_secs() {
         time if time < from => {
-            CertificateError::NotValidYetContext { time: now, not_before: moment(from) }
+            CertificateError::NotValidYetContext { time: now, not_before: unix_time(from) }
         }
-        time if time > to => CertificateError::ExpiredContext { time: now, not_after: moment(to) },
+        time if time > to => {
+            CertificateError::ExpiredContext { time: now, not_after: unix_time(to) }
+        }
         _ => return Ok(()),
     };
     Err(Some(error.into()))
@@ -163,6 +166,6 @@ fn is_signed_with_webpki_algorithm(
     })
 }
 
-fn limits_no_names(authority: &X509Certificate<'_>) -> bool {
-    matches!(authority.name_constraints(), Ok(None))
+fn is_unconstrained(ca: &X509Certificate<'_>) -> bool {
+    matches!(ca.name_constraints(), Ok(None))
 }

@@ -137,7 +137,7 @@ fn check_intermediate(
     issued: &[X509Certificate<'_>],
 ) -> Result<(), Error> {
     check_extensions(ca)?;
-    if !is_authority(ca) {
+    if !is_valid_ca(ca) {
         return Err(Unsupported::NotCa.into());
     }
     let constraints = ca.name_constraints().map_err(|_| CertificateError::BadEncoding)?;
@@ -151,7 +151,7 @@ fn check_intermediate(
 }
 
 /// Returns whether `certificate` is a version 3 CA certificate that may sign other certificates.
-pub(super) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
+pub(super) fn is_valid_ca(certificate: &X509Certificate<'_>) -> bool {
     certificate.version() == X509Version::V3
         && certificate.is_ca()
         && matches!(certificate.key_usage(), Ok(usage)

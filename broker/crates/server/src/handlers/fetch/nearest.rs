@@ -15,38 +15,38 @@ use crate::broker::Broker;
 use crate::replication::Partition;
 
 /// Selects replicas in the rack of one consumer.
-pub(super) struct Nearest<'a> {
+pub(super) struct RackAwareSelector<'a> {
     broker: &'a Broker,
     rack: StrBytes,
     /// The listener that the consumer connected to. The selected broker must have it too.
     listener: &'a str,
 }
 
-impl<'a> Nearest<'a> {
+impl<'a> RackAwareSelector<'a> {
     /// Returns `None` if rack-aware selection does not apply or this broker is already in the consumer's rack.
-    pub(super) fn of(
+    pub(super) fn for_request(
         broker: &'a Broker,
         context: &'a RequestContext,
         request: &Request,
     ) -> Option<Self> {
         let config = broker.config();
         let rack = &request.rack_id;
-        let is_asked = config.replication.replica_selector == ReplicaSelector::RackAware
+        let is_enabled = config.replication.replica_selector == ReplicaSelector::RackAware
             && !rack.is_empty()
             && request.replica_id.max(request.replica_state.replica_id) < 0;
-        if !is_asked || config.rack.as_deref() == Some(&**rack) {
+        if !is_enabled || config.rack.as_deref() == Some(&**rack) {
             return None;
         }
         Some(Self { broker, rack: owned_str(rack), listener: &context.connection.listener })
     }
 
     /// Returns the most caught-up follower in the consumer's rack that can serve `offset`.
-    pub(super) fn replica(&self, partition: &Partition, offset: i64) -> Option<i32> {
+    pub(super) fn select(&self, partition: &Partition, offset: i64) -> Option<i32> {
         if !partition.is_leader() || !partition.has_followers() {
             return None;
         }
         let image = self.broker.image();
-        let is_near = |id: i32| {
+        let is_in_rack = |id: i32| {
             image.brokers.get(id).is_some_and(|broker| {
                 broker.is_active()
                     && broker.rack.as_deref() == Some(&*self.rack)
@@ -54,8 +54,10 @@ impl<'a> Nearest<'a> {
             })
         };
         let readable = partition.readable_from(offset).into_iter();
-        let near = readable.filter(|replica| is_near(replica.broker_id));
-        let best = near.max_by_key(|one| (one.end, one.caught_up_ms, Reverse(one.broker_id)));
+        let in_rack = readable.filter(|replica| is_in_rack(replica.broker_id));
+        let best = in_rack.max_by_key(|candidate| {
+            (candidate.end, candidate.caught_up_ms, Reverse(candidate.broker_id))
+        });
         best.map(|replica| replica.broker_id)
     }
 }

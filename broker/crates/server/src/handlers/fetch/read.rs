@@ -7,12 +7,14 @@ use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
 use storage::Log;
 
-use super::nearest::Nearest;
-use super::reader::Reader;
+use super::nearest::RackAwareSelector;
+use super::reader::FetchReader;
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
-use crate::replication::fetch_session::{Entry, FetchSession, Known, Wanted};
-use crate::replication::partition::{NotUsable, PartitionData};
+use crate::replication::fetch_session::{
+    CachedPartition, FetchPosition, FetchSession, SentOffsets,
+};
+use crate::replication::partition::{PartitionData, PartitionError};
 use crate::replication::{Leadership, Partition};
 
 /// The `isolation_level` that hides records of open transactions.
@@ -26,18 +28,18 @@ const REGIONS_DIVISOR: usize = 8;
 pub(super) type MayRead<'a> = dyn Fn(Option<&str>) -> bool + Send + Sync + 'a;
 
 /// The parameters that apply to the whole fetch.
-pub(super) struct Limits<'a> {
+pub(super) struct FetchParams<'a> {
     broker: &'a Broker,
     min_bytes: usize,
     max_bytes: usize,
     /// The maximum number of file regions. Each keeps a file open until the response is sent.
     max_regions: usize,
     read_committed: bool,
-    pub(super) reader: Reader,
+    pub(super) reader: FetchReader,
     /// Whether consumers may fetch from followers.
-    followers_serve: bool,
+    fetch_from_follower: bool,
     /// Set if the consumer may have a closer replica than this one.
-    nearest: Option<Nearest<'a>>,
+    replica_selector: Option<RackAwareSelector<'a>>,
 }
 
 /// The result of reading one partition.
@@ -57,13 +59,13 @@ pub(super) struct PartitionRead {
     pub(super) data: PartitionData,
 }
 
-impl<'a> Limits<'a> {
-    pub(super) fn of(broker: &'a Broker, context: &'a RequestContext, request: &Request) -> Self {
+impl<'a> FetchParams<'a> {
+    pub(super) fn new(broker: &'a Broker, context: &'a RequestContext, request: &Request) -> Self {
         let selector = broker.config().replication.replica_selector;
         let bytes = |bytes: i32| usize::try_from(bytes).unwrap_or(0);
-        let reader = Reader::of(broker, context, request);
+        let reader = FetchReader::from_request(broker, context, request);
         let quota_bytes = match reader {
-            Reader::Follower(_) => usize::MAX,
+            FetchReader::Follower(_) => usize::MAX,
             _ => broker.client_quotas().fetch_bytes_max(
                 &context.connection,
                 context.client_id.as_deref().unwrap_or_default(),
@@ -77,20 +79,20 @@ impl<'a> Limits<'a> {
             max_regions: (broker.log_manager().open_files().budget() / REGIONS_DIVISOR).max(1),
             read_committed: request.isolation_level == READ_COMMITTED,
             reader,
-            followers_serve: selector == ReplicaSelector::RackAware,
-            nearest: Nearest::of(broker, context, request),
+            fetch_from_follower: selector == ReplicaSelector::RackAware,
+            replica_selector: RackAwareSelector::for_request(broker, context, request),
         }
     }
 }
 
-impl Limits<'_> {
+impl FetchParams<'_> {
     /// Returns whether a follower needs an immediate response even without records: the log start offset advanced
     /// (DeleteRecords waits for it), or the high watermark advanced and consumers fetch from followers.
-    fn is_news_for_follower(&self, known: &Known, read: &PartitionRead) -> bool {
-        matches!(self.reader, Reader::Follower(_))
-            && *known != Known::NOTHING
-            && (read.log_start_offset > known.log_start_offset
-                || self.followers_serve && read.data.high_watermark > known.high_watermark)
+    fn has_update_for_follower(&self, cached: &SentOffsets, read: &PartitionRead) -> bool {
+        matches!(self.reader, FetchReader::Follower(_))
+            && *cached != SentOffsets::NONE
+            && (read.log_start_offset > cached.log_start_offset
+                || self.fetch_from_follower && read.data.high_watermark > cached.high_watermark)
     }
 }
 
@@ -98,51 +100,51 @@ impl Limits<'_> {
 /// is an error or update for the client.
 pub(super) fn read_all(
     session: &FetchSession,
-    limits: &Limits<'_>,
+    params: &FetchParams<'_>,
     may_read: &MayRead<'_>,
 ) -> (Vec<PartitionRead>, bool) {
     let mut reads = Vec::with_capacity(session.len());
-    let mut left = limits.max_bytes;
+    let mut remaining = params.max_bytes;
     let (mut bytes, mut regions) = (0, 0);
-    let mut enough = limits.min_bytes == 0;
-    let mut last_asked = None;
+    let mut enough = params.min_bytes == 0;
+    let mut last_authorized = None;
     for entry in session.entries() {
         // The first batch is returned even if it exceeds all limits, so that the reader makes progress.
         let name = name_of(entry);
-        let may_read = match last_asked {
+        let may_read = match last_authorized {
             Some((last, may_read)) if last == name => may_read,
             _ => may_read(name),
         };
-        last_asked = Some((name, may_read));
+        last_authorized = Some((name, may_read));
         let read = if !may_read {
             PartitionRead {
                 was_found: false,
                 ..PartitionRead::error(ErrorCode::TopicAuthorizationFailed)
             }
         } else {
-            read_one(entry, limits, left, bytes == 0)
+            read_partition(entry, params, remaining, bytes == 0)
         };
         let len = read.data.slices.len();
         bytes += len;
-        left = left.saturating_sub(len);
+        remaining = remaining.saturating_sub(len);
         regions += read.data.slices.regions.len();
-        if regions >= limits.max_regions {
+        if regions >= params.max_regions {
             // The remaining partitions are served first in the next fetch.
-            left = 0;
+            remaining = 0;
         }
-        let must_be_told = read.diverging.is_some()
+        let must_respond = read.diverging.is_some()
             || read.preferred.is_some()
-            || limits.is_news_for_follower(&entry.known, &read);
-        enough |= read.error != ErrorCode::None || must_be_told;
+            || params.has_update_for_follower(&entry.sent, &read);
+        enough |= read.error != ErrorCode::None || must_respond;
         reads.push(read);
     }
-    enough |= bytes > 0 && bytes >= limits.min_bytes || regions >= limits.max_regions;
+    enough |= bytes > 0 && bytes >= params.min_bytes || regions >= params.max_regions;
     (reads, enough)
 }
 
 /// Returns the topic name, or `None` for an unknown topic id. It works without a local replica too, so that an
 /// unauthorized client cannot learn whether the topic exists.
-fn name_of(entry: &Entry) -> Option<&str> {
+fn name_of(entry: &CachedPartition) -> Option<&str> {
     match &entry.partition {
         Ok(partition) => Some(&partition.topic_partition().topic),
         Err(_) if entry.key.topic_id.is_zero() => Some(&entry.key.topic),
@@ -150,8 +152,13 @@ fn name_of(entry: &Entry) -> Option<&str> {
     }
 }
 
-fn read_one(entry: &Entry, limits: &Limits<'_>, left: usize, min_one_batch: bool) -> PartitionRead {
-    let wanted = &entry.wanted;
+fn read_partition(
+    entry: &CachedPartition,
+    params: &FetchParams<'_>,
+    remaining: usize,
+    min_one_batch: bool,
+) -> PartitionRead {
+    let wanted = &entry.position;
     let partition = match &entry.partition {
         Ok(partition) => partition,
         Err(code) => {
@@ -159,11 +166,11 @@ fn read_one(entry: &Entry, limits: &Limits<'_>, left: usize, min_one_batch: bool
             return PartitionRead { was_found, ..PartitionRead::error(*code) };
         }
     };
-    let (log, leadership) = match limits.reader.log_of(partition, wanted.current_leader_epoch) {
+    let (log, leadership) = match params.reader.log_of(partition, wanted.current_leader_epoch) {
         Ok(found) => found,
         Err(error) => return PartitionRead::not_usable(error),
     };
-    if limits.reader == Reader::Impostor {
+    if params.reader == FetchReader::UnverifiedFollower {
         return PartitionRead::error(ErrorCode::NotLeaderOrFollower);
     }
     let mut read = PartitionRead {
@@ -173,28 +180,30 @@ fn read_one(entry: &Entry, limits: &Limits<'_>, left: usize, min_one_batch: bool
         log_start_offset: log.log_start_offset(),
         diverging: None,
         was_found: true,
-        read_committed: limits.read_committed,
+        read_committed: params.read_committed,
         data: PartitionData::without_records(log),
     };
-    match parted(log, wanted) {
+    match diverging_epoch(log, wanted) {
         Ok(diverging) => read.diverging = diverging,
         Err(code) => return PartitionRead::error(code),
     }
-    let nearest = limits.nearest.as_ref();
-    read.preferred = nearest.and_then(|nearest| nearest.replica(partition, wanted.fetch_offset));
+    let rack_selector = params.replica_selector.as_ref();
+    read.preferred = rack_selector
+        .and_then(|rack_selector| rack_selector.select(partition, wanted.fetch_offset));
     // A follower's high watermark trails the leader's briefly, so the consumer waits instead of getting an error.
     let is_ahead = !partition.is_leader() && wanted.fetch_offset > log.high_watermark();
-    let must_wait = matches!(limits.reader, Reader::Follower(follower)
-        if follower.must_wait(limits.broker, partition));
+    let must_wait = matches!(params.reader, FetchReader::Follower(follower)
+        if follower.is_throttled(params.broker, partition));
     if read.diverging.is_some() || read.preferred.is_some() || is_ahead || must_wait {
         return read;
     }
-    let max_bytes = left.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
-    let (offset, is_follower) = (wanted.fetch_offset, matches!(limits.reader, Reader::Follower(_)));
+    let max_bytes = remaining.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
+    let (offset, is_follower) =
+        (wanted.fetch_offset, matches!(params.reader, FetchReader::Follower(_)));
     let found = if is_follower {
         Partition::read_as_follower(log, offset, max_bytes, min_one_batch)
     } else {
-        Partition::read(log, offset, max_bytes, limits.read_committed, min_one_batch)
+        Partition::read(log, offset, max_bytes, params.read_committed, min_one_batch)
     };
     match found {
         Ok(data) => read.data = data,
@@ -218,7 +227,10 @@ fn read_one(entry: &Entry, limits: &Limits<'_>, left: usize, min_one_batch: bool
 ///
 /// # Errors
 /// `OffsetOutOfRange` if this log has no end offset for the reader's last fetched epoch.
-pub(crate) fn parted(log: &Log, wanted: &Wanted) -> Result<Option<(i32, i64)>, ErrorCode> {
+pub(crate) fn diverging_epoch(
+    log: &Log,
+    wanted: &FetchPosition,
+) -> Result<Option<(i32, i64)>, ErrorCode> {
     if wanted.last_fetched_epoch < 0 {
         return Ok(None);
     }
@@ -226,13 +238,14 @@ pub(crate) fn parted(log: &Log, wanted: &Wanted) -> Result<Option<(i32, i64)>, E
     if end.epoch < 0 || end.end_offset < 0 {
         return Err(ErrorCode::OffsetOutOfRange);
     }
-    let has_parted = end.epoch < wanted.last_fetched_epoch || end.end_offset < wanted.fetch_offset;
-    Ok(has_parted.then_some((end.epoch, end.end_offset)))
+    let has_diverged =
+        end.epoch < wanted.last_fetched_epoch || end.end_offset < wanted.fetch_offset;
+    Ok(has_diverged.then_some((end.epoch, end.end_offset)))
 }
 
 impl PartitionRead {
     /// Returns the last stable offset if the reader has reached it and an open transaction hides further records.
-    pub(super) fn held_back_at(&self, fetch_offset: i64) -> Option<i64> {
+    pub(super) fn blocked_at(&self, fetch_offset: i64) -> Option<i64> {
         let PartitionData { high_watermark, last_stable_offset, .. } = self.data;
         let is_held = last_stable_offset < high_watermark && fetch_offset >= last_stable_offset;
         (self.read_committed && is_held).then_some(last_stable_offset)
@@ -255,10 +268,12 @@ impl PartitionRead {
         }
     }
 
-    fn not_usable(error: NotUsable) -> Self {
+    fn not_usable(error: PartitionError) -> Self {
         let leader = match error {
-            NotUsable::NotLeader(leadership) | NotUsable::Fenced(leadership) => Some(leadership),
-            NotUsable::UnknownEpoch(_) | NotUsable::Offline => None,
+            PartitionError::NotLeader(leadership) | PartitionError::Fenced(leadership) => {
+                Some(leadership)
+            }
+            PartitionError::UnknownEpoch(_) | PartitionError::Offline => None,
         };
         Self { leader, ..Self::error(error.error_code()) }
     }

@@ -11,11 +11,11 @@ use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::fetch::Request;
 use storage::Log;
 
-use super::read::{PartitionRead, parted};
+use super::read::{PartitionRead, diverging_epoch};
 use crate::broker::Broker;
-use crate::replication::fetch_session::{FetchSession, Wanted};
+use crate::replication::fetch_session::{FetchPosition, FetchSession};
 use crate::replication::leader::FollowerFetch;
-use crate::replication::partition::NotUsable;
+use crate::replication::partition::PartitionError;
 use crate::replication::{Leadership, Partition};
 
 /// The first version in which consumers can fetch from followers.
@@ -23,15 +23,15 @@ const FOLLOWERS_READ_FROM: i16 = 11;
 
 /// The kind of client that sent a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reader {
+pub(super) enum FetchReader {
     Consumer,
     /// A consumer whose Fetch version only supports reading from the leader.
-    LeadersConsumer,
+    LeaderOnlyConsumer,
     /// A consumer that reads this specific replica, even if it is a follower.
     DebuggingConsumer,
     Follower(Follower),
     /// A client that claims to be a broker but cannot be verified as one.
-    Impostor,
+    UnverifiedFollower,
 }
 
 /// A broker that replicates partitions from this broker.
@@ -39,33 +39,38 @@ pub(super) enum Reader {
 pub(crate) struct Follower {
     broker_id: i32,
     broker_epoch: i64,
-    may_join: bool,
+    is_isr_eligible: bool,
 }
 
-impl Reader {
-    pub(super) fn of(broker: &Broker, context: &RequestContext, request: &Request) -> Self {
+impl FetchReader {
+    pub(super) fn from_request(
+        broker: &Broker,
+        context: &RequestContext,
+        request: &Request,
+    ) -> Self {
         // Newer versions use `replica_state` and leave `replica_id` at its default.
-        let said = [request.replica_id, request.replica_state.replica_id];
-        let broker_id = said[0].max(said[1]);
+        let replica_ids = [request.replica_id, request.replica_state.replica_id];
+        let broker_id = replica_ids[0].max(replica_ids[1]);
         if broker_id < 0 {
             let is_old = context.api_version < FOLLOWERS_READ_FROM;
-            return match said.contains(&DEBUGGING_CONSUMER) {
-                _ if is_old => Self::LeadersConsumer,
+            return match replica_ids.contains(&DEBUGGING_CONSUMER) {
+                _ if is_old => Self::LeaderOnlyConsumer,
                 true => Self::DebuggingConsumer,
                 false => Self::Consumer,
             };
         }
         let broker_epoch = request.replica_state.replica_epoch;
-        let is_inside = *context.connection.listener == *broker.config().listeners.inter_broker;
+        let is_inter_broker =
+            *context.connection.listener == *broker.config().listeners.inter_broker;
         let follower = Follower::registered(&broker.image(), broker_id, broker_epoch);
-        follower.filter(|_| is_inside).map_or(Self::Impostor, Self::Follower)
+        follower.filter(|_| is_inter_broker).map_or(Self::UnverifiedFollower, Self::Follower)
     }
 }
 
-impl Reader {
+impl FetchReader {
     /// Returns whether the client claims to be a broker, which requires different permissions than a consumer.
-    pub(super) fn says_broker(self) -> bool {
-        matches!(self, Self::Follower(_) | Self::Impostor)
+    pub(super) fn claims_to_be_broker(self) -> bool {
+        matches!(self, Self::Follower(_) | Self::UnverifiedFollower)
     }
 
     /// Returns the log if this reader may read from the local replica.
@@ -73,12 +78,14 @@ impl Reader {
         self,
         partition: &Partition,
         leader_epoch: i32,
-    ) -> Result<(&Arc<Log>, Leadership), NotUsable> {
+    ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         match self {
             Self::Consumer => partition.consumer_log(leader_epoch),
             Self::DebuggingConsumer => partition.any_log(leader_epoch),
             Self::Follower(_) => partition.log_for_follower(leader_epoch),
-            Self::LeadersConsumer | Self::Impostor => partition.leader_log(leader_epoch),
+            Self::LeaderOnlyConsumer | Self::UnverifiedFollower => {
+                partition.leader_log(leader_epoch)
+            }
         }
     }
 }
@@ -92,18 +99,21 @@ impl Follower {
     ) -> Option<Self> {
         // If the metadata is behind, the follower retries. An unverified epoch must not be recorded,
         // because the follower's real epoch would then be rejected as older.
-        let known = image.brokers.get(broker_id).filter(|known| known.epoch == broker_epoch)?;
-        Some(Self { broker_id, broker_epoch, may_join: known.is_active() })
+        let registration = image
+            .brokers
+            .get(broker_id)
+            .filter(|registration| registration.epoch == broker_epoch)?;
+        Some(Self { broker_id, broker_epoch, is_isr_eligible: registration.is_active() })
     }
 
     /// Returns whether the replication throttle currently withholds records from this follower.
-    pub(super) fn must_wait(self, broker: &Broker, partition: &Partition) -> bool {
-        let throttle = &broker.replicas().throttles().serving;
-        !throttle.pause(broker.node(), partition).is_zero() && !partition.is_in_sync(self.broker_id)
+    pub(super) fn is_throttled(self, broker: &Broker, partition: &Partition) -> bool {
+        let throttle = &broker.replicas().throttles().leader;
+        !throttle.delay(broker.node(), partition).is_zero() && !partition.is_in_sync(self.broker_id)
     }
 
     /// Charges the bytes sent to this follower to the replication throttle.
-    pub(super) fn note_served(
+    pub(super) fn record_throttled_bytes(
         self,
         broker: &Broker,
         session: &FetchSession,
@@ -117,32 +127,33 @@ impl Follower {
                 continue;
             };
             if bytes > 0 && !partition.is_in_sync(self.broker_id) {
-                broker.replicas().throttles().serving.record(broker.node(), partition, bytes);
+                broker.replicas().throttles().leader.record(broker.node(), partition, bytes);
             }
         }
     }
 
     /// Records the follower's fetch offset for each partition of its session.
-    pub(super) fn note(self, session: &FetchSession) {
+    pub(super) fn record_fetch(self, session: &FetchSession) {
         for entry in session.entries() {
             if let Ok(partition) = &entry.partition {
-                self.note_partition(partition, &entry.wanted);
+                self.record_partition_fetch(partition, &entry.position);
             }
         }
     }
 
     /// Records the follower's fetch offset, if this broker leads and the follower's log has not diverged.
-    pub(crate) fn note_partition(self, partition: &Arc<Partition>, wanted: &Wanted) {
-        let Self { broker_id, broker_epoch, may_join } = self;
+    pub(crate) fn record_partition_fetch(self, partition: &Arc<Partition>, wanted: &FetchPosition) {
+        let Self { broker_id, broker_epoch, is_isr_eligible: may_join } = self;
         let Ok((log, _)) = partition.log_for_follower(wanted.current_leader_epoch) else { return };
         let offset = wanted.fetch_offset;
-        let is_part = parted(log, wanted) == Ok(None)
+        let is_prefix = diverging_epoch(log, wanted) == Ok(None)
             && (log.log_start_offset()..=log.log_end_offset()).contains(&offset);
-        if !is_part {
+        if !is_prefix {
             return;
         }
         let log_start = wanted.log_start_offset;
-        let fetch = FollowerFetch { broker_id, broker_epoch, offset, log_start, may_join };
+        let fetch =
+            FollowerFetch { broker_id, broker_epoch, offset, log_start, is_isr_eligible: may_join };
         if let Err(error) = partition.follower_fetched(log, fetch) {
             tracing::debug!(
                 partition = %partition.topic_partition(), broker_id,

@@ -8,17 +8,17 @@ use protocol_codec::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint,
     PartitionData, Response,
 };
-use protocol_codec::wire::{Elsewhere, Records};
+use protocol_codec::wire::{ExternalRecords, Records};
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use broker_security::context::RequestContext;
-use storage::Slices;
+use storage::LogSlices;
 
-use super::FetchAnswer;
+use super::FetchReply;
 use super::read::PartitionRead;
 use crate::broker::{Broker, NodeAddress};
 use crate::replication::Leadership;
-use crate::replication::fetch_session::{FetchSession, Key, Known};
+use crate::replication::fetch_session::{FetchKey, FetchSession, SentOffsets};
 
 /// The first versions whose responses include the current leader and its endpoint (KIP-951).
 const CURRENT_LEADER_FROM: i16 = 12;
@@ -36,11 +36,11 @@ pub(super) fn build(
     reads: Vec<PartitionRead>,
     incremental: bool,
     hints: &LeaderHints<'_>,
-) -> FetchAnswer {
-    let mut answer = FetchAnswer::default();
+) -> FetchReply {
+    let mut reply = FetchReply::default();
     let mut last_served = None;
     for (at, (entry, read)) in session.entries_mut().zip(reads).enumerate() {
-        let now_known = Known {
+        let current = SentOffsets {
             high_watermark: read.data.high_watermark,
             log_start_offset: read.log_start_offset,
         };
@@ -48,24 +48,24 @@ pub(super) fn build(
             || read.error != ErrorCode::None
             || read.diverging.is_some()
             || read.preferred.is_some()
-            || now_known != entry.known;
-        entry.known = if read.error == ErrorCode::None { now_known } else { Known::NOTHING };
+            || current != entry.sent;
+        entry.sent = if read.error == ErrorCode::None { current } else { SentOffsets::NONE };
         if incremental && !changed {
             continue;
         }
         if !read.data.slices.is_empty() {
             last_served = Some(at);
         }
-        answer.add(&entry.key, read, hints);
+        reply.add(&entry.key, read, hints);
     }
     if let Some(served) = last_served {
         session.rotate(served);
     }
-    answer
+    reply
 }
 
-impl FetchAnswer {
-    fn add(&mut self, key: &Key, read: PartitionRead, hints: &LeaderHints<'_>) {
+impl FetchReply {
+    fn add(&mut self, key: &FetchKey, read: PartitionRead, hints: &LeaderHints<'_>) {
         let mut data = PartitionData {
             partition_index: key.partition,
             error_code: read.error.into(),
@@ -100,14 +100,14 @@ impl FetchAnswer {
         topic_of(&mut self.response, &key.topic, key.topic_id).partitions.push(data);
     }
 
-    fn records(&mut self, slices: Slices) -> Records {
+    fn records(&mut self, slices: LogSlices) -> Records {
         let len = slices.len();
         if len == 0 {
             return Records::Memory(Bytes::new());
         }
         let slot = u32::try_from(self.regions.len()).unwrap_or(u32::MAX);
         self.regions.push(slices.regions.into_vec());
-        Records::Elsewhere(Elsewhere { len, slot })
+        Records::External(ExternalRecords { len, slot })
     }
 
     fn add_endpoint(&mut self, leader: i32, hints: &LeaderHints<'_>) {

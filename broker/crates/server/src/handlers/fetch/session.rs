@@ -7,9 +7,9 @@ use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use super::read::PartitionRead;
 use crate::broker::Broker;
 use crate::handlers::absent::absent;
-use crate::replication::Lookup;
+use crate::replication::HostedPartition;
 use crate::replication::fetch_session::{
-    FINAL_EPOCH, FetchSession, INITIAL_EPOCH, Key, Owner, Wanted, next_epoch,
+    FINAL_EPOCH, FetchKey, FetchPosition, FetchSession, INITIAL_EPOCH, SessionOwner, next_epoch,
 };
 
 /// The first version that identifies topics by id.
@@ -20,7 +20,7 @@ const SESSIONS_FROM: i16 = 7;
 
 /// How a request uses fetch sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum FetchKind {
     /// The request lists all partitions, and no session is kept.
     Sessionless,
     /// The request lists all partitions, and the client wants a session for them.
@@ -32,20 +32,20 @@ pub(super) enum Kind {
 /// The session of a fetch in progress. A session taken from the cache is always returned, either on close or when the
 /// request is dropped.
 #[derive(Debug)]
-pub(super) struct Opened<'a> {
+pub(super) struct FetchContext<'a> {
     broker: &'a Broker,
-    owner: Owner<'a>,
-    pub(super) kind: Kind,
+    owner: SessionOwner<'a>,
+    pub(super) kind: FetchKind,
     session: FetchSession,
 }
 
 /// Creates or looks up the session for a request and applies the request's partition changes.
 pub(super) fn open<'a>(
     broker: &'a Broker,
-    owner: Owner<'a>,
+    owner: SessionOwner<'a>,
     version: i16,
     request: Request,
-) -> Result<Opened<'a>, ErrorCode> {
+) -> Result<FetchContext<'a>, ErrorCode> {
     let by_id = version >= TOPIC_IDS_FROM;
     let sessions = broker.fetch_sessions();
     let is_full = version < SESSIONS_FROM
@@ -57,13 +57,13 @@ pub(super) fn open<'a>(
         }
         let wants_none = version < SESSIONS_FROM || request.session_epoch == FINAL_EPOCH;
         let mut session = FetchSession::new(by_id);
-        if names_one_twice(&request) {
-            name_partitions(request, |key, wanted| session.set(key, wanted));
+        if has_duplicate_partitions(&request) {
+            for_each_partition(request, |key, wanted| session.set(key, wanted));
         } else {
-            name_partitions(request, |key, wanted| session.push(key, wanted));
+            for_each_partition(request, |key, wanted| session.push(key, wanted));
         }
-        let kind = if wants_none { Kind::Sessionless } else { Kind::Full };
-        return Ok(Opened { broker, owner, kind, session });
+        let kind = if wants_none { FetchKind::Sessionless } else { FetchKind::Full };
+        return Ok(FetchContext { broker, owner, kind, session });
     }
     let (position, now_ms) =
         ((request.session_id, request.session_epoch), broker.clock().monotonic_ms());
@@ -73,15 +73,15 @@ pub(super) fn open<'a>(
             session.remove(&key(topic.clone(), *topic_id, *partition));
         }
     }
-    name_partitions(request, |key, wanted| session.set(key, wanted));
+    for_each_partition(request, |key, wanted| session.set(key, wanted));
     session.epoch = next_epoch(session.epoch);
     if session.is_empty() {
         // As in Kafka, a session without partitions is closed.
         sessions.remove(owner, session.id);
         session.id = 0;
-        return Ok(Opened { broker, owner, kind: Kind::Sessionless, session });
+        return Ok(FetchContext { broker, owner, kind: FetchKind::Sessionless, session });
     }
-    Ok(Opened { broker, owner, kind: Kind::Incremental, session })
+    Ok(FetchContext { broker, owner, kind: FetchKind::Incremental, session })
 }
 
 /// Looks up the session's partitions, unless the local replicas are unchanged since the last lookup.
@@ -94,38 +94,40 @@ pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
     let (topics, image) = (replicas.topics(), broker.image());
     let by_id = session.uses_topic_ids;
     for entry in session.entries_mut() {
-        let Key { topic, topic_id, partition } = &entry.key;
+        let FetchKey { topic, topic_id, partition } = &entry.key;
         let found = if by_id { topics.by_id(topic_id) } else { topics.by_name(topic) };
-        let known = || {
-            let known =
+        let metadata = || {
+            let metadata =
                 if by_id { image.topics.by_id(topic_id) } else { image.topics.by_name(topic) };
-            known.map(|topic| &**topic)
+            metadata.map(|topic| &**topic)
         };
         entry.partition = match (found, &entry.name) {
             (Some(topic), _) => {
                 if by_id {
                     entry.name = Some(topic.name.clone());
                 }
-                topic.partition(*partition).cloned().ok_or_else(|| absent(known(), *partition))
+                topic.partition(*partition).cloned().ok_or_else(|| absent(metadata(), *partition))
             }
             // The session knows this topic's name, so it can detect that the topic was recreated with a new id.
-            (None, Some(name)) if matches!(topics.partition(name, *partition), Lookup::Here(_)) => {
+            (None, Some(name))
+                if matches!(topics.partition(name, *partition), HostedPartition::Local(_)) =>
+            {
                 Err(ErrorCode::InconsistentTopicId)
             }
-            (None, None) if by_id => match known() {
+            (None, None) if by_id => match metadata() {
                 Some(topic) => {
                     entry.name = Some(topic.name.clone());
                     Err(absent(Some(topic), *partition))
                 }
                 None => Err(ErrorCode::UnknownTopicId),
             },
-            (None, _) => Err(absent(known(), *partition)),
+            (None, _) => Err(absent(metadata(), *partition)),
         };
     }
     session.generation = Some(generation);
 }
 
-impl Opened<'_> {
+impl FetchContext<'_> {
     pub(super) fn session(&mut self) -> &mut FetchSession {
         &mut self.session
     }
@@ -135,7 +137,7 @@ impl Opened<'_> {
     /// Removing only that partition would hide its error, because the client does not name it again. Without a session,
     /// the client sends full requests, and it gets a new session once all of its partitions are valid.
     pub(super) fn discard_if_invalid(&mut self, reads: &[PartitionRead]) {
-        if self.owner.is_follower || self.kind == Kind::Sessionless {
+        if self.owner.is_follower || self.kind == FetchKind::Sessionless {
             return;
         }
         let is_valid = self.session.entries_mut().zip(reads).all(|(entry, read)| {
@@ -148,25 +150,25 @@ impl Opened<'_> {
         if is_valid {
             return;
         }
-        if self.kind == Kind::Incremental {
+        if self.kind == FetchKind::Incremental {
             // The client sees an ordinary eviction: its next request gets FETCH_SESSION_ID_NOT_FOUND.
             self.broker.fetch_sessions().remove(self.owner, self.session.id);
         } else {
-            self.kind = Kind::Sessionless;
+            self.kind = FetchKind::Sessionless;
         }
     }
 
     /// Returns the id of the session that existed before this request, or 0.
     pub(super) fn session_id(&self) -> i32 {
-        if self.kind == Kind::Incremental { self.session.id } else { 0 }
+        if self.kind == FetchKind::Incremental { self.session.id } else { 0 }
     }
 
     /// Ends the request. Returns the session's id for the response, 0 for none.
     pub(super) fn close(mut self) -> i32 {
         match self.kind {
-            Kind::Sessionless => 0,
-            Kind::Incremental => self.session.id,
-            Kind::Full => {
+            FetchKind::Sessionless => 0,
+            FetchKind::Incremental => self.session.id,
+            FetchKind::Full => {
                 let session = std::mem::take(&mut self.session);
                 self.broker.fetch_sessions().create(
                     self.owner,
@@ -178,9 +180,9 @@ impl Opened<'_> {
     }
 }
 
-impl Drop for Opened<'_> {
+impl Drop for FetchContext<'_> {
     fn drop(&mut self) {
-        if self.kind == Kind::Incremental {
+        if self.kind == FetchKind::Incremental {
             let session = std::mem::take(&mut self.session);
             self.broker.fetch_sessions().put_back(
                 self.owner,
@@ -193,36 +195,36 @@ impl Drop for Opened<'_> {
 
 /// Returns whether the request lists a partition twice. No real client does, and this check is cheaper than a lookup
 /// per partition.
-fn names_one_twice(request: &Request) -> bool {
-    let named = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|one| (&*topic.topic, topic.topic_id, one.partition))
+fn has_duplicate_partitions(request: &Request) -> bool {
+    let keys = request.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|entry| (&*topic.topic, topic.topic_id, entry.partition))
     });
-    if named.clone().is_sorted_by(|a, b| a < b) {
+    if keys.clone().is_sorted_by(|a, b| a < b) {
         return false;
     }
-    let mut named: Vec<_> = named.collect();
-    named.sort_unstable();
-    named.windows(2).any(|pair| pair.first() == pair.last())
+    let mut keys: Vec<_> = keys.collect();
+    keys.sort_unstable();
+    keys.windows(2).any(|pair| pair.first() == pair.last())
 }
 
 /// Calls `each` for every requested partition. Names are copied so that a delayed fetch does not keep its request
 /// buffer alive.
-fn name_partitions(request: Request, mut each: impl FnMut(Key, Wanted)) {
+fn for_each_partition(request: Request, mut each: impl FnMut(FetchKey, FetchPosition)) {
     for topic in request.topics {
         let name = owned_str(&topic.topic);
         for partition in topic.partitions {
             let key = key(name.clone(), topic.topic_id, partition.partition);
-            each(key, wanted(&partition));
+            each(key, fetch_position(&partition));
         }
     }
 }
 
-fn key(topic: StrBytes, topic_id: Uuid, partition: i32) -> Key {
-    Key { topic, topic_id, partition }
+fn key(topic: StrBytes, topic_id: Uuid, partition: i32) -> FetchKey {
+    FetchKey { topic, topic_id, partition }
 }
 
-fn wanted(partition: &FetchPartition) -> Wanted {
-    Wanted {
+fn fetch_position(partition: &FetchPartition) -> FetchPosition {
+    FetchPosition {
         fetch_offset: partition.fetch_offset,
         max_bytes: partition.partition_max_bytes,
         current_leader_epoch: partition.current_leader_epoch,

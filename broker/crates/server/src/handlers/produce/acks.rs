@@ -17,7 +17,7 @@ pub(super) enum Acks {
 
 impl Acks {
     /// Parses the request's `acks` field. Returns `None` if the value is invalid.
-    pub(super) fn of(acks: i16, durability: Durability) -> Option<Self> {
+    pub(super) fn parse(acks: i16, durability: Durability) -> Option<Self> {
         match acks {
             0 => Some(Self::None),
             1 => Some(Self::Leader),
@@ -32,7 +32,7 @@ impl Acks {
     }
 
     /// Returns the durability that the leader's own log must provide.
-    pub(super) fn of_log(self) -> RequiredAcks {
+    pub(super) fn for_log(self) -> RequiredAcks {
         match self {
             Self::None => RequiredAcks::None,
             Self::Leader | Self::AllReceived => RequiredAcks::Leader,

@@ -9,54 +9,57 @@ use protocol_codec::records::{
 use storage::{CompressionType, LogConfig, TimestampType};
 
 /// The decompressed bytes that one request may validate inline: about a millisecond of work.
-const UNPACKED_INLINE_MAX: usize = 1 << 20;
+const DECOMPRESSED_INLINE_MAX: usize = 1 << 20;
 
 /// The expected compression ratio. A batch that exceeds the inline budget anyway is validated again as blocking work.
-const RATIO: usize = 4;
+const EXPECTED_COMPRESSION_RATIO: usize = 4;
 
 /// Validates the batches of one request.
-pub(super) struct Checks {
+pub(super) struct BatchValidator {
     pub(super) version: i16,
     pub(super) compressed: CompressedCheck,
     pub(super) now_ms: i64,
     /// The total decompressed size of the batches so far.
-    pub(super) unpacked: usize,
+    pub(super) decompressed: usize,
 }
 
-impl Checks {
+impl BatchValidator {
     /// Validates a batch: inline while the request's decompressed size is small, and as blocking work after that. The
     /// size is only known during decompression.
-    pub(super) fn batch(
+    pub(super) fn validate(
         &mut self,
         records: &Bytes,
         config: &LogConfig,
     ) -> Result<ValidatedBatch, RecordError> {
         let now_ms = self.now_ms;
         let mut rules = produce_rules(config, self.version, self.compressed);
-        let left = UNPACKED_INLINE_MAX.saturating_sub(self.unpacked);
-        let work = Work::of(records, &rules, left);
+        let budget = DECOMPRESSED_INLINE_MAX.saturating_sub(self.decompressed);
+        let work = ValidationCost::estimate(records, &rules, budget);
         let mut checked = match work {
-            Work::Short => {
-                rules.decompressed_budget = left;
+            ValidationCost::Short => {
+                rules.decompressed_budget = budget;
                 validate_produce(records, &rules, now_ms)
             }
-            Work::Long => blocking::allow(|| validate_produce(records, &rules, now_ms)),
-            Work::Heavy => blocking::allow_heavy(|| validate_produce(records, &rules, now_ms)),
+            ValidationCost::Long => blocking::allow(|| validate_produce(records, &rules, now_ms)),
+            ValidationCost::Heavy => {
+                blocking::allow_heavy(|| validate_produce(records, &rules, now_ms))
+            }
         };
-        let has_unpacked = !matches!(checked, Err(RecordError::Records(ReadError::Decompress(_))));
-        if work == Work::Short && !has_unpacked {
+        let has_decompressed =
+            !matches!(checked, Err(RecordError::Records(ReadError::Decompress(_))));
+        if work == ValidationCost::Short && !has_decompressed {
             rules.decompressed_budget = usize::MAX;
             checked = blocking::allow(|| validate_produce(records, &rules, now_ms));
         }
-        let unpacked = checked.as_ref().map_or(left, ValidatedBatch::decompressed_bytes);
-        self.unpacked = self.unpacked.saturating_add(unpacked);
+        let decompressed = checked.as_ref().map_or(budget, ValidatedBatch::decompressed_bytes);
+        self.decompressed = self.decompressed.saturating_add(decompressed);
         checked
     }
 }
 
 /// The expected cost of validating a batch.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Work {
+enum ValidationCost {
     /// Cheap, unless the batch decompresses to more than expected.
     Short,
     Long,
@@ -64,10 +67,10 @@ enum Work {
     Heavy,
 }
 
-impl Work {
+impl ValidationCost {
     /// `budget` is the number of bytes that the request may still decompress inline.
-    fn of(records: &Bytes, rules: &ProduceRules, left: usize) -> Self {
-        let may_be_long = records.len().saturating_mul(RATIO) > left;
+    fn estimate(records: &Bytes, rules: &ProduceRules, budget: usize) -> Self {
+        let may_be_long = records.len().saturating_mul(EXPECTED_COMPRESSION_RATIO) > budget;
         if !may_be_long && rules.compression.is_none() {
             // Avoid parsing the header again unless it affects the result.
             return Self::Short;
@@ -85,7 +88,7 @@ impl Work {
 }
 
 /// Returns whether Kafka reports this error before it looks at the partition.
-pub(super) fn is_refused_unseen(error: &RecordError) -> bool {
+pub(super) fn is_early_error(error: &RecordError) -> bool {
     matches!(
         error,
         RecordError::NoBatch

@@ -15,7 +15,7 @@ const LEADER_HINTS_FROM: i16 = 10;
 
 /// Adds the current leader to each `NOT_LEADER_OR_FOLLOWER` result. It is looked up at response time, because it may
 /// have changed while the request waited.
-pub(super) fn name_leaders(broker: &Broker, context: &RequestContext, response: &mut Response) {
+pub(super) fn add_leader_hints(broker: &Broker, context: &RequestContext, response: &mut Response) {
     if context.api_version < LEADER_HINTS_FROM {
         return;
     }
@@ -25,12 +25,12 @@ pub(super) fn name_leaders(broker: &Broker, context: &RequestContext, response: 
                 continue;
             }
             let by_id = (context.api_version >= IDS_FROM).then_some(&topic.topic_id);
-            let now = leadership(broker, by_id, &topic.name, partition.index);
-            if let Some(now) = now.filter(|now| now.leader != broker.node_id()) {
+            let current = leadership(broker, by_id, &topic.name, partition.index);
+            if let Some(current) = current.filter(|current| current.leader != broker.node_id()) {
                 partition.current_leader =
-                    LeaderIdAndEpoch { leader_id: now.leader, leader_epoch: now.epoch };
+                    LeaderIdAndEpoch { leader_id: current.leader, leader_epoch: current.epoch };
                 let listener = &context.connection.listener;
-                add_endpoint(broker, listener, now.leader, &mut response.node_endpoints);
+                add_endpoint(broker, listener, current.leader, &mut response.node_endpoints);
             }
         }
     }
@@ -40,18 +40,18 @@ pub(super) fn name_leaders(broker: &Broker, context: &RequestContext, response: 
 /// published, and that change is what triggers the response.
 fn leadership(broker: &Broker, id: Option<&Uuid>, name: &str, index: i32) -> Option<Leadership> {
     let topics = broker.replicas().topics();
-    let here = id.map_or_else(|| topics.by_name(name), |id| topics.by_id(id));
-    if let Some(partition) = here.and_then(|topic| topic.partition(index)) {
+    let local = id.map_or_else(|| topics.by_name(name), |id| topics.by_id(id));
+    if let Some(partition) = local.and_then(|topic| topic.partition(index)) {
         return Some(partition.leadership());
     }
     let image = broker.image();
     let topic = id.map_or_else(|| image.topics.by_name(name), |id| image.topics.by_id(id));
-    let now = topic?.partition(index)?;
-    Some(Leadership { leader: now.leader, epoch: now.leader_epoch })
+    let current = topic?.partition(index)?;
+    Some(Leadership { leader: current.leader, epoch: current.leader_epoch })
 }
 
 /// Looks up a topic in the metadata by name or id, depending on the request version.
-pub(super) fn known<'a>(
+pub(super) fn find_topic<'a>(
     image: &'a MetadataImage,
     version: i16,
     name: &str,
@@ -62,10 +62,10 @@ pub(super) fn known<'a>(
     found.map(|topic| &**topic)
 }
 
-fn add_endpoint(broker: &Broker, listener: &str, leader: i32, known: &mut Vec<NodeEndpoint>) {
-    if known.iter().any(|node| node.node_id == leader) {
+fn add_endpoint(broker: &Broker, listener: &str, leader: i32, endpoints: &mut Vec<NodeEndpoint>) {
+    if endpoints.iter().any(|node| node.node_id == leader) {
         return;
     }
     let Some(NodeAddress { host, port, rack }) = broker.endpoint(leader, listener) else { return };
-    known.push(NodeEndpoint { node_id: leader, host, port, rack });
+    endpoints.push(NodeEndpoint { node_id: leader, host, port, rack });
 }

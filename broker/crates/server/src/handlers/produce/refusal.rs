@@ -7,10 +7,10 @@ use storage::{AppendError, Log, TopicPartition};
 
 use crate::error_mapping::ToErrorCode;
 use crate::replication::Partition;
-use crate::replication::partition::NotUsable;
+use crate::replication::partition::PartitionError;
 
 /// The reason that one batch was rejected.
-pub(super) struct Refusal {
+pub(super) struct BatchRejection {
     pub(super) code: ErrorCode,
     message: Option<String>,
     record_errors: Vec<BatchIndexAndErrorMessage>,
@@ -18,19 +18,19 @@ pub(super) struct Refusal {
     log_start_offset: i64,
 }
 
-impl Refusal {
+impl BatchRejection {
     /// Lists at most `errors_left` invalid records, and subtracts their number from it.
-    pub(super) fn of_records(
+    pub(super) fn from_record_error(
         error: &RecordError,
         partition: &TopicPartition,
         errors_left: &mut usize,
     ) -> Self {
-        let told = |record: &RefusedRecord| BatchIndexAndErrorMessage {
+        let to_error = |record: &RefusedRecord| BatchIndexAndErrorMessage {
             batch_index: record.batch_index,
             batch_index_error_message: Some(StrBytes::from(record.message(partition))),
         };
         let records = error.refused_records().iter().take(*errors_left);
-        let record_errors: Vec<_> = records.map(told).collect();
+        let record_errors: Vec<_> = records.map(to_error).collect();
         *errors_left -= record_errors.len();
         Self { message: error.message(partition), record_errors, ..Self::from(error.code()) }
     }
@@ -58,21 +58,21 @@ impl Refusal {
     }
 }
 
-impl From<ErrorCode> for Refusal {
+impl From<ErrorCode> for BatchRejection {
     fn from(code: ErrorCode) -> Self {
         let record_errors = Vec::new();
         Self { code, message: None, record_errors, log_start_offset: -1 }
     }
 }
 
-impl From<NotUsable> for Refusal {
-    fn from(error: NotUsable) -> Self {
+impl From<PartitionError> for BatchRejection {
+    fn from(error: PartitionError) -> Self {
         error.error_code().into()
     }
 }
 
 /// Converts an append error for the client. Storage errors are also logged.
-pub(super) fn append_refused(partition: &Partition, error: &AppendError) -> Refusal {
+pub(super) fn append_rejection(partition: &Partition, error: &AppendError) -> BatchRejection {
     let code = error.error_code();
     if code == ErrorCode::KafkaStorageError {
         tracing::error!(partition = %partition.topic_partition(), "Append failed: {error}");

@@ -5,19 +5,19 @@
 
 use std::sync::Arc;
 
-use broker_coordinator::transaction::event::Add;
-use broker_coordinator::transaction::state::{Partitions, Producer};
+use broker_coordinator::transaction::event::AddPartitions;
+use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
 use protocol_codec::messages::produce::Response;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, StrBytes};
-use storage::{Appended, Verification, VerificationGuard, together};
+use storage::{AppendInfo, Verification, VerificationGuard, with_group_commit};
 
-use super::refusal::Refusal;
-use super::{Produce, Written};
-use crate::links::Place;
+use super::refusal::BatchRejection;
+use super::{ProduceContext, WriteOutcome};
+use crate::links::TopicPartitionKey;
 use crate::replication::Partition;
-use crate::replication::partition::NotUsable;
-use crate::transaction::verification::{ASKED_MAX, TransactionalApi, ask};
+use crate::replication::partition::PartitionError;
+use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};
 
 /// The Produce versions that introduced the KIP-890 behaviors.
 pub(super) const VERSIONS: TransactionalApi =
@@ -25,7 +25,7 @@ pub(super) const VERSIONS: TransactionalApi =
 
 /// A batch that awaits verification by the coordinator.
 #[derive(Debug)]
-pub(super) struct Unverified {
+pub(super) struct UnverifiedBatch {
     /// The index of the batch in the request.
     pub(super) number: usize,
     pub(super) partition: Arc<Partition>,
@@ -34,86 +34,91 @@ pub(super) struct Unverified {
     pub(super) guard: VerificationGuard,
 }
 
-impl Unverified {
-    fn producer(&self) -> Producer {
+impl UnverifiedBatch {
+    fn producer(&self) -> ProducerIdAndEpoch {
         let header = self.batch.header();
-        Producer { id: header.producer_id, epoch: header.producer_epoch }
+        ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch }
     }
 }
 
-impl Produce<'_> {
+impl ProduceContext<'_> {
     /// Verifies all waiting batches with the coordinator, and appends those that pass.
     pub(super) async fn verify(&mut self, transactional_id: StrBytes, response: &mut Response) {
-        for _ in 0..ASKED_MAX {
+        for _ in 0..VERIFICATIONS_MAX {
             let waiting = std::mem::take(&mut self.unverified);
-            let Some(producer) = waiting.first().map(Unverified::producer) else { return };
+            let Some(producer) = waiting.first().map(UnverifiedBatch::producer) else { return };
             let mut partitions = Partitions::new();
-            for one in &waiting {
-                let (topic, index) = place(&one.partition);
+            for pending in &waiting {
+                let (topic, index) = partition_key(&pending.partition);
                 partitions.entry(topic).or_default().insert(index);
             }
-            let add = Add { transactional_id: transactional_id.clone(), producer, partitions };
+            let add =
+                AddPartitions { transactional_id: transactional_id.clone(), producer, partitions };
             let missing =
-                ask(self.broker.transaction_context(), VERSIONS.question(self.version), add).await;
-            together(|| {
-                for one in waiting {
+                verify(self.broker.transaction_context(), VERSIONS.mode(self.version), add).await;
+            with_group_commit(|| {
+                for pending in waiting {
                     let refusal = match &missing {
-                        _ if one.producer() != producer => {
+                        _ if pending.producer() != producer => {
                             Some(ErrorCode::InvalidProducerIdMapping.into())
                         }
-                        Ok(missing) if !contains(missing, &one.partition) => None,
+                        Ok(missing) if !contains(missing, &pending.partition) => None,
                         Ok(_) => Some(self.not_in_transaction()),
-                        Err(error) => Some(self.not_verified(*error)),
+                        Err(error) => Some(self.verification_failed(*error)),
                     };
-                    let (number, bytes) = (one.number, one.batch.size() as u64);
-                    let appended = refusal.map_or_else(|| self.append_verified(one), Err);
-                    self.note_number(response, number, appended, bytes);
+                    let (number, bytes) = (pending.number, pending.batch.size() as u64);
+                    let appended = refusal.map_or_else(|| self.append_verified(pending), Err);
+                    self.set_result_at(response, number, appended, bytes);
                 }
             });
         }
-        for one in std::mem::take(&mut self.unverified) {
-            let refusal = Err(self.not_verified(ErrorCode::ConcurrentTransactions));
-            self.note_number(response, one.number, refusal, one.batch.size() as u64);
+        for pending in std::mem::take(&mut self.unverified) {
+            let refusal = Err(self.verification_failed(ErrorCode::ConcurrentTransactions));
+            self.set_result_at(response, pending.number, refusal, pending.batch.size() as u64);
         }
     }
 
-    fn note_number(
+    fn set_result_at(
         &self,
         response: &mut Response,
         number: usize,
-        appended: Result<Option<Appended>, Refusal>,
+        appended: Result<Option<AppendInfo>, BatchRejection>,
         bytes: u64,
     ) {
         let mut partitions =
             response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
         if let Some(partition) = partitions.nth(number) {
-            self.note(partition, appended, bytes);
+            self.set_result(partition, appended, bytes);
         }
     }
 
-    fn append_verified(&mut self, one: Unverified) -> Result<Option<Appended>, Refusal> {
-        let log = one.partition.log().ok_or(NotUsable::Offline)?;
-        let (place, verified) = ((&one.partition, log), Verification::Done(one.guard));
-        match self.write(place, &one.batch, one.leader_epoch, verified, one.number)? {
-            Written::Appended(appended) => Ok(Some(appended)),
-            Written::Not(guard) => {
-                self.unverified.push(Unverified { guard, ..one });
+    fn append_verified(
+        &mut self,
+        pending: UnverifiedBatch,
+    ) -> Result<Option<AppendInfo>, BatchRejection> {
+        let log = pending.partition.log().ok_or(PartitionError::Offline)?;
+        let (target, verified) = ((&pending.partition, log), Verification::Done(pending.guard));
+        match self.write(target, &pending.batch, pending.leader_epoch, verified, pending.number)? {
+            WriteOutcome::Appended(appended) => Ok(Some(appended)),
+            WriteOutcome::NeedsVerification(guard) => {
+                self.unverified.push(UnverifiedBatch { guard, ..pending });
                 Ok(None)
             }
         }
     }
 
-    fn not_in_transaction(&self) -> Refusal {
+    fn not_in_transaction(&self) -> BatchRejection {
         let error = VERSIONS.not_in_transaction(self.version);
         if error == ErrorCode::TransactionAbortable {
             return error.into();
         }
-        Refusal::from(error).with_message("Partition was not added to the transaction".into())
+        BatchRejection::from(error)
+            .with_message("Partition was not added to the transaction".into())
     }
 
     /// Maps a verification error for this request version. Retriable errors become `NOT_ENOUGH_REPLICAS`, which makes
     /// clients retry without a metadata refresh.
-    fn not_verified(&self, error: ErrorCode) -> Refusal {
+    fn verification_failed(&self, error: ErrorCode) -> BatchRejection {
         match error {
             ErrorCode::ConcurrentTransactions if self.version >= VERSIONS.adds_from => error.into(),
             error if error.is_retriable() => {
@@ -122,19 +127,19 @@ impl Produce<'_> {
                      error: {}",
                     error.name()
                 );
-                Refusal::from(ErrorCode::NotEnoughReplicas).with_message(message)
+                BatchRejection::from(ErrorCode::NotEnoughReplicas).with_message(message)
             }
             error => error.into(),
         }
     }
 }
 
-fn place(partition: &Partition) -> Place {
+fn partition_key(partition: &Partition) -> TopicPartitionKey {
     let at = partition.topic_partition();
     (StrBytes::from(&*at.topic), at.partition)
 }
 
 fn contains(partitions: &Partitions, partition: &Partition) -> bool {
-    let (topic, index) = place(partition);
+    let (topic, index) = partition_key(partition);
     partitions.get(&topic).is_some_and(|of_topic| of_topic.contains(&index))
 }

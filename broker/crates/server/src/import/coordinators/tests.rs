@@ -28,7 +28,7 @@ fn consumer(group_id: &str) -> Key {
 }
 
 #[test]
-fn groups_of_all_protocols_come_along() {
+fn counts_groups_of_all_protocols() {
     let share = Key::ShareGroupMetadata(ShareGroupMetadataKey { group_id: "s".into() });
     let streams = Key::StreamsGroupMetadata(StreamsGroupMetadataKey { group_id: "r".into() });
     let groups = groups(vec![
@@ -41,7 +41,7 @@ fn groups_of_all_protocols_come_along() {
 }
 
 #[test]
-fn what_was_deleted_does_not_count() {
+fn deleted_groups_are_not_counted() {
     let value = || Some(Value::ConsumerGroupMetadata(ConsumerGroupMetadataValue::default()));
     let groups = groups(vec![
         (consumer("k"), value()),
@@ -60,7 +60,7 @@ fn a_record_of_a_newer_kafka_is_an_error() {
 }
 
 #[test]
-fn transactions_that_have_not_ended_are_named() {
+fn reports_open_transactions() {
     let mut transactions = Transactions::default();
     let mut put = |id: &str, status: Option<i8>| {
         let key = TransactionLogKey { transactional_id: id.into() };
@@ -81,9 +81,9 @@ fn transactions_that_have_not_ended_are_named() {
     put("over", Some(4));
     put("gone", Some(1));
     put("gone", None);
-    let said: Vec<String> = transactions.obstacles().collect();
-    for (sentence, id) in said.iter().zip(["aborting", "begun", "ending", "fencing"]) {
-        assert!(sentence.contains(&format!("transactional.id {id} has not ended")), "{sentence}");
+    let errors: Vec<String> = transactions.open_transaction_errors().collect();
+    for (message, id) in errors.iter().zip(["aborting", "begun", "ending", "fencing"]) {
+        assert!(message.contains(&format!("transactional.id {id} has not ended")), "{message}");
     }
-    assert_eq!((said.len(), transactions.states.len()), (4, 8));
+    assert_eq!((errors.len(), transactions.states.len()), (4, 8));
 }

@@ -54,7 +54,7 @@ fn cause(leader: i32, mut records: Vec<MetadataRecord>) -> String {
     let partition = |image: &MetadataImage| {
         image.topics.by_id(&TOPIC).unwrap().partition(0).unwrap().as_ref().clone()
     };
-    let images = Images { before: &before, now: &now };
+    let images = ImageTransition { before: &before, now: &now };
     images.cause(&partition(&before), &partition(&now)).to_string()
 }
 
@@ -73,7 +73,7 @@ fn every_change_of_leader_has_a_reason() {
         })
     };
     let (moved, grown) = (replicas(&[3, 1]), replicas(&[1, 2, 3, 4]));
-    for (leader, records, why) in [
+    for (leader, records, expected) in [
         (1, vec![fenced], "broker 2 was fenced"),
         (1, vec![changed(stops)], "broker 2 is shutting down"),
         (1, vec![broker(2, 9)], "broker 2 has restarted"),
@@ -84,12 +84,12 @@ fn every_change_of_leader_has_a_reason() {
         (3, vec![], "leader election, the previous leader was broker 2"),
         (2, vec![], "same leader, new epoch"),
     ] {
-        assert_eq!(cause(leader, records), why);
+        assert_eq!(cause(leader, records), expected);
     }
 }
 
 #[test]
-fn a_new_replica_that_becomes_leader_by_reassignment_is_no_unclean_election() {
+fn leader_change_by_reassignment_is_not_unclean() {
     let before = PartitionRegistration { isr: vec![1], leader: 1, ..Default::default() };
     let mut now = PartitionRegistration { isr: vec![2], leader: 2, ..Default::default() };
     assert!(!is_unclean_election(&before, &now));

@@ -7,72 +7,72 @@ use tracing::Level;
 use tracing::field::debug;
 
 /// The number of example partitions in a grouped line.
-const NAMED_MAX: usize = 3;
+const EXAMPLES_MAX: usize = 3;
 
 /// A log entry for one partition.
 #[derive(Clone, Debug)]
-pub(super) struct Change {
+pub(super) struct ChangeEntry {
     pub(super) level: Level,
     /// The message by which entries are grouped.
-    pub(super) what: String,
+    pub(super) summary: String,
     /// The message if the entry is logged alone.
-    pub(super) alone: String,
+    pub(super) detail: String,
     pub(super) partition: TopicPartition,
-    pub(super) state: Option<State>,
+    pub(super) state: Option<LoggedState>,
 }
 
 /// The partition's new state, logged as fields if the message does not include it.
 #[derive(Clone, Debug)]
-pub(super) struct State {
+pub(super) struct LoggedState {
     pub(super) epoch: i32,
     pub(super) end: i64,
     pub(super) isr: Vec<i32>,
 }
 
 /// Logs simultaneous changes, the most severe first.
-pub(super) fn say(changes: impl IntoIterator<Item = Change>) {
-    for same in by_what(changes) {
-        match &same[..] {
-            [one] => one.say(),
-            several => say_together(several),
+pub(super) fn log_all(changes: impl IntoIterator<Item = ChangeEntry>) {
+    for group in group_by_summary(changes) {
+        match &group[..] {
+            [single] => single.log(),
+            several => log_group(several),
         }
     }
 }
 
-fn by_what(changes: impl IntoIterator<Item = Change>) -> Vec<Vec<Change>> {
-    let mut found: BTreeMap<(Level, String), Vec<Change>> = BTreeMap::new();
+fn group_by_summary(changes: impl IntoIterator<Item = ChangeEntry>) -> Vec<Vec<ChangeEntry>> {
+    let mut groups: BTreeMap<(Level, String), Vec<ChangeEntry>> = BTreeMap::new();
     for change in changes {
-        found.entry((change.level, change.what.clone())).or_default().push(change);
+        groups.entry((change.level, change.summary.clone())).or_default().push(change);
     }
-    found.into_values().collect()
+    groups.into_values().collect()
 }
 
-impl Change {
-    fn say(&self) {
-        let Self { alone, partition, state, .. } = self;
+impl ChangeEntry {
+    fn log(&self) {
+        let Self { detail, partition, state, .. } = self;
         let state = state.as_ref();
         let (epoch, end) = (state.map(|state| state.epoch), state.map(|state| state.end));
         let isr = state.map(|state| debug(&state.isr));
         match self.level {
-            Level::ERROR => tracing::error!(%partition, epoch, end, isr, "{alone}"),
-            Level::WARN => tracing::warn!(%partition, epoch, end, isr, "{alone}"),
-            _ => tracing::info!(%partition, epoch, end, isr, "{alone}"),
+            Level::ERROR => tracing::error!(%partition, epoch, end, isr, "{detail}"),
+            Level::WARN => tracing::warn!(%partition, epoch, end, isr, "{detail}"),
+            _ => tracing::info!(%partition, epoch, end, isr, "{detail}"),
         }
     }
 }
 
-fn say_together(changes: &[Change]) {
-    let Some(Change { level, what, .. }) = changes.first() else { return };
+fn log_group(changes: &[ChangeEntry]) {
+    let Some(ChangeEntry { level, summary, .. }) = changes.first() else { return };
     let (partitions, examples) = (changes.len(), examples(changes));
     match *level {
-        Level::ERROR => tracing::error!(partitions, examples, "{what}"),
-        Level::WARN => tracing::warn!(partitions, examples, "{what}"),
-        _ => tracing::info!(partitions, examples, "{what}"),
+        Level::ERROR => tracing::error!(partitions, examples, "{summary}"),
+        Level::WARN => tracing::warn!(partitions, examples, "{summary}"),
+        _ => tracing::info!(partitions, examples, "{summary}"),
     }
 }
 
-fn examples(changes: &[Change]) -> String {
-    let named = changes.iter().take(NAMED_MAX).map(|change| change.partition.to_string());
+fn examples(changes: &[ChangeEntry]) -> String {
+    let named = changes.iter().take(EXAMPLES_MAX).map(|change| change.partition.to_string());
     named.collect::<Vec<_>>().join(", ")
 }
 
@@ -81,21 +81,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_happens_to_many_at_once_is_one_line() {
-        let change = |level, what: &str, number| Change {
+    fn identical_changes_share_one_line() {
+        let change = |level, summary: &str, number| ChangeEntry {
             level,
-            what: what.to_owned(),
-            alone: format!("{what} at offset {number}"),
+            summary: summary.to_owned(),
+            detail: format!("{summary} at offset {number}"),
             partition: TopicPartition::new("t", number),
             state: None,
         };
         let caught_up = (0..50).map(|number| change(Level::INFO, "broker 3 has caught up", number));
         let others =
             [change(Level::INFO, "broker 2 lags", 50), change(Level::WARN, "No leader", 51)];
-        let lines = by_what(caught_up.chain(others));
-        let said = lines.iter().map(|same| (same.len(), &*same[0].what, examples(same)));
+        let lines = group_by_summary(caught_up.chain(others));
+        let logged = lines.iter().map(|group| (group.len(), &*group[0].summary, examples(group)));
         assert_eq!(
-            said.collect::<Vec<_>>(),
+            logged.collect::<Vec<_>>(),
             [
                 (1, "No leader", "t-51".to_owned()),
                 (1, "broker 2 lags", "t-50".to_owned()),

@@ -7,23 +7,25 @@ use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::PartitionData;
 use storage::log::leader_epoch_cache::EpochEndOffset;
-use storage::{Committed, Log};
+use storage::{CommitLimit, Log};
 
-use super::RETRY;
-use super::session::Position;
+use super::RETRY_BACKOFF;
+use super::session::FollowerPosition;
 use crate::replication::Partition;
-use crate::replication::follower::{LeaderSays, OwnLog, Step, Wait, next_step};
+use crate::replication::follower::{
+    FollowerAction, LeaderResponse, LocalOffsets, WaitReason, next_action,
+};
 
 /// The backoff before fetching a partition again after a local write failure.
-pub(super) const REST: Duration = Duration::from_secs(1);
+pub(super) const WRITE_FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The fetcher's next action for a partition after a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Followup {
     /// The next fetch uses the same offset.
     UpToDate,
-    GoOn,
-    Pause(Duration),
+    Advanced,
+    Backoff(Duration),
     /// The log must be truncated to this offset first.
     Truncate {
         to: i64,
@@ -31,12 +33,12 @@ pub(crate) enum Followup {
 }
 
 /// Returns the position for a partition's next fetch, or `None` if its log is unavailable.
-pub(crate) fn position(partition: &Partition) -> Option<Position> {
+pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
     let log = partition.log().filter(|log| log.failure().is_none())?;
     // Read the epoch first: an end offset read earlier might not be valid in that epoch.
     let leader_epoch = partition.leadership().epoch;
     let end = log.log_end_offset();
-    Some(Position {
+    Some(FollowerPosition {
         leader_epoch,
         offset: end,
         last_fetched_epoch: log.epoch_for_offset(end - 1).unwrap_or(-1),
@@ -47,9 +49,9 @@ pub(crate) fn position(partition: &Partition) -> Option<Position> {
 impl Partition {
     /// Applies a response from the leader of `epoch`.
     pub(crate) fn follow(&self, epoch: i32, data: &PartitionData, now_ms: i64) -> Followup {
-        let Some(log) = self.log() else { return Followup::Pause(REST) };
+        let Some(log) = self.log() else { return Followup::Backoff(WRITE_FAILURE_BACKOFF) };
         let diverging = &data.diverging_epoch;
-        let says = LeaderSays {
+        let response = LeaderResponse {
             error: ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError),
             diverging: (diverging.epoch >= 0).then_some(EpochEndOffset {
                 epoch: diverging.epoch,
@@ -58,20 +60,20 @@ impl Partition {
             log_start_offset: data.log_start_offset,
             high_watermark: data.high_watermark,
         };
-        let own = OwnLog { start: log.log_start_offset(), end: log.log_end_offset() };
-        match next_step(&says, own, |epoch| log.end_offset_for_epoch(epoch)) {
-            Step::Append { high_watermark, log_start_offset } => {
+        let own = LocalOffsets { start: log.log_start_offset(), end: log.log_end_offset() };
+        match next_action(&response, own, |epoch| log.end_offset_for_epoch(epoch)) {
+            FollowerAction::Append { high_watermark, log_start_offset } => {
                 self.note_leader_high_watermark(high_watermark);
                 let records = data.records.as_ref().and_then(|records| records.in_memory());
                 let records = records.cloned().unwrap_or_default();
                 let followup = self.append_from_leader(log, epoch, &records, now_ms);
-                if !matches!(followup, Followup::Pause(_)) {
-                    log.set_committed(Committed::UpTo(high_watermark));
+                if !matches!(followup, Followup::Backoff(_)) {
+                    log.set_committed(CommitLimit::UpTo(high_watermark));
                     follow_log_start(log, log_start_offset);
                 }
                 followup
             }
-            Step::Truncate { to } => {
+            FollowerAction::Truncate { to } => {
                 let (end, committed) = (own.end, log.high_watermark());
                 tracing::info!(
                     partition = %self.topic_partition(), epoch, end, committed,
@@ -79,8 +81,10 @@ impl Partition {
                 );
                 Followup::Truncate { to }
             }
-            Step::StartAt(offset) => self.start_at(log, offset, epoch),
-            Step::Wait(Wait::ForMetadata | Wait::ForLeader(_)) => Followup::Pause(RETRY),
+            FollowerAction::StartAt(offset) => self.start_at(log, offset, epoch),
+            FollowerAction::Wait(WaitReason::ForMetadata | WaitReason::ForLeader(_)) => {
+                Followup::Backoff(RETRY_BACKOFF)
+            }
         }
     }
 
@@ -93,11 +97,11 @@ impl Partition {
         let emptied = Arc::clone(log);
         let empty = move || emptied.truncate_fully_and_start_at(offset, epoch);
         match log.dir().io().run_unless_hung(empty) {
-            Some(Ok(())) => Followup::GoOn,
-            None => Followup::Pause(REST),
+            Some(Ok(())) => Followup::Advanced,
+            None => Followup::Backoff(WRITE_FAILURE_BACKOFF),
             Some(Err(error)) => {
                 tracing::error!(partition = %self.topic_partition(), "Failed to truncate the log fully: {error}");
-                Followup::Pause(REST)
+                Followup::Backoff(WRITE_FAILURE_BACKOFF)
             }
         }
     }
@@ -113,20 +117,20 @@ impl Partition {
             return Followup::UpToDate;
         }
         match log.append_as_follower(records, epoch, now_ms) {
-            Ok(_) => Followup::GoOn,
+            Ok(_) => Followup::Advanced,
             Err(error) => {
                 tracing::warn!(partition = %self.topic_partition(), epoch, "Failed to append records from the leader: {error}");
-                Followup::Pause(REST)
+                Followup::Backoff(WRITE_FAILURE_BACKOFF)
             }
         }
     }
 }
 
 /// Advances the log start offset to the leader's, once the local high watermark has reached it.
-fn follow_log_start(log: &Log, leaders: i64) {
-    if leaders > log.log_start_offset()
-        && leaders <= log.high_watermark()
-        && let Err(error) = log.delete_records_before(leaders)
+fn follow_log_start(log: &Log, leader_log_start: i64) {
+    if leader_log_start > log.log_start_offset()
+        && leader_log_start <= log.high_watermark()
+        && let Err(error) = log.delete_records_before(leader_log_start)
     {
         tracing::warn!(log = %log.topic_partition(), "Failed to advance the log start offset: {error}");
     }

@@ -16,12 +16,12 @@ use broker_config::{BrokerConfig, ReplicationConfig};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::{PartitionData, Request, Response};
 use protocol_codec::wire::Records;
-use storage::{Truncation, attempt};
+use storage::{Truncation, catch_panic};
 use tokio::time::{Instant, timeout};
 
-use super::follow::{Followup, REST, position};
-use super::session::Session;
-use super::{Inbox, Key, RETRY, Source, key};
+use super::follow::{Followup, WRITE_FAILURE_BACKOFF, position};
+use super::session::FetchSessionHandler;
+use super::{FetcherId, Inbox, PartitionKey, RETRY_BACKOFF, key};
 use crate::node::NodeContext;
 use crate::replication::Partition;
 use crate::replication::ReplicaManager;
@@ -33,56 +33,56 @@ const FETCH_VERSION: i16 = 17;
 const APPEND_INLINE_MAX: usize = 256 << 10;
 
 /// How often a pending fetch checks whether the leader has restarted.
-const LATE_INTERVAL: Duration = Duration::from_secs(1);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fetches the partitions of one lane from one leader.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct ReplicaFetcher {
     node: Arc<NodeContext>,
     replicas: Arc<ReplicaManager>,
-    source: Source,
+    source: FetcherId,
     inbox: Arc<Inbox>,
-    session: Session,
-    followed: HashMap<Key, Followed>,
+    session: FetchSessionHandler,
+    followed: HashMap<PartitionKey, PartitionFetchState>,
     client: Option<Client>,
     /// The number of consecutive failures.
     failures: u32,
 }
 
 #[derive(Debug)]
-struct Followed {
+struct PartitionFetchState {
     partition: Arc<Partition>,
     /// The leader epoch sent in the fetch. The response does not apply to any later epoch.
-    asked_in: i32,
+    sent_epoch: i32,
     /// The log start offset last sent to the leader, where DeleteRecords waits for it.
-    told_log_start: i64,
+    sent_log_start: i64,
     /// The partition is not fetched before this time, because of a leader error, a local error or throttling.
     paused_until: Option<Instant>,
 }
 
 /// Truncations that are applied together after a whole response has been processed.
 #[derive(Debug, Default)]
-struct Cuts {
-    keys: HashMap<storage::TopicPartition, Key>,
+struct PendingTruncations {
+    keys: HashMap<storage::TopicPartition, PartitionKey>,
     truncations: Vec<Truncation>,
 }
 
-impl Link {
+impl ReplicaFetcher {
     /// Creates a fetcher with all partitions that currently belong to it.
     pub(super) fn new(
         node: Arc<NodeContext>,
         replicas: Arc<ReplicaManager>,
-        source: Source,
+        source: FetcherId,
         inbox: Arc<Inbox>,
     ) -> Self {
-        let (session, followed) = (Session::default(), HashMap::new());
-        let mut link =
+        let (session, followed) = (FetchSessionHandler::default(), HashMap::new());
+        let mut fetcher =
             Self { node, replicas, source, inbox, session, followed, client: None, failures: 0 };
-        let topics = link.replicas.topics().clone();
-        for partition in topics.partitions().filter(|one| one.log().is_some()) {
-            link.look_at(key(partition), partition.clone());
+        let topics = fetcher.replicas.topics().clone();
+        for partition in topics.partitions().filter(|item| item.log().is_some()) {
+            fetcher.update_partition(key(partition), partition.clone());
         }
-        link
+        fetcher
     }
 
     pub(super) async fn run(mut self) {
@@ -95,32 +95,32 @@ impl Link {
                 continue;
             }
             let (Some(client), Some(request)) = (self.client(), self.request()) else {
-                self.rest().await;
+                self.back_off().await;
                 continue;
             };
-            let answer = self.ask(&client, &request).await;
-            let doubts = self.replicas.fetchers().doubts();
-            match answer {
-                Some(_) => doubts.dispel(self.source.leader),
-                None => doubts.raise(self.source.leader, &self.node.image()),
+            let result = self.send_fetch(&client, &request).await;
+            let suspects = self.replicas.fetchers().suspected_leaders();
+            match result {
+                Some(_) => suspects.clear(self.source.leader),
+                None => suspects.suspect(self.source.leader, &self.node.image()),
             }
-            match answer {
+            match result {
                 Some(response) if response.error_code == 0 => {
                     self.failures = 0;
-                    self.take(response);
+                    self.process_response(response);
                 }
                 Some(response) => {
                     let code = ErrorCode::from_code(response.error_code);
                     tracing::debug!(source = ?self.source, ?code, "Resetting the fetch session");
-                    self.session.begin_anew(self.followed.keys().copied());
+                    self.session.reset(self.followed.keys().copied());
                 }
                 None => {
                     // The leader may have lost the session, and may no longer lead these partitions.
                     self.client = None;
                     let (fetchers, source) = (self.replicas.fetchers(), self.source);
-                    self.followed.retain(|_, one| fetchers.source_of(&one.partition) == source);
-                    self.session.begin_anew(self.followed.keys().copied());
-                    self.rest().await;
+                    self.followed.retain(|_, item| fetchers.source_of(&item.partition) == source);
+                    self.session.reset(self.followed.keys().copied());
+                    self.back_off().await;
                 }
             }
         }
@@ -129,15 +129,21 @@ impl Link {
     fn take_inbox(&mut self) {
         let arrived = std::mem::take(&mut *self.inbox.partitions.lock());
         for (key, partition) in arrived {
-            self.look_at(key, partition);
+            self.update_partition(key, partition);
         }
     }
 
     /// Adds the partition if it belongs to this fetcher, and removes it otherwise.
-    fn look_at(&mut self, key: Key, partition: Arc<Partition>) {
+    fn update_partition(&mut self, key: PartitionKey, partition: Arc<Partition>) {
         let replicas = &self.replicas;
-        if replicas.fetchers().source_of(&partition) == self.source && replicas.has(&partition) {
-            let new = Followed { partition, asked_in: -1, told_log_start: -1, paused_until: None };
+        if replicas.fetchers().source_of(&partition) == self.source && replicas.contains(&partition)
+        {
+            let new = PartitionFetchState {
+                partition,
+                sent_epoch: -1,
+                sent_log_start: -1,
+                paused_until: None,
+            };
             self.followed.insert(key, new);
             self.session.touch(key);
         } else if self.followed.remove(&key).is_some() {
@@ -146,11 +152,11 @@ impl Link {
     }
 
     /// Backs off exponentially, but returns early if the inbox changes.
-    async fn rest(&mut self) {
+    async fn back_off(&mut self) {
         let max = self.node.config().replication.replica_fetch_backoff_ms;
-        let pause = backoff(self.failures, Duration::from_millis(max));
+        let delay = backoff(self.failures, Duration::from_millis(max));
         self.failures = self.failures.saturating_add(1);
-        let _ = timeout(pause, self.inbox.arrived.notified()).await;
+        let _ = timeout(delay, self.inbox.arrived.notified()).await;
     }
 
     /// Returns the client for the leader's currently registered address.
@@ -162,19 +168,19 @@ impl Link {
         if self.client.as_ref().is_none_or(|client| *client.address() != address) {
             let config = client_config(&self.node.config(), self.node.to_brokers.clone());
             self.client = Some(Client::connect(address, config));
-            self.session.begin_anew(self.followed.keys().copied());
+            self.session.reset(self.followed.keys().copied());
         }
         self.client.clone()
     }
 
     /// Sends a fetch. Returns `None` if the connection fails, the request times out or the leader restarts.
-    async fn ask(&self, client: &Client, request: &Request) -> Option<Response> {
+    async fn send_fetch(&self, client: &Client, request: &Request) -> Option<Response> {
         let leader = self.source.leader;
         let leaders_epoch = || self.node.image().brokers.get(leader).map(|broker| broker.epoch);
-        let asked = leaders_epoch();
+        let initial_epoch = leaders_epoch();
         let mut call = pin!(client.call(FETCH_VERSION, request));
         loop {
-            match timeout(LATE_INTERVAL, &mut call).await {
+            match timeout(LEADER_CHECK_INTERVAL, &mut call).await {
                 Ok(Ok(response)) => {
                     self.node.connectivity.broker_responded(leader);
                     return Some(response);
@@ -183,7 +189,7 @@ impl Link {
                     tracing::debug!(leader, %error, "Fetch failed");
                     return None;
                 }
-                Err(_) if leaders_epoch() != asked => {
+                Err(_) if leaders_epoch() != initial_epoch => {
                     tracing::debug!(leader, "The leader restarted during a fetch");
                     return None;
                 }
@@ -196,23 +202,23 @@ impl Link {
 
     fn request(&mut self) -> Option<Request> {
         let config = self.node.config().replication.clone();
-        let pause = self.end_pauses(Instant::now());
+        let delay = self.end_pauses(Instant::now());
         let followed = &self.followed;
         let mut request = self.session.next_request(|key| {
-            let followed = followed.get(key).filter(|one| one.paused_until.is_none())?;
+            let followed = followed.get(key).filter(|item| item.paused_until.is_none())?;
             position(&followed.partition)
         })?;
         for topic in &request.topics {
-            for named in &topic.partitions {
-                if let Some(followed) = self.followed.get_mut(&(topic.topic_id, named.partition)) {
-                    followed.asked_in = named.current_leader_epoch;
-                    followed.told_log_start = named.log_start_offset;
+            for sent in &topic.partitions {
+                if let Some(followed) = self.followed.get_mut(&(topic.topic_id, sent.partition)) {
+                    followed.sent_epoch = sent.current_leader_epoch;
+                    followed.sent_log_start = sent.log_start_offset;
                 }
             }
         }
-        limit(&mut request, &config);
-        if let Some(pause) = pause {
-            let ms = i32::try_from(pause.as_millis()).unwrap_or(i32::MAX);
+        apply_fetch_limits(&mut request, &config);
+        if let Some(delay) = delay {
+            let ms = i32::try_from(delay.as_millis()).unwrap_or(i32::MAX);
             request.max_wait_ms = request.max_wait_ms.min(ms.saturating_add(1));
         }
         request.replica_state.replica_id = self.node.node_id;
@@ -226,13 +232,14 @@ impl Link {
         for (key, followed) in &mut self.followed {
             // The leader waits for a follower that keeps fetching, so do not fetch records that cannot be written.
             if followed.partition.log().is_some_and(|log| log.dir().refuses_appends()) {
-                followed.paused_until = Some(now + REST);
+                followed.paused_until = Some(now + WRITE_FAILURE_BACKOFF);
                 self.session.touch(*key);
             }
             let Some(until) = followed.paused_until else { continue };
             let mut left = until.saturating_duration_since(now);
             if left.is_zero() {
-                left = self.source.lane.pause(&self.node, &self.replicas, &followed.partition);
+                left =
+                    self.source.lane.throttle_time(&self.node, &self.replicas, &followed.partition);
                 followed.paused_until = Some(now + left);
             }
             if left.is_zero() {
@@ -245,12 +252,13 @@ impl Link {
         next
     }
 
-    fn take(&mut self, response: Response) {
-        self.session.answered(response.session_id);
+    fn process_response(&mut self, response: Response) {
+        self.session.on_response(response.session_id);
         let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let bytes: usize = partitions.map(|one| one.records.as_ref().map_or(0, Records::len)).sum();
+        let bytes: usize =
+            partitions.map(|item| item.records.as_ref().map_or(0, Records::len)).sum();
         blocking::allow_if(bytes > APPEND_INLINE_MAX, || {
-            let mut cuts = Cuts::default();
+            let mut pending = PendingTruncations::default();
             for topic in response.responses {
                 for data in topic.partitions {
                     if watchdog::is_abandoned() {
@@ -258,32 +266,39 @@ impl Link {
                         return;
                     }
                     let key = (topic.topic_id, data.partition_index);
-                    let what = format_args!("following partition {} of {}", key.1, key.0);
-                    if attempt(what, || self.take_partition(key, &data, &mut cuts)).is_none() {
-                        self.pause(key, REST);
+                    let activity = format_args!("following partition {} of {}", key.1, key.0);
+                    if catch_panic(activity, || self.process_partition(key, &data, &mut pending))
+                        .is_none()
+                    {
+                        self.pause(key, WRITE_FAILURE_BACKOFF);
                     }
                 }
             }
-            self.truncate(cuts);
+            self.truncate(pending);
         });
     }
 
-    fn take_partition(&mut self, key: Key, data: &PartitionData, cuts: &mut Cuts) {
+    fn process_partition(
+        &mut self,
+        key: PartitionKey,
+        data: &PartitionData,
+        pending: &mut PendingTruncations,
+    ) {
         let Some(followed) = self.followed.get_mut(&key) else { return };
         let (replicas, partition) = (&self.replicas, &followed.partition);
         let leadership = partition.leadership();
         let may_be_gone = data.error_code != 0;
         if replicas.fetchers().source_of(partition) != self.source
-            || may_be_gone && !replicas.has(partition)
+            || may_be_gone && !replicas.contains(partition)
         {
             self.followed.remove(&key);
             self.session.touch(key);
             return;
         }
         if partition.is_hung() {
-            return self.pause(key, REST);
+            return self.pause(key, WRITE_FAILURE_BACKOFF);
         }
-        if leadership.epoch != followed.asked_in {
+        if leadership.epoch != followed.sent_epoch {
             // Another broker may have led in between, so the log may no longer end at the offset that was sent.
             self.session.touch(key);
             return;
@@ -291,38 +306,38 @@ impl Link {
         match partition.follow(leadership.epoch, data, self.node.clock.wall_ms()) {
             Followup::UpToDate => {
                 let log_start = partition.log().map(|log| log.log_start_offset());
-                if log_start != Some(followed.told_log_start) {
+                if log_start != Some(followed.sent_log_start) {
                     self.session.touch(key);
                 }
             }
-            Followup::GoOn => {
+            Followup::Advanced => {
                 let bytes = data.records.as_ref().map_or(0, Records::len);
                 self.source.lane.record(&self.node, &self.replicas, partition, bytes);
-                match self.source.lane.pause(&self.node, &self.replicas, partition) {
+                match self.source.lane.throttle_time(&self.node, &self.replicas, partition) {
                     Duration::ZERO => self.session.touch(key),
                     time => self.pause(key, time),
                 }
             }
-            Followup::Pause(time) => self.pause(key, time),
+            Followup::Backoff(time) => self.pause(key, time),
             Followup::Truncate { to } => {
-                cuts.add(key, partition, to, leadership.epoch);
+                pending.add(key, partition, to, leadership.epoch);
                 self.session.touch(key);
             }
         }
     }
 
     /// Truncates all diverged logs in batches, because a leader change can affect thousands of partitions.
-    fn truncate(&mut self, Cuts { keys, mut truncations }: Cuts) {
+    fn truncate(&mut self, PendingTruncations { keys, mut truncations }: PendingTruncations) {
         while let Some(dir) = truncations.first().map(|first| first.log.dir().clone()) {
-            let is_here = |one: &mut Truncation| Arc::ptr_eq(one.log.dir(), &dir);
-            let here: Vec<_> = truncations.extract_if(.., is_here).collect();
+            let is_in_dir = |item: &mut Truncation| Arc::ptr_eq(item.log.dir(), &dir);
+            let in_dir: Vec<_> = truncations.extract_if(.., is_in_dir).collect();
             let mut failed: HashSet<_> =
-                here.iter().map(|one| one.log.topic_partition().clone()).collect();
+                in_dir.iter().map(|item| item.log.topic_partition().clone()).collect();
             let (logs, task) = (self.replicas.logs().clone(), Task::current());
             // The directory's jobs run in order, so a truncation of this fetcher's successor cannot overtake this one.
             let done = dir.io().run_unless_hung(move || {
                 let is_stale = task.is_some_and(|task| task.is_abandoned());
-                if is_stale { Vec::new() } else { logs.truncate_many(here) }
+                if is_stale { Vec::new() } else { logs.truncate_many(in_dir) }
             });
             for (log, result) in done.into_iter().flatten() {
                 match result {
@@ -334,11 +349,14 @@ impl Link {
                     }
                 }
             }
-            failed.iter().filter_map(|one| keys.get(one)).for_each(|key| self.pause(*key, REST));
+            failed
+                .iter()
+                .filter_map(|item| keys.get(item))
+                .for_each(|key| self.pause(*key, WRITE_FAILURE_BACKOFF));
         }
     }
 
-    fn pause(&mut self, key: Key, time: Duration) {
+    fn pause(&mut self, key: PartitionKey, time: Duration) {
         if let Some(followed) = self.followed.get_mut(&key) {
             followed.paused_until = Some(Instant::now() + time);
             self.session.touch(key);
@@ -346,8 +364,8 @@ impl Link {
     }
 }
 
-impl Cuts {
-    fn add(&mut self, key: Key, partition: &Partition, offset: i64, leader_epoch: i32) {
+impl PendingTruncations {
+    fn add(&mut self, key: PartitionKey, partition: &Partition, offset: i64, leader_epoch: i32) {
         let Some(log) = partition.log().cloned() else { return };
         self.keys.insert(log.topic_partition().clone(), key);
         self.truncations.push(Truncation { log, offset, leader_epoch });
@@ -366,7 +384,7 @@ fn client_config(broker: &BrokerConfig, security: Security) -> ClientConfig {
     }
 }
 
-fn limit(request: &mut Request, config: &ReplicationConfig) {
+fn apply_fetch_limits(request: &mut Request, config: &ReplicationConfig) {
     request.max_wait_ms = config.replica_fetch_wait_max_ms;
     request.min_bytes = config.replica_fetch_min_bytes;
     request.max_bytes = config.replica_fetch_response_max_bytes;
@@ -378,7 +396,7 @@ fn limit(request: &mut Request, config: &ReplicationConfig) {
 /// Doubles the backoff after each failure, up to `replica.fetch.backoff.ms`. It starts low because most failures are
 /// brief.
 fn backoff(failures: u32, max: Duration) -> Duration {
-    RETRY.saturating_mul(2_u32.saturating_pow(failures)).min(max)
+    RETRY_BACKOFF.saturating_mul(2_u32.saturating_pow(failures)).min(max)
 }
 
 #[cfg(test)]
@@ -389,7 +407,7 @@ mod tests {
     use broker_config::Sources;
 
     #[test]
-    fn leaders_are_asked_as_configured() {
+    fn fetch_requests_use_configured_limits() {
         let overrides = [
             "replica.fetch.wait.max.ms=11",
             "replica.fetch.min.bytes=12",
@@ -404,7 +422,7 @@ mod tests {
         let config = loaded.config.replication;
         let topic = FetchTopic { partitions: vec![Default::default()], ..Default::default() };
         let mut request = Request { topics: vec![topic], ..Request::default() };
-        limit(&mut request, &config);
+        apply_fetch_limits(&mut request, &config);
         assert_eq!((request.max_wait_ms, request.min_bytes, request.max_bytes), (11, 12, 13));
         assert_eq!(request.topics[0].partitions[0].partition_max_bytes, 14);
         assert_eq!(client.request_timeout, Duration::from_millis(11 + 15));
@@ -412,9 +430,9 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_fails_again_and_again_is_asked_less_often_up_to_the_configured_pause() {
+    fn backoff_doubles_up_to_the_configured_maximum() {
         let max = Duration::from_millis(300);
-        let pauses = [0, 1, 2, 3, 40].map(|failures| backoff(failures, max).as_millis());
-        assert_eq!(pauses, [50, 100, 200, 300, 300]);
+        let delays = [0, 1, 2, 3, 40].map(|failures| backoff(failures, max).as_millis());
+        assert_eq!(delays, [50, 100, 200, 300, 300]);
     }
 }

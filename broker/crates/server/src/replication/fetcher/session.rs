@@ -5,12 +5,12 @@ use std::collections::{HashMap, HashSet};
 use protocol_codec::Uuid;
 use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, Request};
 
-use super::Key;
+use super::PartitionKey;
 use crate::replication::fetch_session::{INITIAL_EPOCH, next_epoch};
 
 /// The position from which a follower fetches a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct FollowerPosition {
     pub(crate) leader_epoch: i32,
     pub(crate) offset: i64,
     pub(crate) last_fetched_epoch: i32,
@@ -19,26 +19,26 @@ pub(crate) struct Position {
 
 /// The session state as it was sent to the leader.
 #[derive(Debug, Default)]
-pub(super) struct Session {
+pub(super) struct FetchSessionHandler {
     /// 0 if there is no session. With the initial epoch, this is the old session that the leader should close.
     id: i32,
     epoch: i32,
     /// The partitions in the session.
-    known: HashSet<Key>,
+    partitions: HashSet<PartitionKey>,
     /// The partitions to re-examine before the next fetch.
-    touched: HashSet<Key>,
+    touched: HashSet<PartitionKey>,
 }
 
-impl Session {
+impl FetchSessionHandler {
     /// Marks a partition as possibly changed.
-    pub(super) fn touch(&mut self, key: Key) {
+    pub(super) fn touch(&mut self, key: PartitionKey) {
         self.touched.insert(key);
     }
 
     /// Starts a new session, so that the next fetch lists all of these partitions.
-    pub(super) fn begin_anew(&mut self, all: impl IntoIterator<Item = Key>) {
+    pub(super) fn reset(&mut self, all: impl IntoIterator<Item = PartitionKey>) {
         self.epoch = INITIAL_EPOCH;
-        self.known.clear();
+        self.partitions.clear();
         self.touched.extend(all);
     }
 
@@ -46,22 +46,22 @@ impl Session {
     /// partition that should not be fetched.
     pub(super) fn next_request(
         &mut self,
-        position: impl Fn(&Key) -> Option<Position>,
+        position: impl Fn(&PartitionKey) -> Option<FollowerPosition>,
     ) -> Option<Request> {
         let mut named: HashMap<Uuid, Vec<FetchPartition>> = HashMap::new();
         let mut forgotten: HashMap<Uuid, Vec<i32>> = HashMap::new();
         for key in std::mem::take(&mut self.touched) {
             let (topic_id, partition) = key;
             if let Some(position) = position(&key) {
-                self.known.insert(key);
-                named.entry(topic_id).or_default().push(position.named(partition));
-            } else if self.known.remove(&key) {
+                self.partitions.insert(key);
+                named.entry(topic_id).or_default().push(position.to_fetch_partition(partition));
+            } else if self.partitions.remove(&key) {
                 forgotten.entry(topic_id).or_default().push(partition);
             }
         }
-        if self.known.is_empty() {
+        if self.partitions.is_empty() {
             // No request carries these removals to the leader, so the session cannot be continued.
-            self.begin_anew([]);
+            self.reset([]);
             return None;
         }
         let topics = named.into_iter();
@@ -88,10 +88,10 @@ impl Session {
     }
 
     /// Handles the session id of a response, which is 0 if the leader keeps no session.
-    pub(super) fn answered(&mut self, id: i32) {
+    pub(super) fn on_response(&mut self, id: i32) {
         if id == 0 {
-            let all = std::mem::take(&mut self.known);
-            self.begin_anew(all);
+            let all = std::mem::take(&mut self.partitions);
+            self.reset(all);
         } else {
             self.epoch = next_epoch(self.epoch);
         }
@@ -99,8 +99,8 @@ impl Session {
     }
 }
 
-impl Position {
-    fn named(self, partition: i32) -> FetchPartition {
+impl FollowerPosition {
+    fn to_fetch_partition(self, partition: i32) -> FetchPartition {
         FetchPartition {
             partition,
             current_leader_epoch: self.leader_epoch,
@@ -116,17 +116,21 @@ impl Position {
 mod tests {
     use super::*;
 
-    const POSITION: Position =
-        Position { leader_epoch: 1, offset: 0, last_fetched_epoch: -1, log_start_offset: 0 };
+    const POSITION: FollowerPosition = FollowerPosition {
+        leader_epoch: 1,
+        offset: 0,
+        last_fetched_epoch: -1,
+        log_start_offset: 0,
+    };
 
     /// Otherwise the leader would keep responding immediately with an error for the removed partition.
     #[test]
-    fn what_was_not_said_to_be_forgotten_is_not_in_the_next_session() {
+    fn unsent_removal_starts_a_new_session() {
         let (old, new) = ((Uuid::from_bytes([1; 16]), 0), (Uuid::from_bytes([2; 16]), 0));
-        let mut session = Session::default();
+        let mut session = FetchSessionHandler::default();
         session.touch(old);
         assert!(session.next_request(|_| Some(POSITION)).is_some());
-        session.answered(5);
+        session.on_response(5);
         session.touch(old);
         assert_eq!(session.next_request(|_| None), None);
         session.touch(new);

@@ -1,6 +1,6 @@
 //! Read-only queries on the leader's state.
 
-use super::{Follower, LeaderState};
+use super::{FollowerState, LeaderState};
 
 /// A follower that can serve a consumer's fetch offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,8 +21,9 @@ impl LeaderState {
     /// Returns whether a replica that the controller could elect has not fetched since `since_ms`. As long as all such
     /// replicas fetch in this leader epoch, none of them has become the leader.
     pub fn has_lost_successor(&self, since_ms: i64) -> bool {
-        let is_electable = |one: &&Follower| self.has_eligible || self.may_be_in_sync(one.id);
-        self.followers.iter().filter(is_electable).any(|one| one.fetched_ms < since_ms)
+        let is_electable =
+            |follower: &&FollowerState| self.has_elr || self.is_in_maximal_isr(follower.id);
+        self.followers.iter().filter(is_electable).any(|follower| follower.fetched_ms < since_ms)
     }
 
     /// Returns whether a broker is in the ISR according to the metadata.
@@ -32,19 +33,20 @@ impl LeaderState {
 
     /// Returns the lowest log start offset of the in-sync followers: -1 if one is unknown, `None` if there are none.
     pub fn low_watermark(&self) -> Option<i64> {
-        let in_sync = self.followers.iter().filter(|one| self.isr.contains(&one.id));
-        in_sync.map(|one| one.log_start).min()
+        let in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.id));
+        in_sync.map(|follower| follower.log_start).min()
     }
 
     /// Returns the in-sync followers that can serve `offset`. A lagging replica would delay the consumer, which would
     /// be redirected to it repeatedly.
     pub fn readable_from(&self, offset: i64) -> impl Iterator<Item = ReadableReplica> {
-        let has_it = move |one: &&Follower| (one.log_start..=one.end).contains(&offset);
-        let in_sync = self.followers.iter().filter(|one| self.isr.contains(&one.id));
-        in_sync.filter(has_it).map(|one| ReadableReplica {
-            broker_id: one.id,
-            end: one.end,
-            caught_up_ms: one.caught_up_ms,
+        let has_offset =
+            move |follower: &&FollowerState| (follower.log_start..=follower.end).contains(&offset);
+        let in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.id));
+        in_sync.filter(has_offset).map(|follower| ReadableReplica {
+            broker_id: follower.id,
+            end: follower.end,
+            caught_up_ms: follower.caught_up_ms,
         })
     }
 }

@@ -4,21 +4,21 @@
 use std::sync::Arc;
 
 use controller::image::topics::PartitionRegistration;
-use storage::{Committed, Log};
+use storage::{CommitLimit, Log};
 
 use super::Partition;
 use crate::replication::leader::{
-    self, Answer, FetchRefused, FollowerFetch, IsrChanged, LeaderLog, LeaderState, ReadableReplica,
-    Registered,
+    self, FollowerFetch, FollowerFetchError, IsrChanged, LeaderOffsets, LeaderState,
+    ProposalResult, ReadableReplica, RegisteredState,
 };
 
 impl Partition {
     /// Initializes the leader state, for a partition with or without followers.
-    pub(super) fn watch_followers(&self, log: &Arc<Log>, registration: &PartitionRegistration) {
+    pub(super) fn init_leader_state(&self, log: &Arc<Log>, registration: &PartitionRegistration) {
         let mut followers = self.followers.lock();
         if registration.replicas.len() <= 1 {
             *followers = None;
-            log.set_committed(Committed::Alone);
+            log.set_committed(CommitLimit::SoleReplica);
             if log.durable_end() < log.log_end_offset() {
                 // A reassignment may have removed the second copy of the newest records.
                 log.sync_queue().push(log);
@@ -35,7 +35,7 @@ impl Partition {
     }
 
     /// Applies a replica or ISR change within the same leader epoch.
-    pub(super) fn follow_registration(
+    pub(super) fn update_leader_state(
         &self,
         registration: &PartitionRegistration,
     ) -> Option<IsrChanged> {
@@ -44,7 +44,7 @@ impl Partition {
         match &mut *followers {
             Some(state) if registration.replicas.len() > 1 => {
                 let now_ms = self.shared.clock.monotonic_ms();
-                let changed = state.registered(registered(registration), now_ms)?;
+                let changed = state.apply_metadata(registered(registration), now_ms)?;
                 self.shared.isr_counters.count(changed.before.len(), changed.now.len());
                 self.waiters.wake_all();
                 Some(changed)
@@ -52,7 +52,7 @@ impl Partition {
             None if registration.replicas.len() <= 1 => None,
             _ => {
                 drop(followers);
-                self.watch_followers(log, registration);
+                self.init_leader_state(log, registration);
                 None
             }
         }
@@ -66,10 +66,10 @@ impl Partition {
         self: &Arc<Self>,
         log: &Log,
         fetch: FollowerFetch,
-    ) -> Result<(), FetchRefused> {
+    ) -> Result<(), FollowerFetchError> {
         let now_ms = self.shared.clock.monotonic_ms();
         let has_deleted = match &mut *self.followers.lock() {
-            None => return Err(FetchRefused::NotAReplica),
+            None => return Err(FollowerFetchError::NotAReplica),
             Some(state) => {
                 let before = state.low_watermark();
                 state.fetched(fetch, log.log_end_offset(), now_ms)?;
@@ -79,7 +79,7 @@ impl Partition {
         if has_deleted {
             self.waiters.wake_all();
         }
-        self.look_at_followers();
+        self.update_hwm_and_isr();
         Ok(())
     }
 
@@ -97,7 +97,7 @@ impl Partition {
 
     /// Advances the high watermark and proposes an ISR change if one is due. Call it after any change, and
     /// periodically.
-    pub fn look_at_followers(self: &Arc<Self>) {
+    pub fn update_hwm_and_isr(self: &Arc<Self>) {
         // Until this process has registered, the metadata may name it as the leader that its predecessor was. An
         // ISR change of that predecessor may still be in flight, so the known ISR must not commit anything.
         if self.shared.epoch.get() < 0 {
@@ -111,15 +111,15 @@ impl Partition {
         let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
         let min_isr = min_isr.min(self.replication().replicas);
         log.set_committed(match state.committed(offsets(log), min_isr, now_ms) {
-            leader::Committed::Alone { limit: i64::MAX } => Committed::Alone,
-            leader::Committed::Alone { limit } => Committed::AloneUpTo(limit),
-            leader::Committed::UpTo(offset) => Committed::UpTo(offset),
+            leader::CommitLimit::Alone { limit: i64::MAX } => CommitLimit::SoleReplica,
+            leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),
+            leader::CommitLimit::UpTo(offset) => CommitLimit::UpTo(offset),
         });
         if let Some(target) = state.flush_target(offsets(log), min_isr) {
             let partition = Arc::downgrade(self);
             log.request_sync(move || {
                 if let Some(partition) = partition.upgrade() {
-                    partition.look_at_followers();
+                    partition.update_hwm_and_isr();
                 }
             });
             if log.durable_end() >= target {
@@ -154,17 +154,17 @@ impl Partition {
     }
 
     /// Handles the controller's response to an ISR proposal.
-    pub fn isr_answered(self: &Arc<Self>, partition_epoch: i32, answer: Answer) {
+    pub fn on_proposal_result(self: &Arc<Self>, partition_epoch: i32, result: ProposalResult) {
         let now_ms = self.shared.clock.monotonic_ms();
         if let Some(state) = &mut *self.followers.lock() {
-            state.answered(partition_epoch, answer, now_ms);
+            state.on_proposal_result(partition_epoch, result, now_ms);
         }
-        self.look_at_followers();
+        self.update_hwm_and_isr();
     }
 }
 
-fn registered(registration: &PartitionRegistration) -> Registered<'_> {
-    Registered {
+fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
+    RegisteredState {
         leader_epoch: registration.leader_epoch,
         partition_epoch: registration.partition_epoch,
         replicas: &registration.replicas,
@@ -173,10 +173,10 @@ fn registered(registration: &PartitionRegistration) -> Registered<'_> {
     }
 }
 
-fn offsets(log: &Log) -> LeaderLog {
+fn offsets(log: &Log) -> LeaderOffsets {
     // The two reads are not atomic, so make sure that the end offset is not below the high watermark.
     let high_watermark = log.high_watermark();
-    LeaderLog { end: log.log_end_offset().max(high_watermark), high_watermark }
+    LeaderOffsets { end: log.log_end_offset().max(high_watermark), high_watermark }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Leadership, NotUsable, Partition};
+use super::{Leadership, Partition, PartitionError};
 
 impl Partition {
     /// Returns whether this replica rejects clients because another broker may have become the leader.
@@ -15,9 +15,9 @@ impl Partition {
     }
 
     /// Returns an error without a leader hint if this replica is suspended.
-    pub(super) fn check_not_suspended(&self) -> Result<(), NotUsable> {
+    pub(super) fn check_not_suspended(&self) -> Result<(), PartitionError> {
         if self.is_suspended() {
-            return Err(NotUsable::NotLeader(Leadership { leader: -1, epoch: -1 }));
+            return Err(PartitionError::NotLeader(Leadership { leader: -1, epoch: -1 }));
         }
         Ok(())
     }
@@ -43,7 +43,7 @@ impl Partition {
         }
         self.is_suspended.store(suspended, Ordering::Release);
         drop(followers);
-        self.look_at_followers();
+        self.update_hwm_and_isr();
         self.waiters.wake_all();
     }
 }

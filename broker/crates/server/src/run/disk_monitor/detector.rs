@@ -18,7 +18,7 @@ const PROBE_SAMPLES: u32 = 12;
 
 /// The monitor's observations at one sample.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sample {
+pub(super) struct DiskSample {
     /// A call that was in flight at the previous sample still is.
     pub(super) is_stalled: bool,
     pub(super) is_probing: bool,
@@ -27,7 +27,7 @@ pub(super) struct Sample {
 
 /// The monitor's next action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum MonitorAction {
     Probe,
     MarkHung,
     Resume,
@@ -35,31 +35,31 @@ pub(super) enum Action {
 
 /// The detector of one log directory.
 #[derive(Debug, Default)]
-pub(super) struct Detector {
+pub(super) struct HangDetector {
     stalled_samples: u32,
     /// The age of the latest probe, until its completion has been observed.
     probe_samples: Option<u32>,
 }
 
-impl Detector {
-    pub(super) fn observe(&mut self, sample: Sample) -> Option<Action> {
-        let Sample { is_stalled, is_probing, is_hung } = sample;
+impl HangDetector {
+    pub(super) fn observe(&mut self, sample: DiskSample) -> Option<MonitorAction> {
+        let DiskSample { is_stalled, is_probing, is_hung } = sample;
         self.stalled_samples = if is_stalled { self.stalled_samples.saturating_add(1) } else { 0 };
         if is_probing {
             let age = self.probe_samples.unwrap_or(0).saturating_add(1);
             self.probe_samples = Some(age);
             let has_failed = age >= PROBE_SAMPLES && self.stalled_samples >= PROBE_SAMPLES;
-            return (has_failed && !is_hung).then_some(Action::MarkHung);
+            return (has_failed && !is_hung).then_some(MonitorAction::MarkHung);
         }
         // Resuming takes a faster probe than staying in service, so that a borderline disk does not flap.
         let was_fast = self.probe_samples.take().is_some_and(|age| age < SUSPECT_SAMPLES);
         let is_suspect = self.stalled_samples >= SUSPECT_SAMPLES;
         if is_hung && was_fast && !is_suspect {
-            return Some(Action::Resume);
+            return Some(MonitorAction::Resume);
         }
         (is_hung || is_suspect).then(|| {
             self.probe_samples = Some(0);
-            Action::Probe
+            MonitorAction::Probe
         })
     }
 }
@@ -72,16 +72,16 @@ mod tests {
     fn transitions(
         is_stalled: impl Fn(u32) -> bool,
         probe_samples: impl Fn(u32) -> u32,
-    ) -> Vec<(u32, Action)> {
-        let (mut detector, mut found) = (Detector::default(), Vec::new());
+    ) -> Vec<(u32, MonitorAction)> {
+        let (mut detector, mut found) = (HangDetector::default(), Vec::new());
         let (mut probe_ends, mut is_hung) = (0, false);
         for now in 1..=100 {
             let sample =
-                Sample { is_stalled: is_stalled(now), is_probing: now < probe_ends, is_hung };
+                DiskSample { is_stalled: is_stalled(now), is_probing: now < probe_ends, is_hung };
             match detector.observe(sample) {
-                Some(Action::Probe) => probe_ends = now + probe_samples(now),
+                Some(MonitorAction::Probe) => probe_ends = now + probe_samples(now),
                 Some(action) => {
-                    is_hung = action == Action::MarkHung;
+                    is_hung = action == MonitorAction::MarkHung;
                     found.push((now, action));
                 }
                 None => {}
@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn a_frozen_disk_is_hung_after_four_seconds_and_resumes_after_a_fast_probe() {
         let found = transitions(|now| now < 50, |now| 50_u32.saturating_sub(now));
-        assert_eq!(found, [(16, Action::MarkHung), (51, Action::Resume)]);
+        assert_eq!(found, [(16, MonitorAction::MarkHung), (51, MonitorAction::Resume)]);
     }
 
     #[test]
@@ -116,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_directory_stays_hung_while_a_call_is_stuck_or_probes_are_slow() {
-        let hung = [(16, Action::MarkHung)];
+        let hung = [(16, MonitorAction::MarkHung)];
         assert_eq!(transitions(|_| true, |now| 50_u32.saturating_sub(now)), hung);
         assert_eq!(transitions(|now| now < 50, |now| 50_u32.saturating_sub(now).max(8)), hung);
     }

@@ -18,14 +18,14 @@ use crate::broker::Broker;
 use crate::metrics::{kafka, shares};
 
 /// A group's offsets in one topic.
-struct Progress {
+struct TopicProgress {
     group: String,
     topic: String,
-    partitions: Vec<Reached>,
+    partitions: Vec<PartitionProgress>,
 }
 
 /// A group's offset in one partition.
-struct Reached {
+struct PartitionProgress {
     partition: i32,
     committed_offset: i64,
     /// The number of records after that offset that a share group has completed.
@@ -33,17 +33,17 @@ struct Reached {
 }
 
 pub(super) fn collect(broker: &Broker, out: &mut Exposition) {
-    let mut sums = GroupGauges::default();
-    let mut progress = of_share_groups(broker);
+    let mut totals = GroupGauges::default();
+    let mut progress = share_group_progress(broker);
     broker.groups().visit(|group| {
-        sums.add(group.protocol(), group.state(), group.offset_count());
+        totals.add(group.protocol(), group.state(), group.offset_count());
         kafka::group_members(out, group.id(), group.member_count());
         progress.extend(group.committed().map(|(topic, offsets)| {
-            Progress {
+            TopicProgress {
                 group: group.id().to_owned(),
                 topic: topic.to_owned(),
                 partitions: offsets
-                    .map(|(partition, committed_offset)| Reached {
+                    .map(|(partition, committed_offset)| PartitionProgress {
                         partition,
                         committed_offset,
                         done: 0,
@@ -53,17 +53,17 @@ pub(super) fn collect(broker: &Broker, out: &mut Exposition) {
         }));
     });
     // Computing the lag reads the logs, so it is done outside the coordinator to avoid blocking groups.
-    for one in &progress {
-        lag(broker, one, out);
+    for entry in &progress {
+        lag(broker, entry, out);
     }
-    sums.collect(&PROTOCOLS, out);
+    totals.collect(&PROTOCOLS, out);
     broker.groups().config().metrics.collect(Instant::now(), out);
     let (active, loading) = broker.groups().partitions();
     let name = "kafka_server_group_coordinator_metrics_num_partitions";
-    metrics::coordinated(out, name, active, loading);
+    metrics::coordinator_partitions(out, name, active, loading);
     let (active, loading) = broker.shares().coordinator().partitions();
     let name = "kafka_server_share_coordinator_metrics_num_partitions";
-    metrics::coordinated(out, name, active, loading);
+    metrics::coordinator_partitions(out, name, active, loading);
     shares::sessions(out, broker.shares().sessions().len());
     state_budget(&broker.groups().config().budget, broker.log_manager().producer_count(), out);
 }
@@ -80,33 +80,40 @@ fn state_budget(budget: &StateBudget, producers: usize, out: &mut Exposition) {
     out.counter("barnabas_state_rejections_total", help, &[], budget.rejections());
 }
 
-fn of_share_groups(broker: &Broker) -> Vec<Progress> {
-    let mut reached: BTreeMap<(StrBytes, Uuid), Vec<Reached>> = BTreeMap::new();
+fn share_group_progress(broker: &Broker) -> Vec<TopicProgress> {
+    let mut by_topic: BTreeMap<(StrBytes, Uuid), Vec<PartitionProgress>> = BTreeMap::new();
     broker.shares().coordinator().visit_machines(|machine| {
-        let begun = machine.summaries().filter(|(_, summary)| summary.start_offset != NO_OFFSET);
-        for (key, summary) in begun {
-            reached.entry((key.group.clone(), key.topic_id)).or_default().push(Reached {
-                partition: key.partition,
-                committed_offset: summary.start_offset,
-                done: i64::from(summary.complete_count.max(0)),
-            });
+        let initialized =
+            machine.summaries().filter(|(_, summary)| summary.start_offset != NO_OFFSET);
+        for (key, summary) in initialized {
+            by_topic.entry((key.group.clone(), key.topic_id)).or_default().push(
+                PartitionProgress {
+                    partition: key.partition,
+                    committed_offset: summary.start_offset,
+                    done: i64::from(summary.complete_count.max(0)),
+                },
+            );
         }
     });
     let image = broker.image();
-    let progress = reached.into_iter().filter_map(|((group, topic_id), partitions)| {
+    let progress = by_topic.into_iter().filter_map(|((group, topic_id), partitions)| {
         let topic = image.topics.by_id(&topic_id)?.name.to_string();
-        Some(Progress { group: group.to_string(), topic, partitions })
+        Some(TopicProgress { group: group.to_string(), topic, partitions })
     });
     progress.collect()
 }
 
-fn lag(broker: &Broker, Progress { group, topic, partitions }: &Progress, out: &mut Exposition) {
+fn lag(
+    broker: &Broker,
+    TopicProgress { group, topic, partitions }: &TopicProgress,
+    out: &mut Exposition,
+) {
     let mut lag_sum = 0_i64;
-    for Reached { partition, committed_offset, done } in partitions {
+    for PartitionProgress { partition, committed_offset, done } in partitions {
         let (partition, committed_offset) = (*partition, *committed_offset);
         let replica = broker.replicas().partition(topic, partition);
         let log = replica.as_ref().and_then(|replica| replica.log());
-        let lag = log.map(|log| (log.unread(committed_offset) - done).max(0));
+        let lag = log.map(|log| (log.consumer_lag(committed_offset) - done).max(0));
         let offset = kafka::GroupOffset { group, topic, partition, committed_offset, lag };
         offset.collect(out);
         lag_sum = lag_sum.saturating_add(lag.unwrap_or(0));

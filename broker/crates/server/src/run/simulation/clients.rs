@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use broker_coordinator::transaction::api::Begun;
-use broker_coordinator::transaction::event::{End, Init};
-use broker_coordinator::transaction::state::{Decision, Producer};
+use broker_coordinator::transaction::api::ProducerOutcome;
+use broker_coordinator::transaction::event::{EndTxn, InitProducer};
+use broker_coordinator::transaction::state::{Decision, ProducerIdAndEpoch};
 use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::BatchBuilder;
@@ -55,7 +55,7 @@ pub(super) fn start(world: &Rc<World>) -> Vec<JoinHandle<()>> {
 
 /// Returns once each data partition has acknowledged a new batch and a new transaction has been committed.
 pub(super) async fn write_once_more(world: &Rc<World>) {
-    for partition in DATA_PARTITIONS.into_iter().filter(|one| !world.needs_operator(*one)) {
+    for partition in DATA_PARTITIONS.into_iter().filter(|index| !world.needs_operator(*index)) {
         IdempotentProducer::new(world, partition).write(1).await;
     }
     let mut client = TransactionalProducer::new(world);
@@ -164,7 +164,7 @@ impl Client {
 /// The unacknowledged values of one producer for one partition.
 struct Queue {
     partition: usize,
-    producer: Producer,
+    producer: ProducerIdAndEpoch,
     is_transactional: bool,
     /// The sequence number of the first value.
     sequence: i32,
@@ -172,7 +172,7 @@ struct Queue {
 }
 
 impl Queue {
-    fn new(partition: usize, producer: Producer, is_transactional: bool) -> Self {
+    fn new(partition: usize, producer: ProducerIdAndEpoch, is_transactional: bool) -> Self {
         Self { partition, producer, is_transactional, sequence: 0, values: VecDeque::new() }
     }
 
@@ -195,7 +195,7 @@ struct IdempotentProducer {
 
 impl IdempotentProducer {
     fn new(world: &Rc<World>, partition: usize) -> Self {
-        let producer = Producer { id: world.next_id() as i64, epoch: 0 };
+        let producer = ProducerIdAndEpoch { id: world.next_id() as i64, epoch: 0 };
         Self { client: Client::new(world, true), queue: Queue::new(partition, producer, false) }
     }
 
@@ -225,7 +225,7 @@ struct TransactionalProducer {
     client: Client,
     version: TransactionVersion,
     /// `None` before the first InitProducerId and after a restart of the application.
-    producer: Option<Producer>,
+    producer: Option<ProducerIdAndEpoch>,
     queues: Vec<Queue>,
 }
 
@@ -258,7 +258,7 @@ impl TransactionalProducer {
         }
     }
 
-    fn continue_as(&mut self, producer: Producer) {
+    fn continue_as(&mut self, producer: ProducerIdAndEpoch) {
         self.producer = Some(producer);
         self.queues = DATA_PARTITIONS.map(|partition| Queue::new(partition, producer, true)).into();
     }
@@ -266,7 +266,7 @@ impl TransactionalProducer {
     async fn init(&mut self) -> Result<(), ErrorCode> {
         let previous = self.producer;
         let handle = move |world: Rc<World>, coordinator: Rc<Process>| async move {
-            let init = Init {
+            let init = InitProducer {
                 transactional_id: TRANSACTIONAL_ID.into(),
                 timeout_ms: TRANSACTION_TIMEOUT_MS,
                 producer: previous,
@@ -310,7 +310,11 @@ impl TransactionalProducer {
         Ok(())
     }
 
-    async fn write(&mut self, producer: Producer, partition: usize) -> Result<(), ErrorCode> {
+    async fn write(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        partition: usize,
+    ) -> Result<(), ErrorCode> {
         if !self.version.has_epoch_per_transaction() {
             let handle = move |_, coordinator: Rc<Process>| async move {
                 match coordinator.transactions.add(add_request(producer, &[partition])).await {
@@ -329,7 +333,11 @@ impl TransactionalProducer {
         Err(ErrorCode::RequestTimedOut)
     }
 
-    async fn end(&mut self, producer: Producer, decision: Decision) -> Result<Producer, ErrorCode> {
+    async fn end(
+        &mut self,
+        producer: ProducerIdAndEpoch,
+        decision: Decision,
+    ) -> Result<ProducerIdAndEpoch, ErrorCode> {
         let version = self.version;
         let handle = move |world: Rc<World>, coordinator: Rc<Process>| async move {
             let (transactional_id, new_producer_id) =
@@ -339,10 +347,11 @@ impl TransactionalProducer {
                 let ids = vec![TRANSACTIONAL_ID.into()];
                 let known = coordinator.transactions.describe(ids).await.remove(0);
                 if known.error_code == 0 {
-                    producer = Producer { id: known.producer_id, epoch: known.producer_epoch };
+                    producer =
+                        ProducerIdAndEpoch { id: known.producer_id, epoch: known.producer_epoch };
                 }
             }
-            let end = End { transactional_id, producer, decision, version, new_producer_id };
+            let end = EndTxn { transactional_id, producer, decision, version, new_producer_id };
             coordinator.transactions.end(end).await.map(producer_of)
         };
         let result = self.client.call_coordinator(handle).await;
@@ -351,7 +360,9 @@ impl TransactionalProducer {
     }
 }
 
-fn producer_of(begun: Begun) -> Producer {
-    let Begun::As(producer) = begun else { panic!("the request had a new producer ID") };
+fn producer_of(outcome: ProducerOutcome) -> ProducerIdAndEpoch {
+    let ProducerOutcome::Assigned(producer) = outcome else {
+        panic!("the request had a new producer ID")
+    };
     producer
 }

@@ -12,7 +12,7 @@ use super::network::{Block, CLIENTS, CONTROLLER};
 use super::world::World;
 
 const ROUNDS: usize = 7;
-const PAUSE_MAX_MS: usize = 2_500;
+const INTERVAL_MAX_MS: usize = 2_500;
 const DURATION_MAX_MS: usize = 5_000;
 
 impl World {
@@ -21,7 +21,7 @@ impl World {
         self.network.is_faulty.set(true);
         let mut data_losses_left = self.scenario.data_losses_max;
         for _ in 0..ROUNDS {
-            sleep(self.up_to(PAUSE_MAX_MS)).await;
+            sleep(self.up_to(INTERVAL_MAX_MS)).await;
             let node = self.below(self.scenario.nodes);
             if self.scenario.data_losses_max > 0 && self.one_in(3) {
                 self.back_up(self.below(self.scenario.nodes));
@@ -42,7 +42,7 @@ impl World {
                 _ => drop(self.submit(&Command::TendPartitions { prefer: true })),
             }
         }
-        sleep(self.up_to(PAUSE_MAX_MS)).await;
+        sleep(self.up_to(INTERVAL_MAX_MS)).await;
         tracing::info!("FAULT: no more faults from here on");
         self.network.is_faulty.set(false);
         self.network.unblock(|_| true);

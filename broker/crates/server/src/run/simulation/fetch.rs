@@ -18,9 +18,9 @@ use super::network::Route;
 use super::process::Process;
 use super::world::World;
 use crate::error_mapping::ToErrorCode;
-use crate::handlers::fetch::read::parted;
+use crate::handlers::fetch::read::diverging_epoch;
 use crate::handlers::fetch::reader::Follower;
-use crate::replication::fetch_session::Wanted;
+use crate::replication::fetch_session::FetchPosition;
 use crate::replication::fetcher::follow::{Followup, position};
 use crate::replication::{Leadership, Partition};
 
@@ -33,7 +33,7 @@ struct Fetch {
     partition: usize,
     broker_id: i32,
     broker_epoch: i64,
-    wanted: Wanted,
+    wanted: FetchPosition,
 }
 
 impl World {
@@ -76,7 +76,7 @@ impl World {
         loop {
             let position = position(replica).expect("the log has failed");
             let ignores_epoch = self.has(Defect::IgnoresDivergence);
-            let wanted = Wanted {
+            let fetch_position = FetchPosition {
                 fetch_offset: position.offset,
                 // A small limit lets a fault happen while the follower has only part of a leader epoch.
                 max_bytes: if self.one_in(4) { 200 } else { 1 << 20 },
@@ -85,7 +85,7 @@ impl World {
                 log_start_offset: position.log_start_offset,
             };
             let (broker_id, broker_epoch) = (process.node as i32, process.epoch.get());
-            let fetch = Fetch { partition, broker_id, broker_epoch, wanted };
+            let fetch = Fetch { partition, broker_id, broker_epoch, wanted: fetch_position };
             let response = self.call(route, move |world, leader| world.serve_fetch(leader, fetch));
             let followup = response.await.map(|mut data| {
                 if self.has(Defect::FollowerCommitsAlone) {
@@ -102,7 +102,7 @@ impl World {
                 replica.log().unwrap().remove_expired_producers(i64::MAX, 0);
             }
             self.after_step(process);
-            if matches!(followup, None | Some(Followup::Pause(_))) {
+            if matches!(followup, None | Some(Followup::Backoff(_))) {
                 sleep(self.up_to(BACKOFF_MAX_MS)).await;
             }
         }
@@ -113,15 +113,16 @@ impl World {
         let Some((follower, replica)) = follower.zip(leader.partition(fetch.partition)) else {
             return failed(ErrorCode::NotLeaderOrFollower, -1);
         };
-        follower.note_partition(&replica, &fetch.wanted);
+        follower.record_partition_fetch(&replica, &fetch.wanted);
         self.after_step(&leader);
         let (waiter, deadline) = (Arc::new(Notify::new()), Instant::now() + FETCH_WAIT);
         replica.register(&waiter);
         loop {
             let data = read(&replica, &fetch.wanted);
             let has_records = data.records.as_ref().is_some_and(|records| !records.is_empty());
-            let is_news = has_records || data.error_code != 0 || data.diverging_epoch.epoch >= 0;
-            if is_news || timeout_at(deadline, waiter.notified()).await.is_err() {
+            let should_respond =
+                has_records || data.error_code != 0 || data.diverging_epoch.epoch >= 0;
+            if should_respond || timeout_at(deadline, waiter.notified()).await.is_err() {
                 return data;
             }
         }
@@ -141,21 +142,26 @@ fn failed(error: ErrorCode, log_start_offset: i64) -> PartitionData {
     PartitionData { error_code, high_watermark: -1, log_start_offset, ..PartitionData::default() }
 }
 
-fn read(replica: &Partition, wanted: &Wanted) -> PartitionData {
-    let log = match replica.log_for_follower(wanted.current_leader_epoch) {
+fn read(replica: &Partition, fetch_position: &FetchPosition) -> PartitionData {
+    let log = match replica.log_for_follower(fetch_position.current_leader_epoch) {
         Ok((log, _)) => log,
         Err(error) => return failed(error.error_code(), -1),
     };
     let (high_watermark, log_start_offset) = (log.high_watermark(), log.log_start_offset());
     let data = PartitionData { high_watermark, log_start_offset, ..PartitionData::default() };
-    match parted(log, wanted) {
+    match diverging_epoch(log, fetch_position) {
         Ok(None) => {}
         Ok(Some((epoch, end_offset))) => {
             return PartitionData { diverging_epoch: EpochEndOffset { epoch, end_offset }, ..data };
         }
         Err(error) => return failed(error, -1),
     }
-    match Partition::read_as_follower(log, wanted.fetch_offset, wanted.max_bytes as usize, true) {
+    match Partition::read_as_follower(
+        log,
+        fetch_position.fetch_offset,
+        fetch_position.max_bytes as usize,
+        true,
+    ) {
         Ok(read) => PartitionData { records: Some(read.slices.to_bytes().unwrap().into()), ..data },
         Err(error) => failed(error.error_code(), log_start_offset),
     }

@@ -97,7 +97,7 @@ impl History {
 
     pub(super) fn committed_transactions(&self) -> usize {
         let is_committed =
-            |one: &&Transaction| one.is_confirmed && one.requested == Some(Decision::Commit);
+            |entry: &&Transaction| entry.is_confirmed && entry.requested == Some(Decision::Commit);
         self.transactions.iter().filter(is_committed).count()
     }
 
@@ -105,7 +105,7 @@ impl History {
     fn check_transactions(&self, visible: &[Vec<u64>]) -> Result<(), String> {
         for transaction in &self.transactions {
             let position = |(partition, value): &(usize, u64)| {
-                Some((*partition, visible[*partition].iter().position(|one| one == value)?))
+                Some((*partition, visible[*partition].iter().position(|entry| entry == value)?))
             };
             let found: Vec<(usize, usize)> =
                 transaction.values.iter().filter_map(position).collect();
@@ -138,7 +138,7 @@ impl History {
 impl World {
     pub(super) fn check_history(&self) -> Result<(), String> {
         let mut visible = Vec::new();
-        for partition in DATA_PARTITIONS.into_iter().filter(|one| !self.needs_operator(*one)) {
+        for partition in DATA_PARTITIONS.into_iter().filter(|entry| !self.needs_operator(*entry)) {
             let values = self.check_partition(partition);
             visible.push(values.map_err(|violation| format!("{} {violation}", name(partition)))?);
         }
@@ -163,17 +163,17 @@ impl World {
         let ledger = self.ledgers[partition].borrow();
         // A coordinator that has lost its state may give out the same producer epoch twice.
         let may_reuse_epochs = self.ledgers[TRANSACTION_STATE].borrow().has_lost_data;
-        for one in
-            self.history.borrow().acknowledged.iter().filter(|one| one.partition == partition)
+        for entry in
+            self.history.borrow().acknowledged.iter().filter(|entry| entry.partition == partition)
         {
-            let is_it = |batch: &Batch| {
+            let is_match = |batch: &Batch| {
                 (batch.offset, batch.value, batch.producer_id)
-                    == (one.offset, Some(one.value), one.producer_id)
+                    == (entry.offset, Some(entry.value), entry.producer_id)
             };
-            let is_exempt =
-                ledger.may_lose(one.offset, one.value) || one.is_transactional && may_reuse_epochs;
-            if !batches.iter().any(is_it) && !is_exempt {
-                return Err(format!("has lost {one:?}"));
+            let is_exempt = ledger.may_lose(entry.offset, entry.value)
+                || entry.is_transactional && may_reuse_epochs;
+            if !batches.iter().any(is_match) && !is_exempt {
+                return Err(format!("has lost {entry:?}"));
             }
         }
         if !ledger.has_lost_data {

@@ -134,8 +134,8 @@ impl Ledger {
 
     /// Returns whether the guarantee permits the loss of `value` at `offset`.
     pub(super) fn may_lose(&self, offset: i64, value: u64) -> bool {
-        let is_it = |batch: &Batch| (batch.offset, batch.value) == (offset, Some(value));
-        self.losses.iter().any(|(batch, loss)| is_it(batch) && loss.is_exempt())
+        let is_match = |batch: &Batch| (batch.offset, batch.value) == (offset, Some(value));
+        self.losses.iter().any(|(batch, loss)| is_match(batch) && loss.is_exempt())
     }
 
     /// Removes the batches from `index` on. Fails if one of them is not exempt.
@@ -246,7 +246,7 @@ impl World {
                 );
             }
             for batch in lost {
-                let is_last_copy = !now.iter().any(|one| holds(one, batch));
+                let is_last_copy = !now.iter().any(|batches| holds(batches, batch));
                 let is_irrecoverable = how == Stop::Restore || how == Stop::Wipe && is_last_copy;
                 let losses = &mut self.ledgers[partition].borrow_mut().losses;
                 let loss = losses.entry(*batch).or_default();

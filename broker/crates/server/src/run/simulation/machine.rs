@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_config::{BrokerConfig, LiveConfig, Sources};
 use parking_lot::Mutex;
-use storage::fs::{Fs, MemFs, OpenMode, PowerCut};
+use storage::fs::{Fs, MemFs, OpenMode, PowerFailure};
 use storage::log::producer_state::{ProducerStateManager, snapshot};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -97,7 +97,7 @@ fn shorten_snapshots(fs: &MemFs) {
             file.read_at(&mut bytes, 0).unwrap();
             let Ok(entries) = snapshot::decode(&bytes) else { continue };
             let last: BTreeMap<_, _> =
-                entries.into_iter().map(|one| (one.producer_id(), one)).collect();
+                entries.into_iter().map(|entry| (entry.producer_id(), entry)).collect();
             let state =
                 ProducerStateManager::from_entries(last.into_values().collect(), 0, i64::MAX);
             file.set_len(0).unwrap();
@@ -143,7 +143,7 @@ impl World {
         self.machines[node].borrow_mut().last_stop = stop;
         if how.loses_data() {
             let before = self.contents(node);
-            self.damage_disk(node, how);
+            self.corrupt_disk(node, how);
             // The logs are recovered now, so that the ledger records the loss while the node is down.
             self.boot(node, downtime);
             return self.note_loss(node, how, &before);
@@ -174,7 +174,7 @@ impl World {
         (machine.process, machine.last_contents) = (None, contents);
     }
 
-    fn damage_disk(&self, node: usize, how: Stop) {
+    fn corrupt_disk(&self, node: usize, how: Stop) {
         let mut machine = self.machines[node].borrow_mut();
         if !self.has(Defect::TrustsPowerCut) {
             machine.trusted_epoch = None;
@@ -186,7 +186,7 @@ impl World {
             }
             // `PowerCut::InOrder` depends on the order in which a hash map lists the logs.
             _ if self.one_in(3) => {
-                machine.disk.cut_power(PowerCut::AnyOrder, self.below(usize::MAX) as u64);
+                machine.disk.cut_power(PowerFailure::AnyOrder, self.below(usize::MAX) as u64);
             }
             _ => machine.disk.crash(),
         }

@@ -15,13 +15,13 @@ use controller::command::{
     AlterConfigs, ConfigChange, ConfigOperation, ConfigOperations, CreateTopics, LogEnd, LogState,
     NewTopic, ReportLogs,
 };
-use controller::forward::Answer;
+use controller::forward::ForwardResponse;
 use controller::image::configs::ConfigResource;
 use controller::image::topics::NO_LEADER;
-use controller::sessions::Sessions;
+use controller::sessions::BrokerSessions;
 use controller::{
-    BoxFuture, Command, Context, ForwardError, LogPosition, LogReports, MetadataImage, Outcome,
-    Peers, apply, decide,
+    BoxFuture, Command, CommandOutcome, DecisionContext, ForwardError, LogPosition, LogReports,
+    MetadataImage, Peers, apply, decide,
 };
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -45,7 +45,7 @@ pub(super) struct Controller {
     /// The image after each entry, by its index.
     log: RefCell<Vec<Arc<MetadataImage>>>,
     appended: Notify,
-    sessions: RefCell<Sessions>,
+    sessions: RefCell<BrokerSessions>,
     log_reports: RefCell<LogReports>,
 }
 
@@ -68,7 +68,7 @@ impl Peers for Forwarder {
     fn forward(&self, _node_id: i32, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
         let (sender, response) = oneshot::channel();
         let _process_gone = self.0.try_send((command, sender));
-        Box::pin(async { response.await.map_err(|_| ForwardError::NoAnswer) })
+        Box::pin(async { response.await.map_err(|_| ForwardError::NoResponse) })
     }
 }
 
@@ -78,7 +78,7 @@ impl Controller {
             rules: config(CONTROLLER, min_isr),
             log: RefCell::new(vec![Arc::default()]),
             appended: Notify::new(),
-            sessions: RefCell::new(Sessions::new(SESSION_TIMEOUT_MS)),
+            sessions: RefCell::new(BrokerSessions::new(SESSION_TIMEOUT_MS)),
             log_reports: RefCell::default(),
         }
     }
@@ -97,24 +97,24 @@ impl Controller {
 
     /// Another controller takes over. It has the log, and nothing that was in memory.
     pub(super) fn fail_over(&self) {
-        self.sessions.replace(Sessions::new(SESSION_TIMEOUT_MS));
+        self.sessions.replace(BrokerSessions::new(SESSION_TIMEOUT_MS));
         self.log_reports.take();
     }
 }
 
 impl World {
     /// Decides a command and commits its records.
-    pub(super) fn submit(&self, command: &Command) -> Outcome {
+    pub(super) fn submit(&self, command: &Command) -> CommandOutcome {
         let (controller, image) = (&self.controller, self.controller.image());
         if let Command::ReportLogs(request) = command {
             controller.log_reports.borrow_mut().record(&image, &self.falsified(request));
         }
-        let context = Context {
+        let context = DecisionContext {
             rules: &*controller.rules,
             now_ms: self.wall_ms(),
             seed: u128::from(self.next_id()),
             node_id: CONTROLLER as i32,
-            purse: Default::default(),
+            budget: Default::default(),
             log_reports: &controller.log_reports.borrow(),
         };
         let decision = decide(&image, command, &context);
@@ -170,10 +170,10 @@ impl World {
     }
 
     /// Handles a command of a broker. Returns `None` for a heartbeat that predates the broker's fencing.
-    fn receive(&self, command: &Command) -> Option<Outcome> {
+    fn receive(&self, command: &Command) -> Option<CommandOutcome> {
         if let Command::BrokerHeartbeat { broker_id, broker_epoch, applied, .. } = *command {
             let mut sessions = self.controller.sessions.borrow_mut();
-            if !sessions.is_proof(broker_id, applied) {
+            if !sessions.proves_liveness(broker_id, applied) {
                 return None;
             }
             sessions.touch(broker_id, broker_epoch, applied, self.now_ms());
@@ -223,7 +223,7 @@ impl World {
         let topics = vec![topic(DATA_TOPIC), topic(TRANSACTION_STATE_TOPIC)];
         let create = Command::CreateTopics(CreateTopics { topics, ..CreateTopics::default() });
         let outcome = self.submit(&create);
-        let Outcome::CreateTopics(results) = &outcome else { panic!("{outcome:?}") };
+        let CommandOutcome::CreateTopics(results) = &outcome else { panic!("{outcome:?}") };
         assert!(results.iter().all(|topic| topic.result.is_ok()), "{outcome:?}");
     }
 
@@ -258,15 +258,15 @@ impl World {
         let deliver = move |world: Rc<World>, caller| {
             let Some(outcome) = world.receive(&command) else { return };
             let applied = world.controller.last_index() as u64;
-            let answer = Answer { applied, result: Ok(outcome) };
-            spawn_local(async move { world.respond(route, caller, answer).await });
+            let response = ForwardResponse { applied, result: Ok(outcome) };
+            spawn_local(async move { world.respond(route, caller, response).await });
         };
-        let Some(answer) = self.send::<Answer>(route, deliver).await else { return };
+        let Some(response) = self.send::<ForwardResponse>(route, deliver).await else { return };
         // The handle would wait for this too, but on a watch channel, which wakes its tasks in a random order.
-        while process.image().last_applied.index < answer.applied {
+        while process.image().last_applied.index < response.applied {
             process.metadata_changed.notified().await;
         }
-        let _submitter_gone = submitter.send(serde_json::to_vec(&answer).unwrap().into());
+        let _submitter_gone = submitter.send(serde_json::to_vec(&response).unwrap().into());
     }
 
     /// Applies the committed log on one broker, with that broker's own delay.

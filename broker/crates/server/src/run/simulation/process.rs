@@ -19,7 +19,7 @@ use controller::manual::ManualPublisher;
 use controller::{ControllerHandle, MetadataDelta, MetadataImage};
 use protocol_codec::Uuid;
 use storage::{
-    LockedDirs, Log, LogConfig, LogManager, LogManagerConfig, MetadataHome, RecoveryReport,
+    LockedDirs, Log, LogConfig, LogManager, LogManagerConfig, MetadataLocation, RecoveryReport,
 };
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, spawn_local};
@@ -36,7 +36,7 @@ use super::world::{DATA_TOPIC, PARTITIONS, World, registration};
 use crate::connectivity::Connectivity;
 use crate::replication::coordinator_log::ReplicaLog;
 use crate::replication::{Partition, ReplicaManager};
-use crate::run::lifecycle::{Lifecycle, Membership};
+use crate::run::lifecycle::{BrokerLifecycle, Heartbeater};
 use crate::run::settings;
 use crate::run::startup::background;
 
@@ -79,9 +79,9 @@ fn open_logs(
 ) -> (LogManager, RecoveryReport, Option<i64>) {
     let mut machine = world.machines[node].borrow_mut();
     let (fs, config) = (machine.disk.clone(), config.load());
-    let locked = LockedDirs::lock(&settings::data_dirs(&config), MetadataHome::Elsewhere, &fs);
+    let locked = LockedDirs::lock(&settings::data_dirs(&config), MetadataLocation::Remote, &fs);
     let dirs = locked.unwrap().format(Some("cluster".to_owned()), &fs).unwrap();
-    let previous_epoch = dirs.stopped_broker_epoch().or(machine.trusted_epoch.take());
+    let previous_epoch = dirs.clean_shutdown_broker_epoch().or(machine.trusted_epoch.take());
     let settings = LogManagerConfig {
         recovery_threads_per_data_dir: 1,
         sync_threads_per_data_dir: 0,
@@ -193,7 +193,7 @@ impl Process {
         }
     }
 
-    fn membership(&self) -> Membership {
+    fn heartbeater(&self) -> Heartbeater {
         let registration = RegisterBroker {
             broker_id: self.node as i32,
             incarnation_id: incarnation_id(self.incarnation),
@@ -201,7 +201,7 @@ impl Process {
             previous_broker_epoch: self.previous_epoch,
             ..RegisterBroker::default()
         };
-        Membership {
+        Heartbeater {
             controller: self.controller.clone(),
             registration,
             epoch: self.epoch.clone(),
@@ -229,7 +229,7 @@ fn transaction_coordinator(
         settings.epoch_last = 2;
     }
     let log = ReplicaLog::new(TRANSACTION_STATE_TOPIC, replicas.clone(), config.clone(), clock);
-    let log: Arc<dyn CoordinatorLog> = if world.has(Defect::AnswersUnwritten) {
+    let log: Arc<dyn CoordinatorLog> = if world.has(Defect::RespondsBeforeCommit) {
         Arc::new(UnreplicatedLog(log))
     } else {
         Arc::new(log)
@@ -256,19 +256,21 @@ impl World {
         process.spawn(self.clone().sync_logs(process.clone()));
         process.spawn(self.clone().tick(process.clone()));
 
-        let membership = process.membership();
-        membership.register_first(None).await.unwrap();
+        let heartbeater = process.heartbeater();
+        heartbeater.register_first(None).await.unwrap();
         let own = process.clone();
         process.spawn(async move {
             let (reporter, node) = (own.replicas.log_reporter(), own.node as i32);
             reporter.run(&own.replicas, &own.controller, node, own.epoch.clone()).await;
         });
-        let mut lifecycle = Lifecycle::begin(membership).await.unwrap();
+        let mut lifecycle = BrokerLifecycle::start(heartbeater).await.unwrap();
         self.serve(&process);
 
         process.stop_wanted.notified().await;
         let redirect_time = if self.one_in(3) { self.up_to(1_500) } else { Duration::ZERO };
-        lifecycle.end(&process.replicas, redirect_time, std::future::pending()).await;
+        lifecycle
+            .controlled_shutdown(&process.replicas, redirect_time, std::future::pending())
+            .await;
         self.stop_now(process.node, Stop::Clean, process.downtime.get());
     }
 
@@ -314,14 +316,14 @@ impl World {
         for topic in delta.configs_changed.keys() {
             process.replicas.update_config(&topic.name, &log_config(&image, &topic.name));
         }
-        if self.has(Defect::ForgetsTheEligible) {
+        if self.has(Defect::IgnoresElr) {
             process.apply_without_elr(&image);
         }
         process.replicas.apply(&delta, &image, &log_config, self.wall_ms());
         process
             .partitions
             .replace(PARTITIONS.map(|(topic, number)| process.replicas.partition(topic, number)));
-        process.transactions.follow_leaders(&delta, &image, process.node as i32);
+        process.transactions.on_metadata_update(&delta, &image, process.node as i32);
         process.publisher.publish(image);
         process.metadata_changed.notify_waiters();
         self.after_step(process);
@@ -361,8 +363,8 @@ impl World {
             if self.one_in(30) {
                 process.logs.checkpoint_logs();
             }
-            for partition in (0..PARTITIONS.len()).filter_map(|one| process.partition(one)) {
-                partition.look_at_followers();
+            for partition in (0..PARTITIONS.len()).filter_map(|index| process.partition(index)) {
+                partition.update_hwm_and_isr();
             }
             self.after_step(&process);
         }

@@ -270,13 +270,13 @@ impl World {
     /// Waits until `problem` returns `None`. The error names the last problem.
     async fn wait_until(
         &self,
-        what: &str,
+        failure: &str,
         problem: impl Fn() -> Option<String>,
     ) -> Result<(), String> {
         let deadline = Instant::now() + RECOVERY_MAX;
         while let Some(problem) = problem() {
             if Instant::now() >= deadline {
-                return Err(format!("{what}: {problem}"));
+                return Err(format!("{failure}: {problem}"));
             }
             sleep(Duration::from_millis(250)).await;
         }
@@ -289,9 +289,10 @@ impl World {
         if let Some(node) = nodes.find(|node| self.serving(*node).is_none()) {
             return Some(format!("node {node} is not serving"));
         }
-        let mut partitions = (0..PARTITIONS.len()).filter(|one| !self.needs_operator(*one));
-        partitions
-            .find_map(|one| Some(format!("{} {}", name(one), self.unrecovered_partition(one)?)))
+        let mut partitions = (0..PARTITIONS.len()).filter(|index| !self.needs_operator(*index));
+        partitions.find_map(|index| {
+            Some(format!("{} {}", name(index), self.unrecovered_partition(index)?))
+        })
     }
 
     fn unrecovered_partition(&self, partition: usize) -> Option<String> {
@@ -329,6 +330,6 @@ impl World {
 
     /// Returns whether the guarantees of transactions apply. They need every record, marker and decision.
     pub(super) fn transactions_are_intact(&self) -> bool {
-        !self.has_lost_data() && !DATA_PARTITIONS.iter().any(|one| self.needs_operator(*one))
+        !self.has_lost_data() && !DATA_PARTITIONS.iter().any(|index| self.needs_operator(*index))
     }
 }

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use broker_coordinator::runtime::Ordered;
-use broker_coordinator::transaction::event::{Add, Event, Markers};
-use broker_coordinator::transaction::state::{Decision, Partitions, Producer};
+use broker_coordinator::runtime::ShardTask;
+use broker_coordinator::transaction::event::{AddPartitions, Event, MarkerTask};
+use broker_coordinator::transaction::state::{Decision, Partitions, ProducerIdAndEpoch};
 use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::records::control::EndTransactionMarker;
 use storage::{
-    AppendError, Committed, EndTransaction, MarkerAttempt, MarkerFence, RequiredAcks, Verification,
+    AppendError, CommitLimit, EndTransaction, MarkerAttempt, MarkerFence, RequiredAcks,
+    Verification,
 };
 use tokio::time::sleep;
 
@@ -22,18 +23,18 @@ use super::network::Route;
 use super::process::Process;
 use super::world::{DATA_TOPIC, PARTITIONS, TRANSACTION_STATE, World, name, registration};
 use crate::error_mapping::ToErrorCode;
-use crate::replication::produce_wait::ProduceWait;
+use crate::replication::produce_wait::DelayedProduce;
 use crate::transaction::markers::{log_for_marker, marker_target, needs_no_marker};
-use crate::transaction::verification::ASKED_MAX;
+use crate::transaction::verification::VERIFICATIONS_MAX;
 
 const REPLICATION_TIMEOUT: Duration = Duration::from_millis(1_200);
 const REQUEST_TIMEOUT_MS: u64 = 1_500;
 
 /// Returns the request that adds data partitions to the producer's transaction, or verifies them.
-pub(super) fn add_request(producer: Producer, partitions: &[usize]) -> Add {
-    let numbers: BTreeSet<i32> = partitions.iter().map(|one| PARTITIONS[*one].1).collect();
+pub(super) fn add_request(producer: ProducerIdAndEpoch, partitions: &[usize]) -> AddPartitions {
+    let numbers: BTreeSet<i32> = partitions.iter().map(|index| PARTITIONS[*index].1).collect();
     let partitions = Partitions::from([(DATA_TOPIC.into(), numbers)]);
-    Add { transactional_id: TRANSACTIONAL_ID.into(), producer, partitions }
+    AddPartitions { transactional_id: TRANSACTIONAL_ID.into(), producer, partitions }
 }
 
 /// Returns the route from `process` to the leader that its own metadata names.
@@ -50,17 +51,17 @@ impl World {
         partition: usize,
         batches: Vec<Bytes>,
     ) -> Vec<Result<i64, ErrorCode>> {
-        let (mut results, mut wait) = (Vec::new(), ProduceWait::default());
+        let (mut results, mut wait) = (Vec::new(), DelayedProduce::default());
         for (number, batch) in batches.iter().enumerate() {
             let batch = ValidatedBatch::internal(batch).unwrap();
             results.push(self.append(&process, partition, &batch, (&mut wait, number)).await);
         }
         self.after_step(&process);
         if !self.has(Defect::AcknowledgesEarly) {
-            for (number, error) in wait.failed(REPLICATION_TIMEOUT).await {
+            for (number, error) in wait.wait(REPLICATION_TIMEOUT).await {
                 let code = error.error_code();
                 if !(code == ErrorCode::NotLeaderOrFollower
-                    && self.has(Defect::AcknowledgesAfterDeposal))
+                    && self.has(Defect::AcknowledgesAfterLeaderChange))
                 {
                     results[number] = Err(code);
                 }
@@ -74,7 +75,7 @@ impl World {
         process: &Process,
         partition: usize,
         batch: &ValidatedBatch,
-        (wait, number): (&mut ProduceWait, usize),
+        (wait, number): (&mut DelayedProduce, usize),
     ) -> Result<i64, ErrorCode> {
         let replica = process.partition(partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
         let (log, leadership) = replica.leader_log(-1).map_err(|error| error.error_code())?;
@@ -83,20 +84,21 @@ impl World {
         }
         let (epoch, header) = (leadership.epoch, batch.header());
         let mut verification = Verification::Missing;
-        for _ in 0..ASKED_MAX {
+        for _ in 0..VERIFICATIONS_MAX {
             match replica.append(log, batch, verification, epoch, RequiredAcks::All, self.wall_ms())
             {
                 Ok(appended) => {
-                    let is_alone = self.has(Defect::AcknowledgesUnsynced) && !replica.has_heirs();
+                    let is_alone =
+                        self.has(Defect::AcknowledgesUnsynced) && !replica.has_other_in_sync();
                     if is_alone || self.has(Defect::LeaderCommitsAlone) {
-                        log.set_committed(Committed::UpTo(log.log_end_offset()));
+                        log.set_committed(CommitLimit::UpTo(log.log_end_offset()));
                     }
-                    wait.add_followed((&replica, log), appended.last_offset + 1, epoch, number);
+                    wait.add_replicated((&replica, log), appended.last_offset + 1, epoch, number);
                     return Ok(appended.base_offset);
                 }
                 Err(AppendError::Unverified(guard)) => {
                     let producer =
-                        Producer { id: header.producer_id, epoch: header.producer_epoch };
+                        ProducerIdAndEpoch { id: header.producer_id, epoch: header.producer_epoch };
                     let verified = self.verify(process, partition, producer).await;
                     if !self.has(Defect::SkipsVerification) {
                         verified?;
@@ -114,7 +116,7 @@ impl World {
         self: &Rc<Self>,
         process: &Process,
         partition: usize,
-        producer: Producer,
+        producer: ProducerIdAndEpoch,
     ) -> Result<(), ErrorCode> {
         let route = route_to_leader(process, TRANSACTION_STATE);
         let route = route.ok_or(ErrorCode::CoordinatorNotAvailable)?;
@@ -139,29 +141,29 @@ impl World {
     pub(super) async fn send_markers(self: Rc<Self>, process: Rc<Process>) {
         loop {
             // One at a time, as `markers::turns` ensures for each transactional ID.
-            for ordered in process.transactions.orders().await {
+            for ordered in process.transactions.next_tasks().await {
                 self.end_transaction(&process, ordered).await;
             }
         }
     }
 
-    async fn end_transaction(self: &Rc<Self>, process: &Process, ordered: Ordered<Markers>) {
-        let Ordered { partition: shard_partition, epoch, shard, order } = ordered;
-        let committed = order.decision == Decision::Commit;
+    async fn end_transaction(self: &Rc<Self>, process: &Process, ordered: ShardTask<MarkerTask>) {
+        let ShardTask { partition: shard_partition, epoch, shard, task: markers } = ordered;
+        let committed = markers.decision == Decision::Commit;
         let end = EndTransaction {
-            producer_id: order.producer.id,
-            producer_epoch: order.producer.epoch,
+            producer_id: markers.producer.id,
+            producer_epoch: markers.producer.epoch,
             marker: EndTransactionMarker { committed, coordinator_epoch: epoch },
-            version: order.version,
+            version: markers.version,
             fence: None,
         };
         let mut left: Vec<usize> =
-            order.partitions.values().flatten().map(|one| *one as usize).collect();
+            markers.partitions.values().flatten().map(|index| *index as usize).collect();
         if self.has(Defect::CompletesEarly) {
             left.truncate(1);
         }
         while let Some(&partition) = left.last() {
-            if !process.transactions.serves(shard_partition, shard) {
+            if !process.transactions.is_active(shard_partition, shard) {
                 return;
             }
             if self.send_marker(process, partition, end).await || self.has(Defect::SendsMarkersOnce)
@@ -172,9 +174,9 @@ impl World {
                 sleep(self.up_to(400)).await;
             }
         }
-        let Markers { transactional_id, producer, .. } = order;
-        let finished = Event::Finished { transactional_id, producer };
-        process.transactions.tell(shard_partition, shard, finished);
+        let MarkerTask { transactional_id, producer, .. } = markers;
+        let finished = Event::MarkersWritten { transactional_id, producer };
+        process.transactions.notify(shard_partition, shard, finished);
     }
 
     /// Sends one marker. Returns whether the partition needs no further marker for this transaction.
@@ -211,9 +213,9 @@ impl World {
             replica.end_transaction(log, &end, leadership.epoch, RequiredAcks::All, self.wall_ms());
         tracing::info!("{} gets {end:?}: {appended:?}", name(partition));
         let appended = appended.map_err(|error| error.error_code())?;
-        let mut wait = ProduceWait::default();
+        let mut wait = DelayedProduce::default();
         wait.add(log, appended.last_offset + 1, leadership.epoch, 0);
         self.after_step(&leader);
-        wait.failed(Duration::ZERO).await.pop().map_or(Ok(()), |(_, error)| Err(error.error_code()))
+        wait.wait(Duration::ZERO).await.pop().map_or(Ok(()), |(_, error)| Err(error.error_code()))
     }
 }

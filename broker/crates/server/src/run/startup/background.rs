@@ -25,9 +25,9 @@ use crate::broker::Broker;
 use crate::handlers::produce::handle_internal;
 use crate::replication::ReplicaManager;
 use crate::replication::coordinator_log::ReplicaLog;
-use crate::replication::isr_changes::IsrChanges;
-use crate::replication::partition::{IsrCounters, Shared};
-use crate::share::Shares;
+use crate::replication::isr_changes::IsrChangeQueue;
+use crate::replication::partition::{IsrCounters, ReplicaContext};
+use crate::share::ShareManager;
 use crate::share::produce::LocalProducer;
 
 pub(in crate::run) fn replica_manager(
@@ -38,12 +38,12 @@ pub(in crate::run) fn replica_manager(
     recovery: &RecoveryReport,
 ) -> Arc<ReplicaManager> {
     let config = config.load();
-    let shared = Shared {
+    let shared = ReplicaContext {
         node_id: config.node_id,
         epoch: epoch.clone(),
         clock,
         lag_time_max_ms: config.replication.replica_lag_time_max_ms,
-        isr_changes: IsrChanges::default(),
+        isr_changes: IsrChangeQueue::default(),
         isr_counters: IsrCounters::default(),
     };
     Arc::new(ReplicaManager::new(shared, logs.clone(), recovery.may_miss_logs))
@@ -54,7 +54,7 @@ pub(super) fn coordinators(
     config: &Arc<LiveConfig>,
     replicas: &Arc<ReplicaManager>,
     clock: Clock,
-) -> (GroupCoordinator, TransactionCoordinator, Arc<Shares>) {
+) -> (GroupCoordinator, TransactionCoordinator, Arc<ShareManager>) {
     let log = |topic| Arc::new(ReplicaLog::new(topic, replicas.clone(), config.clone(), clock));
     let now: CoordinatorClock =
         Arc::new(move || Now { ms: clock.monotonic_ms(), wall_ms: clock.wall_ms() });
@@ -66,7 +66,7 @@ pub(super) fn coordinators(
     (
         GroupCoordinator::new(groups, log(OFFSETS_TOPIC), now.clone()),
         TransactionCoordinator::new(transactions, log(TRANSACTION_STATE_TOPIC), now),
-        Arc::new(Shares::new(shares, config.clone(), clock)),
+        Arc::new(ShareManager::new(shares, config.clone(), clock)),
     )
 }
 
@@ -94,23 +94,24 @@ pub(super) fn reserve_producer_ids(broker: &Arc<Broker>) {
 }
 
 /// Starts the replication tasks: ISR changes, follower lag checks and replica fetchers.
-pub(super) fn replicate(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
-    let (asking, controller, own) = (broker.clone(), broker.controller().clone(), epoch.clone());
+pub(super) fn start_replication(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
+    let (isr_broker, controller, own) =
+        (broker.clone(), broker.controller().clone(), epoch.clone());
     tokio::spawn(async move {
-        asking.replicas().isr_changes().run(controller, asking.node_id(), own).await;
+        isr_broker.replicas().isr_changes().run(controller, isr_broker.node_id(), own).await;
     });
-    let watching = broker.clone();
-    tokio::spawn(async move { watching.replicas().watch_followers().await });
+    let lag_broker = broker.clone();
+    tokio::spawn(async move { lag_broker.replicas().run_isr_checks().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
     tokio::spawn(async move { replicas.fetchers().run(node, replicas.clone()).await });
 }
 
 /// Reloads the listeners' keys and certificates: immediately on a config change, and periodically from their files.
-pub(super) fn follow_certificates(broker: &Arc<Broker>) {
+pub(super) fn watch_certificates(broker: &Arc<Broker>) {
     let (tls, config) = (broker.tls(), broker.live_config());
-    let following = Arc::downgrade(tls);
+    let weak_tls = Arc::downgrade(tls);
     config.subscribe(Box::new(move |_, new| {
-        if let Some(tls) = following.upgrade() {
+        if let Some(tls) = weak_tls.upgrade() {
             tls.renew(new);
         }
     }));
@@ -132,13 +133,13 @@ pub(super) async fn expire_delegation_tokens(broker: Arc<Broker>) {
 }
 
 /// Applies dynamic config changes to the network layer, the logs and the replica fetchers.
-pub(super) fn follow_settings(broker: &Arc<Broker>, logs: &Arc<LogManager>) {
+pub(super) fn watch_dynamic_configs(broker: &Arc<Broker>, logs: &Arc<LogManager>) {
     let producers = |config: &BrokerConfig| config.producers.producer_id_expiration_ms;
     // The logs were opened before the dynamic configs in the metadata were available.
     logs.set_producer_id_expiration_ms(producers(&broker.config()));
     let fetchers = |config: &BrokerConfig| config.replication.num_replica_fetchers;
     broker.replicas().set_fetchers(fetchers(&broker.config()));
-    follow_connections(broker, &broker.config());
+    apply_connection_configs(broker, &broker.config());
     let (weak, logs) = (Arc::downgrade(broker), Arc::downgrade(logs));
     broker.live_config().subscribe(Box::new(move |old, new| {
         if let Some(logs) = logs.upgrade() {
@@ -149,12 +150,12 @@ pub(super) fn follow_settings(broker: &Arc<Broker>, logs: &Arc<LogManager>) {
             broker.replicas().set_fetchers(fetchers(new));
         }
         if old.connections != new.connections || old.network != new.network {
-            follow_connections(&broker, new);
+            apply_connection_configs(&broker, new);
         }
     }));
 }
 
-fn follow_connections(broker: &Broker, config: &BrokerConfig) {
+fn apply_connection_configs(broker: &Broker, config: &BrokerConfig) {
     broker.net().set_settings(settings::net(config));
     broker.net().open_connections.set_limits(settings::connection_limits(config));
     broker.quotas().connections.configure(config.connections.rates.clone());
@@ -190,14 +191,14 @@ pub(super) fn start_cleaner(
         }
         let (logs, clock, settings) = (logs.clone(), Arc::clone(&clock), Arc::clone(&settings));
         // Reconfiguring waits for the cleaner threads, which must not block the metadata publisher.
-        let followed =
+        let spawned =
             thread::Builder::new().name("log-cleaner-settings".to_owned()).spawn(move || {
                 let Some(logs) = logs.upgrade() else { return };
                 if let Err(error) = logs.reconfigure_cleaner(&*settings, clock) {
                     tracing::error!(%error, "Failed to restart the log cleaner with its new configs");
                 }
             });
-        if let Err(error) = followed {
+        if let Err(error) = spawned {
             tracing::error!(%error, "Failed to spawn the thread that reconfigures the log cleaner");
         }
     }));

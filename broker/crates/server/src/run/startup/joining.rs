@@ -39,12 +39,12 @@ impl RegistrationDeadline {
 
 /// Adds this controller to the voters unless it is one already (`controller.quorum.auto.join.enable`, KIP-853).
 pub(super) async fn join_voters(controller: ControllerHandle) {
-    let me = controller.me();
+    let local = controller.local_voter();
     // The quorum itself replaces a voter that has this node ID and an older directory ID.
-    let has_my_id = |voter: &Voter| voter.node_id == me.node_id;
-    while !controller.image().voters.voters.iter().any(has_my_id) {
+    let has_local_id = |voter: &Voter| voter.node_id == local.node_id;
+    while !controller.image().voters.voters.iter().any(has_local_id) {
         tracing::info!("Requesting that the active controller add this node to the voters");
-        let result = controller.submit(Command::ChangeVoters(VoterChange::Add(me))).await;
+        let result = controller.submit(Command::ChangeVoters(VoterChange::Add(local))).await;
         if matches!(result, Err(ControllerError::Stopped(_))) {
             return;
         }

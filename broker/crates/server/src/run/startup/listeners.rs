@@ -22,56 +22,63 @@ use crate::run::StartError;
 
 /// The bound listeners of a node that is not serving yet.
 #[derive(Debug)]
-pub(super) struct Sockets {
+pub(super) struct StartupListeners {
     /// The advertised endpoints of this broker.
     pub(super) endpoints: Vec<BrokerEndpoint>,
     /// Client listeners that are bound but refuse connections until the node serves.
-    refusing: Vec<BoundListener>,
+    bound: Vec<BoundListener>,
     /// The client listeners of a broker-only node. They accept connections early, for health checks.
-    waiting: Vec<Listener>,
-    of_quorum: Vec<Listener>,
+    early: Vec<Listener>,
+    controller: Vec<Listener>,
     authenticator: Arc<Authenticator>,
     logins: Arc<LoginMetrics>,
 }
 
-impl Sockets {
+impl StartupListeners {
     pub(super) fn bind(
         config: &BrokerConfig,
         tls: &NodeTls,
         authenticator: &Arc<Authenticator>,
         logins: &Arc<LoginMetrics>,
     ) -> Result<Self, StartError> {
-        let mut refusing = bind_all(config, tls, ListenerKind::Broker, &config.listeners.bound)?;
-        let endpoints = endpoints(config, &refusing);
-        let mut waiting = Vec::new();
+        let mut bound = bind_all(config, tls, ListenerKind::Broker, &config.listeners.bound)?;
+        let endpoints = endpoints(config, &bound);
+        let mut early = Vec::new();
         if !config.roles.is_controller() {
-            waiting = open(std::mem::take(&mut refusing), authenticator, logins)?;
+            early = open(std::mem::take(&mut bound), authenticator, logins)?;
         }
         let controller = &config.listeners.controller;
-        let of_quorum = bind_all(config, tls, ListenerKind::Controller, controller)?;
-        let of_quorum = open(of_quorum, authenticator, logins)?;
+        let controller_listeners = bind_all(config, tls, ListenerKind::Controller, controller)?;
+        let controller_listeners = open(controller_listeners, authenticator, logins)?;
         let (authenticator, logins) = (authenticator.clone(), logins.clone());
-        Ok(Self { endpoints, refusing, waiting, of_quorum, authenticator, logins })
+        Ok(Self {
+            endpoints,
+            bound,
+            early,
+            controller: controller_listeners,
+            authenticator,
+            logins,
+        })
     }
 
     /// Returns the listeners that respond to health checks and handshakes during startup.
-    pub(super) fn answering(&self) -> &[Listener] {
-        if self.waiting.is_empty() { &self.of_quorum } else { &self.waiting }
+    pub(super) fn startup_responders(&self) -> &[Listener] {
+        if self.early.is_empty() { &self.controller } else { &self.early }
     }
 
     /// Starts serving the controller listeners.
     pub(super) fn serve_quorum(&mut self, broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
-        std::mem::take(&mut self.of_quorum)
+        std::mem::take(&mut self.controller)
             .into_iter()
-            .flat_map(|one| spawn_acceptors(one, broker))
+            .flat_map(|listener| spawn_acceptors(listener, broker))
             .collect()
     }
 
     /// Starts accepting client connections. They wait until the returned listeners are served.
     pub(super) fn open(&mut self) -> Result<Vec<Listener>, StartError> {
-        let mut opened = std::mem::take(&mut self.waiting);
-        let refusing = std::mem::take(&mut self.refusing);
-        opened.extend(open(refusing, &self.authenticator, &self.logins)?);
+        let mut opened = std::mem::take(&mut self.early);
+        let bound = std::mem::take(&mut self.bound);
+        opened.extend(open(bound, &self.authenticator, &self.logins)?);
         Ok(opened)
     }
 }
@@ -81,7 +88,10 @@ fn open(
     authenticator: &Arc<Authenticator>,
     logins: &Arc<LoginMetrics>,
 ) -> Result<Vec<Listener>, StartError> {
-    Ok(bound.into_iter().map(|one| one.open(authenticator, logins)).collect::<Result<_, _>>()?)
+    Ok(bound
+        .into_iter()
+        .map(|listener| listener.open(authenticator, logins))
+        .collect::<Result<_, _>>()?)
 }
 
 fn bind_all(
@@ -131,10 +141,10 @@ pub(super) fn net_context(config: &LiveConfig) -> NetContext {
 }
 
 /// Logs the final message of startup.
-pub(super) fn say_ready(
+pub(super) fn log_ready(
     broker: &Broker,
     report: &RecoveryReport,
-    page: &[String],
+    http_urls: &[String],
     started: Instant,
 ) {
     let config = broker.config();
@@ -168,7 +178,7 @@ pub(super) fn say_ready(
         dirs.join(", "),
         report.logs,
     );
-    if let Some(address) = page.first() {
+    if let Some(address) = http_urls.first() {
         tracing::info!("Web console: {address}");
     }
 }

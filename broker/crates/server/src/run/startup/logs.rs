@@ -7,7 +7,7 @@ use broker_common::clock::Clock;
 use broker_config::BrokerConfig;
 use storage::files::running_marker;
 use storage::fs::Fs;
-use storage::{DataDirs, LockedDirs, LogManager, MetadataHome, RecoveryReport, TopicPartition};
+use storage::{DataDirs, LockedDirs, LogManager, MetadataLocation, RecoveryReport, TopicPartition};
 
 use super::super::settings;
 use super::StartError;
@@ -22,21 +22,21 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
     Ok(LockedDirs::lock(&settings::data_dirs(config), home, fs)?)
 }
 
-fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataHome, String> {
-    let source = import::Source::of(config);
+fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation, String> {
+    let source = import::ImportSource::from_config(config);
     if !config.roles.is_controller() {
-        return Ok(MetadataHome::Elsewhere);
+        return Ok(MetadataLocation::Remote);
     }
     if config.controller.quorum.is_empty() {
-        import::take_over_formatted(fs, source)?;
-        return Ok(MetadataHome::Here);
+        import::import_formatted(fs, source)?;
+        return Ok(MetadataLocation::Local);
     }
     // Each node of a cluster was formatted separately. A node that imported its own formatted metadata would create a
     // separate cluster with the same ID.
     let is_new = import::is_newly_formatted(fs, &source)?;
     // Other controllers replace missing metadata, but Kafka's metadata has to be imported.
     let needs_import = !is_new && import::is_pending(fs, &config.controller.metadata_log_dir);
-    Ok(if needs_import { MetadataHome::Here } else { MetadataHome::Elsewhere })
+    Ok(if needs_import { MetadataLocation::Local } else { MetadataLocation::Remote })
 }
 
 /// Formats the new directories, with the cluster ID from the bootstrap if there was one.
@@ -58,13 +58,13 @@ pub(super) fn open_logs(
 ) -> Result<(LogManager, RecoveryReport), StartError> {
     let now_ms = clock.wall_ms();
     let data_dirs = if config.roles.is_broker() { data_dirs } else { data_dirs.without_logs() };
-    let said = parking_lot::Mutex::new(Instant::now());
+    let last_logged = parking_lot::Mutex::new(Instant::now());
     let opened =
         LogManager::open(settings::log_manager(config), data_dirs, fs, now_ms, &|progress| {
-            let mut said = said.lock();
+            let mut last_logged = last_logged.lock();
             let is_last = progress.done == progress.total;
-            if progress.recovering && (is_last || said.elapsed() >= PROGRESS_INTERVAL) {
-                *said = Instant::now();
+            if progress.recovering && (is_last || last_logged.elapsed() >= PROGRESS_INTERVAL) {
+                *last_logged = Instant::now();
                 tracing::info!(
                     partition = %progress.partition, dir = %progress.dir.display(),
                     "Recovered log {} of {}", progress.done, progress.total
@@ -78,8 +78,8 @@ pub(super) fn open_logs(
     for (partition, failed) in &report.failed {
         tracing::error!(%partition, path = %failed.path.display(), "Log is offline: {}", failed.reason);
     }
-    for folder in &report.unknown_folders {
-        tracing::warn!(path = %folder.display(), "Ignoring a directory that does not belong to any partition");
+    for dir in &report.unknown_dirs {
+        tracing::warn!(path = %dir.display(), "Ignoring a directory that does not belong to any partition");
     }
     Ok((logs, report))
 }

@@ -4,7 +4,7 @@
 //! checked before the copy is made. A record that cannot be copied still gets a dead-letter record with its topic,
 //! partition and offset, and is reported in [`DeadLetterBatch::omitted`].
 
-use broker_coordinator::share::partition::{GivenUp, Reason};
+use broker_coordinator::share::partition::{ArchiveReason, ArchivedRange};
 use bytes::Bytes;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{
@@ -61,7 +61,7 @@ pub(super) struct DeadLetterBatch {
 /// Builds the dead-letter records for as many offsets of `range` as fit into one batch. Reads the log and blocks.
 pub(super) fn build(
     leader: &ShareLeader,
-    range: GivenUp,
+    range: ArchivedRange,
     format: Format,
 ) -> Result<DeadLetterBatch, BuildError> {
     let (batch, omitted) = (BatchBuilder::new(), Vec::new());
@@ -92,7 +92,7 @@ enum Stop {
 
 struct Builder<'a> {
     leader: &'a ShareLeader,
-    range: GivenUp,
+    range: ArchivedRange,
     format: Format,
     batch: BatchBuilder,
     /// The source offset of the next dead-letter record.
@@ -205,10 +205,10 @@ impl Builder<'_> {
     /// Returns Kafka's text for the cause. It is the only way for an application to tell the two causes apart.
     fn message(&self) -> &'static str {
         let is_exhausted = match self.range.reason {
-            Reason::Rejected => false,
-            Reason::Exhausted => true,
+            ArchiveReason::Rejected => false,
+            ArchiveReason::Exhausted => true,
             // The reason is not persisted. Kafka infers it in the same way.
-            Reason::Earlier => {
+            ArchiveReason::Inherited => {
                 self.range.deliveries >= self.leader.group.load().partition.deliveries_max
             }
         };

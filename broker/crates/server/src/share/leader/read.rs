@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
-use broker_coordinator::share::partition::acquire::{Acquired, Asked, LogBatch};
+use broker_coordinator::share::partition::acquire::{AcquireRequest, Acquired, LogBatch};
 use bytes::Bytes;
 use protocol_codec::ErrorCode;
 use protocol_codec::records::split_batches;
@@ -15,40 +15,40 @@ use crate::replication::partition::PartitionData;
 
 /// The maximum number of reads per fetch when the records were acquired by others, or were only markers and aborted
 /// records. Other members then get their turn.
-const LOOKS_MAX: usize = 8;
+const READS_MAX: usize = 8;
 
 /// The minimum size of a read.
 const READ_BYTES_MIN: usize = 64 << 10;
 
 /// A member's fetch for one partition.
 #[derive(Debug)]
-pub struct Wanted<'a> {
-    pub asked: &'a Asked,
+pub struct PartitionFetch<'a> {
+    pub acquire: &'a AcquireRequest,
     pub max_bytes: usize,
 }
 
 /// The batches that a fetch returns and the offsets that it acquired in them.
 #[derive(Debug, Default)]
-pub struct Found {
+pub struct FetchedRecords {
     pub records: Bytes,
     pub acquired: Vec<Acquired>,
     /// Whether this is a record's last delivery, so that the response must contain nothing else.
-    pub goes_alone: bool,
+    pub is_isolated: bool,
 }
 
 /// Estimates a partition's record size, to avoid reading much more than a member can acquire.
 #[derive(Debug)]
-pub(super) struct Pace {
+pub(super) struct ReadSizeEstimate {
     record_bytes: AtomicUsize,
 }
 
-impl Default for Pace {
+impl Default for ReadSizeEstimate {
     fn default() -> Self {
         Self { record_bytes: AtomicUsize::new(1 << 10) }
     }
 }
 
-impl Pace {
+impl ReadSizeEstimate {
     fn bytes_for(&self, records_max: i64) -> usize {
         let records = usize::try_from(records_max).unwrap_or(0);
         // An extra batch is cheaper than a second read.
@@ -56,7 +56,7 @@ impl Pace {
         bytes.saturating_add(bytes / 4).max(READ_BYTES_MIN)
     }
 
-    fn note(&self, bytes: usize, batches: &[LogBatch]) {
+    fn update(&self, bytes: usize, batches: &[LogBatch]) {
         let records: i64 = batches.iter().map(|batch| batch.last - batch.first + 1).sum();
         if let Some(each) =
             usize::try_from(records).ok().and_then(|records| bytes.checked_div(records))
@@ -68,19 +68,19 @@ impl Pace {
 
 /// Allows one reader at a time, so that a new record does not cause a read for every waiting member.
 #[derive(Debug, Default)]
-pub(super) struct Turn(AtomicU8);
+pub(super) struct ReadLock(AtomicU8);
 
 const FREE: u8 = 0;
 const TAKEN: u8 = 1;
 /// Another fetch found the lock taken and must be woken on release.
-const WANTED: u8 = 2;
+const CONTENDED: u8 = 2;
 
 /// Releases the read lock on drop.
-struct Reading<'a>(&'a ShareLeader);
+struct ReadGuard<'a>(&'a ShareLeader);
 
-impl Drop for Reading<'_> {
+impl Drop for ReadGuard<'_> {
     fn drop(&mut self) {
-        if self.0.turn.0.swap(FREE, Ordering::AcqRel) == WANTED {
+        if self.0.read_lock.0.swap(FREE, Ordering::AcqRel) == CONTENDED {
             self.0.waiters.wake_all();
         }
     }
@@ -92,13 +92,18 @@ impl ShareLeader {
     ///
     /// # Errors
     /// This broker is no longer the leader, the share partition has ended, or the log cannot be read.
-    pub fn fetch(&self, now_ms: i64, wanted: &Wanted<'_>) -> Result<Found, ErrorCode> {
-        let taken = self.turn.0.compare_exchange(FREE, TAKEN, Ordering::AcqRel, Ordering::Acquire);
-        if taken.is_err() && self.turn.0.swap(WANTED, Ordering::AcqRel) != FREE {
-            return Ok(Found::default());
+    pub fn fetch(
+        &self,
+        now_ms: i64,
+        fetch: &PartitionFetch<'_>,
+    ) -> Result<FetchedRecords, ErrorCode> {
+        let taken =
+            self.read_lock.0.compare_exchange(FREE, TAKEN, Ordering::AcqRel, Ordering::Acquire);
+        if taken.is_err() && self.read_lock.0.swap(CONTENDED, Ordering::AcqRel) != FREE {
+            return Ok(FetchedRecords::default());
         }
-        let _reading = Reading(self);
-        for _ in 0..LOOKS_MAX {
+        let _reading = ReadGuard(self);
+        for _ in 0..READS_MAX {
             let (log, leadership) =
                 self.partition.leader_log(-1).map_err(|error| error.error_code())?;
             if leadership.epoch != self.epoch {
@@ -106,40 +111,41 @@ impl ShareLeader {
             }
             let log_start = log.log_start_offset();
             let Some(from) = self.next_offset(now_ms, log_start)? else {
-                return Ok(Found::default());
+                return Ok(FetchedRecords::default());
             };
             if from >= log.high_watermark() {
-                return Ok(Found::default());
+                return Ok(FetchedRecords::default());
             }
-            let is_committed = self.group.load().is_committed;
-            let max_bytes = wanted.max_bytes.min(self.pace.bytes_for(wanted.asked.records_max));
+            let is_committed = self.group.load().is_read_committed;
+            let max_bytes =
+                fetch.max_bytes.min(self.read_size.bytes_for(fetch.acquire.records_max));
             let data = match Partition::read(log, from, max_bytes, is_committed, true) {
                 // The log start offset has just moved. A share consumer cannot handle this error.
                 Err(ReadError::OffsetOutOfRange { .. }) => continue,
                 data => data.map_err(|error| error.error_code())?,
             };
             let bytes = data.slices.to_bytes().map_err(|_| ErrorCode::KafkaStorageError)?;
-            let (batches, places) = batches(&bytes, &data);
+            let (batches, positions) = batches(&bytes, &data);
             if batches.is_empty() {
-                return Ok(Found::default());
+                return Ok(FetchedRecords::default());
             }
-            self.pace.note(bytes.len(), &batches);
+            self.read_size.update(bytes.len(), &batches);
             let acquire = |serving: &mut super::Serving| {
-                Ok(serving.partition.acquire(now_ms, wanted.asked, from, &batches))
+                Ok(serving.partition.acquire(now_ms, fetch.acquire, from, &batches))
             };
             let acquired = self.serving(acquire)?;
             if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
-                let records = cut(&bytes, &batches, &places, first.first, last.last);
-                let goes_alone = self.group.load().partition.goes_alone(first.deliveries);
-                return Ok(Found { records, acquired, goes_alone });
+                let records = slice_batches(&bytes, &batches, &positions, first.first, last.last);
+                let is_isolated = self.group.load().partition.isolates(first.deliveries);
+                return Ok(FetchedRecords { records, acquired, is_isolated });
             }
-            if wanted.asked.has_others {
+            if fetch.acquire.has_others {
                 break;
             }
         }
         // Later records may be available, so wake the registered waiters.
         self.waiters.wake_all();
-        Ok(Found::default())
+        Ok(FetchedRecords::default())
     }
 
     /// Returns the bytes that a member could fetch now, up to `max`, or `None` if no records can be acquired.
@@ -152,14 +158,14 @@ impl ShareLeader {
         if from >= log.high_watermark() {
             return Ok(Some(0));
         }
-        let is_committed = self.group.load().is_committed;
+        let is_committed = self.group.load().is_read_committed;
         let data = Partition::read(log, from, max, is_committed, true);
         Ok(Some(data.map_err(|error| error.error_code())?.slices.len()))
     }
 
     /// Returns the first acquirable offset, or `None` if there is none or the state is still loading.
     fn next_offset(&self, now_ms: i64, log_start: i64) -> Result<Option<i64>, ErrorCode> {
-        if matches!(*self.stage.lock(), super::Stage::New | super::Stage::Loading) {
+        if matches!(*self.stage.lock(), super::LeaderStage::New | super::LeaderStage::Loading) {
             return Ok(None);
         }
         self.serving(|serving| {
@@ -171,35 +177,38 @@ impl ShareLeader {
 
 /// Returns the batches in `bytes` and their byte ranges, ignoring a partial batch at the end.
 fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Vec<(usize, usize)>) {
-    let (mut batches, mut places, mut at) = (Vec::new(), Vec::new(), 0);
+    let (mut batches, mut positions, mut at) = (Vec::new(), Vec::new(), 0);
     for batch in split_batches(bytes.clone()) {
         let Ok(batch) = batch else { break };
         let header = batch.header();
         let (first, last) = (header.base_offset, header.last_offset());
-        let is_of = |txn: &AbortedTxn| {
+        let contains_batch = |txn: &AbortedTxn| {
             txn.producer_id == header.producer_id
                 && (txn.first_offset..=txn.last_offset).contains(&first)
         };
-        let is_aborted = header.attributes.is_transactional() && data.aborted.iter().any(is_of);
+        let is_aborted =
+            header.attributes.is_transactional() && data.aborted.iter().any(contains_batch);
         let has_records = !header.attributes.is_control() && !is_aborted;
         batches.push(LogBatch { first, last, has_records });
-        places.push((at, at + header.size()));
+        positions.push((at, at + header.size()));
         at += header.size();
     }
-    (batches, places)
+    (batches, positions)
 }
 
 /// Returns the bytes of the batches that overlap `first..=last`.
-fn cut(
+fn slice_batches(
     bytes: &Bytes,
     batches: &[LogBatch],
-    places: &[(usize, usize)],
+    positions: &[(usize, usize)],
     first: i64,
     last: i64,
 ) -> Bytes {
-    let mut among =
-        batches.iter().zip(places).filter(|(batch, _)| batch.last >= first && batch.first <= last);
-    let Some((_, one)) = among.next() else { return Bytes::new() };
-    let (begin, end) = (one.0, among.next_back().map_or(one.1, |(_, last)| last.1));
+    let mut among = batches
+        .iter()
+        .zip(positions)
+        .filter(|(batch, _)| batch.last >= first && batch.first <= last);
+    let Some((_, head)) = among.next() else { return Bytes::new() };
+    let (begin, end) = (head.0, among.next_back().map_or(head.1, |(_, last)| last.1));
     bytes.slice(begin..end)
 }

@@ -15,59 +15,62 @@ use super::{Coordinators, coordinators, seconds_left, transaction_of};
 use crate::transaction::context::TransactionContext;
 
 /// Shorter waits are normal whenever another process takes over, and are not logged.
-const PATIENCE: Duration = Duration::from_secs(1);
+const LOG_AFTER: Duration = Duration::from_secs(1);
 /// A group that has not retried for this long is no longer waiting.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The table is cleared when it reaches this size.
 const GROUPS_MAX: usize = 1000;
 
 /// The groups that wait, by the hash of the group ID, because an ID can have 32,767 bytes.
 #[derive(Debug, Default)]
-pub struct Waiting(Mutex<HashMap<u64, Group>>);
+pub struct BlockedGroups(Mutex<HashMap<u64, BlockedGroup>>);
 
 #[derive(Debug, Clone, Copy)]
-struct Group {
+struct BlockedGroup {
     since: Instant,
-    asked: Instant,
-    told: bool,
+    last_request: Instant,
+    is_logged: bool,
 }
 
-impl Waiting {
+impl BlockedGroups {
     /// Records a rejected offset fetch. Returns whether to log the wait now, which happens once.
-    fn refused(&self, group: &StrBytes, now: Instant) -> bool {
+    fn on_blocked(&self, group: &StrBytes, now: Instant) -> bool {
         let mut groups = self.0.lock();
         let hash = groups.hasher().hash_one(group);
-        let known = groups.get_mut(&hash);
-        let Some(known) = known.filter(|one| now - one.asked < FORGOTTEN_AFTER) else {
+        let entry = groups.get_mut(&hash);
+        let Some(entry) = entry.filter(|entry| now - entry.last_request < IDLE_TIMEOUT) else {
             if groups.len() >= GROUPS_MAX {
                 groups.clear();
             }
-            groups.insert(hash, Group { since: now, asked: now, told: false });
+            groups.insert(hash, BlockedGroup { since: now, last_request: now, is_logged: false });
             return false;
         };
-        known.asked = now;
-        let is_due = !known.told && now - known.since >= PATIENCE;
-        known.told |= is_due;
+        entry.last_request = now;
+        let is_due = !entry.is_logged && now - entry.since >= LOG_AFTER;
+        entry.is_logged |= is_due;
         is_due
     }
 }
 
 /// Logs the transaction that blocks a group, if the wait has lasted long enough. Call it for each unstable offset
 /// fetch.
-pub fn tell(context: &TransactionContext, group: &StrBytes, topic: &StrBytes, partition: i32) {
-    if !context.held_back.groups.refused(group, Instant::now()) {
+pub fn report(context: &TransactionContext, group: &StrBytes, topic: &StrBytes, partition: i32) {
+    if !context.held_back.groups.on_blocked(group, Instant::now()) {
         return;
     }
-    let Some(producer_id) = context.groups.holder(group, topic, partition) else { return };
+    let Some(producer_id) = context.groups.pending_producer(group, topic, partition) else {
+        return;
+    };
     let offset = format!("{topic}-{partition}");
     let (now_ms, grace_ms) =
         (context.node.clock.wall_ms(), context.node.config().transactions.abort_grace_ms);
-    let waits = Waits { group: owned_str(group), offset, producer_id, now_ms, grace_ms };
-    tokio::spawn(waits.explain(coordinators(context)));
+    let report =
+        BlockedGroupReport { group: owned_str(group), offset, producer_id, now_ms, grace_ms };
+    tokio::spawn(report.log(coordinators(context)));
 }
 
 /// The details for logging a blocked group.
-struct Waits {
+struct BlockedGroupReport {
     group: StrBytes,
     /// Topic and partition.
     offset: String,
@@ -77,8 +80,8 @@ struct Waits {
     grace_ms: i64,
 }
 
-impl Waits {
-    async fn explain(self, coordinators: Coordinators) {
+impl BlockedGroupReport {
+    async fn log(self, coordinators: Coordinators) {
         let Self { group, offset, producer_id, now_ms, grace_ms } = self;
         let Some(open) = transaction_of(&coordinators, producer_id).await else {
             return tracing::warn!(
@@ -100,14 +103,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_waits_for_long_is_told_of_once() {
-        let (waiting, group, begun) = (Waiting::default(), "g".into(), Instant::now());
-        let mut told = Vec::new();
+    fn long_wait_is_logged_once() {
+        let (blocked, group, start) = (BlockedGroups::default(), "g".into(), Instant::now());
+        let mut logged = Vec::new();
         for ms in [0, 900, 1000, 1100, 20_000, 60_000, 60_500, 61_000] {
-            if waiting.refused(&group, begun + Duration::from_millis(ms)) {
-                told.push(ms);
+            if blocked.on_blocked(&group, start + Duration::from_millis(ms)) {
+                logged.push(ms);
             }
         }
-        assert_eq!(told, [1000, 61_000]);
+        assert_eq!(logged, [1000, 61_000]);
     }
 }

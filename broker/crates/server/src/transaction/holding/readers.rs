@@ -20,44 +20,44 @@ use crate::replication::Partition;
 use crate::transaction::context::TransactionContext;
 
 /// Most transactions end sooner, and are not reported.
-const PATIENCE: Duration = Duration::from_secs(5);
+const LOG_AFTER: Duration = Duration::from_secs(5);
 /// A partition without a fetch for this long has no waiting consumers.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum interval between log lines about transactions that will time out.
-const LINES_APART: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The table is cleared when it reaches this size.
 const PARTITIONS_MAX: usize = 1000;
 
 /// The partitions in which `read_committed` consumers are blocked.
 #[derive(Debug, Clone, Default)]
-pub struct Standing(Arc<Mutex<State>>);
+pub struct BlockedPartitions(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    stops: HashMap<TopicPartition, Stop>,
-    told: Option<Instant>,
+    blocked: HashMap<TopicPartition, BlockedAt>,
+    last_logged: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Stop {
+struct BlockedAt {
     /// The last stable offset.
     at: i64,
     since: Instant,
-    asked: Instant,
-    holder: Whose,
+    last_request: Instant,
+    lookup: TransactionLookup,
 }
 
 /// The state of the lookup of the blocking transaction.
 #[derive(Debug, PartialEq, Eq)]
-enum Whose {
-    NotAsked,
-    Asked,
-    Known(Holder),
+enum TransactionLookup {
+    NotStarted,
+    Started,
+    Done(BlockingTransaction),
 }
 
 /// The transaction that blocks consumers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Holder {
+pub struct BlockingTransaction {
     pub producer_id: i64,
     /// `None`: the transaction hangs, and no coordinator will end it.
     pub transactional_id: Option<StrBytes>,
@@ -65,66 +65,73 @@ pub struct Holder {
 
 /// A partition with blocked consumers, the blocking transaction and the wait so far.
 #[derive(Debug, PartialEq, Eq)]
-pub struct HeldPartition {
+pub struct BlockedPartition {
     pub partition: TopicPartition,
     pub last_stable_offset: i64,
-    pub holder: Holder,
+    pub transaction: BlockingTransaction,
     pub waited: Duration,
 }
 
-impl Standing {
+impl BlockedPartitions {
     /// Records a fetch that was blocked at the last stable offset `at`. Returns whether to look up the transaction now,
     /// which happens once.
-    fn stopped(&self, partition: &TopicPartition, at: i64, now: Instant) -> bool {
-        let stops = &mut self.0.lock().stops;
-        let known = stops.get_mut(partition);
-        let is_same = |stop: &&mut Stop| stop.at == at && now - stop.asked < FORGOTTEN_AFTER;
-        let Some(stop) = known.filter(is_same) else {
-            if stops.len() >= PARTITIONS_MAX {
-                stops.clear();
+    fn on_blocked(&self, partition: &TopicPartition, at: i64, now: Instant) -> bool {
+        let blocked = &mut self.0.lock().blocked;
+        let known = blocked.get_mut(partition);
+        let is_same =
+            |entry: &&mut BlockedAt| entry.at == at && now - entry.last_request < IDLE_TIMEOUT;
+        let Some(entry) = known.filter(is_same) else {
+            if blocked.len() >= PARTITIONS_MAX {
+                blocked.clear();
             }
-            let stop = Stop { at, since: now, asked: now, holder: Whose::NotAsked };
-            stops.insert(partition.clone(), stop);
+            let entry = BlockedAt {
+                at,
+                since: now,
+                last_request: now,
+                lookup: TransactionLookup::NotStarted,
+            };
+            blocked.insert(partition.clone(), entry);
             return false;
         };
-        stop.asked = now;
-        let is_due = stop.holder == Whose::NotAsked && now - stop.since >= PATIENCE;
+        entry.last_request = now;
+        let is_due =
+            entry.lookup == TransactionLookup::NotStarted && now - entry.since >= LOG_AFTER;
         if is_due {
-            stop.holder = Whose::Asked;
+            entry.lookup = TransactionLookup::Started;
         }
         is_due
     }
 
-    fn learn(&self, partitions: &[TopicPartition], holder: &Holder) {
-        let stops = &mut self.0.lock().stops;
+    fn set_transaction(&self, partitions: &[TopicPartition], transaction: &BlockingTransaction) {
+        let blocked = &mut self.0.lock().blocked;
         for partition in partitions {
-            if let Some(stop) = stops.get_mut(partition) {
-                stop.holder = Whose::Known(holder.clone());
+            if let Some(entry) = blocked.get_mut(partition) {
+                entry.lookup = TransactionLookup::Done(transaction.clone());
             }
         }
     }
 
     /// Rate-limits the log lines about transactions that will time out.
-    fn may_tell(&self, now: Instant) -> bool {
-        let told = &mut self.0.lock().told;
-        let may = told.is_none_or(|told| now - told >= LINES_APART);
+    fn may_log(&self, now: Instant) -> bool {
+        let last_logged = &mut self.0.lock().last_logged;
+        let may = last_logged.is_none_or(|last_logged| now - last_logged >= LOG_INTERVAL);
         if may {
-            *told = Some(now);
+            *last_logged = Some(now);
         }
         may
     }
 
     /// Returns the blocked partitions whose transaction has been looked up.
-    pub fn held(&self, now: Instant) -> Vec<HeldPartition> {
-        let stops = &mut self.0.lock().stops;
-        stops.retain(|_, stop| now - stop.asked < FORGOTTEN_AFTER);
-        let held = stops.iter().filter_map(|(partition, stop)| {
-            let Whose::Known(holder) = &stop.holder else { return None };
-            Some(HeldPartition {
+    pub fn held(&self, now: Instant) -> Vec<BlockedPartition> {
+        let blocked = &mut self.0.lock().blocked;
+        blocked.retain(|_, entry| now - entry.last_request < IDLE_TIMEOUT);
+        let held = blocked.iter().filter_map(|(partition, entry)| {
+            let TransactionLookup::Done(transaction) = &entry.lookup else { return None };
+            Some(BlockedPartition {
                 partition: partition.clone(),
-                last_stable_offset: stop.at,
-                holder: holder.clone(),
-                waited: now - stop.since,
+                last_stable_offset: entry.at,
+                transaction: transaction.clone(),
+                waited: now - entry.since,
             })
         });
         held.collect()
@@ -133,49 +140,49 @@ impl Standing {
 
 /// Records the partitions in which a fetch was blocked, each with its last stable offset. Logs the blocking transaction
 /// if the wait lasts.
-pub fn tell<'a>(
+pub fn report<'a>(
     context: &TransactionContext,
     client_id: Option<&StrBytes>,
-    stopped: impl Iterator<Item = (&'a Arc<Partition>, i64)>,
+    blocked: impl Iterator<Item = (&'a Arc<Partition>, i64)>,
 ) {
-    let (now, standing) = (Instant::now(), context.held_back.readers());
+    let (now, tracker) = (Instant::now(), context.held_back.readers());
     let mut by_producer: BTreeMap<i64, Vec<TopicPartition>> = BTreeMap::new();
-    for (partition, at) in stopped {
-        let place = partition.topic_partition();
-        if standing.stopped(place, at, now)
-            && let Some(producer_id) = partition.log().and_then(|log| log.holder_at(at))
+    for (partition, at) in blocked {
+        let key = partition.topic_partition();
+        if tracker.on_blocked(key, at, now)
+            && let Some(producer_id) = partition.log().and_then(|log| log.blocking_producer(at))
         {
-            by_producer.entry(producer_id).or_default().push(place.clone());
+            by_producer.entry(producer_id).or_default().push(key.clone());
         }
     }
     if by_producer.is_empty() {
         return;
     }
-    let waits = Waits {
+    let report = BlockedReaderReport {
         client_id: client_id.map(owned_str).unwrap_or_default(),
         now_ms: context.node.clock.wall_ms(),
         grace_ms: context.node.config().transactions.abort_grace_ms,
-        standing: standing.clone(),
+        tracker: tracker.clone(),
         coordinators: coordinators(context),
     };
     tokio::spawn(async move {
         for (producer_id, partitions) in by_producer {
-            waits.explain(producer_id, partitions).await;
+            report.log(producer_id, partitions).await;
         }
     });
 }
 
 /// The details for logging a blocked consumer.
-struct Waits {
+struct BlockedReaderReport {
     client_id: StrBytes,
     now_ms: i64,
     grace_ms: i64,
-    standing: Standing,
+    tracker: BlockedPartitions,
     coordinators: Coordinators,
 }
 
-impl Waits {
-    async fn explain(&self, producer_id: i64, partitions: Vec<TopicPartition>) {
+impl BlockedReaderReport {
+    async fn log(&self, producer_id: i64, partitions: Vec<TopicPartition>) {
         let open = transaction_of(&self.coordinators, producer_id).await;
         let is_known = |partition: &TopicPartition| {
             open.as_ref().is_some_and(|open| has_partition(open, partition))
@@ -183,8 +190,9 @@ impl Waits {
         let (known, hanging): (Vec<_>, Vec<_>) = partitions.into_iter().partition(is_known);
         if let (Some(open), Some(partition)) = (&open, known.first()) {
             let transactional_id = Some(owned_str(&open.transactional_id));
-            self.standing.learn(&known, &Holder { producer_id, transactional_id });
-            if self.standing.may_tell(Instant::now()) {
+            self.tracker
+                .set_transaction(&known, &BlockingTransaction { producer_id, transactional_id });
+            if self.tracker.may_log(Instant::now()) {
                 let open_ms = self.now_ms.saturating_sub(open.transaction_start_time_ms);
                 tracing::info!(
                     client_id = %self.client_id, %partition, partitions = known.len(),
@@ -196,7 +204,10 @@ impl Waits {
             }
         }
         if let Some(partition) = hanging.first() {
-            self.standing.learn(&hanging, &Holder { producer_id, transactional_id: None });
+            self.tracker.set_transaction(
+                &hanging,
+                &BlockingTransaction { producer_id, transactional_id: None },
+            );
             tracing::warn!(
                 client_id = %self.client_id, %partition, partitions = hanging.len(), producer_id,
                 "A read_committed consumer is blocked by a transaction that no reachable \
@@ -210,18 +221,18 @@ fn has_partition(
     open: &TransactionState,
     TopicPartition { topic, partition }: &TopicPartition,
 ) -> bool {
-    let of_topic = open.topics.iter().find(|one| *one.topic == **topic);
-    of_topic.is_some_and(|one| one.partitions.contains(partition))
+    let of_topic = open.topics.iter().find(|entry| *entry.topic == **topic);
+    of_topic.is_some_and(|entry| entry.partitions.contains(partition))
 }
 
 /// Writes how long a transaction has blocked the consumers of a partition.
-pub fn held_back(out: &mut Exposition, held: &HeldPartition) {
-    let HeldPartition { partition, holder, waited, .. } = held;
+pub fn blocked_readers(out: &mut Exposition, held: &BlockedPartition) {
+    let BlockedPartition { partition, transaction, waited, .. } = held;
     let labels = [
         ("topic", &*partition.topic),
         ("partition", &*partition.partition.to_string()),
-        ("transactional_id", holder.transactional_id.as_deref().unwrap_or_default()),
-        ("producer_id", &*holder.producer_id.to_string()),
+        ("transactional_id", transaction.transactional_id.as_deref().unwrap_or_default()),
+        ("producer_id", &*transaction.producer_id.to_string()),
     ];
     let help = "How long read_committed consumers have been blocked by an open transaction, if more than \
          5 s. A transaction without a transactional id is hanging: no coordinator will end it.";
@@ -233,29 +244,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_asked_once_for_whom_readers_wait_for_long() {
-        let (standing, begun) = (Standing::default(), Instant::now());
+    fn long_wait_triggers_one_lookup() {
+        let (tracker, start) = (BlockedPartitions::default(), Instant::now());
         let partition = TopicPartition::new("t", 0);
-        let at = |seconds| begun + Duration::from_secs(seconds);
+        let at = |seconds| start + Duration::from_secs(seconds);
         // A different transaction each time.
-        assert!((0..20).all(|second| !standing.stopped(&partition, second as i64, at(second))));
-        let asked = (20..60).filter(|second| standing.stopped(&partition, 7, at(*second)));
-        assert_eq!(asked.collect::<Vec<_>>(), [25]);
-        assert_eq!(standing.held(at(59)), []);
+        assert!((0..20).all(|second| !tracker.on_blocked(&partition, second as i64, at(second))));
+        let lookups = (20..60).filter(|second| tracker.on_blocked(&partition, 7, at(*second)));
+        assert_eq!(lookups.collect::<Vec<_>>(), [25]);
+        assert_eq!(tracker.held(at(59)), []);
 
-        let holder = Holder { producer_id: 3, transactional_id: Some("writer".into()) };
-        standing.learn(&[partition.clone(), TopicPartition::new("gone", 0)], &holder);
+        let transaction =
+            BlockingTransaction { producer_id: 3, transactional_id: Some("writer".into()) };
+        tracker.set_transaction(&[partition.clone(), TopicPartition::new("gone", 0)], &transaction);
         let waited = Duration::from_secs(40);
-        let held = HeldPartition { partition, last_stable_offset: 7, holder, waited };
-        assert_eq!(standing.held(at(60)), [held]);
+        let held = BlockedPartition { partition, last_stable_offset: 7, transaction, waited };
+        assert_eq!(tracker.held(at(60)), [held]);
         // The consumers have stopped fetching.
-        assert_eq!(standing.held(at(90)), []);
+        assert_eq!(tracker.held(at(90)), []);
     }
 
     #[test]
-    fn lines_about_what_ends_by_itself_are_a_minute_apart() {
-        let (standing, begun) = (Standing::default(), Instant::now());
-        let told = (0..150).filter(|s| standing.may_tell(begun + Duration::from_secs(*s)));
-        assert_eq!(told.collect::<Vec<_>>(), [0, 60, 120]);
+    fn log_lines_are_a_minute_apart() {
+        let (tracker, start) = (BlockedPartitions::default(), Instant::now());
+        let logged = (0..150).filter(|s| tracker.may_log(start + Duration::from_secs(*s)));
+        assert_eq!(logged.collect::<Vec<_>>(), [0, 60, 120]);
     }
 }

@@ -6,31 +6,31 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use broker_coordinator::runtime::Ordered;
-use broker_coordinator::transaction::event::Markers;
+use broker_coordinator::runtime::ShardTask;
+use broker_coordinator::transaction::event::MarkerTask;
 use protocol_codec::StrBytes;
 
 /// The IDs with a running marker task, each with its next task, if any.
 #[derive(Debug, Default)]
-pub(super) struct Turns(HashMap<StrBytes, Option<Ordered<Markers>>>);
+pub(super) struct MarkerQueue(HashMap<StrBytes, Option<ShardTask<MarkerTask>>>);
 
-impl Turns {
+impl MarkerQueue {
     /// Returns the task if it can run now, and queues it otherwise.
-    pub(super) fn begin(&mut self, ordered: Ordered<Markers>) -> Option<Ordered<Markers>> {
-        match self.0.entry(ordered.order.transactional_id.clone()) {
+    pub(super) fn submit(&mut self, task: ShardTask<MarkerTask>) -> Option<ShardTask<MarkerTask>> {
+        match self.0.entry(task.task.transactional_id.clone()) {
             Entry::Vacant(free) => {
                 free.insert(None);
-                Some(ordered)
+                Some(task)
             }
             Entry::Occupied(mut busy) => {
-                busy.insert(Some(ordered));
+                busy.insert(Some(task));
                 None
             }
         }
     }
 
     /// Returns an ID's next task after the running one has finished.
-    pub(super) fn next(&mut self, transactional_id: &StrBytes) -> Option<Ordered<Markers>> {
+    pub(super) fn next(&mut self, transactional_id: &StrBytes) -> Option<ShardTask<MarkerTask>> {
         let next = self.0.get_mut(transactional_id).and_then(Option::take);
         if next.is_none() {
             self.0.remove(transactional_id);
@@ -51,14 +51,14 @@ mod tests {
     use broker_coordinator::runtime::Now;
     use broker_coordinator::runtime::log::AppendError;
     use broker_coordinator::runtime::log::memory::MemoryLog;
-    use broker_coordinator::transaction::api::Begun;
-    use broker_coordinator::transaction::event::{Add, End, Event, Init};
+    use broker_coordinator::transaction::api::ProducerOutcome;
+    use broker_coordinator::transaction::event::{AddPartitions, EndTxn, Event, InitProducer};
     use broker_coordinator::transaction::state::{Decision, EPOCH_LAST, Partitions};
     use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
 
-    fn init(id: &'static str) -> Init {
+    fn init(id: &'static str) -> InitProducer {
         let (transactional_id, new_producer_id) = (id.into(), Some(7));
-        Init { transactional_id, timeout_ms: 60_000, producer: None, new_producer_id }
+        InitProducer { transactional_id, timeout_ms: 60_000, producer: None, new_producer_id }
     }
 
     fn coordinator(log: &Arc<MemoryLog>) -> TransactionCoordinator {
@@ -81,14 +81,16 @@ mod tests {
 
     /// A concurrent attempt with a higher number would pass the fence and end the next transaction.
     #[tokio::test]
-    async fn a_transaction_is_finished_only_by_who_was_told_last() {
+    async fn only_the_current_shard_completes_a_transaction() {
         let log = Arc::new(MemoryLog::default());
         let coordinator = coordinator(&log);
-        let Ok(Begun::As(producer)) = coordinator.init(init("t")).await else { panic!("no id") };
+        let Ok(ProducerOutcome::Assigned(producer)) = coordinator.init(init("t")).await else {
+            panic!("no id")
+        };
         let partitions = Partitions::from([("a".into(), BTreeSet::from([0]))]);
-        let add = Add { transactional_id: "t".into(), producer, partitions };
+        let add = AddPartitions { transactional_id: "t".into(), producer, partitions };
         assert_eq!(coordinator.add(add).await, ErrorCode::None);
-        let end = End {
+        let end = EndTxn {
             transactional_id: "t".into(),
             producer,
             decision: Decision::Commit,
@@ -99,32 +101,32 @@ mod tests {
             let coordinator = coordinator.clone();
             async move { coordinator.end(end).await }
         });
-        let first = coordinator.orders().await.remove(0);
+        let first = coordinator.next_tasks().await.remove(0);
 
         // Another id's write fails, and the partition is loaded again in the same epoch.
         log.fail_next(AppendError::NotReplicated);
         assert_eq!(coordinator.init(init("u")).await, Err(ErrorCode::CoordinatorNotAvailable));
         assert_eq!(ending.await.unwrap(), Err(ErrorCode::CoordinatorNotAvailable));
-        let again = coordinator.orders().await.remove(0);
-        assert_eq!((&again.order, again.epoch), (&first.order, first.epoch));
+        let again = coordinator.next_tasks().await.remove(0);
+        assert_eq!((&again.task, again.epoch), (&first.task, first.epoch));
 
         let state = async || {
             coordinator.describe(vec!["t".into()]).await.remove(0).transaction_state.to_string()
         };
-        let finished = || Event::Finished { transactional_id: "t".into(), producer };
-        assert!(!coordinator.serves(0, first.shard));
-        coordinator.tell(0, first.shard, finished());
+        let finished = || Event::MarkersWritten { transactional_id: "t".into(), producer };
+        assert!(!coordinator.is_active(0, first.shard));
+        coordinator.notify(0, first.shard, finished());
         assert_eq!(state().await, "PrepareCommit");
 
-        let (mut turns, last) = (Turns::default(), again.shard);
-        let first = turns.begin(first).unwrap();
-        assert!(turns.begin(again).is_none(), "the first is not done");
-        let again = turns.next(&first.order.transactional_id).unwrap();
+        let (mut queue, last) = (MarkerQueue::default(), again.shard);
+        let first = queue.submit(first).unwrap();
+        assert!(queue.submit(again).is_none(), "the first is not done");
+        let again = queue.next(&first.task.transactional_id).unwrap();
         assert_eq!(again.shard, last);
-        assert!(turns.next(&again.order.transactional_id).is_none());
-        coordinator.tell(0, last, finished());
+        assert!(queue.next(&again.task.transactional_id).is_none());
+        coordinator.notify(0, last, finished());
         assert_eq!(state().await, "CompleteCommit");
-        assert!(turns.begin(again).is_some());
+        assert!(queue.submit(again).is_some());
         coordinator.stop();
     }
 }

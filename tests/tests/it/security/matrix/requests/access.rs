@@ -1,6 +1,6 @@
 //! Requests for ACLs, users and quotas.
 
-use super::super::caller::{Caller, Own};
+use super::super::caller::{Caller, OwnResources};
 use protocol_codec::messages::{
     alter_client_quotas, alter_user_scram_credentials, create_acls, create_delegation_token,
     delete_acls, describe_acls, describe_client_quotas, describe_delegation_token,
@@ -13,9 +13,9 @@ const ANY: i8 = 1;
 
 const TOPIC: i8 = 2;
 
-pub(super) fn acls(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn acls(caller: &mut Caller<'_>, api: &str, version: i16, own: &OwnResources) -> bool {
     match api {
-        "DescribeAcls" => caller.ask(
+        "DescribeAcls" => caller.call(
             version,
             &describe_acls::Request {
                 resource_type_filter: ANY,
@@ -36,7 +36,7 @@ pub(super) fn acls(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) 
                 permission_type: 3,
                 ..Default::default()
             };
-            caller.ask(version, &create_acls::Request { creations: vec![acl] });
+            caller.call(version, &create_acls::Request { creations: vec![acl] });
         }
         "DeleteAcls" => {
             let filter = delete_acls::DeleteAclsFilter {
@@ -47,34 +47,34 @@ pub(super) fn acls(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) 
                 permission_type: ANY,
                 ..Default::default()
             };
-            caller.ask(version, &delete_acls::Request { filters: vec![filter] });
+            caller.call(version, &delete_acls::Request { filters: vec![filter] });
         }
         _ => return false,
     }
     true
 }
 
-pub(super) fn users(caller: &mut Caller<'_>, api: &str, version: i16, _: &Own) -> bool {
+pub(super) fn users(caller: &mut Caller<'_>, api: &str, version: i16, _: &OwnResources) -> bool {
     match api {
         // These always fail on a listener without SASL.
         "SaslHandshake" => {
-            caller.ask(version, &sasl_handshake::Request { mechanism: "PLAIN".into() });
+            caller.call(version, &sasl_handshake::Request { mechanism: "PLAIN".into() });
         }
-        "SaslAuthenticate" => caller.ask(version, &sasl_authenticate::Request::default()),
+        "SaslAuthenticate" => caller.call(version, &sasl_authenticate::Request::default()),
         "CreateDelegationToken" => {
-            caller.ask(version, &create_delegation_token::Request::default());
+            caller.call(version, &create_delegation_token::Request::default());
         }
-        "RenewDelegationToken" => caller.ask(version, &renew_delegation_token::Request::default()),
+        "RenewDelegationToken" => caller.call(version, &renew_delegation_token::Request::default()),
         "ExpireDelegationToken" => {
-            caller.ask(version, &expire_delegation_token::Request::default());
+            caller.call(version, &expire_delegation_token::Request::default());
         }
         "DescribeDelegationToken" => {
-            caller.ask(version, &describe_delegation_token::Request::default());
+            caller.call(version, &describe_delegation_token::Request::default());
         }
         "DescribeUserScramCredentials" => {
             let user = describe_user_scram_credentials::UserName { name: "nobody".into() };
             let users = Some(vec![user]);
-            caller.ask(version, &describe_user_scram_credentials::Request { users });
+            caller.call(version, &describe_user_scram_credentials::Request { users });
         }
         "AlterUserScramCredentials" => {
             let deletion = alter_user_scram_credentials::ScramCredentialDeletion {
@@ -83,17 +83,17 @@ pub(super) fn users(caller: &mut Caller<'_>, api: &str, version: i16, _: &Own) -
             };
             let deletions = vec![deletion];
             let upsertions = Vec::new();
-            caller.ask(version, &alter_user_scram_credentials::Request { deletions, upsertions });
+            caller.call(version, &alter_user_scram_credentials::Request { deletions, upsertions });
         }
         _ => return false,
     }
     true
 }
 
-pub(super) fn quotas(caller: &mut Caller<'_>, api: &str, version: i16, _: &Own) -> bool {
+pub(super) fn quotas(caller: &mut Caller<'_>, api: &str, version: i16, _: &OwnResources) -> bool {
     match api {
         "DescribeClientQuotas" => {
-            caller.ask(version, &describe_client_quotas::Request::default());
+            caller.call(version, &describe_client_quotas::Request::default());
         }
         "AlterClientQuotas" => {
             let entity = alter_client_quotas::EntityData {
@@ -108,7 +108,7 @@ pub(super) fn quotas(caller: &mut Caller<'_>, api: &str, version: i16, _: &Own) 
             let entry =
                 alter_client_quotas::RequestEntryData { entity: vec![entity], ops: vec![op] };
             let entries = vec![entry];
-            caller.ask(version, &alter_client_quotas::Request { entries, validate_only: true });
+            caller.call(version, &alter_client_quotas::Request { entries, validate_only: true });
         }
         _ => return false,
     }

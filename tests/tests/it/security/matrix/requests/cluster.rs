@@ -1,6 +1,6 @@
 //! Requests for the cluster, replicas and configs.
 
-use super::super::caller::{Caller, Own};
+use super::super::caller::{Caller, OwnResources};
 use protocol_codec::Uuid;
 use protocol_codec::messages::{
     add_raft_voter, alter_configs, alter_partition_reassignments, api_versions, describe_cluster,
@@ -18,9 +18,14 @@ const BROKER: i8 = 4;
 
 const GROUP: i8 = 32;
 
-pub(super) fn cluster(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn cluster(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     match api {
-        "ApiVersions" => caller.ask(
+        "ApiVersions" => caller.call(
             version,
             &api_versions::Request {
                 client_software_name: "matrix".into(),
@@ -33,14 +38,14 @@ pub(super) fn cluster(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 topic: own.topic.clone(),
                 partitions: vec![0],
             };
-            caller.ask(version, &describe_log_dirs::Request { topics: Some(vec![topic]) });
+            caller.call(version, &describe_log_dirs::Request { topics: Some(vec![topic]) });
         }
         "DescribeQuorum" => {
             let topic = describe_quorum::RequestTopicData {
                 topic_name: "__cluster_metadata".into(),
                 partitions: vec![describe_quorum::RequestPartitionData::default()],
             };
-            caller.ask(version, &describe_quorum::Request { topics: vec![topic] });
+            caller.call(version, &describe_quorum::Request { topics: vec![topic] });
         }
         "UpdateFeatures" => {
             let update = update_features::FeatureUpdateKey {
@@ -48,12 +53,12 @@ pub(super) fn cluster(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 max_version_level: 1,
                 ..Default::default()
             };
-            caller.ask(
+            caller.call(
                 version,
                 &update_features::Request { feature_updates: vec![update], ..Default::default() },
             );
         }
-        "DescribeCluster" => caller.ask(
+        "DescribeCluster" => caller.call(
             version,
             &describe_cluster::Request {
                 include_cluster_authorized_operations: true,
@@ -61,9 +66,9 @@ pub(super) fn cluster(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
             },
         ),
         "UnregisterBroker" => {
-            caller.ask(version, &unregister_broker::Request { broker_id: NODE });
+            caller.call(version, &unregister_broker::Request { broker_id: NODE });
         }
-        "AddRaftVoter" => caller.ask(
+        "AddRaftVoter" => caller.call(
             version,
             &add_raft_voter::Request {
                 cluster_id: None,
@@ -72,7 +77,7 @@ pub(super) fn cluster(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 ..Default::default()
             },
         ),
-        "RemoveRaftVoter" => caller.ask(
+        "RemoveRaftVoter" => caller.call(
             version,
             &remove_raft_voter::Request {
                 cluster_id: None,
@@ -85,12 +90,17 @@ pub(super) fn cluster(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
     true
 }
 
-pub(super) fn replicas(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn replicas(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     match api {
         "ElectLeaders" => {
             let topic =
                 elect_leaders::TopicPartitions { topic: own.topic.clone(), partitions: vec![0] };
-            caller.ask(
+            caller.call(
                 version,
                 &elect_leaders::Request {
                     topic_partitions: Some(vec![topic]),
@@ -103,7 +113,7 @@ pub(super) fn replicas(caller: &mut Caller<'_>, api: &str, version: i16, own: &O
                 name: own.topic.clone(),
                 partitions: vec![alter_partition_reassignments::ReassignablePartition::default()],
             };
-            caller.ask(
+            caller.call(
                 version,
                 &alter_partition_reassignments::Request {
                     topics: vec![topic],
@@ -112,21 +122,26 @@ pub(super) fn replicas(caller: &mut Caller<'_>, api: &str, version: i16, own: &O
             );
         }
         "ListPartitionReassignments" => {
-            caller.ask(version, &list_partition_reassignments::Request::default());
+            caller.call(version, &list_partition_reassignments::Request::default());
         }
         _ => return false,
     }
     true
 }
 
-pub(super) fn configs(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn configs(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     let resources = [
         (TOPIC, own.topic.clone(), "retention.ms"),
         (GROUP, own.group.clone(), "consumer.session.timeout.ms"),
         (BROKER, "1".into(), "log.cleaner.threads"),
     ];
     if api == "ListConfigResources" {
-        caller.ask(version, &list_config_resources::Request::default());
+        caller.call(version, &list_config_resources::Request::default());
         return true;
     }
     for (resource_type, resource_name, key) in resources {
@@ -138,7 +153,7 @@ pub(super) fn configs(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                     resource_name,
                     configuration_keys: Some(vec![key.into()]),
                 };
-                caller.ask(
+                caller.call(
                     version,
                     &describe_configs::Request { resources: vec![resource], ..Default::default() },
                 );
@@ -150,7 +165,7 @@ pub(super) fn configs(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                     resource_name,
                     configs: vec![config],
                 };
-                caller.ask(
+                caller.call(
                     version,
                     &alter_configs::Request { resources: vec![resource], validate_only: true },
                 );
@@ -166,7 +181,7 @@ pub(super) fn configs(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                     resource_name,
                     configs: vec![config],
                 };
-                caller.ask(
+                caller.call(
                     version,
                     &incremental_alter_configs::Request {
                         resources: vec![resource],

@@ -1,6 +1,6 @@
 //! Requests for groups, offsets and transactions.
 
-use super::super::caller::{Caller, Own};
+use super::super::caller::{Caller, OwnResources};
 use protocol_codec::StrBytes;
 use protocol_codec::messages::{
     add_offsets_to_txn, add_partitions_to_txn, consumer_group_describe, consumer_group_heartbeat,
@@ -17,12 +17,17 @@ const PRODUCER: i64 = 99_999;
 const PARTITION: i32 = 99;
 
 /// Covers the group types with server-side assignment.
-pub(super) fn assigned(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn assigned(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     let (group_id, topic) = (own.group.clone(), own.topic.clone());
     let member_id = StrBytes::from("stranger");
     match api {
         // An unknown member with a positive epoch cannot join.
-        "ConsumerGroupHeartbeat" => caller.ask(
+        "ConsumerGroupHeartbeat" => caller.call(
             version,
             &consumer_group_heartbeat::Request {
                 group_id,
@@ -37,7 +42,7 @@ pub(super) fn assigned(caller: &mut Caller<'_>, api: &str, version: i16, own: &O
                 group_ids: vec![group_id],
                 include_authorized_operations: true,
             };
-            caller.ask(version, &request);
+            caller.call(version, &request);
         }
         "StreamsGroupHeartbeat" => {
             let part = streams_group_heartbeat::Subtopology {
@@ -53,7 +58,7 @@ pub(super) fn assigned(caller: &mut Caller<'_>, api: &str, version: i16, own: &O
                 topology: Some(topology),
                 ..Default::default()
             };
-            caller.ask(version, &request);
+            caller.call(version, &request);
         }
         "StreamsGroupDescribe" => {
             let request = streams_group_describe::Request {
@@ -61,20 +66,20 @@ pub(super) fn assigned(caller: &mut Caller<'_>, api: &str, version: i16, own: &O
                 include_authorized_operations: true,
                 ..Default::default()
             };
-            caller.ask(version, &request);
+            caller.call(version, &request);
         }
         _ => return false,
     }
     true
 }
 
-pub(super) fn groups(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn groups(caller: &mut Caller<'_>, api: &str, version: i16, own: &OwnResources) -> bool {
     let group_id = own.group.clone();
     let member_id = StrBytes::from("stranger");
     match api {
         "JoinGroup" => {
             // If it is authorized, it fails because of its session timeout.
-            caller.ask(
+            caller.call(
                 version,
                 &join_group::Request {
                     group_id,
@@ -84,7 +89,7 @@ pub(super) fn groups(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
             );
         }
         "Heartbeat" => {
-            caller.ask(version, &heartbeat::Request { group_id, member_id, ..Default::default() });
+            caller.call(version, &heartbeat::Request { group_id, member_id, ..Default::default() });
         }
         "LeaveGroup" => {
             let mut request = leave_group::Request { group_id, ..Default::default() };
@@ -94,7 +99,7 @@ pub(super) fn groups(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
             } else {
                 request.member_id = member_id;
             }
-            caller.ask(version, &request);
+            caller.call(version, &request);
         }
         "SyncGroup" => {
             let mut request = sync_group::Request { group_id, member_id, ..Default::default() };
@@ -102,18 +107,18 @@ pub(super) fn groups(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
                 request.protocol_type = Some("consumer".into());
                 request.protocol_name = Some("range".into());
             }
-            caller.ask(version, &request);
+            caller.call(version, &request);
         }
-        "DescribeGroups" => caller.ask(
+        "DescribeGroups" => caller.call(
             version,
             &describe_groups::Request {
                 groups: vec![group_id],
                 include_authorized_operations: version >= 3,
             },
         ),
-        "ListGroups" => caller.ask(version, &list_groups::Request::default()),
+        "ListGroups" => caller.call(version, &list_groups::Request::default()),
         "DeleteGroups" => {
-            caller.ask(version, &delete_groups::Request { groups_names: vec![group_id] });
+            caller.call(version, &delete_groups::Request { groups_names: vec![group_id] });
         }
         "FindCoordinator" => {
             let share = StrBytes::from(format!("{}:{}:0", own.group, own.topic_id));
@@ -125,7 +130,7 @@ pub(super) fn groups(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
                 };
                 let since = if key_type == 2 { 6 } else { i16::from(key_type) };
                 if version >= since {
-                    caller.ask(
+                    caller.call(
                         version,
                         &find_coordinator::Request { key, key_type, coordinator_keys },
                     );
@@ -137,7 +142,12 @@ pub(super) fn groups(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
     true
 }
 
-pub(super) fn offsets(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn offsets(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     let group_id = own.group.clone();
     let (name, topic_id) = own.named_since(10, version);
     match api {
@@ -148,21 +158,22 @@ pub(super) fn offsets(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 partitions: vec![offset_commit::OffsetCommitRequestPartition::default()],
             };
             let topics = vec![topic];
-            caller.ask(version, &offset_commit::Request { group_id, topics, ..Default::default() });
+            caller
+                .call(version, &offset_commit::Request { group_id, topics, ..Default::default() });
         }
         "OffsetDelete" => {
             let topic = offset_delete::OffsetDeleteRequestTopic {
                 name: own.topic.clone(),
                 partitions: vec![offset_delete::OffsetDeleteRequestPartition::default()],
             };
-            caller.ask(version, &offset_delete::Request { group_id, topics: vec![topic] });
+            caller.call(version, &offset_delete::Request { group_id, topics: vec![topic] });
         }
         "OffsetFetch" if version < 8 => {
             let topic = offset_fetch::OffsetFetchRequestTopic { name, partition_indexes: vec![0] };
             for topics in [Some(vec![topic]), None] {
                 if version >= 2 || topics.is_some() {
                     let group_id = group_id.clone();
-                    caller.ask(
+                    caller.call(
                         version,
                         &offset_fetch::Request { group_id, topics, ..Default::default() },
                     );
@@ -182,7 +193,7 @@ pub(super) fn offsets(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                     topics,
                     ..Default::default()
                 };
-                caller.ask(
+                caller.call(
                     version,
                     &offset_fetch::Request { groups: vec![group], ..Default::default() },
                 );
@@ -193,12 +204,17 @@ pub(super) fn offsets(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
     true
 }
 
-pub(super) fn transactions(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn transactions(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     let transactional_id = own.transactional_id.clone();
     match api {
         "InitProducerId" => {
             for transactional_id in [None, Some(transactional_id)] {
-                caller.ask(
+                caller.call(
                     version,
                     &init_producer_id::Request {
                         transactional_id,
@@ -233,17 +249,17 @@ pub(super) fn transactions(caller: &mut Caller<'_>, api: &str, version: i16, own
                     ..Default::default()
                 }
             };
-            caller.ask(version, &request);
+            caller.call(version, &request);
         }
         _ => return false,
     }
     true
 }
 
-pub(super) fn ends(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn ends(caller: &mut Caller<'_>, api: &str, version: i16, own: &OwnResources) -> bool {
     let transactional_id = own.transactional_id.clone();
     match api {
-        "AddOffsetsToTxn" => caller.ask(
+        "AddOffsetsToTxn" => caller.call(
             version,
             &add_offsets_to_txn::Request {
                 transactional_id,
@@ -252,7 +268,7 @@ pub(super) fn ends(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) 
                 group_id: own.group.clone(),
             },
         ),
-        "EndTxn" => caller.ask(
+        "EndTxn" => caller.call(
             version,
             &end_txn::Request {
                 transactional_id,
@@ -271,7 +287,7 @@ pub(super) fn ends(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) 
                 topics: vec![topic],
                 ..Default::default()
             };
-            caller.ask(version, &write_txn_markers::Request { markers: vec![marker] });
+            caller.call(version, &write_txn_markers::Request { markers: vec![marker] });
         }
         "TxnOffsetCommit" => {
             let (name, topic_id) = own.named_since(6, version);
@@ -280,7 +296,7 @@ pub(super) fn ends(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) 
                 topic_id,
                 partitions: vec![txn_offset_commit::TxnOffsetCommitRequestPartition::default()],
             };
-            caller.ask(
+            caller.call(
                 version,
                 &txn_offset_commit::Request {
                     transactional_id,
@@ -294,10 +310,10 @@ pub(super) fn ends(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) 
         "DescribeTransactions" => {
             for id in [transactional_id, own.open_transactional_id.clone()] {
                 let transactional_ids = vec![id];
-                caller.ask(version, &describe_transactions::Request { transactional_ids });
+                caller.call(version, &describe_transactions::Request { transactional_ids });
             }
         }
-        "ListTransactions" => caller.ask(version, &list_transactions::Request::default()),
+        "ListTransactions" => caller.call(version, &list_transactions::Request::default()),
         _ => return false,
     }
     true

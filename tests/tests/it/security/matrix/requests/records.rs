@@ -1,6 +1,6 @@
 //! Requests for records and topics.
 
-use super::super::caller::{Caller, Own};
+use super::super::caller::{Caller, OwnResources};
 use protocol_codec::messages::{
     create_partitions, create_topics, delete_records, delete_topics, describe_producers,
     describe_topic_partitions, fetch, list_offsets, metadata, offset_for_leader_epoch, produce,
@@ -18,10 +18,15 @@ const NODE: i32 = 99;
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
 /// The errors for a topic that is being created.
-const BEING_MADE: [ErrorCode; 2] =
+const BEING_CREATED: [ErrorCode; 2] =
     [ErrorCode::UnknownTopicOrPartition, ErrorCode::LeaderNotAvailable];
 
-pub(super) fn produce(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn produce(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     match api {
         "Produce" => {
             let (name, topic_id) = own.named_since(13, version);
@@ -36,7 +41,7 @@ pub(super) fn produce(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 request.transactional_id = id;
                 request.topic_data[0].name = name.clone();
                 request.topic_data[0].topic_id = topic_id;
-                caller.ask::<produce::Request>(version, &request);
+                caller.call::<produce::Request>(version, &request);
             }
         }
         _ => return false,
@@ -44,7 +49,12 @@ pub(super) fn produce(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
     true
 }
 
-pub(super) fn records(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn records(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     let (name, topic_id) = own.named_since(13, version);
     match api {
         "Fetch" => {
@@ -53,14 +63,14 @@ pub(super) fn records(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
             let topics =
                 vec![fetch::FetchTopic { topic: name, topic_id, partitions: vec![partition] }];
             let consumer = fetch::Request { topics, max_bytes: 1000, ..Default::default() };
-            caller.ask(version, &consumer);
+            caller.call(version, &consumer);
             let mut replica = consumer;
             if version >= 15 {
                 replica.replica_state = fetch::ReplicaState { replica_id: NODE, replica_epoch: 1 };
             } else {
                 replica.replica_id = NODE;
             }
-            caller.ask(version, &replica);
+            caller.call(version, &replica);
         }
         "ListOffsets" => {
             let latest = list_offsets::ListOffsetsPartition { timestamp: -1, ..Default::default() };
@@ -69,7 +79,7 @@ pub(super) fn records(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 partitions: vec![latest],
             };
             let topics = vec![topic];
-            caller.ask(
+            caller.call(
                 version,
                 &list_offsets::Request { replica_id: -1, topics, ..Default::default() },
             );
@@ -79,14 +89,15 @@ pub(super) fn records(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 name: own.topic.clone(),
                 partitions: vec![delete_records::DeleteRecordsPartition::default()],
             };
-            caller.ask(version, &delete_records::Request { topics: vec![topic], timeout_ms: 1000 });
+            caller
+                .call(version, &delete_records::Request { topics: vec![topic], timeout_ms: 1000 });
         }
         "OffsetForLeaderEpoch" => {
             let topic = offset_for_leader_epoch::OffsetForLeaderTopic {
                 topic: own.topic.clone(),
                 partitions: vec![offset_for_leader_epoch::OffsetForLeaderPartition::default()],
             };
-            caller.ask(
+            caller.call(
                 version,
                 &offset_for_leader_epoch::Request { topics: vec![topic], ..Default::default() },
             );
@@ -96,14 +107,19 @@ pub(super) fn records(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 name: own.topic.clone(),
                 partition_indexes: vec![0],
             };
-            caller.ask(version, &describe_producers::Request { topics: vec![topic] });
+            caller.call(version, &describe_producers::Request { topics: vec![topic] });
         }
         _ => return false,
     }
     true
 }
 
-pub(super) fn metadata(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn metadata(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     let new = own.new_topic(api, version);
     match api {
         "Metadata" => {
@@ -126,11 +142,11 @@ pub(super) fn metadata(caller: &mut Caller<'_>, api: &str, version: i16, own: &O
                 include_topic_authorized_operations: version >= 8,
             });
             for request in std::iter::once(all).chain(named) {
-                caller.ask(version, &request);
+                caller.call(version, &request);
                 // An auto-created topic appears shortly afterwards.
-                caller.wait(version, &request, |answer| {
-                    let mut codes = answer.topics.iter().map(|topic| topic.error_code);
-                    !codes.any(|code| BEING_MADE.iter().any(|one| one.code() == code))
+                caller.wait(version, &request, |response| {
+                    let mut codes = response.topics.iter().map(|topic| topic.error_code);
+                    !codes.any(|code| BEING_CREATED.iter().any(|error| error.code() == code))
                 });
             }
         }
@@ -139,7 +155,7 @@ pub(super) fn metadata(caller: &mut Caller<'_>, api: &str, version: i16, own: &O
     true
 }
 
-pub(super) fn topics(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn topics(caller: &mut Caller<'_>, api: &str, version: i16, own: &OwnResources) -> bool {
     let new = own.new_topic(api, version);
     match api {
         "CreateTopics" => {
@@ -149,7 +165,7 @@ pub(super) fn topics(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
                 replication_factor: 1,
                 ..Default::default()
             };
-            caller.ask(
+            caller.call(
                 version,
                 &create_topics::Request {
                     topics: vec![topic],
@@ -166,7 +182,7 @@ pub(super) fn topics(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
             } else {
                 request.topic_names = vec![own.topic.clone()];
             }
-            caller.ask(version, &request);
+            caller.call(version, &request);
             caller.wait_for_deletion(&own.topic);
         }
         "CreatePartitions" => {
@@ -175,7 +191,7 @@ pub(super) fn topics(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
                 count: 2,
                 assignments: None,
             };
-            caller.ask(
+            caller.call(
                 version,
                 &create_partitions::Request {
                     topics: vec![topic],
@@ -187,7 +203,7 @@ pub(super) fn topics(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own
         "DescribeTopicPartitions" => {
             let topic = describe_topic_partitions::TopicRequest { name: own.topic.clone() };
             for topics in [vec![topic], vec![]] {
-                caller.ask(
+                caller.call(
                     version,
                     &describe_topic_partitions::Request { topics, ..Default::default() },
                 );

@@ -1,6 +1,6 @@
 //! Requests for share groups: membership, fetching, offsets and the share coordinator.
 
-use super::super::caller::{Caller, Own};
+use super::super::caller::{Caller, OwnResources};
 use protocol_codec::messages::{
     alter_share_group_offsets as alter, delete_share_group_offsets as forget,
     delete_share_group_state as delete, describe_share_group_offsets as describe,
@@ -14,7 +14,12 @@ const PARTITION: i32 = 99;
 
 const MEMBER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 
-pub(super) fn members(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn members(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     let (group_id, topic_id) = (own.group.clone(), own.topic_id);
     let fetch = share_fetch::Request {
         group_id: Some(group_id.clone()),
@@ -31,7 +36,7 @@ pub(super) fn members(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
         ..Default::default()
     };
     match api {
-        "ShareGroupHeartbeat" => caller.ask(
+        "ShareGroupHeartbeat" => caller.call(
             version,
             &share_group_heartbeat::Request {
                 group_id,
@@ -41,14 +46,14 @@ pub(super) fn members(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
                 ..Default::default()
             },
         ),
-        "ShareGroupDescribe" => caller.ask(
+        "ShareGroupDescribe" => caller.call(
             version,
             &share_group_describe::Request {
                 group_ids: vec![group_id],
                 include_authorized_operations: true,
             },
         ),
-        "ShareFetch" => caller.ask(version, &fetch),
+        "ShareFetch" => caller.call(version, &fetch),
         "ShareAcknowledge" => {
             // Open a session first. If that is denied, the request below reports it. The topic list is empty, because
             // only denied or unknown partitions would not open a session.
@@ -64,7 +69,7 @@ pub(super) fn members(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
             };
             let topics =
                 vec![share_acknowledge::AcknowledgeTopic { topic_id, partitions: vec![partition] }];
-            caller.ask(
+            caller.call(
                 version,
                 &share_acknowledge::Request {
                     group_id: Some(group_id),
@@ -80,7 +85,12 @@ pub(super) fn members(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
     true
 }
 
-pub(super) fn offsets(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn offsets(
+    caller: &mut Caller<'_>,
+    api: &str,
+    version: i16,
+    own: &OwnResources,
+) -> bool {
     let (group_id, topic_name) = (own.group.clone(), own.topic.clone());
     match api {
         "DescribeShareGroupOffsets" => {
@@ -88,52 +98,52 @@ pub(super) fn offsets(caller: &mut Caller<'_>, api: &str, version: i16, own: &Ow
             let topic = describe::DescribeShareGroupOffsetsRequestTopic { topic_name, partitions };
             let topics = Some(vec![topic]);
             let groups = vec![describe::DescribeShareGroupOffsetsRequestGroup { group_id, topics }];
-            caller.ask(version, &describe::Request { groups });
+            caller.call(version, &describe::Request { groups });
         }
         "AlterShareGroupOffsets" => {
             let partitions = vec![];
             let topics = vec![alter::AlterShareGroupOffsetsRequestTopic { topic_name, partitions }];
-            caller.ask(version, &alter::Request { group_id, topics });
+            caller.call(version, &alter::Request { group_id, topics });
         }
         "DeleteShareGroupOffsets" => {
             let topics = vec![forget::DeleteShareGroupOffsetsRequestTopic { topic_name }];
-            caller.ask(version, &forget::Request { group_id, topics });
+            caller.call(version, &forget::Request { group_id, topics });
         }
         _ => return false,
     }
     true
 }
 
-pub(super) fn states(caller: &mut Caller<'_>, api: &str, version: i16, own: &Own) -> bool {
+pub(super) fn states(caller: &mut Caller<'_>, api: &str, version: i16, own: &OwnResources) -> bool {
     let (group_id, topic_id) = (own.group.clone(), own.topic_id);
-    macro_rules! ask {
+    macro_rules! call {
         ($api:ident, $topic:ident, $data:expr) => {{
             let topics = vec![$api::$topic { topic_id, partitions: vec![$data] }];
             let mut request = $api::Request::default();
             (request.group_id, request.topics) = (group_id, topics);
-            caller.ask(version, &request);
+            caller.call(version, &request);
         }};
     }
     let partition = PARTITION;
     match api {
         "InitializeShareGroupState" => {
             let data = initialize::PartitionData { partition, ..Default::default() };
-            ask!(initialize, InitializeStateData, data);
+            call!(initialize, InitializeStateData, data);
         }
         "ReadShareGroupState" => {
             let data = read::PartitionData { partition, leader_epoch: 0 };
-            ask!(read, ReadStateData, data);
+            call!(read, ReadStateData, data);
         }
         "WriteShareGroupState" => {
             let data = write::PartitionData { partition, ..Default::default() };
-            ask!(write, WriteStateData, data);
+            call!(write, WriteStateData, data);
         }
         "DeleteShareGroupState" => {
-            ask!(delete, DeleteStateData, delete::PartitionData { partition });
+            call!(delete, DeleteStateData, delete::PartitionData { partition });
         }
         "ReadShareGroupStateSummary" => {
             let data = summary::PartitionData { partition, leader_epoch: 0 };
-            ask!(summary, ReadStateSummaryData, data);
+            call!(summary, ReadStateSummaryData, data);
         }
         _ => return false,
     }

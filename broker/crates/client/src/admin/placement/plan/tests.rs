@@ -4,8 +4,8 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn brokers(racks: &[Option<u8>]) -> Vec<Broker> {
-    let broker = |(id, rack): (i32, &Option<u8>)| Broker {
+fn brokers(racks: &[Option<u8>]) -> Vec<BrokerInfo> {
+    let broker = |(id, rack): (i32, &Option<u8>)| BrokerInfo {
         id,
         rack: rack.map(|rack| rack.to_string()),
         is_fenced: false,
@@ -13,7 +13,7 @@ fn brokers(racks: &[Option<u8>]) -> Vec<Broker> {
     (1..).zip(racks).map(broker).collect()
 }
 
-fn without_racks(count: usize) -> Vec<Broker> {
+fn without_racks(count: usize) -> Vec<BrokerInfo> {
     brokers(&vec![None; count])
 }
 
@@ -51,7 +51,7 @@ fn after(now: &Replicas, planned: Replicas) -> Replicas {
 
 /// Returns the lowest and highest count among these brokers.
 fn range(replicas: &Replicas, ids: &[i32], counts: impl Fn(&[i32], i32) -> bool) -> (usize, usize) {
-    let count = |id: &i32| replicas.values().filter(|one| counts(one, *id)).count();
+    let count = |id: &i32| replicas.values().filter(|ids| counts(ids, *id)).count();
     let counts: Vec<usize> = ids.iter().map(count).collect();
     (counts.iter().copied().min().unwrap_or(0), counts.iter().copied().max().unwrap_or(0))
 }
@@ -65,9 +65,9 @@ fn leads(replicas: &[i32], id: i32) -> bool {
 }
 
 #[test]
-fn a_new_broker_gets_its_share_and_no_more_is_copied() {
+fn new_broker_gets_its_share_with_minimal_copying() {
     let now = striped(&[12, 7, 1, 3, 30, 1, 1, 8], 3, 2);
-    let goal = Goal::Spread((1..=4).collect());
+    let goal = PlanGoal::Spread((1..=4).collect());
     let planned = plan(&without_racks(4), &now, &all(&now), &goal, None).unwrap();
     let share = now.len() * 2 / 4;
     assert!(copied(&now, &planned) <= share + 2, "{} for {share}", copied(&now, &planned));
@@ -79,10 +79,10 @@ fn a_new_broker_gets_its_share_and_no_more_is_copied() {
 }
 
 #[test]
-fn who_is_away_is_the_first_to_go() {
+fn offline_replicas_are_removed_first() {
     let partition = TopicPartition::new("letters", 0);
     let now = Replicas::from([(partition.clone(), vec![3, 1, 2])]);
-    let goal = Goal::Leave(BTreeSet::new());
+    let goal = PlanGoal::Drain(BTreeSet::new());
     for (replicas, left) in [(2, 2), (1, 1)] {
         let planned = plan(&without_racks(2), &now, &all(&now), &goal, Some(replicas)).unwrap();
         assert!(!holds(&planned[&partition], 3) && planned[&partition].len() == left);
@@ -90,30 +90,30 @@ fn who_is_away_is_the_first_to_go() {
 }
 
 #[test]
-fn a_broker_is_left_by_what_is_on_it_alone() {
+fn draining_moves_only_the_drained_brokers_replicas() {
     let now = striped(&[12, 7, 1], 4, 2);
-    let goal = Goal::Leave([4].into());
+    let goal = PlanGoal::Drain([4].into());
     let planned = plan(&without_racks(4), &now, &all(&now), &goal, None).unwrap();
-    let on_it = now.values().filter(|one| one.contains(&4)).count();
+    let on_it = now.values().filter(|ids| ids.contains(&4)).count();
     assert_eq!((planned.len(), copied(&now, &planned)), (on_it, on_it));
-    assert!(planned.values().all(|one| !one.contains(&4)));
+    assert!(planned.values().all(|ids| !ids.contains(&4)));
 }
 
 #[test]
-fn replicas_come_and_go_by_number() {
+fn changes_replication_factor() {
     let now = striped(&[6], 3, 1);
-    let nobody = Goal::Leave(BTreeSet::new());
+    let drain_none = PlanGoal::Drain(BTreeSet::new());
     let racks = [Some(1), Some(1), Some(2)];
-    let planned = plan(&brokers(&racks), &now, &all(&now), &nobody, Some(2)).unwrap();
+    let planned = plan(&brokers(&racks), &now, &all(&now), &drain_none, Some(2)).unwrap();
     let more = after(&now, planned);
-    assert!(more.values().all(|one| one.len() == 2 && one.contains(&3)), "two racks: {more:?}");
-    let planned = plan(&brokers(&racks), &more, &all(&now), &nobody, Some(1)).unwrap();
-    assert!(after(&more, planned).values().all(|one| one.len() == 1));
-    let refused = plan(&brokers(&racks), &now, &all(&now), &nobody, Some(4));
+    assert!(more.values().all(|ids| ids.len() == 2 && ids.contains(&3)), "two racks: {more:?}");
+    let planned = plan(&brokers(&racks), &more, &all(&now), &drain_none, Some(1)).unwrap();
+    assert!(after(&more, planned).values().all(|ids| ids.len() == 1));
+    let refused = plan(&brokers(&racks), &now, &all(&now), &drain_none, Some(4));
     let partition = TopicPartition::new("t0", 0);
-    assert_eq!(refused, Err(PlanError::TooFewBrokers { partition, wanted: 4, there: 3 }));
-    let strange = plan(&brokers(&racks), &now, &all(&now), &Goal::Spread([9].into()), None);
-    assert_eq!(strange, Err(PlanError::NoSuchBroker(9)));
+    assert_eq!(refused, Err(PlanError::TooFewBrokers { partition, required: 4, available: 3 }));
+    let unknown = plan(&brokers(&racks), &now, &all(&now), &PlanGoal::Spread([9].into()), None);
+    assert_eq!(unknown, Err(PlanError::NoSuchBroker(9)));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn the_rack_of_a_fenced_replica_counts() {
     brokers[1].is_fenced = true;
     let partition = TopicPartition::new("letters", 0);
     let now = Replicas::from([(partition.clone(), vec![1, 2, 3])]);
-    let planned = plan(&brokers, &now, &all(&now), &Goal::Leave([3].into()), None).unwrap();
+    let planned = plan(&brokers, &now, &all(&now), &PlanGoal::Drain([3].into()), None).unwrap();
     assert_eq!(planned[&partition], [1, 2, 5]);
     assert_eq!(lost_racks(&brokers, &[1, 2, 3], &[1, 2, 5]), None);
     assert_eq!(lost_racks(&brokers, &[1, 2, 3], &[1, 2, 4]), Some((3, 2)));
@@ -143,14 +143,14 @@ fn anywhere(brokers: i32) -> impl Strategy<Value = Replicas> {
 
 proptest! {
     #[test]
-    fn plans_are_whole_even_and_come_to_an_end(
+    fn plans_are_valid_balanced_and_stable(
         now in anywhere(5),
         racks in prop::collection::vec(prop::option::of(0..3_u8), 5),
         wanted in prop::sample::subsequence(vec![1, 2, 3, 4, 5], 3..=5),
         has_racks: bool,
     ) {
         let brokers = if has_racks { brokers(&racks) } else { without_racks(5) };
-        let goal = Goal::Spread(wanted.iter().copied().collect());
+        let goal = PlanGoal::Spread(wanted.iter().copied().collect());
         let planned = plan(&brokers, &now, &all(&now), &goal, None).unwrap();
         let after = after(&now, planned);
         let rack = |id: &i32| brokers[*id as usize - 1].rack.clone();

@@ -15,11 +15,11 @@ use protocol_codec::messages::{
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::Verification;
 
-use super::migrations::places;
+use super::migrations::all_partitions;
 use super::script::viewer;
-use crate::group::consumer::heartbeat::Beat;
-use crate::group::event::{Answer, Client, Event, Join, Token, TxnCommit};
-use crate::group::modern::epochs::{LEAVES, LEAVES_FOR_NOW};
+use crate::group::consumer::heartbeat::ConsumerHeartbeat;
+use crate::group::event::{ClientInfo, Event, GroupResponse, JoinRequest, Token, TxnCommit};
+use crate::group::modern::epochs::{LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 
 const GROUP: &str = "g";
 
@@ -35,10 +35,10 @@ enum Phase {
     Join,
     /// Carries the assignment if the consumer is the leader.
     Sync(Vec<sync_group::SyncGroupRequestAssignment>),
-    Beat,
+    Heartbeat,
 }
 
-type Places = BTreeSet<(StrBytes, i32)>;
+type TopicPartitions = BTreeSet<(StrBytes, i32)>;
 
 #[derive(Debug)]
 pub(super) struct Consumer {
@@ -46,15 +46,15 @@ pub(super) struct Consumer {
     /// Whether the consumer keeps its partitions during a classic rebalance.
     is_cooperative: bool,
     /// `None` while the consumer is stopped.
-    speaks: Option<Protocol>,
+    protocol: Option<Protocol>,
     starts: u64,
     member_id: StrBytes,
     /// The member epoch or generation, or 0 before joining.
     epoch: i32,
     phase: Phase,
     /// The partitions that this consumer assigned as the leader.
-    leads: Option<Places>,
-    pub(super) reads: Places,
+    leads: Option<TopicPartitions>,
+    pub(super) owned: TopicPartitions,
     waits_for: Option<Token>,
     committing: Option<Token>,
     pub(super) refused_commit: Option<ErrorCode>,
@@ -65,13 +65,13 @@ impl Consumer {
         Self {
             number,
             is_cooperative,
-            speaks: None,
+            protocol: None,
             starts: 0,
             member_id: StrBytes::default(),
             epoch: 0,
             phase: Phase::Join,
             leads: None,
-            reads: Places::new(),
+            owned: TopicPartitions::new(),
             waits_for: None,
             committing: None,
             refused_commit: None,
@@ -79,12 +79,12 @@ impl Consumer {
     }
 
     pub(super) fn runs(&self) -> bool {
-        self.speaks.is_some()
+        self.protocol.is_some()
     }
 
     /// Returns whether the consumer believes that it has its assignment.
-    pub(super) fn is_settled(&self) -> bool {
-        self.speaks == Some(Protocol::Modern) || self.phase == Phase::Beat
+    pub(super) fn is_stable(&self) -> bool {
+        self.protocol == Some(Protocol::Modern) || self.phase == Phase::Heartbeat
     }
 
     /// Even-numbered consumers are static members.
@@ -102,27 +102,27 @@ impl Consumer {
         }
         let starts = self.starts + 1;
         *self = Self { starts, ..Self::new(self.number, self.is_cooperative) };
-        self.speaks = Some(protocol);
+        self.protocol = Some(protocol);
         if protocol == Protocol::Modern {
             self.member_id = format!("m{}-{starts}", self.number).into();
         }
     }
 
     pub(super) fn crash(&mut self) {
-        self.speaks = None;
-        self.reads.clear();
+        self.protocol = None;
+        self.owned.clear();
         self.waits_for = None;
     }
 
     /// Stops the consumer and returns its leave request. Static classic members send none.
     pub(super) fn leave(&mut self, token: Token) -> Option<Event> {
-        let speaks = self.speaks?;
+        let protocol = self.protocol?;
         let instance_id = self.instance_id();
         self.crash();
         if self.epoch == 0 {
             return None;
         }
-        match speaks {
+        match protocol {
             Protocol::Classic if instance_id.is_some() => None,
             Protocol::Classic => {
                 let member_id = self.member_id.clone();
@@ -133,29 +133,30 @@ impl Consumer {
                 Some(Event::Leave(token, request))
             }
             Protocol::Modern => {
-                let epoch = if instance_id.is_some() { LEAVES_FOR_NOW } else { LEAVES };
-                Some(self.beat(token, epoch, None))
+                let epoch = if instance_id.is_some() { STATIC_LEAVE_EPOCH } else { LEAVE_EPOCH };
+                Some(self.heartbeat(token, epoch, None))
             }
         }
     }
 
     pub(super) fn lose_coordinator(&mut self) {
-        if self.waits_for.take().is_some() && self.phase != Phase::Beat {
+        if self.waits_for.take().is_some() && self.phase != Phase::Heartbeat {
             self.phase = Phase::Join;
         }
     }
 
     /// Returns the next request, unless one is in flight.
     pub(super) fn next(&mut self, token: Token, image: &MetadataImage) -> Option<Event> {
-        let speaks = self.speaks?;
+        let protocol = self.protocol?;
         if self.waits_for.is_some() {
             return None;
         }
         self.waits_for = Some(token);
-        if speaks == Protocol::Modern {
-            return Some(self.beat(token, self.epoch, Some(image)));
+        if protocol == Protocol::Modern {
+            return Some(self.heartbeat(token, self.epoch, Some(image)));
         }
-        if self.phase == Phase::Beat && self.leads.as_ref().is_some_and(|all| *all != places(image))
+        if self.phase == Phase::Heartbeat
+            && self.leads.as_ref().is_some_and(|all| *all != all_partitions(image))
         {
             self.rejoin();
         }
@@ -175,7 +176,7 @@ impl Consumer {
                 };
                 Event::Sync(token, request)
             }
-            Phase::Beat => {
+            Phase::Heartbeat => {
                 let request =
                     heartbeat::Request { group_id, generation_id, member_id, group_instance_id };
                 Event::Heartbeat(token, request)
@@ -183,9 +184,9 @@ impl Consumer {
         })
     }
 
-    fn join(&self, token: Token) -> Join {
+    fn join(&self, token: Token) -> JoinRequest {
         let owned_partitions =
-            by_topic(&self.reads).map(|(topic, partitions)| Owned { topic, partitions });
+            by_topic(&self.owned).map(|(topic, partitions)| Owned { topic, partitions });
         let subscription = ConsumerProtocolSubscription {
             topics: vec!["t".into(), "u".into()],
             owned_partitions: owned_partitions.collect(),
@@ -204,13 +205,13 @@ impl Consumer {
             reason: None,
         };
         let member_id_suffix = token.0.to_string().into();
-        Join { request, version: 9, client: Client::default(), member_id_suffix }
+        JoinRequest { request, version: 9, client: ClientInfo::default(), member_id_suffix }
     }
 
     /// Builds a full heartbeat. `image` is `None` when leaving.
-    fn beat(&self, token: Token, member_epoch: i32, image: Option<&MetadataImage>) -> Event {
+    fn heartbeat(&self, token: Token, member_epoch: i32, image: Option<&MetadataImage>) -> Event {
         let topic_partitions = image.map(|image| {
-            let topics = by_topic(&self.reads).filter_map(|(topic, partitions)| {
+            let topics = by_topic(&self.owned).filter_map(|(topic, partitions)| {
                 let topic_id = image.topics.by_name(&topic)?.id;
                 Some(consumer_group_heartbeat::TopicPartitions { topic_id, partitions })
             });
@@ -227,7 +228,7 @@ impl Consumer {
             ..Default::default()
         };
         let viewer = viewer(self.connection());
-        let beat = Beat::new(request, Client::default(), viewer);
+        let beat = ConsumerHeartbeat::new(request, ClientInfo::default(), viewer);
         Event::ConsumerHeartbeat(token, Box::new(beat))
     }
 
@@ -238,10 +239,10 @@ impl Consumer {
         image: &MetadataImage,
     ) -> Option<TxnCommit> {
         (self.committing, self.refused_commit) = (Some(token), None);
-        if !self.runs() || self.reads.is_empty() {
+        if !self.runs() || self.owned.is_empty() {
             return None;
         }
-        let topics = by_topic(&self.reads).map(|(name, partitions)| {
+        let topics = by_topic(&self.owned).map(|(name, partitions)| {
             let partitions = partitions.into_iter().map(|partition_index| {
                 offset_commit::OffsetCommitRequestPartition {
                     partition_index,
@@ -264,26 +265,26 @@ impl Consumer {
         Some(TxnCommit { producer_id, producer_epoch: 0, version, verification, request })
     }
 
-    pub(super) fn hear(&mut self, token: Token, answer: &Answer, image: &MetadataImage) {
+    pub(super) fn receive(&mut self, token: Token, reply: &GroupResponse, image: &MetadataImage) {
         if self.committing == Some(token)
-            && let Answer::OffsetCommit(response) = answer
+            && let GroupResponse::OffsetCommit(response) = reply
         {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            let mut errors = partitions.map(|one| error(one.error_code));
+            let mut errors = partitions.map(|p| error(p.error_code));
             self.refused_commit = errors.find(|error| *error != ErrorCode::None);
         }
         if self.waits_for != Some(token) {
             return;
         }
         self.waits_for = None;
-        match answer {
-            Answer::Join(response) => self.joined(response, image),
-            Answer::Sync(response) => match error(response.error_code) {
+        match reply {
+            GroupResponse::Join(response) => self.joined(response, image),
+            GroupResponse::Sync(response) => match error(response.error_code) {
                 ErrorCode::None => self.assigned(response.assignment.clone()),
-                error => self.refused(error),
+                error => self.on_error(error),
             },
-            Answer::Heartbeat(response) => self.refused(error(response.error_code)),
-            Answer::ConsumerHeartbeat(response) => self.beaten(response, image),
+            GroupResponse::Heartbeat(response) => self.on_error(error(response.error_code)),
+            GroupResponse::ConsumerHeartbeat(response) => self.on_heartbeat(response, image),
             other => panic!("unexpected response {other:?}"),
         }
     }
@@ -295,44 +296,49 @@ impl Consumer {
                 self.epoch = response.generation_id;
                 let leads = response.leader == response.member_id;
                 // A static leader that rejoins a stable group does not know the assignment.
-                self.leads = leads
-                    .then(|| if response.skip_assignment { Places::new() } else { places(image) });
+                self.leads = leads.then(|| {
+                    if response.skip_assignment {
+                        TopicPartitions::new()
+                    } else {
+                        all_partitions(image)
+                    }
+                });
                 let assigns = leads && !response.skip_assignment;
                 let members = if assigns { &response.members[..] } else { &[] };
-                self.phase = Phase::Sync(assign(members, &places(image)));
+                self.phase = Phase::Sync(assign(members, &all_partitions(image)));
             }
             ErrorCode::MemberIdRequired => self.member_id = response.member_id.clone(),
-            error => self.refused(error),
+            error => self.on_error(error),
         }
     }
 
     fn assigned(&mut self, assignment: bytes::Bytes) {
-        self.phase = Phase::Beat;
-        let mut gets = Places::new();
+        self.phase = Phase::Heartbeat;
+        let mut assigned = TopicPartitions::new();
         if !assignment.is_empty() {
             let assignment: ConsumerProtocolAssignment = decode_with_version(assignment).unwrap().0;
             for topic in assignment.assigned_partitions {
-                gets.extend(topic.partitions.iter().map(|one| (topic.topic.clone(), *one)));
+                assigned.extend(topic.partitions.iter().map(|p| (topic.topic.clone(), *p)));
             }
         }
-        let gives_up = self.reads.difference(&gets).next().is_some();
-        self.reads = gets;
-        if gives_up {
+        let revokes = self.owned.difference(&assigned).next().is_some();
+        self.owned = assigned;
+        if revokes {
             self.rejoin();
         }
     }
 
-    fn refused(&mut self, error: ErrorCode) {
+    fn on_error(&mut self, error: ErrorCode) {
         match error {
             ErrorCode::None => {}
             ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId => {
                 (self.member_id, self.epoch) = (StrBytes::default(), 0);
-                self.reads.clear();
+                self.owned.clear();
                 self.rejoin();
             }
             ErrorCode::RebalanceInProgress => self.rejoin(),
             ErrorCode::IllegalGeneration => {
-                self.reads.clear();
+                self.owned.clear();
                 self.rejoin();
             }
             other => panic!("{other:?} is fatal for a consumer"),
@@ -342,26 +348,30 @@ impl Consumer {
     fn rejoin(&mut self) {
         (self.phase, self.leads) = (Phase::Join, None);
         if !self.is_cooperative {
-            self.reads.clear();
+            self.owned.clear();
         }
     }
 
-    fn beaten(&mut self, response: &consumer_group_heartbeat::Response, image: &MetadataImage) {
+    fn on_heartbeat(
+        &mut self,
+        response: &consumer_group_heartbeat::Response,
+        image: &MetadataImage,
+    ) {
         match error(response.error_code) {
             ErrorCode::None => {
                 self.epoch = response.member_epoch;
                 let Some(assignment) = &response.assignment else { return };
                 let topics = assignment.topic_partitions.iter().filter_map(|topic| {
                     let name = StrBytes::from(&*image.topics.by_id(&topic.topic_id)?.name);
-                    Some(topic.partitions.iter().map(move |one| (name.clone(), *one)))
+                    Some(topic.partitions.iter().map(move |p| (name.clone(), *p)))
                 });
-                self.reads = topics.flatten().collect();
+                self.owned = topics.flatten().collect();
             }
             ErrorCode::FencedMemberEpoch
             | ErrorCode::UnknownMemberId
             | ErrorCode::GroupIdNotFound => {
                 self.epoch = 0;
-                self.reads.clear();
+                self.owned.clear();
             }
             // The old instance has not expired yet, or an older heartbeat was delayed. The consumer retries.
             ErrorCode::UnreleasedInstanceId | ErrorCode::CoordinatorLoadInProgress => {}
@@ -374,9 +384,9 @@ fn error(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap()
 }
 
-fn by_topic(places: &Places) -> impl Iterator<Item = (StrBytes, Vec<i32>)> {
+fn by_topic(all_partitions: &TopicPartitions) -> impl Iterator<Item = (StrBytes, Vec<i32>)> {
     let mut topics: BTreeMap<StrBytes, Vec<i32>> = BTreeMap::new();
-    for (topic, partition) in places {
+    for (topic, partition) in all_partitions {
         topics.entry(topic.clone()).or_default().push(*partition);
     }
     topics.into_iter()
@@ -385,7 +395,7 @@ fn by_topic(places: &Places) -> impl Iterator<Item = (StrBytes, Vec<i32>)> {
 /// Assigns partitions round-robin. A partition that another member still owns waits for the next generation.
 fn assign(
     members: &[join_group::JoinGroupResponseMember],
-    places: &Places,
+    all_partitions: &TopicPartitions,
 ) -> Vec<sync_group::SyncGroupRequestAssignment> {
     let mut readers: BTreeMap<(StrBytes, i32), &StrBytes> = BTreeMap::new();
     for member in members {
@@ -394,15 +404,15 @@ fn assign(
             decode_with_version(metadata).unwrap();
         for topic in &subscription.owned_partitions {
             let partitions = topic.partitions.iter();
-            readers.extend(partitions.map(|one| ((topic.topic.clone(), *one), &member.member_id)));
+            readers.extend(partitions.map(|p| ((topic.topic.clone(), *p), &member.member_id)));
         }
     }
     let assignments = members.iter().enumerate().map(|(number, member)| {
-        let own = places.iter().enumerate().filter(|(at, place)| {
-            at % members.len() == number
-                && readers.get(*place).is_none_or(|reader| **reader == member.member_id)
+        let own = all_partitions.iter().enumerate().filter(|(index, partition)| {
+            index % members.len() == number
+                && readers.get(*partition).is_none_or(|reader| **reader == member.member_id)
         });
-        let own: Places = own.map(|(_, place)| place.clone()).collect();
+        let own: TopicPartitions = own.map(|(_, partition)| partition.clone()).collect();
         let assigned_partitions =
             by_topic(&own).map(|(topic, partitions)| Assigned { topic, partitions });
         let assignment = ConsumerProtocolAssignment {

@@ -21,51 +21,51 @@ use super::replica::Replica;
 use super::script::topics;
 use crate::group::GroupConfig;
 use crate::group::event::{Event, Now, Outcome, Token};
-use crate::group::machine::Machine;
-use crate::group::order::Order;
+use crate::group::machine::GroupMachine;
+use crate::group::order::BackgroundTask;
 use crate::runtime::StateMachine;
 
 /// Longer than the sum of all timeouts of a departed member.
-const CALM_MAX_S: usize = 900;
+const CONVERGE_MAX_S: usize = 900;
 
 #[derive(Debug, Clone)]
-enum Step {
+enum Action {
     /// A running consumer with no request in flight sends its next request.
-    Act(usize),
+    Send(usize),
     Start(usize, Protocol),
     Leave(usize),
     Crash(usize),
     Commit(usize),
-    Solve,
+    RunTasks,
     Time(i64),
     Topics(usize),
     Restart,
-    Calm,
+    Converge,
 }
 
 struct World {
-    machine: Machine,
+    machine: GroupMachine,
     replica: Replica,
     image: Arc<MetadataImage>,
     now_ms: i64,
     tokens: u64,
     consumers: Vec<Consumer>,
-    orders: Vec<Order>,
+    tasks: Vec<BackgroundTask>,
 }
 
 impl World {
     fn new(is_cooperative: bool) -> Self {
         let consumer = |number| Consumer::new(number, is_cooperative);
         let mut world = Self {
-            machine: Machine::new(Arc::new(GroupConfig::default())),
+            machine: GroupMachine::new(Arc::new(GroupConfig::default())),
             replica: Replica::new(),
             image: topics(&["t:3".to_owned()]),
             now_ms: 0,
             tokens: 0,
             consumers: (0..5).map(consumer).collect(),
-            orders: Vec::new(),
+            tasks: Vec::new(),
         };
-        world.machine.learn(world.now(), &world.image.clone());
+        world.machine.on_metadata(world.now(), &world.image.clone());
         world
     }
 
@@ -78,89 +78,92 @@ impl World {
         Token(self.tokens)
     }
 
-    fn take(&mut self, outcome: Outcome) {
+    fn apply(&mut self, outcome: Outcome) {
         self.replica.follow(&self.machine, &outcome);
-        for (token, answer) in outcome.replies {
+        for (token, reply) in outcome.replies {
             for consumer in &mut self.consumers {
-                consumer.hear(token, &answer, &self.image);
+                consumer.receive(token, &reply, &self.image);
             }
         }
-        self.orders.extend(outcome.orders);
+        self.tasks.extend(outcome.tasks);
     }
 
     fn handle(&mut self, event: Event) {
         let outcome = self.machine.handle(self.now(), event);
-        self.take(outcome);
+        self.apply(outcome);
     }
 
-    fn pass(&mut self, ms: i64) {
+    fn advance(&mut self, ms: i64) {
         let until_ms = self.now_ms + ms;
         while let Some(at_ms) = self.machine.next_deadline().filter(|at_ms| *at_ms <= until_ms) {
             self.now_ms = self.now_ms.max(at_ms);
             let outcome = self.machine.on_time(self.now());
-            self.take(outcome);
+            self.apply(outcome);
         }
         self.now_ms = until_ms;
     }
 
-    fn act(&mut self, who: usize) {
+    fn send_next(&mut self, index: usize) {
         let token = self.token();
-        if let Some(event) = self.consumers[who].next(token, &self.image) {
+        if let Some(event) = self.consumers[index].next(token, &self.image) {
             self.handle(event);
         }
     }
 
-    fn step(&mut self, step: &Step) {
+    fn step(&mut self, step: &Action) {
         match step {
-            Step::Act(who) => self.act(*who),
-            Step::Start(who, protocol) => self.consumers[*who].start(*protocol),
-            Step::Leave(who) => {
+            Action::Send(index) => self.send_next(*index),
+            Action::Start(index, protocol) => self.consumers[*index].start(*protocol),
+            Action::Leave(index) => {
                 let token = self.token();
-                if let Some(event) = self.consumers[*who].leave(token) {
+                if let Some(event) = self.consumers[*index].leave(token) {
                     self.handle(event);
                 }
             }
-            Step::Crash(who) => self.consumers[*who].crash(),
-            Step::Commit(who) => self.commit(*who),
-            Step::Solve => self.solve(),
-            Step::Time(ms) => self.pass(*ms),
-            Step::Topics(count) => {
+            Action::Crash(index) => self.consumers[*index].crash(),
+            Action::Commit(index) => self.commit(*index),
+            Action::RunTasks => self.run_tasks(),
+            Action::Time(ms) => self.advance(*ms),
+            Action::Topics(count) => {
                 let (t, u) = (format!("t:{}", 1 + count % 6), format!("u:{}", 1 + count % 3));
                 self.image = topics(&if count % 2 == 0 { vec![t] } else { vec![t, u] });
-                self.machine.learn(self.now(), &self.image);
-                self.pass(0);
+                self.machine.on_metadata(self.now(), &self.image);
+                self.advance(0);
             }
-            Step::Restart => {
+            Action::Restart => {
                 let config = Arc::new(GroupConfig::default());
                 let (machine, outcome) = self.replica.restart(config, self.now(), &self.image);
                 self.machine = machine;
-                self.orders.clear();
+                self.tasks.clear();
                 self.consumers.iter_mut().for_each(Consumer::lose_coordinator);
-                self.take(outcome);
-                self.pass(0);
+                self.apply(outcome);
+                self.advance(0);
             }
-            Step::Calm => self.calm(),
+            Action::Converge => self.converge(),
         }
     }
 
-    fn solve(&mut self) {
-        for Order { group_id, epoch, question } in std::mem::take(&mut self.orders) {
-            let solution = Some(question.solve(|_, _| true));
-            self.handle(Event::Solved { group_id, epoch, solution });
+    fn run_tasks(&mut self) {
+        for BackgroundTask { group_id, epoch, spec } in std::mem::take(&mut self.tasks) {
+            let result = Some(spec.run(|_, _| true));
+            self.handle(Event::TaskDone { group_id, epoch, result });
         }
     }
 
     /// Commits the consumer's partitions in a transaction that ends immediately.
-    fn commit(&mut self, who: usize) {
-        let (token, producer_id) = (self.token(), i64::try_from(who).unwrap());
-        let Some(commit) = self.consumers[who].commit(token, producer_id, &self.image) else {
+    fn commit(&mut self, index: usize) {
+        let (token, producer_id) = (self.token(), i64::try_from(index).unwrap());
+        let Some(commit) = self.consumers[index].commit(token, producer_id, &self.image) else {
             return;
         };
         self.handle(Event::TxnOffsetCommit(token, commit));
         let end = EndTransaction {
             producer_id,
             producer_epoch: 0,
-            marker: EndTransactionMarker { committed: who.is_multiple_of(2), coordinator_epoch: 0 },
+            marker: EndTransactionMarker {
+                committed: index.is_multiple_of(2),
+                coordinator_epoch: 0,
+            },
             version: TransactionVersion(0),
             fence: None,
         };
@@ -168,31 +171,32 @@ impl World {
         self.handle(Event::EndTransaction(token, end));
     }
 
-    fn calm(&mut self) {
-        let mut wrong = String::new();
-        for _ in 0..CALM_MAX_S {
-            for who in 0..self.consumers.len() {
-                self.act(who);
-                self.solve();
+    fn converge(&mut self) {
+        let mut last_error = String::new();
+        for _ in 0..CONVERGE_MAX_S {
+            for index in 0..self.consumers.len() {
+                self.send_next(index);
+                self.run_tasks();
             }
-            self.pass(1_000);
+            self.advance(1_000);
             match self.converged() {
                 Ok(()) => {
-                    for who in 0..self.consumers.len() {
-                        self.commit(who);
-                        let refused = self.consumers[who].refused_commit.take();
-                        assert_eq!(refused, None, "{:?}", self.consumers[who]);
+                    for index in 0..self.consumers.len() {
+                        self.commit(index);
+                        let refused = self.consumers[index].refused_commit.take();
+                        assert_eq!(refused, None, "{:?}", self.consumers[index]);
                     }
                     return;
                 }
-                Err(why) => wrong = why,
+                Err(error) => last_error = error,
             }
         }
-        panic!("{wrong}: {:#?} {:#?}", self.consumers, self.machine.groups);
+        panic!("{last_error}: {:#?} {:#?}", self.consumers, self.machine.groups);
     }
 
     fn converged(&self) -> Result<(), String> {
-        let running: Vec<&Consumer> = self.consumers.iter().filter(|one| one.runs()).collect();
+        let running: Vec<&Consumer> =
+            self.consumers.iter().filter(|consumer| consumer.runs()).collect();
         let group = self.machine.groups.get("g");
         let members = group.map_or(0, |group| group.member_count());
         if members != running.len() {
@@ -202,14 +206,14 @@ impl World {
             return Ok(());
         }
         let state = group.map_or("", |group| group.state_name());
-        if state != "Stable" || !running.iter().all(|one| one.is_settled()) {
+        if state != "Stable" || !running.iter().all(|consumer| consumer.is_stable()) {
             return Err(format!("the group is {state}"));
         }
         let mut readers: BTreeMap<(StrBytes, i32), usize> = BTreeMap::new();
-        for place in running.iter().flat_map(|one| &one.reads) {
-            *readers.entry(place.clone()).or_default() += 1;
+        for partition in running.iter().flat_map(|consumer| &consumer.owned) {
+            *readers.entry(partition.clone()).or_default() += 1;
         }
-        let all = places(&self.image);
+        let all = all_partitions(&self.image);
         if readers.keys().ne(&all) || readers.values().any(|count| *count != 1) {
             return Err(format!("expected one owner for each of {all:?}, found {readers:?}"));
         }
@@ -218,28 +222,28 @@ impl World {
 }
 
 /// Returns all existing partitions.
-pub(super) fn places(image: &MetadataImage) -> BTreeSet<(StrBytes, i32)> {
+pub(super) fn all_partitions(image: &MetadataImage) -> BTreeSet<(StrBytes, i32)> {
     let topics = ["t", "u"].into_iter().filter_map(|name| image.topics.by_name(name));
-    let places = topics.flat_map(|topic| {
+    let partitions = topics.flat_map(|topic| {
         (0..topic.partition_count()).map(|partition| (StrBytes::from(&*topic.name), partition))
     });
-    places.collect()
+    partitions.collect()
 }
 
-fn step() -> impl Strategy<Value = Step> {
-    let who = 0..5usize;
+fn step() -> impl Strategy<Value = Action> {
+    let index = 0..5usize;
     let protocol = select(vec![Protocol::Classic, Protocol::Modern]);
     prop_oneof![
-        30 => who.clone().prop_map(Step::Act),
-        8 => (who.clone(), protocol).prop_map(|(who, protocol)| Step::Start(who, protocol)),
-        2 => who.clone().prop_map(Step::Leave),
-        2 => who.clone().prop_map(Step::Crash),
-        3 => who.prop_map(Step::Commit),
-        8 => Just(Step::Solve),
-        5 => select(vec![0, 500, 3_000, 12_000, 61_000]).prop_map(Step::Time),
-        2 => (0..12usize).prop_map(Step::Topics),
-        2 => Just(Step::Restart),
-        1 => Just(Step::Calm),
+        30 => index.clone().prop_map(Action::Send),
+        8 => (index.clone(), protocol).prop_map(|(index, protocol)| Action::Start(index, protocol)),
+        2 => index.clone().prop_map(Action::Leave),
+        2 => index.clone().prop_map(Action::Crash),
+        3 => index.prop_map(Action::Commit),
+        8 => Just(Action::RunTasks),
+        5 => select(vec![0, 500, 3_000, 12_000, 61_000]).prop_map(Action::Time),
+        2 => (0..12usize).prop_map(Action::Topics),
+        2 => Just(Action::Restart),
+        1 => Just(Action::Converge),
     ]
 }
 
@@ -251,12 +255,12 @@ proptest! {
     })]
 
     #[test]
-    fn consumers_of_both_protocols_share_everything_after_each_calm(
+    fn mixed_protocol_group_converges(
         is_cooperative in any::<bool>(),
         steps in vec(step(), 1..120),
     ) {
         let mut world = World::new(is_cooperative);
-        for step in steps.iter().chain([&Step::Calm]) {
+        for step in steps.iter().chain([&Action::Converge]) {
             world.step(step);
         }
     }

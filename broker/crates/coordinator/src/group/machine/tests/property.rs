@@ -19,7 +19,7 @@ fn group() -> impl Strategy<Value = &'static str> {
 }
 
 fn join() -> impl Strategy<Value = String> {
-    let who = prop_oneof![
+    let sender = prop_oneof![
         3 => Just(String::new()),
         1 => Just("instance=i".to_owned()),
         1 => Just("instance=j".to_owned()),
@@ -27,28 +27,28 @@ fn join() -> impl Strategy<Value = String> {
     ];
     let protocols = select(vec!["range:t", "range:t,rr:t", "rr:t,range:t", "rr:u", "range:!"]);
     let timeouts = select(vec!["", "session=20000", "rebalance=5000", "rebalance=90000"]);
-    (who, group(), select(vec![0, 3, 5, 9]), protocols, timeouts).prop_map(
-        |(who, group, version, protocols, timeouts)| {
-            format!("join {who} group={group} v={version} protocols={protocols} {timeouts}")
+    (sender, group(), select(vec![0, 3, 5, 9]), protocols, timeouts).prop_map(
+        |(sender, group, version, protocols, timeouts)| {
+            format!("join {sender} group={group} v={version} protocols={protocols} {timeouts}")
         },
     )
 }
 
 fn command() -> impl Strategy<Value = String> {
     let assign = "assign=c-1:A,c-2:B,c-3:C,i-4:D,j-5:E";
-    let sync = (member(), group(), 0..5).prop_map(move |(who, group, generation)| {
-        format!("sync {who} group={group} gen={generation} {assign}")
+    let sync = (member(), group(), 0..5).prop_map(move |(sender, group, generation)| {
+        format!("sync {sender} group={group} gen={generation} {assign}")
     });
-    let heartbeat = (member(), group(), 0..5).prop_map(|(who, group, generation)| {
-        format!("heartbeat {who} group={group} gen={generation}")
+    let heartbeat = (member(), group(), 0..5).prop_map(|(sender, group, generation)| {
+        format!("heartbeat {sender} group={group} gen={generation}")
     });
     let leaver = select(vec!["c-1", "c-2", "c-3", "i-4@i", "@i", "@j", "j-5"]);
     let leave = (vec(leaver, 1..3), group())
-        .prop_map(|(who, group)| format!("leave {} group={group}", who.join(" ")));
+        .prop_map(|(sender, group)| format!("leave {} group={group}", sender.join(" ")));
     let commit = (1..12u8, group(), -1..5, 0..3u8, 0..2u8).prop_map(
         |(member, group, generation, partition, id)| {
-            let who = if generation < 0 { String::new() } else { format!("member=c-{member}") };
-            format!("commit t-{partition} u-0 group={group} gen={generation} {who} id={id}")
+            let sender = if generation < 0 { String::new() } else { format!("member=c-{member}") };
+            format!("commit t-{partition} u-0 group={group} gen={generation} {sender} id={id}")
         },
     );
     let in_transaction = (7..9u8, 0..3u8, select(vec!["", "end"]), select(vec!["commit", "abort"]))
@@ -86,7 +86,7 @@ proptest! {
     })]
 
     #[test]
-    fn any_history_can_be_replayed_and_everybody_is_answered(
+    fn histories_replay_and_complete_all_requests(
         max_size in select(vec!["", "max_size=2"]),
         commands in vec(command(), 1..60),
     ) {
@@ -97,6 +97,6 @@ proptest! {
         }
         // Longer than any session, rebalance and join timeout, one after the other.
         world.run("time 3000000");
-        prop_assert_eq!(world.unanswered(), Vec::<u64>::new());
+        prop_assert_eq!(world.pending_requests(), Vec::<u64>::new());
     }
 }

@@ -10,31 +10,31 @@ use crate::group::GroupConfig;
 use crate::group::classic::state::GroupState;
 use crate::group::event::{Now, Outcome};
 use crate::group::kind::Group;
-use crate::group::machine::Machine;
-use crate::group::record::Record;
+use crate::group::machine::GroupMachine;
+use crate::group::record::GroupRecord;
 use crate::runtime::StateMachine;
-use crate::runtime::machine::{Entry, MachineRecord};
+use crate::runtime::machine::{EntryKind, MachineRecord};
 
 pub(super) struct Replica {
-    machine: Machine,
-    log: Vec<(Entry, Option<Record>)>,
+    machine: GroupMachine,
+    log: Vec<(EntryKind, Option<GroupRecord>)>,
     /// The groups that have a metadata record. Other groups have only offsets on disk.
     written_groups: BTreeSet<StrBytes>,
 }
 
 impl Replica {
     pub(super) fn new() -> Self {
-        let machine = Machine::new(Arc::new(GroupConfig::default()));
+        let machine = GroupMachine::new(Arc::new(GroupConfig::default()));
         Self { machine, log: Vec::new(), written_groups: BTreeSet::new() }
     }
 
     /// Replays an outcome of `live` and asserts that both machines agree, except for groups in a rebalance.
-    pub(super) fn follow(&mut self, live: &Machine, outcome: &Outcome) {
+    pub(super) fn follow(&mut self, live: &GroupMachine, outcome: &Outcome) {
         for record in &outcome.records {
             let (key, value) = record.encode().unwrap();
-            let decoded = Record::decode(key, value).unwrap().unwrap();
+            let decoded = GroupRecord::decode(key, value).unwrap().unwrap();
             replay(&mut self.machine, outcome.entry, Some(&decoded));
-            if let Record::Group { key, value } = &decoded {
+            if let GroupRecord::Group { key, value } = &decoded {
                 match value {
                     Some(_) => self.written_groups.insert(key.group.clone()),
                     None => self.written_groups.remove(&key.group),
@@ -42,7 +42,7 @@ impl Replica {
             }
             self.log.push((outcome.entry, Some(decoded)));
         }
-        if let Entry::End(_) = outcome.entry {
+        if let EntryKind::End(_) = outcome.entry {
             replay(&mut self.machine, outcome.entry, None);
             self.log.push((outcome.entry, None));
         }
@@ -81,25 +81,25 @@ impl Replica {
         config: Arc<GroupConfig>,
         now: Now,
         image: &Arc<MetadataImage>,
-    ) -> (Machine, Outcome) {
-        let mut machine = Machine::new(config);
+    ) -> (GroupMachine, Outcome) {
+        let mut machine = GroupMachine::new(config);
         for (entry, record) in &self.log {
             replay(&mut machine, *entry, record.as_ref());
         }
-        machine.learn(now, image);
+        machine.on_metadata(now, image);
         let outcome = machine.on_loaded(now);
         (machine, outcome)
     }
 }
 
 /// Replays a log entry in the same way as the loader.
-fn replay(machine: &mut Machine, entry: Entry, record: Option<&Record>) {
+fn replay(machine: &mut GroupMachine, entry: EntryKind, record: Option<&GroupRecord>) {
     match (entry, record) {
-        (Entry::Records, Some(record)) => machine.replay(record),
-        (Entry::InTransaction { producer_id, producer_epoch }, Some(record)) => {
+        (EntryKind::Records, Some(record)) => machine.replay(record),
+        (EntryKind::InTransaction { producer_id, producer_epoch }, Some(record)) => {
             machine.replay_pending(producer_id, producer_epoch, record.clone());
         }
-        (Entry::End(end), _) => machine.replay_end(end.producer_id, end.marker.committed),
+        (EntryKind::End(end), _) => machine.replay_end(end.producer_id, end.marker.committed),
         (_, None) => {}
     }
 }

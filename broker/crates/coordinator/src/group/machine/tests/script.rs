@@ -18,8 +18,8 @@ use protocol_codec::{ApiKey, Uuid};
 use super::replica::Replica;
 use crate::group::GroupConfig;
 use crate::group::event::{Event, Now, Outcome, Token};
-use crate::group::machine::Machine;
-use crate::group::order::{Order, Viewer};
+use crate::group::machine::GroupMachine;
+use crate::group::order::{BackgroundTask, Subscriber};
 use crate::runtime::StateMachine;
 
 mod command;
@@ -78,7 +78,7 @@ fn play(script: &str) -> String {
 
 pub(super) struct World {
     config: GroupConfig,
-    machine: Machine,
+    machine: GroupMachine,
     replica: Replica,
     image: Arc<MetadataImage>,
     now_ms: i64,
@@ -93,7 +93,7 @@ impl World {
     }
 
     pub(super) fn with(config: GroupConfig) -> Self {
-        let machine = Machine::new(Arc::new(config.clone()));
+        let machine = GroupMachine::new(Arc::new(config.clone()));
         let replica = Replica::new();
         let (waiting, image) = (BTreeSet::new(), Arc::default());
         Self { config, machine, replica, image, now_ms: 0, next_token: 1, next_suffix: 1, waiting }
@@ -122,7 +122,7 @@ impl World {
             }
             "time" => {
                 let step: i64 = args.word(0).parse().unwrap();
-                self.pass(self.now_ms + step)
+                self.advance_to(self.now_ms + step)
             }
             "deadline" => match self.machine.next_deadline() {
                 Some(at_ms) => format!("  in {} ms\n", at_ms - self.now_ms),
@@ -136,7 +136,7 @@ impl World {
                 self.waiting.clear();
                 self.show(&outcome)
             }
-            "topics" => self.learn(topics(&args.words)),
+            "topics" => self.set_image(topics(&args.words)),
             _ => {
                 let event = command::event(self, verb, &args);
                 self.handle(event)
@@ -149,10 +149,10 @@ impl World {
     }
 
     /// Applies a metadata image and returns the resulting output.
-    pub(super) fn learn(&mut self, image: Arc<MetadataImage>) -> String {
+    pub(super) fn set_image(&mut self, image: Arc<MetadataImage>) -> String {
         self.image = image;
-        self.machine.learn(self.now(), &self.image);
-        self.pass(self.now_ms)
+        self.machine.on_metadata(self.now(), &self.image);
+        self.advance_to(self.now_ms)
     }
 
     fn configure(&mut self, args: &Args) {
@@ -173,7 +173,7 @@ impl World {
     }
 
     /// Advances the clock to `until_ms`, running each timer at its deadline.
-    fn pass(&mut self, until_ms: i64) -> String {
+    fn advance_to(&mut self, until_ms: i64) -> String {
         let mut shown = String::new();
         while let Some(at_ms) = self.machine.next_deadline().filter(|at_ms| *at_ms <= until_ms) {
             self.now_ms = self.now_ms.max(at_ms);
@@ -188,7 +188,7 @@ impl World {
     }
 
     /// Returns the requests that have no response yet.
-    pub(super) fn unanswered(&self) -> Vec<u64> {
+    pub(super) fn pending_requests(&self) -> Vec<u64> {
         self.waiting.iter().copied().collect()
     }
 
@@ -198,33 +198,33 @@ impl World {
         }
         self.replica.follow(&self.machine, outcome);
         let mut shown = show::outcome(outcome);
-        for order in &outcome.orders {
+        for task in &outcome.tasks {
             // Tasks run synchronously.
-            let Order { group_id, epoch, question } = order.clone();
+            let BackgroundTask { group_id, epoch, spec } = task.clone();
             shown += &format!("  the assignor runs for epoch {epoch}\n");
-            let solution = Some(question.solve(|_, _| true));
-            shown += &self.handle(Event::Solved { group_id, epoch, solution });
+            let result = Some(spec.run(|_, _| true));
+            shown += &self.handle(Event::TaskDone { group_id, epoch, result });
         }
         shown
     }
 }
 
 /// Returns a client with this connection number.
-pub(super) fn viewer(connection: u64) -> Viewer {
+pub(super) fn viewer(connection: u64) -> Subscriber {
     let listener = ListenerInfo {
         name: "PLAINTEXT".into(),
         kind: ListenerKind::Broker,
         protocol: SecurityProtocol::Plaintext,
     };
     let peer = "127.0.0.1:1".parse().unwrap();
-    Viewer::new(&RequestContext {
+    Subscriber::new(&RequestContext {
         api_key: ApiKey::ConsumerGroupHeartbeat,
         api_version: 1,
         correlation_id: 0,
         client_id: None,
         connection: Arc::new(ConnectionInfo::new(connection, &listener, peer)),
         received: Instant::now(),
-        answer_bytes_max: 0,
+        response_bytes_max: 0,
     })
 }
 

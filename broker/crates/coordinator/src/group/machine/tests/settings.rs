@@ -28,7 +28,7 @@ fn world(properties: &str) -> World {
 }
 
 #[test]
-fn consumer_groups_keep_to_their_settings() {
+fn consumer_groups_honor_configs() {
     let mut world = world(
         "group.consumer.assignors=range\n\
          group.consumer.heartbeat.interval.ms=7000\n\
@@ -60,7 +60,7 @@ fn consumer_groups_keep_to_their_settings() {
             config("consumer.session.timeout.ms", session),
         ];
         let image = controller::apply(world.image(), LogPosition::default(), &records).unwrap();
-        world.learn(Arc::new(image));
+        world.set_image(Arc::new(image));
         let joined = world.run("beat a topics=t");
         assert!(joined.contains(&format!("again in {interval_ms} ms")), "{joined}");
         assert!(!world.run(&format!("time {}", session_ms - 1)).contains("tombstone"));
@@ -79,8 +79,8 @@ fn consumer_groups_keep_to_their_settings() {
 
 /// The interval logic is shared, so only consumer groups exercise it.
 #[test]
-fn groups_keep_their_assignments_for_as_long_as_is_set() {
-    const ASKED: &str = "the assignor runs";
+fn assignment_interval_delays_new_assignments() {
+    const ASSIGNOR_RUNS: &str = "the assignor runs";
     for protocol in ["consumer", "share", "streams"] {
         let set = |bound, ms| format!("group.{protocol}.{bound}assignment.interval.ms={ms}\n");
         let config = configured(&(set("", 5_000) + &set("min.", 2_000) + &set("max.", 8_000)));
@@ -103,13 +103,13 @@ fn groups_keep_their_assignments_for_as_long_as_is_set() {
                     value: Some(own.into()),
                 };
                 let image = controller::apply(world.image(), LogPosition::default(), &[record]);
-                world.learn(Arc::new(image.unwrap()));
+                world.set_image(Arc::new(image.unwrap()));
             }
             world.run("time 20000");
-            assert!(world.run("beat a topics=t").contains(ASKED));
-            assert!(!world.run("beat b topics=t").contains(ASKED));
-            assert!(!world.run(&format!("time {}", interval_ms - 1)).contains(ASKED));
-            assert!(world.run("time 1").contains(ASKED));
+            assert!(world.run("beat a topics=t").contains(ASSIGNOR_RUNS));
+            assert!(!world.run("beat b topics=t").contains(ASSIGNOR_RUNS));
+            assert!(!world.run(&format!("time {}", interval_ms - 1)).contains(ASSIGNOR_RUNS));
+            assert!(world.run("time 1").contains(ASSIGNOR_RUNS));
             // Let both sessions expire before the next round.
             world.run("time 50000");
         }
@@ -117,7 +117,7 @@ fn groups_keep_their_assignments_for_as_long_as_is_set() {
 }
 
 #[test]
-fn an_assignment_interval_that_is_set_to_kafkas_default_is_honoured() {
+fn explicit_default_assignment_interval_is_honored() {
     for (properties, is_delayed) in
         [("", false), ("group.consumer.assignment.interval.ms=1000", true)]
     {

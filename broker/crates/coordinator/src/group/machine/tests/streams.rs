@@ -20,13 +20,13 @@ use super::replica::Replica;
 use super::script::topics;
 use super::settings::configured;
 use crate::group::GroupConfig;
-use crate::group::event::{Answer, Client, Event, Now, Outcome, Token};
+use crate::group::event::{ClientInfo, Event, GroupResponse, Now, Outcome, Token};
 use crate::group::kind::Group;
-use crate::group::machine::Machine;
-use crate::group::modern::epochs::LEAVES;
-use crate::group::order::Order;
-use crate::group::streams::assignor::{Role, Tasks};
-use crate::group::streams::heartbeat::Beat;
+use crate::group::machine::GroupMachine;
+use crate::group::modern::epochs::LEAVE_EPOCH;
+use crate::group::order::BackgroundTask;
+use crate::group::streams::assignor::{TaskRole, Tasks};
+use crate::group::streams::heartbeat::StreamsHeartbeat;
 use crate::runtime::StateMachine;
 
 const SESSION_MS: i64 = 45_000;
@@ -37,32 +37,32 @@ const REBALANCE_MS: i32 = 86_400_000;
 #[derive(Debug, Default)]
 struct Member {
     epoch: i32,
-    has: Tasks,
+    tasks: Tasks,
     /// A client reconnects after a lost response.
     connection: u64,
     /// The port of the member's user endpoint.
     port: Option<u16>,
     /// When the member last received a response.
-    heard_ms: i64,
+    last_response_ms: i64,
 }
 
 struct World {
     config: Arc<GroupConfig>,
-    machine: Machine,
+    machine: GroupMachine,
     replica: Replica,
     image: Arc<MetadataImage>,
     now_ms: i64,
     next_token: u64,
     members: Vec<Member>,
-    answers: BTreeMap<Token, Response>,
-    orders: Vec<Order>,
+    responses: BTreeMap<Token, Response>,
+    tasks: Vec<BackgroundTask>,
 }
 
 #[derive(Debug, Clone)]
-enum Step {
-    Beat(usize),
+enum Action {
+    Heartbeat(usize),
     /// A heartbeat whose response is lost.
-    BeatInVain(usize),
+    LostResponse(usize),
     Leave(usize),
     Crash(usize),
     Time(i64),
@@ -93,17 +93,17 @@ fn topology() -> Topology {
 impl World {
     fn new(config: Arc<GroupConfig>, members: usize) -> Self {
         let mut world = Self {
-            machine: Machine::new(Arc::clone(&config)),
+            machine: GroupMachine::new(Arc::clone(&config)),
             config,
             replica: Replica::new(),
             image: topics(&["t:4", "log:4", "u:3"].map(str::to_owned)),
             now_ms: 0,
             next_token: 0,
             members: (0..members).map(|_| Member::default()).collect(),
-            answers: BTreeMap::new(),
-            orders: Vec::new(),
+            responses: BTreeMap::new(),
+            tasks: Vec::new(),
         };
-        world.machine.learn(world.now(), &world.image);
+        world.machine.on_metadata(world.now(), &world.image);
         world
     }
 
@@ -111,50 +111,50 @@ impl World {
         Now { ms: self.now_ms, wall_ms: 1_000_000 + self.now_ms }
     }
 
-    fn take(&mut self, outcome: Outcome) {
+    fn apply(&mut self, outcome: Outcome) {
         self.replica.follow(&self.machine, &outcome);
-        for (token, answer) in outcome.replies {
-            if let Answer::StreamsHeartbeat(answer) = answer {
-                self.answers.insert(token, answer.response);
+        for (token, reply) in outcome.replies {
+            if let GroupResponse::StreamsHeartbeat(reply) = reply {
+                self.responses.insert(token, reply.response);
             }
         }
-        self.orders.extend(outcome.orders);
+        self.tasks.extend(outcome.tasks);
     }
 
     fn handle(&mut self, event: Event) {
         let outcome = self.machine.handle(self.now(), event);
-        self.take(outcome);
+        self.apply(outcome);
     }
 
-    fn pass(&mut self, ms: i64) {
+    fn advance(&mut self, ms: i64) {
         let until_ms = self.now_ms + ms;
         while let Some(at_ms) = self.machine.next_deadline().filter(|at_ms| *at_ms <= until_ms) {
             self.now_ms = self.now_ms.max(at_ms);
             let outcome = self.machine.on_time(self.now());
-            self.take(outcome);
+            self.apply(outcome);
         }
         self.now_ms = until_ms;
     }
 
-    fn step(&mut self, step: &Step) {
+    fn step(&mut self, step: &Action) {
         let count = self.members.len();
         match step {
-            Step::Beat(who) => drop(self.beat(who % count, None, true)),
-            Step::BeatInVain(who) => drop(self.beat(who % count, None, false)),
-            Step::Leave(who) if self.members[who % count].epoch > 0 => {
-                self.beat(who % count, Some(LEAVES), false);
-                self.crash(who % count);
+            Action::Heartbeat(index) => drop(self.heartbeat(index % count, None, true)),
+            Action::LostResponse(index) => drop(self.heartbeat(index % count, None, false)),
+            Action::Leave(index) if self.members[index % count].epoch > 0 => {
+                self.heartbeat(index % count, Some(LEAVE_EPOCH), false);
+                self.crash(index % count);
             }
-            Step::Leave(_) => {}
-            Step::Crash(who) => self.crash(who % count),
-            Step::Time(ms) => self.pass(*ms),
-            Step::Restart => {
+            Action::Leave(_) => {}
+            Action::Crash(index) => self.crash(index % count),
+            Action::Time(ms) => self.advance(*ms),
+            Action::Restart => {
                 let config = Arc::clone(&self.config);
                 let (machine, outcome) = self.replica.restart(config, self.now(), &self.image);
                 self.machine = machine;
-                self.orders.clear();
-                self.take(outcome);
-                self.pass(0);
+                self.tasks.clear();
+                self.apply(outcome);
+                self.advance(0);
             }
         }
         self.check();
@@ -166,28 +166,28 @@ impl World {
             MetadataRecord::Config { resource, name: name.into(), value: Some(value.into()) };
         let image = controller::apply(&self.image, LogPosition::default(), &[record]).unwrap();
         self.image = Arc::new(image);
-        self.machine.learn(self.now(), &self.image);
-        self.pass(0);
+        self.machine.on_metadata(self.now(), &self.image);
+        self.advance(0);
     }
 
     /// Sends a heartbeat and returns the status messages of the response.
-    fn status(&mut self, who: usize) -> String {
-        let status = self.beat(who, None, true).status.into_iter().flatten();
+    fn status(&mut self, index: usize) -> String {
+        let status = self.heartbeat(index, None, true).status.into_iter().flatten();
         status.map(|status| status.status_detail.to_string()).collect()
     }
 
-    fn crash(&mut self, who: usize) {
-        let connection = self.members[who].connection + 1;
-        self.members[who] = Member { connection, ..Member::default() };
+    fn crash(&mut self, index: usize) {
+        let connection = self.members[index].connection + 1;
+        self.members[index] = Member { connection, ..Member::default() };
     }
 
     /// Sends a heartbeat. Each process has two members. A crashed member keeps its ID but loses all other state.
-    fn beat(&mut self, who: usize, epoch: Option<i32>, is_heard: bool) -> Response {
-        let member = &self.members[who];
+    fn heartbeat(&mut self, index: usize, epoch: Option<i32>, is_delivered: bool) -> Response {
+        let member = &self.members[index];
         let member_epoch = epoch.unwrap_or(member.epoch);
         let joins = member_epoch == 0;
         let tasks = |role| -> Vec<TaskIds> {
-            let tasks = member.has.iter().filter(|((one, _), _)| *one == role);
+            let tasks = member.tasks.iter().filter(|((item, _), _)| *item == role);
             let tasks = tasks.map(|((_, part), numbers)| TaskIds {
                 subtopology_id: part.clone(),
                 partitions: numbers.iter().copied().collect(),
@@ -196,51 +196,51 @@ impl World {
         };
         let request = Request {
             group_id: "g".into(),
-            member_id: format!("m{who}").into(),
+            member_id: format!("m{index}").into(),
             member_epoch,
             rebalance_timeout_ms: if joins { REBALANCE_MS } else { -1 },
-            process_id: Some(format!("process-{}", who / 2).into()),
+            process_id: Some(format!("process-{}", index / 2).into()),
             topology: joins.then(topology),
             user_endpoint: member.port.map(|port| Endpoint { host: "here".into(), port }),
             endpoint_information_epoch: -1,
-            active_tasks: Some(tasks(Role::Active)),
-            standby_tasks: Some(tasks(Role::Standby)),
+            active_tasks: Some(tasks(TaskRole::Active)),
+            standby_tasks: Some(tasks(TaskRole::Standby)),
             warmup_tasks: Some(Vec::new()),
             ..Request::default()
         };
         let token = Token(self.next_token);
         self.next_token += 1;
-        let beat = Beat::new(request, Client::default(), member.connection);
+        let beat = StreamsHeartbeat::new(request, ClientInfo::default(), member.connection);
         self.handle(Event::StreamsHeartbeat(token, Box::new(beat)));
-        while let Some(Order { group_id, epoch, question }) = self.orders.pop() {
-            let solution = Some(question.solve(|_, _| true));
-            self.handle(Event::Solved { group_id, epoch, solution });
+        while let Some(BackgroundTask { group_id, epoch, spec }) = self.tasks.pop() {
+            let result = Some(spec.run(|_, _| true));
+            self.handle(Event::TaskDone { group_id, epoch, result });
         }
-        let response = self.answers.remove(&token).expect("the heartbeat has a response");
-        if is_heard {
-            self.hear(who, &response);
+        let response = self.responses.remove(&token).expect("the heartbeat has a response");
+        if is_delivered {
+            self.receive(index, &response);
         } else {
-            self.members[who].connection += 1;
+            self.members[index].connection += 1;
         }
         response
     }
 
-    fn hear(&mut self, who: usize, response: &Response) {
-        let member = &mut self.members[who];
+    fn receive(&mut self, index: usize, response: &Response) {
+        let member = &mut self.members[index];
         match ErrorCode::from_code(response.error_code).unwrap() {
             ErrorCode::None => {
-                (member.epoch, member.heard_ms) = (response.member_epoch, self.now_ms);
+                (member.epoch, member.last_response_ms) = (response.member_epoch, self.now_ms);
                 let roles = [
-                    (Role::Active, &response.active_tasks),
-                    (Role::Standby, &response.standby_tasks),
+                    (TaskRole::Active, &response.active_tasks),
+                    (TaskRole::Standby, &response.standby_tasks),
                 ];
                 if response.active_tasks.is_some() {
-                    member.has.clear();
+                    member.tasks.clear();
                 }
                 for (role, tasks) in roles {
-                    for one in tasks.iter().flatten() {
-                        let key = (role, one.subtopology_id.clone());
-                        member.has.insert(key, one.partitions.iter().copied().collect());
+                    for item in tasks.iter().flatten() {
+                        let key = (role, item.subtopology_id.clone());
+                        member.tasks.insert(key, item.partitions.iter().copied().collect());
                     }
                 }
             }
@@ -250,10 +250,10 @@ impl World {
 
     fn check(&self) {
         let mut running = BTreeSet::new();
-        let alive = |member: &&Member| self.now_ms - member.heard_ms < SESSION_MS;
+        let alive = |member: &&Member| self.now_ms - member.last_response_ms < SESSION_MS;
         for member in self.members.iter().filter(alive) {
             for ((_, part), tasks) in
-                member.has.iter().filter(|((role, _), _)| *role == Role::Active)
+                member.tasks.iter().filter(|((role, _), _)| *role == TaskRole::Active)
             {
                 for task in tasks {
                     assert!(running.insert((part.clone(), *task)), "{part}-{task} runs twice");
@@ -271,19 +271,19 @@ impl World {
             let key = (role, StrBytes::from(part));
             self.members
                 .iter()
-                .filter_map(|member| member.has.get(&key))
+                .filter_map(|member| member.tasks.get(&key))
                 .map(BTreeSet::len)
                 .sum::<usize>()
         };
-        assert_eq!((count(Role::Active, "0"), count(Role::Active, "1")), (4, 3));
+        assert_eq!((count(TaskRole::Active, "0"), count(TaskRole::Active, "1")), (4, 3));
         let processes = self.members.len().div_ceil(2);
-        assert_eq!(count(Role::Standby, "0"), if processes > 1 { 4 } else { 0 });
-        assert_eq!(count(Role::Standby, "1"), 0);
+        assert_eq!(count(TaskRole::Standby, "0"), if processes > 1 { 4 } else { 0 });
+        assert_eq!(count(TaskRole::Standby, "1"), 0);
     }
 }
 
 #[test]
-fn streams_groups_keep_to_their_settings() {
+fn streams_groups_honor_configs() {
     let config = configured(
         "group.streams.heartbeat.interval.ms=7000\n\
          group.streams.initial.rebalance.delay.ms=0\n\
@@ -297,27 +297,27 @@ fn streams_groups_keep_to_their_settings() {
          group.streams.session.timeout.ms=40000\n",
     );
     let mut world = World::new(Arc::new(config), 6);
-    let settle = |world: &mut World| {
+    let converge = |world: &mut World| {
         for _ in 0..8 {
-            for who in [0, 2, 4] {
-                world.beat(who, None, true);
+            for index in [0, 2, 4] {
+                world.heartbeat(index, None, true);
             }
         }
         world
             .members
             .iter()
-            .flat_map(|one| one.has.get(&(Role::Standby, "0".into())))
+            .flat_map(|item| item.tasks.get(&(TaskRole::Standby, "0".into())))
             .map(BTreeSet::len)
             .sum::<usize>()
     };
-    assert_eq!(settle(&mut world), 4, "one standby for each task");
-    assert_eq!(world.beat(0, None, true).heartbeat_interval_ms, 7_000);
-    let full = world.beat(1, None, true).error_code;
+    assert_eq!(converge(&mut world), 4, "one standby for each task");
+    assert_eq!(world.heartbeat(0, None, true).heartbeat_interval_ms, 7_000);
+    let full = world.heartbeat(1, None, true).error_code;
     assert_eq!(full, i16::from(ErrorCode::GroupMaxSizeReached));
     let members = |world: &World| world.machine.groups["g"].member_count();
-    world.pass(39_999);
+    world.advance(39_999);
     assert_eq!(members(&world), 3);
-    world.pass(1);
+    world.advance(1);
     assert_eq!(members(&world), 0);
 
     // Group configs override the broker's, within the broker's bounds.
@@ -334,26 +334,26 @@ fn streams_groups_keep_to_their_settings() {
     });
     let image = controller::apply(&world.image, LogPosition::default(), &records).unwrap();
     world.image = Arc::new(image);
-    world.machine.learn(world.now(), &world.image);
-    world.pass(0);
-    assert_eq!(settle(&mut world), 4);
-    assert_eq!(world.beat(0, None, true).heartbeat_interval_ms, 9_000);
-    world.pass(49_999);
+    world.machine.on_metadata(world.now(), &world.image);
+    world.advance(0);
+    assert_eq!(converge(&mut world), 4);
+    assert_eq!(world.heartbeat(0, None, true).heartbeat_interval_ms, 9_000);
+    world.advance(49_999);
     assert_eq!(members(&world), 3);
-    world.pass(1);
+    world.advance(1);
     assert_eq!(members(&world), 0);
 }
 
 #[test]
-fn an_application_has_time_until_its_topics_are_made() {
+fn missing_topics_keep_normal_heartbeat_interval() {
     let mut world = World::new(with_standby(), 1);
     world.image = topics(&["t:4", "log:4"].map(str::to_owned));
-    world.machine.learn(world.now(), &world.image);
-    assert_eq!(world.beat(0, None, true).heartbeat_interval_ms, 5_000);
+    world.machine.on_metadata(world.now(), &world.image);
+    assert_eq!(world.heartbeat(0, None, true).heartbeat_interval_ms, 5_000);
 }
 
 #[test]
-fn the_threads_of_an_application_are_reached_together() {
+fn partitions_are_merged_by_endpoint() {
     let mut world = World::new(with_standby(), 3);
     for (member, port) in world.members.iter_mut().zip([7_000, 7_000, 7_001]) {
         member.port = Some(port);
@@ -361,23 +361,23 @@ fn the_threads_of_an_application_are_reached_together() {
     // Returns each port and the number of partitions of `t` that it serves.
     let reached = |world: &mut World| -> Vec<(u16, usize)> {
         for _ in 0..8 {
-            (0..3).for_each(|who| drop(world.beat(who, None, true)));
-            world.pass(3_000);
+            (0..3).for_each(|index| drop(world.heartbeat(index, None, true)));
+            world.advance(3_000);
         }
-        let endpoints = world.beat(0, None, true).partitions_by_user_endpoint.unwrap();
-        let read = endpoints.iter().map(|one| {
-            let of_t = one.active_partitions.iter().filter(|read| &*read.topic == "t");
-            (one.user_endpoint.port, of_t.map(|read| read.partitions.len()).sum())
+        let endpoints = world.heartbeat(0, None, true).partitions_by_user_endpoint.unwrap();
+        let read = endpoints.iter().map(|item| {
+            let of_t = item.active_partitions.iter().filter(|read| &*read.topic == "t");
+            (item.user_endpoint.port, of_t.map(|read| read.partitions.len()).sum())
         });
         read.collect()
     };
     let both = reached(&mut world);
-    assert_eq!(both.iter().map(|one| one.0).collect::<Vec<_>>(), [7_000, 7_001]);
-    assert_eq!(both.iter().map(|one| one.1).sum::<usize>(), 4);
+    assert_eq!(both.iter().map(|item| item.0).collect::<Vec<_>>(), [7_000, 7_001]);
+    assert_eq!(both.iter().map(|item| item.1).sum::<usize>(), 4);
 
     // The member rejoins with the same ID but without an endpoint.
     world.crash(2);
-    assert_eq!(reached(&mut world).iter().map(|one| one.0).collect::<Vec<_>>(), [7_000]);
+    assert_eq!(reached(&mut world).iter().map(|item| item.0).collect::<Vec<_>>(), [7_000]);
 }
 
 #[test]
@@ -387,34 +387,34 @@ fn members_that_join_during_the_initial_delay_share_the_first_assignment() {
     let mut world = World::new(Arc::new(config), 2);
     for delay_ms in [7_000, 9_000] {
         assert_eq!(world.status(0), DELAYED);
-        world.pass(delay_ms - 1);
+        world.advance(delay_ms - 1);
         assert_eq!(world.status(1), DELAYED);
-        assert!(world.members.iter().all(|member| member.has.is_empty()));
-        world.pass(1);
+        assert!(world.members.iter().all(|member| member.tasks.is_empty()));
+        world.advance(1);
         assert_eq!([world.status(0), world.status(1)], ["", ""]);
         world.assert_converged();
 
         // The delay applies again once the group is empty.
-        world.step(&Step::Leave(0));
-        world.step(&Step::Leave(1));
+        world.step(&Action::Leave(0));
+        world.step(&Action::Leave(1));
         world.set_group_config("streams.initial.rebalance.delay.ms", "9000");
     }
 }
 
 #[test]
-fn members_are_told_that_the_assignment_interval_delays_them() {
+fn status_reports_assignment_interval_delay() {
     let config = configured(
         "group.streams.initial.rebalance.delay.ms=0\ngroup.streams.assignment.interval.ms=5000",
     );
     let mut world = World::new(Arc::new(config), 2);
     assert_eq!(world.status(0), "");
     assert_eq!(world.status(1), "Assignment delayed due to the configured assignment interval.");
-    world.pass(5_000);
+    world.advance(5_000);
     assert_eq!(world.status(1), "");
 }
 
 #[test]
-fn members_are_told_which_configured_tags_they_lack() {
+fn status_reports_missing_client_tags() {
     let config = configured(
         "group.streams.initial.rebalance.delay.ms=0\ngroup.streams.rack.aware.assignment.tags=zone,rack",
     );
@@ -427,15 +427,15 @@ fn members_are_told_which_configured_tags_they_lack() {
     world.assert_converged();
 }
 
-fn step() -> impl Strategy<Value = Step> {
-    let who = 0..8usize;
+fn step() -> impl Strategy<Value = Action> {
+    let index = 0..8usize;
     prop_oneof![
-        12 => who.clone().prop_map(Step::Beat),
-        2 => who.clone().prop_map(Step::BeatInVain),
-        1 => who.clone().prop_map(Step::Leave),
-        1 => who.prop_map(Step::Crash),
-        2 => (0..20_000i64).prop_map(Step::Time),
-        1 => Just(Step::Restart),
+        12 => index.clone().prop_map(Action::Heartbeat),
+        2 => index.clone().prop_map(Action::LostResponse),
+        1 => index.clone().prop_map(Action::Leave),
+        1 => index.prop_map(Action::Crash),
+        2 => (0..20_000i64).prop_map(Action::Time),
+        1 => Just(Action::Restart),
     ]
 }
 
@@ -447,14 +447,14 @@ proptest! {
     })]
 
     #[test]
-    fn no_task_runs_twice_and_all_run_in_the_end(members in 1..7usize, steps in vec(step(), 1..100)) {
+    fn tasks_are_exclusive_and_converge(members in 1..7usize, steps in vec(step(), 1..100)) {
         let mut world = World::new(with_standby(), members);
         for step in &steps {
             world.step(step);
         }
         for _ in 0..80 {
-            (0..members).for_each(|who| world.step(&Step::Beat(who)));
-            world.pass(1_000);
+            (0..members).for_each(|index| world.step(&Action::Heartbeat(index)));
+            world.advance(1_000);
         }
         world.assert_converged();
     }

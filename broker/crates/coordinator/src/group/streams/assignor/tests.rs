@@ -9,18 +9,22 @@ fn id(text: impl Into<String>) -> StrBytes {
     StrBytes::from(text.into())
 }
 
-fn group() -> impl Strategy<Value = Group> {
+fn group() -> impl Strategy<Value = StreamsGroupSpec> {
     let part = (0..9i32, any::<bool>());
-    let part = part.prop_map(|(task_count, is_stateful)| Part { task_count, is_stateful });
+    let part =
+        part.prop_map(|(task_count, is_stateful)| SubtopologySpec { task_count, is_stateful });
     let members = btree_map(0..9u8, 0..4u8, 1..9);
     (members, vec(part, 0..4), 0..3usize).prop_map(|(members, parts, standby_replicas)| {
         let member = |(number, process): (u8, u8)| {
             let process_id = id(format!("process-{process}"));
-            (id(format!("m{number}")), Member { process_id, ..Member::default() })
+            (
+                id(format!("m{number}")),
+                StreamsMemberSpec { process_id, ..StreamsMemberSpec::default() },
+            )
         };
-        Group {
+        StreamsGroupSpec {
             members: members.into_iter().map(member).collect(),
-            parts: parts
+            subtopologies: parts
                 .into_iter()
                 .enumerate()
                 .map(|(n, part)| (id(n.to_string()), part))
@@ -30,7 +34,7 @@ fn group() -> impl Strategy<Value = Group> {
     })
 }
 
-fn with(mut group: Group, assignment: &Assignment) -> Group {
+fn with_assignment(mut group: StreamsGroupSpec, assignment: &Assignment) -> StreamsGroupSpec {
     for (member_id, member) in &mut group.members {
         member.assigned = assignment.get(member_id).cloned().unwrap_or_default();
     }
@@ -38,7 +42,7 @@ fn with(mut group: Group, assignment: &Assignment) -> Group {
 }
 
 /// Returns (member, role, subtopology, partition) for every assigned task.
-fn all(assignment: &Assignment) -> impl Iterator<Item = (&StrBytes, Role, &StrBytes, i32)> {
+fn all(assignment: &Assignment) -> impl Iterator<Item = (&StrBytes, TaskRole, &StrBytes, i32)> {
     assignment.iter().flat_map(|(member, tasks)| {
         tasks.iter().flat_map(move |((role, part), numbers)| {
             numbers.iter().map(move |number| (member, *role, part, *number))
@@ -46,10 +50,15 @@ fn all(assignment: &Assignment) -> impl Iterator<Item = (&StrBytes, Role, &StrBy
     })
 }
 
-fn spread(group: &Group, assignment: &Assignment, counts: impl Fn(Role, &Part) -> bool) -> usize {
+fn spread(
+    group: &StreamsGroupSpec,
+    assignment: &Assignment,
+    counts: impl Fn(TaskRole, &SubtopologySpec) -> bool,
+) -> usize {
     let load = |member: &StrBytes| {
-        let own = all(assignment)
-            .filter(|(one, role, part, _)| *one == member && counts(*role, &group.parts[*part]));
+        let own = all(assignment).filter(|(other, role, part, _)| {
+            *other == member && counts(*role, &group.subtopologies[*part])
+        });
         own.count()
     };
     let loads: Vec<_> = group.members.keys().map(load).collect();
@@ -59,14 +68,14 @@ fn spread(group: &Group, assignment: &Assignment, counts: impl Fn(Role, &Part) -
 proptest! {
     #[test]
     fn each_task_runs_once_and_its_standbys_are_elsewhere(first in group(), then in group()) {
-        let group = with(then, &assign(&first));
+        let group = with_assignment(then, &assign(&first));
         let assignment = assign(&group);
         let processes: BTreeSet<_> = group.members.values().map(|m| &m.process_id).collect();
-        for (part_id, part) in &group.parts {
+        for (part_id, part) in &group.subtopologies {
             for number in 0..part.task_count {
-                let at = all(&assignment).filter(|(_, _, part, one)| *part == part_id && *one == number);
+                let at = all(&assignment).filter(|(_, _, part, other)| *part == part_id && *other == number);
                 let at: Vec<_> = at.map(|(member, role, ..)| (role, member)).collect();
-                let active = at.iter().filter(|(role, _)| *role == Role::Active).count();
+                let active = at.iter().filter(|(role, _)| *role == TaskRole::Active).count();
                 prop_assert_eq!(active, 1);
                 let standbys = group.standby_replicas.min(processes.len() - 1);
                 prop_assert_eq!(at.len() - 1, if part.is_stateful { standbys } else { 0 });
@@ -74,25 +83,25 @@ proptest! {
                 prop_assert_eq!(there.len(), at.len(), "one in each process");
             }
         }
-        prop_assert!(all(&assignment).all(|(_, _, part, n)| n < group.parts[part].task_count));
+        prop_assert!(all(&assignment).all(|(_, _, part, n)| n < group.subtopologies[part].task_count));
     }
 
     #[test]
-    fn tasks_with_state_are_even_and_so_are_all(first in group(), then in group()) {
-        let group = with(then, &assign(&first));
+    fn stateful_and_total_tasks_are_balanced(first in group(), then in group()) {
+        let group = with_assignment(then, &assign(&first));
         let assignment = assign(&group);
-        let active = |role| role == Role::Active;
+        let active = |role| role == TaskRole::Active;
         prop_assert!(spread(&group, &assignment, |role, part| active(role) && part.is_stateful) <= 1);
         prop_assert!(spread(&group, &assignment, |role, _| active(role)) <= 1);
     }
 
     /// Reassigning an unchanged group moves no active task, even if some members have one extra.
     #[test]
-    fn running_tasks_stay_where_nothing_has_changed(group in group()) {
+    fn active_tasks_are_sticky(group in group()) {
         let first = assign(&group);
-        let again = assign(&with(group, &first));
+        let again = assign(&with_assignment(group, &first));
         let running = |assignment| -> Vec<_> {
-            let tasks = all(assignment).filter(|(_, role, ..)| *role == Role::Active);
+            let tasks = all(assignment).filter(|(_, role, ..)| *role == TaskRole::Active);
             tasks.map(|(member, _, part, number)| (member.clone(), part.clone(), number)).collect()
         };
         prop_assert_eq!(running(&first), running(&again));
@@ -102,22 +111,25 @@ proptest! {
 /// The departed member's state does not have to be restored from scratch.
 #[test]
 fn a_standby_takes_over() {
-    let member = |process: &str| Member { process_id: id(process), ..Member::default() };
-    let mut group = Group {
+    let member = |process: &str| StreamsMemberSpec {
+        process_id: id(process),
+        ..StreamsMemberSpec::default()
+    };
+    let mut group = StreamsGroupSpec {
         members: ["a", "b", "c"].map(|name| (id(name), member(name))).into(),
-        parts: [(id("0"), Part { task_count: 6, is_stateful: true })].into(),
+        subtopologies: [(id("0"), SubtopologySpec { task_count: 6, is_stateful: true })].into(),
         standby_replicas: 1,
     };
     let first = assign(&group);
     group.members.remove("b");
-    let then = assign(&with(group, &first));
+    let then = assign(&with_assignment(group, &first));
     let of = |assignment: &Assignment, role, member: &str| -> BTreeSet<i32> {
         assignment[member].get(&(role, id("0"))).cloned().unwrap_or_default()
     };
     for member in ["a", "c"] {
-        let ran = of(&first, Role::Active, member);
-        let had = of(&first, Role::Standby, member);
-        let runs = of(&then, Role::Active, member);
+        let ran = of(&first, TaskRole::Active, member);
+        let had = of(&first, TaskRole::Standby, member);
+        let runs = of(&then, TaskRole::Active, member);
         assert!(runs.is_superset(&ran) && runs.len() == 3);
         assert!(runs.is_subset(&ran.union(&had).copied().collect()), "{first:?} {then:?}");
     }

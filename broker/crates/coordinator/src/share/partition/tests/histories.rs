@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker_config::share_group::Settings;
+use broker_config::share_group::SharePartitionConfig;
 
 use super::super::acknowledge::{Ack, AckType};
-use super::super::{GivenUp, SharePartition};
-use super::{SETTINGS, asked, merged, records};
-use crate::share::state::KeptState;
+use super::super::{ArchivedRange, SharePartition};
+use super::{CONFIG, merged, records, request_of};
+use crate::share::state::PersistedState;
 
 const RECORDS: i64 = 120;
 const MEMBERS: [&str; 10] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9"];
@@ -18,38 +18,38 @@ struct World {
     now_ms: i64,
     partition: SharePartition,
     /// The state at the share coordinator.
-    kept: KeptState,
+    persisted: PersistedState,
     /// The in-flight write.
-    writing: Option<KeptState>,
+    writing: Option<PersistedState>,
     /// The holder and the lock deadline of each acquired record.
     locks: BTreeMap<i64, (usize, i64)>,
     /// Records whose acceptance waits for a write.
     accepting: Vec<(u64, i64)>,
     accepted: BTreeSet<i64>,
-    given_up: BTreeSet<i64>,
+    archived: BTreeSet<i64>,
     /// The ranges that wait for their DLQ write.
-    burying: Vec<GivenUp>,
+    dlq_pending: Vec<ArchivedRange>,
     /// The offsets that a member has ever accepted or that have a DLQ record.
     accounted: BTreeSet<i64>,
-    settings: Settings,
+    config: SharePartitionConfig,
 }
 
 impl World {
-    fn new(seed: u64, settings: Settings) -> Self {
-        let kept = KeptState::default();
+    fn new(seed: u64, config: SharePartitionConfig) -> Self {
+        let persisted = PersistedState::default();
         Self {
             draw: seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1,
             now_ms: 0,
-            partition: SharePartition::new(settings, &kept),
-            kept,
+            partition: SharePartition::new(config, &persisted),
+            persisted,
             writing: None,
             locks: BTreeMap::new(),
             accepting: Vec::new(),
             accepted: BTreeSet::new(),
-            given_up: BTreeSet::new(),
-            burying: Vec::new(),
+            archived: BTreeSet::new(),
+            dlq_pending: Vec::new(),
             accounted: BTreeSet::new(),
-            settings,
+            config,
         }
     }
 
@@ -65,29 +65,29 @@ impl World {
             0..=3 => self.fetch(),
             4..=6 => self.acknowledge(),
             7 | 8 => self.write(),
-            9 => self.pass(),
+            9 => self.advance(),
             10 => self.leave(),
             _ if self.draw(8) == 0 => self.load(),
-            _ => self.bury(),
+            _ => self.write_dlq(),
         }
-        self.note_given_up();
+        self.collect_archived();
     }
 
-    fn bury(&mut self) {
-        let Some(GivenUp { first, last, .. }) = self.burying.pop() else { return };
+    fn write_dlq(&mut self) {
+        let Some(ArchivedRange { first, last, .. }) = self.dlq_pending.pop() else { return };
         self.accounted.extend(first..=last);
-        self.partition.buried(first, last);
+        self.partition.finish_archiving(first, last);
     }
 
-    fn note_given_up(&mut self) {
-        for lost in self.partition.take_given_up() {
-            self.burying.extend(lost.is_kept.then_some(lost));
-            for offset in lost.first..=lost.last {
+    fn collect_archived(&mut self) {
+        for range in self.partition.take_archived() {
+            self.dlq_pending.extend(range.needs_dlq.then_some(range));
+            for offset in range.first..=range.last {
                 assert!(
                     !self.accepted.contains(&offset),
                     "{offset} was accepted and then archived"
                 );
-                self.given_up.insert(offset);
+                self.archived.insert(offset);
             }
         }
     }
@@ -98,17 +98,17 @@ impl World {
         let member = self.draw(MEMBERS.len() as u64) as usize;
         let batch = |at| records(at * 8, at * 8 + 7);
         let read: Vec<_> = (from / 8..RECORDS / 8).take(3).map(batch).collect();
-        let mut asked = asked(MEMBERS[member], 1 + self.draw(12) as i64);
-        asked.is_strict = self.draw(2) == 0;
-        let until_ms = self.now_ms + self.settings.lock_ms;
-        for got in self.partition.acquire(self.now_ms, &asked, from, &read) {
+        let mut request = request_of(MEMBERS[member], 1 + self.draw(12) as i64);
+        request.is_strict = self.draw(2) == 0;
+        let until_ms = self.now_ms + self.config.lock_ms;
+        for got in self.partition.acquire(self.now_ms, &request, from, &read) {
             for offset in got.first..=got.last {
                 assert!(
                     !self.accepted.contains(&offset),
                     "{offset} was accepted and then redelivered"
                 );
                 assert!(
-                    !self.given_up.contains(&offset),
+                    !self.archived.contains(&offset),
                     "{offset} was archived and then redelivered"
                 );
                 let before = self.locks.insert(offset, (member, until_ms));
@@ -116,7 +116,7 @@ impl World {
             }
         }
         assert!(self.partition.next_deadline().is_none_or(|at_ms| at_ms <= until_ms));
-        assert!(self.partition.open() <= self.settings.open_max);
+        assert!(self.partition.in_flight_count() <= self.config.in_flight_max);
     }
 
     fn acknowledge(&mut self) {
@@ -126,8 +126,8 @@ impl World {
             return;
         };
         let many = self.draw(6) as i64;
-        let is_its = |offset: &i64| self.locks.get(offset).is_some_and(|lock| lock.0 == member);
-        let last = (first..=first + many).take_while(is_its).last().unwrap_or(first);
+        let is_held = |offset: &i64| self.locks.get(offset).is_some_and(|lock| lock.0 == member);
+        let last = (first..=first + many).take_while(is_held).last().unwrap_or(first);
         let kinds =
             [AckType::Accept, AckType::Accept, AckType::Release, AckType::Reject, AckType::Renew];
         let kind = kinds[self.draw(5) as usize];
@@ -136,7 +136,7 @@ impl World {
         for offset in first..=last {
             self.locks.remove(&offset);
             if kind == AckType::Renew {
-                self.locks.insert(offset, (member, self.now_ms + self.settings.lock_ms));
+                self.locks.insert(offset, (member, self.now_ms + self.config.lock_ms));
             }
             if kind == AckType::Accept {
                 self.accounted.insert(offset);
@@ -152,16 +152,16 @@ impl World {
             return;
         };
         // A write that is reported as failed may still have been applied.
-        let (is_written, is_answered) = (self.draw(5) > 0, self.draw(5) > 0);
+        let (is_written, is_confirmed) = (self.draw(5) > 0, self.draw(5) > 0);
         if is_written {
-            self.kept = merged(&self.kept, &write);
+            self.persisted = merged(&self.persisted, &write);
         }
-        let is_known = is_written && is_answered;
-        let number = self.partition.written(is_known);
+        let succeeded = is_written && is_confirmed;
+        let number = self.partition.written(succeeded);
         let all = std::mem::take(&mut self.accepting);
         let (ended, later): (Vec<_>, Vec<_>) = all.into_iter().partition(|(by, _)| *by == number);
         self.accepting = later;
-        if is_known {
+        if succeeded {
             self.accepted.extend(ended.iter().map(|(_, offset)| *offset));
         } else if !ended.is_empty() {
             // The members do not retry, so the locks must expire.
@@ -169,7 +169,7 @@ impl World {
         }
     }
 
-    fn pass(&mut self) {
+    fn advance(&mut self) {
         self.now_ms += self.draw(700) as i64;
         self.partition.on_time(self.now_ms);
         let now_ms = self.now_ms;
@@ -179,7 +179,7 @@ impl World {
     fn leave(&mut self) {
         let member = self.draw(MEMBERS.len() as u64) as usize;
         self.partition.release(MEMBERS[member]);
-        self.locks.retain(|_, (its, _)| *its != member);
+        self.locks.retain(|_, (holder, _)| *holder != member);
     }
 
     /// Moves leadership to another broker.
@@ -187,19 +187,19 @@ impl World {
         if let Some(write) = self.writing.take()
             && self.draw(2) == 0
         {
-            self.kept = merged(&self.kept, &write);
+            self.persisted = merged(&self.persisted, &write);
         }
-        self.partition = SharePartition::new(self.settings, &self.kept);
+        self.partition = SharePartition::new(self.config, &self.persisted);
         self.locks.clear();
         self.accepting.clear();
-        self.burying.clear();
+        self.dlq_pending.clear();
         // Records whose archiving was not persisted are delivered again.
-        self.given_up.clear();
+        self.archived.clear();
     }
 }
 
-fn play(seed: u64, settings: Settings) {
-    let mut world = World::new(seed, settings);
+fn play(seed: u64, config: SharePartitionConfig) {
+    let mut world = World::new(seed, config);
     for _ in 0..600 {
         world.step();
     }
@@ -211,14 +211,14 @@ fn play(seed: u64, settings: Settings) {
         let next = world.partition.next_offset(world.now_ms);
         if let Some(from) = next.filter(|from| *from < RECORDS) {
             let read = [records(0, RECORDS - 1)];
-            let got = world.partition.acquire(world.now_ms, &asked("e", 7), from, &read);
+            let got = world.partition.acquire(world.now_ms, &request_of("e", 7), from, &read);
             let accept = |first, last| Ack { first, last, kind: AckType::Accept };
-            let acks: Vec<_> = got.iter().map(|one| accept(one.first, one.last)).collect();
+            let acks: Vec<_> = got.iter().map(|range| accept(range.first, range.last)).collect();
             world.partition.acknowledge(world.now_ms, "e", &acks).unwrap();
-            world.accounted.extend(got.iter().flat_map(|one| one.first..=one.last));
+            world.accounted.extend(got.iter().flat_map(|range| range.first..=range.last));
         }
-        world.note_given_up();
-        world.bury();
+        world.collect_archived();
+        world.write_dlq();
         if world.writing.take().is_some() || world.partition.take_write().is_some() {
             world.partition.written(true);
         }
@@ -226,20 +226,21 @@ fn play(seed: u64, settings: Settings) {
         world.partition.on_time(world.now_ms);
     }
     assert_eq!(world.partition.start(), RECORDS, "seed {seed}: a record is never completed");
-    if settings.has_dead_letters {
-        let lost = (0..RECORDS).find(|offset| !world.accounted.contains(offset));
-        assert_eq!(lost, None, "seed {seed}: a record is neither accepted nor in the DLQ");
+    if config.has_dead_letters {
+        let missing = (0..RECORDS).find(|offset| !world.accounted.contains(offset));
+        assert_eq!(missing, None, "seed {seed}: a record is neither accepted nor in the DLQ");
     }
 }
 
 #[test]
-fn every_record_is_accepted_once_or_given_up() {
+fn every_record_is_accepted_once_or_archived() {
     let first = std::env::var("BARNABAS_SEED").ok().and_then(|seed| seed.parse().ok());
     let seeds = first.unwrap_or(1)..first.unwrap_or(1) + 400;
-    let pausing = Settings { deliveries_max: 2, backoff_ms: 50, backoff_max_ms: 400, ..SETTINGS };
+    let with_backoff =
+        SharePartitionConfig { deliveries_max: 2, backoff_ms: 50, backoff_max_ms: 400, ..CONFIG };
     for seed in seeds {
-        play(seed, SETTINGS);
-        play(seed, pausing);
-        play(seed, Settings { has_dead_letters: true, ..pausing });
+        play(seed, CONFIG);
+        play(seed, with_backoff);
+        play(seed, SharePartitionConfig { has_dead_letters: true, ..with_backoff });
     }
 }

@@ -6,19 +6,19 @@ use protocol_codec::Uuid;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 use storage::fs::MemFs;
 use storage::{
-    DataDirsConfig, LockedDirs, LogConfig, LogManager, LogManagerConfig, MetadataHome, Placement,
-    RequiredAcks, TopicPartition, Verification,
+    DataDirsConfig, LockedDirs, LogConfig, LogManager, LogManagerConfig, MetadataLocation,
+    Placement, RequiredAcks, TopicPartition, Verification,
 };
 
 use super::*;
-use crate::replication::partition::Shared;
+use crate::replication::partition::ReplicaContext;
 
 const LEADER_EPOCH: i32 = 0;
 
 fn open_logs() -> LogManager {
     let (fs, log_dirs) = (MemFs::default(), vec!["/data".into()]);
     let config = DataDirsConfig { log_dirs, metadata_dir: None, node_id: 0, cluster_id: None };
-    let locked = LockedDirs::lock(&config, MetadataHome::Elsewhere, &fs).unwrap();
+    let locked = LockedDirs::lock(&config, MetadataLocation::Remote, &fs).unwrap();
     let dirs = locked.format(None, &fs).unwrap();
     let settings = LogManagerConfig { sync_threads_per_data_dir: 0, ..LogManagerConfig::default() };
     LogManager::open(settings, dirs, Arc::new(fs), 0, &|_| {}).unwrap().0
@@ -28,7 +28,7 @@ fn open_logs() -> LogManager {
 fn lead(logs: &LogManager) -> Arc<Partition> {
     let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
     let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
-    let shared = Shared {
+    let shared = ReplicaContext {
         node_id: 0,
         epoch: BrokerEpoch::default(),
         clock: Clock::new(),
@@ -69,7 +69,7 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
                 broker_epoch: 1,
                 offset: 1,
                 log_start: 0,
-                may_join: true,
+                is_isr_eligible: true,
             };
             let now_ms = partition.shared.clock.monotonic_ms();
             partition.followers.lock().as_mut().unwrap().fetched(fetch, 1, now_ms).unwrap();
@@ -79,10 +79,10 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
         // This callback stands in for the other thread. It runs inside `update_hwm_and_isr`, after the first read of
         // the high watermark and before the proposal.
         let same_log = log.clone();
-        let committed = Committed::UpTo(high_watermark);
+        let committed = CommitLimit::UpTo(high_watermark);
         log.when_committed(1, LEADER_EPOCH, Box::new(move |_| same_log.set_committed(committed)));
         assert_eq!(log.high_watermark(), 0);
-        partition.look_at_followers();
+        partition.update_hwm_and_isr();
 
         assert_eq!(log.high_watermark(), high_watermark);
         assert_eq!(partition.shared.isr_changes.has_pending(), is_proposed);

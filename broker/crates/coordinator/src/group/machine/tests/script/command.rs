@@ -12,8 +12,8 @@ use storage::{EndTransaction, TransactionVersion, Verification};
 
 use super::{Args, World, viewer};
 
-use crate::group::consumer::heartbeat::Beat;
-use crate::group::event::{Client, DeletedTopic, Event, Join, OffsetFetch, TxnCommit};
+use crate::group::consumer::heartbeat::ConsumerHeartbeat;
+use crate::group::event::{ClientInfo, DeletedTopic, Event, JoinRequest, OffsetFetch, TxnCommit};
 
 pub(super) fn event(world: &mut World, verb: &str, args: &Args) -> Event {
     let group_id = StrBytes::from(args.text("group", "g"));
@@ -37,7 +37,7 @@ pub(super) fn event(world: &mut World, verb: &str, args: &Args) -> Event {
         "beat" => beat(world, args, group_id),
         "heard" => {
             let member_id = args.word(0).into();
-            Event::Heard { token: world.token(), group_id, member_id }
+            Event::RenewSession { token: world.token(), group_id, member_id }
         }
         "describe-consumers" => Event::DescribeConsumers(world.token(), vec![group_id]),
         "commit" => commit(world, args, group_id),
@@ -115,9 +115,9 @@ fn join(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
     if request.member_id.is_empty() {
         world.next_suffix += 1;
     }
-    let client = Client { id: args.text("client", "c").into(), host: "/127.0.0.1".into() };
+    let client = ClientInfo { id: args.text("client", "c").into(), host: "/127.0.0.1".into() };
     let version = args.number("v", 9);
-    let join = Join { request, version, client, member_id_suffix: suffix.into() };
+    let join = JoinRequest { request, version, client, member_id_suffix: suffix.into() };
     Event::Join(world.token(), Box::new(join))
 }
 
@@ -149,8 +149,8 @@ fn beat(world: &mut World, args: &Args, group_id: StrBytes) -> Event {
         server_assignor: args.get("assignor").map(StrBytes::from),
         topic_partitions: owned,
     };
-    let client = Client { id: "c".into(), host: "/127.0.0.1".into() };
-    let beat = Beat::new(request, client, viewer(args.number("connection", 1)));
+    let client = ClientInfo { id: "c".into(), host: "/127.0.0.1".into() };
+    let beat = ConsumerHeartbeat::new(request, client, viewer(args.number("connection", 1)));
     Event::ConsumerHeartbeat(world.token(), Box::new(beat))
 }
 

@@ -7,24 +7,24 @@ use protocol_codec::messages::consumer_group_describe::Assignment;
 use protocol_codec::messages::offset_fetch::OffsetFetchResponsePartitions;
 use protocol_codec::{ErrorCode, Uuid};
 
-use crate::group::event::{Answer, Outcome};
-use crate::group::record::Record;
+use crate::group::event::{GroupResponse, Outcome};
+use crate::group::record::GroupRecord;
 
 pub(super) fn outcome(outcome: &Outcome) -> String {
     let mut shown = String::new();
     for record in &outcome.records {
         shown += &format!("  write {}\n", show_record(record));
     }
-    for (token, answer) in &outcome.replies {
-        shown += &format!("  #{} {}\n", token.0, show_answer(answer));
+    for (token, reply) in &outcome.replies {
+        shown += &format!("  #{} {}\n", token.0, show_response(reply));
     }
     shown
 }
 
-fn show_record(record: &Record) -> String {
+fn show_record(record: &GroupRecord) -> String {
     match record {
-        Record::Group { key, value: None } => format!("tombstone of group {}", key.group),
-        Record::Group { key, value: Some(value) } => {
+        GroupRecord::Group { key, value: None } => format!("tombstone of group {}", key.group),
+        GroupRecord::Group { key, value: Some(value) } => {
             let members = value.members.iter().map(|member| {
                 let instance = member.group_instance_id.as_deref();
                 let instance = instance.map(|id| format!("@{id}")).unwrap_or_default();
@@ -40,11 +40,11 @@ fn show_record(record: &Record) -> String {
                 join(members),
             )
         }
-        Record::Modern { key, value } => show_modern(key, value.as_ref()),
-        Record::Offset { key, value: None } => {
+        GroupRecord::Modern { key, value } => show_modern(key, value.as_ref()),
+        GroupRecord::Offset { key, value: None } => {
             format!("tombstone of offset {} {}-{}", key.group, key.topic, key.partition)
         }
-        Record::Offset { key, value: Some(value) } => format!(
+        GroupRecord::Offset { key, value: Some(value) } => format!(
             "offset {} {}-{}: {} epoch={} metadata={:?} at={} expires={} id={}",
             key.group,
             key.topic,
@@ -60,7 +60,7 @@ fn show_record(record: &Record) -> String {
 }
 
 fn show_modern(key: &Key, value: Option<&Value>) -> String {
-    let (what, of) = match key {
+    let (kind, id) = match key {
         Key::ConsumerGroupMetadata(key) => ("epoch", key.group_id.to_string()),
         Key::ConsumerGroupTargetAssignmentMetadata(key) => ("assignment", key.group_id.to_string()),
         Key::ConsumerGroupMemberMetadata(key) => ("member", key.member_id.to_string()),
@@ -68,8 +68,8 @@ fn show_modern(key: &Key, value: Option<&Value>) -> String {
         Key::ConsumerGroupCurrentMemberAssignment(key) => ("current", key.member_id.to_string()),
         other => ("record", format!("{other:?}")),
     };
-    let says = match value {
-        None => return format!("tombstone of {what} {of}"),
+    let details = match value {
+        None => return format!("tombstone of {kind} {id}"),
         Some(Value::ConsumerGroupMetadata(value)) => value.epoch.to_string(),
         Some(Value::ConsumerGroupTargetAssignmentMetadata(value)) => {
             value.assignment_epoch.to_string()
@@ -88,13 +88,16 @@ fn show_modern(key: &Key, value: Option<&Value>) -> String {
                 parts(topics.iter().map(|topic| (topic.topic_id, topic.partitions.as_slice())))
             };
             let (epoch, before) = (value.member_epoch, value.previous_member_epoch);
-            let has = list(&value.assigned_partitions);
-            let gives_up = list(&value.partitions_pending_revocation);
-            format!("epoch {epoch} after {before} state {} {has} revoking {gives_up}", value.state)
+            let assigned = list(&value.assigned_partitions);
+            let revoking = list(&value.partitions_pending_revocation);
+            format!(
+                "epoch {epoch} after {before} state {} {assigned} revoking {revoking}",
+                value.state
+            )
         }
         Some(other) => format!("{other:?}"),
     };
-    format!("{what} {of}: {says}")
+    format!("{kind} {id}: {details}")
 }
 
 /// Formats partitions as `[t:0+1]`, with each topic's first letter.
@@ -107,24 +110,24 @@ fn parts<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>) -> String {
 }
 
 fn fetched(topic: &str, partition: &OffsetFetchResponsePartitions) -> String {
-    let place = format!("{topic}-{}", partition.partition_index);
+    let name = format!("{topic}-{}", partition.partition_index);
     if partition.error_code != 0 {
-        return format!("{place}: {}", error(partition.error_code));
+        return format!("{name}: {}", error(partition.error_code));
     }
     format!(
-        "{place}: {} epoch={} metadata={:?}",
+        "{name}: {} epoch={} metadata={:?}",
         partition.committed_offset,
         partition.committed_leader_epoch,
         partition.metadata.as_deref().unwrap_or("null"),
     )
 }
 
-fn show_answer(answer: &Answer) -> String {
-    match answer {
-        Answer::Join(response) if response.error_code != 0 => {
+fn show_response(reply: &GroupResponse) -> String {
+    match reply {
+        GroupResponse::Join(response) if response.error_code != 0 => {
             format!("join {} member={}", error(response.error_code), response.member_id)
         }
-        Answer::Join(response) => {
+        GroupResponse::Join(response) => {
             let members = response.members.iter().map(|member| member.member_id.to_string());
             let skip = if response.skip_assignment { " skip-assignment" } else { "" };
             format!(
@@ -136,11 +139,11 @@ fn show_answer(answer: &Answer) -> String {
                 join(members),
             )
         }
-        Answer::Sync(response) => {
+        GroupResponse::Sync(response) => {
             format!("sync {} assignment={}", error(response.error_code), text(&response.assignment))
         }
-        Answer::Heartbeat(response) => format!("heartbeat {}", error(response.error_code)),
-        Answer::Leave(response) => {
+        GroupResponse::Heartbeat(response) => format!("heartbeat {}", error(response.error_code)),
+        GroupResponse::Leave(response) => {
             let members = response.members.iter().map(|member| {
                 let instance = member.group_instance_id.as_deref();
                 let instance = instance.map(|id| format!("@{id}")).unwrap_or_default();
@@ -148,21 +151,23 @@ fn show_answer(answer: &Answer) -> String {
             });
             format!("leave {}: {}", error(response.error_code), join(members))
         }
-        Answer::OffsetCommit(_) | Answer::OffsetFetch(_) | Answer::OffsetDelete(_) => {
-            show_offsets(answer)
-        }
-        Answer::Unverified(_) => "needs verification".to_owned(),
+        GroupResponse::OffsetCommit(_)
+        | GroupResponse::OffsetFetch(_)
+        | GroupResponse::OffsetDelete(_) => show_offsets(reply),
+        GroupResponse::Unverified(_) => "needs verification".to_owned(),
         // Share groups are tested in `share/tests.rs`.
-        Answer::ShareHeartbeat(_) | Answer::DescribeShares(_) | Answer::ShareStates(_) => {
-            format!("{answer:?}")
+        GroupResponse::ShareHeartbeat(_)
+        | GroupResponse::DescribeShares(_)
+        | GroupResponse::ShareStates(_) => {
+            format!("{reply:?}")
         }
-        Answer::TransactionEnded(Ok(())) => "transaction ended".to_owned(),
-        Answer::TransactionEnded(Err(error)) => format!("end {}", error.name()),
-        Answer::ConsumerHeartbeat(response) if response.error_code != 0 => {
+        GroupResponse::TransactionEnded(Ok(())) => "transaction ended".to_owned(),
+        GroupResponse::TransactionEnded(Err(error)) => format!("end {}", error.name()),
+        GroupResponse::ConsumerHeartbeat(response) if response.error_code != 0 => {
             let message = response.error_message.as_deref().unwrap_or_default();
             format!("beat {} {message:?}", error(response.error_code))
         }
-        Answer::ConsumerHeartbeat(response) => {
+        GroupResponse::ConsumerHeartbeat(response) => {
             let assignment = response.assignment.as_ref().map(|assignment| {
                 let topics = assignment.topic_partitions.iter();
                 parts(topics.map(|topic| (topic.topic_id, topic.partitions.as_slice())))
@@ -175,18 +180,18 @@ fn show_answer(answer: &Answer) -> String {
             )
         }
         // Streams groups have tests of their own.
-        Answer::StreamsHeartbeat(_)
-        | Answer::DescribeStreams(_)
-        | Answer::DescribeGroups(_)
-        | Answer::ListGroups(_)
-        | Answer::DeleteGroups(_)
-        | Answer::DescribeConsumers(_) => show_view(answer),
+        GroupResponse::StreamsHeartbeat(_)
+        | GroupResponse::DescribeStreams(_)
+        | GroupResponse::DescribeGroups(_)
+        | GroupResponse::ListGroups(_)
+        | GroupResponse::DeleteGroups(_)
+        | GroupResponse::DescribeConsumers(_) => show_view(reply),
     }
 }
 
-fn show_offsets(answer: &Answer) -> String {
-    match answer {
-        Answer::OffsetCommit(response) => {
+fn show_offsets(reply: &GroupResponse) -> String {
+    match reply {
+        GroupResponse::OffsetCommit(response) => {
             let topics = response.topics.iter().flat_map(|topic| {
                 let name = &topic.name;
                 let partitions = topic.partitions.iter();
@@ -195,13 +200,13 @@ fn show_offsets(answer: &Answer) -> String {
             });
             format!("commit {}", join(topics))
         }
-        Answer::OffsetFetch(response) => {
+        GroupResponse::OffsetFetch(response) => {
             let topics = response.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(move |partition| fetched(&topic.name, partition))
             });
             format!("fetch {}: {}", error(response.error_code), join(topics))
         }
-        Answer::OffsetDelete(response) => {
+        GroupResponse::OffsetDelete(response) => {
             let topics = response.topics.iter().flat_map(|topic| {
                 let name = &topic.name;
                 let partitions = topic.partitions.iter();
@@ -214,9 +219,9 @@ fn show_offsets(answer: &Answer) -> String {
     }
 }
 
-fn show_view(answer: &Answer) -> String {
-    match answer {
-        Answer::DescribeGroups(groups) => join(groups.iter().map(|group| {
+fn show_view(reply: &GroupResponse) -> String {
+    match reply {
+        GroupResponse::DescribeGroups(groups) => join(groups.iter().map(|group| {
             let members = group.members.iter().map(|member| {
                 let metadata = member.member_metadata.len();
                 let (id, assignment) = (&member.member_id, text(&member.member_assignment));
@@ -234,7 +239,7 @@ fn show_view(answer: &Answer) -> String {
                 message.unwrap_or_default(),
             )
         })),
-        Answer::ListGroups(groups) => {
+        GroupResponse::ListGroups(groups) => {
             let mut shown: Vec<String> = groups
                 .iter()
                 .map(|g| {
@@ -247,7 +252,7 @@ fn show_view(answer: &Answer) -> String {
             shown.sort();
             format!("list {}", join(shown.into_iter()))
         }
-        Answer::DescribeConsumers(groups) => join(groups.iter().map(|group| {
+        GroupResponse::DescribeConsumers(groups) => join(groups.iter().map(|group| {
             let (id, state) = (&group.group_id, &group.group_state);
             let (epoch, assignment) = (group.group_epoch, group.assignment_epoch);
             let members = group.members.iter().map(|member| {
@@ -255,16 +260,17 @@ fn show_view(answer: &Answer) -> String {
                     let topics = assignment.topic_partitions.iter();
                     parts(topics.map(|topic| (topic.topic_id, topic.partitions.as_slice())))
                 };
-                let (has, gets) = (list(&member.assignment), list(&member.target_assignment));
+                let (assigned, target) =
+                    (list(&member.assignment), list(&member.target_assignment));
                 format!(
-                    "{} epoch {} assigned {has} target {gets}",
+                    "{} epoch {} assigned {assigned} target {target}",
                     member.member_id, member.member_epoch
                 )
             });
             let error = error(group.error_code);
             format!("describe {id}: {error} {state} {epoch}/{assignment} {}", join(members))
         })),
-        Answer::DeleteGroups(results) => {
+        GroupResponse::DeleteGroups(results) => {
             let results = results
                 .iter()
                 .map(|result| format!("{} {}", result.group_id, error(result.error_code)));
