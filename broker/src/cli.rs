@@ -10,35 +10,35 @@
 mod access;
 mod acl;
 mod advice;
-mod away;
 mod bench;
+mod bootstrap;
 mod certificate;
-mod chosen;
 mod cluster;
 mod config;
-mod consent;
+mod confirm;
 mod consume;
 mod doctor;
 mod failure;
 mod group;
 mod health;
 mod kafka_tools;
+mod local_node;
 mod log;
 mod manual;
-mod once;
 mod output;
+mod partition_selector;
 mod position;
 mod produce;
 mod quota;
 mod repair;
-mod running;
+mod run;
 mod session;
 mod storage;
 mod table;
 mod topic;
 mod txn;
+mod unreachable;
 mod user;
-mod whom;
 mod zone;
 
 use std::path::PathBuf;
@@ -64,7 +64,7 @@ use self::topic::TopicCommand;
 use self::txn::TxnCommand;
 use self::user::UserCommand;
 
-pub use self::once::CliCommand;
+pub use self::run::CliCommand;
 
 /// The Kafka release whose protocol, tools and configuration Barnabas follows.
 pub const KAFKA_VERSION: &str = "4.4.0";

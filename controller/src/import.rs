@@ -8,8 +8,8 @@
 //! does not start with a finalized feature level that it does not support, so such features are lowered or removed.
 //! They are listed in [`ImportedMetadata::features_lowered`].
 
+mod blocker;
 mod convert;
-mod obstacle;
 mod write;
 
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ use crate::image::security::ScramCredential;
 use crate::image::{ApplyError, LogPosition, MetadataImage};
 use crate::state::features;
 
-pub use self::obstacle::ImportBlocker;
+pub use self::blocker::ImportBlocker;
 pub use self::write::write;
 
 /// The number of producer IDs to skip. If Kafka is started on this data again, it must not reuse IDs that Barnabas
@@ -131,7 +131,7 @@ impl MetadataImporter {
         epoch: i32,
     ) -> Result<ImportedMetadata, Vec<ImportBlocker>> {
         self.elect_eligible(node_id).map_err(|error| vec![ImportBlocker::Contradiction(error)])?;
-        let blockers = obstacle::find(&self, node_id, end_offset == 0);
+        let blockers = blocker::find(&self, node_id, end_offset == 0);
         if !blockers.is_empty() {
             return Err(blockers);
         }

@@ -7,6 +7,7 @@
 //! hold an immutable [`MetadataImage`] and learn about changes from a [`MetadataDelta`].
 
 pub mod acl;
+pub mod bootstrap;
 pub mod broken_links;
 pub mod command;
 pub mod config;
@@ -14,7 +15,6 @@ pub mod config_rules;
 pub mod delta;
 pub mod error;
 pub mod fair_share;
-pub mod formation;
 pub mod forward;
 pub mod handle;
 pub mod image;

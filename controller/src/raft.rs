@@ -10,12 +10,13 @@
 //! - `recovery`: rejoins the quorum after a restore from a backup.
 //! - [`unsafe_recovery`]: continues with one voter after the majority is permanently lost.
 
+mod access_propagation;
 mod conf_change;
 mod contacts;
 pub mod driver;
 mod failover;
+pub mod inspect;
 mod liveness;
-pub mod look;
 pub mod mem_store;
 mod members;
 pub mod message;
@@ -25,11 +26,10 @@ mod propose;
 mod recovery;
 pub mod sled_store;
 pub mod snapshot;
-mod spreading;
 pub(crate) mod start;
 mod status;
 pub mod store;
-pub mod survivor;
+pub mod unsafe_recovery;
 
 #[cfg(test)]
 mod tests;

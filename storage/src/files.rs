@@ -9,4 +9,4 @@ pub mod meta_properties;
 pub(crate) mod names;
 pub mod partition_metadata;
 pub mod running_marker;
-pub mod sealed_sums;
+pub mod sealed_checksums;

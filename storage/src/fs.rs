@@ -19,16 +19,16 @@ use std::sync::Arc;
 
 mod faulty;
 mod mem;
-mod paced;
 mod real;
+mod throttled;
 pub mod watch;
 mod watched;
 mod window;
 
 pub use faulty::{Fault, FaultRule, FaultyFs, Op};
 pub use mem::{MemFs, PowerFailure, Survivors, Unsynced};
-pub(crate) use paced::ThrottledFs;
 pub use real::RealFs;
+pub(crate) use throttled::ThrottledFs;
 pub(crate) use watched::WatchedFs;
 pub(crate) use window::{Crc, WINDOW_BYTES, WindowReader};
 

@@ -17,10 +17,10 @@
 pub mod batch_file;
 pub mod batches;
 mod file_kind;
+pub mod index_entries;
 pub mod info;
 pub mod kafka_metadata;
 pub mod repair;
-pub mod rows;
 pub mod scrub;
 pub mod survey;
 pub mod verify;

@@ -37,8 +37,8 @@
 //! | `pending.rs` | a read-only view of the result of a replay |
 //! | `listing.rs` | the contents for `barnabas log dump` |
 
+mod dirty_table;
 mod format;
-mod ledger;
 pub mod listing;
 pub mod pending;
 mod replay;
@@ -58,13 +58,13 @@ use thiserror::Error;
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
 use crate::random_id::random_uuid;
+use dirty_table::DirtyTable;
 use format::JournalHeader;
-use ledger::DirtyTable;
 use replay::ReplayResult;
 use ring::FrameRing;
 use write::JournalFile;
 
-pub use ledger::PartitionKey;
+pub use dirty_table::PartitionKey;
 pub(crate) use write::{CommitError, DirtyRange, Frame};
 
 /// The name of the journal in the log directory. Kafka ignores plain files there.

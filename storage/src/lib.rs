@@ -50,6 +50,7 @@ pub use journal::JournalError;
 pub use log::Log;
 pub use log::append::{AppendError, AppendInfo, RequiredAcks};
 pub use log::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+pub use log::group_commit::with_group_commit;
 pub use log::high_watermark::{CommitLimit, Durable, NotDurable};
 pub use log::producer_state::admission::Admission;
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
@@ -57,7 +58,6 @@ pub use log::producer_state::{
     MarkerAttempt, MarkerFence, MarkerTarget, ProducerBatch, TransactionVersion,
 };
 pub use log::read::{FileRegion, LogSlices, ReadError};
-pub use log::together::with_group_commit;
 pub use log::transactions::{CommittedRead, EndTransaction};
 pub use log_manager::cleaner_threads::CleanerClock;
 pub use log_manager::{

@@ -41,8 +41,6 @@
 //! | `leader_epoch_cache.rs` | the start offset of each leader epoch |
 //! | `config.rs` | the topic configs of a log |
 
-#[cfg(test)]
-mod alone;
 pub mod append;
 mod checkpoint;
 pub(crate) mod cleaning;
@@ -50,14 +48,17 @@ pub(crate) mod close;
 mod commit;
 pub mod config;
 pub(crate) mod durable;
-mod end_mark;
+mod flush;
 pub mod flush_timer;
 pub mod follow;
+pub mod group_commit;
 pub mod high_watermark;
+mod lag;
 pub mod leader_epoch_cache;
 mod leftovers;
 #[cfg(test)]
 pub(crate) mod locks;
+mod log_end;
 pub mod producer_state;
 mod producers;
 pub mod read;
@@ -67,13 +68,12 @@ pub mod retention;
 pub mod role;
 mod roll;
 mod sealed;
-mod settle;
+#[cfg(test)]
+mod sole_replica;
 pub mod sync_queue;
 pub mod timestamps;
-pub mod together;
 pub mod transactions;
 pub mod truncate;
-mod unread;
 mod writer;
 
 #[cfg(test)]
@@ -94,14 +94,14 @@ use crate::fs::Fs;
 use crate::fs::watch::IoMutex;
 use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
-use crate::segment::kept::SegmentDir;
+use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 use crate::topic_partition::TopicPartition;
 use checkpoint::CheckpointState;
 use config::LogConfig;
-use end_mark::{AtomicLogEnd, LogEnd};
 use high_watermark::{CommitWaiters, OnHighWatermark};
 use leader_epoch_cache::{EpochEndOffset, EpochEntry};
+use log_end::{AtomicLogEnd, LogEnd};
 use producer_state::ProducerStateEntry;
 use retention::DeletedFiles;
 use sync_queue::{QueueState, SyncQueue};

@@ -32,7 +32,7 @@ mod cleaning;
 mod create;
 mod delete;
 mod describe;
-pub(crate) mod folders;
+pub(crate) mod dir_names;
 pub(crate) mod lost;
 mod open;
 mod open_dir;

@@ -28,21 +28,21 @@
 //! A failure prints its seed and the minimal history. `BARNABAS_LONG=1` runs more cases, and `BARNABAS_SEED` selects
 //! other histories.
 
-mod beside;
 mod bit_flips;
 mod cases;
 mod cleaning;
-mod compacted_truth;
 mod compaction;
+mod compaction_model;
 mod compaction_mutants;
+mod concurrent;
 mod faults;
 mod histories;
 mod machine;
+mod model;
 mod mutants;
 mod pauses;
 mod power;
 mod power_cuts;
 mod prover;
 mod steps;
-mod truth;
 mod world;

@@ -10,11 +10,11 @@
 pub(crate) mod aborted;
 pub(crate) mod cleaned;
 pub(crate) mod index;
+pub(crate) mod index_checkpoint;
 mod indexes;
-pub(crate) mod kept;
+pub(crate) mod lazy_files;
 pub(crate) mod open_files;
 pub(crate) mod recover;
-pub(crate) mod saved;
 pub(crate) mod scan;
 pub(crate) mod search;
 #[cfg(test)]
@@ -33,7 +33,7 @@ use crate::files::names::LOG_SUFFIX;
 use crate::fs::{File, Fs, OpenMode, ensure_len, write_all_at};
 use aborted::TxnIndexState;
 use indexes::Indexes;
-use kept::{SegmentDir, SegmentFiles};
+use lazy_files::{SegmentDir, SegmentFiles};
 use open_files::{Handle, OpenFile};
 
 /// "No timestamp", as in record batches.

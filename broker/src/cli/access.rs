@@ -21,8 +21,8 @@ use broker_security::tls::ClientTls;
 use clap::Args;
 
 use self::token::{Token, TokenRetriever};
-use super::running;
-use super::whom::{self, ClusterSelection};
+use super::bootstrap::{self, ClusterSelection};
+use super::local_node;
 
 /// A placeholder listener name, used to parse a client's `ssl.*` configs with the broker's config loader.
 const LISTENER: &str = "ASKED";
@@ -32,8 +32,8 @@ const DEFAULT_ADDRESS: &str = "localhost:9092";
 
 /// Returns the default targets: the nodes of the only local cluster, or else any broker at `default_address`.
 fn default_targets(proc: &Path, default_address: &str) -> Result<Vec<BootstrapTarget>, String> {
-    running::cluster(proc).or_else(|reason| match TcpStream::connect(default_address) {
-        Ok(_) => Ok(vec![running::target_at(proc, default_address)]),
+    local_node::cluster(proc).or_else(|reason| match TcpStream::connect(default_address) {
+        Ok(_) => Ok(vec![local_node::target_at(proc, default_address)]),
         Err(_) => {
             Err(format!("{reason}, and no broker is listening on {default_address}; specify one with --bootstrap"))
         }
@@ -97,7 +97,8 @@ impl NodesArgs {
             if bootstrap.addresses.is_empty() {
                 return default_targets(Path::new("/proc"), DEFAULT_ADDRESS);
             }
-            let local_target = |address: &String| running::target_at(Path::new("/proc"), address);
+            let local_target =
+                |address: &String| local_node::target_at(Path::new("/proc"), address);
             return Ok(bootstrap.addresses.iter().map(local_target).collect());
         };
         let settings = ClientAccess::properties(file)?;
@@ -116,7 +117,7 @@ impl NodesArgs {
     }
 
     fn resolve(&self) -> Result<ClusterSelection, String> {
-        whom::select(self, |name| std::env::var(name).ok())
+        bootstrap::select(self, |name| std::env::var(name).ok())
     }
 }
 

@@ -3,10 +3,10 @@
 //! `check` fetches the ACLs over the Kafka protocol and evaluates them locally like a broker. It also works with Apache
 //! Kafka 4, which does not reveal its super users.
 
-mod asking;
 mod changes;
 pub(super) mod entries;
 mod explain;
+mod query;
 
 use std::io::{self, Write as _};
 use std::net::{IpAddr, Ipv4Addr};
@@ -122,7 +122,7 @@ impl CheckArgs {
             name,
         };
         let timeout = Duration::from_millis(self.timeout);
-        let result = block_on(async || asking::fetch(&self.reach, timeout).await);
+        let result = block_on(async || query::fetch(&self.reach, timeout).await);
         let (state, tool_args) = result?;
         // The suggested commands need no -b for local nodes.
         let broker = if self.reach.nodes().is_explicit() {

@@ -3,10 +3,10 @@
 //! Without a topic argument, it creates a temporary topic and deletes it afterwards, even after an error or Ctrl-C.
 
 mod consume;
-mod figures;
 mod latency;
 mod payload;
 mod produce;
+mod results;
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,7 @@ use tokio::time::interval;
 use self::consume::ConsumeArgs;
 use self::latency::LatencyArgs;
 use self::produce::ProduceArgs;
-use super::consume::end::StopSignal;
+use super::consume::stop::StopSignal;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs};
 use super::zone::now_ms;

@@ -3,15 +3,15 @@
 //! `status` reports the cluster's health and whether a node can be stopped safely. It uses the Kafka protocol, so it
 //! sees what clients see. For a rolling restart, run `--can-stop N --wait` before restarting each node N.
 
-pub(super) mod asking;
-mod away;
 mod drain;
 mod elect;
 mod json;
-mod moving;
+mod offline;
+pub(super) mod query;
 mod quorum;
 mod reassign;
-mod stopping;
+mod reassignment;
+mod stop_check;
 mod text;
 mod throttling;
 pub(super) mod view;
@@ -27,7 +27,7 @@ use self::drain::DrainArgs;
 use self::elect::ElectArgs;
 use self::quorum::QuorumArgs;
 use self::reassign::ReassignArgs;
-use self::stopping::StopCheck;
+use self::stop_check::StopCheck;
 use self::view::ClusterView;
 use super::failure;
 use super::output::{exit, print_stderr};
@@ -116,7 +116,7 @@ impl StatusArgs {
 
     fn fetch_view(&self) -> Result<ClusterView, String> {
         let timeout = Duration::from_millis(self.timeout);
-        let result = block_on(async || asking::fetch_view(&self.reach, timeout).await);
+        let result = block_on(async || query::fetch_view(&self.reach, timeout).await);
         result.map_err(|failure| failure.to_string())
     }
 

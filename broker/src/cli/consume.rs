@@ -3,13 +3,13 @@
 //! Without `--group`, it sends no group requests, so Read permission on the topic is sufficient.
 
 pub(super) mod delivery;
-pub(super) mod end;
-mod form;
-mod grouped;
-pub(super) mod kafka_form;
-mod place;
+pub(super) mod fetch_loop;
+mod format;
+mod group_member;
+pub(super) mod kafka_format;
+mod position;
 pub(super) mod printer;
-pub(super) mod reading;
+pub(super) mod stop;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -26,10 +26,10 @@ use regex::bytes::Regex;
 use tokio::time::{sleep, timeout};
 
 use self::delivery::{DRAIN_TIMEOUT, StdoutWriter};
-use self::end::StopSignal;
-use self::form::RecordFormat;
+use self::fetch_loop::{FetchLoop, OutageReport, Until};
+use self::format::RecordFormat;
 use self::printer::Printer;
-use self::reading::{FetchLoop, OutageReport, Until};
+use self::stop::StopSignal;
 use super::failure::Failure;
 use super::session::ClusterArgs;
 use super::zone::{ZoneArgs, now_ms};
@@ -146,7 +146,7 @@ impl ConsumeArgs {
     }
 
     fn range(&self, now_ms: i64) -> Result<ReadRange, String> {
-        let parse = |text: &String| place::parse(text, &self.zone, now_ms);
+        let parse = |text: &String| position::parse(text, &self.zone, now_ms);
         let from = parse(&self.from)?;
         let until = match self.until.as_ref().map(parse).transpose()? {
             Some(SeekPosition::Time(time)) if time > now_ms => Until::Later(time),
@@ -171,7 +171,7 @@ impl TopicReader<'_> {
         let Self { topic, partitions, group, range } = *self;
         if let Some(group) = group {
             let output = (printer, delivery);
-            return grouped::consume(cluster, (group, topic), range, output, stop).await;
+            return group_member::consume(cluster, (group, topic), range, output, stop).await;
         }
         let open = || async {
             let topic = Topic::find(cluster, topic).await?;

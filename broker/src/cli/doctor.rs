@@ -22,10 +22,10 @@ use clap::Args;
 
 use self::finding::{Check, Finding, Report};
 use super::access::BootstrapTarget;
-use super::cluster::asking;
+use super::cluster::query;
 use super::cluster::view::ClusterView;
 use super::failure::{Failure, FailureKind};
-use super::running::{self, NodeProcess};
+use super::local_node::{self, NodeProcess};
 use super::session::{ClusterArgs, OutputArgs, block_on};
 
 /// The timeout for the first requests to the cluster.
@@ -59,7 +59,7 @@ impl DoctorArgs {
         // An explicitly selected cluster may run on other machines.
         if !self.cluster.reach().nodes().is_explicit() {
             for NodeProcess { process, log_dirs: node_dirs } in
-                running::processes(Path::new("/proc"))
+                local_node::processes(Path::new("/proc"))
             {
                 report.findings.extend(machine::check(&process));
                 log_dirs.extend(node_dirs);
@@ -88,7 +88,7 @@ impl DoctorArgs {
         report: &mut Report,
     ) -> Result<(), Failure> {
         let result =
-            block_on(async || asking::fetch_view(self.cluster.reach(), CONNECT_TIMEOUT).await);
+            block_on(async || query::fetch_view(self.cluster.reach(), CONNECT_TIMEOUT).await);
         let view = match result {
             Ok(view) => view,
             Err(reason) => {

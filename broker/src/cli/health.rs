@@ -16,7 +16,7 @@ use protocol_codec::messages::{api_versions, describe_cluster};
 use tokio::time::timeout;
 
 use super::access::{BootstrapTarget, ClientAccess};
-use super::running;
+use super::local_node;
 use super::session::{CLIENT_ID, client_config};
 
 #[derive(Debug, Args)]
@@ -75,10 +75,12 @@ impl HealthArgs {
         let (address, access) = match &self.bootstrap {
             Some(bootstrap) => {
                 let BootstrapTarget { address, access, .. } =
-                    running::target_at(Path::new("/proc"), bootstrap);
+                    local_node::target_at(Path::new("/proc"), bootstrap);
                 (address, access)
             }
-            None => running::address(Path::new("/proc"), probe).map_err(HealthError::NoTarget)?,
+            None => {
+                local_node::address(Path::new("/proc"), probe).map_err(HealthError::NoTarget)?
+            }
         };
         let target: Address = address.parse().map_err(HealthError::NoTarget)?;
         let timeout_after = Duration::from_millis(self.timeout);

@@ -23,7 +23,7 @@ mod nodes;
 mod quotas;
 mod storage;
 mod topics;
-mod topics_described;
+mod topics_describe;
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};

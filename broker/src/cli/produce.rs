@@ -2,8 +2,8 @@
 
 pub(super) mod batches;
 pub(super) mod input;
-pub(super) mod pace;
 mod parse;
+pub(super) mod rate_limiter;
 mod schemas;
 mod target;
 
@@ -16,8 +16,8 @@ use clap::Args;
 
 use self::batches::BatchArgs;
 use self::input::{Input, InputBlock};
-use self::pace::RateLimiter;
 use self::parse::LineParser;
+use self::rate_limiter::RateLimiter;
 use self::schemas::{RecordPart, SchemaEncoder};
 use self::target::TargetTopic;
 use super::failure::{Failure, FailureKind};

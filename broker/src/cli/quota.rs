@@ -4,7 +4,7 @@ use broker_client::admin::quotas;
 use broker_client::admin::quotas::{Entity, EntityFilter, Quota};
 use clap::{Args, Subcommand};
 
-use super::consent::ConfirmArgs;
+use super::confirm::ConfirmArgs;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::table::{heading, table};

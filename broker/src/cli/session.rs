@@ -11,9 +11,9 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use super::access::{BootstrapTarget, NodesArgs};
-use super::away;
 use super::failure::Failure;
-use super::running;
+use super::local_node;
+use super::unreachable;
 use super::zone::span_ms;
 
 /// The client ID of the CLI.
@@ -94,7 +94,7 @@ impl ClusterArgs {
     ) -> Result<T, Failure> {
         let cluster = self.connect().await?;
         match work(cluster.clone()).await {
-            Err(failure) => Err(away::explain(&cluster, failure).await),
+            Err(failure) => Err(unreachable::explain(&cluster, failure).await),
             done => done,
         }
     }
@@ -136,7 +136,8 @@ impl ConnectArgs {
                 seeds.iter().map(|entry| entry.address.to_string()).collect();
             let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
             let failure = Failure::from(error);
-            let advice = running::quorum_advice(Path::new("/proc"), &addresses).or(failure.advice);
+            let advice =
+                local_node::quorum_advice(Path::new("/proc"), &addresses).or(failure.advice);
             Failure { advice, ..failure }
         })
     }

@@ -7,9 +7,9 @@ use broker_client::cluster::Cluster;
 use clap::{Args, Subcommand};
 use storage::TopicPartition;
 
-use super::chosen::{self, PartitionSelector};
-use super::consent::ConfirmArgs;
+use super::confirm::ConfirmArgs;
 use super::failure::Failure;
+use super::partition_selector::{self, PartitionSelector};
 use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::table::{heading, table};
 use super::zone::ZoneArgs;
@@ -120,7 +120,7 @@ impl TxnCommand {
                     let partitions = if topics.is_empty() {
                         all_partitions(&cluster).await?
                     } else {
-                        chosen::partitions(&cluster, &topics).await?
+                        partition_selector::partitions(&cluster, &topics).await?
                     };
                     Ok(transactions::open(&cluster, &partitions).await?)
                 })?;
@@ -164,7 +164,8 @@ impl AbortArgs {
         cluster: &Cluster,
         chosen: &PartitionSelector,
     ) -> Result<(), Failure> {
-        let partitions = chosen::partitions(cluster, std::slice::from_ref(chosen)).await?;
+        let partitions =
+            partition_selector::partitions(cluster, std::slice::from_ref(chosen)).await?;
         let (active, hanging): (Vec<_>, Vec<_>) = transactions::open(cluster, &partitions)
             .await?
             .into_iter()

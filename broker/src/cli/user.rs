@@ -11,7 +11,7 @@ use broker_common::scram::ScramMechanism;
 use clap::{Args, Subcommand, ValueEnum};
 
 use self::password::PasswordArgs;
-use super::consent::ConfirmArgs;
+use super::confirm::ConfirmArgs;
 use super::failure::Failure;
 use super::session::{ClusterArgs, OutputArgs, Printable};
 use super::table::{heading, table};

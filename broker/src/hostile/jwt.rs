@@ -9,8 +9,8 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use broker_config::ClaimRules;
 use broker_config::oauth::UnsecuredRules;
-use broker_security::oauth::jws::Jwt;
-use broker_security::oauth::key_set::Jwks;
+use broker_security::oauth::jwks::Jwks;
+use broker_security::oauth::jwt::Jwt;
 use broker_security::oauth::{claims, unsecured};
 
 /// A complete token.

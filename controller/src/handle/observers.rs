@@ -114,3 +114,20 @@ pub(crate) const FETCH_MAX_WAIT: Duration = Duration::from_millis(500);
 
 /// The maximum size of a fetch response. A single entry may be larger.
 pub(crate) const FETCH_MAX_BYTES: i32 = 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lagging_or_leading_observer_has_not_diverged() {
+        let at = |index, term| LogPosition { index, term };
+        let committed = at(20, 5);
+        for same in [at(0, 0), at(7, 2), at(20, 5), at(21, 5), at(21, 6)] {
+            assert!(!has_diverged(same, committed), "{same:?}");
+        }
+        assert!(has_diverged(at(21, 4), committed) && has_diverged(at(20, 4), committed));
+        let next = committed.next_history();
+        assert!(has_diverged(committed, next) && !has_diverged(at(0, 0), next));
+    }
+}

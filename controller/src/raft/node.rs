@@ -17,6 +17,7 @@ use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{RawNode, StateRole};
 
+use super::access_propagation::AccessPropagation;
 use super::contacts::PeerContacts;
 use super::liveness::ticks;
 use super::members::PendingMembership;
@@ -24,7 +25,6 @@ use super::message;
 pub use super::node_error::RaftNodeError;
 use super::recovery::{self, RestoreRecovery};
 use super::snapshot;
-use super::spreading::AccessPropagation;
 use super::store::{self, RaftStorage, RaftStore, SnapshotWriter};
 use super::{conf_change, start};
 use crate::command::{Command, CommandOutcome};

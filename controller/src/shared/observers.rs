@@ -56,18 +56,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lagging_or_leading_observer_has_not_diverged() {
-        let at = |index, term| LogPosition { index, term };
-        let committed = at(20, 5);
-        for same in [at(0, 0), at(7, 2), at(20, 5), at(21, 5), at(21, 6)] {
-            assert!(!has_diverged(same, committed), "{same:?}");
-        }
-        assert!(has_diverged(at(21, 4), committed) && has_diverged(at(20, 4), committed));
-        let next = committed.next_history();
-        assert!(has_diverged(committed, next) && !has_diverged(at(0, 0), next));
-    }
-
-    #[test]
     fn observer_is_listed_once_until_it_times_out() {
         let mut observers = Observers::default();
         let start = Instant::now();

@@ -12,7 +12,7 @@ use std::hint::black_box;
 use std::ops::Range;
 
 use super::key_hash::KeyHasher;
-use super::newest::LatestBitmap;
+use super::latest_bitmap::LatestBitmap;
 
 /// Size of one entry.
 const ENTRY_BYTES: u64 = 24;

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
-use crate::files::sealed_sums::SealedFiles;
+use crate::files::sealed_checksums::SealedFiles;
 use crate::fs::Fs;
 use crate::fs::watch::IoWatch;
 

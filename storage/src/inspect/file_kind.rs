@@ -13,7 +13,7 @@ use crate::files::names::{
     LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, base_offset,
 };
 use crate::files::partition_metadata::PARTITION_METADATA_FILE;
-use crate::files::sealed_sums::SEALED_CHECKSUMS_FILE;
+use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::fs::{DirEntry, Fs};
 use crate::journal::JOURNAL_FILE;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;

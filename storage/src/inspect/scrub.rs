@@ -23,7 +23,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::TopicPartition;
 use crate::files::names::{SEGMENT_SUFFIXES, path};
-use crate::files::sealed_sums::{SealedChecksums, checksum_file, checksum_segment};
+use crate::files::sealed_checksums::{SealedChecksums, checksum_file, checksum_segment};
 use crate::fs::{Fs, ThrottledFs};
 use crate::inspect::verify::{Corruption, Remedy, check_sealed};
 use crate::isolate::catch_panic;
@@ -268,7 +268,7 @@ fn checksum_sealed(log: &Arc<Log>, bases: &[i64]) {
 }
 
 type SegmentChecksums =
-    (Arc<Segment>, io::Result<Vec<(String, crate::files::sealed_sums::FileChecksum)>>);
+    (Arc<Segment>, io::Result<Vec<(String, crate::files::sealed_checksums::FileChecksum)>>);
 
 /// Adds entries for the segments that are still sealed, and drops those of deleted segments.
 fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {

@@ -10,7 +10,7 @@ use crate::files::names::base_offset;
 use crate::files::partition_metadata::{self, PartitionMetadataError};
 use crate::fs::{Fs, read_file};
 use crate::log::producer_state::snapshot;
-use crate::log_manager::folders::{SubdirKind, classify};
+use crate::log_manager::dir_names::{SubdirKind, classify};
 
 const PRODUCER_SNAPSHOT_SUFFIX: &str = ".snapshot";
 

@@ -17,11 +17,11 @@ use std::thread;
 use parking_lot::Mutex;
 
 use super::JournalError;
+use super::dirty_table::{DurableEndNote, PartitionKey};
 use super::format::{
     self, BLOCK_BYTES, Entry, EntryKind, FRAME_HEAD_BYTES, FrameHead, JournalHeader,
     JournalHeaderError, in_blocks,
 };
-use super::ledger::{DurableEndNote, PartitionKey};
 use super::ring::FrameLocation;
 use crate::files::names::{self, LOG_SUFFIX};
 use crate::files::partition_metadata::{self, PartitionMetadataError};

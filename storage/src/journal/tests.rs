@@ -1,6 +1,6 @@
 //! Journal tests that use plain files as partitions.
 
-mod machine;
+mod fixture;
 mod model;
 
 use std::path::Path;
@@ -11,7 +11,7 @@ use protocol_codec::Uuid;
 use super::write::{CommitError, DirtyRange};
 use super::*;
 use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op};
-use machine::{JournalFixture, TestPartition};
+use fixture::{JournalFixture, TestPartition};
 
 #[test]
 fn committed_bytes_survive_power_failure() {

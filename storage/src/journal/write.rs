@@ -7,10 +7,10 @@ use std::sync::Arc;
 use parking_lot::MutexGuard;
 use thiserror::Error;
 
+use super::dirty_table::{DurableEndNote, FrameDraft, PartitionKey};
 use super::format::{
     BLOCK_BYTES, EntryHead, EntryKind, FRAME_HEAD_BYTES, JournalHeader, finish_frame, in_blocks,
 };
-use super::ledger::{DurableEndNote, FrameDraft, PartitionKey};
 use super::ring::FrameAllocation;
 use super::{Journal, new_generation};
 use crate::data_dirs::log_dir::{is_out_of_descriptors, is_out_of_space, is_transient};

@@ -13,7 +13,7 @@ use super::writer::WriterPhase;
 use super::{Log, producers};
 use crate::files::names;
 use crate::fs::{Fs, OpenMode, write_whole};
-use crate::segment::saved::INDEX_CHECKPOINT_FILE;
+use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 
 /// Minimum number of new bytes for which the indexes are saved again.
 const SAVE_BYTES_MIN: u64 = 1 << 20;

@@ -11,7 +11,7 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::Log;
-use super::end_mark::LogEnd;
+use super::log_end::LogEnd;
 use crate::fs::{File, read_exact_at};
 use crate::segment::{Segment, SegmentError};
 

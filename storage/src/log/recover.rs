@@ -18,10 +18,10 @@
 //! | `saved_tail.rs` | the files that hold truncated bytes |
 //! | `sync.rs` | making the result durable |
 
-mod cut;
-pub(crate) mod kept;
+pub(crate) mod saved_tail;
+mod scan;
 mod sync;
-mod walk;
+mod truncate;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -32,11 +32,11 @@ use thiserror::Error;
 
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
 use crate::files::names::{LOG_SUFFIX, base_offset};
-use crate::files::sealed_sums::{self, SEALED_CHECKSUMS_FILE};
+use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE};
 use crate::fs::{Fs, read_file};
 use crate::log::config::LogConfig;
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};
-use crate::segment::kept::SegmentDir;
+use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 use crate::topic_partition::TopicPartition;
 
@@ -281,7 +281,7 @@ impl LogLoader<'_> {
         let Some(from) = self.segments.get(number).map(|segment| segment.base_offset()) else {
             return Ok(());
         };
-        sealed_sums::invalidate(self.fs, &self.path, |base| base >= from)
+        sealed_checksums::invalidate(self.fs, &self.path, |base| base >= from)
             .map_err(|error| self.io_error(&self.path.join(SEALED_CHECKSUMS_FILE), error))
     }
 

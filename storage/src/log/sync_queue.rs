@@ -18,7 +18,7 @@ use parking_lot::{Condvar, Mutex};
 use super::Log;
 use super::commit::{CommitOutcome, GroupCommit, commit};
 use super::flush_timer::FlushTimer;
-use super::together::defer_sync;
+use super::group_commit::defer_sync;
 use crate::isolate::isolated;
 use crate::journal::{CommitError, Journal, PartitionKey};
 

@@ -6,7 +6,7 @@ mod compaction;
 mod durability;
 mod faults;
 mod following;
-mod handles;
+mod open_files;
 mod recovery;
 mod replicas;
 mod retention;

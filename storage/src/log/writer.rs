@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use parking_lot::MutexGuard;
 
 use super::Log;
-use super::end_mark::LogEnd;
 use super::high_watermark::CommitLimit;
+use super::log_end::LogEnd;
 use super::role::ReplicaRole;
 use crate::log::leader_epoch_cache::LeaderEpochCache;
 use crate::log::producer_state::ProducerStateManager;

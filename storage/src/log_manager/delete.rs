@@ -11,7 +11,7 @@ use std::sync::Arc;
 use protocol_codec::Uuid;
 use thiserror::Error;
 
-use super::folders::{deleted_name, stray_name};
+use super::dir_names::{deleted_name, stray_name};
 use super::{LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
 use crate::delay::Delay;

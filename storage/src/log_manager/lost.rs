@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
 
 use super::create::CreateLogError;
-use super::folders::{SubdirKind, classify};
+use super::dir_names::{SubdirKind, classify};
 use super::{FailedLog, LogManager, LogTable, Placement};
 use crate::TopicPartition;
 use crate::fs::DirEntry;

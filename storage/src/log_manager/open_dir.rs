@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use protocol_codec::Uuid;
 
 use super::delete::PendingRemoval;
-use super::folders::{SubdirKind, classify};
+use super::dir_names::{SubdirKind, classify};
 use super::lost::{CheckpointedOffset, LostLog, missing_partition_dirs};
 use super::parallel::for_each;
 use super::report::{FailedLog, RecoveryProgress, RecoveryReport};

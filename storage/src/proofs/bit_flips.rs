@@ -13,13 +13,13 @@ use protocol_codec::records::split_batches;
 
 use super::compaction::compacted;
 use super::machine::Machine;
+use super::model::LogModel;
 use super::power::Power;
 use super::prover::{Cases, example, is_long, prove, report, seed};
 use super::steps::{LogStep, ProducerKind, Weights, steps};
-use super::truth::LogModel;
 use super::world::{Partition, World};
 use crate::files::checkpoint::offsets::LOG_START_CHECKPOINT;
-use crate::files::sealed_sums::{SealedChecksums, checksum_segment};
+use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{Fs, MemFs, OpenMode, read_file};
 use crate::inspect::verify::verify;
 use crate::{CommitLimit, Log, TopicPartition};

@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::compacted_truth::{ParsedBatch, parse};
+use super::compaction_model::{ParsedBatch, parse};
 use super::machine::{COMPACTION_LAG_MS, Clock, DELETE_RETENTION_MS};
+use super::model::{LogModel, ModelBatch, read};
 use super::pauses::take_turns;
 use super::steps::{ConcurrentStep, LogStep, PARTITIONS};
-use super::truth::{LogModel, ModelBatch, read};
 use super::world::{Partition, World};
 use crate::Log;
 use crate::cleaner::choose::cleanable;

@@ -6,15 +6,15 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use protocol_codec::records::split_batches;
 
-use super::compacted_truth::{CompactionModel, ParsedBatch, parse};
 use super::compaction::{COMPACTING, compacted, outage_of_cleaning, survive_cleaning};
+use super::compaction_model::{CompactionModel, ParsedBatch, parse};
 use super::machine::DELETE_RETENTION_MS;
+use super::model::{IDEMPOTENT_PRODUCER, LogModel, ModelBatch, TRANSACTIONAL_PRODUCER};
 use super::mutants::{FsMutation, MutantFs};
 use super::power::Power;
 use super::power_cuts::{Outage, survive};
 use super::prover::{Cases, try_to_prove};
 use super::steps::{LogStep, ProducerKind};
-use super::truth::{IDEMPOTENT_PRODUCER, LogModel, ModelBatch, TRANSACTIONAL_PRODUCER};
 use crate::AbortedTxn;
 use crate::cleaner::filter::{BatchFilter, FilterRules, Retained};
 use crate::cleaner::offset_map::OffsetMap;

@@ -10,11 +10,11 @@ use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 
 use super::machine::{KEYS, Layer, Machine, Process};
-use super::power::Power;
-use super::steps::{LogStep, PARTITIONS, ProducerKind};
-use super::truth::{
+use super::model::{
     BatchContent, IDEMPOTENT_PRODUCER, LogModel, ModelBatch, TRANSACTIONAL_PRODUCER,
 };
+use super::power::Power;
+use super::steps::{LogStep, PARTITIONS, ProducerKind};
 use crate::TransactionVersion;
 use crate::fs::PowerFailure;
 use crate::log::retention::DeleteRecordsError;

@@ -9,7 +9,7 @@ use super::index::offset::OffsetEntry;
 use super::index::time::TimeEntry;
 use super::index::txn::AbortedTxn;
 use super::index::{Index, IndexEntry};
-use super::kept::LazyFile;
+use super::lazy_files::LazyFile;
 use super::{BatchInfo, NO_TIMESTAMP, Segment, SegmentError, TimestampOffset, relative};
 use crate::files::names::{LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::{File, Fs, OpenMode, remove_if_exists};

@@ -6,7 +6,7 @@
 
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, BatchView};
 
-use super::saved::IndexCheckpoint;
+use super::index_checkpoint::IndexCheckpoint;
 use super::scan::BatchAt;
 use super::{BatchInfo, Indexes, Segment, SegmentError, TimestampOffset};
 use crate::fs::{Fs, read_at_most, read_exact_at};
@@ -87,8 +87,8 @@ impl Segment {
     }
 
     /// Scans the segment, verifies the checksums of batches that end after `recovery_point`, and rebuilds the indexes
-    /// in memory. With `saved`, the scan starts after the checkpoint. `visit` is called for every valid batch that is
-    /// scanned.
+    /// in memory. With `index_checkpoint`, the scan starts after the checkpoint. `visit` is called for every valid
+    /// batch that is scanned.
     ///
     /// Corruption is reported in the result. An error means that the disk could not be read.
     pub(crate) fn recover(

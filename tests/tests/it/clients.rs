@@ -22,7 +22,7 @@ macro_rules! clients {
     ($($test:ident: $client:literal;)*) => {$(
         #[test]
         fn $test() {
-            converse($client);
+            run_client_scenario($client);
         }
     )*};
 }

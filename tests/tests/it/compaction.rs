@@ -1,7 +1,7 @@
 //! Compaction compared with Kafka's log cleaner: cleaning the same directory at the same clock time must produce
 //! identical files. `end_to_end.rs` tests compaction in a running broker.
 
-mod served;
+mod end_to_end;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use storage::{
 };
 use tests::cleaning::{FixedClock, kafka_cleaner, lead_alone, open_logs};
 use tests::environment::rounds;
-use tests::numbers::SeededRng;
+use tests::rng::SeededRng;
 
 const DAY_MS: i64 = 86_400_000;
 /// The timestamp of the first record.

@@ -6,4 +6,4 @@
 mod full_disk;
 mod injected;
 mod kill;
-mod power_cut;
+mod power_failure;

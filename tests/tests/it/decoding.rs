@@ -20,7 +20,7 @@ use tests::process::Process;
 use tests::tool::output_of;
 use tests::topics::create_topic;
 
-use crate::page::http_request;
+use crate::web_console::http_request;
 
 /// Starts a schema registry. `respond` maps a path without its query string to a response.
 fn start_registry(respond: impl Fn(&str) -> Value + Send + 'static) -> String {

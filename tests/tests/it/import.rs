@@ -4,8 +4,8 @@
 
 mod formatted;
 mod killed;
-mod obstacles;
-mod way_back;
+mod rejections;
+mod rollback;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -77,5 +77,5 @@ fn kafka_reads_what_the_builder_writes() {
         }
     }
     let kafkas = java("read", Some(&batches));
-    assert_eq!(kafkas, text::of(&batches.into()));
+    assert_eq!(kafkas, text::format_batches(&batches.into()));
 }

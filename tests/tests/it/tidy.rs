@@ -206,7 +206,8 @@ fn documentation_links_resolve() {
 /// Each API has a schema, a handler and a test file that are named after it.
 #[test]
 fn every_served_api_has_its_three_files() {
-    let dispatch = std::fs::read_to_string(workspace().join("broker/src/dispatch.rs")).unwrap();
+    let dispatch =
+        std::fs::read_to_string(workspace().join("broker/crates/server/src/api.rs")).unwrap();
     let table = dispatch.split("\napis! {").nth(1).unwrap().split("\n}").next().unwrap();
     let modules: Vec<&str> = table
         .lines()

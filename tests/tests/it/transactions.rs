@@ -6,10 +6,10 @@
 //! receive the same requests.
 
 mod delayed_markers;
-mod kafkas;
+mod guarantees;
+mod kafka_log;
 mod operators;
-mod orders;
-mod promises;
+mod orderings;
 mod unreachable;
 mod verification;
 
@@ -26,7 +26,7 @@ use tests::client::Client;
 use tests::kafka::Kafka;
 use tests::topics::create_topic;
 
-use kafkas::Transactions;
+use kafka_log::Transactions;
 
 const TOPIC: &str = "transactions";
 
@@ -37,7 +37,7 @@ fn transcript(bootstrap: &str, topic_id: Uuid) -> String {
     let mut text = String::new();
     let end = latest(&mut client, 0);
     for isolation_level in [0, 1] {
-        for time in [-1, -2, -3, -4, -5].into_iter().chain(kafkas::TIMES) {
+        for time in [-1, -2, -3, -4, -5].into_iter().chain(kafka_log::TIMES) {
             let mut response = client.call(9, &list_offsets(time, isolation_level));
             response.topics[0].partitions[0].leader_epoch = -1;
             text += &format!("ListOffsets {time} isolation {isolation_level}: {response:?}\n");
@@ -201,7 +201,7 @@ fn serves_a_log_written_by_kafka_identically() {
         ("transaction.state.log.num.partitions", "1"),
     ]);
     let mut transactions = Transactions::new(&kafka.bootstrap(), TOPIC);
-    kafkas::write(&mut transactions);
+    kafka_log::write(&mut transactions);
     let theirs = transcript(&kafka.bootstrap(), transactions.topic_id());
     let kafka_partition = kafka.directory().join("data").join(format!("{TOPIC}-0"));
     let kafka_indexes = txn_indexes(&kafka_partition);
@@ -214,7 +214,7 @@ fn serves_a_log_written_by_kafka_identically() {
         let topic_id = create_topic(&mut client, TOPIC, 1, &[]).topic_id;
         drop(client);
         // The first batch creates the partition directory.
-        kafkas::plain(&mut Client::connect(&broker.bootstrap()), TOPIC);
+        kafka_log::plain(&mut Client::connect(&broker.bootstrap()), TOPIC);
         broker.kill();
         let partition = node.data().join(format!("{TOPIC}-0"));
         copy_partition(&kafka_partition, &partition, with_indexes);

@@ -4,12 +4,12 @@
 //! cluster. The JSON form of the results is a stable interface: fields may be added, but not changed or removed.
 
 pub mod acls;
-mod asking;
+pub mod browse;
 pub mod configs;
 pub mod dead_letters;
 pub mod disks;
+mod grouping;
 pub mod groups;
-pub mod look;
 pub mod offsets;
 pub mod placement;
 pub mod quorum;

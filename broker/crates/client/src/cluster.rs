@@ -3,9 +3,9 @@
 //! It works with any Kafka-compatible cluster: each request uses the highest version that both sides support.
 //! Connections are opened on first use, to the advertised address unless a [`Route`] overrides it.
 
-mod each;
+mod cache;
 mod error;
-mod known;
+mod fan_out;
 #[cfg(test)]
 mod tests;
 
@@ -23,8 +23,8 @@ use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use self::cache::ClusterCache;
 pub use self::error::{ClusterError, check};
-use self::known::ClusterCache;
 use super::{Client, ClientConfig, ClientError, Security};
 
 /// The initial retry backoff. It doubles after each attempt.

@@ -1,6 +1,6 @@
 //! One pipelined connection to a peer. Responses arrive in request order.
 
-mod login;
+mod sasl;
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -13,9 +13,9 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use broker_common::address::Address;
 use broker_config::SaslIdentity;
-use broker_transport::foreign;
 use broker_transport::input::{FrameError, Input};
 use broker_transport::output::{Output, WriteStatus};
+use broker_transport::protocol_sniff;
 use broker_transport::stream::Transport;
 use bytes::Bytes;
 use socket2::SockRef;
@@ -100,7 +100,7 @@ impl Connection {
     pub(super) async fn authenticate(&mut self) -> Result<(), String> {
         let Some(identity) = self.identity.load_full() else { return Ok(()) };
         let client_id = self.client_id.clone();
-        let login = timeout(AUTH_TIMEOUT, login::authenticate(self, &identity, &client_id)).await;
+        let login = timeout(AUTH_TIMEOUT, sasl::authenticate(self, &identity, &client_id)).await;
         let timed_out = |_| format!("authentication timed out after {} s", AUTH_TIMEOUT.as_secs());
         let lifetime = login.map_err(timed_out)?.map_err(|error| error.to_string())?;
         self.reauth_at =
@@ -184,7 +184,7 @@ impl Connection {
             ready = self.transport.readable() => {
                 ready?;
                 self.read().await?;
-                if let Some(protocol) = self.input.first_bytes().and_then(foreign::detect_server) {
+                if let Some(protocol) = self.input.first_bytes().and_then(protocol_sniff::detect_server) {
                     return Err(CloseReason::WrongProtocol(protocol));
                 }
                 while let Some(response) = self.input.next_frame()? {

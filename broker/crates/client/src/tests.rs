@@ -39,7 +39,7 @@ async fn respond_to(stream: &mut TcpStream, request: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_requests_share_a_connection() {
-    let node = TestNode::try_send(&[]).await;
+    let node = TestNode::start(&[]).await;
     let client = Client::connect(address(node.address()), ClientConfig::default());
     let mut calls = tokio::task::JoinSet::new();
     for version in (0..=2).cycle().take(500) {

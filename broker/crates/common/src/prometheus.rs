@@ -2,4 +2,4 @@
 
 pub mod exposition;
 pub mod histogram;
-pub mod recent;
+pub mod rate;

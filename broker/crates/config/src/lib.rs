@@ -16,7 +16,6 @@ pub mod error;
 mod group_protocols;
 pub mod hint;
 mod jaas;
-mod judge;
 mod listener_keys;
 pub mod listeners;
 mod live;
@@ -28,6 +27,7 @@ pub mod properties;
 mod providers;
 pub mod quorum;
 mod reader;
+pub mod report;
 pub mod rules;
 mod sasl;
 mod secrets;
@@ -46,16 +46,16 @@ pub use coordinators::{AddPartitionsRetry, CoordinatorLogConfig, CoordinatorsCon
 pub use error::ConfigError;
 pub use group_protocols::GroupProtocols;
 pub use jaas::LoginModules;
-pub use judge::{ValidationReport, validate_sources};
 pub use listeners::{Endpoint, Listeners, SecurityProtocol};
 pub use live::{LiveConfig, Subscriber};
 pub use load::Sources;
 pub use log_config::is_dropped_topic_key;
 pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig, truststore};
 pub use peers::{ConnectTimeout, PeerConfig};
+pub use report::{ValidationReport, validate_sources};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener};
 
-use self::first_users::BootstrapUser;
+use self::bootstrap_users::BootstrapUser;
 use self::quorum::ConfiguredController;
 use self::quota::Windows;
 use broker_common::logging::LogFormat;
@@ -488,7 +488,7 @@ fn host_name() -> String {
     if name.is_empty() { "localhost".to_owned() } else { name }
 }
 
-pub mod first_users;
+pub mod bootstrap_users;
 pub mod groups;
 pub mod quota;
 pub mod secret;

@@ -23,8 +23,8 @@ use super::{
     ProducerConfig, QuotaConfig, ReplicaSelector, ReplicationConfig, ShareConfig, StorageConfig,
     TopicDefaults, TransactionsConfig, ValidateCompressed,
 };
-use crate::first_users;
-use crate::first_users::BootstrapUser;
+use crate::bootstrap_users;
+use crate::bootstrap_users::BootstrapUser;
 use crate::groups::Assignor;
 use crate::groups::ShareMembersConfig;
 use crate::groups::{AssignmentInterval, ConsumerGroupConfig, MigrationPolicy, StreamsConfig};
@@ -463,7 +463,7 @@ impl<'a> Reader<'a> {
 
     fn bootstrap_users(&self) -> Result<Vec<BootstrapUser>, ConfigError> {
         let given = self.layers.get(ADD_SCRAM);
-        let users = given.map_or(Ok(Vec::new()), |setting| first_users::parse(&setting.value));
+        let users = given.map_or(Ok(Vec::new()), |setting| bootstrap_users::parse(&setting.value));
         users.map_err(|reason| ConfigError::refused(ADD_SCRAM, given, reason))
     }
 

@@ -24,7 +24,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::encrypted::{self, AcceptedStream, HttpsAcceptor};
+use super::tls::{self, AcceptedStream, HttpsAcceptor};
 
 pub(super) const CONNECTIONS_MAX: usize = 128;
 
@@ -118,7 +118,7 @@ async fn handle_connection(
     match acceptor.accept(stream).await {
         Ok(AcceptedStream::Encrypted(stream)) => serve_http(stream, addrs, router, slot).await,
         Ok(AcceptedStream::Plain(stream)) => {
-            serve_http(stream, addrs, encrypted::redirect_to_https(), slot).await
+            serve_http(stream, addrs, tls::redirect_to_https(), slot).await
         }
         Err(error) => tracing::debug!(peer = %addrs.peer.ip(), "HTTPS handshake failed: {error}"),
     }

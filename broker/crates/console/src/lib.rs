@@ -15,9 +15,8 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod api;
+mod auth;
 mod connections;
-mod encrypted;
-mod entrance;
 mod error;
 mod guard;
 mod limits;
@@ -27,7 +26,8 @@ mod probes;
 mod record_memory;
 mod schemas;
 mod sessions;
-mod visitor;
+mod tls;
+mod user;
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ use tokio::net::TcpListener;
 use self::limits::Limits;
 use self::record_memory::RecordMemory;
 use self::schemas::Schemas;
-use self::visitor::ConsoleUsers;
+use self::user::ConsoleUsers;
 
 /// The state shared by all HTTP listeners of a node, so that a session is valid on all of them.
 #[derive(Clone, Debug)]

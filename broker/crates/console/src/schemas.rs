@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use broker_client::admin::look::RecordField;
+use broker_client::admin::browse::RecordField;
 use broker_client::registry::{Decoded, MAGIC, Registry};
 use broker_config::secret::Secret;
 use bytes::Bytes;

@@ -17,6 +17,7 @@
 
 mod api;
 pub mod assignor;
+pub mod background_task;
 mod charges;
 pub(crate) mod classic;
 mod consumer;
@@ -30,7 +31,6 @@ pub mod machine;
 pub mod metrics;
 mod modern;
 pub mod offsets;
-pub mod order;
 pub mod pattern;
 pub mod record;
 mod settings;

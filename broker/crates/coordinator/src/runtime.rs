@@ -3,7 +3,7 @@
 //!
 //! - [`machine`]: the I/O-free state machine that each coordinator implements
 //! - [`shard`]: one state machine with its partition, write batching and commit tracking
-//! - [`queue`]: the pending writes of a shard
+//! - [`write_queue`]: the pending writes of a shard
 //! - [`runtime`]: all shards of this broker and the timer task; [`shared`] is its state
 //! - [`loading`]: schedules partition loads; [`load`] replays one partition
 //! - [`leadership`]: reacts to metadata changes
@@ -16,7 +16,7 @@
 
 pub mod budget;
 pub mod coordinator;
-mod follow;
+mod leadership;
 mod load;
 mod loading;
 pub mod log;
@@ -24,10 +24,10 @@ pub mod machine;
 pub mod owned;
 pub mod partition;
 pub mod producer_budget;
-mod queue;
 mod shard;
 mod shared;
 pub mod timer;
+mod write_queue;
 
 pub use self::coordinator::await_reply;
 pub use self::coordinator::{CoordinatorClock, CoordinatorRuntime, ShardTask, TopicLimits};

@@ -5,6 +5,6 @@
 
 pub mod coordinator;
 pub mod key;
+pub mod offset_ranges;
 pub mod partition;
-pub mod runs;
 pub mod state;

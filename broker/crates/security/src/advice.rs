@@ -3,7 +3,7 @@
 use broker_common::principal::Principal;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_common::scram::ScramMechanism;
-use broker_config::first_users::BootstrapUser;
+use broker_config::bootstrap_users::BootstrapUser;
 use broker_config::tls::ClientAuth;
 use broker_config::{AuthorizerConfig, BrokerConfig, Endpoint, SecurityProtocol};
 use controller::image::security::ScramImage;

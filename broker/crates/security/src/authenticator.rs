@@ -370,8 +370,8 @@ fn log_for_source(source: &FailureSource, log: impl FnOnce()) {
     repeats::for_client(client, log);
 }
 
-pub mod answers;
 pub mod failures;
-pub mod reception;
+pub mod responses;
+pub mod startup_auth;
 #[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use broker_common::prometheus::exposition::{Exposition, Labels};
-use broker_common::prometheus::recent::RateCounter;
+use broker_common::prometheus::rate::RateCounter;
 use parking_lot::Mutex;
 
 /// The mechanism label for clients that authenticate with a certificate.

@@ -12,9 +12,9 @@
 //! Only `provider.rs` does I/O.
 
 pub mod claims;
-pub mod first_message;
-pub mod jws;
-pub mod key_set;
+pub mod initial_response;
+pub mod jwks;
+pub mod jwt;
 pub mod provider;
 mod server;
 pub mod unsecured;
@@ -28,8 +28,8 @@ use broker_config::oauth::UnsecuredRules;
 use broker_config::{ClaimRules, OauthConfig};
 
 use claims::{Bearer, ClaimError};
-use jws::{Jwt, MalformedJwt};
-use key_set::{Jwks, VerifyError};
+use jwks::{Jwks, VerifyError};
+use jwt::{Jwt, MalformedJwt};
 use provider::JwksProvider;
 
 pub use server::{OauthServer, TokenValidators};

@@ -3,8 +3,8 @@
 //! Super users are always allowed. All other principals are denied until the metadata is loaded. DENY takes precedence
 //! over ALLOW.
 
-mod by_name;
 mod index;
+mod pattern_map;
 #[cfg(test)]
 mod tests;
 

@@ -87,7 +87,7 @@ impl Serves {
     }
 }
 
-/// Declares the API table. Each row has: the name, the versions, the handler module, [`Serves`], [`Runs`], the [`Cost`]
+/// Declares the API table. Each row has: the name, the versions, the handler module, [`Serves`], [`Runs`], the `Cost`
 /// in brackets unless it is the default, [`Waits`] unless it is `Alone`, and the authorization check. The check is one
 /// of:
 ///

@@ -36,8 +36,8 @@ use crate::replication::fetch_session::FetchSessionCache;
 use crate::share::ShareManager;
 use crate::share::context::ShareContext;
 use crate::telemetry::Telemetry;
+use crate::transaction::blocked_readers::BlockedReaders;
 use crate::transaction::context::TransactionContext;
-use crate::transaction::holding::BlockedReaders;
 
 /// A running broker. Handlers borrow it, and it lives until the node shuts down.
 #[derive(Debug)]

@@ -23,13 +23,13 @@ use broker_common::principal::Principal;
 use broker_common::watchdog;
 use broker_common::watchdog::Registration;
 use broker_security::context::ConnectionInfo;
-use broker_transport::foreign;
-use broker_transport::foreign::WrongProtocol;
+use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::input::{FrameError, Input};
+use broker_transport::min_read_rate;
+use broker_transport::min_read_rate::SlowRequest;
 use broker_transport::output::{Output, WriteStatus};
-use broker_transport::pace;
-use broker_transport::pace::SlowRequest;
-use broker_transport::strangers::AuthDeadline;
+use broker_transport::protocol_sniff;
+use broker_transport::protocol_sniff::WrongProtocol;
 use broker_transport::stream::Transport;
 use bytes::Bytes;
 use tokio::time::{Instant, Sleep};
@@ -145,7 +145,7 @@ pub async fn serve(
     let reason = task.run(pin!(connection.run())).await.unwrap_or(CloseReason::HungDisk);
     connection.log_close(&reason);
     if let CloseReason::WrongProtocol(WrongProtocol::Http) = reason {
-        connection.output.push(Bytes::from_static(foreign::HTTP_RESPONSE));
+        connection.output.push(Bytes::from_static(protocol_sniff::HTTP_RESPONSE));
         let _ = connection.output.try_write(&mut connection.transport);
     }
     if matches!(reason, CloseReason::Request(Fault::Refused(_)))
@@ -289,7 +289,7 @@ impl Connection<'_> {
     fn take_frame(&mut self) -> Result<Option<Bytes>, CloseReason> {
         if self.is_first_frame {
             let Some(first) = self.input.first_bytes() else { return Ok(None) };
-            if let Some(protocol) = foreign::detect(first) {
+            if let Some(protocol) = protocol_sniff::detect(first) {
                 return Err(CloseReason::WrongProtocol(protocol));
             }
             self.is_first_frame = false;
@@ -426,7 +426,8 @@ impl Connection<'_> {
     async fn wait_for_memory(&mut self) -> Result<(), CloseReason> {
         if let Some(bytes) = self.input.large_frame_bytes() {
             let prepared =
-                tokio::time::timeout(pace::memory_timeout(bytes), self.input.prepare()).await;
+                tokio::time::timeout(min_read_rate::memory_timeout(bytes), self.input.prepare())
+                    .await;
             prepared.map_err(|_| SlowRequest::Overdue)??;
         } else {
             self.input.prepare().await?;
@@ -481,7 +482,7 @@ impl Connection<'_> {
             Ok(bytes) => {
                 let now = Instant::now();
                 self.last_activity = if was_within_frame {
-                    pace::on_time_until(self.last_activity, bytes, now)
+                    min_read_rate::on_time_until(self.last_activity, bytes, now)
                 } else {
                     now
                 };
@@ -505,7 +506,7 @@ impl Connection<'_> {
             return until;
         }
         if self.waits_for_frame(may_read) {
-            return pace::first_check_at(self.last_activity);
+            return min_read_rate::first_check_at(self.last_activity);
         }
         if self.client_has_closed {
             let waits = self.pending.ends_with_client();
@@ -533,7 +534,7 @@ impl Connection<'_> {
         }
         let next = if self.waits_for_frame(may_read) {
             let lag = now.saturating_duration_since(self.last_activity);
-            now + pace::check(lag, self.input.has_memory_waiters())?
+            now + min_read_rate::check(lag, self.input.has_memory_waiters())?
         } else {
             self.deadline(may_read)
         };

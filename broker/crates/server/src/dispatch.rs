@@ -1,12 +1,11 @@
-//! From a frame to a handler and back: the one table of served APIs, and the one wrapper around
-//! every request.
+//! Request dispatch: the wrapper around every request of the [API table](crate::api).
 //!
-//! The wrapper reads the header, refuses what is not served, charges ([`Cost`]) and decodes the request, asks the
-//! authorizer where one resource decides over the whole request (the row says so), runs the handler
-//! within a span, isolates its panics, tells the quota what it has cost, encodes the answer and
-//! counts. Handlers see none of this; they ask the authorizer themselves for the topics that a
-//! request names ([`Broker::allows`]), and the row says what ([`Check`]). See [`crate::security`]
-//! and [`crate::quota`].
+//! The wrapper parses the header, rejects unsupported APIs and versions, charges ([`Cost`]) and decodes the request,
+//! and authorizes it if a single resource covers the whole request. It then runs the handler in a tracing span, catches
+//! its panics, records quota usage, encodes the response and updates the metrics.
+//!
+//! Handlers authorize the individual topics of a request themselves ([`Broker::allows`]), and their table row declares
+//! these checks.
 
 use std::future::Future;
 use std::pin::{Pin, pin};
@@ -48,7 +47,7 @@ type Handler = for<'a> fn(&'a Broker, RequestContext, Reader, usize) -> RequestF
 /// Generates `handler` from the rows of the API table.
 macro_rules! handlers {
     ($($key:ident $min:literal..=$max:literal $module:ident $serves:ident $runs:ident
-        $([$cost:ident])? $($waits:ident)? => $who:ident $what:tt;)*) => {
+        $([$cost:ident])? $($waits:ident)? => $check:ident $args:tt;)*) => {
         fn handler(key: ApiKey) -> Option<Handler> {
             #[allow(unreachable_patterns, reason = "the table may serve every API")]
             let handler: Handler = match key {

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_coordinator::group::GroupCoordinator;
+use broker_coordinator::group::background_task::{
+    BackgroundTask, Subscriber, TaskResult, TaskSpec,
+};
 use broker_coordinator::group::event::Event;
-use broker_coordinator::group::order::{BackgroundTask, Subscriber, TaskResult, TaskSpec};
 use broker_coordinator::group::share::states::ShareStateUpdate;
 use broker_coordinator::runtime::ShardTask;
 use broker_coordinator::share::key::ShareKey;

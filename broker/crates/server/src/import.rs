@@ -10,15 +10,15 @@
 //! | [`partitions`] | the location of each partition, and that it has no open transaction |
 //! | [`coordinators`] | groups in `__consumer_offsets` and transactions in `__transaction_state` |
 //! | [`report`] | the summary for the operator |
-//! | [`witness`] | at each later startup, that Kafka has not run since the import |
+//! | [`fingerprint`] | at each later startup, that Kafka has not run since the import |
 //!
 //! [`controller::import`] validates the metadata itself.
 
 mod coordinators;
 mod directories;
+mod fingerprint;
 mod partitions;
 mod report;
-mod witness;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -36,8 +36,8 @@ use storage::inspect::kafka_metadata::{KafkaMetadataLog, KafkaRecord};
 
 use directories::Directories;
 
+pub use fingerprint::{FingerprintError, check as kafka_has_not_run_since};
 pub use report::ImportReport;
-pub use witness::{FingerprintError, check as kafka_has_not_run_since};
 
 /// The maximum number of errors to print, because there can be one per partition.
 const ERRORS_SHOWN_MAX: usize = 50;
@@ -267,7 +267,7 @@ pub fn plan(fs: &dyn Fs, source: &ImportSource) -> Result<ImportPlan, ImportErro
     }
     let coordinators = coordinators::scan_internal_topics(fs, &found, &mut errors);
     errors.check()?;
-    let fingerprint = witness::describe(fs, &metadata_dir).map_err(ImportErrors::single)?;
+    let fingerprint = fingerprint::describe(fs, &metadata_dir).map_err(ImportErrors::single)?;
     let report = ImportReport {
         cluster_id: cluster_id.clone(),
         node_id,
@@ -290,13 +290,14 @@ impl ImportPlan {
     pub fn execute(mut self, fs: &dyn Fs) -> Result<(), String> {
         self.directories.lock_all(fs).map_err(|errors| errors.to_string())?;
         // Kafka may have started and stopped before the last lock was taken.
-        let now = witness::describe(fs, &self.metadata_dir).map_err(|error| error.to_string())?;
+        let now =
+            fingerprint::describe(fs, &self.metadata_dir).map_err(|error| error.to_string())?;
         if now != self.fingerprint {
             return Err(
                 "Kafka has run during the import; nothing was changed: try again".to_owned()
             );
         }
-        let file = (witness::FINGERPRINT_FILE, self.fingerprint.as_bytes());
+        let file = (fingerprint::FINGERPRINT_FILE, self.fingerprint.as_bytes());
         controller::import::write(&self.metadata_dir, &self.image, file)
             .map_err(|error| error.to_string())
     }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use broker_common::blocking;
 use broker_coordinator::runtime::{CoordinatorRuntime, StateMachine};
-use broker_security::authenticator::answers::SaslReply;
+use broker_security::authenticator::responses::SaslReply;
 use broker_security::context::RequestContext;
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::Uuid;

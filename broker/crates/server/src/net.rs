@@ -15,7 +15,7 @@ use broker_transport::buffers::BufferPool;
 use broker_transport::processing::ProcessingBudget;
 use tokio::sync::watch;
 
-pub mod entrance;
+pub mod accept;
 pub mod listener;
 pub mod open_connections;
 pub mod rlimit;

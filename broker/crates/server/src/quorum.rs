@@ -1,9 +1,9 @@
 //! The transport between the nodes of the metadata quorum: this node's identity, its connections, and the cluster
 //! bootstrap. The quorum logic itself is in the `controller` crate.
 
+pub mod bootstrap;
 pub mod brokers;
-pub mod forming;
-pub mod greeting;
+pub mod handshake;
 pub mod peers;
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwapOption;
 use broker_common::address::Address;
 use controller::MetadataImage;
-use controller::formation::{ClusterMembership, PeerInfo};
+use controller::bootstrap::{ClusterMembership, PeerInfo};
 use controller::image::voters::Voter;
 use parking_lot::Mutex;
 

@@ -10,11 +10,11 @@
 //! | [`isr_changes`] | sends ISR changes to the controller |
 //! | [`log_reports`] | reports the logs of leaderless partitions for unclean recovery |
 //! | [`fetcher`] | the replica fetchers |
-//! | [`handover`] | moves leadership to other replicas during controlled shutdown |
+//! | [`controlled_shutdown`] | moves leadership to other replicas during controlled shutdown |
 //! | [`deletion`] | a DeleteRecords that waits for the followers |
 //! | [`directory_assignments`] | reports each replica's log directory to the controller |
 //! | [`throttle`] | replication quotas |
-//! | [`waiters`] | delayed fetches |
+//! | [`purgatory`] | delayed fetches |
 //! | [`produce_wait`] | a produce that waits until its records are committed |
 //! | [`fetch_session`] | incremental fetch sessions (KIP-227) |
 //! | [`coordinator_log`] | the partitions of an internal topic, for its coordinator |
@@ -23,24 +23,24 @@
 //! that has not been fsynced.
 
 mod changes;
+pub mod controlled_shutdown;
 pub mod coordinator_log;
 pub mod deletion;
 pub mod directory_assignments;
 pub mod fetch_session;
 pub mod fetcher;
 pub mod follower;
-pub mod handover;
 pub mod isr_changes;
 pub mod isr_reason;
 pub mod leader;
 pub mod log_reports;
 pub mod partition;
 pub mod produce_wait;
+pub mod purgatory;
 pub mod replica_manager;
 #[cfg(test)]
 mod tests;
 pub mod throttle;
-pub mod waiters;
 
 pub use partition::{Leadership, Partition};
 pub use replica_manager::{HostedPartition, ReplicaManager};

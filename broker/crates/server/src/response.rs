@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use broker_security::authenticator::answers::SaslReply;
+use broker_security::authenticator::responses::SaslReply;
 use broker_security::context::RequestContext;
 use broker_security::sasl::SaslViolation;
 use broker_transport::output::Output;

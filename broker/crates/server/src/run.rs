@@ -8,11 +8,11 @@
 //! connections and requests, finishes those in flight, stops the controller, and closes the logs and marks them clean.
 //! A node that is still waiting for its cluster shuts down in the same way.
 
+mod address_conflicts;
 mod disk_monitor;
-mod follow;
 mod gauges;
 mod lifecycle;
-mod neighbours;
+mod metadata_listener;
 pub mod settings;
 mod shutdown;
 #[cfg(test)]

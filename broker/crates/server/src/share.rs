@@ -12,15 +12,15 @@
 //!
 //! The group coordinator manages membership and assignment; see [`crate::group`].
 
+pub mod archive_metrics;
 pub mod compaction;
 pub mod context;
 pub mod dead_letters;
 pub mod deletion;
-pub mod ends;
+pub mod end_offsets;
 pub mod leader;
 pub mod leader_memory;
 pub mod leaders;
-pub mod lost;
 pub mod persister;
 pub mod produce;
 pub mod session;

@@ -2,14 +2,14 @@
 //! crate.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
+pub mod auth_deadline;
 pub mod budget;
 pub mod buffers;
-pub mod foreign;
 pub mod input;
+pub mod min_read_rate;
 pub mod output;
-pub mod pace;
 pub mod per_principal;
 pub mod processing;
-pub mod strangers;
+pub mod protocol_sniff;
 pub mod stream;
 pub mod tls;

@@ -11,7 +11,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::{LoginModules, SaslIdentity, truststore};
 use broker_security::http_client::agent;
-use broker_security::oauth::jws::Jwt;
+use broker_security::oauth::jwt::Jwt;
 use serde::Deserialize;
 
 use crate::cli::output::print_stderr;

@@ -10,7 +10,7 @@ use clap::{ArgGroup, Args};
 use controller::acl::{AclBinding, AclBindingFilter, DENY};
 
 use super::entries::{self, AclEntries, AclResources, PatternType};
-use crate::cli::consent::ConfirmArgs;
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};

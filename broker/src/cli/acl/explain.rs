@@ -111,7 +111,7 @@ fn describe_decision(check: &AccessCheck, rule: MatchingRule<'_>) -> String {
         ResourceType::Cluster => "the cluster".to_owned(),
         kind => format!("{} {name}", option(*kind).trim_start_matches('-')),
     };
-    let action = format!("{} {action}", operation_name(operation.code()));
+    let action = format!("{} {resource}", operation_name(operation.code()));
     match rule {
         MatchingRule::SuperUser => format!("Yes: {principal} is one of super.users.\n"),
         MatchingRule::DefaultAllow => format!(

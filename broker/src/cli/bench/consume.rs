@@ -8,8 +8,8 @@ use broker_client::topic::Topic;
 use clap::Args;
 use tokio::time::Instant;
 
-use super::figures::BenchResults;
 use super::produce::Workload;
+use super::results::BenchResults;
 use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;

@@ -10,12 +10,12 @@ use clap::Args;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::figures::BenchResults;
 use super::payload::Payload;
+use super::results::BenchResults;
 use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::cli::produce::pace::RateLimiter;
+use crate::cli::produce::rate_limiter::RateLimiter;
 use crate::cli::zone::now_ms;
 
 const EXAMPLES: &str = "Examples:\n  barnabas bench latency\n      Send 2,000 records at 500 per second with \

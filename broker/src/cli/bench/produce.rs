@@ -6,12 +6,12 @@ use clap::Args;
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
-use super::figures::BenchResults;
 use super::payload::Payload;
+use super::results::BenchResults;
 use super::{Progress, TargetArgs};
 use crate::cli::failure::Failure;
 use crate::cli::produce::batches::BatchArgs;
-use crate::cli::produce::pace::RateLimiter;
+use crate::cli::produce::rate_limiter::RateLimiter;
 use crate::cli::zone::now_ms;
 
 const EXAMPLES: &str = "Examples:\n  barnabas bench produce\n      Write 500,000 records of 1,000 bytes to one \

@@ -9,13 +9,13 @@ use clap::Args;
 use storage::TopicPartition;
 use tokio::time::{Instant, sleep};
 
-use super::away::OfflineTracker;
-use super::moving::RackArgs;
-use super::stopping::StopCheck;
+use super::offline::OfflineTracker;
+use super::reassignment::RackArgs;
+use super::stop_check::StopCheck;
 use super::text::ids;
 use super::throttling::ThrottleArgs;
-use super::{WAIT_INTERVAL, asking, moving};
-use crate::cli::consent::ConfirmArgs;
+use super::{WAIT_INTERVAL, query, reassignment};
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::session::{ClusterArgs, OutputArgs, block_on};
@@ -110,9 +110,9 @@ impl DrainArgs {
             }
             self.check_replication_factor(&drain_plan, &current, others)?;
             let (mut planned, mut shown) =
-                moving::plan(cluster, &current, &drain_plan.moving, &goal, None, &self.racks)
+                reassignment::plan(cluster, &current, &drain_plan.moving, &goal, None, &self.racks)
                     .await?;
-            let fewer = moving::plan(
+            let fewer = reassignment::plan(
                 cluster,
                 &current,
                 &drain_plan.shrinking,
@@ -141,9 +141,9 @@ impl DrainArgs {
             let underway = moving.iter().filter_map(|entry| current.replicas.get_key_value(entry));
             limited.extend(underway.map(|(entry, ids)| (entry.clone(), ids.clone())));
             self.throttle.apply(cluster, &current, &limited).await?;
-            moving::start(cluster, &planned).await?;
+            reassignment::start(cluster, &planned).await?;
             moving.extend(planned.into_keys());
-            let waited = moving::wait(cluster, &moving, self.cluster.timeout()).await;
+            let waited = reassignment::wait(cluster, &moving, self.cluster.timeout()).await;
             waited.inspect_err(|_| self.throttle.remind())?;
             moved.extend(moving);
         }
@@ -202,7 +202,7 @@ impl DrainArgs {
         let mut offline = OfflineTracker::default();
         loop {
             let timeout = self.cluster.timeout();
-            let view = asking::fetch_view(self.cluster.reach(), timeout).await?;
+            let view = query::fetch_view(self.cluster.reach(), timeout).await?;
             let check = StopCheck::evaluate(&view, broker).map_err(Failure::new)?;
             let text = check.text();
             if text != last_text {

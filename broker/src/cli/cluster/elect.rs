@@ -8,9 +8,9 @@ use clap::Args;
 use serde::Serialize;
 use storage::TopicPartition;
 
-use crate::cli::chosen::{self, PartitionSelector};
-use crate::cli::consent::ConfirmArgs;
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::{Failure, collect_results};
+use crate::cli::partition_selector::{self, PartitionSelector};
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
 
@@ -51,7 +51,7 @@ impl ElectArgs {
             let partitions: BTreeSet<TopicPartition> = if self.topics.is_empty() {
                 current.replicas.keys().cloned().collect()
             } else {
-                chosen::partitions(&cluster, &self.topics).await?.into_iter().collect()
+                partition_selector::partitions(&cluster, &self.topics).await?.into_iter().collect()
             };
             let elected: Vec<LeaderChange> =
                 partitions.iter().filter_map(|item| self.change(&current, item)).collect();

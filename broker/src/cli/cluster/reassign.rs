@@ -10,12 +10,12 @@ use broker_client::cluster::Cluster;
 use clap::{ArgGroup, Args};
 use storage::TopicPartition;
 
-use super::moving::{self, RackArgs};
+use super::reassignment::{self, RackArgs};
 use super::throttling::{ThrottleArgs, topics};
-use crate::cli::chosen::{self, PartitionSelector};
-use crate::cli::consent::ConfirmArgs;
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
+use crate::cli::partition_selector::{self, PartitionSelector};
 use crate::cli::session::{ClusterArgs, OutputArgs};
 
 #[derive(Debug, Args)]
@@ -84,7 +84,7 @@ impl ReassignArgs {
             let partitions = if self.topics.is_empty() {
                 current.replicas.keys().cloned().collect()
             } else {
-                chosen::partitions(&cluster, &self.topics).await?.into_iter().collect()
+                partition_selector::partitions(&cluster, &self.topics).await?.into_iter().collect()
             };
             let has_goal = self.brokers.is_some() || !self.drain.is_empty();
             let is_applied = if has_goal || self.replicas.is_some() {
@@ -93,7 +93,8 @@ impl ReassignArgs {
                 self.manage_ongoing(&cluster, current, &partitions).await?
             };
             if self.wait {
-                let waited = moving::wait(&cluster, &partitions, self.cluster.timeout()).await;
+                let waited =
+                    reassignment::wait(&cluster, &partitions, self.cluster.timeout()).await;
                 waited.inspect_err(|_| self.throttle.remind())?;
                 self.throttle.lift(&cluster, &partitions).await?;
             } else if is_applied {
@@ -116,7 +117,8 @@ impl ReassignArgs {
             None => PlanGoal::Drain(self.drain.iter().copied().collect()),
         };
         let (planned, shown) =
-            moving::plan(cluster, current, partitions, &goal, self.replicas, &self.racks).await?;
+            reassignment::plan(cluster, current, partitions, &goal, self.replicas, &self.racks)
+                .await?;
         if planned.is_empty() {
             print_stderr("no partitions need to be reassigned");
             self.output.show(&shown)?;
@@ -126,7 +128,7 @@ impl ReassignArgs {
             self.consent.confirm(&shown, &self.output, "Start these reassignments?")?;
         if is_applied {
             self.throttle.apply(cluster, current, &planned).await?;
-            moving::start(cluster, &planned).await?;
+            reassignment::start(cluster, &planned).await?;
         }
         Ok(is_applied)
     }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_config::{Sources, judge};
+use broker_config::{Sources, validate_sources};
 use clap::Args;
 use serde::Serialize;
 

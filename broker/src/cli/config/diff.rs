@@ -9,11 +9,11 @@ use broker_config::{BrokerConfig, Sources, describe};
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::away;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::table;
+use crate::cli::unreachable;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DiffArgs {
@@ -48,7 +48,7 @@ impl DiffArgs {
                 let ids =
                     if self.broker.is_empty() { cluster.brokers() } else { self.broker.clone() };
                 if self.broker.is_empty() {
-                    for id in away::fenced_ids(&cluster).await? {
+                    for id in unreachable::fenced_ids(&cluster).await? {
                         print_stderr(&format!("skipping broker {id}, which is offline"));
                     }
                 }

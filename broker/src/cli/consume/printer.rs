@@ -10,9 +10,9 @@ use broker_client::registry::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, Schema
 use regex::bytes::Regex;
 
 use super::delivery::StdoutWriter;
-use super::end::IdleTimer;
-use super::form::{ByteEncoding, RecordFormat};
-use super::kafka_form::KafkaFormat;
+use super::format::{ByteEncoding, RecordFormat};
+use super::kafka_format::KafkaFormat;
+use super::stop::IdleTimer;
 use super::{ConsumeArgs, Output};
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;

@@ -5,7 +5,7 @@ use broker_client::admin::groups::GroupLag;
 use clap::Args;
 
 use super::require_inactive;
-use crate::cli::consent::ConfirmArgs;
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::{Failure, collect_results};
 use crate::cli::session::{ClusterArgs, OutputArgs};
 

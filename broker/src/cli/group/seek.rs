@@ -2,7 +2,7 @@
 
 use broker_client::admin::groups;
 use broker_client::admin::offsets;
-use broker_client::admin::offsets::{OffsetSpec, Offsets, Position};
+use broker_client::admin::offsets::{OffsetSpec, Offsets};
 use broker_client::cluster::Cluster;
 use clap::Args;
 use serde::Serialize;
@@ -10,9 +10,9 @@ use storage::TopicPartition;
 
 use super::lag::number;
 use super::require_inactive;
-use crate::cli::chosen::{self, PartitionSelector};
-use crate::cli::consent::ConfirmArgs;
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
+use crate::cli::partition_selector::{self, PartitionSelector};
 use crate::cli::position;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::{heading, table};
@@ -81,7 +81,7 @@ impl SeekArgs {
         if self.topic.is_empty() {
             return Ok(committed.keys().cloned().collect());
         }
-        chosen::partitions(cluster, &self.topic).await
+        partition_selector::partitions(cluster, &self.topic).await
     }
 }
 

@@ -15,10 +15,10 @@ use clap::{Parser, ValueEnum};
 use super::ToolOptions;
 use super::nodes::{BootstrapArgs, ClientProperties, DEFAULT_TIMEOUT};
 use crate::cli::consume::delivery::StdoutWriter;
-use crate::cli::consume::end::{IdleTimer, StopSignal};
-use crate::cli::consume::kafka_form::{Deserializer, KafkaFormat};
+use crate::cli::consume::fetch_loop::Until;
+use crate::cli::consume::kafka_format::{Deserializer, KafkaFormat};
 use crate::cli::consume::printer::Printer;
-use crate::cli::consume::reading::Until;
+use crate::cli::consume::stop::{IdleTimer, StopSignal};
 use crate::cli::consume::{ReadRange, TopicReader};
 use crate::cli::failure::Failure;
 

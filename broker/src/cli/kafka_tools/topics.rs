@@ -10,8 +10,8 @@ use clap::{ArgGroup, Parser};
 use protocol_codec::ErrorCode;
 
 use super::nodes::ConnectionArgs;
-use super::topics_described::DescribeFilter;
-use super::{ToolOptions, print, topics_described, without_subject};
+use super::topics_describe::DescribeFilter;
+use super::{ToolOptions, print, topics_describe, without_subject};
 use crate::cli::failure::{Failure, FailureKind};
 
 const COLLISION: &str = "\
@@ -96,7 +96,7 @@ impl Topics {
             _ => {}
         }
         if self.describe {
-            return write_output(&topics_described::describe(cluster, &names, &self.filter).await?);
+            return write_output(&topics_describe::describe(cluster, &names, &self.filter).await?);
         }
         for name in &names {
             let done = if self.delete {

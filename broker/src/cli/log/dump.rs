@@ -4,11 +4,11 @@
 //! a segment includes the data that recovery will replay from `barnabas-journal`, marked as such. A corrupt file is
 //! printed up to the corruption, followed by its position.
 
-mod ahead;
 mod batches;
 mod decode;
 mod files;
 mod journal;
+mod recovered;
 
 use std::fs::File;
 use std::io::{self, Read as _, Write};
@@ -20,10 +20,10 @@ use controller::raft::snapshot::MAGIC;
 use storage::TopicPartition;
 use storage::fs::RealFs;
 use storage::inspect::FileKind;
-use storage::inspect::rows::IndexKind;
+use storage::inspect::index_entries::IndexKind;
 
-use self::ahead::JournalCache;
 use self::batches::BatchSource;
+use self::recovered::JournalCache;
 use crate::cli::output::{self, Fields, Format, Value, exit, json_line, print_stderr, text_line};
 
 #[derive(Debug, Args)]

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use controller::raft::look::{InspectError, read_image};
+use controller::raft::inspect::{InspectError, read_image};
 use storage::data_dirs::METADATA_FOLDER;
 use storage::files::dir_lock;
 use storage::fs::{Fs, RealFs};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use controller::image::features::{FeaturesImage, METADATA_VERSION};
-use controller::raft::look::read_image;
+use controller::raft::inspect::read_image;
 use protocol_codec::json::JsonWriter;
 use storage::files::dir_lock;
 use storage::fs::{Fs, RealFs};

@@ -8,7 +8,7 @@ use broker_server::run::settings;
 use clap::Args;
 use controller::Voter;
 use controller::raft::sled_store::SledStore;
-use controller::raft::survivor::{DataLoss, UnsafeRecovery, UnsafeRecoveryError};
+use controller::raft::unsafe_recovery::{DataLoss, UnsafeRecovery, UnsafeRecoveryError};
 use storage::fs::RealFs;
 use storage::{LockedDirs, MetadataLocation};
 

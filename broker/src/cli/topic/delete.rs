@@ -8,7 +8,7 @@ use protocol_codec::ErrorCode;
 use serde::Serialize;
 
 use super::sum_of_sizes;
-use crate::cli::consent::ConfirmArgs;
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::{Failure, collect_results};
 use crate::cli::output::size;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};

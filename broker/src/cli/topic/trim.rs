@@ -9,7 +9,7 @@ use protocol_codec::ErrorCode;
 use serde::Serialize;
 use storage::TopicPartition;
 
-use crate::cli::consent::ConfirmArgs;
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::position;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};

@@ -17,7 +17,7 @@ use crate::handle::{ControllerHandle, ControllerNode};
 use crate::image::voters::Voter;
 use crate::peers::{BoxFuture, ForwardError, Peers};
 use crate::raft::mem_store::MemStore;
-use crate::raft::survivor::UnsafeRecovery;
+use crate::raft::unsafe_recovery::UnsafeRecovery;
 use crate::status::ControllerState;
 use crate::testing::{TestConfigRules, block_on, new_topic, register_and_unfence};
 

@@ -14,7 +14,7 @@ use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
 use crate::image::configs::ConfigResource;
 use crate::image::voters::Voter;
-use crate::raft::look::read_image;
+use crate::raft::inspect::read_image;
 use crate::raft::mem_store::MemStore;
 use crate::raft::sled_store::{METADATA_DIR, SledStore};
 use crate::raft::store::RaftStore;

@@ -21,7 +21,7 @@ use crate::raft::mem_store::MemStore;
 use crate::raft::node::{RaftNode, RaftNodeError};
 use crate::raft::snapshot;
 use crate::raft::store::RaftStore;
-use crate::raft::survivor::UnsafeRecovery;
+use crate::raft::unsafe_recovery::UnsafeRecovery;
 use crate::testing::TestConfigRules;
 
 const STEPS_PER_TICK: u64 = 4;

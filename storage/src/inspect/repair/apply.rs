@@ -10,11 +10,11 @@ use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::files::clean_shutdown;
 use crate::files::names::{LOG_SUFFIX, SEGMENT_SUFFIXES, path};
 use crate::files::running_marker::RUNNING_MARKER_FILE;
-use crate::files::sealed_sums::SEALED_CHECKSUMS_FILE;
+use crate::files::sealed_checksums::SEALED_CHECKSUMS_FILE;
 use crate::fs::{Fs, OpenMode};
 use crate::inspect::OFFSET_CHECKPOINTS;
-use crate::log::recover::kept::SavedTail;
-use crate::segment::saved::INDEX_CHECKPOINT_FILE;
+use crate::log::recover::saved_tail::SavedTail;
+use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 
 pub(super) fn apply(
     fs: &dyn Fs,

@@ -10,7 +10,7 @@ use protocol_codec::records::BatchHeader;
 
 use super::report::{Remedy, VerifyReport};
 use crate::fs::Fs;
-use crate::inspect::rows::{IndexFileEntry, IndexFileReader, IndexKind};
+use crate::inspect::index_entries::{IndexFileEntry, IndexFileReader, IndexKind};
 
 /// The irregularities that are acceptable in a segment's index.
 #[derive(Clone, Copy, Debug)]

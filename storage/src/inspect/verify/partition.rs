@@ -15,7 +15,9 @@ use crate::files::checkpoint::offsets::{
 };
 use crate::files::names::{LOG_SUFFIX, SWAP_SUFFIX, base_offset, path};
 use crate::files::partition_metadata;
-use crate::files::sealed_sums::{SEALED_CHECKSUMS_FILE, SealedChecksums, SealedChecksumsError};
+use crate::files::sealed_checksums::{
+    SEALED_CHECKSUMS_FILE, SealedChecksums, SealedChecksumsError,
+};
 use crate::fs::{Fs, read_file};
 use crate::inspect::FileKind;
 use crate::inspect::batches::BatchReader;

@@ -13,7 +13,7 @@ use super::{PartitionCheckpoints, ProgressMeter};
 use crate::files::names::{
     LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, path,
 };
-use crate::files::sealed_sums::{SealedChecksums, checksum_file};
+use crate::files::sealed_checksums::{SealedChecksums, checksum_file};
 use crate::fs::Fs;
 use crate::inspect::batches::{BatchReadError, BatchReader, ScannedBatch};
 use crate::log::leader_epoch_cache::{LEADER_EPOCH_CHECKPOINT, LeaderEpochCache};

@@ -9,7 +9,7 @@ use protocol_codec::records::{BatchBuilder, ValidatedBatch};
 
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
-use crate::files::sealed_sums::{SealedChecksums, checksum_segment};
+use crate::files::sealed_checksums::{SealedChecksums, checksum_segment};
 use crate::fs::{MemFs, OpenMode, read_file, replace_file};
 use crate::log::append::RequiredAcks;
 use crate::{LogConfig, LogManager, LogManagerConfig, Placement};

@@ -11,7 +11,7 @@ use protocol_codec::records::BatchHeader;
 
 use super::report::{Remedy, VerifyReport};
 use crate::fs::Fs;
-use crate::inspect::rows::{IndexFileEntry, IndexFileReader, IndexKind};
+use crate::inspect::index_entries::{IndexFileEntry, IndexFileReader, IndexKind};
 
 /// The first offsets of the transactions that are open at the current position, by producer ID.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! Tests of compacting one log: retained records, concurrent readers and crash safety.
 
-mod counting;
 mod reading;
+mod record_numbering;
 mod unchanged;
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::*;
 use crate::TransactionVersion;
 use crate::cleaner::choose::cleanable;
 use crate::cleaner::clean::{CleanError, CleanedStats, CleanerLimits, CompactionRun};
-use crate::files::sealed_sums::{FileChecksum, SealedChecksums};
+use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
 use crate::fs::{DirEntry, DiskSpace, File, Metadata, OpenMode};
 use crate::log::producer_state::ProducerStateEntry;
 use crate::log::transactions::EndTransaction;

@@ -4,9 +4,9 @@ use std::sync::mpsc;
 
 use super::*;
 use crate::fs::{Fault, FaultRule, Op};
+use crate::log::group_commit::with_group_commit;
 use crate::log::high_watermark::{Durable, NotDurable};
 use crate::log::sync_queue::SyncThreads;
-use crate::log::together::with_group_commit;
 
 type WaitResult = Result<i64, NotDurable>;
 

@@ -4,7 +4,7 @@ use std::io::IoSlice;
 
 use super::*;
 use crate::fs::{Fault, FaultRule, Op, OpenMode, write_all_at};
-use crate::log::recover::kept;
+use crate::log::recover::saved_tail;
 
 const LOG: &str = "/logs/topic-0/00000000000000000000.log";
 
@@ -151,10 +151,10 @@ fn does_not_overwrite_earlier_saved_tail() {
     assert!(kept("-3").starts_with(b"third\0") && kept("-3").len() < 100);
     let count = || disk.names().iter().filter(|name| name.contains(".cut-")).count();
     assert_eq!(count(), 3, "a tail of zeros is not saved");
-    for number in 0..2 * kept::FILES_MAX {
+    for number in 0..2 * saved_tail::FILES_MAX {
         torn(format!("again {number}").as_bytes());
     }
-    assert_eq!(count(), kept::FILES_MAX);
+    assert_eq!(count(), saved_tail::FILES_MAX);
 }
 
 #[test]

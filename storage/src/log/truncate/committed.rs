@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::TruncateError;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
-use crate::log::recover::kept::SavedTail;
+use crate::log::recover::saved_tail::SavedTail;
 use crate::segment::Segment;
 
 /// The committed records that a truncation removes, and the files that keep them.

@@ -17,7 +17,7 @@ use tests::disk::LoopDisk;
 use tests::environment::rounds;
 use tests::history::clients::Clients;
 use tests::network::Network;
-use tests::numbers::SeededRng;
+use tests::rng::SeededRng;
 use tests::stalls::DefaultClients;
 use tests::topics::create_topic;
 use tests::transactions::ABORT_GRACE_KEY;

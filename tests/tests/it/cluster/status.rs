@@ -10,7 +10,7 @@ use tests::environment::barnabas_binary;
 use tests::tool::output_of;
 use tests::topics::{create_topic, create_topic_on};
 
-use crate::page::http_request;
+use crate::web_console::http_request;
 
 #[test]
 fn reports_a_fenced_node_and_blocks_further_stops() {

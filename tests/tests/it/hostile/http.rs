@@ -14,7 +14,7 @@ use tests::process::TEST_TIMEOUT;
 use tests::secured::{Secured, password};
 use tests::topics::create_topic;
 
-use crate::page::http_request;
+use crate::web_console::http_request;
 
 const RECORDS: &str = "/api/topics/orders/records";
 

@@ -13,7 +13,7 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BatchHeader, Compression, Header, ProduceRules, ReadError,
     RecordError, RecordView, TimestampType, validate_produce,
 };
-use tests::numbers::SeededRng;
+use tests::rng::SeededRng;
 
 use super::{java, text};
 
@@ -304,7 +304,7 @@ fn compare(case: &Case, kafka: &str) -> Result<&'static str, String> {
             if hex == words[1] {
                 Ok("written the same")
             } else if case.rules.compression.is_some()
-                && text::of(&written) == text::of(&bytes_of(words[1]))
+                && text::format_batches(&written) == text::format_batches(&bytes_of(words[1]))
             {
                 Ok("compressed again, with the same records")
             } else if is_repaired_copy(&written, &bytes_of(words[1])) {

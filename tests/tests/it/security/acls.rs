@@ -1,7 +1,7 @@
 //! ACLs as clients and operators see them.
 
 mod oracle;
-mod spreading;
+mod propagation;
 
 use std::process::Command;
 

@@ -2,8 +2,8 @@
 //! client and franz-go, and the required permissions.
 
 mod limits;
+mod permissions;
 mod revocation;
-mod rights;
 
 use std::process::Command;
 

@@ -21,7 +21,7 @@ use tests::environment::barnabas_binary;
 use tests::secured::{AUTHORIZER, Secured};
 use tests::tool;
 
-use crate::page::http_request;
+use crate::web_console::http_request;
 
 const MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
 

@@ -7,7 +7,7 @@ use protocol_codec::messages::delete_records;
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::TopicPartition;
 
-use super::asking::{by_leader, by_topic};
+use super::grouping::{by_leader, by_topic};
 use crate::cluster::{Cluster, ClusterError, check};
 use crate::list_offsets::Isolation;
 use crate::list_offsets::list;

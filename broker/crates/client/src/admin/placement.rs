@@ -18,7 +18,7 @@ use serde::Serialize;
 use storage::TopicPartition;
 
 use super::TIMEOUT_MS;
-use super::asking::by_topic;
+use super::grouping::by_topic;
 use crate::ClientError;
 use crate::cluster::{Cluster, ClusterError, SendTo, check};
 

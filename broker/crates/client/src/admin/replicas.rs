@@ -7,7 +7,7 @@ use protocol_codec::messages::metadata;
 use serde::Serialize;
 use storage::TopicPartition;
 
-use super::asking::by_topic;
+use super::grouping::by_topic;
 use crate::cluster::Cluster;
 
 /// An out-of-sync replica on an unfenced broker, which should be catching up.

@@ -11,8 +11,8 @@ use protocol_codec::messages::metadata::{MetadataResponsePartition, MetadataResp
 use serde::Serialize;
 use storage::TopicPartition;
 
-use super::asking::{by_leader, by_topic};
 use super::configs::{self, ConfigTarget};
+use super::grouping::{by_leader, by_topic};
 use super::offsets::{self, OffsetSpec};
 use crate::cluster::{Cluster, ClusterError, check};
 

@@ -14,7 +14,7 @@ use protocol_codec::messages::{
 use serde::Serialize;
 use storage::TopicPartition;
 
-use super::asking::{by_leader, by_topic};
+use super::grouping::{by_leader, by_topic};
 use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 
 /// A transactional ID in a listing.

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::ApiError;
 use super::nodes::{BrokerSummary, nodes};
 use super::overview::PartitionHealth;
-use crate::visitor::ConsoleUser;
+use crate::user::ConsoleUser;
 
 /// The maximum number of reassignments, and of lagging replicas, in a response.
 const LISTED_MAX: usize = 50;

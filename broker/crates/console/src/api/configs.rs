@@ -12,7 +12,7 @@ use broker_config::table::Scope;
 use serde::Serialize;
 
 use super::ApiError;
-use crate::visitor::{ConsoleUser, Editor};
+use crate::user::{ConsoleUser, Editor};
 
 #[derive(Debug, Serialize)]
 pub(super) struct DocumentedConfig {

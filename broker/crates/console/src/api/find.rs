@@ -6,7 +6,7 @@ use broker_client::admin::{groups, topics};
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::visitor::ConsoleUser;
+use crate::user::ConsoleUser;
 
 /// The maximum number of topics, and of groups, in a response.
 const RESULTS_MAX: usize = 8;

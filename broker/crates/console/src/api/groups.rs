@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use storage::TopicPartition;
 
 use super::{ApiError, number};
-use crate::visitor::{ConsoleUser, Editor};
+use crate::user::{ConsoleUser, Editor};
 
 /// The page size. It is small because the lag of each group is fetched.
 const GROUPS_MAX: usize = 50;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ApiError;
 use crate::connections::ConnectionAddrs;
-use crate::visitor::{ConsoleUsers, LoginStatus};
+use crate::user::{ConsoleUsers, LoginStatus};
 
 /// The response to the console's first request.
 #[derive(Debug, Serialize)]

@@ -15,7 +15,7 @@ use storage::TopicPartition;
 
 use super::ApiError;
 use super::nodes::{BrokerSummary, nodes};
-use crate::visitor::ConsoleUser;
+use crate::user::ConsoleUser;
 
 #[derive(Debug, Serialize)]
 pub(super) struct Overview {

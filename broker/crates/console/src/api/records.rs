@@ -11,8 +11,8 @@ use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use broker_client::admin::look;
-use broker_client::admin::look::{Cursor, PageQuery, Record, RecordField};
+use broker_client::admin::browse;
+use broker_client::admin::browse::{Cursor, PageQuery, Record, RecordField};
 use broker_client::admin::offsets;
 use broker_client::admin::offsets::OffsetSpec;
 use broker_client::admin::topics;
@@ -24,7 +24,7 @@ use storage::TopicPartition;
 use super::{ApiError, number};
 use crate::record_memory::RecordMemory;
 use crate::schemas::{DecodeResult, Schemas};
-use crate::visitor::ConsoleUser;
+use crate::user::ConsoleUser;
 
 /// Longer keys and values are truncated in a page and can be downloaded separately.
 const FIELD_BYTES: usize = 1024;
@@ -176,7 +176,7 @@ async fn read_page(
         field_bytes: FIELD_BYTES,
         schema_bytes: if schemas.has_registry() { SCHEMA_BYTES } else { 0 },
     };
-    let page = look::page(cluster, &topic, &cursor, &page_query).await?;
+    let page = browse::page(cluster, &topic, &cursor, &page_query).await?;
     let parts = page.records.iter().flat_map(|entry| [&entry.key, &entry.value]);
     let parts = parts.map(|part| untruncated_bytes(part.as_ref())).collect();
     let mut read = schemas.decode(parts, FIELD_BYTES).await.into_iter();
@@ -211,7 +211,7 @@ pub(super) async fn download_field(
 ) -> Result<impl IntoResponse, ApiError> {
     let topic_partition = TopicPartition::new(&*topic, partition);
     let _permit = memory.admit().await;
-    let record = look::read_record(&user.cluster, &topic_partition, offset).await?;
+    let record = browse::read_record(&user.cluster, &topic_partition, offset).await?;
     let missing =
         || ApiError::not_found(format!("{topic_partition} has no record at offset {offset}"));
     let record = record.ok_or_else(missing)?;

@@ -9,7 +9,7 @@ use broker_client::admin::topics::{CreatedTopic, NewTopic, TopicDescription, Top
 use serde::{Deserialize, Serialize};
 
 use super::ApiError;
-use crate::visitor::{ConsoleUser, Editor};
+use crate::user::{ConsoleUser, Editor};
 
 /// The page size of the topic list.
 const TOPICS_MAX: usize = 200;

@@ -19,7 +19,7 @@ use super::ApiError;
 use crate::HttpState;
 use crate::limits;
 use crate::limits::{BODY_BYTES_MAX, RECORD_BODY_BYTES_MAX};
-use crate::visitor::{ConsoleUser, Editor};
+use crate::user::{ConsoleUser, Editor};
 
 /// The total time for producing the record, including retries.
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -9,7 +9,7 @@
 //! - [`member_assignment`], [`even`]: shared code
 
 mod even;
-mod holder;
+mod member_assignment;
 mod range;
 mod simple;
 #[cfg(test)]

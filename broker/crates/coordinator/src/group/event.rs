@@ -16,9 +16,9 @@ use protocol_codec::messages::{
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 use storage::{EndTransaction, Verification, VerificationGuard};
 
+use super::background_task::{BackgroundTask, TaskResult};
 use super::consumer::heartbeat::ConsumerHeartbeat;
 use super::kind::Group;
-use super::order::{BackgroundTask, TaskResult};
 use super::record::GroupRecord;
 use super::share;
 use super::share::group::StatePartitions;

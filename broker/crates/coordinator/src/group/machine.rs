@@ -37,6 +37,7 @@ use protocol_codec::messages::heartbeat;
 use storage::Verifications;
 
 use super::GroupConfig;
+use super::background_task::BackgroundTask;
 use super::charges::{Change, Charges};
 use super::classic::group::ClassicGroup;
 use super::classic::{rebalance, session};
@@ -46,7 +47,6 @@ use super::kind::Group;
 use super::modern::leaving::start_timers;
 use super::offsets::producers::ProducerCache;
 use super::offsets::{self, Offsets};
-use super::order::BackgroundTask;
 use super::record::GroupRecord;
 use super::share::group::ShareGroup;
 use super::streams::group::StreamsGroup;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use broker_common::prometheus::exposition::Exposition;
-use broker_common::prometheus::recent::RateCounter;
+use broker_common::prometheus::rate::RateCounter;
 
 /// An event that the group coordinator counts. The discriminant indexes [`COUNTED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

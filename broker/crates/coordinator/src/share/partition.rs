@@ -21,7 +21,7 @@ use std::sync::Arc;
 use broker_config::share_group::SharePartitionConfig;
 
 use self::persist::PendingWrites;
-use super::runs::{OffsetRange, OffsetRanges};
+use super::offset_ranges::{OffsetRange, OffsetRanges};
 use super::state::{PersistedState, RecordState, StateBatch};
 
 /// The offsets that were first delivered together, extended to whole batches of the log. Redelivery is throttled

@@ -1,6 +1,6 @@
 //! The persisted state of a share partition, as stored in `__share_group_state`.
 
-use super::runs::OffsetRanges;
+use super::offset_ranges::OffsetRanges;
 
 /// The persisted delivery state of a record. Acquisitions are not persisted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,7 +16,7 @@ pub(super) mod end;
 pub mod event;
 mod expire;
 mod init;
-mod known;
+mod metadata_store;
 pub mod record;
 pub mod state;
 pub mod view;
@@ -29,7 +29,7 @@ use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use protocol_codec::{ErrorCode, StrBytes};
 
 use self::event::{Event, MarkerTask, Now, Outcome, TxnResponse};
-use self::known::TransactionStore;
+use self::metadata_store::TransactionStore;
 use self::record::TxnRecord;
 use self::state::{ProducerIdAndEpoch, ProducerMatch, Transaction, TransactionState};
 use self::view::StateCounts;

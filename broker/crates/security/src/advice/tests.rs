@@ -1,7 +1,7 @@
 //! Tests of the security warnings at startup.
 
 use broker_config::Sources;
-use broker_config::first_users;
+use broker_config::bootstrap_users;
 use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
 
 use super::*;
@@ -14,7 +14,7 @@ const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule req
 
 /// Returns one existing user with the password `hush`, and one deleted user.
 fn users() -> ScramImage {
-    let existing = first_users::parse("SCRAM-SHA-512=[name=scram,password=hush]").unwrap();
+    let existing = bootstrap_users::parse("SCRAM-SHA-512=[name=scram,password=hush]").unwrap();
     let removed = MetadataRecord::RemoveUserScramCredential { user: "gone".into(), mechanism: 2 };
     let records = [MetadataRecord::UserScramCredential(existing[0].credential()), removed];
     let position = LogPosition { index: 1, term: 1 };

@@ -6,7 +6,7 @@ use broker_common::java_text;
 use broker_config::ClaimRules;
 use serde_json::Value;
 
-use super::jws::JsonObject;
+use super::jwt::JsonObject;
 
 /// The subject and expiry of a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]

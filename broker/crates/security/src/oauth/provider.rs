@@ -13,7 +13,7 @@ use broker_config::{JwksRefresh, KeySource};
 use parking_lot::{Condvar, Mutex};
 use storage::catch_panic;
 
-use super::key_set::Jwks;
+use super::jwks::Jwks;
 use crate::http_client::agent;
 
 /// The size limit of a JWKS, which typically has a few kilobytes.

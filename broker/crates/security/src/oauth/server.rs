@@ -8,7 +8,7 @@ use broker_config::{OauthConfig, SaslConfig};
 use parking_lot::Mutex;
 
 use super::TokenValidator;
-use super::first_message::InitialResponse;
+use super::initial_response::InitialResponse;
 use crate::sasl::{AuthFailure, Credential, Login, Mechanism, SaslStep};
 
 /// The client's acknowledgement of an error challenge.

@@ -8,7 +8,7 @@ use broker_config::oauth::UnsecuredRules;
 use serde_json::Value;
 
 use super::claims::Bearer;
-use super::jws::{JsonObject, Jwt};
+use super::jwt::{JsonObject, Jwt};
 
 /// The reason why an unsigned token is rejected, and the required scope if that is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]

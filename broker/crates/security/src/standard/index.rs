@@ -11,7 +11,7 @@ use controller::acl::{ALL_OPERATIONS, ALLOW, AclBinding, HostPattern, WILDCARD};
 use controller::image::security::{AccessControlEntry, AclsImage};
 use imbl::HashMap;
 
-use super::by_name::{PatternMap, Retain};
+use super::pattern_map::{PatternMap, Retain};
 use crate::{Operation, ResourceType};
 
 /// The ACLs of the cluster, indexed for authorization.

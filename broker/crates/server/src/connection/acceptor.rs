@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use broker_config::SecurityProtocol;
 use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
-use broker_transport::strangers::AuthDeadline;
+use broker_transport::auth_deadline::AuthDeadline;
 use storage::catch_panic;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::broker::Broker;
 use crate::connection;
-use crate::net::entrance::Acceptor;
+use crate::net::accept::Acceptor;
 use crate::net::listener::{Listener, prepare};
 use crate::net::open_connections::ConnectionPermit;
 use crate::net::rlimit::FdHeadroom;

@@ -18,7 +18,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use super::init_producer_id::error_for_version;
 use super::produce::is_internal;
 use crate::broker::Broker;
-use crate::links::TopicPartitionKey;
+use crate::inter_broker::TopicPartitionKey;
 use crate::response::InterBrokerResponse;
 use crate::transaction::verification::{self, VerificationMode};
 

@@ -1,6 +1,6 @@
 //! ConsumerGroupHeartbeat: a member joins, stays in or leaves a consumer group with server-side assignment (KIP-848).
 
-use broker_coordinator::group::order::Subscriber;
+use broker_coordinator::group::background_task::Subscriber;
 use broker_security::context::RequestContext;
 use controller::image::features::GROUP_VERSION;
 use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};

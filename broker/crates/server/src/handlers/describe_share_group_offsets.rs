@@ -16,7 +16,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use super::share_partition::check_group_access;
 use crate::broker::Broker;
 use crate::error_mapping::default_message;
-use crate::share::ends::high_watermark;
+use crate::share::end_offsets::high_watermark;
 use crate::share::persister;
 
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {

@@ -11,9 +11,9 @@
 //! A delayed fetch registers with its partitions and reads again whenever one of them has new data, until `min_bytes`
 //! are available or `max_wait_ms` expires. Each request uses one timer.
 
-mod nearest;
 pub(crate) mod read;
 pub(crate) mod reader;
+mod replica_selector;
 mod response;
 mod session;
 
@@ -32,7 +32,7 @@ use tokio::time::Instant;
 use crate::broker::Broker;
 use crate::replication::fetch_session::{FetchSession, SessionOwner};
 use crate::response::{Fault, IntoReply, Reply};
-use crate::transaction::holding;
+use crate::transaction::blocked_readers;
 use read::{FetchParams, MayRead, PartitionRead, read_all};
 use reader::FetchReader;
 use response::LeaderHints;
@@ -121,7 +121,11 @@ fn report_blocked_readers(
         let at = read.blocked_at(entry.position.fetch_offset)?;
         Some((entry.partition.as_ref().ok()?, at))
     });
-    holding::readers::report(broker.transaction_context(), context.client_id.as_ref(), stopped);
+    blocked_readers::readers::report(
+        broker.transaction_context(),
+        context.client_id.as_ref(),
+        stopped,
+    );
 }
 
 /// Returns an empty response with a throttle time if the consumer has exceeded its quota. The session is left

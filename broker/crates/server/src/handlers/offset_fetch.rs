@@ -17,7 +17,7 @@ use protocol_codec::messages::offset_fetch::{
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use crate::broker::Broker;
-use crate::transaction::holding;
+use crate::transaction::blocked_readers;
 
 /// The first version with a group-level error code.
 const VERSION_GROUP_ERROR: i16 = 2;
@@ -105,7 +105,7 @@ async fn fetch(broker: &Broker, groups: Vec<OffsetFetch>) -> Vec<OffsetFetchResp
             Some((&topic.name, blocked.partition_index))
         });
         if let Some((topic, partition)) = blocked {
-            holding::groups::report(
+            blocked_readers::groups::report(
                 broker.transaction_context(),
                 &group.group_id,
                 topic,

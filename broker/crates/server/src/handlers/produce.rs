@@ -6,7 +6,7 @@
 mod acks;
 mod check;
 mod leaders;
-mod refusal;
+mod rejection;
 mod transactions;
 
 use std::sync::Arc;
@@ -34,7 +34,7 @@ use storage::{
 use self::acks::Acks;
 use self::check::{BatchValidator, is_early_error};
 use self::leaders::{add_leader_hints, find_topic};
-use self::refusal::{BatchRejection, append_rejection, empty_response, set_error};
+use self::rejection::{BatchRejection, append_rejection, empty_response, set_error};
 use self::transactions::{UnverifiedBatch, VERSIONS};
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;

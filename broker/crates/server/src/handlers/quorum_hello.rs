@@ -4,15 +4,15 @@ use broker_security::context::RequestContext;
 use protocol_codec::messages::quorum_hello::{Request, Response};
 
 use crate::broker::Broker;
-use crate::quorum::greeting;
+use crate::quorum::handshake;
 
 /// Always responds with this node's identity, which the sender validates. A mismatch is only logged here.
 pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
     let identity = broker.identity();
-    let checked = greeting::decode(&request.greeting)
-        .and_then(|peer_hello| greeting::check_cluster(&peer_hello, identity));
+    let checked = handshake::decode(&request.greeting)
+        .and_then(|peer_hello| handshake::check_cluster(&peer_hello, identity));
     match checked {
-        Ok(()) => greeting::learn_addresses(&request.greeting, identity),
+        Ok(()) => handshake::learn_addresses(&request.greeting, identity),
         Err(error) => {
             let node_id = request.greeting.node_id;
             // Omit the port, which differs for each connection, so that repeated log lines are deduplicated.
@@ -20,5 +20,5 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
             tracing::warn!(%host, node_id, "Rejected quorum handshake: {error}");
         }
     }
-    Response { greeting: greeting::local_hello(identity), ..Default::default() }
+    Response { greeting: handshake::local_hello(identity), ..Default::default() }
 }

@@ -1,6 +1,6 @@
 //! SaslAuthenticate: carries one message of the chosen SASL mechanism.
 
-use broker_security::authenticator::answers;
+use broker_security::authenticator::responses;
 use broker_security::context::RequestContext;
 use protocol_codec::messages::sasl_authenticate::{Request, Response};
 
@@ -14,7 +14,7 @@ pub async fn handle(
     request: Request,
 ) -> MaybeLast<Response> {
     let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
-    MaybeLast(answers::authenticate(broker.authenticator(), client, wall_ms, request).await)
+    MaybeLast(responses::authenticate(broker.authenticator(), client, wall_ms, request).await)
 }
 
 /// Handles a raw SASL token without a request header, as sent after SaslHandshake version 0.
@@ -27,7 +27,7 @@ pub async fn raw_token(
     message: &[u8],
 ) -> Result<CompletedRequest, Fault> {
     let (client, wall_ms) = (&context.connection, broker.clock().wall_ms());
-    let response = answers::bare_message(broker.authenticator(), client, wall_ms, message).await;
+    let response = responses::bare_message(broker.authenticator(), client, wall_ms, message).await;
     let response = response.ok_or(Fault::Refused(None))?;
     Ok(Reply::Response(crate::response::Response::bare(&response)).into())
 }

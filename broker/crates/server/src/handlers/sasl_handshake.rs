@@ -1,6 +1,6 @@
 //! SaslHandshake: the client selects a SASL mechanism.
 
-use broker_security::authenticator::answers;
+use broker_security::authenticator::responses;
 use broker_security::context::RequestContext;
 use protocol_codec::messages::sasl_handshake::{Request, Response};
 
@@ -13,5 +13,5 @@ pub async fn handle(
     request: Request,
 ) -> MaybeLast<Response> {
     let (client, version) = (&context.connection, context.api_version);
-    MaybeLast(answers::handshake(broker.authenticator(), client, version, request).await)
+    MaybeLast(responses::handshake(broker.authenticator(), client, version, request).await)
 }

@@ -14,7 +14,7 @@ use broker_security::tls::ServerTls;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::entrance::Acceptor;
+use super::accept::Acceptor;
 
 /// The minimum accept backlog. Kafka's default of 50 drops connections when many clients reconnect at once.
 const BACKLOG_MIN: i32 = 4096;

@@ -12,7 +12,7 @@ use broker_client::{Client, ClientConfig, ClientError, ConnectionState, Security
 use broker_config::PeerConfig;
 use broker_config::quorum::ConfiguredController;
 use bytes::Bytes;
-use controller::formation::PeerInfo;
+use controller::bootstrap::PeerInfo;
 use controller::{BoxFuture, ControllerHandle, ForwardError, Peers};
 use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
@@ -21,7 +21,7 @@ use protocol_codec::messages::{quorum_command, quorum_fetch, quorum_hello, quoru
 use tokio::runtime::Handle;
 
 use super::QuorumIdentity;
-use super::greeting::{self, QuorumHandshake, UNKNOWN_NODE};
+use super::handshake::{self, QuorumHandshake, UNKNOWN_NODE};
 
 /// The connections to all other nodes of the quorum.
 #[derive(Debug)]
@@ -110,7 +110,7 @@ impl QuorumPeers {
 
     /// Sends a handshake to every connected peer and returns the successful responses.
     pub(super) async fn handshake_all(&self) -> Vec<PeerInfo> {
-        let hello = greeting::local_hello(&self.identity);
+        let hello = handshake::local_hello(&self.identity);
         let request = quorum_hello::Request { greeting: hello };
         let mut responses = Vec::new();
         for peer in &self.peers {
@@ -118,7 +118,7 @@ impl QuorumPeers {
                 continue;
             }
             if let Ok(response) = peer.commands.call(0, &request).await {
-                responses.extend(greeting::decode_response(&response));
+                responses.extend(handshake::decode_response(&response));
             }
         }
         responses
@@ -294,7 +294,7 @@ mod tests {
         let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
         let identity = QuorumIdentity::new(Voter { node_id: 2, directory_id: Uuid::ONE }, None);
         let response = quorum_hello::Response {
-            greeting: greeting::local_hello(&identity),
+            greeting: handshake::local_hello(&identity),
             ..Default::default()
         };
         let frame = encode_response::<quorum_hello::Request>(BytesMut::new(), 0, 0, &response);

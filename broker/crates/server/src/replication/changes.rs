@@ -3,7 +3,7 @@
 //! The leader logs each change, or every replica does if the partition has no leader. Simultaneous changes with the
 //! same cause share one line.
 
-mod together;
+mod grouping;
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use controller::MetadataImage;
 use controller::image::topics::{LEADER_RECOVERING, NO_LEADER, PartitionRegistration};
 use tracing::Level;
 
-use self::together::{ChangeEntry, LoggedState};
+use self::grouping::{ChangeEntry, LoggedState};
 use super::Partition;
 use super::isr_reason::IsrReason;
 use super::leader::IsrChanged;
@@ -116,7 +116,7 @@ impl ImageTransition<'_> {
             local.iter().filter_map(|replica| self.leadership(node_id, replica)).collect();
         let unclean = leaders.iter().filter(|change| change.level == Level::ERROR).count();
         let isr = isr.iter().map(|(partition, isr)| self.isr(partition, isr));
-        together::log_all(leaders.into_iter().chain(isr));
+        grouping::log_all(leaders.into_iter().chain(isr));
         unclean as u64
     }
 

@@ -13,10 +13,10 @@
 //! A leader change only puts the partition into the inbox of the new leader's fetcher. The old fetcher drops it on its
 //! own, at the latest when the old leader rejects the fetch.
 
-pub mod doubts;
 pub(crate) mod follow;
-mod link;
 pub(crate) mod session;
+pub mod suspected_leaders;
+mod task;
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -33,8 +33,8 @@ use tokio::time::sleep;
 use super::Partition;
 use super::ReplicaManager;
 use crate::node::NodeContext;
-use doubts::SuspectedLeaders;
-use link::ReplicaFetcher;
+use suspected_leaders::SuspectedLeaders;
+use task::ReplicaFetcher;
 
 /// The initial backoff after a failure.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);

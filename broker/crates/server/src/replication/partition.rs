@@ -26,7 +26,7 @@ use tokio::sync::Notify;
 
 use super::isr_changes::IsrChangeQueue;
 use super::leader::{IsrChanged, LeaderState};
-use super::waiters::Purgatory;
+use super::purgatory::Purgatory;
 use crate::error_mapping::ToErrorCode;
 use crate::metrics::TopicCounters;
 

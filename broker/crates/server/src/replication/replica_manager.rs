@@ -23,15 +23,15 @@ use storage::{CreateLogError, Log, LogConfig, LogManager, Placement, TopicPartit
 use tokio::sync::Notify;
 
 use super::changes::ImageTransition;
+use super::controlled_shutdown::LeadershipTransfer;
 use super::directory_assignments::DirectoryAssignments;
 use super::fetcher::ReplicaFetchers;
-use super::handover::LeadershipTransfer;
 use super::isr_changes::IsrChangeQueue;
 use super::leader::IsrChanged;
 use super::log_reports::LogReporter;
 use super::partition::{IsrCounters, Partition, ReplicaContext};
+use super::purgatory::Purgatory;
 use super::throttle::Throttles;
-use super::waiters::Purgatory;
 use crate::metrics::TopicCounters;
 
 /// The time within which all brokers learn of a metadata change.

@@ -210,7 +210,7 @@ fn transactions(broker: &Broker, out: &mut Exposition) {
         // The transaction may have ended since the last fetch.
         let is_unchanged = |log: &Arc<Log>| log.last_stable_offset() == held.last_stable_offset;
         if replica.is_some_and(|replica| replica.log().is_some_and(is_unchanged)) {
-            crate::transaction::holding::readers::blocked_readers(out, &held);
+            crate::transaction::blocked_readers::readers::blocked_readers(out, &held);
         }
     }
 }

@@ -16,9 +16,9 @@ use broker_common::principal::Principal;
 use broker_config::share_group::{OffsetReset, ShareGroupConfig};
 use broker_coordinator::share::coordinator::event::{Refusal, StateRequest};
 use broker_coordinator::share::key::ShareKey;
+use broker_coordinator::share::offset_ranges::OffsetRange;
 use broker_coordinator::share::partition::acknowledge::{Ack, AckError};
 use broker_coordinator::share::partition::{ArchivedRange, SharePartition};
-use broker_coordinator::share::runs::OffsetRange;
 use broker_coordinator::share::state::{NO_OFFSET, PersistedState};
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -28,7 +28,7 @@ pub use self::read::{FetchedRecords, PartitionFetch};
 use self::read::{ReadLock, ReadSizeEstimate};
 use super::persister;
 use crate::replication::Partition;
-use crate::replication::waiters::Purgatory;
+use crate::replication::purgatory::Purgatory;
 use crate::share::context::ShareContext;
 
 /// Receives the result of the state write for an acknowledgement.

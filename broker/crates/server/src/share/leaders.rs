@@ -19,10 +19,10 @@ use parking_lot::Mutex;
 use protocol_codec::ErrorCode;
 use tokio::sync::Notify;
 
+use super::archive_metrics::ArchiveMetrics;
 use super::dead_letters::{self, CopyLimits};
 use super::leader::{FollowUp, ShareLeader};
 use super::leader_memory::LeaderMemory;
-use super::lost::ArchiveMetrics;
 use super::produce::LocalProducer;
 use super::session::{SessionMember, ShareSessions};
 use crate::replication::Partition;

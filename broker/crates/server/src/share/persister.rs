@@ -19,7 +19,7 @@ use protocol_codec::messages::{
 use protocol_codec::{ErrorCode, StrBytes};
 use tokio::time::{Instant, sleep};
 
-use crate::links::{TopicPartitionKey, send_to_leader};
+use crate::inter_broker::{TopicPartitionKey, send_to_leader};
 use crate::share::context::ShareContext;
 
 /// How long a request is retried while its coordinator is unavailable.

@@ -7,7 +7,7 @@ use controller::BoxFuture;
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::produce;
 
-use crate::links::{TopicPartitionKey, send_to_leader};
+use crate::inter_broker::{TopicPartitionKey, send_to_leader};
 use crate::node::NodeContext;
 
 /// The last version of Produce that identifies topics by name.

@@ -1,6 +1,6 @@
 //! Wire-level tests of share group members on one node: sessions, lock release on disconnect, and persisted state.
 
-mod troubles;
+mod edge_cases;
 
 use std::time::{Duration, Instant};
 

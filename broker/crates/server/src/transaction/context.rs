@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
 
-use super::holding::BlockedReaders;
+use super::blocked_readers::BlockedReaders;
 use crate::metrics::Metrics;
 use crate::node::NodeContext;
 use crate::replication::ReplicaManager;

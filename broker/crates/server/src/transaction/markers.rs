@@ -7,7 +7,7 @@
 //! attempt therefore carries a [`MarkerFence`], which lets the leader reject it once a later attempt has succeeded.
 //! That requires the attempts for a transactional ID to be made one at a time ([`queue`]).
 
-mod turns;
+mod queue;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -34,9 +34,9 @@ use storage::{
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
-use self::turns::MarkerQueue;
+use self::queue::MarkerQueue;
 use crate::error_mapping::ToErrorCode;
-use crate::links::{TopicPartitionKey, send_to_leader};
+use crate::inter_broker::{TopicPartitionKey, send_to_leader};
 use crate::replication::{HostedPartition, Leadership, Partition};
 use crate::transaction::context::TransactionContext;
 

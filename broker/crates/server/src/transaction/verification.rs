@@ -22,7 +22,7 @@ use protocol_codec::{ErrorCode, StrBytes};
 use storage::Verification;
 use tokio::time::{Instant, sleep};
 
-use crate::links::send_to_leader;
+use crate::inter_broker::send_to_leader;
 use crate::transaction::context::TransactionContext;
 
 /// The AddPartitionsToTxn version between brokers.

@@ -21,9 +21,9 @@ use tokio::time::timeout;
 
 use super::TlsStream;
 use super::session::Session;
-use crate::foreign;
-use crate::foreign::WrongProtocol;
-use crate::strangers::{AUTH_TIMEOUT, AuthDeadline};
+use crate::auth_deadline::{AUTH_TIMEOUT, AuthDeadline};
+use crate::protocol_sniff;
+use crate::protocol_sniff::WrongProtocol;
 
 /// The read size during the handshake. Most flights are smaller.
 const READ_BYTES: usize = 4 << 10;
@@ -105,9 +105,9 @@ impl TlsStream {
         let session = UnbufferedServerConnection::new(config()).map_err(io::Error::other)?;
         let mut stream = Self::new(socket, Session::Server(session));
         stream.receive(auth_deadline).await?;
-        if let Some(protocol) = foreign::detect_non_tls(&stream.received) {
+        if let Some(protocol) = protocol_sniff::detect_non_tls(&stream.received) {
             if protocol == WrongProtocol::Http {
-                let _ = stream.socket.try_write(foreign::HTTP_RESPONSE);
+                let _ = stream.socket.try_write(protocol_sniff::HTTP_RESPONSE);
             }
             return Err(HandshakeError::WrongProtocol(protocol));
         }

@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use super::handshake::{HandshakeError, HandshakeLimiter};
 use super::*;
+use crate::auth_deadline::AuthDeadline;
 use crate::output::Output;
-use crate::strangers::AuthDeadline;
 use crate::stream::Transport;
 
 /// Returns a server config and a client config that trusts it.

@@ -7,9 +7,9 @@ use storage::files::checkpoint::offsets;
 use storage::files::clean_shutdown;
 use storage::files::meta_properties::MetaProperties;
 use storage::files::partition_metadata;
-use storage::files::sealed_sums::SealedChecksums;
+use storage::files::sealed_checksums::SealedChecksums;
 use storage::fs::{Fs, read_file};
-use storage::inspect::rows::{IndexFileEntry, IndexFileReader, IndexKind};
+use storage::inspect::index_entries::{IndexFileEntry, IndexFileReader, IndexKind};
 use storage::log::leader_epoch_cache::LeaderEpochCache;
 use storage::log::producer_state::snapshot;
 

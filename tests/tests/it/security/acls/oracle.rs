@@ -14,7 +14,7 @@ use controller::acl::{
 use controller::image::security::AclsImage;
 use tests::environment::{kafka_libs, rounds};
 use tests::java::java;
-use tests::numbers::SeededRng;
+use tests::rng::SeededRng;
 use tests::tool::output_of;
 
 /// Only the wildcard starts with an asterisk, because Kafka misses wildcard ACLs for other such names.

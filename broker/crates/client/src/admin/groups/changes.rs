@@ -7,7 +7,7 @@ use protocol_codec::messages::offset_commit::{
 use protocol_codec::messages::{delete_groups, offset_commit};
 
 use super::{GroupDescription, GroupKind, share, with_group_context};
-use crate::admin::asking::by_topic;
+use crate::admin::grouping::by_topic;
 use crate::admin::offsets::Offsets;
 use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 

@@ -10,7 +10,7 @@ use protocol_codec::messages::{
 use storage::TopicPartition;
 
 use super::{GroupDescription, GroupKind, MemberDescription, host, with_group_context};
-use crate::admin::asking::by_topic;
+use crate::admin::grouping::by_topic;
 use crate::admin::offsets::Offsets;
 use crate::cluster::{Cluster, ClusterError, CoordinatorKeyType, SendTo, check};
 

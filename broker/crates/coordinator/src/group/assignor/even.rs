@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use protocol_codec::{StrBytes, Uuid};
 
 use super::TopicSpec;
-use super::holder::MemberAssignment;
+use super::member_assignment::MemberAssignment;
 
 pub(super) type Topics<'a> = BTreeMap<Uuid, &'a TopicSpec>;
 

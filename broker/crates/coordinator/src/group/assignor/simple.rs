@@ -2,7 +2,7 @@
 //! one.
 
 use super::even::{Topics, distribute, partition_count};
-use super::holder::{MemberAssignment, current_assignments, into_assignment};
+use super::member_assignment::{MemberAssignment, current_assignments, into_assignment};
 use super::{Assignment, GroupSpec};
 
 pub(super) fn assign(group: &GroupSpec) -> Assignment {

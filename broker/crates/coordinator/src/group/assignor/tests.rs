@@ -166,7 +166,7 @@ proptest! {
         let loads = loads(&assignment);
         prop_assert!(spread(loads.iter().copied()) <= 1);
 
-        let held: Vec<_> = holder::current_assignments(&group).iter().map(holder::MemberAssignment::count).collect();
+        let held: Vec<_> = member_assignment::current_assignments(&group).iter().map(member_assignment::MemberAssignment::count).collect();
         let total: usize = loads.iter().sum();
         let (least, extra) = (total / loads.len(), total % loads.len());
         let over = held.iter().filter(|count| **count > least).count();

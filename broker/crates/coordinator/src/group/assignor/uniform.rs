@@ -4,7 +4,7 @@
 mod mixed;
 
 use super::even::distribute;
-use super::holder::{current_assignments, into_assignment};
+use super::member_assignment::{current_assignments, into_assignment};
 use super::{Assignment, GroupSpec};
 
 pub(super) fn assign(group: &GroupSpec) -> Assignment {

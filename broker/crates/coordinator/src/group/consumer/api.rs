@@ -8,8 +8,8 @@ use protocol_codec::messages::consumer_group_heartbeat::{Request, Response};
 use super::heartbeat::{ConsumerHeartbeat, check, error_response};
 use crate::group::GroupCoordinator;
 use crate::group::api::reply_error;
+use crate::group::background_task::Subscriber;
 use crate::group::event::{ClientInfo, Event, GroupResponse};
-use crate::group::order::Subscriber;
 use crate::runtime::owned::owned_str;
 
 impl GroupCoordinator {

@@ -13,14 +13,14 @@ use super::heartbeat::error_response;
 use super::member::Subscription;
 use super::record;
 use crate::group::assignor;
+use crate::group::background_task::{self, TaskSpec};
 use crate::group::context::Context;
 use crate::group::event::GroupResponse;
 use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
-use crate::group::modern::progress::PartitionEpochs;
+use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
-use crate::group::order::{self, TaskSpec};
 use crate::group::{settings, size};
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
@@ -69,7 +69,7 @@ pub(super) fn regex_task(ctx: &Context<'_>, group: &mut ConsumerGroup) -> Option
 pub(super) fn apply_matches(
     ctx: &mut Context<'_>,
     group: &mut ConsumerGroup,
-    matches: order::RegexMatches,
+    matches: background_task::RegexMatches,
     version: i64,
 ) {
     let mut has_changed = false;

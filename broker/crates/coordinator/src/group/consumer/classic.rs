@@ -27,7 +27,7 @@ use crate::group::modern::assigning::respond_when_ready;
 use crate::group::modern::epochs::EpochMatch;
 use crate::group::modern::joining::{SenderKind, is_full};
 use crate::group::modern::leaving::remove;
-use crate::group::modern::progress::{self, MemberState};
+use crate::group::modern::reconciliation::{self, MemberState};
 use crate::group::timer::TimerKey;
 use crate::runtime::Token;
 use crate::runtime::owned::{owned_bytes, owned_str};
@@ -222,7 +222,7 @@ pub(crate) fn sync(
         protocol_name: request.protocol_name.clone(),
         assignment: assignment(
             ctx,
-            &progress::without_epochs(&member.assignment.assigned),
+            &reconciliation::without_epochs(&member.assignment.assigned),
             version,
         ),
         ..Default::default()

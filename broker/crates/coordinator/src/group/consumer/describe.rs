@@ -15,7 +15,7 @@ use crate::group::GroupConfig;
 use crate::group::assignor::Partitions;
 use crate::group::classic::group::CONSUMER_PROTOCOL_TYPE;
 use crate::group::described::classic_member;
-use crate::group::modern::progress;
+use crate::group::modern::reconciliation;
 
 /// The `member_type` values of the classic protocol and the consumer protocol.
 const MEMBER_TYPES: (i8, i8) = (0, 1);
@@ -61,8 +61,8 @@ impl ConsumerGroup {
     }
 
     fn held_by(&self, member: &Member) -> Partitions {
-        let mut held = progress::without_epochs(&member.assignment.assigned);
-        for (topic_id, partitions) in progress::without_epochs(&member.assignment.revoking) {
+        let mut held = reconciliation::without_epochs(&member.assignment.assigned);
+        for (topic_id, partitions) in reconciliation::without_epochs(&member.assignment.revoking) {
             held.entry(topic_id).or_default().extend(partitions);
         }
         held

@@ -8,9 +8,9 @@ use controller::MetadataImage;
 use protocol_codec::{StrBytes, Uuid};
 
 use super::member::Subscription;
+use crate::group::background_task::Subscriber;
 use crate::group::modern::group::{self, ModernGroup};
 use crate::group::modern::topics;
-use crate::group::order::Subscriber;
 
 pub(crate) type ConsumerGroup = ModernGroup<Consumer>;
 pub(crate) type Member = group::Member<Consumer>;

@@ -14,6 +14,7 @@ use super::assigning::{bump_epoch, remove_unused_patterns};
 use super::group::{Consumer, ConsumerGroup, PendingRequest, RequestKind};
 use super::member::Subscription;
 use crate::group::assignor::Partitions;
+use crate::group::background_task::Subscriber;
 use crate::group::context::Context;
 use crate::group::event::ClientInfo;
 use crate::group::modern::assigning::respond_when_ready;
@@ -24,7 +25,6 @@ use crate::group::modern::joining::{
 use crate::group::modern::leaving;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::refusal::Refusal;
-use crate::group::order::Subscriber;
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 use crate::runtime::owned::owned_str;

@@ -19,8 +19,8 @@ use protocol_codec::{StrBytes, Uuid};
 use super::group::{Consumer, ConsumerGroup, ResolvedRegex};
 use super::member::{ClassicMetadata, Subscription};
 use crate::group::assignor::Partitions;
-use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::protocol::Records;
+use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::record::GroupRecord;
 
 fn record(key: Key, value: Option<Value>) -> GroupRecord {

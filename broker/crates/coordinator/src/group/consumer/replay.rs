@@ -11,7 +11,7 @@ use protocol_codec::{StrBytes, Uuid};
 
 use super::group::{ConsumerGroup, ResolvedRegex};
 use super::member::{ClassicMetadata, Subscription};
-use crate::group::modern::progress::CurrentAssignment;
+use crate::group::modern::reconciliation::CurrentAssignment;
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::{owned_bytes, owned_str};
 

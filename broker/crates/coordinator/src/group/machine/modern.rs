@@ -4,6 +4,7 @@ use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::GroupMachine;
+use crate::group::background_task::TaskResult;
 use crate::group::consumer::group::Consumer;
 use crate::group::context::Context;
 use crate::group::described::GroupDescription;
@@ -15,7 +16,6 @@ use crate::group::modern::group::ModernGroup;
 use crate::group::modern::leaving::expire;
 use crate::group::modern::protocol::Protocol;
 use crate::group::modern::refusal::Refusal;
-use crate::group::order::TaskResult;
 use crate::group::share::group::Share;
 use crate::group::streams::group::Streams;
 use crate::group::{consumer, share, size, streams};

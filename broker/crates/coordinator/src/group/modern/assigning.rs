@@ -8,11 +8,11 @@ use protocol_codec::{ErrorCode, StrBytes};
 use tracing::error;
 
 use super::group::{ModernGroup, PendingRequest};
-use super::progress::{self, MemberState, PartitionSet};
 use super::protocol::{Assignment, Protocol, TaskOutcome};
+use super::reconciliation::{self, MemberState, PartitionSet};
 use super::refusal::Refusal;
+use crate::group::background_task::{BackgroundTask, TaskResult};
 use crate::group::context::Context;
-use crate::group::order::{BackgroundTask, TaskResult};
 use crate::group::record::GroupRecord;
 use crate::group::settings::assignment_interval_ms;
 use crate::group::size;
@@ -215,8 +215,8 @@ fn reconcile<P: Protocol>(
     {
         ctx.set_timer(key, P::rebalance_timeout_ms(&member.metadata));
     }
-    let has_changed = progress::without_epochs(&next.assigned)
-        != progress::without_epochs(&member.assignment.assigned);
+    let has_changed = reconciliation::without_epochs(&next.assigned)
+        != reconciliation::without_epochs(&member.assignment.assigned);
     let record = P::current_record(&group.id, member_id, &next);
     group.write(ctx, record);
     Some(has_changed)

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use protocol_codec::StrBytes;
 
 use super::epochs::Epochs;
-use super::progress::{CurrentAssignment, PartitionSet};
 use super::protocol::Protocol;
+use super::reconciliation::{CurrentAssignment, PartitionSet};
 pub(crate) use super::state::ModernGroupState;
 use crate::runtime::Token;
 use crate::runtime::owned::owned_str;

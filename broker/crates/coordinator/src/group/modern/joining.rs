@@ -5,8 +5,8 @@ use tracing::info;
 
 use super::epochs::{EpochMatch, JOIN_EPOCH, MemberEpochs, STATIC_LEAVE_EPOCH};
 use super::group::{Member, ModernGroup};
-use super::progress::{CurrentAssignment, PartitionSet};
 use super::protocol::Protocol;
+use super::reconciliation::{CurrentAssignment, PartitionSet};
 use super::refusal::Refusal;
 use crate::group::context::Context;
 use crate::group::size;

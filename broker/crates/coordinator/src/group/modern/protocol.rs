@@ -11,11 +11,11 @@ use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 
 use super::group::{Member, ModernGroup, ModernGroupState, PendingRequest};
-use super::progress::{CurrentAssignment, PartitionEpochs, PartitionSet};
+use super::reconciliation::{CurrentAssignment, PartitionEpochs, PartitionSet};
 use super::refusal::Refusal;
 use crate::group::GroupConfig;
+use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
-use crate::group::order::{TaskResult, TaskSpec};
 use crate::group::record::GroupRecord;
 use crate::group::size::{AssignedSize, MemberSize};
 

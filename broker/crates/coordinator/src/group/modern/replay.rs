@@ -8,8 +8,8 @@ use protocol_codec::StrBytes;
 
 use super::epochs::MemberEpochs;
 use super::group::ModernGroup;
-use super::progress::{CurrentAssignment, MemberState, PartitionEpochs, PartitionSet};
 use super::protocol::Protocol;
+use super::reconciliation::{CurrentAssignment, MemberState, PartitionEpochs, PartitionSet};
 use crate::group::context::Context;
 use crate::group::record::GroupRecord;
 use crate::runtime::owned::owned_str;

@@ -12,14 +12,14 @@ use super::group::{PendingRequest, ShareGroup};
 use super::heartbeat::error_response;
 use super::record;
 use crate::group::assignor;
+use crate::group::background_task::TaskSpec;
 use crate::group::context::Context;
 use crate::group::event::GroupResponse;
 use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
-use crate::group::modern::progress::PartitionEpochs;
+use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
-use crate::group::order::TaskSpec;
 use crate::group::settings;
 use crate::runtime::Token;
 

@@ -12,8 +12,8 @@ use protocol_codec::messages::share_group_describe::{
 use super::group::{Share, ShareGroup};
 use crate::group::assignor::Partitions;
 use crate::group::described::classic_member;
-use crate::group::modern::progress;
 use crate::group::modern::protocol::Protocol as _;
+use crate::group::modern::reconciliation;
 
 impl ShareGroup {
     pub(crate) fn describe(&self, image: &MetadataImage) -> DescribedGroup {
@@ -24,7 +24,10 @@ impl ShareGroup {
             client_id: member.metadata.client_id.clone(),
             client_host: member.metadata.client_host.clone(),
             subscribed_topic_names: member.metadata.topics.iter().cloned().collect(),
-            assignment: assignment(&progress::without_epochs(&member.assignment.assigned), image),
+            assignment: assignment(
+                &reconciliation::without_epochs(&member.assignment.assigned),
+                image,
+            ),
         });
         DescribedGroup {
             group_id: self.id.clone(),
@@ -45,7 +48,7 @@ impl ShareGroup {
         let members = self.members.iter().map(|(id, member)| {
             let metadata = &member.metadata;
             let assigned =
-                assignment(&progress::without_epochs(&member.assignment.assigned), image);
+                assignment(&reconciliation::without_epochs(&member.assignment.assigned), image);
             let assigned = assigned.topic_partitions.into_iter().map(|topic| TopicPartition {
                 topic: topic.topic_name,
                 partitions: topic.partitions,

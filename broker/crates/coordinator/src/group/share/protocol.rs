@@ -10,11 +10,11 @@ use super::group::{
 };
 use super::{assigning, replay, states};
 use crate::group::GroupConfig;
+use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
 use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::state::ModernGroupState;
-use crate::group::order::{TaskResult, TaskSpec};
 use crate::group::settings;
 
 impl Protocol for Share {

@@ -19,8 +19,8 @@ use protocol_codec::{StrBytes, Uuid};
 
 use super::group::{NamedPartitions, Share, ShareGroup, ShareMemberMetadata, StatePartitions};
 use crate::group::assignor::Partitions;
-use crate::group::modern::progress::CurrentAssignment;
 use crate::group::modern::protocol::Records;
+use crate::group::modern::reconciliation::CurrentAssignment;
 use crate::group::record::GroupRecord;
 
 fn record(key: Key, value: Option<Value>) -> GroupRecord {

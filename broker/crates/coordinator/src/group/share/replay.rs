@@ -11,7 +11,7 @@ use protocol_codec::coordinator_records::consumer_offsets::{
 use protocol_codec::{StrBytes, Uuid};
 
 use super::group::{NamedPartitions, ShareGroup, ShareMemberMetadata, StatePartitions};
-use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
+use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::owned_str;
 

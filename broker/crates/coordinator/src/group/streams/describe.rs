@@ -16,7 +16,7 @@ use super::assignor::{TaskRole, Tasks};
 use super::group::{Member, StreamsGroup};
 use super::topology::Topology;
 use crate::group::described::classic_member;
-use crate::group::modern::progress;
+use crate::group::modern::reconciliation;
 
 /// The only streams assignor.
 const ASSIGNOR: &str = "sticky";
@@ -85,7 +85,7 @@ impl StreamsGroup {
             client_tags: tags
                 .map(|(key, value)| KeyValue { key: key.clone(), value: value.clone() })
                 .collect(),
-            assignment: assignment(&progress::without_epochs(&member.assignment.assigned)),
+            assignment: assignment(&reconciliation::without_epochs(&member.assignment.assigned)),
             target_assignment: assignment(&self.target(id)),
             ..DescribedMember::default()
         }

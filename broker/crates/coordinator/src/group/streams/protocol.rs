@@ -14,12 +14,12 @@ use super::group::{
 use super::member::{StreamsMemberMetadata, TaskKey};
 use super::{assigning, replay};
 use crate::group::GroupConfig;
+use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
-use crate::group::modern::progress::PartitionEpochs;
 use crate::group::modern::protocol::{Protocol, TaskOutcome};
+use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::state::ModernGroupState;
-use crate::group::order::{TaskResult, TaskSpec};
 use crate::group::settings::streams as settings;
 
 impl Protocol for Streams {

@@ -16,8 +16,8 @@ use super::assignor::{TaskRole, Tasks};
 use super::group::{AssignmentBasis, Streams, StreamsGroup};
 use super::member::{StreamsMemberMetadata, TaskKey};
 use super::topology::Topology;
-use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::protocol::Records;
+use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::record::GroupRecord;
 
 /// Kafka numbers the states of these members from 1 (`streams.MemberState`), those of other groups from 0.

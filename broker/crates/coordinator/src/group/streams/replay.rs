@@ -14,7 +14,7 @@ use super::group::{AssignmentBasis, StreamsGroup};
 use super::member::{StreamsMemberMetadata, TaskKey};
 use super::record::FIRST_STATE;
 use super::topology::Topology;
-use crate::group::modern::progress::{CurrentAssignment, PartitionEpochs};
+use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
 use crate::group::modern::replay::{self, with_epochs};
 use crate::runtime::owned::owned_str;
 
@@ -176,7 +176,7 @@ fn current_assignment_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::group::modern::progress::MemberState;
+    use crate::group::modern::reconciliation::MemberState;
 
     /// `machine/tests/streams.rs` checks that writing and reading agree.
     #[test]

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::{NEVER, Reply};
 use crate::runtime::log::AppendError;
 use crate::runtime::machine::{Now, OutcomeOf, StateMachine, Token};
-use crate::runtime::queue::{Deferred, WriteQueue};
+use crate::runtime::write_queue::{Deferred, WriteQueue};
 
 pub(super) struct ShardState<M: StateMachine> {
     /// `None` after the shard has closed.

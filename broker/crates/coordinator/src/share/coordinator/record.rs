@@ -10,7 +10,7 @@ use protocol_codec::wire::{DecodeError, EncodeError, Reader};
 use super::stamp::Stamp;
 use crate::runtime::machine::MachineRecord;
 use crate::share::key::ShareKey;
-use crate::share::runs::OffsetRanges;
+use crate::share::offset_ranges::OffsetRanges;
 use crate::share::state::{PersistedRanges, PersistedState, batches_of, persisted_state};
 
 /// The known record types: `ShareSnapshot` and `ShareUpdate`.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use broker_config::share_group::SharePartitionConfig;
 
 use super::{AcquisitionLock, DeliveryState, InFlightBatch, InFlightState, SharePartition};
-use crate::share::runs::OffsetRange;
+use crate::share::offset_ranges::OffsetRange;
 
 /// The maximum number of ranges after an incomplete record. This many fit into one record of the share coordinator.
 const RANGES_MAX: usize = 40_000;

@@ -1,7 +1,7 @@
 //! Releases records whose acquisition lock expired or whose member's session ended, and tracks retry backoffs.
 
 use super::{ArchiveReason, DeliveryState, InFlightState, SharePartition};
-use crate::share::runs::OffsetRange;
+use crate::share::offset_ranges::OffsetRange;
 
 impl SharePartition {
     /// Expires locks and backoffs. Returns whether records may have become available.

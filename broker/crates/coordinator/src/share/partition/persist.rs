@@ -2,7 +2,7 @@
 //! form the next.
 
 use super::{AckOutcome, DeliveryState, InFlightState, SharePartition};
-use crate::share::runs::OffsetRange;
+use crate::share::offset_ranges::OffsetRange;
 use crate::share::state::{NO_OFFSET, PersistedState, RecordState, StateBatch};
 
 /// The changes that are not persisted yet.

@@ -8,7 +8,7 @@ use broker_config::share_group::SharePartitionConfig;
 use super::acknowledge::{Ack, AckError, AckType};
 use super::acquire::{AcquireRequest, Acquired, LogBatch};
 use super::{ArchiveReason, SharePartition};
-use crate::share::runs::OffsetRanges;
+use crate::share::offset_ranges::OffsetRanges;
 use crate::share::state::{PersistedState, RecordState, StateBatch};
 
 pub(super) const CONFIG: SharePartitionConfig = SharePartitionConfig {

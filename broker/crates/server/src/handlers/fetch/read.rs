@@ -7,8 +7,8 @@ use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
 use storage::Log;
 
-use super::nearest::RackAwareSelector;
 use super::reader::FetchReader;
+use super::replica_selector::RackAwareSelector;
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
 use crate::replication::fetch_session::{

@@ -12,9 +12,9 @@ use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::{AppendInfo, Verification, VerificationGuard, with_group_commit};
 
-use super::refusal::BatchRejection;
+use super::rejection::BatchRejection;
 use super::{ProduceContext, WriteOutcome};
-use crate::links::TopicPartitionKey;
+use crate::inter_broker::TopicPartitionKey;
 use crate::replication::Partition;
 use crate::replication::partition::PartitionError;
 use crate::transaction::verification::{TransactionalApi, VERIFICATIONS_MAX, verify};

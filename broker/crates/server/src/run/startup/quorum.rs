@@ -4,11 +4,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker_client::PeerSecurity;
-use broker_config::first_users::BootstrapUser;
+use broker_config::bootstrap_users::BootstrapUser;
 use broker_config::quorum::ConfiguredController;
 use broker_config::{BrokerConfig, LiveConfig};
 use broker_security::Authorizer;
-use controller::formation::{self, BootstrapAction, BootstrapNode, ClusterMembership};
+use controller::bootstrap::{self, BootstrapAction, BootstrapNode, ClusterMembership};
 use controller::image::controllers::ControllerEndpoint;
 use controller::publisher::MetadataListener;
 use controller::raft::node::RaftNodeError;
@@ -22,9 +22,9 @@ use super::StartError;
 use crate::broker::Broker;
 use crate::import::{self, ImportSource};
 use crate::net::listener::Listener;
+use crate::quorum::bootstrap::{find_cluster, respond_during};
 use crate::quorum::brokers::InterBrokerListener;
-use crate::quorum::forming::{find_cluster, respond_during};
-use crate::quorum::greeting::UNKNOWN_NODE;
+use crate::quorum::handshake::UNKNOWN_NODE;
 use crate::quorum::peers::QuorumPeers;
 use crate::quorum::{QuorumIdentity, brokers};
 
@@ -260,6 +260,6 @@ fn store_error(error: StoreError) -> StartError {
 }
 
 fn membership(metadata_dir: &Path, local: Voter) -> Result<Option<ClusterMembership>, StartError> {
-    let known = formation::membership(&open_store(metadata_dir)?, local);
+    let known = bootstrap::membership(&open_store(metadata_dir)?, local);
     Ok(known.map_err(controller::StartError::Node)?)
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use protocol_codec::Uuid;
 
 use crate::group::assignor::TopicSpec;
-use crate::group::assignor::holder::MemberAssignment;
+use crate::group::assignor::member_assignment::MemberAssignment;
 
 /// Limits the subscriptions visited while searching for chains to a few tenths of a second of CPU time. Any remaining
 /// imbalance is accepted.

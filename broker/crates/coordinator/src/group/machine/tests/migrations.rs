@@ -20,9 +20,9 @@ use super::consumer::{Consumer, Protocol};
 use super::replica::Replica;
 use super::script::topics;
 use crate::group::GroupConfig;
+use crate::group::background_task::BackgroundTask;
 use crate::group::event::{Event, Now, Outcome, Token};
 use crate::group::machine::GroupMachine;
-use crate::group::order::BackgroundTask;
 use crate::runtime::StateMachine;
 
 /// Longer than the sum of all timeouts of a departed member.

@@ -17,9 +17,9 @@ use protocol_codec::{ApiKey, Uuid};
 
 use super::replica::Replica;
 use crate::group::GroupConfig;
+use crate::group::background_task::{BackgroundTask, Subscriber};
 use crate::group::event::{Event, Now, Outcome, Token};
 use crate::group::machine::GroupMachine;
-use crate::group::order::{BackgroundTask, Subscriber};
 use crate::runtime::StateMachine;
 
 mod command;

@@ -15,9 +15,9 @@ use protocol_codec::ErrorCode;
 use tokio::time::{sleep, timeout};
 
 use super::delivery::{DRAIN_TIMEOUT, StdoutWriter};
-use super::end::StopSignal;
+use super::fetch_loop::{FetchLoop, Until};
 use super::printer::Printer;
-use super::reading::{FetchLoop, Until};
+use super::stop::StopSignal;
 use super::{ReadRange, startup_failure};
 use crate::cli::failure::{Failure, FailureKind};
 use crate::cli::zone::now_ms;

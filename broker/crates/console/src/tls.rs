@@ -11,7 +11,7 @@ use axum::Router;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use broker_security::tls::ServerTls;
-use broker_transport::strangers::AuthDeadline;
+use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::tls::TlsStream;
 use broker_transport::tls::handshake::{HandshakeError, HandshakeLimiter};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};

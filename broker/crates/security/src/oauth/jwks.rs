@@ -8,7 +8,7 @@ use aws_lc_rs::signature::{
 };
 use serde_json::Value;
 
-use super::jws::{JsonObject, Jwt, decode};
+use super::jwt::{JsonObject, Jwt, decode};
 
 /// The maximum number of keys to try for a token without a `kid`. Providers typically have two or three.
 const KEYS_TRIED_MAX: usize = 8;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use bytes::{Bytes, BytesMut};
 use protocol_codec::records::split_batches;
 
-use super::compacted_truth::CompactionModel;
+use super::compaction_model::CompactionModel;
 use crate::Log;
 use crate::log::retention::DeleteRecordsError;
 

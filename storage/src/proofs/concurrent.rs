@@ -106,7 +106,7 @@ fn run_query(log: &Log, query: ReadQuery) -> ReadResult {
     let offset = |percent| start + (end - start) * percent / 100;
     match query {
         ReadQuery::Records(percent) => {
-            ReadResult::Records(super::truth::read(log, offset(percent), end))
+            ReadResult::Records(super::model::read(log, offset(percent), end))
         }
         ReadQuery::Committed(percent) => {
             let read = log.read_committed(offset(percent), usize::MAX, true).unwrap();

@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
 use self::partition::{OffsetRange, ScanLimits, scan_backward, scan_forward};
-use super::asking::by_leader;
+use super::grouping::by_leader;
 use super::offsets::{self, OffsetSpec, no_leader_error};
 use super::topics;
 use crate::cluster::{Cluster, ClusterError};

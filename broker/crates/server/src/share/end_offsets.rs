@@ -5,7 +5,7 @@ use protocol_codec::codes::offset_spec::LATEST;
 use protocol_codec::codes::replica::CONSUMER;
 use protocol_codec::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic, Request};
 
-use crate::links::send_to_leader;
+use crate::inter_broker::send_to_leader;
 use crate::share::context::ShareContext;
 
 /// A ListOffsets version that all brokers support.

@@ -12,7 +12,7 @@ use protocol_codec::messages::{Message, Request, sasl_authenticate, sasl_handsha
 use protocol_codec::wire::Reader;
 
 use super::Authenticator;
-use super::answers::{self, SaslReply};
+use super::responses::{self, SaslReply};
 use crate::context::ConnectionInfo;
 use crate::sasl::exchange::FrameKind;
 
@@ -42,7 +42,7 @@ pub async fn receive(
     if authenticator.admit(exchange, &frame, || wall_ms).map_err(io::Error::other)?
         == FrameKind::Bare
     {
-        let reply = answers::bare_message(authenticator, client, wall_ms, &frame).await;
+        let reply = responses::bare_message(authenticator, client, wall_ms, &frame).await;
         let reply = reply.ok_or_else(|| io::Error::other("authentication failed"))?;
         let length = u32::try_from(reply.len()).unwrap_or(u32::MAX);
         return Ok(FrameOutcome::Respond([&length.to_be_bytes(), &reply[..]].concat().into()));
@@ -57,13 +57,13 @@ pub async fn receive(
         ApiKey::SaslHandshake => {
             let request = sasl_handshake::Request::decode(&mut reader, version);
             let request = request.map_err(io::Error::other)?;
-            let reply = answers::handshake(authenticator, client, version, request).await;
+            let reply = responses::handshake(authenticator, client, version, request).await;
             encode::<sasl_handshake::Request>(&header, reply)
         }
         ApiKey::SaslAuthenticate => {
             let request = sasl_authenticate::Request::decode(&mut reader, version);
             let request = request.map_err(io::Error::other)?;
-            let reply = answers::authenticate(authenticator, client, wall_ms, request).await;
+            let reply = responses::authenticate(authenticator, client, wall_ms, request).await;
             encode::<sasl_authenticate::Request>(&header, reply)
         }
         _ => Ok(FrameOutcome::Request(frame)),

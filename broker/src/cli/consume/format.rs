@@ -6,7 +6,7 @@ use broker_client::admin::records;
 use broker_client::admin::records::FieldView;
 use broker_client::consumer::ConsumerRecord;
 
-use super::kafka_form::KafkaFormat;
+use super::kafka_format::KafkaFormat;
 use crate::cli::zone::ZoneArgs;
 
 /// The output format for records.

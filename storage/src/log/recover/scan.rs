@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use super::{LogLoader, OpenLogError};
 use crate::fs::read_file;
+use crate::segment::index_checkpoint::{
+    INDEX_CHECKPOINT_BYTES_MAX, INDEX_CHECKPOINT_FILE, IndexCheckpoint,
+};
 use crate::segment::recover::SegmentRecovery;
-use crate::segment::saved::{INDEX_CHECKPOINT_BYTES_MAX, INDEX_CHECKPOINT_FILE, IndexCheckpoint};
 use crate::segment::{Segment, SegmentError};
 
 /// The result of a recovery scan.

@@ -5,12 +5,12 @@
 
 use std::io;
 
-use super::kept::{self, SavedTail};
-use super::walk::LogCorruption;
+use super::saved_tail::{self, SavedTail};
+use super::scan::LogCorruption;
 use super::{LogLoader, OpenLogError};
 use crate::files::names::LOG_SUFFIX;
 use crate::segment::SegmentError;
-use crate::segment::saved::INDEX_CHECKPOINT_FILE;
+use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 
 impl LogLoader<'_> {
     /// Truncates the log at `corruption`, which starts at `next_offset`. Fails if that offset was durable.
@@ -80,7 +80,7 @@ impl LogLoader<'_> {
             moved.map_err(|source| OpenLogError::Io { path, source })?;
         }
         self.fs.sync_dir(&self.path).map_err(|error| self.io_error(&self.path, error))?;
-        kept::prune(self.fs, &self.path);
+        saved_tail::prune(self.fs, &self.path);
         self.recovery.bytes_saved = tail.bytes();
         Ok(tail)
     }

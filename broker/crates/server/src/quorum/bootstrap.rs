@@ -1,5 +1,5 @@
 //! The cluster bootstrap: until a node knows its cluster, it repeats handshakes with the configured controllers,
-//! responds to theirs, and follows the decision of [`controller::formation`].
+//! responds to theirs, and follows the decision of [`controller::bootstrap`].
 //!
 //! No ACLs are available yet, so if an authorizer is configured, only super users can complete a handshake.
 
@@ -9,14 +9,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_security::authenticator::reception;
-use broker_security::authenticator::reception::FrameOutcome;
+use broker_security::authenticator::startup_auth;
+use broker_security::authenticator::startup_auth::FrameOutcome;
 use broker_security::context::{ConnectionInfo, ListenerKind, RequestContext};
 use broker_security::{Authorizer, Decision, Operation, Purpose, Resource};
+use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::output::Output;
-use broker_transport::strangers::AuthDeadline;
 use bytes::BytesMut;
-use controller::formation::{BootstrapAction, BootstrapError, BootstrapNode, PeerInfo};
+use controller::bootstrap::{BootstrapAction, BootstrapError, BootstrapNode, PeerInfo};
 use protocol_codec::frame::{FrameDecoder, encode_response};
 use protocol_codec::header::RequestHeader;
 use protocol_codec::messages::{api_versions, quorum_hello};
@@ -29,9 +29,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::Decoder;
 
 use super::QuorumIdentity;
-use super::greeting;
+use super::handshake;
 use super::peers::QuorumPeers;
-use crate::net::entrance::Acceptor;
+use crate::net::accept::Acceptor;
 use crate::net::listener::Listener;
 
 /// The interval between handshake rounds.
@@ -150,18 +150,19 @@ async fn serve_connection(
     let mut output = Output::default();
     loop {
         while let Some(frame) = decoder.decode(&mut received).map_err(|e| invalid(&e))? {
-            let frame = match reception::receive(acceptor.authenticator(), &client, frame).await? {
-                FrameOutcome::Request(frame) => frame,
-                FrameOutcome::Respond(encoded) => {
-                    output.push(encoded);
-                    output.write_all(&mut transport).await?;
-                    continue;
-                }
-                FrameOutcome::Reject(encoded) => {
-                    output.push(encoded);
-                    return output.write_all(&mut transport).await;
-                }
-            };
+            let frame =
+                match startup_auth::receive(acceptor.authenticator(), &client, frame).await? {
+                    FrameOutcome::Request(frame) => frame,
+                    FrameOutcome::Respond(encoded) => {
+                        output.push(encoded);
+                        output.write_all(&mut transport).await?;
+                        continue;
+                    }
+                    FrameOutcome::Reject(encoded) => {
+                        output.push(encoded);
+                        return output.write_all(&mut transport).await;
+                    }
+                };
             let header = RequestHeader::decode(&mut Reader::new(frame)).map_err(|e| invalid(&e))?;
             let (id, into) = (header.correlation_id, BytesMut::new());
             let encoded = match (header.api_key, header.api_version) {
@@ -206,7 +207,7 @@ fn handshake_response(
     let (operation, cluster) = (Operation::ClusterAction, Resource::Cluster);
     match authorizer.authorize(&request, operation, cluster, Purpose::Act) {
         Decision::Allowed => quorum_hello::Response {
-            greeting: greeting::local_hello(identity),
+            greeting: handshake::local_hello(identity),
             ..Default::default()
         },
         Decision::Denied => {

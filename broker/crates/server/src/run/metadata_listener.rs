@@ -15,7 +15,7 @@ use controller::image::configs::ConfigResourceType;
 use controller::{MetadataDelta, MetadataImage};
 use storage::catch_panic;
 
-use super::neighbours;
+use super::address_conflicts;
 use crate::connectivity::Connectivity;
 use crate::quorum::QuorumIdentity;
 use crate::quota::Quotas;
@@ -92,7 +92,7 @@ impl BrokerMetadataListener {
 
     /// Handles changed broker registrations while this broker is serving.
     fn apply_broker_changes(&self, delta: &MetadataDelta, image: &MetadataImage) {
-        for conflict in neighbours::conflicts(delta, image, self.node_id) {
+        for conflict in address_conflicts::conflicts(delta, image, self.node_id) {
             tracing::warn!("{conflict}");
         }
         if delta.brokers_changed.contains(&self.node_id) {

@@ -15,7 +15,7 @@ use broker_common::logging::repeats::Client;
 use broker_common::principal::Principal;
 use broker_common::sasl_mechanism::SaslMechanism;
 use broker_config::{BrokerConfig, OauthConfig, SaslIdentity};
-use broker_security::oauth::jws::Jwt;
+use broker_security::oauth::jwt::Jwt;
 use broker_server::broker::Broker;
 use broker_transport::budget::MemoryBudget;
 use parking_lot::Mutex;
@@ -23,8 +23,8 @@ use serde::Serialize;
 use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
 
+use super::auth::{self, AuthMode, ConsoleConnectError};
 use super::connections::ConnectionAddrs;
-use super::entrance::{self, AuthMode, ConsoleConnectError};
 use super::error::ApiError;
 use super::sessions::{ConsoleSession, Sessions};
 
@@ -123,7 +123,7 @@ impl ConsoleUsers {
     fn session(&self, headers: &HeaderMap, addrs: ConnectionAddrs) -> Option<ConsoleSession> {
         let session = self.sessions.find(secret(headers, addrs)?, Instant::now())?;
         // Brokers that joined later must present a verified certificate before they receive the password.
-        (!session.was_single_broker || entrance::is_single_broker(&self.broker)).then_some(session)
+        (!session.was_single_broker || auth::is_single_broker(&self.broker)).then_some(session)
     }
 
     /// Authenticates a request by its session cookie, or admits it anonymously if the node requires no login.
@@ -150,13 +150,13 @@ impl ConsoleUsers {
         // All of 127.0.0.0/8 reaches this node, and each address must not get its own connections.
         let local = addrs.local.ip();
         let local_ip = if local.is_loopback() { Ipv4Addr::LOCALHOST.into() } else { local };
-        let key = (local_ip, entrance::is_single_broker(&self.broker));
+        let key = (local_ip, auth::is_single_broker(&self.broker));
         let cached = self.anonymous.lock().get(&key).cloned();
         let cluster = match cached {
             Some(cluster) => cluster,
             None => {
                 let client = self.client.clone();
-                let connected = entrance::connect(&self.broker, &listener, local_ip, None, client);
+                let connected = auth::connect(&self.broker, &listener, local_ip, None, client);
                 let cluster =
                     connected.await.map_err(|error| unavailable_error(&error, local_ip))?;
                 self.anonymous.lock().entry(key).or_insert(cluster).clone()
@@ -179,7 +179,7 @@ impl ConsoleUsers {
         let (listener, mechanism) = match AuthMode::of(&config) {
             AuthMode::Login(listener) => {
                 let image = self.broker.image();
-                let mechanism = entrance::mechanism(&config, &image, &listener.name, &user);
+                let mechanism = auth::mechanism(&config, &image, &listener.name, &user);
                 (listener, mechanism)
             }
             AuthMode::Token(listener) => (listener, Some(SaslMechanism::OauthBearer)),
@@ -204,13 +204,13 @@ impl ConsoleUsers {
         let subject = subject_claim(&config, &listener.name);
         let named = jwt.as_ref().and_then(|token| token.claims.get(subject)?.as_str());
         let user = named.map_or(user, str::to_owned);
-        let was_single_broker = entrance::is_single_broker(&self.broker);
+        let was_single_broker = auth::is_single_broker(&self.broker);
         let identity =
             SaslIdentity { mechanism, user: user.clone(), password, is_delegation_token: false };
         let local_ip = addrs.local.ip();
         let client = self.client.clone();
         let connected =
-            entrance::connect(&self.broker, &listener, local_ip, Some(identity), client).await;
+            auth::connect(&self.broker, &listener, local_ip, Some(identity), client).await;
         drop(permit);
         let host = addrs.peer.ip();
         match connected {

@@ -8,9 +8,9 @@ use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, Request};
 use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, configured};
-use tests::numbers::SeededRng;
 use tests::ports::free_port;
 use tests::process::TEST_TIMEOUT;
+use tests::rng::SeededRng;
 
 /// Returns a node with its own disk and addresses that reuses a member's node ID, as with a copied config.
 fn node_with_taken_id(cluster: &Cluster, id: i32) -> Node {

@@ -14,7 +14,7 @@ use storage::TopicPartition;
 use tokio::time::{Instant, sleep};
 
 use super::WAIT_INTERVAL;
-use super::away::OfflineTracker;
+use super::offline::OfflineTracker;
 use super::text::ids;
 use crate::cli::failure::Failure;
 use crate::cli::output::size;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use broker_client::Handshake;
 use broker_common::address::Address;
 use bytes::Bytes;
-use controller::formation::{ClusterMembership, PeerInfo};
+use controller::bootstrap::{ClusterMembership, PeerInfo};
 use controller::image::voters::Voter;
 use protocol_codec::messages::quorum_hello::{
     QuorumController, QuorumGreeting, QuorumVoter, Request, Response,

@@ -13,7 +13,7 @@ use broker_security::context::{ConnectionInfo, ListenerInfo};
 use broker_security::metrics::BY_CERTIFICATE;
 use broker_security::metrics::{LoginMetrics, LoginOutcome};
 use broker_security::tls::ServerTls;
-use broker_transport::strangers::AuthDeadline;
+use broker_transport::auth_deadline::AuthDeadline;
 use broker_transport::stream::Transport;
 use broker_transport::tls::TlsStream;
 use broker_transport::tls::handshake::{HandshakeError, HandshakeLimiter};

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use bytes::Bytes;
 use protocol_codec::records::{BatchHeader, split_batches};
 
-use super::truth::{ModelBatch, TRANSACTIONAL_PRODUCER};
+use super::model::{ModelBatch, TRANSACTIONAL_PRODUCER};
 
 /// A batch as read from a log.
 #[derive(Clone, Debug)]

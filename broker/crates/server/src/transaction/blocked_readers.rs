@@ -12,7 +12,7 @@ use broker_coordinator::transaction::TransactionCoordinator;
 use broker_coordinator::transaction::view::TransactionFilter;
 use protocol_codec::messages::{describe_transactions, list_transactions};
 
-use crate::links::client_for;
+use crate::inter_broker::client_for;
 use crate::transaction::context::TransactionContext;
 
 /// The groups and partitions that open transactions are blocking.

@@ -14,7 +14,7 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
 
 use super::{PageQuery, Record, RecordField};
-use crate::admin::asking::by_leader;
+use crate::admin::grouping::by_leader;
 use crate::admin::offsets::no_leader_error;
 use crate::cluster::{Broker, Cluster, ClusterError, check};
 use crate::consumer::{ConsumerRecord, Fetched, UnreadableRecords};
