@@ -99,7 +99,7 @@ impl BrokerConfig {
 }
 
 /// Returns the config table scope of a resource type.
-pub fn scope(kind: ConfigResourceType) -> Scope {
+pub(crate) fn scope(kind: ConfigResourceType) -> Scope {
     match kind {
         ConfigResourceType::Topic => Scope::Topic,
         ConfigResourceType::Broker => Scope::Broker,
@@ -164,7 +164,7 @@ impl BrokerConfig {
 }
 
 /// Returns the dynamic configs of `resource`.
-pub fn overrides<'a>(configs: &'a ConfigsImage, resource: &ConfigResource) -> Overrides<'a> {
+pub(crate) fn overrides<'a>(configs: &'a ConfigsImage, resource: &ConfigResource) -> Overrides<'a> {
     let set = configs.get(resource).into_iter().flatten();
     set.map(|(name, value)| (&**name, &**value)).collect()
 }

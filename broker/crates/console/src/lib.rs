@@ -20,7 +20,7 @@ mod connections;
 mod error;
 mod guard;
 mod limits;
-pub mod listeners;
+mod listeners;
 mod page;
 mod probes;
 mod record_memory;

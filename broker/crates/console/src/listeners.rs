@@ -13,7 +13,7 @@ use crate::{HttpState, serve};
 
 /// Starts the listeners for metrics and the web console, and returns their URLs. If the default port is in use, for
 /// example by another node on this machine, the node runs without them.
-pub async fn serve_http(broker: &Arc<Broker>) -> Result<Vec<String>, StartError> {
+pub(crate) async fn serve_http(broker: &Arc<Broker>) -> Result<Vec<String>, StartError> {
     let HttpConfig { listeners, is_explicit, .. } = broker.config().http.clone();
     let site = HttpState::new(broker.clone());
     let mut addresses = Vec::new();

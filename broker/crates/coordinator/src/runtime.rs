@@ -15,14 +15,14 @@
 //! by replaying a record. There is one timer task, and no task per ID.
 
 pub mod budget;
-pub mod coordinator;
+pub(crate) mod coordinator;
 mod leadership;
 mod load;
 mod loading;
 pub mod log;
-pub mod machine;
+pub(crate) mod machine;
 pub mod owned;
-pub mod partition;
+pub(crate) mod partition;
 pub mod producer_budget;
 mod shard;
 mod shared;

@@ -370,7 +370,7 @@ fn log_for_source(source: &FailureSource, log: impl FnOnce()) {
     repeats::for_client(client, log);
 }
 
-pub mod failures;
+pub(crate) mod failures;
 pub mod responses;
 pub mod startup_auth;
 #[cfg(test)]

@@ -15,7 +15,7 @@ pub mod claims;
 pub mod initial_response;
 pub mod jwks;
 pub mod jwt;
-pub mod provider;
+pub(crate) mod provider;
 mod server;
 pub mod unsecured;
 

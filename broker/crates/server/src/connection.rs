@@ -5,8 +5,8 @@
 //! request starts after all earlier ones have finished, so a client reads its own writes. The task stops reading while
 //! the client does not read its responses or is throttled (KIP-219).
 
-pub mod acceptor;
-pub mod pending;
+pub(crate) mod acceptor;
+pub(crate) mod pending;
 
 use std::future::poll_fn;
 use std::io;

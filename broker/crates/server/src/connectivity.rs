@@ -19,7 +19,7 @@ use controller::command::LinkReport;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-pub use detector::ConnectivityStatus;
+pub(crate) use detector::ConnectivityStatus;
 use detector::FailureDetector;
 
 /// The state of this broker's connections to the rest of the cluster.

@@ -36,7 +36,7 @@ struct Probe {
 }
 
 /// Runs until the node stops.
-pub async fn run(node: Arc<NodeContext>) {
+pub(crate) async fn run(node: Arc<NodeContext>) {
     let (connectivity, node_id) = (&node.connectivity, node.node_id);
     let mut probes: BTreeMap<i32, Probe> = BTreeMap::new();
     while !node.net.is_draining() {

@@ -34,11 +34,11 @@ use crate::response::IntoReply;
 mod cost;
 mod running;
 
-pub use cost::Cost;
-pub use running::InFlightRequest;
+pub(crate) use cost::Cost;
+pub(crate) use running::InFlightRequest;
 
 /// A started request: decoding, handling and encoding, as one future.
-pub type RequestFuture<'a> =
+pub(crate) type RequestFuture<'a> =
     Pin<Box<dyn Future<Output = Result<CompletedRequest, Fault>> + Send + 'a>>;
 
 /// Decodes, authorizes and handles one request. The last argument is the request's size in bytes.
@@ -90,7 +90,7 @@ api_table!(handlers);
 ///
 /// # Errors
 /// The header is malformed, the API or version is not supported, or the client has not authenticated.
-pub fn start<'a>(
+pub(crate) fn start<'a>(
     broker: &'a Broker,
     connection: &Arc<ConnectionInfo>,
     frame: Bytes,
@@ -242,7 +242,7 @@ fn has_broker_client_id(context: &RequestContext) -> bool {
 }
 
 /// Returns whether the request in `frame` may start while another overlapping request waits.
-pub fn overlaps(frame: &[u8]) -> bool {
+pub(crate) fn overlaps(frame: &[u8]) -> bool {
     let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
     key.and_then(ApiKey::from_code)
         .and_then(find)

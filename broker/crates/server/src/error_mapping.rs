@@ -9,7 +9,7 @@ use storage::log::retention::DeleteRecordsError;
 use storage::{AppendError, NotDurable, ReadError, SegmentError};
 
 /// An error that maps to a Kafka error code.
-pub trait ToErrorCode {
+pub(crate) trait ToErrorCode {
     /// Returns the error code for the response.
     fn error_code(&self) -> ErrorCode;
 }
@@ -85,11 +85,11 @@ impl ToErrorCode for DeleteRecordsError {
 }
 
 /// Kafka's message for `UNKNOWN_TOPIC_OR_PARTITION`, for responses that have a message field.
-pub const NOT_HOSTED: &str = "This server does not host this topic-partition.";
+pub(crate) const NOT_HOSTED: &str = "This server does not host this topic-partition.";
 
 /// Returns Kafka's message for an error code, or `None` for a code that Kafka usually sends without one. Clients then
 /// show their own description of the code.
-pub fn default_message(code: ErrorCode) -> Option<StrBytes> {
+pub(crate) fn default_message(code: ErrorCode) -> Option<StrBytes> {
     let message = match code {
         ErrorCode::ClusterAuthorizationFailed => "Cluster authorization failed.",
         ErrorCode::GroupAuthorizationFailed => "Group authorization failed.",

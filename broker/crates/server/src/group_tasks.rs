@@ -24,7 +24,7 @@ use crate::share::persister;
 const INITIALIZE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs background tasks until the coordinator stops. Spawn it once.
-pub async fn run(context: Arc<ShareContext>, authorizer: Arc<dyn Authorizer>) {
+pub(crate) async fn run(context: Arc<ShareContext>, authorizer: Arc<dyn Authorizer>) {
     loop {
         let tasks = context.groups.next_tasks().await;
         if tasks.is_empty() {

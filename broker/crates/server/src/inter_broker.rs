@@ -11,14 +11,14 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::node::NodeContext;
 
 /// A topic name and a partition index.
-pub type TopicPartitionKey = (StrBytes, i32);
+pub(crate) type TopicPartitionKey = (StrBytes, i32);
 
 /// Sends a request to the leader of `partitions`, and waits for as long as it leads all of them.
 ///
 /// # Errors
 /// The leader is unknown, unreachable or has changed. The request may still be delivered at any later time, so the
 /// receiver must be able to reject it: docs/PROOFS.md lists the fence of each request.
-pub async fn send_to_leader<R: Request>(
+pub(crate) async fn send_to_leader<R: Request>(
     node: &NodeContext,
     leader: i32,
     partitions: &[TopicPartitionKey],

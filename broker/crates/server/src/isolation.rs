@@ -36,7 +36,7 @@ const FETCH_LATE_MS: i64 = 2_500;
 const CONNECTION_GRACE: Duration = Duration::from_secs(3);
 
 /// Suspends and resumes partitions until the node stops. It sleeps while the controller responds.
-pub async fn run(broker: Arc<Broker>) {
+pub(crate) async fn run(broker: Arc<Broker>) {
     let connectivity = broker.connectivity();
     let mut receiver = connectivity.subscribe();
     while !broker.net().is_draining() {
@@ -104,7 +104,7 @@ fn update_coordinator<M: StateMachine>(coordinator: &CoordinatorRuntime<M>, part
 
 /// Returns whether a partition has probably elected a new leader that is unknown to this broker. Metadata
 /// responses then report no leader, which makes clients request the metadata again.
-pub fn is_leader_stale(
+pub(crate) fn is_leader_stale(
     broker: &Broker,
     topic_id: &Uuid,
     number: i32,
@@ -124,7 +124,7 @@ pub fn is_leader_stale(
 
 /// Removes this broker from a Metadata response if it is isolated and leads none of the response's partitions.
 /// librdkafka reconnects to a listed broker indefinitely, even if that broker closes each connection.
-pub fn omit_unneeded_broker(broker: &Broker, response: &mut metadata::Response) {
+pub(crate) fn omit_unneeded_broker(broker: &Broker, response: &mut metadata::Response) {
     if !broker.connectivity().is_isolated() || response.brokers.len() <= 1 {
         return;
     }
@@ -136,7 +136,7 @@ pub fn omit_unneeded_broker(broker: &Broker, response: &mut metadata::Response) 
 
 /// Closes the connection after a Metadata or FindCoordinator response if this broker is isolated. The Java client and
 /// librdkafka keep sending requests to a connected broker, regardless of its responses.
-pub fn redirect<R>(broker: &Broker, context: &RequestContext, response: R) -> MaybeLast<R> {
+pub(crate) fn redirect<R>(broker: &Broker, context: &RequestContext, response: R) -> MaybeLast<R> {
     let age = context.received.saturating_duration_since(context.connection.opened);
     if broker.connectivity().is_isolated() && age >= CONNECTION_GRACE {
         MaybeLast(SaslReply::Close(response))

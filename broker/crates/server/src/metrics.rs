@@ -5,14 +5,14 @@
 //! metrics under the common JMX exporter rules, so that existing dashboards work. Offsets and lag use the names of
 //! `kafka_exporter`.
 
-pub mod cleaner;
-pub mod controller;
-pub mod kafka;
+pub(crate) mod cleaner;
+pub(crate) mod controller;
+pub(crate) mod kafka;
 mod process;
 mod requests;
-pub mod shares;
+pub(crate) mod shares;
 mod topics;
-pub mod transactions;
+pub(crate) mod transactions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,10 +22,10 @@ use broker_common::prometheus::exposition::Exposition;
 use broker_security::metrics::LoginMetrics;
 use parking_lot::Mutex;
 
-pub use requests::RequestMetrics;
-pub use shares::ShareMetrics;
-pub use topics::{TopicCounters, TopicMetrics};
-pub use transactions::TransactionMetrics;
+pub(crate) use requests::RequestMetrics;
+pub(crate) use shares::ShareMetrics;
+pub(crate) use topics::{TopicCounters, TopicMetrics};
+pub(crate) use transactions::TransactionMetrics;
 
 /// A source of gauges that is queried at scrape time.
 pub trait Gauges: Send + Sync {

@@ -15,10 +15,10 @@ use broker_transport::buffers::BufferPool;
 use broker_transport::processing::ProcessingBudget;
 use tokio::sync::watch;
 
-pub mod accept;
-pub mod listener;
-pub mod open_connections;
-pub mod rlimit;
+pub(crate) mod accept;
+pub(crate) mod listener;
+pub(crate) mod open_connections;
+pub(crate) mod rlimit;
 #[cfg(test)]
 mod tests;
 

@@ -44,4 +44,4 @@ impl NodeContext {
 
 /// Connections to the other brokers, by id.
 #[derive(Debug, Default)]
-pub struct InterBrokerClients(pub(crate) Mutex<HashMap<i32, Client>>);
+pub(crate) struct InterBrokerClients(pub(crate) Mutex<HashMap<i32, Client>>);

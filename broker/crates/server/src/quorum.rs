@@ -1,10 +1,10 @@
 //! The transport between the nodes of the metadata quorum: this node's identity, its connections, and the cluster
 //! bootstrap. The quorum logic itself is in the `controller` crate.
 
-pub mod bootstrap;
-pub mod brokers;
-pub mod handshake;
-pub mod peers;
+pub(crate) mod bootstrap;
+pub(crate) mod brokers;
+pub(crate) mod handshake;
+pub(crate) mod peers;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

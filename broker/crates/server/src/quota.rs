@@ -14,12 +14,12 @@
 //! are in the metadata ([`controller::image::client_quotas`]).
 
 mod addresses;
-pub mod clients;
-pub mod connections;
-pub mod cpu_time;
-pub mod meters;
-pub mod metrics;
-pub mod rate;
+pub(crate) mod clients;
+pub(crate) mod connections;
+pub(crate) mod cpu_time;
+pub(crate) mod meters;
+pub(crate) mod metrics;
+pub(crate) mod rate;
 #[cfg(test)]
 mod tests;
 
@@ -32,8 +32,8 @@ use broker_security::context::ConnectionInfo;
 use controller::image::client_quotas::ClientQuotasImage;
 use protocol_codec::ApiKey;
 
-pub use clients::{ClientQuotas, ConnectionQuotaState};
-pub use connections::{ConnectionRates, RateDecision};
+pub(crate) use clients::{ClientQuotas, ConnectionQuotaState};
+pub(crate) use connections::{ConnectionRates, RateDecision};
 
 /// The client and connection quotas of this broker.
 #[derive(Debug)]

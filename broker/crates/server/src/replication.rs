@@ -23,24 +23,24 @@
 //! that has not been fsynced.
 
 mod changes;
-pub mod controlled_shutdown;
-pub mod coordinator_log;
-pub mod deletion;
-pub mod directory_assignments;
-pub mod fetch_session;
-pub mod fetcher;
-pub mod follower;
-pub mod isr_changes;
-pub mod isr_reason;
-pub mod leader;
-pub mod log_reports;
-pub mod partition;
-pub mod produce_wait;
-pub mod purgatory;
-pub mod replica_manager;
+pub(crate) mod controlled_shutdown;
+pub(crate) mod coordinator_log;
+pub(crate) mod deletion;
+pub(crate) mod directory_assignments;
+pub(crate) mod fetch_session;
+pub(crate) mod fetcher;
+pub(crate) mod follower;
+pub(crate) mod isr_changes;
+pub(crate) mod isr_reason;
+pub(crate) mod leader;
+pub(crate) mod log_reports;
+pub(crate) mod partition;
+pub(crate) mod produce_wait;
+pub(crate) mod purgatory;
+pub(crate) mod replica_manager;
 #[cfg(test)]
 mod tests;
-pub mod throttle;
+pub(crate) mod throttle;
 
-pub use partition::{Leadership, Partition};
-pub use replica_manager::{HostedPartition, ReplicaManager};
+pub(crate) use partition::{Leadership, Partition};
+pub(crate) use replica_manager::{HostedPartition, ReplicaManager};

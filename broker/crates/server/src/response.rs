@@ -21,7 +21,7 @@ const RESPONSE_BYTES: usize = 256;
 
 /// The data that is sent for one request.
 #[derive(Debug)]
-pub enum Reply {
+pub(crate) enum Reply {
     Response(Response),
     /// A Produce with acks=0 has no response.
     Nothing,
@@ -29,7 +29,7 @@ pub enum Reply {
 
 /// A completed request: its reply, and how long to throttle the connection afterwards.
 #[derive(Debug)]
-pub struct CompletedRequest {
+pub(crate) struct CompletedRequest {
     pub reply: Reply,
     pub throttle: Duration,
     /// The request's part of the processing budget, if it was charged.
@@ -53,7 +53,7 @@ pub struct Response {
 }
 
 /// A handler's return value: a response, or a wrapper that adds information to one.
-pub trait IntoReply {
+pub(crate) trait IntoReply {
     /// Returns the response's throttle time field, if it has one. The handler may already have set it.
     fn throttle_time_ms(&mut self) -> Option<&mut i32>;
 
@@ -81,7 +81,7 @@ pub trait IntoReply {
 
 /// A response of an inter-broker API.
 #[derive(Debug)]
-pub struct InterBrokerResponse<R> {
+pub(crate) struct InterBrokerResponse<R> {
     pub response: R,
     /// Whether the sender has broker permissions. Otherwise it is throttled like any client.
     pub is_allowed: bool,
@@ -103,7 +103,7 @@ impl<R: messages::Response> IntoReply for InterBrokerResponse<R> {
 
 /// A response after which the broker may close the connection.
 #[derive(Debug)]
-pub struct MaybeLast<R>(pub SaslReply<R>);
+pub(crate) struct MaybeLast<R>(pub SaslReply<R>);
 
 impl<R: messages::Response> IntoReply for MaybeLast<R> {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {

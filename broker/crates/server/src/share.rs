@@ -12,19 +12,19 @@
 //!
 //! The group coordinator manages membership and assignment; see [`crate::group`].
 
-pub mod archive_metrics;
-pub mod compaction;
-pub mod context;
-pub mod dead_letters;
-pub mod deletion;
-pub mod end_offsets;
-pub mod leader;
-pub mod leader_memory;
-pub mod leaders;
-pub mod persister;
-pub mod produce;
-pub mod session;
+pub(crate) mod archive_metrics;
+pub(crate) mod compaction;
+pub(crate) mod context;
+pub(crate) mod dead_letters;
+pub(crate) mod deletion;
+pub(crate) mod end_offsets;
+pub(crate) mod leader;
+pub(crate) mod leader_memory;
+pub(crate) mod leaders;
+pub(crate) mod persister;
+pub(crate) mod produce;
+pub(crate) mod session;
 #[cfg(test)]
 mod tests;
 
-pub use leaders::ShareManager;
+pub(crate) use leaders::ShareManager;

@@ -7,9 +7,9 @@
 //!
 //! Invariant: the stored state is bounded regardless of what clients push, and expires when a client becomes inactive.
 
-pub mod instances;
-pub mod otlp;
-pub mod subscription;
+pub(crate) mod instances;
+pub(crate) mod otlp;
+pub(crate) mod subscription;
 #[cfg(test)]
 mod tests;
 

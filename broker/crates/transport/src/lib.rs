@@ -8,7 +8,7 @@ pub mod buffers;
 pub mod input;
 pub mod min_read_rate;
 pub mod output;
-pub mod per_principal;
+mod per_principal;
 pub mod processing;
 pub mod protocol_sniff;
 pub mod stream;

@@ -11,7 +11,7 @@ use protocol_codec::StrBytes;
 
 /// Returns the topics that each expression matches. An invalid expression matches none: heartbeats reject it, but a log
 /// written by Kafka may contain it.
-pub fn resolve<'a>(
+pub(crate) fn resolve<'a>(
     expressions: impl IntoIterator<Item = StrBytes>,
     topics: impl IntoIterator<Item = &'a Arc<str>>,
 ) -> BTreeMap<StrBytes, BTreeSet<Arc<str>>> {

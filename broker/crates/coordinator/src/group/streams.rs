@@ -13,7 +13,7 @@
 
 mod api;
 pub mod assigning;
-pub mod assignor;
+pub(crate) mod assignor;
 pub(super) mod describe;
 mod endpoints;
 pub(super) mod group;

@@ -52,7 +52,7 @@ pub enum EntryKind {
 }
 
 /// The outcome type of the state machine `M`.
-pub type OutcomeOf<M> = EventOutcome<
+pub(crate) type OutcomeOf<M> = EventOutcome<
     <M as StateMachine>::Record,
     <M as StateMachine>::Response,
     <M as StateMachine>::Task,

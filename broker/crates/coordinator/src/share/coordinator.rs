@@ -12,9 +12,9 @@
 //! - [`stamp`]: the fence against delayed and duplicated requests
 //! - [`compaction`]: enables compaction on a topic imported from Kafka
 
-pub mod api;
+pub(crate) mod api;
 pub mod event;
-pub mod record;
+pub(crate) mod record;
 pub mod stamp;
 #[cfg(test)]
 mod tests;

@@ -11,8 +11,8 @@
 
 pub mod acknowledge;
 pub mod acquire;
-pub mod expire;
-pub mod persist;
+pub(crate) mod expire;
+pub(crate) mod persist;
 #[cfg(test)]
 mod tests;
 

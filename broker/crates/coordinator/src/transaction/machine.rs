@@ -17,7 +17,7 @@ pub mod event;
 mod expire;
 mod init;
 mod metadata_store;
-pub mod record;
+pub(crate) mod record;
 pub mod state;
 pub mod view;
 

@@ -25,7 +25,7 @@ use crate::quota::{RateDecision, cpu_time};
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Spawns one accept loop per socket and returns their handles.
-pub fn spawn_acceptors(
+pub(crate) fn spawn_acceptors(
     listener: Listener,
     broker: &Arc<Broker>,
 ) -> Vec<tokio::task::JoinHandle<()>> {

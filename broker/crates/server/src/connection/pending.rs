@@ -22,7 +22,7 @@ const PENDING_MAX: usize = 256;
 
 /// The in-flight requests of one connection.
 #[derive(Debug)]
-pub struct InFlightRequests<'a> {
+pub(crate) struct InFlightRequests<'a> {
     slots: VecDeque<Slot<'a>>,
     /// The number of unfinished requests.
     running: usize,
@@ -42,7 +42,7 @@ enum Slot<'a> {
 
 impl<'a> InFlightRequests<'a> {
     /// Creates an empty queue for `connection`.
-    pub fn new(
+    pub(crate) fn new(
         waiting: &'a AtomicUsize,
         connection: &'a Arc<ConnectionInfo>,
         broker: &'a Broker,
@@ -52,42 +52,42 @@ impl<'a> InFlightRequests<'a> {
     }
 
     /// Returns whether no request is in flight.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.slots.is_empty()
     }
 
     /// Returns whether the only in-flight request is waiting and cannot be overlapped.
-    pub fn waits_alone(&self) -> bool {
+    pub(crate) fn waits_alone(&self) -> bool {
         self.slots.len() == 1 && self.exclusive == 1
     }
 
     /// Returns whether the only in-flight request is a long poll that can be cancelled if the client disconnects.
-    pub fn ends_with_client(&self) -> bool {
+    pub(crate) fn ends_with_client(&self) -> bool {
         let waits = |slot: &Slot<'_>| matches!(slot, Slot::Running(running) if running.waits() == Waits::WhileConnected);
         self.slots.len() == 1 && self.slots.front().is_some_and(waits)
     }
 
     /// Cancels the in-flight requests after the client has disconnected. Requests that it sent later are still
     /// processed.
-    pub fn abandon(&mut self) {
+    pub(crate) fn abandon(&mut self) {
         self.waiting.fetch_sub(self.running, Ordering::Relaxed);
         (self.running, self.exclusive) = (0, 0);
         self.slots.clear();
     }
 
     /// Returns whether another request fits into the queue.
-    pub fn has_capacity(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.slots.len() < PENDING_MAX
     }
 
     /// Returns whether this request may start, given the requests in flight.
-    pub fn may_start(&self, frame: &[u8]) -> bool {
+    pub(crate) fn may_start(&self, frame: &[u8]) -> bool {
         let may_overlap = self.exclusive == 0 && !self.connection.is_held();
         self.running == 0 || (may_overlap && overlaps(frame) && self.has_capacity())
     }
 
     /// Starts a request. Most requests finish in this first poll.
-    pub fn start(&mut self, mut request: InFlightRequest<'a>, cx: &mut Context<'_>) {
+    pub(crate) fn start(&mut self, mut request: InFlightRequest<'a>, cx: &mut Context<'_>) {
         match request.poll(cx) {
             Poll::Ready(result) => self.slots.push_back(Slot::Finished(result)),
             Poll::Pending => {
@@ -100,7 +100,7 @@ impl<'a> InFlightRequests<'a> {
     }
 
     /// Polls the running requests. Returns `true` if the next response is ready or another request may start.
-    pub fn poll(&mut self, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> bool {
         let was_held = self.connection.is_held();
         if self.running > 0 {
             for slot in &mut self.slots {
@@ -121,7 +121,7 @@ impl<'a> InFlightRequests<'a> {
     ///
     /// # Errors
     /// A request failed fatally, or there is no memory for its response.
-    pub fn take_finished(
+    pub(crate) fn take_finished(
         &mut self,
         output: &mut Output,
         response_budget: &MemoryBudget,

@@ -47,7 +47,7 @@ const QUEUE_GRACE: Duration = Duration::from_secs(5);
 
 /// How the memory that an API needs depends on the request. This is a column of the API table.
 #[derive(Clone, Copy, Debug)]
-pub struct Cost {
+pub(crate) struct Cost {
     /// Bytes per array element of the request, including its part of the response.
     element_bytes: usize,
     /// How often a string or byte field of the request is copied.

@@ -6,7 +6,6 @@ use std::time::Instant;
 
 use broker_common::blocking;
 use broker_security::context::RequestContext;
-use protocol_codec::ApiKey;
 use tracing::Span;
 
 use super::RequestFuture;
@@ -15,7 +14,7 @@ use crate::metrics::Metrics;
 use crate::response::{CompletedRequest, Fault};
 
 /// A request in progress.
-pub struct InFlightRequest<'a> {
+pub(crate) struct InFlightRequest<'a> {
     api: &'static Api,
     is_long: bool,
     metrics: &'a Metrics,
@@ -25,7 +24,7 @@ pub struct InFlightRequest<'a> {
 
 /// The header fields that are needed for tracing and metrics while the handler runs.
 #[derive(Debug)]
-pub struct RequestTrace {
+pub(crate) struct RequestTrace {
     version: i16,
     received: Instant,
     span: Span,
@@ -33,7 +32,7 @@ pub struct RequestTrace {
 
 impl RequestTrace {
     /// Opens the tracing span for a request.
-    pub fn new(context: &RequestContext) -> Self {
+    pub(crate) fn new(context: &RequestContext) -> Self {
         let span = tracing::debug_span!(
             "request",
             api = %context.api_key,
@@ -47,7 +46,7 @@ impl RequestTrace {
 
 impl<'a> InFlightRequest<'a> {
     /// Wraps the future of a started request.
-    pub fn new(
+    pub(crate) fn new(
         api: &'static Api,
         request_bytes: usize,
         metrics: &'a Metrics,
@@ -58,17 +57,12 @@ impl<'a> InFlightRequest<'a> {
     }
 
     /// Returns how this request affects its connection while it waits.
-    pub fn waits(&self) -> Waits {
+    pub(crate) fn waits(&self) -> Waits {
         self.api.waits
     }
 
-    /// Returns the API of the request.
-    pub fn api(&self) -> ApiKey {
-        self.api.key
-    }
-
     /// Polls the request. Must not be called again after it has returned `Ready`.
-    pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<CompletedRequest, Fault>> {
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<CompletedRequest, Fault>> {
         let _entered = self.trace.span.enter();
         // A handler that panicked is never polled again, and shared state is behind locks that do not poison.
         let future = &mut self.future;

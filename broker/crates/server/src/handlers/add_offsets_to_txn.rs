@@ -17,7 +17,11 @@ use crate::broker::Broker;
 const VERSION_FENCED: i16 = 2;
 
 /// Handles AddOffsetsToTxn.
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let Request { transactional_id, producer_id, producer_epoch, group_id } = request;
     let id = Resource::TransactionalId(&transactional_id);
     let group = Resource::Group(&group_id);

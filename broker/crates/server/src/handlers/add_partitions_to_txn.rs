@@ -31,7 +31,7 @@ const VERSION_BROKERS: i16 = 4;
 /// The errors of the partitions that are not in the transaction.
 type PartitionErrors = HashMap<TopicPartitionKey, ErrorCode>;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,

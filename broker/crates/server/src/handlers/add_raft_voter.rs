@@ -11,7 +11,11 @@ use crate::handlers::submit::{change_voters, code_and_message};
 
 /// Responds once the node is a voter, regardless of `ack_when_committed`. The request's endpoints are ignored, because
 /// the controller has registered its own.
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let refused = |message: &str| Response {
         error_code: ErrorCode::InvalidRequest.into(),
         error_message: Some(message.into()),

@@ -17,7 +17,11 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let requested: Vec<QuotaAlteration> = request.entries.iter().map(alteration).collect();
     if !broker.allows(context, Operation::AlterConfigs, Resource::Cluster) {
         return response(all(&requested, &ApiError::bare(Resource::Cluster.denied())));

@@ -21,7 +21,11 @@ use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const DEAD_LETTER_COPY: &str = "errors.deadletterqueue.copy.record.enable";
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let changes =
         request.resources.iter().map(|resource| change(broker, context, resource)).collect();
     let results = alter(broker, context, changes, request.validate_only).await;
@@ -54,7 +58,7 @@ fn change(
 ///
 /// # Errors
 /// The resource type is unsupported, the resource is another broker, or the client is not authorized.
-pub fn resource_of(
+pub(crate) fn resource_of(
     broker: &Broker,
     context: &RequestContext,
     kind: i8,
@@ -76,7 +80,7 @@ pub fn resource_of(
 }
 
 /// Returns the ACL resource that protects these configs. `kind` is `None` for broker loggers.
-pub fn acl_resource(kind: Option<ConfigResourceType>, name: &str) -> Resource<'_> {
+pub(crate) fn acl_resource(kind: Option<ConfigResourceType>, name: &str) -> Resource<'_> {
     match kind {
         Some(ConfigResourceType::Topic) => Resource::Topic(name),
         Some(ConfigResourceType::Group) => Resource::Group(name),
@@ -171,7 +175,7 @@ fn single((name, operation): &(Arc<str>, ConfigOperation)) -> Option<(&str, Opti
 }
 
 /// Submits the valid changes to the controller. Returns the results in the order of `changes`.
-pub async fn alter(
+pub(crate) async fn alter(
     broker: &Broker,
     context: &RequestContext,
     changes: Vec<Result<ConfigChange, ApiError>>,

@@ -16,7 +16,11 @@ use protocol_codec::messages::alter_partition_reassignments::{
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     if !broker.allows(context, Operation::Alter, Resource::Cluster) {
         let error = denied(Resource::Cluster);
         let refuse = |Reassignment { partition, .. }| PartitionResult {

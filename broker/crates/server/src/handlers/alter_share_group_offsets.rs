@@ -22,7 +22,11 @@ use crate::broker::Broker;
 use crate::error_mapping::default_message;
 use crate::share::persister;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     if let Err(error) = check_group_access(broker, context, Operation::Read, &request.group_id) {
         return failed(error.into(), &request.group_id);
     }

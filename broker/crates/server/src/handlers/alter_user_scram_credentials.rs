@@ -21,7 +21,11 @@ use crate::handlers::submit::{code_and_message, submit, unexpected};
 const INTER_NODE_USER_MESSAGE: &str = "The nodes authenticate to each other as this user. Change its password instead, or configure \
      the nodes with another user before deleting it";
 
-pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    mut request: Request,
+) -> Response {
     let deletions = request.deletions.iter().map(|deletion| &deletion.name);
     let users: BTreeSet<StrBytes> =
         deletions.chain(request.upsertions.iter().map(|entry| &entry.name)).cloned().collect();

@@ -26,7 +26,11 @@ fn api_keys(connection: &ConnectionInfo) -> Vec<ApiVersion> {
     APIS.iter().filter(is_named).map(row).collect()
 }
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     if context.api_version >= 3 {
         let (name, version) = (&request.client_software_name, &request.client_software_version);
         if !is_software_name(name) || !is_software_name(version) {
@@ -80,7 +84,7 @@ fn finalized((name, level): (&Arc<str>, i16)) -> FinalizedFeatureKey {
 ///
 /// # Errors
 /// The response cannot be encoded.
-pub fn unsupported_version(context: &RequestContext) -> Result<Reply, Fault> {
+pub(crate) fn unsupported_version(context: &RequestContext) -> Result<Reply, Fault> {
     let mut response = error(ErrorCode::UnsupportedVersion);
     response.api_keys.extend(crate::api::find(ApiKey::ApiVersions).map(row));
     crate::response::Response::encode_as(context, 0, &response, Vec::new()).map(Reply::Response)

@@ -34,7 +34,11 @@ const CLUSTER: &[Operation] = &[
 ];
 
 /// Returns the bit field of operations that the client may perform on a topic, a group or the cluster.
-pub fn for_resource(broker: &Broker, context: &RequestContext, resource: Resource<'_>) -> i32 {
+pub(crate) fn for_resource(
+    broker: &Broker,
+    context: &RequestContext,
+    resource: Resource<'_>,
+) -> i32 {
     let operations = match resource {
         Resource::Topic(_) => TOPIC,
         Resource::Group(_) => GROUP,
@@ -46,7 +50,7 @@ pub fn for_resource(broker: &Broker, context: &RequestContext, resource: Resourc
 }
 
 /// Returns the bit field of operations that the client may perform on the cluster, or 0 without Describe permission.
-pub fn for_cluster(broker: &Broker, context: &RequestContext) -> i32 {
+pub(crate) fn for_cluster(broker: &Broker, context: &RequestContext) -> i32 {
     if broker.allows(context, Operation::Describe, Resource::Cluster) {
         for_resource(broker, context, Resource::Cluster)
     } else {

@@ -7,14 +7,14 @@ use protocol_codec::{StrBytes, Uuid};
 
 /// The topics of a response, in the order of their first appearance in the request.
 #[derive(Debug, Default)]
-pub struct ByTopic<T> {
+pub(crate) struct ByTopic<T> {
     topics: Vec<T>,
     indexes: HashMap<(StrBytes, Uuid), usize>,
 }
 
 impl<T> ByTopic<T> {
     /// Returns the entry for this topic name and id, creating it with `new` on first use.
-    pub fn get_or_insert_with(
+    pub(crate) fn get_or_insert_with(
         &mut self,
         name: &StrBytes,
         id: Uuid,
@@ -29,7 +29,7 @@ impl<T> ByTopic<T> {
     }
 
     /// Returns the topics in insertion order.
-    pub fn into_vec(self) -> Vec<T> {
+    pub(crate) fn into_vec(self) -> Vec<T> {
         self.topics
     }
 }

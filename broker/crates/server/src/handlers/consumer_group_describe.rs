@@ -11,7 +11,11 @@ use super::group_describe::{UNAUTHORIZED_TOPICS, describe, hide_topics, unsuppor
 use super::group_heartbeat::is_enabled;
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let Request { group_ids, include_authorized_operations } = request;
     if !is_enabled(broker, GROUP_VERSION) {
         return Response { groups: unsupported(group_ids), ..Default::default() };

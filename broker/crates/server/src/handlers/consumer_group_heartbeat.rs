@@ -12,7 +12,11 @@ use crate::handlers::join_group::random_suffix;
 /// The first version in which clients generate their own member ids.
 const VERSION_OWN_MEMBER_ID: i16 = 1;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    mut request: Request,
+) -> Response {
     let topics = request.subscribed_topic_names.iter().flatten().map(|topic| &**topic);
     let admitted = authorize_group(broker, context, GROUP_VERSION, &request.group_id)
         .and_then(|()| authorize_topics(broker, context, topics));

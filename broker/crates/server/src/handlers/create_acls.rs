@@ -12,7 +12,11 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let count = request.creations.len();
     if let Err(error) = check_alter_acls(broker, context) {
         return response(vec![Err(error); count]);

@@ -25,7 +25,11 @@ const VERSION_WITH_REQUESTER: i16 = 3;
 /// The largest accounted size of one token. It allows about 500 renewers with short names.
 const TOKEN_BYTES_MAX: usize = 32 << 10;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let requester = context.connection.principal();
     let owner = match request.owner_principal_name.as_deref() {
         None | Some("") => requester.clone(),

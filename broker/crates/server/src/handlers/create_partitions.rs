@@ -19,7 +19,11 @@ use crate::handlers::submit::{code_and_message, submit_charged, unexpected};
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const VERSION_STRICT_QUOTA: i16 = 3;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let mut counts: HashMap<StrBytes, usize> = HashMap::new();
     for topic in &request.topics {
         *counts.entry(topic.name.clone()).or_default() += 1;

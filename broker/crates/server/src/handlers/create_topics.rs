@@ -21,7 +21,11 @@ use crate::handlers::submit::{submit_charged, unexpected};
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const VERSION_STRICT_QUOTA: i16 = 6;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     create(broker, context, VERSION_STRICT_QUOTA, request).await
 }
 

@@ -16,7 +16,11 @@ use crate::handlers::submit::{code_and_message, submit, unexpected};
 
 type AclFilterResult = Result<Vec<AclBinding>, ApiError>;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let count = request.filters.len();
     if let Err(error) = check_alter_acls(broker, context) {
         return response(vec![Err(error); count]);

@@ -10,7 +10,11 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::share::deletion;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let mut seen = HashSet::new();
     let unique = request.groups_names.into_iter().filter(|group_id| seen.insert(group_id.clone()));
     let may_delete = |id: &StrBytes| broker.allows(context, Operation::Delete, Resource::Group(id));

@@ -25,7 +25,11 @@ const HIGH_WATERMARK: i64 = -1;
 /// The low watermark in the response for a partition that failed.
 const NO_LOW_WATERMARK: i64 = -1;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     // As in Kafka, the last offset wins if a partition is listed twice.
     let mut offsets: HashMap<(&str, i32), i64> = HashMap::new();
     for topic in &request.topics {

@@ -14,7 +14,11 @@ use crate::broker::Broker;
 use crate::error_mapping::default_message;
 use crate::share::deletion;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let group = &request.group_id;
     let states = match check_group_access(broker, context, Operation::Delete, group) {
         Ok(()) if group.is_empty() => Err(ErrorCode::InvalidGroupId.into()),

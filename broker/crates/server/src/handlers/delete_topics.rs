@@ -16,7 +16,11 @@ use crate::handlers::submit::{code_and_message, denied, submit_charged, unexpect
 /// The first version whose clients understand `THROTTLING_QUOTA_EXCEEDED` (KIP-599).
 const VERSION_STRICT_QUOTA: i16 = 5;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let topics = topics(&request);
     if !broker.config().topics.delete_topic_enable {
         let disabled =

@@ -12,7 +12,11 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    _context: &RequestContext,
+    request: Request,
+) -> Response {
     if broker.config().authorizer.is_none() {
         let message = StrBytes::from_static("No Authorizer is configured on the broker");
         return failed(ErrorCode::SecurityDisabled, message);

@@ -30,7 +30,11 @@ enum EntityMatch {
 
 type QuotaFilter = BTreeMap<StrBytes, EntityMatch>;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let strict = request.strict;
     let allowed = if broker.allows(context, Operation::DescribeConfigs, Resource::Cluster) {
         filter(request)

@@ -14,7 +14,11 @@ use protocol_codec::{ErrorCode, StrBytes};
 use crate::broker::Broker;
 use crate::handlers::authorized_operations;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let kind = context.connection.kind;
     if let Some(refusal) = endpoint_type_error(kind, request.endpoint_type) {
         return refusal;

@@ -19,7 +19,11 @@ use crate::broker::Broker;
 use crate::handlers::alter_configs::acl_resource;
 use crate::handlers::submit::denied;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     blocking::allow_heavy(|| describe_all(broker, context, &request))
 }
 
@@ -127,7 +131,7 @@ fn entries(
 }
 
 /// The resource type for log levels, which are not stored in the cluster metadata.
-pub const BROKER_LOGGER: i8 = 8;
+pub(crate) const BROKER_LOGGER: i8 = 8;
 
 /// Kafka's default message for `INVALID_REQUEST`.
 const UNKNOWN_TYPE: &str = "This most likely occurs because of a request being malformed by the \

@@ -19,7 +19,11 @@ use crate::handlers::delegation_tokens::allows_token_requests;
 /// The first version whose response includes the token requester.
 const VERSION_WITH_REQUESTER: i16 = 3;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let refused = |code: ErrorCode| Response { error_code: code.into(), ..Response::default() };
     if !allows_token_requests(&context.connection) {
         return refused(ErrorCode::DelegationTokenRequestNotAllowed);

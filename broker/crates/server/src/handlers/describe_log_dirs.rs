@@ -12,7 +12,11 @@ use storage::log_manager::{LogDescription, LogDirDescription};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    _context: &RequestContext,
+    request: Request,
+) -> Response {
     let mut requested: HashSet<(&str, i32)> = HashSet::new();
     for topic in request.topics.iter().flatten() {
         requested.extend(topic.partitions.iter().map(|partition| (&*topic.topic, *partition)));

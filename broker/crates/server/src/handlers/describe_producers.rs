@@ -21,7 +21,11 @@ use crate::handlers::submit::{code_and_message, denied};
 use crate::replication::HostedPartition;
 use crate::replication::replica_manager::LocalTopics;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let (image, replicas) = (broker.image(), broker.replicas().topics());
     // A small request can return thousands of producers, so each partition is described only once.
     let mut seen = HashSet::new();

@@ -19,7 +19,11 @@ const PARTITION: i32 = 0;
 /// The first version whose response includes directory ids and node endpoints.
 const DIRECTORIES_SINCE: i16 = 2;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let mut status = broker.controller().describe_quorum().await;
     if context.api_version < DIRECTORIES_SINCE {
         let members = status.voters.iter_mut().chain(&mut status.observers);

@@ -19,7 +19,11 @@ use crate::error_mapping::default_message;
 use crate::share::end_offsets::high_watermark;
 use crate::share::persister;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let mut groups = Vec::with_capacity(request.groups.len());
     for requested in request.groups {
         let group_id = requested.group_id.clone();

@@ -14,7 +14,11 @@ use crate::broker::Broker;
 use crate::handlers::authorized_operations;
 use crate::isolation;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     if !has_valid_cursor(&request) {
         let invalid = |topic: TopicRequest| failed(topic.name, ErrorCode::InvalidRequest);
         let topics = request.topics.into_iter().map(invalid).collect();

@@ -9,7 +9,11 @@ use protocol_codec::messages::describe_transactions::{Request, Response, Transac
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     // A small request can return thousands of partitions, so each id is described only once.
     let mut seen = HashSet::new();
     let mut ids = request.transactional_ids;

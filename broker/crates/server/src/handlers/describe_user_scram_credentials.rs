@@ -13,7 +13,11 @@ use protocol_codec::{ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let users = request.users.unwrap_or_default();
     if !broker.allows(context, Operation::Describe, Resource::Cluster) {
         let error_code = Resource::Cluster.denied().into();

@@ -18,7 +18,11 @@ use crate::handlers::submit::{code_and_message, submit, unexpected};
 /// The first version whose response has a top-level error code.
 const ERROR_CODE_SINCE: i16 = 1;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let topics = request.topic_partitions;
     if topics.as_ref().is_some_and(Vec::is_empty) {
         return Response::default();

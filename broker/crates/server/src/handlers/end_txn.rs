@@ -18,7 +18,11 @@ const VERSION_FENCED: i16 = 2;
 /// The first version in which the producer epoch is bumped after each transaction (KIP-890).
 const VERSION_EPOCH_PER_TRANSACTION: i16 = 5;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let Request { transactional_id, producer_id, producer_epoch, committed } = request;
     let id = Resource::TransactionalId(&transactional_id);
     let ended = if !broker.allows(context, Operation::Write, id) {

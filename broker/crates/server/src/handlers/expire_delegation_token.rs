@@ -8,7 +8,11 @@ use protocol_codec::messages::expire_delegation_token::{Request, Response};
 use crate::broker::Broker;
 use crate::handlers::delegation_tokens::{change, error_timestamp};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let end = match request.expiry_time_period_ms {
         ..0 => TokenChange::Remove,
         period_ms => TokenChange::Expire { period_ms },

@@ -43,7 +43,7 @@ const PARTITIONS_INLINE_MAX: usize = 500;
 
 /// A Fetch response and the file regions that hold its records.
 #[derive(Debug, Default)]
-pub struct FetchReply {
+pub(crate) struct FetchReply {
     response: Response,
     regions: Vec<Vec<FileRegion>>,
     is_for_broker: bool,
@@ -64,7 +64,11 @@ impl IntoReply for FetchReply {
     }
 }
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> FetchReply {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> FetchReply {
     let limits = FetchParams::new(broker, context, &request);
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
     let max_wait = max_wait.min(context.session_time());

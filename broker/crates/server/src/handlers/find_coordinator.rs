@@ -33,7 +33,7 @@ const KNOWN_KEY_TYPES: [i8; 3] =
 /// A broker's id and its advertised address.
 type Node = (i32, NodeAddress);
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,

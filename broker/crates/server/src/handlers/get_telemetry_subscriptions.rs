@@ -11,7 +11,11 @@ use crate::telemetry::{TelemetryClient, subscription};
 const ACCEPTED: [Compression; 4] =
     [Compression::Zstd, Compression::Lz4, Compression::Gzip, Compression::Snappy];
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let instance_id = match request.client_instance_id {
         id if id.is_zero() => storage::random_id::random_uuid().unwrap_or_default(),
         id => id,

@@ -5,6 +5,6 @@ use protocol_codec::messages::heartbeat::{Request, Response};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, _: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(broker: &Broker, _: &RequestContext, request: Request) -> Response {
     broker.groups().heartbeat(request).await
 }

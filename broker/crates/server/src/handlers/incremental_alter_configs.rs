@@ -18,7 +18,11 @@ use crate::handlers::alter_configs::{alter, resource_of};
 use crate::handlers::describe_configs::BROKER_LOGGER;
 use crate::handlers::submit::{code_and_message, denied};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let persistent = request.resources.iter().filter(|resource| !is_logger(resource));
     let changes = persistent.map(|resource| change(broker, context, resource)).collect();
     let mut results = alter(broker, context, changes, request.validate_only).await.into_iter();

@@ -15,7 +15,11 @@ use crate::producer_ids::ProducerIdError;
 /// The first version whose clients understand `PRODUCER_FENCED`.
 const VERSION_FENCED: i16 = 4;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let result = if let Some(error) =
         authorization_error(broker, context, request.transactional_id.as_deref())
     {

@@ -12,7 +12,11 @@ use crate::broker::Broker;
 /// The first version in which a missing protocol name is null instead of empty.
 const NO_PROTOCOL_SINCE: i16 = 7;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     if let Some(denied) = unauthorized_response(broker, context, &request.group_id) {
         return denied;
     }

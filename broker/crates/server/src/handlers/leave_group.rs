@@ -5,6 +5,10 @@ use protocol_codec::messages::leave_group::{Request, Response};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     broker.groups().leave_group(context.api_version, request).await
 }

@@ -17,7 +17,11 @@ const GROUP: i8 = ConfigResourceType::Group as i8;
 /// The resource types that can be listed, in response order.
 const TYPES: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let requested = match (context.api_version, request.resource_types.is_empty()) {
         // Version 0 supports only client metrics.
         (0, _) => vec![CLIENT_METRICS],

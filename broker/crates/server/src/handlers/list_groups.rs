@@ -9,7 +9,11 @@ use protocol_codec::messages::list_groups::{Request, Response};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let may_describe_all = broker.is_visible(context, Operation::Describe, Resource::Cluster);
     // Any client can send a million filters, so they are applied here and not in the coordinator.
     let (states, types) =

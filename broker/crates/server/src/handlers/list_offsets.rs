@@ -62,7 +62,11 @@ type TimestampAndOffset = (i64, i64, i32);
 
 const NOT_FOUND: TimestampAndOffset = (-1, -1, -1);
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let topics = broker.replicas().topics();
     let requester = Requester::from_request(&request);
     // A partition that is listed twice gets a single error.

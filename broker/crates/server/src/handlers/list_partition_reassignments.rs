@@ -11,7 +11,11 @@ use protocol_codec::messages::list_partition_reassignments::{
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    _context: &RequestContext,
+    request: Request,
+) -> Response {
     let image = broker.image();
     let mut requested: HashMap<&str, HashSet<i32>> = HashMap::new();
     for topic in request.topics.iter().flatten() {

@@ -13,7 +13,11 @@ use crate::broker::Broker;
 /// A valid Kafka transaction state that never occurs here.
 const DEAD: &str = "Dead";
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
     let pattern = match pattern.map(|pattern| Pattern::new(&pattern)).transpose() {
         Ok(pattern) => pattern,

@@ -33,7 +33,7 @@ const BY_ID_FROM: i16 = 12;
 /// Topics are described in chunks of this size, because a 1 MB request can list 100,000 unknown topics.
 const TOPICS_PER_CHUNK: usize = 1000;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,

@@ -30,7 +30,11 @@ pub(super) enum Committer {
     Producer(TxnCommitter),
 }
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let version = context.api_version;
     commit(broker, context, version >= VERSION_TOPIC_IDS, Committer::Consumer(version), request)
         .await

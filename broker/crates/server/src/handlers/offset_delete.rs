@@ -16,7 +16,11 @@ use crate::handlers::by_topic::ByTopic;
 
 type TopicResponses = ByTopic<OffsetDeleteResponseTopic>;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, mut request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    mut request: Request,
+) -> Response {
     let group = Resource::Group(&request.group_id);
     if !broker.allows(context, Operation::Delete, group) {
         return Response { error_code: group.denied().into(), ..Default::default() };

@@ -26,7 +26,11 @@ const VERSION_GROUPS: i16 = 8;
 /// The first version that identifies topics by id.
 const VERSION_TOPIC_IDS: i16 = 10;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     if context.api_version < VERSION_GROUPS {
         return fetch_single_group(broker, context, request).await;
     }

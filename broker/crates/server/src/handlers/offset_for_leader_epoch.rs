@@ -14,7 +14,11 @@ use crate::handlers::absent::absent_by_name;
 use crate::replication::HostedPartition;
 use crate::replication::replica_manager::LocalTopics;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let replicas = broker.replicas().topics();
     // Brokers send this request too. They have ClusterAction instead of per-topic permissions.
     let is_broker = broker.is_visible(context, Operation::ClusterAction, Resource::Cluster);

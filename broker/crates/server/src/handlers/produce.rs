@@ -62,7 +62,7 @@ enum WriteOutcome {
 
 /// A Produce response, which is not sent for `acks=0`.
 #[derive(Debug)]
-pub struct ProduceReply {
+pub(crate) struct ProduceReply {
     response: Response,
     acks: i16,
 }
@@ -110,7 +110,11 @@ struct ProduceContext<'a> {
     record_errors_left: usize,
 }
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> ProduceReply {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> ProduceReply {
     let acks = request.acks;
     let Some(required_acks) = Acks::parse(acks, broker.config().durability) else {
         let response = error_response(&request, ErrorCode::InvalidRequiredAcks);
@@ -137,7 +141,7 @@ pub async fn handle(broker: &Broker, context: &RequestContext, request: Request)
 }
 
 /// Handles a request that this broker has created itself. No ACL applies; all other checks do.
-pub async fn handle_internal(broker: &Broker, version: i16, request: Request) -> Response {
+pub(crate) async fn handle_internal(broker: &Broker, version: i16, request: Request) -> Response {
     let context = RequestContext::internal(ApiKey::Produce, version);
     handle(broker, &context, request).await.response
 }
@@ -421,6 +425,6 @@ impl<'a> ProduceContext<'a> {
 }
 
 /// Returns whether `topic` is one of Kafka's internal topics, which only coordinators write to.
-pub fn is_internal(topic: &str) -> bool {
+pub(crate) fn is_internal(topic: &str) -> bool {
     matches!(topic, "__consumer_offsets" | "__transaction_state" | "__share_group_state")
 }

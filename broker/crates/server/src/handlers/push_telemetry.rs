@@ -6,7 +6,11 @@ use protocol_codec::messages::push_telemetry::{Request, Response};
 use crate::broker::Broker;
 use crate::telemetry::{TelemetryClient, subscription};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let client = TelemetryClient::new(request.client_instance_id, context);
     let subscription = subscription::for_client(&broker.image().configs, &client);
     let now_ms = broker.clock().monotonic_ms();

@@ -7,7 +7,11 @@ use protocol_codec::messages::quorum_command::{Request, Response};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let refuse = |error: ErrorCode| Response { error_code: error.into(), outcome: Bytes::new() };
     let identity = broker.identity();
     if identity.cluster_id().is_none_or(|id| **id != *request.cluster_id) {

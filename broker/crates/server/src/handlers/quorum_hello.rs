@@ -7,7 +7,11 @@ use crate::broker::Broker;
 use crate::quorum::handshake;
 
 /// Always responds with this node's identity, which the sender validates. A mismatch is only logged here.
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let identity = broker.identity();
     let checked = handshake::decode(&request.greeting)
         .and_then(|peer_hello| handshake::check_cluster(&peer_hello, identity));

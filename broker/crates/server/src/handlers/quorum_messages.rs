@@ -6,7 +6,11 @@ use protocol_codec::messages::quorum_messages::{Request, Response};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, _context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    _context: &RequestContext,
+    request: Request,
+) -> Response {
     let identity = broker.identity();
     let is_same_cluster = identity.cluster_id().is_some_and(|id| **id == *request.cluster_id);
     let error = if !is_same_cluster {

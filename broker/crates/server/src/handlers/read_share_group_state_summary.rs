@@ -10,7 +10,7 @@ use super::share_state::{ShareStateHandler, error_fields};
 use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,

@@ -9,7 +9,11 @@ use protocol_codec::{ErrorCode, Uuid};
 use crate::broker::Broker;
 use crate::handlers::submit::{change_voters, code_and_message};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     if request.voter_id < 0 || request.voter_directory_id == Uuid::ZERO {
         return Response {
             error_code: ErrorCode::InvalidRequest.into(),

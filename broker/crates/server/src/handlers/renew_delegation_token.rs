@@ -8,7 +8,11 @@ use protocol_codec::messages::renew_delegation_token::{Request, Response};
 use crate::broker::Broker;
 use crate::handlers::delegation_tokens::{change, error_timestamp};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let max_ms = broker.config().sasl.delegation_tokens.expiry_time_ms;
     let requested = Some(request.renew_period_ms).filter(|requested| *requested > 0);
     let renew = TokenChange::Renew { period_ms: requested.unwrap_or(max_ms).min(max_ms) };

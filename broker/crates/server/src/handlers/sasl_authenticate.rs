@@ -8,7 +8,7 @@ use crate::broker::Broker;
 use crate::response::MaybeLast;
 use crate::response::{CompletedRequest, Fault, Reply};
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
@@ -21,7 +21,7 @@ pub async fn handle(
 ///
 /// # Errors
 /// A fault that closes the connection if authentication fails.
-pub async fn raw_token(
+pub(crate) async fn raw_token(
     broker: &Broker,
     context: &RequestContext,
     message: &[u8],

@@ -7,7 +7,7 @@ use protocol_codec::messages::sasl_handshake::{Request, Response};
 use crate::broker::Broker;
 use crate::response::MaybeLast;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,

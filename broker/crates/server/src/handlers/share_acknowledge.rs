@@ -11,7 +11,11 @@ use super::share_partition::{ShareLookup, ack_batches, await_acks, member};
 use crate::broker::Broker;
 use crate::share::session::{FINAL_EPOCH, SessionMember};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let member = member(broker, context, request.group_id.as_ref(), request.member_id.as_ref());
     let opened = member.and_then(|member| {
         let sessions = broker.shares().sessions();

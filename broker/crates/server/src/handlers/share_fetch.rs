@@ -44,7 +44,7 @@ struct PartitionResult {
 
 /// A ShareFetch response and the size of its records in bytes.
 #[derive(Debug)]
-pub struct ShareFetchReply(Response, usize);
+pub(crate) struct ShareFetchReply(Response, usize);
 
 impl IntoReply for ShareFetchReply {
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
@@ -60,7 +60,7 @@ impl IntoReply for ShareFetchReply {
     }
 }
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     mut request: Request,

@@ -9,7 +9,11 @@ use protocol_codec::messages::share_group_describe::{DescribedGroup, Request, Re
 use super::group_describe::{UNAUTHORIZED_TOPICS, describe, hide_topics};
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let Request { group_ids, include_authorized_operations } = request;
     let query = async |ids| {
         let mut groups = broker.groups().describe_share_groups(ids).await;

@@ -9,7 +9,11 @@ use super::group_heartbeat::{authorize_group, authorize_topics, client};
 use super::share_partition::is_valid_member_id;
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let topics = request.subscribed_topic_names.iter().flatten().map(|topic| &**topic);
     let admitted = authorize_group(broker, context, SHARE_VERSION, &request.group_id)
         .and_then(|()| {

@@ -19,7 +19,7 @@ use crate::share::session::{SessionMember, TopicIdPartition};
 
 /// An acknowledgement batch as it appears in the request, before validation.
 #[derive(Debug, Clone)]
-pub struct AckBatch {
+pub(crate) struct AckBatch {
     pub first: i64,
     pub last: i64,
     pub types: Vec<i8>,
@@ -44,7 +44,7 @@ pub(crate) use ack_batches;
 const MEMBER_ID_CHARS_MAX: usize = 36;
 
 /// Returns whether `id` is a valid ID for a member of a share group.
-pub fn is_valid_member_id(id: &str) -> bool {
+pub(crate) fn is_valid_member_id(id: &str) -> bool {
     (1..=MEMBER_ID_CHARS_MAX).contains(&id.chars().count())
 }
 
@@ -52,7 +52,7 @@ pub fn is_valid_member_id(id: &str) -> bool {
 ///
 /// # Errors
 /// `UnsupportedVersion` or `GroupAuthorizationFailed`.
-pub fn check_group_access(
+pub(crate) fn check_group_access(
     broker: &Broker,
     context: &RequestContext,
     operation: Operation,
@@ -72,7 +72,7 @@ pub fn check_group_access(
 ///
 /// # Errors
 /// `InvalidRequest` if an id is missing or invalid, or the error of [`check_group_access`].
-pub fn member(
+pub(crate) fn member(
     broker: &Broker,
     context: &RequestContext,
     group: Option<&StrBytes>,
@@ -86,7 +86,7 @@ pub fn member(
 
 /// Looks up share partitions and caches authorization results for one request.
 #[derive(Debug)]
-pub struct ShareLookup<'a> {
+pub(crate) struct ShareLookup<'a> {
     pub broker: &'a Broker,
     pub context: &'a RequestContext,
     pub image: Arc<MetadataImage>,
@@ -100,7 +100,7 @@ pub struct ShareLookup<'a> {
 
 impl<'a> ShareLookup<'a> {
     /// Creates a lookup on the current metadata image.
-    pub fn new(broker: &'a Broker, context: &'a RequestContext) -> Self {
+    pub(crate) fn new(broker: &'a Broker, context: &'a RequestContext) -> Self {
         let (image, may_read) = (broker.image(), HashMap::new());
         Self { broker, context, image, may_read, may_read_group: false, lock_ms: None }
     }
@@ -113,7 +113,7 @@ impl<'a> ShareLookup<'a> {
     /// # Errors
     /// `GroupAuthorizationFailed` if the client may no longer read the group, or its credential was revoked. In the
     /// second case the connection is closed instead of receiving the response.
-    pub fn reauthorize(&mut self, group: &str) -> Result<(), ErrorCode> {
+    pub(crate) fn reauthorize(&mut self, group: &str) -> Result<(), ErrorCode> {
         let (broker, group) = (self.broker, Resource::Group(group));
         let connection = &self.context.connection;
         let confirmed = broker.authenticator().confirm(connection, || broker.clock().wall_ms());
@@ -136,7 +136,7 @@ impl<'a> ShareLookup<'a> {
     ///
     /// # Errors
     /// The partition is unknown, unauthorized or not led by this broker, or its share state cannot be created.
-    pub fn leader(
+    pub(crate) fn leader(
         &mut self,
         group: &StrBytes,
         partition_key: TopicIdPartition,
@@ -163,13 +163,13 @@ impl<'a> ShareLookup<'a> {
     }
 
     /// Returns the `acquisition_lock_timeout_ms` for a response to a member of this group.
-    pub fn lock_timeout_ms(&self, group: &StrBytes) -> i32 {
+    pub(crate) fn lock_timeout_ms(&self, group: &StrBytes) -> i32 {
         let configured = || self.broker.config().share_group(&self.image, group).partition.lock_ms;
         i32::try_from(self.lock_ms.unwrap_or_else(configured)).unwrap_or(i32::MAX)
     }
 
     /// Returns the partition's current leader, for clients that contacted the wrong broker.
-    pub fn leadership(&self, (topic_id, index): TopicIdPartition) -> Option<Leadership> {
+    pub(crate) fn leadership(&self, (topic_id, index): TopicIdPartition) -> Option<Leadership> {
         let partition = self.image.topics.by_id(&topic_id)?.partition(index)?;
         Some(Leadership { leader: partition.leader, epoch: partition.leader_epoch })
     }
@@ -179,7 +179,7 @@ impl<'a> ShareLookup<'a> {
     ///
     /// # Errors
     /// The batches are invalid, the partition is not available here, or the member does not hold the records.
-    pub fn acknowledge(
+    pub(crate) fn acknowledge(
         &mut self,
         member: &SessionMember,
         partition_key: TopicIdPartition,
@@ -203,7 +203,7 @@ impl<'a> ShareLookup<'a> {
 }
 
 /// Waits until the acknowledgements are persisted. Returns the error code and the error message for the response.
-pub async fn await_acks(
+pub(crate) async fn await_acks(
     pending: Result<Option<AckReceiver>, AckFailure>,
 ) -> (ErrorCode, Option<StrBytes>) {
     let written = match pending {

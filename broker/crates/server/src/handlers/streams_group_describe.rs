@@ -15,7 +15,11 @@ use crate::broker::Broker;
 const UNAUTHORIZED_TOPICS: &str =
     "The described group uses topics that the client is not authorized to describe.";
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let Request { group_ids, include_authorized_operations, .. } = request;
     if !is_enabled(broker, STREAMS_VERSION) {
         return Response { groups: unsupported(group_ids), ..Default::default() };

@@ -24,7 +24,11 @@ const VERSION_LONG_LAG: i16 = 1;
 /// The first version with the status MISSING_CLIENT_TAGS. Older clients fail on a status that they do not know.
 const VERSION_CLIENT_TAGS: i16 = 1;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     if let Err(error) = authorize_group(broker, context, STREAMS_VERSION, &request.group_id) {
         return error_response(error, None);
     }

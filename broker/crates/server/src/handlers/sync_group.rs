@@ -7,7 +7,11 @@ use protocol_codec::messages::sync_group::{Request, Response};
 
 use crate::broker::Broker;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let group_id = owned_str(&request.group_id);
     let groups = broker.groups().on_behalf_of(context.connection.principal());
     let response = groups.sync_group(context.api_version, request).await;

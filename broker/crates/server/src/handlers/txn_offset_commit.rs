@@ -41,7 +41,11 @@ pub(super) struct TxnCommitter {
     version: i16,
 }
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let version = context.api_version;
     let committer = TxnCommitter {
         transactional_id: request.transactional_id,

@@ -7,7 +7,11 @@ use protocol_codec::messages::unregister_broker::{Request, Response};
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit, unexpected};
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let command = Command::UnregisterBroker { broker_id: request.broker_id };
     let result = match submit(broker, context, command).await {
         Ok(CommandOutcome::UnregisterBroker(result)) => result,

@@ -16,7 +16,11 @@ use crate::handlers::submit::{code_and_message, submit, unexpected};
 /// The last version whose response has per-feature results.
 const RESULTS_UNTIL: i16 = 1;
 
-pub async fn handle(broker: &Broker, context: &RequestContext, request: Request) -> Response {
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
     let updates = request.feature_updates.iter().map(update).collect();
     let validate_only = request.validate_only;
     let command = Command::UpdateFeatures(UpdateFeatures { updates, validate_only });

@@ -15,7 +15,7 @@ use crate::broker::Broker;
 use crate::response::InterBrokerResponse;
 use crate::transaction::markers;
 
-pub async fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,

@@ -4,7 +4,7 @@ use broker_common::prometheus::exposition::Exposition;
 
 /// Cluster-wide gauges from the metadata image.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct ControllerGauges {
+pub(crate) struct ControllerGauges {
     pub is_active: bool,
     pub topics: usize,
     pub partitions: usize,
@@ -21,7 +21,7 @@ pub struct ControllerGauges {
 
 /// This node's view of the metadata quorum.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct RaftGauges {
+pub(crate) struct RaftGauges {
     /// -1 if there is no leader.
     pub leader: i32,
     pub epoch: i32,
@@ -30,7 +30,7 @@ pub struct RaftGauges {
 
 impl ControllerGauges {
     /// Writes the controller gauges.
-    pub fn collect(&self, out: &mut Exposition) {
+    pub(crate) fn collect(&self, out: &mut Exposition) {
         for (name, help, value) in [
             (
                 "kafka_controller_kafkacontroller_activecontrollercount",
@@ -85,7 +85,7 @@ impl ControllerGauges {
 
 impl RaftGauges {
     /// Writes the quorum gauges.
-    pub fn collect(&self, out: &mut Exposition) {
+    pub(crate) fn collect(&self, out: &mut Exposition) {
         for (name, help, value) in [
             (
                 "kafka_server_raftmetrics_current_leader",

@@ -5,7 +5,7 @@ use broker_common::prometheus::exposition::Exposition;
 
 /// One partition that this broker hosts.
 #[derive(Debug, Clone, Copy)]
-pub struct PartitionGauges<'a> {
+pub(crate) struct PartitionGauges<'a> {
     pub topic: &'a str,
     pub partition: i32,
     /// -1 if there is no leader.
@@ -26,7 +26,7 @@ pub struct PartitionGauges<'a> {
 
 /// Totals over all local replicas.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct ReplicaManagerGauges {
+pub(crate) struct ReplicaManagerGauges {
     pub partitions: usize,
     pub leaders: usize,
     pub offline_replicas: usize,
@@ -47,7 +47,7 @@ pub struct ReplicaManagerGauges {
 
 /// A group's committed offset for one partition.
 #[derive(Debug, Clone, Copy)]
-pub struct GroupOffset<'a> {
+pub(crate) struct GroupOffset<'a> {
     pub group: &'a str,
     pub topic: &'a str,
     pub partition: i32,
@@ -58,20 +58,20 @@ pub struct GroupOffset<'a> {
 
 /// Connections of one listener.
 #[derive(Debug, Clone, Copy)]
-pub struct ListenerGauges<'a> {
+pub(crate) struct ListenerGauges<'a> {
     pub listener: &'a str,
     pub connections: usize,
 }
 
 /// Writes the days until a listener's certificate expires. Kafka has no such metric.
-pub fn certificate(out: &mut Exposition, listener: &str, days_left: i64) {
+pub(crate) fn certificate(out: &mut Exposition, listener: &str, days_left: i64) {
     let help = "Days until the certificate of a listener expires.";
     out.gauge("barnabas_certificate_days_left", help, &[("listener", listener)], days_left as f64);
 }
 
 impl PartitionGauges<'_> {
     /// Writes the partition's gauges under Kafka's names and those of kafka_exporter.
-    pub fn collect(&self, out: &mut Exposition) {
+    pub(crate) fn collect(&self, out: &mut Exposition) {
         let number = self.partition.to_string();
         let labels = [("topic", self.topic), ("partition", number.as_str())];
         let flag = |set: bool| if set { 1.0 } else { 0.0 };
@@ -131,13 +131,13 @@ impl PartitionGauges<'_> {
 }
 
 /// Writes a topic's partition count.
-pub fn topic_partitions(out: &mut Exposition, topic: &str, partitions: usize) {
+pub(crate) fn topic_partitions(out: &mut Exposition, topic: &str, partitions: usize) {
     let help = "Partitions of the topic.";
     out.gauge("kafka_topic_partitions", help, &[("topic", topic)], partitions as f64);
 }
 
 /// Writes the brokers, given as id and `host:port`.
-pub fn brokers<'a>(out: &mut Exposition, brokers: impl IntoIterator<Item = (i32, &'a str)>) {
+pub(crate) fn brokers<'a>(out: &mut Exposition, brokers: impl IntoIterator<Item = (i32, &'a str)>) {
     let mut count = 0.0;
     for (id, address) in brokers {
         count += 1.0;
@@ -149,7 +149,7 @@ pub fn brokers<'a>(out: &mut Exposition, brokers: impl IntoIterator<Item = (i32,
 
 impl ReplicaManagerGauges {
     /// Writes the replica manager gauges.
-    pub fn collect(&self, out: &mut Exposition) {
+    pub(crate) fn collect(&self, out: &mut Exposition) {
         for (name, help, value) in [
             ("kafka_server_replicamanager_partitioncount", "Partitions hosted.", self.partitions),
             (
@@ -220,7 +220,7 @@ impl ReplicaManagerGauges {
 }
 
 /// Writes the ISR shrink and expand counts of the partitions that this broker leads.
-pub fn isr_changes(out: &mut Exposition, shrinks: u64, expands: u64) {
+pub(crate) fn isr_changes(out: &mut Exposition, shrinks: u64, expands: u64) {
     for (name, help, value) in [
         ("kafka_server_replicamanager_isrshrinks_total", "ISR shrinks.", shrinks),
         ("kafka_server_replicamanager_isrexpands_total", "ISR expansions.", expands),
@@ -231,13 +231,13 @@ pub fn isr_changes(out: &mut Exposition, shrinks: u64, expands: u64) {
 
 /// Writes the number of unclean elections that this broker has won. Kafka counts them on the active controller,
 /// so the sum over all nodes is the same.
-pub fn unclean_elections(out: &mut Exposition, count: u64) {
+pub(crate) fn unclean_elections(out: &mut Exposition, count: u64) {
     let help = "Leader elections that may have lost acknowledged records.";
     out.counter("kafka_controller_controllerstats_uncleanleaderelections_total", help, &[], count);
 }
 
 /// Writes how often a replica on this broker had to remove committed records.
-pub fn truncations(out: &mut Exposition, below_high_watermark: u64) {
+pub(crate) fn truncations(out: &mut Exposition, below_high_watermark: u64) {
     let help = "Truncations that removed committed records because the leader did not have them. The \
                 removed bytes are kept in *.log.cut-* files.";
     let name = "barnabas_log_truncations_below_high_watermark_total";
@@ -246,7 +246,7 @@ pub fn truncations(out: &mut Exposition, below_high_watermark: u64) {
 
 impl GroupOffset<'_> {
     /// Writes the committed offset and the lag.
-    pub fn collect(&self, out: &mut Exposition) {
+    pub(crate) fn collect(&self, out: &mut Exposition) {
         let number = self.partition.to_string();
         let labels =
             [("consumergroup", self.group), ("topic", self.topic), ("partition", number.as_str())];
@@ -261,27 +261,27 @@ impl GroupOffset<'_> {
 }
 
 /// Writes a group's member count.
-pub fn group_members(out: &mut Exposition, group: &str, members: usize) {
+pub(crate) fn group_members(out: &mut Exposition, group: &str, members: usize) {
     let help = "Members of the group.";
     out.gauge("kafka_consumergroup_members", help, &[("consumergroup", group)], members as f64);
 }
 
 /// Writes a group's lag for a topic, summed over its partitions.
-pub fn group_lag_sum(out: &mut Exposition, group: &str, topic: &str, lag: i64) {
+pub(crate) fn group_lag_sum(out: &mut Exposition, group: &str, topic: &str, lag: i64) {
     let labels = [("consumergroup", group), ("topic", topic)];
     let help = "Readable records after the committed offsets, summed over all partitions.";
     out.gauge("kafka_consumergroup_lag_sum", help, &labels, lag as f64);
 }
 
 /// Writes the number of transactional ids in a state such as `Ongoing` or `CompleteCommit`.
-pub fn transactional_ids(out: &mut Exposition, state: &str, count: usize) {
+pub(crate) fn transactional_ids(out: &mut Exposition, state: &str, count: usize) {
     let help = "Transactional ids that this broker coordinates, by transaction state.";
     out.gauge("barnabas_transactional_ids", help, &[("state", state)], count as f64);
 }
 
 impl ListenerGauges<'_> {
     /// Writes the listener's connection count.
-    pub fn collect(&self, out: &mut Exposition) {
+    pub(crate) fn collect(&self, out: &mut Exposition) {
         let name = "kafka_server_socket_server_metrics_connection_count";
         let labels = [("listener", self.listener)];
         out.gauge(name, "Open connections.", &labels, self.connections as f64);

@@ -45,7 +45,7 @@ impl ShareMetrics {
 }
 
 /// Writes the number of share sessions.
-pub fn sessions(out: &mut Exposition, sessions: usize) {
+pub(crate) fn sessions(out: &mut Exposition, sessions: usize) {
     let help = "Share sessions on this node.";
     out.gauge("kafka_server_sharesessioncache_sharesessionscount", help, &[], sessions as f64);
 }

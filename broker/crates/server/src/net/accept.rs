@@ -21,7 +21,7 @@ use tokio::net::TcpStream;
 
 /// Performs the connection setup for one listener.
 #[derive(Debug)]
-pub struct Acceptor {
+pub(crate) struct Acceptor {
     pub info: ListenerInfo,
     tls: Option<Arc<ServerTls>>,
     authenticator: Arc<Authenticator>,
@@ -31,7 +31,7 @@ pub struct Acceptor {
 
 impl Acceptor {
     /// Creates an acceptor. `tls` must be set if the listener's protocol uses TLS.
-    pub fn new(
+    pub(crate) fn new(
         info: ListenerInfo,
         tls: Option<Arc<ServerTls>>,
         authenticator: Arc<Authenticator>,
@@ -45,12 +45,12 @@ impl Acceptor {
     }
 
     /// Returns the SASL authenticator.
-    pub fn authenticator(&self) -> &Arc<Authenticator> {
+    pub(crate) fn authenticator(&self) -> &Arc<Authenticator> {
         &self.authenticator
     }
 
     /// Sets up a connection and records the principal from its certificate, if any. Logs a failure and returns `None`.
-    pub async fn establish(
+    pub(crate) async fn establish(
         &self,
         socket: TcpStream,
         connection: &ConnectionInfo,
@@ -74,7 +74,7 @@ impl Acceptor {
     ///
     /// # Errors
     /// The handshake fails, or the certificate cannot be mapped to a principal.
-    pub async fn secure(
+    pub(crate) async fn secure(
         &self,
         socket: TcpStream,
         auth_deadline: &mut AuthDeadline,

@@ -39,7 +39,7 @@ pub enum BindError {
 /// A listener that is bound but not listening yet. Connections are refused, so clients try another broker instead of
 /// waiting.
 #[derive(Debug)]
-pub struct BoundListener {
+pub(crate) struct BoundListener {
     pub info: ListenerInfo,
     pub port: u16,
     tls: Option<Arc<ServerTls>>,
@@ -49,7 +49,7 @@ pub struct BoundListener {
 
 /// A listener whose sockets accept connections.
 #[derive(Debug)]
-pub struct Listener {
+pub(crate) struct Listener {
     pub(crate) acceptor: Arc<Acceptor>,
     pub(crate) sockets: Vec<TcpListener>,
 }
@@ -60,7 +60,7 @@ impl BoundListener {
     ///
     /// # Errors
     /// The host cannot be resolved, or the address cannot be bound.
-    pub fn bind(
+    pub(crate) fn bind(
         kind: ListenerKind,
         protocol: SecurityProtocol,
         tls: Option<Arc<ServerTls>>,
@@ -95,7 +95,7 @@ impl BoundListener {
     }
 
     /// Returns the bound addresses.
-    pub fn addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         self.sockets.iter().filter_map(local_address).collect()
     }
 
@@ -103,7 +103,7 @@ impl BoundListener {
     ///
     /// # Errors
     /// `listen` fails on a socket.
-    pub fn open(
+    pub(crate) fn open(
         self,
         authenticator: &Arc<Authenticator>,
         logins: &Arc<LoginMetrics>,
@@ -127,7 +127,7 @@ impl Listener {
     ///
     /// # Errors
     /// `accept` fails.
-    pub async fn accept_any(listeners: &[Self]) -> io::Result<(TcpStream, Arc<Acceptor>)> {
+    pub(crate) async fn accept_any(listeners: &[Self]) -> io::Result<(TcpStream, Arc<Acceptor>)> {
         poll_fn(|cx| {
             for listener in listeners {
                 for socket in &listener.sockets {

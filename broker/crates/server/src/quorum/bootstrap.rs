@@ -38,7 +38,7 @@ use crate::net::listener::Listener;
 const HANDSHAKE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The interval between log messages about missing voters.
-pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum size of a handshake frame.
 const FRAME_BYTES_MAX: usize = 64 << 10;
@@ -50,7 +50,7 @@ const CONNECTIONS_MAX: usize = 64;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until it is known which cluster this node creates or joins.
-pub async fn find_cluster(
+pub(crate) async fn find_cluster(
     node: BootstrapNode,
     identity: &Arc<QuorumIdentity>,
     peers: &QuorumPeers,
@@ -61,7 +61,7 @@ pub async fn find_cluster(
 }
 
 /// Runs `work` while responding to handshakes and health checks. Other requests close the connection.
-pub async fn respond_during<T>(
+pub(crate) async fn respond_during<T>(
     listeners: &[Listener],
     identity: &Arc<QuorumIdentity>,
     authorizer: &Arc<dyn Authorizer>,

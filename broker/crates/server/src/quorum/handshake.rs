@@ -21,11 +21,11 @@ use super::QuorumIdentity;
 const VERSIONS: RangeInclusive<i16> = 0..=0;
 
 /// The placeholder ID of a node that is configured only by address, until its handshake reveals the ID.
-pub const UNKNOWN_NODE: i32 = -1;
+pub(crate) const UNKNOWN_NODE: i32 = -1;
 
 /// The reason that a quorum handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum QuorumHandshakeError {
+pub(crate) enum QuorumHandshakeError {
     #[error(
         "it runs an incompatible release: it supports quorum protocol versions {min} to {max}, \
          and this node supports {} to {}", VERSIONS.start(), VERSIONS.end()
@@ -43,7 +43,7 @@ pub enum QuorumHandshakeError {
 }
 
 /// Builds this node's handshake message, including the known controller addresses.
-pub fn local_hello(identity: &QuorumIdentity) -> QuorumGreeting {
+pub(crate) fn local_hello(identity: &QuorumIdentity) -> QuorumGreeting {
     let controller = |(node_id, Address { host, port }): (i32, Address)| QuorumController {
         node_id,
         host: StrBytes::from(&*host),
@@ -73,7 +73,7 @@ fn encode(peer: &PeerInfo) -> QuorumGreeting {
 ///
 /// # Errors
 /// The peer has no quorum protocol version in common with this node.
-pub fn decode(hello: &QuorumGreeting) -> Result<PeerInfo, QuorumHandshakeError> {
+pub(crate) fn decode(hello: &QuorumGreeting) -> Result<PeerInfo, QuorumHandshakeError> {
     let (min, max) = (hello.min_version, hello.max_version);
     if min > *VERSIONS.end() || max < *VERSIONS.start() {
         return Err(QuorumHandshakeError::Version { min, max });
@@ -93,7 +93,7 @@ pub fn decode(hello: &QuorumGreeting) -> Result<PeerInfo, QuorumHandshakeError> 
 ///
 /// # Errors
 /// The peer denied the request or runs an incompatible release.
-pub fn decode_response(response: &Response) -> Result<PeerInfo, QuorumHandshakeError> {
+pub(crate) fn decode_response(response: &Response) -> Result<PeerInfo, QuorumHandshakeError> {
     if response.error_code != ErrorCode::None.code() {
         return Err(QuorumHandshakeError::Denied);
     }
@@ -104,7 +104,7 @@ pub fn decode_response(response: &Response) -> Result<PeerInfo, QuorumHandshakeE
 ///
 /// # Errors
 /// The peer belongs to another cluster.
-pub fn check_cluster(
+pub(crate) fn check_cluster(
     peer: &PeerInfo,
     identity: &QuorumIdentity,
 ) -> Result<(), QuorumHandshakeError> {
@@ -117,7 +117,7 @@ pub fn check_cluster(
 }
 
 /// Merges the controller addresses from the handshake of a node in this cluster.
-pub fn learn_addresses(hello: &QuorumGreeting, identity: &QuorumIdentity) {
+pub(crate) fn learn_addresses(hello: &QuorumGreeting, identity: &QuorumIdentity) {
     let at = |controller: &QuorumController| {
         (controller.node_id, Address::new(&*controller.host, controller.port))
     };

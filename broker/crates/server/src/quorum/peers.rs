@@ -25,7 +25,7 @@ use super::handshake::{self, QuorumHandshake, UNKNOWN_NODE};
 
 /// The connections to all other nodes of the quorum.
 #[derive(Debug)]
-pub struct QuorumPeers {
+pub(crate) struct QuorumPeers {
     identity: Arc<QuorumIdentity>,
     /// This node's ID, if the configuration lists it by ID. There is no connection to it.
     own: Option<i32>,
@@ -51,7 +51,7 @@ struct QuorumPeer {
 impl QuorumPeers {
     /// Connects to every configured node except this one, with the security settings of the controller listener. Must
     /// be called within a Tokio runtime.
-    pub fn connect(
+    pub(crate) fn connect(
         identity: &Arc<QuorumIdentity>,
         listed: &[ConfiguredController],
         config: &PeerConfig,
@@ -78,7 +78,7 @@ impl QuorumPeers {
     }
 
     /// Starts notifying the controller when a connection is lost or restored.
-    pub fn watch(&self, controller: &ControllerHandle) {
+    pub(crate) fn watch(&self, controller: &ControllerHandle) {
         let discovered = self.discovered.lock();
         let _first = self.controller.set(controller.clone());
         self.peers.iter().chain(discovered.values()).for_each(|peer| self.watch_peer(peer));
@@ -103,7 +103,7 @@ impl QuorumPeers {
 
     /// Returns the node IDs of all configured nodes, with [`UNKNOWN_NODE`] for those whose ID is not known yet. If only
     /// addresses are configured, this node learns its own ID by connecting to itself.
-    pub fn configured_ids(&self) -> Vec<i32> {
+    pub(crate) fn configured_ids(&self) -> Vec<i32> {
         let others = self.peers.iter().map(|peer| peer.node_id.load(Ordering::Acquire));
         others.chain(self.own).collect()
     }
@@ -125,7 +125,7 @@ impl QuorumPeers {
     }
 
     /// Describes the unreachable voters and their errors, or returns `None` if all are connected.
-    pub fn missing(&self) -> Option<String> {
+    pub(crate) fn missing(&self) -> Option<String> {
         let missing: Vec<String> =
             self.peers.iter().filter_map(|peer| peer.connection_error()).collect();
         let all = self.peers.len() + usize::from(self.own.is_some());

@@ -59,7 +59,7 @@ struct Rules {
 
 /// The quota state of one connection.
 #[derive(Debug, Default)]
-pub struct ConnectionQuotaState {
+pub(crate) struct ConnectionQuotaState {
     pub cpu_time: CpuTime,
     client: Mutex<Option<CachedClient>>,
 }

@@ -15,7 +15,7 @@ use super::Quota;
 
 /// The CPU time of one connection since it was last taken. Only the connection's task accesses it.
 #[derive(Debug, Default)]
-pub struct CpuTime {
+pub(crate) struct CpuTime {
     spent_ns: AtomicU64,
     /// The thread's CPU time at the start of the current poll, or 0 if no poll is being measured.
     since_ns: AtomicU64,
@@ -23,7 +23,7 @@ pub struct CpuTime {
 
 impl CpuTime {
     /// Returns the CPU time since the last call.
-    pub fn take(&self) -> Duration {
+    pub(crate) fn take(&self) -> Duration {
         let mut spent_ns = self.spent_ns.swap(0, Ordering::Relaxed);
         let since_ns = self.since_ns.load(Ordering::Relaxed);
         if since_ns > 0 {
@@ -46,7 +46,11 @@ impl CpuTime {
 }
 
 /// Runs a connection's future, and measures its CPU time while a request quota is set.
-pub async fn measured(quota: &dyn Quota, info: &ConnectionInfo, serving: impl Future<Output = ()>) {
+pub(crate) async fn measured(
+    quota: &dyn Quota,
+    info: &ConnectionInfo,
+    serving: impl Future<Output = ()>,
+) {
     let mut serving = pin!(serving);
     poll_fn(|cx| {
         if !quota.wants_cpu_time() {

@@ -26,7 +26,7 @@ const REQUESTS: Names = [
 ];
 
 /// Writes the usage of every client, listener and address that is metered.
-pub fn collect(quotas: &Quotas, out: &mut Exposition) {
+pub(crate) fn collect(quotas: &Quotas, out: &mut Exposition) {
     for (key, shares) in quotas.clients.metered() {
         let [rate, throttled] = match key {
             QuotaKey::ProducerByteRate => PRODUCED,

@@ -6,7 +6,7 @@ use broker_config::quota::Windows;
 
 /// The recent samples of one rate.
 #[derive(Clone, Debug, Default)]
-pub struct Rate {
+pub(crate) struct Rate {
     samples: Vec<Sample>,
     /// The index of the newest sample.
     current: usize,
@@ -22,7 +22,7 @@ struct Sample {
 
 /// A rate at one point in time.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct MeasuredRate {
+pub(crate) struct MeasuredRate {
     pub per_second: f64,
     pub window_ms: i64,
 }
@@ -35,7 +35,7 @@ impl Sample {
 
 impl Rate {
     /// Records an amount. A negative amount undoes an earlier one.
-    pub fn record(&mut self, amount: f64, windows: Windows, now_ms: i64) {
+    pub(crate) fn record(&mut self, amount: f64, windows: Windows, now_ms: i64) {
         if self.samples.is_empty() {
             self.samples.push(Sample::new(now_ms));
         }
@@ -59,7 +59,7 @@ impl Rate {
     }
 
     /// Returns the current rate.
-    pub fn measure(&mut self, windows: Windows, now_ms: i64) -> MeasuredRate {
+    pub(crate) fn measure(&mut self, windows: Windows, now_ms: i64) -> MeasuredRate {
         self.purge_expired(windows, now_ms);
         let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
         let oldest = self.samples.iter().map(|sample| sample.start_ms).min().unwrap_or(now_ms);
@@ -73,7 +73,7 @@ impl Rate {
     }
 
     /// Returns the average of the recent amounts, or `None` if there are none.
-    pub fn average(&mut self, windows: Windows, now_ms: i64) -> Option<f64> {
+    pub(crate) fn average(&mut self, windows: Windows, now_ms: i64) -> Option<f64> {
         self.purge_expired(windows, now_ms);
         let count: f64 = self.samples.iter().map(|sample| sample.count).sum();
         let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
@@ -91,7 +91,7 @@ impl Rate {
 
 impl MeasuredRate {
     /// Returns the time until the rate falls to `limit`, or `None` if it does not exceed it.
-    pub fn excess_ms(self, limit: f64) -> Option<i64> {
+    pub(crate) fn excess_ms(self, limit: f64) -> Option<i64> {
         let excess = (self.per_second - limit) / limit * self.window_ms as f64;
         // Round half up, like Java's `Math.round`.
         (self.per_second > limit).then(|| (excess + 0.5).floor() as i64)

@@ -27,7 +27,7 @@ const HUNG_RETRY: Duration = Duration::from_millis(50);
 
 /// The local partitions of an internal topic.
 #[derive(Clone, Debug)]
-pub struct ReplicaLog {
+pub(crate) struct ReplicaLog {
     topic: &'static str,
     replicas: Arc<ReplicaManager>,
     config: Arc<LiveConfig>,
@@ -50,7 +50,7 @@ impl From<AppendError> for TryAppendError {
 
 impl ReplicaLog {
     /// Creates the log for `topic`. Must be called within the Tokio runtime.
-    pub fn new(
+    pub(crate) fn new(
         topic: &'static str,
         replicas: Arc<ReplicaManager>,
         config: Arc<LiveConfig>,

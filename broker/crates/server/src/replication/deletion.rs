@@ -13,14 +13,14 @@ use crate::error_mapping::ToErrorCode;
 
 /// A partition whose leader has deleted all records before an offset.
 #[derive(Debug)]
-pub struct DelayedDeleteRecords {
+pub(crate) struct DelayedDeleteRecords {
     partition: Arc<Partition>,
     offset: i64,
 }
 
 impl DelayedDeleteRecords {
     /// Starts tracking the deletion of the records before `offset`.
-    pub fn new(partition: Arc<Partition>, offset: i64) -> Self {
+    pub(crate) fn new(partition: Arc<Partition>, offset: i64) -> Self {
         // Wake delayed follower fetches, so that they see the new log start offset immediately.
         partition.wake_waiters();
         Self { partition, offset }
@@ -28,7 +28,7 @@ impl DelayedDeleteRecords {
 
     /// Returns the low watermark and the error code, which is `RequestTimedOut` until all in-sync replicas have
     /// deleted.
-    pub fn outcome(&self) -> (i64, ErrorCode) {
+    pub(crate) fn outcome(&self) -> (i64, ErrorCode) {
         match self.partition.leader_log(-1) {
             Err(error) => (-1, error.error_code()),
             Ok((log, _)) => match self.partition.low_watermark(log) {
@@ -40,7 +40,7 @@ impl DelayedDeleteRecords {
 }
 
 /// Waits until all deletions have completed or failed, for at most `max_wait`.
-pub async fn await_deletions(deletions: &[&DelayedDeleteRecords], max_wait: Duration) {
+pub(crate) async fn await_deletions(deletions: &[&DelayedDeleteRecords], max_wait: Duration) {
     let deadline = Instant::now() + max_wait;
     let waiter = Arc::new(Notify::new());
     deletions.iter().for_each(|deletion| deletion.partition.register(&waiter));

@@ -36,10 +36,10 @@ const FOLLOWER_LIMITS: CacheLimits = CacheLimits {
 };
 
 /// The session epoch that requests a new session.
-pub const INITIAL_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 
 /// The session epoch that requests no session, and closes an existing one.
-pub const FINAL_EPOCH: i32 = -1;
+pub(crate) const FINAL_EPOCH: i32 = -1;
 
 /// All fetch sessions of this broker.
 #[derive(Debug)]
@@ -320,7 +320,7 @@ impl FetchSessionCache {
 }
 
 /// Returns the next session epoch, which wraps around to 1.
-pub fn next_epoch(epoch: i32) -> i32 {
+pub(crate) fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
 

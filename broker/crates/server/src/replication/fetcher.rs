@@ -15,7 +15,7 @@
 
 pub(crate) mod follow;
 pub(crate) mod session;
-pub mod suspected_leaders;
+pub(crate) mod suspected_leaders;
 mod task;
 
 use std::collections::HashMap;

@@ -10,7 +10,7 @@ use storage::log::leader_epoch_cache::EpochEndOffset;
 
 /// One partition of a Fetch response, without the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaderResponse {
+pub(crate) struct LeaderResponse {
     pub error: ErrorCode,
     /// An epoch and its end offset in the leader's log, if the logs have diverged.
     pub diverging: Option<EpochEndOffset>,
@@ -20,14 +20,14 @@ pub struct LeaderResponse {
 
 /// The start and end offsets of the follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LocalOffsets {
+pub(crate) struct LocalOffsets {
     pub start: i64,
     pub end: i64,
 }
 
 /// The action to apply to the log before the next fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FollowerAction {
+pub(crate) enum FollowerAction {
     /// Append the records, if any, and adopt the leader's offsets.
     Append { high_watermark: i64, log_start_offset: i64 },
     /// Remove all records from this offset on.
@@ -40,7 +40,7 @@ pub enum FollowerAction {
 
 /// The reason that a follower backs off.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WaitReason {
+pub(crate) enum WaitReason {
     /// The leader or its epoch has changed, and a metadata update will follow.
     ForMetadata,
     /// The leader returned a temporary error.
@@ -49,7 +49,7 @@ pub enum WaitReason {
 
 /// Returns the action for a response. `own_end_of` looks up an epoch's end offset in the follower's log, like
 /// OffsetForLeaderEpoch.
-pub fn next_action(
+pub(crate) fn next_action(
     response: &LeaderResponse,
     own: LocalOffsets,
     own_end_of: impl FnOnce(i32) -> EpochEndOffset,

@@ -25,7 +25,7 @@ use super::isr_reason::IsrReason;
 
 mod view;
 
-pub use view::ReadableReplica;
+pub(crate) use view::ReadableReplica;
 
 /// How long the high watermark waits for a follower that is about to join. Without this wait, a follower that trails a
 /// busy leader would never join. It is bounded so that a stalled follower cannot block the partition.
@@ -36,7 +36,7 @@ const RETRY_BACKOFF_MS: i64 = 500;
 
 /// The state of a partition that this broker leads, for one leader epoch.
 #[derive(Debug)]
-pub struct LeaderState {
+pub(crate) struct LeaderState {
     node_id: i32,
     lag_time_max_ms: i64,
     epoch: i32,
@@ -90,7 +90,7 @@ struct FollowerState {
 
 /// The partition's state in the metadata.
 #[derive(Clone, Copy, Debug)]
-pub struct RegisteredState<'a> {
+pub(crate) struct RegisteredState<'a> {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub replicas: &'a [i32],
@@ -113,14 +113,14 @@ pub struct FollowerFetch {
 
 /// The offsets of the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LeaderOffsets {
+pub(crate) struct LeaderOffsets {
     pub end: i64,
     pub high_watermark: i64,
 }
 
 /// How far the log may advance its high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommitLimit {
+pub(crate) enum CommitLimit {
     /// No other replica is in sync, so locally durable records are committed up to `limit`. The limit is `i64::MAX`
     /// unless a follower is about to join or the ISR is too small.
     Alone { limit: i64 },
@@ -130,7 +130,7 @@ pub enum CommitLimit {
 
 /// An ISR change for the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IsrProposal {
+pub(crate) struct IsrProposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     /// The broker epoch is -1 for this broker and for members that have not fetched yet.
@@ -208,7 +208,7 @@ impl FollowerState {
 
 impl LeaderState {
     /// Creates the state for a new leader epoch that starts at `log_end`.
-    pub fn new(
+    pub(crate) fn new(
         node_id: i32,
         lag_time_max_ms: i64,
         log_end: i64,
@@ -234,7 +234,7 @@ impl LeaderState {
     }
 
     /// Applies new metadata within the same leader epoch. Returns the ISR change, if any.
-    pub fn apply_metadata(
+    pub(crate) fn apply_metadata(
         &mut self,
         registered: RegisteredState<'_>,
         now_ms: i64,
@@ -267,13 +267,13 @@ impl LeaderState {
 
     /// Lowers the start of this epoch to `log_end`. A truncation that was blocked by a hung disk can complete
     /// after the election.
-    pub fn limit_epoch_start(&mut self, log_end: i64) {
+    pub(crate) fn limit_epoch_start(&mut self, log_end: i64) {
         self.epoch_start = self.epoch_start.min(log_end);
     }
 
     /// Returns whether records from earlier epochs may still be uncommitted. Until they are committed, this leader
     /// cannot report the latest offset (KIP-207).
-    pub fn is_behind_epoch(&self, high_watermark: i64) -> bool {
+    pub(crate) fn is_behind_epoch(&self, high_watermark: i64) -> bool {
         high_watermark < self.epoch_start
     }
 
@@ -281,7 +281,7 @@ impl LeaderState {
     ///
     /// # Errors
     /// The broker is not a replica, or its epoch is stale.
-    pub fn fetched(
+    pub(crate) fn fetched(
         &mut self,
         fetch: FollowerFetch,
         log_end: i64,
@@ -302,7 +302,7 @@ impl LeaderState {
     }
 
     /// Returns how far the log may advance its high watermark.
-    pub fn committed(&self, log: LeaderOffsets, min_isr: usize, now_ms: i64) -> CommitLimit {
+    pub(crate) fn committed(&self, log: LeaderOffsets, min_isr: usize, now_ms: i64) -> CommitLimit {
         let is_alone = self.isr.len() <= 1;
         if self.has_elr || self.isr.len() < self.effective_min_isr(min_isr) {
             let limit = log.high_watermark;
@@ -322,7 +322,7 @@ impl LeaderState {
 
     /// Returns an ISR change to send to the controller, if one is due. `log` must be read after the result of
     /// [`LeaderState::committed`] was applied, so that the high watermark cannot pass a joining follower.
-    pub fn propose(&mut self, log: LeaderOffsets, now_ms: i64) -> Option<IsrProposal> {
+    pub(crate) fn propose(&mut self, log: LeaderOffsets, now_ms: i64) -> Option<IsrProposal> {
         if now_ms < self.backoff_until_ms {
             return None;
         }
@@ -369,7 +369,7 @@ impl LeaderState {
 
     /// Returns the offset up to which the log must be fsynced before this leader may commit records alone, or
     /// `None` if no fsync is needed. Call [`LeaderState::flushed`] once the log is durable up to that offset.
-    pub fn flush_target(&self, log: LeaderOffsets, min_isr: usize) -> Option<i64> {
+    pub(crate) fn flush_target(&self, log: LeaderOffsets, min_isr: usize) -> Option<i64> {
         let may_commit_alone = self.isr.len() == 1 && self.effective_min_isr(min_isr) <= 1;
         // An earlier leader may have committed everything before this epoch.
         let committed = log.high_watermark.max(self.epoch_start);
@@ -377,12 +377,12 @@ impl LeaderState {
     }
 
     /// Records that the log is durable up to [`LeaderState::flush_target`]. The next proposal reports it.
-    pub fn flushed(&mut self) {
+    pub(crate) fn flushed(&mut self) {
         self.is_flushed = true;
     }
 
     /// Handles the result of the proposal for `partition_epoch`, which is unique across leader epochs.
-    pub fn on_proposal_result(
+    pub(crate) fn on_proposal_result(
         &mut self,
         partition_epoch: i32,
         result: ProposalResult,

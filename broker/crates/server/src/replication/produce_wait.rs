@@ -21,7 +21,7 @@ use crate::error_mapping::ToErrorCode;
 
 /// The batches of one request that are not committed yet.
 #[derive(Debug, Default)]
-pub struct DelayedProduce {
+pub(crate) struct DelayedProduce {
     shared: Arc<Progress>,
     /// The number of batches for partitions without other replicas.
     unreplicated: usize,
@@ -47,7 +47,7 @@ struct ReplicatedBatch {
 
 /// The reason that an `acks=all` write failed. The batch is in the log nevertheless.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum NotCommitted {
+pub(crate) enum NotCommitted {
     #[error(transparent)]
     NotDurable(#[from] NotDurable),
     #[error("timed out waiting for the in-sync replicas")]
@@ -63,7 +63,7 @@ pub enum NotCommitted {
 impl DelayedProduce {
     /// Adds a wait for the records before `end` in `log`, appended in `leader_epoch`. `number` identifies the batch in
     /// the result.
-    pub fn add(&mut self, log: &Arc<Log>, end: i64, leader_epoch: i32, number: usize) {
+    pub(crate) fn add(&mut self, log: &Arc<Log>, end: i64, leader_epoch: i32, number: usize) {
         self.unreplicated += 1;
         let done = self.callback(number, |shared| {
             shared.unreplicated_finished.fetch_add(1, Ordering::AcqRel);
@@ -72,7 +72,7 @@ impl DelayedProduce {
     }
 
     /// Like [`DelayedProduce::add`], for a partition with other replicas.
-    pub fn add_replicated(
+    pub(crate) fn add_replicated(
         &mut self,
         (partition, log): (&Arc<Partition>, &Arc<Log>),
         end: i64,
@@ -113,7 +113,7 @@ impl DelayedProduce {
 
     /// Waits until every batch is committed or has failed, for followers at most `timeout`. Returns the index and error
     /// of each failed batch.
-    pub async fn wait(self, timeout: Duration) -> Vec<(usize, NotCommitted)> {
+    pub(crate) async fn wait(self, timeout: Duration) -> Vec<(usize, NotCommitted)> {
         if !self.replicated.is_empty() {
             self.await_followers(timeout).await;
         }

@@ -15,7 +15,7 @@ const PURGE_MIN: usize = 16;
 
 /// The delayed requests of one partition.
 #[derive(Debug, Default)]
-pub struct Purgatory {
+pub(crate) struct Purgatory {
     count: AtomicUsize,
     list: Mutex<WaiterList>,
 }
@@ -28,7 +28,7 @@ struct WaiterList {
 
 impl Purgatory {
     /// Registers `waiter` to be woken by every change until its last strong reference is dropped.
-    pub fn register(&self, waiter: &Arc<Notify>) {
+    pub(crate) fn register(&self, waiter: &Arc<Notify>) {
         let mut list = self.list.lock();
         if list.waiters.len() >= list.purge_at.max(PURGE_MIN) {
             list.waiters.retain(is_waiting);
@@ -41,7 +41,7 @@ impl Purgatory {
     }
 
     /// Wakes all waiters. Call it after the change is visible.
-    pub fn wake_all(&self) {
+    pub(crate) fn wake_all(&self) {
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::Relaxed) == 0 {
             return;

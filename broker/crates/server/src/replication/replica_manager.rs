@@ -44,7 +44,7 @@ const PROPAGATION_FETCH_WAIT: Duration = Duration::from_millis(20);
 const ISR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the log config of a topic.
-pub type TopicLogConfig<'a> = dyn Fn(&MetadataImage, &str) -> LogConfig + 'a;
+pub(crate) type TopicLogConfig<'a> = dyn Fn(&MetadataImage, &str) -> LogConfig + 'a;
 
 /// The replicas of one broker.
 pub struct ReplicaManager {

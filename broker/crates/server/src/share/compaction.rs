@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Enables compaction after startup. This requires leading all partitions of the topic, as a node does right after an
 /// import from Kafka.
-pub async fn enable(context: Arc<ShareContext>) {
+pub(crate) async fn enable(context: Arc<ShareContext>) {
     while let Some(partitions) = led_and_not_compacted(&context) {
         if all_are_written(context.shares.coordinator(), partitions).await {
             let set = (POLICY.into(), ConfigOperation::Set(Some("compact".into())));

@@ -47,7 +47,7 @@ const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(5);
 
 /// Bounds the memory that all dead-letter writes of a broker use together. Tasks wait for it; no record is dropped.
 #[derive(Debug)]
-pub struct CopyLimits {
+pub(crate) struct CopyLimits {
     /// Allows one task at a time to read and decompress source batches.
     copying: Semaphore,
     in_flight_bytes: Semaphore,
@@ -103,7 +103,7 @@ enum DlqError {
 
 /// Writes the DLQ records for a range. The range stays in the `Archiving` state while the topic is unavailable, and is
 /// archived once the write succeeds or fails permanently.
-pub async fn write_range(
+pub(crate) async fn write_range(
     context: &ShareContext,
     local: &LocalProducer,
     leader: &Arc<ShareLeader>,

@@ -16,7 +16,7 @@ use crate::share::context::ShareContext;
 ///
 /// # Errors
 /// A coordinator is unavailable. A retry deletes the rest.
-pub async fn delete(
+pub(crate) async fn delete(
     context: &ShareContext,
     group: &StrBytes,
     topic_id: Uuid,

@@ -12,7 +12,7 @@ use crate::share::context::ShareContext;
 const VERSION: i16 = 9;
 
 /// Returns a partition's high watermark from the local log or its leader, or `None` if the leader is unavailable.
-pub async fn high_watermark(
+pub(crate) async fn high_watermark(
     context: &ShareContext,
     topic: &StrBytes,
     partition: i32,

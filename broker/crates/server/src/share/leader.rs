@@ -24,7 +24,7 @@ use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, StrBytes};
 use tokio::sync::{Notify, oneshot};
 
-pub use self::read::{FetchedRecords, PartitionFetch};
+pub(crate) use self::read::{FetchedRecords, PartitionFetch};
 use self::read::{ReadLock, ReadSizeEstimate};
 use super::persister;
 use crate::replication::Partition;
@@ -32,7 +32,7 @@ use crate::replication::purgatory::Purgatory;
 use crate::share::context::ShareContext;
 
 /// Receives the result of the state write for an acknowledgement.
-pub type AckReceiver = oneshot::Receiver<Result<(), ErrorCode>>;
+pub(crate) type AckReceiver = oneshot::Receiver<Result<(), ErrorCode>>;
 
 /// A share partition that this broker leads.
 #[derive(Debug)]

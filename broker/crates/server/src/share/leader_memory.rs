@@ -17,14 +17,14 @@ const PARTITION_BYTES: usize = 1_024;
 
 /// The memory of the loaded share partitions, by principal.
 #[derive(Clone, Debug)]
-pub struct LeaderMemory {
+pub(crate) struct LeaderMemory {
     pool: FairPool<Principal>,
     rejections: Arc<AtomicU64>,
 }
 
 impl LeaderMemory {
     /// Creates an empty account with a limit of `max_bytes` for all principals together.
-    pub fn new(max_bytes: usize) -> Self {
+    pub(crate) fn new(max_bytes: usize) -> Self {
         Self { pool: FairPool::new(max_bytes), rejections: Arc::default() }
     }
 
@@ -32,7 +32,7 @@ impl LeaderMemory {
     ///
     /// # Errors
     /// `REPLICA_NOT_AVAILABLE`, which clients retry, if the partition exceeds the principal's share.
-    pub fn charge(
+    pub(crate) fn charge(
         &self,
         owner: &Principal,
         key: &ShareKey,
@@ -53,7 +53,7 @@ impl LeaderMemory {
     }
 
     /// Writes the memory in use and the number of rejections as metrics.
-    pub fn collect(&self, out: &mut Exposition) {
+    pub(crate) fn collect(&self, out: &mut Exposition) {
         let help = "Estimated memory of the share partitions that this broker has loaded.";
         out.gauge("barnabas_share_partitions_bytes", help, &[], self.pool.total() as f64);
         let help =

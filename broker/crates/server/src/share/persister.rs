@@ -23,7 +23,7 @@ use crate::inter_broker::{TopicPartitionKey, send_to_leader};
 use crate::share::context::ShareContext;
 
 /// How long a request is retried while its coordinator is unavailable.
-pub const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The initial backoff before a retry.
 const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(5);
@@ -47,7 +47,7 @@ enum PersisterResponse {
 ///
 /// # Errors
 /// The coordinator rejects the request or stays unavailable.
-pub async fn read(
+pub(crate) async fn read(
     context: &ShareContext,
     key: &ShareKey,
     leader_epoch: i32,
@@ -64,7 +64,7 @@ pub async fn read(
 ///
 /// # Errors
 /// The coordinator rejects the request or stays unavailable.
-pub async fn change(
+pub(crate) async fn change(
     context: &ShareContext,
     key: &ShareKey,
     operation: &StateRequest,
@@ -76,7 +76,10 @@ pub async fn change(
 ///
 /// # Errors
 /// The coordinator rejects the request or stays unavailable.
-pub async fn summarize(context: &ShareContext, key: &ShareKey) -> Result<StateSummary, Refusal> {
+pub(crate) async fn summarize(
+    context: &ShareContext,
+    key: &ShareKey,
+) -> Result<StateSummary, Refusal> {
     match send(context, key, &StateRequest::Summarize).await? {
         PersisterResponse::Summary(summary) => Ok(summary),
         PersisterResponse::Done | PersisterResponse::State(..) => {
@@ -140,7 +143,7 @@ fn is_retriable(context: &ShareContext, key: &ShareKey, refusal: Refusal) -> boo
 }
 
 /// Returns whether the error means that a coordinator or leader is temporarily unavailable.
-pub fn is_transient(error: ErrorCode) -> bool {
+pub(crate) fn is_transient(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::NotCoordinator

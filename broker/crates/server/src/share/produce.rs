@@ -14,14 +14,14 @@ use crate::node::NodeContext;
 const PRODUCE_VERSION: i16 = 12;
 
 /// Handles a Produce request of the given version on this broker, without ACL checks.
-pub type LocalProducer =
+pub(crate) type LocalProducer =
     Arc<dyn Fn(i16, produce::Request) -> BoxFuture<produce::Response> + Send + Sync>;
 
 /// Writes the broker's own records to one partition, whose leader may be this broker.
 ///
 /// # Errors
 /// Returns a retriable error if the leader is unreachable or its disk hangs. The records may have been written.
-pub async fn produce_to_leader(
+pub(crate) async fn produce_to_leader(
     node: &NodeContext,
     local: &LocalProducer,
     leader: i32,

@@ -15,16 +15,16 @@ use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 /// The epoch of a request that opens a session.
-pub const INITIAL_EPOCH: i32 = 0;
+pub(crate) const INITIAL_EPOCH: i32 = 0;
 
 /// The epoch of a request that closes a session.
-pub const FINAL_EPOCH: i32 = -1;
+pub(crate) const FINAL_EPOCH: i32 = -1;
 
 /// The maximum number of partitions per session.
 const PARTITIONS_MAX: usize = 100_000;
 
 /// A topic ID and a partition index.
-pub type TopicIdPartition = (Uuid, i32);
+pub(crate) type TopicIdPartition = (Uuid, i32);
 
 /// The group and member ID that identify a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

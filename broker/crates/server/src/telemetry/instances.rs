@@ -33,7 +33,7 @@ const EXPIRY_INTERVAL_MS: i64 = 1_000;
 
 /// All client instances, by instance id.
 #[derive(Debug)]
-pub struct Instances {
+pub(crate) struct Instances {
     by_id: FairCache<Uuid, Instance>,
     next_expiry_ms: i64,
 }

@@ -22,11 +22,11 @@ const ALL_LABELS_MAX: usize = 150_000;
 const PREFIX: &str = "org.apache.kafka.";
 
 /// Label names and values.
-pub type Labels = Vec<(String, String)>;
+pub(crate) type Labels = Vec<(String, String)>;
 
 /// The samples that a client has pushed.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Samples(Vec<Sample>);
+pub(crate) struct Samples(Vec<Sample>);
 
 #[derive(Clone, Debug, PartialEq)]
 struct Sample {
@@ -40,7 +40,7 @@ struct Sample {
 
 /// One sample with all its labels.
 #[derive(Debug)]
-pub struct SampleView<'a> {
+pub(crate) struct SampleView<'a> {
     pub name: &'a str,
     pub kind: MetricKind,
     pub labels: Vec<&'a (String, String)>,
@@ -49,24 +49,19 @@ pub struct SampleView<'a> {
 
 /// The Prometheus type of a sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MetricKind {
+pub(crate) enum MetricKind {
     Gauge,
     Counter,
 }
 
 impl Samples {
     /// Returns the number of samples.
-    pub fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Returns whether there are no samples.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
     /// Returns the approximate exported size in bytes.
-    pub fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         let of = |labels: &Labels| -> usize {
             labels.iter().map(|(name, value)| 64 + name.len() + value.len()).sum()
         };
@@ -78,7 +73,7 @@ impl Samples {
     }
 
     /// Returns all samples.
-    pub fn iter(&self) -> impl Iterator<Item = SampleView<'_>> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = SampleView<'_>> {
         self.0.iter().map(|sample| SampleView {
             name: &sample.name,
             kind: sample.kind,
@@ -95,7 +90,7 @@ type Malformed = &'static str;
 ///
 /// # Errors
 /// The bytes are not valid Protobuf.
-pub fn read(bytes: &[u8]) -> Result<Samples, Malformed> {
+pub(crate) fn read(bytes: &[u8]) -> Result<Samples, Malformed> {
     let (mut samples, mut label_count) = (Samples::default(), 0);
     for resource_metrics in messages(bytes, 1) {
         let resource_metrics = resource_metrics?;
@@ -195,7 +190,7 @@ fn text(bytes: &[u8]) -> String {
 }
 
 /// Returns the name in `/metrics`. The prefix keeps clients from forging the broker's own metrics.
-pub fn exported_name(name: &str) -> String {
+pub(crate) fn exported_name(name: &str) -> String {
     format!("kafka_client_{}", sanitize(name.strip_prefix(PREFIX).unwrap_or(name)))
 }
 

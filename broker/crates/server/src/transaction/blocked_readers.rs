@@ -4,8 +4,8 @@
 //! - [`groups`]: groups that cannot fetch stable offsets
 //! - [`readers`]: `read_committed` consumers that wait at the last stable offset
 
-pub mod groups;
-pub mod readers;
+pub(crate) mod groups;
+pub(crate) mod readers;
 
 use broker_client::Client;
 use broker_coordinator::transaction::TransactionCoordinator;

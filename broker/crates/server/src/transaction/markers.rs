@@ -52,10 +52,10 @@ const VERSION: i16 = 2;
 static NEXT_SEQUENCE: AtomicI64 = AtomicI64::new(0);
 
 /// A partition that is to get a marker, and the fence of this attempt. Admin clients send no fence.
-pub type Destination = (TopicPartitionKey, Option<MarkerFence>);
+pub(crate) type Destination = (TopicPartitionKey, Option<MarkerFence>);
 
 /// Runs the coordinator's marker tasks until it stops. Spawn it once.
-pub async fn run(context: Arc<TransactionContext>) {
+pub(crate) async fn run(context: Arc<TransactionContext>) {
     let queue = Arc::new(Mutex::new(MarkerQueue::default()));
     loop {
         let tasks = context.transactions.next_tasks().await;
@@ -265,7 +265,7 @@ fn encode_fence(MarkerFence { target, attempt }: MarkerFence) -> BarnabasMarkerF
 }
 
 /// Converts a fence from its form in a WriteTxnMarkers request.
-pub fn decode_fence(fence: &BarnabasMarkerFence) -> MarkerFence {
+pub(crate) fn decode_fence(fence: &BarnabasMarkerFence) -> MarkerFence {
     MarkerFence {
         target: MarkerTarget {
             topic_id: fence.topic_id,
@@ -280,7 +280,7 @@ pub fn decode_fence(fence: &BarnabasMarkerFence) -> MarkerFence {
 }
 
 /// Writes markers to local partitions and waits until they are committed. Returns one error code per partition.
-pub async fn write(
+pub(crate) async fn write(
     context: &TransactionContext,
     end: &EndTransaction,
     destinations: &[Destination],

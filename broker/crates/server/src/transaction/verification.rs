@@ -35,11 +35,11 @@ const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(200);
 
 /// The maximum number of verifications per request. Another is needed when a marker arrives between the verification
 /// and the append.
-pub const VERIFICATIONS_MAX: usize = 5;
+pub(crate) const VERIFICATIONS_MAX: usize = 5;
 
 /// The version thresholds of an API that writes in transactions.
 #[derive(Clone, Copy, Debug)]
-pub struct TransactionalApi {
+pub(crate) struct TransactionalApi {
     /// The first version in which the leader adds partitions for the client.
     pub adds_from: i16,
     /// The first version with `TRANSACTION_ABORTABLE`.
@@ -49,7 +49,7 @@ pub struct TransactionalApi {
 impl TransactionalApi {
     /// Returns a request's initial verification state. The config can disable verification for clients that add
     /// partitions themselves.
-    pub fn initial_verification(self, version: i16, config: &BrokerConfig) -> Verification {
+    pub(crate) fn initial_verification(self, version: i16, config: &BrokerConfig) -> Verification {
         if version >= self.adds_from || config.transactions.partition_verification {
             Verification::Missing
         } else {
@@ -58,12 +58,12 @@ impl TransactionalApi {
     }
 
     /// Returns the check that a request of this version needs.
-    pub fn mode(self, version: i16) -> VerificationMode {
+    pub(crate) fn mode(self, version: i16) -> VerificationMode {
         if version >= self.adds_from { VerificationMode::Add } else { VerificationMode::Verify }
     }
 
     /// Returns the error for a partition that is not in the client's transaction.
-    pub fn not_in_transaction(self, version: i16) -> ErrorCode {
+    pub(crate) fn not_in_transaction(self, version: i16) -> ErrorCode {
         if version >= self.abortable_from {
             ErrorCode::TransactionAbortable
         } else {
@@ -74,7 +74,7 @@ impl TransactionalApi {
 
 /// The operation that a leader requests from the coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VerificationMode {
+pub(crate) enum VerificationMode {
     /// Checks that the partitions are in the producer's transaction.
     Verify,
     /// Adds the partitions to the transaction.
@@ -85,7 +85,7 @@ pub enum VerificationMode {
 ///
 /// # Errors
 /// The producer is unknown or fenced, or the coordinator is unavailable or still busy after the timeout.
-pub async fn verify(
+pub(crate) async fn verify(
     context: &TransactionContext,
     mode: VerificationMode,
     add: AddPartitions,
@@ -172,7 +172,7 @@ fn verifies(context: &TransactionContext, id: i32) -> bool {
 ///
 /// # Errors
 /// The producer is unknown or fenced, or the coordinator is busy or unavailable.
-pub async fn handle_remote(
+pub(crate) async fn handle_remote(
     context: &TransactionContext,
     mode: VerificationMode,
     add: AddPartitions,

@@ -19,7 +19,7 @@ pub enum TaskRole {
 }
 
 /// Task partition numbers by role and subtopology.
-pub type Tasks = BTreeMap<(TaskRole, StrBytes), BTreeSet<i32>>;
+pub(crate) type Tasks = BTreeMap<(TaskRole, StrBytes), BTreeSet<i32>>;
 
 /// A subtopology as the assignor sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -46,12 +46,12 @@ pub struct StreamsMemberSpec {
 }
 
 /// Tasks by member ID.
-pub type Assignment = BTreeMap<StrBytes, Arc<Tasks>>;
+pub(crate) type Assignment = BTreeMap<StrBytes, Arc<Tasks>>;
 
 type Task<'a> = (&'a StrBytes, i32);
 
 /// Computes the group's target assignment.
-pub fn assign(group: &StreamsGroupSpec) -> Assignment {
+pub(crate) fn assign(group: &StreamsGroupSpec) -> Assignment {
     let mut state = AssignorState::new(group);
     if !state.members.is_empty() {
         let stateful = tasks(group, true);

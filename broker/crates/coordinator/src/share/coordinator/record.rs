@@ -40,7 +40,7 @@ pub struct ShareUpdate {
 }
 
 /// The leader epoch of a state that no leader has read yet.
-pub const UNREAD: i32 = -1;
+pub(crate) const UNREAD: i32 = -1;
 
 /// The full stored state of a share partition.
 #[derive(Debug, Clone, PartialEq)]

@@ -12,34 +12,28 @@ pub struct ReadableReplica {
 }
 
 impl LeaderState {
-    /// Returns a follower's log end offset, if it is known.
-    pub fn follower_end(&self, broker_id: i32) -> Option<i64> {
-        let follower = self.followers.iter().find(|follower| follower.id == broker_id)?;
-        (follower.end >= 0).then_some(follower.end)
-    }
-
     /// Returns whether a replica that the controller could elect has not fetched since `since_ms`. As long as all such
     /// replicas fetch in this leader epoch, none of them has become the leader.
-    pub fn has_lost_successor(&self, since_ms: i64) -> bool {
+    pub(crate) fn has_lost_successor(&self, since_ms: i64) -> bool {
         let is_electable =
             |follower: &&FollowerState| self.has_elr || self.is_in_maximal_isr(follower.id);
         self.followers.iter().filter(is_electable).any(|follower| follower.fetched_ms < since_ms)
     }
 
     /// Returns whether a broker is in the ISR according to the metadata.
-    pub fn is_in_sync(&self, broker_id: i32) -> bool {
+    pub(crate) fn is_in_sync(&self, broker_id: i32) -> bool {
         self.isr.contains(&broker_id)
     }
 
     /// Returns the lowest log start offset of the in-sync followers: -1 if one is unknown, `None` if there are none.
-    pub fn low_watermark(&self) -> Option<i64> {
+    pub(crate) fn low_watermark(&self) -> Option<i64> {
         let in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.id));
         in_sync.map(|follower| follower.log_start).min()
     }
 
     /// Returns the in-sync followers that can serve `offset`. A lagging replica would delay the consumer, which would
     /// be redirected to it repeatedly.
-    pub fn readable_from(&self, offset: i64) -> impl Iterator<Item = ReadableReplica> {
+    pub(crate) fn readable_from(&self, offset: i64) -> impl Iterator<Item = ReadableReplica> {
         let has_offset =
             move |follower: &&FollowerState| (follower.log_start..=follower.end).contains(&offset);
         let in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.id));

@@ -23,7 +23,7 @@ const GROUPS_MAX: usize = 1000;
 
 /// The groups that wait, by the hash of the group ID, because an ID can have 32,767 bytes.
 #[derive(Debug, Default)]
-pub struct BlockedGroups(Mutex<HashMap<u64, BlockedGroup>>);
+pub(crate) struct BlockedGroups(Mutex<HashMap<u64, BlockedGroup>>);
 
 #[derive(Debug, Clone, Copy)]
 struct BlockedGroup {
@@ -54,7 +54,12 @@ impl BlockedGroups {
 
 /// Logs the transaction that blocks a group, if the wait has lasted long enough. Call it for each unstable offset
 /// fetch.
-pub fn report(context: &TransactionContext, group: &StrBytes, topic: &StrBytes, partition: i32) {
+pub(crate) fn report(
+    context: &TransactionContext,
+    group: &StrBytes,
+    topic: &StrBytes,
+    partition: i32,
+) {
     if !context.held_back.groups.on_blocked(group, Instant::now()) {
         return;
     }

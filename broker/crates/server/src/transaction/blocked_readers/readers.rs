@@ -140,7 +140,7 @@ impl BlockedPartitions {
 
 /// Records the partitions in which a fetch was blocked, each with its last stable offset. Logs the blocking transaction
 /// if the wait lasts.
-pub fn report<'a>(
+pub(crate) fn report<'a>(
     context: &TransactionContext,
     client_id: Option<&StrBytes>,
     blocked: impl Iterator<Item = (&'a Arc<Partition>, i64)>,
@@ -226,7 +226,7 @@ fn has_partition(
 }
 
 /// Writes how long a transaction has blocked the consumers of a partition.
-pub fn blocked_readers(out: &mut Exposition, held: &BlockedPartition) {
+pub(crate) fn blocked_readers(out: &mut Exposition, held: &BlockedPartition) {
     let BlockedPartition { partition, transaction, waited, .. } = held;
     let labels = [
         ("topic", &*partition.topic),
