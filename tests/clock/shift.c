@@ -1,5 +1,5 @@
-/* A wall clock that is wrong by as many seconds as the file in CLOCK_SHIFT says, at any moment. For a
-   program that is started with this library in LD_PRELOAD; other clocks stay right. */
+/* An LD_PRELOAD library that shifts the wall clock. CLOCK_SHIFT names a file that holds the offset in
+   seconds as a native long. The offset can change while the program runs. Other clocks are unaffected. */
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -9,7 +9,7 @@
 
 static const volatile long *shift;
 
-__attribute__((constructor)) static void begin(void) {
+__attribute__((constructor)) static void map_shift_file(void) {
     int file = open(getenv("CLOCK_SHIFT"), O_RDONLY);
     shift = mmap(NULL, sizeof *shift, PROT_READ, MAP_SHARED, file, 0);
     if (file < 0 || shift == MAP_FAILED) {

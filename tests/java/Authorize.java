@@ -20,12 +20,12 @@ import org.apache.kafka.server.authorizer.Action;
 import org.apache.kafka.server.authorizer.AuthorizableRequestContext;
 
 /**
- * Asks Kafka's StandardAuthorizer. Each line of the input is one of
+ * Runs authorization checks with Kafka's StandardAuthorizer. Each input line is one of:
  *
- *   new EVERYONE                                          another authorizer without entries
+ *   new EVERYONE                                          starts a new authorizer without ACLs
  *   acl TYPE NAME PATTERN PRINCIPAL HOST OPERATION PERMISSION
- *   ask PRINCIPAL HOST OPERATION TYPE NAME                answered by ALLOWED or DENIED
- *   any PRINCIPAL HOST OPERATION TYPE                     the same, for any resource of a type
+ *   ask PRINCIPAL HOST OPERATION TYPE NAME                prints ALLOWED or DENIED
+ *   any PRINCIPAL HOST OPERATION TYPE                     does the same for any resource of the type
  */
 public final class Authorize {
     private record Client(KafkaPrincipal principal, InetAddress clientAddress)
@@ -44,7 +44,7 @@ public final class Authorize {
 
     public static void main(String[] arguments) throws Exception {
         var input = new BufferedReader(new InputStreamReader(System.in));
-        var answers = new StringBuilder();
+        var results = new StringBuilder();
         StandardAuthorizer authorizer = null;
         for (String line = input.readLine(); line != null; line = input.readLine()) {
             String[] words = line.split(" ");
@@ -62,14 +62,14 @@ public final class Authorize {
                     var resource = new ResourcePattern(
                         ResourceType.fromString(words[4]), words[5], PatternType.LITERAL);
                     var action = new Action(AclOperation.fromString(words[3]), resource, 1, true, false);
-                    var decided = authorizer.authorize(Client.of(words[1], words[2]), List.of(action));
-                    answers.append(decided.get(0)).append('\n');
+                    var decisions = authorizer.authorize(Client.of(words[1], words[2]), List.of(action));
+                    results.append(decisions.get(0)).append('\n');
                 }
-                default -> answers.append(authorizer.authorizeByResourceType(
+                default -> results.append(authorizer.authorizeByResourceType(
                     Client.of(words[1], words[2]), AclOperation.fromString(words[3]),
                     ResourceType.fromString(words[4]))).append('\n');
             }
         }
-        System.out.print(answers);
+        System.out.print(results);
     }
 }

@@ -24,19 +24,19 @@ import org.apache.kafka.storage.internals.utils.Throttler;
 import org.apache.kafka.storage.log.metrics.BrokerTopicStats;
 
 /**
- * Compacts a partition's directory with Kafka's own cleaner, as of a given time.
+ * Compacts a partition directory with Kafka's log cleaner, with the clock fixed at a given time.
  *
- *   DIR NOW_MS MAP_BYTES DIRTY... -- key=value...    once for each DIRTY, the first dirty offset
- *   -- key=value...    the same words, a line for each directory, on standard input until it ends
+ *   DIR NOW_MS MAP_BYTES DIRTY... -- key=value...    cleans once for each first dirty offset DIRTY
+ *   -- key=value...    reads the same arguments from standard input, one line per directory
  *
- * Prints "RANGE first dirty offset, first uncleanable offset, end of what was cleaned, microseconds
- * it took, CPU microseconds of the process meanwhile" for each DIRTY. The log must have been closed
- * cleanly, and is again afterwards.
+ * For each DIRTY, prints "RANGE" followed by the first dirty offset, the first uncleanable offset, the
+ * end offset of the cleaned range, the elapsed time and the process CPU time (both in microseconds).
+ * The log must have been closed cleanly, and is closed cleanly again.
  *
  * Run: java -cp 'kafka-libs/*' Clean.java ...
  */
 public final class Clean {
-    /** Of the one thread; a broker keeps its map, too. */
+    /** Reused for all directories, as a broker's cleaner thread reuses its map. */
     private static OffsetMap map;
 
     public static void main(String[] arguments) throws Exception {
@@ -64,7 +64,7 @@ public final class Clean {
         if (map == null) {
             map = new SkimpyOffsetMap(mapBytes);
         }
-        Time time = at(now);
+        Time time = fixedClock(now);
         KafkaScheduler scheduler = new KafkaScheduler(1);
         scheduler.startup();
         UnifiedLog log = UnifiedLog.create(new File(words.get(0)), config, 0, Long.MAX_VALUE, scheduler,
@@ -89,13 +89,13 @@ public final class Clean {
         Cleaner cleaner = new Cleaner(0, map, 256 * 1024, config.maxMessageSize(), 0.9, throttler, time,
             partition -> { });
         OperatingSystemMXBean process = (OperatingSystemMXBean) ManagementFactory.getOperatingSystemMXBean();
-        long begun = System.nanoTime();
+        long startNanos = System.nanoTime();
         long cpu = process.getProcessCpuTime();
         long end = cleaner.doClean(work, now).getKey();
-        long took = (System.nanoTime() - begun) / 1000;
+        long elapsedMicros = (System.nanoTime() - startNanos) / 1000;
         cpu = (process.getProcessCpuTime() - cpu) / 1000;
         System.out.println("RANGE " + work.firstDirtyOffset() + " " + work.firstUncleanableOffset() + " " + end
-            + " " + took + " " + cpu);
+            + " " + elapsedMicros + " " + cpu);
     }
 
     private static long part(Object range, String name) throws Exception {
@@ -104,8 +104,8 @@ public final class Clean {
         return (long) method.invoke(range);
     }
 
-    /** A clock that stands still. */
-    private static Time at(long now) {
+    /** Returns a clock that is fixed at the given time. */
+    private static Time fixedClock(long now) {
         return (Time) java.lang.reflect.Proxy.newProxyInstance(Clean.class.getClassLoader(),
             new Class<?>[] {Time.class}, (proxy, method, arguments) -> {
                 if (method.getName().equals("milliseconds")) {

@@ -12,13 +12,13 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.*;
 
 /**
- * Copies the topic "in" to the topic "out", exactly once: records and offsets in one transaction. Every
- * fifth transaction is aborted and done again. It may be killed and started again at any time.
+ * Copies the topic "in" to the topic "out" exactly once, by committing records and offsets in one transaction.
+ * Every fifth transaction is aborted and retried. The program may be killed and restarted at any time.
  *
- *   copy HOST:PORT COUNT PROTOCOL   copies until COUNT records of "in" are committed, with others in its group if they
- *                                   have another protocol; says "reads" when it has partitions, and a line for each
- *                                   transaction
- *   tell HOST:PORT                  prints the committed records of "out", one a line
+ *   copy HOST:PORT COUNT PROTOCOL   copies until the group has committed COUNT records of "in". Copiers with different
+ *                                   group protocols can run together. Prints "reads" when it is assigned partitions,
+ *                                   and one line per transaction.
+ *   tell HOST:PORT                  prints the committed records of "out", one per line
  *
  * Run: java -cp 'kafka-libs/*' Copier.java COMMAND HOST:PORT ...
  */
@@ -30,11 +30,11 @@ public final class Copier {
         switch (arguments[0]) {
             case "copy" -> {
                 long count = Long.parseLong(arguments[2]);
-                while (!copied(count, arguments[3])) {
+                while (!tryCopy(count, arguments[3])) {
                     System.out.println("begins anew");
                 }
             }
-            case "tell" -> tell();
+            case "tell" -> printCommitted();
             default -> throw new IllegalArgumentException(arguments[0]);
         }
         System.out.flush();
@@ -56,8 +56,8 @@ public final class Copier {
         return new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer());
     }
 
-    /** Whether all is copied; if not, something failed that a new producer gets over. */
-    private static boolean copied(long count, String protocol) {
+    /** Returns true once all records are copied, or false after an error that requires a new producer. */
+    private static boolean tryCopy(long count, String protocol) {
         Map<String, Object> config = new HashMap<>();
         config.put("bootstrap.servers", bootstrap);
         config.put("transactional.id", "copier-" + protocol);
@@ -123,12 +123,12 @@ public final class Copier {
         return done >= count;
     }
 
-    private static void tell() {
+    private static void printCommitted() {
         try (var consumer = consumer("teller-" + System.nanoTime(), "classic")) {
             var partitions = consumer.partitionsFor("out").stream()
                 .map(info -> new TopicPartition("out", info.partition())).toList();
             consumer.assign(partitions);
-            // With read_committed this is where the undecided begins.
+            // With read_committed, the end offset is the last stable offset.
             Map<TopicPartition, Long> ends = consumer.endOffsets(partitions);
             while (partitions.stream().anyMatch(one -> consumer.position(one) < ends.get(one))) {
                 consumer.poll(Duration.ofMillis(100)).forEach(record -> System.out.println(record.value()));

@@ -27,8 +27,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
  * Run: java -cp 'kafka-libs/*' DefaultClients.java HOST:PORT TOPIC
  */
 public final class DefaultClients {
-    /** The pause between two operations of a client. */
-    private static final long PAUSE_MS = 50;
+    /** The interval between two operations of a client. */
+    private static final long INTERVAL_MS = 50;
     private static final Duration POLL_TIMEOUT = Duration.ofMillis(200);
 
     private static String bootstrap;
@@ -54,7 +54,7 @@ public final class DefaultClients {
                     if (operation.call()) {
                         recordProgress();
                     }
-                    Thread.sleep(PAUSE_MS);
+                    Thread.sleep(INTERVAL_MS);
                 }
             } catch (Throwable error) {
                 System.err.println("The " + getName() + " failed:");

@@ -35,15 +35,15 @@ import org.apache.kafka.server.common.ApiMessageAndVersion;
 import org.apache.kafka.server.log.remote.metadata.storage.generated.ProducerSnapshot;
 
 /**
- * Writes what Kafka's own classes make of every message, one line each:
+ * Encodes every message with Kafka's classes and writes one line per encoding:
  *
  *   kind number name versions filling leaves hex
  *
- * Versions that give the same bytes share a line. The fillings: "default" (a new object), "filled"
- * (every field of the version has a value, arrays have two elements), "null" (what may be null is;
- * arrays have one element). A value is made from a hash of its path, such as
- * filled/topics/0/partitions/1/errorcode, so that a reader can tell which field it belongs to;
- * "leaves" counts the values that are not booleans.
+ * Versions with identical bytes share a line. The filling is "default" (a new object), "filled" (every
+ * field of the version has a value, and arrays have two elements) or "null" (nullable fields are null,
+ * and arrays have one element). Each value is derived from a hash of its path, such as
+ * filled/topics/0/partitions/1/errorcode, so that a test can check that it was decoded into the right
+ * field. "leaves" is the number of values that are not booleans.
  *
  * Run: java -cp 'kafka-libs/*' Golden.java FILE
  */
@@ -85,7 +85,7 @@ public final class Golden {
         byte[] encode(short version, Message message);
     }
 
-    /** The versions of the headers around each version of an API. */
+    /** Writes the request and response header versions for each version of an API. */
     private static void headers(ApiKeys key) {
         Map<String, List<String>> versions = new TreeMap<>();
         ApiMessageType type = key.messageType;
@@ -135,7 +135,7 @@ public final class Golden {
         }
     }
 
-    /** Gives the fields of one version of a message their values. */
+    /** Sets the fields of one version of a message. */
     private static final class Filler {
         private final String filling;
         private final boolean keepsDefaults;
@@ -167,7 +167,7 @@ public final class Golden {
             var type = definition.type;
             boolean nullable = type.isNullable();
             if (keepsDefaults) {
-                // Some defaults are null where the version has no null.
+                // Some fields default to null even in versions in which they are not nullable.
                 if (field.get(message) == null && !nullable) field.set(message, value(field.getGenericType(), type, path + "/" + name));
                 return;
             }
@@ -217,7 +217,7 @@ public final class Golden {
         }
     }
 
-    /** Mostly short, at times longer than one byte of a varint can say. */
+    /** Returns a string that is usually short, but sometimes needs a two-byte varint for its length. */
     private static String text(String prefix, long hash) {
         return prefix + Long.toString(hash, 36) + (hash % 13 == 0 ? "x".repeat(130) : "");
     }
@@ -226,7 +226,7 @@ public final class Golden {
         return hash(path + "#") << 32 | hash(path);
     }
 
-    /** FNV-1a of 32 bits. */
+    /** Returns the 32-bit FNV-1a hash of the path. */
     private static long hash(String path) {
         int hash = 0x811c9dc5;
         for (byte b : path.getBytes(StandardCharsets.UTF_8)) hash = (hash ^ (b & 0xff)) * 0x01000193;

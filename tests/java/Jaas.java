@@ -11,8 +11,8 @@ import org.apache.kafka.common.config.types.Password;
 import org.apache.kafka.common.security.JaasContext;
 
 /**
- * Writes what Kafka makes of JAAS settings: reads the first of every three lines of a file (a text, in
- * which \n, \r and \\ are written so), and writes it with Kafka's answer in the second.
+ * Regenerates the JAAS test cases with Kafka's parser. Each case has three lines: the sasl.jaas.config value
+ * (with \n, \r and \\ escaped), Kafka's result, and an empty line. Reads the values from OLD and writes NEW.
  *
  * Run: java -cp 'kafka-libs/*' Jaas.java OLD NEW
  */
@@ -22,13 +22,13 @@ public final class Jaas {
         List<String> lines = new ArrayList<>();
         for (int i = 0; i < old.size(); i += 3) {
             lines.add(old.get(i));
-            lines.add(answer(unescape(old.get(i))));
+            lines.add(parse(unescape(old.get(i))));
             lines.add("");
         }
         Files.write(Path.of(arguments[1]), lines);
     }
 
-    private static String answer(String text) {
+    private static String parse(String text) {
         try {
             Map<String, Object> configs = Map.of("sasl.jaas.config", new Password(text));
             AppConfigurationEntry entry =

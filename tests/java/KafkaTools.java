@@ -9,24 +9,24 @@ import java.util.Scanner;
 import org.apache.kafka.common.utils.Exit;
 
 /**
- * Runs Kafka's command line tools one after the other in one process, which saves their start.
+ * Runs Kafka's command line tools sequentially in one JVM, to avoid the startup time of each.
  *
- * Each line of standard input is a call: the class, its arguments and, with escapes, what it reads, separated by tabs.
- * Each answer is what it has printed to standard output, and its exit code; a zero byte ends both.
+ * Each input line is one call, with tab-separated fields: the class, its arguments, and its escaped standard input.
+ * For each call, the program prints the tool's standard output and its exit code, each followed by a zero byte.
  */
 public class KafkaTools {
-    /** Ends a tool that wants to end the process. */
+    /** Thrown to stop a tool that tries to exit the process. */
     private static final class Exited extends Error {
         Exited() {
             super(null, null, false, false);
         }
     }
 
-    /** The first exit code that a tool wants: some catch what is thrown then, and want another one. */
+    /** The first exit code of the current tool. Some tools catch {@link Exited} and exit again with another code. */
     private static Integer exitCode;
 
     public static void main(String[] ignored) throws Exception {
-        PrintStream answers = System.out;
+        PrintStream results = System.out;
         Exit.setExitProcedure(KafkaTools::exit);
         Exit.setHaltProcedure(KafkaTools::exit);
         Scanner calls = new Scanner(System.in, StandardCharsets.UTF_8);
@@ -37,9 +37,9 @@ public class KafkaTools {
             ByteArrayOutputStream printed = new ByteArrayOutputStream();
             System.setOut(new PrintStream(printed, true, StandardCharsets.UTF_8));
             int code = run(call[0], Arrays.copyOfRange(call, 1, call.length - 1));
-            answers.write(printed.toByteArray());
-            answers.print("\0" + code + "\0");
-            answers.flush();
+            results.write(printed.toByteArray());
+            results.print("\0" + code + "\0");
+            results.flush();
         }
         // Some tools leave threads behind.
         Runtime.getRuntime().halt(0);
@@ -48,7 +48,7 @@ public class KafkaTools {
     private static void exit(int code, String message) {
         if (exitCode == null) {
             exitCode = code;
-            // It would say no more.
+            // Discard later output, which a process that had really exited would not print.
             System.setOut(new PrintStream(OutputStream.nullOutputStream()));
         }
         throw new Exited();
@@ -60,7 +60,7 @@ public class KafkaTools {
             Class.forName(name).getMethod("main", String[].class).invoke(null, (Object) arguments);
         } catch (InvocationTargetException thrown) {
             if (exitCode == null) {
-                // As Java does with it.
+                // The JVM handles an uncaught exception in the same way.
                 thrown.getCause().printStackTrace();
                 return 1;
             }

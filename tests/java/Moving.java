@@ -21,12 +21,12 @@ import org.apache.kafka.common.resource.*;
 import org.apache.kafka.common.serialization.*;
 
 /**
- * What a user may have in a Kafka that moves, and what clients see of it.
+ * Creates test data in a Kafka cluster and prints the state that clients see, to compare it after an import.
  *
- *   fill HOST:PORT    makes topics, records, transactions, groups, configs, access rules
- *   tell HOST:PORT    prints all that clients can read, one fact a line
- *   open HOST:PORT    begins a transaction, writes into it and says so; never ends it
- *   go-on HOST:PORT   reads in the group of old what is new to it, prints and commits it
+ *   fill HOST:PORT    creates topics, records, transactions, groups, configs, ACLs, users and quotas
+ *   tell HOST:PORT    prints the state that clients can read, one item per line
+ *   open HOST:PORT    begins a transaction, produces a record, prints a message and leaves the transaction open
+ *   go-on HOST:PORT   resumes the existing consumer group, prints the new records and commits their offsets
  *
  * Run: java -cp 'kafka-libs/*' Moving.java COMMAND HOST:PORT
  */
@@ -37,13 +37,13 @@ public final class Moving {
         bootstrap = arguments[1];
         switch (arguments[0]) {
             case "fill" -> fill();
-            case "tell" -> tell();
+            case "tell" -> printState();
             case "open" -> open();
-            case "go-on" -> goOn();
+            case "go-on" -> resumeGroup();
             default -> throw new IllegalArgumentException(arguments[0]);
         }
         System.out.flush();
-        // The producer of an open transaction must not end it on its way out.
+        // Halt so that the producer cannot end its open transaction during shutdown.
         Runtime.getRuntime().halt(0);
     }
 
@@ -107,7 +107,7 @@ public final class Moving {
         }
     }
 
-    /** Committed, aborted, and one that commits what a group has read. */
+    /** Writes committed and aborted transactions, each with records and a group offset. */
     private static void transactions() throws Exception {
         try (var producer = producer(Map.of("transactional.id", "till"));
              var consumer = consumer(Map.of("group.id", "processor"))) {
@@ -155,7 +155,7 @@ public final class Moving {
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "group.id", "queue", "max.poll.records", 10, "share.acknowledgement.mode", "explicit");
         try (var consumer = new KafkaShareConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of("money"));
-            // The first record of each poll is left for others.
+            // Release the first record of each poll, so that it stays available.
             for (int polls = 0, taken = 0; taken < 3 && polls < 300; polls++) {
                 int at = 0;
                 for (var record : consumer.poll(Duration.ofMillis(200))) consumer.acknowledge(record, at++ == 0 ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT);
@@ -182,7 +182,7 @@ public final class Moving {
             new ClientQuotaAlteration(new ClientQuotaEntity(Map.of("ip", "10.0.0.1")), List.of(new ClientQuotaAlteration.Op("connection_creation_rate", 5.0))))).all().get();
     }
 
-    /** Writes into a transaction and leaves it open. */
+    /** Produces a record in a transaction and leaves the transaction open. */
     private static void open() throws Exception {
         var producer = producer(Map.of("transactional.id", "forgotten", "transaction.timeout.ms", 600_000));
         producer.initTransactions();
@@ -191,7 +191,7 @@ public final class Moving {
         System.out.println("a transaction is open");
     }
 
-    private static void goOn() throws Exception {
+    private static void resumeGroup() throws Exception {
         try (var consumer = consumer(Map.of("group.id", "readers", "group.protocol", "classic"))) {
             consumer.subscribe(List.of("plain", "money"));
             for (int polls = 0, read = 0; read == 0 && polls < 100; polls++)
@@ -203,7 +203,7 @@ public final class Moving {
         }
     }
 
-    private static void tell() throws Exception {
+    private static void printState() throws Exception {
         try (Admin admin = admin()) {
             System.out.println("cluster " + admin.describeCluster().clusterId().get());
             var names = new TreeSet<>(admin.listTopics().names().get());
@@ -216,19 +216,19 @@ public final class Moving {
                     partitions.add(new TopicPartition(topic.name(), partition.partition()));
                 }
             }
-            set(admin, names);
+            printConfigs(admin, names);
             for (var partition : partitions) {
                 var one = admin.listOffsets(Map.of(partition, OffsetSpec.earliest())).all().get().get(partition);
                 var end = admin.listOffsets(Map.of(partition, OffsetSpec.latest())).all().get().get(partition);
                 System.out.println("offsets " + partition + " " + one.offset() + " to " + end.offset());
             }
-            groupsOf(admin);
+            printGroups(admin);
             for (String isolation : List.of("read_uncommitted", "read_committed")) read(isolation, partitions);
         }
     }
 
-    /** Configs that were set, by topic and for the broker. */
-    private static void set(Admin admin, Collection<String> topics) throws Exception {
+    /** Prints the dynamic configs of the topics and the cluster-wide broker defaults. */
+    private static void printConfigs(Admin admin, Collection<String> topics) throws Exception {
         List<ConfigResource> resources = new ArrayList<>();
         for (String topic : topics) resources.add(new ConfigResource(ConfigResource.Type.TOPIC, topic));
         resources.add(new ConfigResource(ConfigResource.Type.BROKER, ""));
@@ -241,7 +241,7 @@ public final class Moving {
         }
     }
 
-    private static void groupsOf(Admin admin) throws Exception {
+    private static void printGroups(Admin admin) throws Exception {
         var groups = new TreeSet<String>();
         for (var group : admin.listGroups().all().get()) {
             if (group.type().get() != org.apache.kafka.common.GroupType.SHARE) {
@@ -262,17 +262,17 @@ public final class Moving {
     }
 
     private static void read(String isolation, List<TopicPartition> partitions) {
-        var mine = partitions.stream().filter(p -> !p.topic().startsWith("__")).toList();
+        var userPartitions = partitions.stream().filter(p -> !p.topic().startsWith("__")).toList();
         try (var consumer = consumer(Map.of("isolation.level", isolation))) {
-            consumer.assign(mine);
-            consumer.seekToBeginning(mine);
-            var ends = consumer.endOffsets(mine);
+            consumer.assign(userPartitions);
+            consumer.seekToBeginning(userPartitions);
+            var ends = consumer.endOffsets(userPartitions);
             Map<TopicPartition, List<String>> records = new HashMap<>();
-            while (!mine.stream().allMatch(p -> consumer.position(p) >= ends.get(p))) {
+            while (!userPartitions.stream().allMatch(p -> consumer.position(p) >= ends.get(p))) {
                 for (var record : consumer.poll(Duration.ofMillis(200)))
                     records.computeIfAbsent(new TopicPartition(record.topic(), record.partition()), p -> new ArrayList<>()).add(line(record));
             }
-            for (TopicPartition partition : mine) {
+            for (TopicPartition partition : userPartitions) {
                 System.out.println(isolation + " " + partition);
                 records.getOrDefault(partition, List.of()).forEach(line -> System.out.println("  " + line));
             }

@@ -14,9 +14,9 @@ import org.apache.flink.connector.kafka.sink.TransactionNamingStrategy;
 import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 
 /**
- * A Flink job that writes the numbers from 0 on to the topics "INCREMENTING" and "POOLING", exactly once.
- * Their names say how their sinks find transactional ids. It fails again and again on its way, and goes on
- * from its last checkpoint.
+ * A Flink job that writes the numbers from 0 upwards to the topics "INCREMENTING" and "POOLING" exactly once.
+ * Each topic is named after the transaction naming strategy of its sink. The job deliberately fails several
+ * times, and resumes from its last checkpoint.
  *
  * Run, compiled: java -cp '.:kafka-flink/*' Numbers HOST:PORT COUNT DIRECTORY
  */
@@ -41,7 +41,7 @@ public final class Numbers {
             .setDeliveryGuarantee(DeliveryGuarantee.EXACTLY_ONCE)
             .setTransactionNamingStrategy(strategy)
             .setTransactionalIdPrefix(strategy.name())
-            // Flink's own hour is more than a broker allows.
+            // Flink's default of one hour exceeds the broker's transaction.max.timeout.ms.
             .setProperty("transaction.timeout.ms", "60000")
             .setRecordSerializer(topic.setValueSerializationSchema(new SimpleStringSchema()).build())
             .build();

@@ -11,13 +11,13 @@ import javax.security.auth.x500.X500Principal;
 import org.apache.kafka.common.security.ssl.SslPrincipalMapper;
 
 /**
- * Writes what Java and Kafka make of certificates' names, with which the broker's own tests compare:
+ * Writes the expected results for the broker's tests of certificate names and principal mapping rules:
  *
  *   name TAB the name in DER TAB the name as text
  *   rules TAB ssl.principal.mapping.rules
- *   = TAB the number of a name TAB what the rules above make of it; nothing: no line
+ *   = TAB the index of a name TAB its principal under the preceding rules (no line if the mapping fails)
  *
- * Run: java -cp 'target/kafka-libs/*' tests/java/Principals.java broker/src/security/tls/principals.txt
+ * Run: java -cp 'target/kafka-libs/*' tests/java/Principals.java broker/crates/security/src/tls/principals.txt
  */
 public final class Principals {
     private static final String CN = "2.5.4.3", C = "2.5.4.6", L = "2.5.4.7", ST = "2.5.4.8", STREET = "2.5.4.9";
@@ -135,7 +135,7 @@ public final class Principals {
         return der(0x30, parts);
     }
 
-    /** Control characters as {@code <0a>}: a line is a line. */
+    /** Escapes control characters as {@code <0a>}, so that the text stays on one line. */
     private static String line(String text) {
         var out = new StringBuilder();
         for (char c : text.toCharArray()) out.append(c < ' ' ? String.format("<%02x>", (int) c) : c);

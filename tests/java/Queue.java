@@ -27,12 +27,12 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Share consumers at work.
+ * Runs share consumer workloads.
  *
- *   hands BOOTSTRAP               one after the other, each step of which is printed
- *   race BOOTSTRAP COUNT          so many consumers that accept, release, reject and go, while records come until
- *                                 there is a line to read; then where all of them have gone
- *   rate BOOTSTRAP RECORDS COUNT TOPIC  so many consumers that accept everything; prints records per second
+ *   hands BOOTSTRAP                     runs two consumers in sequence and prints each step
+ *   race BOOTSTRAP COUNT                runs COUNT consumers that randomly accept, release, reject and leave. Produces
+ *                                       until standard input has a line, then counts lost and duplicated records.
+ *   rate BOOTSTRAP RECORDS COUNT TOPIC  runs COUNT consumers that accept all records, and prints records per second
  *
  * Run: java -cp 'kafka-tools/*' Queue.java hands HOST:PORT
  */
@@ -43,7 +43,7 @@ public final class Queue {
     public static void main(String[] arguments) throws Exception {
         bootstrap = arguments[1];
         switch (arguments[0]) {
-            case "hands" -> hands();
+            case "hands" -> runSequential();
             case "race" -> race(Integer.parseInt(arguments[2]));
             default -> rate(Integer.parseInt(arguments[2]), Integer.parseInt(arguments[3]), arguments[4]);
         }
@@ -67,7 +67,7 @@ public final class Queue {
     }
 
     private static void send(String topic, int from, int to) {
-        // Batches go when they are full or the producer closes, however slow the machine is.
+        // A long linger makes batching independent of timing: a batch is sent only when full or on close.
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "linger.ms", 60_000);
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
             for (int value = from; value < to; value++) {
@@ -85,18 +85,18 @@ public final class Queue {
     }
 
     /** Polls until there are records, and prints them. */
-    private static List<ConsumerRecord<String, String>> get(KafkaShareConsumer<String, String> consumer, String who) {
+    private static List<ConsumerRecord<String, String>> get(KafkaShareConsumer<String, String> consumer, String consumerName) {
         List<ConsumerRecord<String, String>> got = new ArrayList<>();
         while (got.isEmpty()) {
             consumer.poll(SHORT).forEach(got::add);
         }
         for (var record : got) {
-            System.out.println(who + " gets " + record.value() + ", delivery " + record.deliveryCount().get());
+            System.out.println(consumerName + " gets " + record.value() + ", delivery " + record.deliveryCount().get());
         }
         return got;
     }
 
-    private static void hands() throws Exception {
+    private static void runSequential() throws Exception {
         try (Admin admin = prepare("queue-castle", "queue-letters", 1)) {
             send("queue-letters", 0, 10);
             try (var one = consumer("queue-castle", "queue-letters", "explicit")) {
@@ -107,15 +107,15 @@ public final class Queue {
                         default -> AcknowledgeType.ACCEPT;
                     });
                 }
-                say("one", one.commitSync());
+                printCommitResult("one", one.commitSync());
                 get(one, "one").forEach(record -> one.acknowledge(record, AcknowledgeType.ACCEPT));
-                say("one", one.commitSync());
+                printCommitResult("one", one.commitSync());
                 send("queue-letters", 10, 11);
                 get(one, "one").forEach(record -> one.acknowledge(record, AcknowledgeType.RELEASE));
             }
             try (var two = consumer("queue-castle", "queue-letters", "implicit")) {
                 get(two, "two");
-                say("two", two.commitSync());
+                printCommitResult("two", two.commitSync());
                 var described = admin.describeShareGroups(List.of("queue-castle")).all().get().get("queue-castle");
                 System.out.println(described.groupState() + ", members: " + described.members().size());
             }
@@ -128,22 +128,22 @@ public final class Queue {
         }
     }
 
-    private static void say(String who, Map<?, Optional<org.apache.kafka.common.KafkaException>> done) {
+    private static void printCommitResult(String consumerName, Map<?, Optional<org.apache.kafka.common.KafkaException>> done) {
         done.forEach((partition, error) -> System.out.println(
-            who + " commits " + partition.toString().split(":")[1] + ": " + error));
+            consumerName + " commits " + partition.toString().split(":")[1] + ": " + error));
     }
 
-    /** What somebody has said of a record that he had, and nobody may have again. */
+    /** The acknowledgements of all consumers, keyed by "partition@offset". */
     private static final class Race {
         final Map<String, Integer> accepted = new ConcurrentHashMap<>();
-        /** Said, but with no answer: the broker may have written it down, and died before it said so. */
-        final Set<String> perhaps = ConcurrentHashMap.newKeySet();
-        final Set<String> settled = ConcurrentHashMap.newKeySet();
+        /** Accepted without a successful response. The broker may have persisted the acknowledgement before it failed. */
+        final Set<String> unconfirmed = ConcurrentHashMap.newKeySet();
+        final Set<String> completed = ConcurrentHashMap.newKeySet();
         final AtomicInteger distinct = new AtomicInteger();
         volatile boolean isOver;
 
-        void settle(String place) {
-            int soFar = settled.add(place) ? distinct.incrementAndGet() : 0;
+        void complete(String recordId) {
+            int soFar = completed.add(recordId) ? distinct.incrementAndGet() : 0;
             if (soFar > 0 && soFar % 500 == 0) {
                 System.out.println("settled so far: " + soFar);
             }
@@ -153,19 +153,19 @@ public final class Queue {
     private static void race(int count) throws Exception {
         Admin admin = prepare("racers", "race", 3, "share.delivery.count.limit=10", "share.record.lock.duration.ms=5000",
             "errors.deadletterqueue.topic.name=dlq.race");
-        var letters = new NewTopic("dlq.race", Optional.of(1), Optional.empty());
-        admin.createTopics(List.of(letters.configs(Map.of("errors.deadletterqueue.group.enable", "true")))).all().get();
+        var dlqTopic = new NewTopic("dlq.race", Optional.of(1), Optional.empty());
+        admin.createTopics(List.of(dlqTopic.configs(Map.of("errors.deadletterqueue.group.enable", "true")))).all().get();
         Race race = new Race();
         List<Thread> threads = new ArrayList<>();
         for (int thread = 0; thread < count; thread++) {
             Random random = new Random(thread);
             threads.add(started(() -> {
                 while (!race.isOver) {
-                    live(random, race);
+                    runConsumer(random, race);
                 }
             }));
         }
-        Set<String> sent = sendUntilTold(race);
+        Set<String> sent = sendUntilInput(race);
         while (lag(admin) != 0) {
             Thread.sleep(100);
         }
@@ -173,17 +173,17 @@ public final class Queue {
         for (Thread thread : threads) {
             thread.join();
         }
-        Set<String> dead = dead();
+        Set<String> inDlq = readDlq();
         long lost = sent.stream()
-            .filter(place -> !race.accepted.containsKey(place) && !race.perhaps.contains(place) && !dead.contains(place)).count();
+            .filter(recordId -> !race.accepted.containsKey(recordId) && !race.unconfirmed.contains(recordId) && !inDlq.contains(recordId)).count();
         long twice = race.accepted.entrySet().stream()
-            .filter(place -> place.getValue() > 1 || dead.contains(place.getKey())).count();
-        System.out.println("sent " + sent.size() + ", accepted " + race.accepted.size() + ", dead letters " + dead.size());
+            .filter(entry -> entry.getValue() > 1 || inDlq.contains(entry.getKey())).count();
+        System.out.println("sent " + sent.size() + ", accepted " + race.accepted.size() + ", dead letters " + inDlq.size());
         System.out.println("lost " + lost + ", twice " + twice);
     }
 
-    /** Sends until there is a line to read, never far ahead of who takes it. Returns where all of it lies. */
-    private static Set<String> sendUntilTold(Race race) throws Exception {
+    /** Produces until standard input has a line, staying close to the consumers. Returns each "partition@offset". */
+    private static Set<String> sendUntilInput(Race race) throws Exception {
         Set<String> sent = ConcurrentHashMap.newKeySet();
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap, "linger.ms", 5);
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
@@ -201,7 +201,7 @@ public final class Queue {
         return sent;
     }
 
-    /** Records that are neither accepted nor given up; -1: it is not known now. */
+    /** Returns the number of records that are neither accepted nor archived, or -1 if it is currently unknown. */
     private static long lag(Admin admin) throws InterruptedException {
         try {
             var offsets = admin.listShareGroupOffsets(Map.of("racers", new ListShareGroupOffsetsSpec()))
@@ -213,26 +213,26 @@ public final class Queue {
         }
     }
 
-    /** The records that have a dead letter. */
-    private static Set<String> dead() throws Exception {
+    /** Returns the original "partition@offset" of each DLQ record. */
+    private static Set<String> readDlq() throws Exception {
         var partition = new TopicPartition("dlq.race", 0);
         Map<String, Object> config = Map.of("bootstrap.servers", bootstrap);
-        Set<String> dead = ConcurrentHashMap.newKeySet();
+        Set<String> inDlq = ConcurrentHashMap.newKeySet();
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
             consumer.assign(List.of(partition));
             consumer.seekToBeginning(List.of(partition));
             long end = consumer.endOffsets(List.of(partition)).get(partition);
             while (consumer.position(partition) < end) {
-                for (var letter : consumer.poll(SHORT)) {
-                    dead.add(header(letter, "partition") + "@" + header(letter, "offset"));
+                for (var dlqRecord : consumer.poll(SHORT)) {
+                    inDlq.add(header(dlqRecord, "partition") + "@" + header(dlqRecord, "offset"));
                 }
             }
         }
-        return dead;
+        return inDlq;
     }
 
-    private static String header(ConsumerRecord<String, String> letter, String name) {
-        return new String(letter.headers().lastHeader("__dlq.errors." + name).value());
+    private static String header(ConsumerRecord<String, String> dlqRecord, String name) {
+        return new String(dlqRecord.headers().lastHeader("__dlq.errors." + name).value());
     }
 
     private static Thread started(Runnable work) {
@@ -241,21 +241,21 @@ public final class Queue {
         return thread;
     }
 
-    /** One consumer, until it has had enough. */
-    private static void live(Random random, Race race) {
-        Map<String, AcknowledgeType> said = new ConcurrentHashMap<>();
+    /** Runs one consumer for a random number of polls. */
+    private static void runConsumer(Random random, Race race) {
+        Map<String, AcknowledgeType> pendingAcks = new ConcurrentHashMap<>();
         try (var consumer = consumer("racers", "race", "explicit")) {
             consumer.setAcknowledgementCommitCallback((offsets, error) -> offsets.forEach((partition, done) -> {
                 for (long offset : done) {
-                    String place = partition.partition() + "@" + offset;
-                    AcknowledgeType type = said.remove(place);
+                    String recordId = partition.partition() + "@" + offset;
+                    AcknowledgeType type = pendingAcks.remove(recordId);
                     if (type == AcknowledgeType.ACCEPT && error == null) {
-                        race.accepted.merge(place, 1, Integer::sum);
+                        race.accepted.merge(recordId, 1, Integer::sum);
                     } else if (type == AcknowledgeType.ACCEPT) {
-                        race.perhaps.add(place);
+                        race.unconfirmed.add(recordId);
                     }
                     if (type != null && type != AcknowledgeType.RELEASE) {
-                        race.settle(place);
+                        race.complete(recordId);
                     }
                 }
             }));
@@ -263,17 +263,17 @@ public final class Queue {
                 for (var record : consumer.poll(SHORT)) {
                     int choice = random.nextInt(100);
                     var type = choice == 0 ? AcknowledgeType.REJECT : choice < 10 ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT;
-                    said.put(record.partition() + "@" + record.offset(), type);
+                    pendingAcks.put(record.partition() + "@" + record.offset(), type);
                     consumer.acknowledge(record, type);
                 }
                 consumer.commitSync();
             }
         }
-        // Of these nobody was told anything.
-        said.forEach((place, type) -> {
+        // These acknowledgements got no response before the consumer closed.
+        pendingAcks.forEach((recordId, type) -> {
             if (type == AcknowledgeType.ACCEPT) {
-                race.perhaps.add(place);
-                race.settle(place);
+                race.unconfirmed.add(recordId);
+                race.complete(recordId);
             }
         });
     }
@@ -283,16 +283,16 @@ public final class Queue {
         send(topic, 0, records);
         AtomicInteger done = new AtomicInteger();
         List<Thread> threads = new ArrayList<>();
-        AtomicLong begun = new AtomicLong();
-        AtomicLong ended = new AtomicLong();
+        AtomicLong startNanos = new AtomicLong();
+        AtomicLong endNanos = new AtomicLong();
         for (int thread = 0; thread < count; thread++) {
             threads.add(started(() -> {
                 try (var consumer = consumer(topic, topic, "implicit")) {
                     while (done.get() < records) {
                         int got = consumer.poll(SHORT).count();
-                        begun.compareAndSet(0, got > 0 ? System.nanoTime() : 0);
+                        startNanos.compareAndSet(0, got > 0 ? System.nanoTime() : 0);
                         if (done.addAndGet(got) >= records) {
-                            ended.compareAndSet(0, System.nanoTime());
+                            endNanos.compareAndSet(0, System.nanoTime());
                         }
                     }
                 }
@@ -301,6 +301,6 @@ public final class Queue {
         for (Thread thread : threads) {
             thread.join();
         }
-        System.out.println(records * 1_000_000_000L / (ended.get() - begun.get()) + " records/s");
+        System.out.println(records * 1_000_000_000L / (endNanos.get() - startNanos.get()) + " records/s");
     }
 }

@@ -19,13 +19,14 @@ import org.apache.kafka.server.quota.QuotaType;
 import org.apache.kafka.server.quota.QuotaUtils;
 
 /**
- * What Kafka measures and for how long it throttles, for random histories.
+ * Writes the rates and throttle times that Kafka's quota classes compute for random usage histories.
  *
  *   rate SAMPLES SAMPLE_MS LIMIT      then a line for each use: AMOUNT NOW_MS RATE THROTTLE_MS
  *   bucket SAMPLES SAMPLE_MS LIMIT    then a line for each use: AMOUNT NOW_MS TOKENS
- *   quotas SET LIMIT...               which quota counts for some clients; 0: none
+ *   quotas SET LIMIT...               the quota that applies to each of four clients, or 0 if none applies
  *
- * To write the file anew: java -cp 'target/kafka-libs/*' tests/java/Quotas.java broker/src/quota/tests/kafka.txt
+ * To regenerate the file:
+ *   java -cp 'target/kafka-libs/*' tests/java/Quotas.java broker/crates/server/src/quota/tests/kafka.txt
  */
 public final class Quotas {
     private static final int HISTORIES = 40;
@@ -46,7 +47,7 @@ public final class Quotas {
                 Rate rate = new Rate();
                 TokenBucket bucket = new TokenBucket();
                 for (int use = 0; use < USES; use++) {
-                    now += pause(random);
+                    now += nextDelayMs(random);
                     double amount = Math.floor(random.nextDouble() * limit * 4 * seconds);
                     if (kind.equals("bucket")) {
                         bucket.record(config, amount, now);
@@ -64,25 +65,25 @@ public final class Quotas {
         }
     }
 
-    /** User and client id; null: not in the entity, empty: the default. */
+    /** Pairs of user and client ID. Null means that the entity omits that part, and "" means the default. */
     private static final String[][] ENTITIES = {
         {null, ""}, {null, "c"}, {"", null}, {"", ""}, {"", "c"}, {"u", null}, {"u", ""}, {"u", "c"},
     };
 
-    /** With a quota for each entity whose bit is set, which is its place, from 1 on. */
+    /** Sets a quota of index + 1 for each entity whose bit is set, and returns the limits of the four clients. */
     private static String limits(int set) {
         ClientQuotaManager manager = new ClientQuotaManager(
             new ClientQuotaManagerConfig(), new Metrics(), QuotaType.PRODUCE, Time.SYSTEM, "quotas");
-        for (int place = 0; place < ENTITIES.length; place++) {
-            if ((set >> place & 1) == 1) {
-                String user = ENTITIES[place][0];
-                String client = ENTITIES[place][1];
+        for (int index = 0; index < ENTITIES.length; index++) {
+            if ((set >> index & 1) == 1) {
+                String user = ENTITIES[index][0];
+                String client = ENTITIES[index][1];
                 manager.updateQuota(
                     Optional.ofNullable(user).map(name -> name.isEmpty()
                         ? ClientQuotaManager.DEFAULT_USER_ENTITY : new ClientQuotaManager.UserEntity(name)),
                     Optional.ofNullable(client).map(name -> name.isEmpty()
                         ? ClientQuotaManager.DEFAULT_USER_CLIENT_ID : new ClientQuotaManager.ClientIdEntity(name)),
-                    Optional.of(new Quota(place + 1, true)));
+                    Optional.of(new Quota(index + 1, true)));
             }
         }
         StringBuilder limits = new StringBuilder();
@@ -94,8 +95,8 @@ public final class Quotas {
         return limits.toString();
     }
 
-    /** Most uses follow each other closely; some after a silence that windows forget. */
-    private static long pause(Random random) {
+    /** Returns the milliseconds until the next use: usually few, but sometimes enough for the samples to expire. */
+    private static long nextDelayMs(Random random) {
         return switch (random.nextInt(10)) {
             case 0 -> 0;
             case 1 -> random.nextInt(40_000);

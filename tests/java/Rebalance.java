@@ -16,22 +16,22 @@ import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * How long it takes until everybody in a group consumes again when a member joins or leaves.
+ * Measures how long a group takes to resume consuming after a member joins or leaves.
  *
- * Three consumers with Kafka's defaults share twelve partitions that get a record every ten milliseconds. Prints a
- * line for each event: its name, the seconds until every member has read from its share of the partitions, and the
- * longest time in which nobody read from some partition.
+ * Three consumers with Kafka's defaults share twelve partitions, each of which gets a record every 10 ms. Prints one
+ * line per event: its name, the seconds until every member has read from its share of the partitions, and the
+ * longest time in seconds for which any partition was not consumed.
  *
  *   Rebalance HOST:PORT TOPIC PROTOCOL ROUNDS
  */
 public final class Rebalance {
     private static final int PARTITIONS = 12;
-    private static final int STAYING = 3;
-    private static final Duration PATIENCE = Duration.ofMinutes(2);
+    private static final int PERMANENT_MEMBERS = 3;
+    private static final Duration REBALANCE_TIMEOUT = Duration.ofMinutes(2);
 
-    /** Who has read last from each partition, and when. */
+    /** The member that last read from each partition, and the time of that read. */
     private static final Map<Integer, Read> reads = new ConcurrentHashMap<>();
-    private static volatile long begun;
+    private static volatile long startNanos;
 
     private static String bootstrap;
     private static String topic;
@@ -49,20 +49,20 @@ public final class Rebalance {
         }
         inBackground(Rebalance::produce);
         List<Member> members = new ArrayList<>();
-        for (int number = 0; number < STAYING; number++) {
+        for (int number = 0; number < PERMANENT_MEMBERS; number++) {
             members.add(Member.start());
         }
-        await(members, PARTITIONS / STAYING);
-        // The first one warms the compiler, and does not count.
+        await(members, PARTITIONS / PERMANENT_MEMBERS);
+        // The first round warms up the JIT compiler and is not reported.
         for (int round = 0; round <= Integer.parseInt(arguments[3]); round++) {
             begin();
-            Member guest = Member.start();
-            members.add(guest);
-            tell(round > 0, "joins", await(members, PARTITIONS / members.size()));
-            members.remove(guest);
+            Member extraMember = Member.start();
+            members.add(extraMember);
+            report(round > 0, "joins", await(members, PARTITIONS / members.size()));
+            members.remove(extraMember);
             begin();
-            guest.leave();
-            tell(round > 0, "leaves", await(members, PARTITIONS / members.size()));
+            extraMember.leave();
+            report(round > 0, "leaves", await(members, PARTITIONS / members.size()));
         }
         Runtime.getRuntime().halt(0);
     }
@@ -73,30 +73,30 @@ public final class Rebalance {
         thread.start();
     }
 
-    /** Something is about to happen, at no special time for the others' heartbeats. */
+    /** Starts a measurement after a random delay, so that events are not aligned with the members' heartbeats. */
     private static void begin() throws InterruptedException {
         Thread.sleep(ThreadLocalRandom.current().nextInt(5_000));
-        begun = System.nanoTime();
-        reads.replaceAll((partition, read) -> new Read(read.by, begun, 0));
+        startNanos = System.nanoTime();
+        reads.replaceAll((partition, read) -> new Read(read.by, startNanos, 0));
     }
 
-    /** Waits until each of them has read from so many partitions, and nobody else from any of theirs. */
+    /** Waits until each member is the latest reader of {@code each} partitions. Returns the elapsed seconds. */
     private static double await(List<Member> members, int each) throws InterruptedException {
-        long deadline = System.nanoTime() + PATIENCE.toNanos();
+        long deadline = System.nanoTime() + REBALANCE_TIMEOUT.toNanos();
         while (System.nanoTime() < deadline) {
-            boolean isWhole = members.stream().allMatch(member ->
-                reads.values().stream().filter(read -> read.by == member && read.at > begun).count() == each);
-            if (isWhole) {
-                return (System.nanoTime() - begun) / 1e9;
+            boolean isBalanced = members.stream().allMatch(member ->
+                reads.values().stream().filter(read -> read.by == member && read.at > startNanos).count() == each);
+            if (isBalanced) {
+                return (System.nanoTime() - startNanos) / 1e9;
             }
             Thread.sleep(1);
         }
         throw new IllegalStateException("the group does not come to rest: " + reads);
     }
 
-    private static void tell(boolean counts, String event, double seconds) {
+    private static void report(boolean isMeasured, String event, double seconds) {
         long pause = reads.values().stream().mapToLong(Read::longestPause).max().orElse(0);
-        if (counts) {
+        if (isMeasured) {
             System.out.printf("%s: %.3f %.3f%n", event, seconds, pause / 1e9);
         }
     }
@@ -115,7 +115,7 @@ public final class Rebalance {
         }
     }
 
-    /** A consumer with a thread of its own. */
+    /** A consumer that runs on its own thread. */
     private static final class Member implements Runnable {
         private final KafkaConsumer<String, String> consumer = new KafkaConsumer<>(
             Map.of("bootstrap.servers", bootstrap, "group.id", topic, "group.protocol", protocol),
@@ -132,14 +132,14 @@ public final class Rebalance {
             try (consumer) {
                 consumer.subscribe(List.of(topic));
                 while (true) {
-                    note(consumer.poll(Duration.ofMillis(100)));
+                    recordReads(consumer.poll(Duration.ofMillis(100)));
                 }
             } catch (WakeupException e) {
-                // It leaves.
+                // leave() was called. Closing the consumer leaves the group.
             }
         }
 
-        private void note(ConsumerRecords<String, String> records) {
+        private void recordReads(ConsumerRecords<String, String> records) {
             long now = System.nanoTime();
             for (var partition : records.partitions()) {
                 reads.merge(partition.partition(), new Read(this, now, 0), (last, next) ->

@@ -36,15 +36,15 @@ import org.apache.kafka.storage.internals.log.LogValidator;
 import org.apache.kafka.storage.internals.log.RecordValidationException;
 
 /**
- * Record batches by Kafka's own classes.
+ * Writes, reads and validates record batches with Kafka's classes.
  *
- *   golden OUT       batches of every kind, each as a line "batch NAME HEX" and the text below
- *   read IN OUT      the text of the batches in IN:
+ *   golden OUT       writes batches of every kind, each as a line "batch NAME HEX" followed by its text form
+ *   read IN OUT      writes the text form of the batches in IN:
  *                      = offsets, codec, timestamps, producer, flags, number of records
  *                      - offset, timestamp, key, value and headers of each record
- *   validate IN OUT  what a broker says to each batch that is produced; IN and OUT are described below
+ *   validate IN OUT  validates each batch as a broker does on Produce; see validate() for the formats
  *
- * A key, a value: "null", hexadecimal up to 8 bytes, "LENGTH:CRC-32C" beyond.
+ * A key or value is written as "null", in hexadecimal if it has up to 8 bytes, or otherwise as "LENGTH:CRC-32C".
  *
  * Run: java -cp 'kafka-libs/*' RecordBatches.java MODE FILE...
  */
@@ -215,8 +215,8 @@ public final class RecordBatches {
      *   int16 Produce version, int8 append time?, int8 compacted?, int64 before max ms, int64 after max ms,
      *   int32 max message bytes, int32 max record bytes, int8 compression + 1 or 0 for the producer's, int64 now,
      *   int32 length, records
-     * OUT: a line each, "ok HEX" with the bytes that would be written (offset 0, epoch 0), or
-     *   "error CODE INDEXES class: message", INDEXES being the refused records with commas, or "-".
+     * OUT: one line per input, either "ok HEX" with the bytes that would be written (offset 0, epoch 0), or
+     *   "error CODE INDEXES class: message", where INDEXES is a comma-separated list of the rejected records, or "-".
      */
     private static void validate(ByteBuffer in) {
         while (in.hasRemaining()) {
@@ -237,19 +237,19 @@ public final class RecordBatches {
             } catch (RecordValidationException e) {
                 StringBuilder indexes = new StringBuilder();
                 e.recordErrors().forEach(error -> indexes.append(error.batchIndex).append(","));
-                refuse(e.invalidException(), indexes.toString());
+                printError(e.invalidException(), indexes.toString());
             } catch (Throwable e) {
-                refuse(e, "-");
+                printError(e, "-");
             }
         }
     }
 
-    private static void refuse(Throwable e, String indexes) {
+    private static void printError(Throwable e, String indexes) {
         String message = String.valueOf(e.getMessage()).replace('\n', ' ');
         out.println("error " + Errors.forException(e).code() + " " + indexes + " " + e.getClass().getSimpleName() + ": " + message);
     }
 
-    // What the request and the log check before the validator runs, in their order.
+    // Repeats the checks of Kafka's request and log classes in their original order, and then runs the validator.
     private static MemoryRecords accept(MemoryRecords records, short version, TimestampType time, boolean compacted, long before,
                                         long after, int maxBytes, int maxRecord, int target, long now) throws Exception {
         ProduceRequest.validateRecords(version, records);

@@ -10,8 +10,8 @@ import org.apache.kafka.streams.kstream.KStream;
 import org.apache.kafka.streams.kstream.Materialized;
 
 /**
- * Kafka Streams' word count, exactly once: each word of the topic "lines" gives one record of the topic
- * "counts", how often it has come by now. It may be killed and started again at any time.
+ * Counts words exactly once with Kafka Streams. Each word in the topic "lines" produces one record in the
+ * topic "counts" with the word's running total. The program may be killed and restarted at any time.
  *
  * Run: java -cp 'kafka-tools/*' WordCount.java HOST:PORT STATE-DIRECTORY [KEY=VALUE...]
  */
@@ -25,7 +25,7 @@ public final class WordCount {
             "processing.guarantee", "exactly_once_v2",
             "default.key.serde", Serdes.StringSerde.class,
             "default.value.serde", Serdes.StringSerde.class,
-            // Every count goes out, none is replaced by the next.
+            // Disable the cache so that every intermediate count is emitted.
             "statestore.cache.max.bytes", 0));
         Arrays.stream(arguments).skip(2).map(pair -> pair.split("=", 2))
             .forEach(pair -> config.put(pair[0], pair[1]));

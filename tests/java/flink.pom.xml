@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Apache Flink with its connector for Kafka, which uses transactions like nobody else. -->
+  <!-- Apache Flink with its Kafka connector, which uses transactions differently from other clients. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>barnabas.tests</groupId>
   <artifactId>flink</artifactId>

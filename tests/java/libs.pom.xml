@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Apache Kafka's broker 4.4.0 and all it needs: the oracle for message bytes, record batches, log files, and the broker to compare answers with. -->
+  <!-- The Apache Kafka 4.4.0 broker and its dependencies: the reference for message encodings, record batches, log files and responses. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>barnabas.tests</groupId>
   <artifactId>kafka-libs</artifactId>
@@ -10,7 +10,7 @@
       <artifactId>kafka_2.13</artifactId>
       <version>4.4.0</version>
       <exclusions>
-        <!-- 4.4.0 of this one is not published. -->
+        <!-- Version 4.4.0 of this artifact is not published. -->
         <exclusion><groupId>org.apache.kafka</groupId><artifactId>kafka-tools-api</artifactId></exclusion>
       </exclusions>
     </dependency>

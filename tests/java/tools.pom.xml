@@ -1,6 +1,6 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- The kafka-*.sh tools by their main classes. 4.3.1 is the newest published set; it works against 4.4.0 brokers. Kafka
-       Connect comes with them, Kafka Streams beside them. -->
+  <!-- The classes behind the kafka-*.sh tools, plus Kafka Connect and Kafka Streams. 4.3.1 is the newest published
+       version, and works with 4.4.0 brokers. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>barnabas.tests</groupId>
   <artifactId>kafka-tools</artifactId>

@@ -1,4 +1,4 @@
-"""The conversation with aiokafka, the asyncio client for Python."""
+"""Runs the client test scenario with aiokafka, the asyncio client for Python."""
 
 import asyncio
 import sys
@@ -46,8 +46,8 @@ async def main():
     print("listed:", topic in await admin.list_topics())
     described = await admin.describe_topics([topic])
     print("described:", [(part["partition"], part["leader"]) for part in described[0]["partitions"]])
-    answer = await admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
-    print("configured:", [entry[:2] for entry in answer[0].resources[0][4] if entry[0] == "retention.ms"])
+    responses = await admin.describe_configs([ConfigResource(ConfigResourceType.TOPIC, topic)])
+    print("configured:", [entry[:2] for entry in responses[0].resources[0][4] if entry[0] == "retention.ms"])
 
     print("by assignment:")
     async with consumer_of(None) as consumer:

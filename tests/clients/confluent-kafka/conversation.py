@@ -1,4 +1,4 @@
-"""The conversation with confluent-kafka, the Python binding of librdkafka."""
+"""Runs the client test scenario with confluent-kafka, the Python binding of librdkafka."""
 
 import os
 import sys
@@ -72,7 +72,7 @@ read(consumer)
 consumer.close()
 
 print("by a group whose partitions the broker assigns:")
-# Releases before 2.12 do not have it.
+# librdkafka supports the KIP-848 protocol since 2.12.
 protocol = {"group.protocol": "consumer"} if libversion()[1] >= 0x020C0000 else {}
 for subscription in topic, f"^{topic[:-1]}.$":
     settings = {"group.id": f"{topic}-assigned-{subscription}", "auto.offset.reset": "earliest"}

@@ -1,4 +1,4 @@
-// The conversation with franz-go.
+// Runs the client test scenario with franz-go.
 package main
 
 import (
@@ -95,7 +95,7 @@ func main() {
 	fmt.Println("deleted")
 }
 
-// Reads all letters in a group, and answers them, in one transaction.
+// Consumes all records in a group and produces one record, in a single transaction.
 func copyLetters(end kgo.TransactionEndTry) {
 	session := must(kgo.NewGroupTransactSession(append(servers(), kgo.TransactionalID(topic),
 		kgo.ConsumerGroup(topic+"-copied"), kgo.ConsumeTopics(topic),
@@ -128,7 +128,7 @@ func servers() []kgo.Opt {
 	}
 }
 
-// Prints one record for each codec and leaves.
+// Prints one record for each codec and closes the consumer.
 func read(consumer *kgo.Client) {
 	defer consumer.Close()
 	for seen := 0; seen < len(codecs); {

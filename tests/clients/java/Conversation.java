@@ -12,7 +12,7 @@ import org.apache.kafka.common.*;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.*;
 
-/** The conversation with Kafka's own Java client. */
+/** Runs the client test scenario with Kafka's Java client. */
 class Conversation {
     static final List<String> CODECS = List.of("none", "gzip", "snappy", "lz4", "zstd");
     static String bootstrap;
@@ -66,7 +66,7 @@ class Conversation {
         }
 
         System.out.println("by a group whose partitions the broker assigns:");
-        // Clients before 3.7 do not know the setting, and go on as before.
+        // Clients before 3.7 ignore group.protocol and use the classic protocol.
         var settings848 = groupSettings(topic + "-assigned", "read_uncommitted");
         settings848.put("group.protocol", "consumer");
         try (var consumer = new KafkaConsumer<>(settings848, new StringDeserializer(), new StringDeserializer())) {
@@ -104,7 +104,7 @@ class Conversation {
         System.out.println("deleted");
     }
 
-    /** With where the brokers are, and how to get in there. */
+    /** Returns the given configs plus the bootstrap servers and the security configs. */
     static Map<String, Object> settings(Map<String, Object> own) {
         var settings = new HashMap<>(own);
         settings.put("bootstrap.servers", bootstrap);

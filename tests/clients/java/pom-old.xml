@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- The oldest one with all that the conversation needs; Kafka 4 takes clients from 2.1 on. -->
+  <!-- The oldest client with all APIs that the test program uses. Kafka 4 supports clients since 2.1. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>barnabas.tests</groupId>
   <artifactId>java</artifactId>

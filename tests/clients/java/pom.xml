@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Kafka's own client, of the release that the tests compare with. -->
+  <!-- The Java client of the Kafka release that the tests compare with. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>barnabas.tests</groupId>
   <artifactId>java</artifactId>

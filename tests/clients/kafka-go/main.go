@@ -1,4 +1,4 @@
-// The conversation with kafka-go.
+// Runs the client test scenario with kafka-go.
 package main
 
 import (
@@ -81,7 +81,7 @@ func main() {
 	}))
 	fmt.Println("committed:", committed.Topics[topic][0].CommittedOffset, committed.Topics[topic][0].Metadata)
 
-	// By pattern: kafka-go has no such subscription. In transactions: its writers have none.
+	// Pattern subscription and transactions are skipped because kafka-go's readers and writers lack them.
 
 	deleted := must(client.DeleteTopics(ctx, &kafka.DeleteTopicsRequest{Topics: []string{topic}}))
 	must(0, deleted.Errors[topic])
@@ -91,7 +91,7 @@ func main() {
 // Prints one record for each codec.
 func read(config kafka.ReaderConfig) {
 	config.Brokers = []string{bootstrap}
-	config.MaxWait = 100 * time.Millisecond // closing a reader waits out its fetch
+	config.MaxWait = 100 * time.Millisecond // closing a reader waits for its pending fetch
 	reader := kafka.NewReader(config)
 	defer reader.Close()
 	for range codecs {

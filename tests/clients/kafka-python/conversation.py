@@ -1,4 +1,4 @@
-"""The conversation with kafka-python."""
+"""Runs the client test scenario with kafka-python."""
 
 import os
 import sys
@@ -39,7 +39,7 @@ def read(consumer):
 
 admin = KafkaAdminClient(**servers)
 admin.create_topics({topic: {"num_partitions": 1, "replication_factor": 1}})
-# A broker may hear of a topic after who made it, and the client takes one without configs for one that has none.
+# The broker may not know the new topic yet, and kafka-python reports that as an empty config instead of an error.
 while not admin.describe_configs([ConfigResource("topic", topic)], config_filter="dynamic")["topic"][topic]:
     pass
 admin.alter_configs([ConfigResource("topic", topic, {"retention.ms": "-1"})])

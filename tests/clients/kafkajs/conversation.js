@@ -1,12 +1,12 @@
-// The conversation with kafkajs.
+// Runs the client test scenario with kafkajs.
 const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require('kafkajs')
 
 const [bootstrap, topic] = process.argv.slice(2)
 const kafka = new Kafka({ brokers: [bootstrap], logLevel: logLevel.ERROR })
-// The other codecs are packages of their own.
+// The other codecs require separate packages.
 const codecs = ['None', 'GZIP']
 
-// Prints one record for each codec, commits with a note and leaves.
+// Prints one record for each codec, commits with offset metadata and leaves the group.
 async function read(group, subscription) {
   const consumer = kafka.consumer({ groupId: group })
   await consumer.connect()
@@ -55,7 +55,7 @@ async function main() {
   } while (retention.configValue === '604800000')
   console.log('configured:', retention.configValue)
 
-  // By assignment: kafkajs reads in groups only.
+  // Manual assignment is skipped because kafkajs consumes only in groups.
   console.log('at 2 s:', await admin.fetchTopicOffsetsByTimestamp(topic, 2000))
 
   console.log('by group:')
@@ -82,7 +82,7 @@ async function main() {
     committed = (await admin.fetchOffsets({ groupId: topic, topics: [topic] }))[0].partitions
   } while (committed[0].offset === `${codecs.length}`)
   console.log('committed:', committed)
-  // What the group has not read yet: the second letter, and the one that is committed.
+  // The group has two records left: the second one produced, and the one from the committed transaction.
   await read(topic, topic)
 
   await admin.deleteTopics({ topics: [topic] })

@@ -1,5 +1,5 @@
-// A monitor from before the newer groups (sarama of January 2023). It asks what kafka_exporter asks, in the versions
-// that it uses, and prints one line for each group: who is in it, what they read of a topic, and how far they are.
+// A monitoring tool that predates KIP-848 (sarama of January 2023). It sends the same requests and versions as
+// kafka_exporter, and prints one line per group: its members, their partitions of a topic, and the committed offsets.
 package main
 
 import (
@@ -47,9 +47,9 @@ func offsets(broker *sarama.Broker, group, topic string, partitions []int32) (fo
 	for _, partition := range partitions {
 		request.AddPartition(topic, partition)
 	}
-	answer := must(broker.FetchOffset(&request))
+	response := must(broker.FetchOffset(&request))
 	for _, partition := range partitions {
-		block := answer.GetBlock(topic, partition)
+		block := response.GetBlock(topic, partition)
 		if block.Err != sarama.ErrNoError {
 			log.Fatal(block.Err)
 		}

@@ -1,4 +1,4 @@
-// The conversation with @platformatic/kafka.
+// Runs the client test scenario with @platformatic/kafka.
 import { Admin, Consumer, Producer, stringDeserializers, stringSerializers } from '@platformatic/kafka'
 import { ConfigResourceTypes, IncrementalAlterConfigOperationTypes } from '@platformatic/kafka'
 
@@ -6,7 +6,7 @@ const [bootstrap, topic] = process.argv.slice(2)
 const client = { clientId: 'conversation', bootstrapBrokers: [bootstrap] }
 const codecs = ['none', 'gzip', 'snappy', 'lz4', 'zstd']
 
-// Prints the next letters of the group; returns the last one.
+// Prints the group's next `count` records and returns the last one.
 async function read(count) {
   const stream = await consumer.consume({ topics: [topic], mode: 'committed', fallbackMode: 'earliest', autocommit: false })
   for await (const message of stream) {
@@ -38,12 +38,12 @@ const partitions = [{ partitionIndex: 0, timestamp: 3000n }]
 const [found] = await admin.listOffsets({ topics: [{ name: topic, partitions }] })
 console.log('at 3 s:', found.partitions[0].offset)
 
-// By assignment and by pattern: it reads in groups only, from topics with names.
+// Manual assignment and pattern subscription are skipped because this client supports neither.
 console.log('by group:')
 const consumer = new Consumer({ ...client, groupId: topic, deserializers: stringDeserializers })
 const last = await read(codecs.length)
 await last.commit()
-// It commits without a note.
+// This client does not support offset metadata.
 const [group] = await admin.listConsumerGroupOffsets({ groups: [topic] })
 console.log('committed:', group.topics[0].partitions)
 

@@ -1,4 +1,4 @@
-// The conversation with sarama.
+// Runs the client test scenario with sarama.
 package main
 
 import (
@@ -82,7 +82,7 @@ func main() {
 	committed := must(admin.ListConsumerGroupOffsets(topic, map[string][]int32{topic: {0}})).GetBlock(topic, 0)
 	fmt.Println("committed:", committed.Offset, committed.Metadata)
 
-	// By pattern: sarama has no such subscription.
+	// Pattern subscription is skipped because sarama does not support it.
 
 	fmt.Println("in transactions:")
 	config.Producer.Transaction.ID = topic
@@ -124,7 +124,7 @@ func read(messages <-chan *sarama.ConsumerMessage) {
 	}
 }
 
-// What a member of the group does with its partitions.
+// The sarama.ConsumerGroupHandler that reads the assigned partitions.
 type reader struct{}
 
 func (reader) Setup(sarama.ConsumerGroupSession) error   { return nil }
