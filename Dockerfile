@@ -1,5 +1,5 @@
-# Barnabas in a small Debian image. Configuration comes from KAFKA_* variables, and from a
-# server.properties that is mounted where apache/kafka looks for one.
+# Builds Barnabas into a small Debian image. The configuration comes from KAFKA_* environment variables
+# and from a server.properties mounted at the same path as for the apache/kafka image.
 FROM rust:1.95.0-bookworm AS build
 ARG PROFILE=dist
 WORKDIR /src
@@ -8,11 +8,11 @@ RUN cargo build --locked --profile "$PROFILE" --bin barnabas \
  && install -D "target/$PROFILE/barnabas" /out/barnabas
 
 FROM debian:12.13-slim
-# The other directories are where files for Kafka's images mount a volume, which takes over the owner.
+# Compose files written for Kafka images mount volumes at these directories. A new volume inherits their owner.
 RUN useradd --uid 1000 --home-dir /var/lib/barnabas --create-home --shell /usr/sbin/nologin barnabas \
  && install -d -o barnabas -g barnabas /var/lib/kafka/data /bitnami/kafka /tmp/kraft-combined-logs /tmp/kafka-logs
 COPY --from=build /out/barnabas /usr/local/bin/barnabas
-# Kafka's tools, where health checks and the services that make topics look for them: links, so they take no room.
+# Health checks and topic setup scripts expect Kafka's tools at these paths. Symbolic links keep the image small.
 RUN mkdir -p /opt/kafka/bin /opt/bitnami/kafka \
  && ln -s /opt/kafka/bin /opt/bitnami/kafka/bin \
  && for tool in acls broker-api-versions cluster configs console-consumer console-producer consumer-groups get-offsets storage topics; do \

@@ -1,13 +1,14 @@
-# The three nodes of docker-compose.yml, where everything is encrypted, nobody gets in without a password,
-# and nobody but admin may do what no ACL allows:
+# The three-node cluster of docker-compose.yml with TLS, SASL authentication and ACLs. Every user except
+# the super user admin needs an ACL for each operation. To start it:
 #
 #     ADMIN_PASSWORD=... docker compose -f docker-compose.secure.yml up
 #
-# HOST is for programs on this host (localhost:9092, 9093 and 9094), DOCKER for containers of this file. There
-# people log in by SCRAM. On BROKERS and CONTROLLER are only nodes, who know each other by their certificate.
-# Clients need ca.pem: docker compose -f docker-compose.secure.yml cp barnabas-1:/secrets/ca.pem .
+# The HOST listener is for clients on this host (localhost:9092, 9093 and 9094), and DOCKER is for other
+# containers in this file. Both authenticate clients with SCRAM. The BROKERS and CONTROLLER listeners are
+# only for the nodes, which authenticate each other with certificates (mutual TLS).
+# Clients need the CA certificate: docker compose -f docker-compose.secure.yml cp barnabas-1:/secrets/ca.pem .
 x-node: &node
-  # Built once, for the certificates.
+  # The certificates service builds this image.
   image: barnabas:latest
   pull_policy: never
   stop_grace_period: 10s
@@ -35,11 +36,11 @@ x-environment: &environment
   KAFKA_SASL_ENABLED_MECHANISMS: SCRAM-SHA-512
   KAFKA_AUTHORIZER_CLASS_NAME: org.apache.kafka.metadata.authorizer.StandardAuthorizer
   KAFKA_SUPER_USERS: User:admin;User:CN=node
-  # For a user that the cluster has never had; later kafka-configs.sh changes the password.
+  # Applies only if the user has never existed in the cluster. Change the password with kafka-configs.sh.
   BARNABAS_ADD_SCRAM: SCRAM-SHA-512=[name=admin,password=${ADMIN_PASSWORD:?is the password of the first user}]
 
 services:
-  # Makes an authority at the first start, and new certificates at each.
+  # Creates a certificate authority (CA) on the first run, and a new node certificate on every run.
   certificates:
     build: .
     image: barnabas:latest

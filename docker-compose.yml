@@ -1,10 +1,12 @@
-# Three Barnabas nodes that form one cluster; each keeps a copy of every record, and any one may be
-# lost. A client connects to the address that a broker advertises on the listener it came in by, so
-# there are two for clients: HOST for programs on this host (localhost:9092, 9093 and 9094), DOCKER for
-# containers of this file (barnabas-1:19092, barnabas-2:19092, ...) and for the brokers themselves.
-# On CONTROLLER the nodes agree on the cluster's metadata; no client needs it.
+# A cluster of three Barnabas nodes. Each node stores a replica of every partition, so the cluster
+# tolerates the loss of one node.
+#
+# A broker advertises a separate address for each listener, so clients need two listeners. HOST is for
+# clients on this host (localhost:9092, 9093 and 9094). DOCKER is for other containers in this file
+# (barnabas-1:19092, barnabas-2:19092, ...) and for traffic between brokers. The CONTROLLER listener
+# serves the metadata quorum, and clients do not use it.
 x-node: &node
-  # Built once, for barnabas-1.
+  # The barnabas-1 service builds this image.
   image: barnabas:latest
   pull_policy: never
   stop_grace_period: 10s
@@ -17,7 +19,7 @@ x-environment: &environment
   KAFKA_LISTENERS: HOST://:9092,DOCKER://:19092,CONTROLLER://:9093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,DOCKER:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: DOCKER
-  # A topic is refused writes with acks=all while fewer than two nodes have it.
+  # Writes with acks=all are rejected while a partition has fewer than two in-sync replicas.
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 3
   KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR: 3

@@ -1,4 +1,4 @@
-# Everything is in `./test`; this only says where it runs.
+# All checks are defined in `./test`. This file only selects where and when they run.
 name: CI
 on:
   push:
@@ -22,8 +22,8 @@ jobs:
         suite: [default, ecosystem]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
-    # As root on Debian, so `./test` installs what it needs. It mounts disks of its own to cut their
-    # power, and starts a Docker engine of its own: both need the privileges.
+    # The job runs as root on Debian so that `./test` can install its dependencies. The container is
+    # privileged because the tests mount disks to simulate power failures and start a Docker engine.
     container:
       image: rust:1.95.0-bookworm
       options: --privileged
@@ -51,7 +51,7 @@ jobs:
       - uses: actions/checkout@v6.0.2
       - run: ./test advisories
 
-  # `rust-version` in Cargo.toml is a promise to whoever builds this.
+  # Checks that the project builds with the minimum supported Rust version (`rust-version` in Cargo.toml).
   stated-rust-version:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
