@@ -43,5 +43,5 @@ fn readme_walkthrough_works() {
 
 #[test]
 fn getting_started_walkthrough_works() {
-    run_walkthrough("docs/START.md");
+    run_walkthrough("docs/GETTING-STARTED.md");
 }

@@ -118,7 +118,7 @@ impl Import {
         plan.execute(&*fs)?;
         Ok(format!(
             "{report}Imported. Kafka must not be started on this directory while Barnabas uses \
-             it; docs/MOVING-IN.md explains what a rollback would lose.\n"
+             it; docs/MIGRATION.md explains what a rollback would lose.\n"
         ))
     }
 
