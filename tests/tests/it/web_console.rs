@@ -29,14 +29,14 @@ const LONG_NUMBER: &str = "1234567890123450014";
 /// Checks that the dialog shows the broker's error.
 fn check_error_dialog(browser: &mut Browser) {
     browser.run(
-        "location.hash = '#/topics'; (await having('button', 'New topic')).click();
+        "location.hash = '#/topics'; (await having('button', 'Create topic')).click();
          type(await until(() => document.querySelector('dialog [name=name]')), 'no/name');
          document.querySelector('dialog .primary').click();",
     );
     let refused = browser.run(
-        "const said = (await having('dialog .error', 'no/name')).textContent;
+        "const message = (await having('dialog .error', 'no/name')).textContent;
          document.querySelector('dialog .actions button').click();
-         await until(() => !document.querySelector('dialog')); return said;",
+         await until(() => !document.querySelector('dialog')); return message;",
     );
     assert!(refused.as_str().unwrap().len() > 10, "{refused}");
 }
@@ -47,8 +47,8 @@ fn check_record_copy(browser: &mut Browser, client: &mut Client) {
     produce(client, "lines", &["one\r\ntwo"]);
     let values = browser.run(
         "location.hash = '#/topics/lines/records'; (await having('.records tr', 'two')).click();
-         (await having('button', 'Write one like')).click();
-         (await having('dialog .primary', 'Write')).click(); await until(() => !document.querySelector('dialog'));
+         (await having('button', 'Produce a copy')).click();
+         (await having('dialog .primary', 'Produce')).click(); await until(() => !document.querySelector('dialog'));
          const page = await (await fetch('api/topics/lines/records')).json();
          return page.records.map((record) => record.value.text).join('|');",
     );
@@ -100,7 +100,7 @@ fn browses_records_groups_and_errors() {
     browser.run(
         "(await having('.records tr', 'first')); (await having('.records tr', 'xxx')).click();",
     );
-    let shown = browser.run("return (await having('.whole pre', 'end')).textContent;");
+    let shown = browser.run("return (await having('.details pre', 'end')).textContent;");
     assert!(shown.as_str().unwrap().contains(&format!("\"id\": {LONG_NUMBER},\n")), "{shown}");
 
     browser.run("(await having('button', 'Live')).click(); await having('[role=status]', 'live');");
@@ -112,7 +112,7 @@ fn browses_records_groups_and_errors() {
     assert!(newest.contains("while you look"), "{newest}");
     browser.run(
         "type(document.querySelector('[aria-label=\"Search records\"]'), 'you loo');
-         await having('[role=status]', '1 record found in 3');
+         await having('[role=status]', '1 record found, 3 scanned');
          await having('.command', 'barnabas consume orders --from start --grep \\'you loo\\' --follow');",
     );
 
@@ -121,7 +121,7 @@ fn browses_records_groups_and_errors() {
     check_committed_transaction(&address, &mut client);
 
     browser.run(
-        "location.hash = '#/groups/billing'; (await having('button', 'Go on elsewhere')).click();
+        "location.hash = '#/groups/billing'; (await having('button', 'Reset offsets')).click();
          await having('dialog td', 'orders-0');
          const to = document.querySelector('dialog select'); type(to, 'offset');
          type(document.querySelector('dialog [type=number]'), '99'); await having('dialog .error', 'orders-0 ends at 3');
@@ -131,15 +131,15 @@ fn browses_records_groups_and_errors() {
     assert_eq!(committed(&mut client, "billing"), 0);
 
     browser.run(
-        "location.hash = '#/cluster'; await having('td', 'active'); await having('.empty', 'No partition moves');",
+        "location.hash = '#/cluster'; await having('td', 'active'); await having('.empty', 'No reassignments in progress');",
     );
     // The quick search jumps to any resource by a part of its name.
     browser.run(
         "document.dispatchEvent(new KeyboardEvent('keydown', { key: 'k', ctrlKey: true, bubbles: true }));
-         type(await until(() => document.querySelector('.find input')), 'din');
-         await until(() => all('.found a').length === 1 && all('.found a')[0].textContent.includes('readings'));
-         document.querySelector('.found a').click();
-         (await having('.records tr', '42')).click(); await having('.whole', 'by its schema');",
+         type(await until(() => document.querySelector('.search input')), 'din');
+         await until(() => all('.results a').length === 1 && all('.results a')[0].textContent.includes('readings'));
+         document.querySelector('.results a').click();
+         (await having('.records tr', '42')).click(); await having('.details', 'decoded with its schema');",
     );
     if std::env::var_os("UPDATE_DOCS").is_some() {
         take_screenshots(&mut browser, &mut client);
@@ -148,10 +148,10 @@ fn browses_records_groups_and_errors() {
     // A live view survives a restart and picks up the changed write permission.
     browser.run(
         "location.hash = '#/topics/orders/records?live=true'; await having('[role=status]', 'live');
-         await having('button', 'Write');",
+         await having('button', 'Produce');",
     );
     broker.stop();
-    browser.run("await having('#away', 'does not answer');");
+    browser.run("await having('#connection-status', 'is unreachable');");
     let node = node.with("barnabas.http.write", "false");
     let broker = node.start();
     browser.run("await having('header', 'read-only'); await having('[role=status]', 'live');");
@@ -314,7 +314,7 @@ fn take_screenshots(browser: &mut Browser, client: &mut Client) {
     browser.screenshot("overview", 520);
     browser.run(
         "location.hash = '#/topics/letters/records'; (await having('.records tr', 'customer')).click();
-         await until(() => document.querySelector('.whole pre'));",
+         await until(() => document.querySelector('.details pre'));",
     );
     browser.screenshot("records", 560);
 }

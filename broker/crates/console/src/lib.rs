@@ -11,17 +11,17 @@
 //! | `record_memory.rs` | the memory limits for requests that read records |
 //! | `error.rs` | error responses |
 //! | `api.rs` and below | the JSON API, built on `crate::admin` |
-//! | `page.rs` and below | the static files of the web console, which uses only the JSON API |
+//! | `assets.rs` and `assets/` | the static files of the web console, which uses only the JSON API |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod api;
+mod assets;
 mod auth;
 mod connections;
 mod error;
 mod guard;
 mod limits;
 mod listeners;
-mod page;
 mod probes;
 mod record_memory;
 mod schemas;
@@ -75,7 +75,7 @@ pub async fn serve(listener: TcpListener, tls: Option<Arc<ServerTls>>, state: Ht
 fn router(state: HttpState) -> Router {
     let is_broker = state.broker.config().roles.is_broker();
     let console =
-        if is_broker { page::routes().nest("/api", api::routes(&state)) } else { Router::new() };
+        if is_broker { assets::routes().nest("/api", api::routes(&state)) } else { Router::new() };
     let guarded = console.layer(from_fn_with_state(state.clone(), guard::guard));
     Router::new()
         .route("/metrics", get(probes::metrics))

@@ -16,7 +16,7 @@ const SVG: &str = "image/svg+xml";
 
 macro_rules! files {
     ($($kind:ident $name:literal,)*) => {
-        &[$(($name, $kind, include_bytes!(concat!("page/", $name)))),*]
+        &[$(($name, $kind, include_bytes!(concat!("assets/", $name)))),*]
     };
 }
 
@@ -28,18 +28,18 @@ const FILES: &[(&str, &str, &[u8])] = files![
     SCRIPT "main.js",
     SCRIPT "api.js",
     SCRIPT "dom.js",
-    SCRIPT "text.js",
-    SCRIPT "every.js",
+    SCRIPT "format.js",
+    SCRIPT "polling.js",
     SCRIPT "overview.js",
     SCRIPT "cluster.js",
     SCRIPT "configs.js",
-    SCRIPT "find.js",
+    SCRIPT "search.js",
     SCRIPT "groups.js",
     SCRIPT "list.js",
     SCRIPT "topics.js",
     SCRIPT "topic.js",
     SCRIPT "records.js",
-    SCRIPT "write.js",
+    SCRIPT "produce.js",
 ];
 
 pub(super) fn routes() -> axum::Router<HttpState> {

@@ -1,0 +1,35 @@
+// Periodic refresh. Polling stops while the tab is hidden.
+
+export const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
+
+/** Resolves as soon as the tab is visible. */
+export const whenVisible = () => new Promise((resolve) => {
+  const check = () => {
+    if (document.hidden) return;
+    document.removeEventListener("visibilitychange", check);
+    resolve();
+  };
+  document.addEventListener("visibilitychange", check);
+  check();
+});
+
+// The delay is at least this multiple of the duration of the last refresh, which limits the load on a large cluster.
+const DELAY_FACTOR = 20;
+
+/** Runs and awaits `refresh` once, then repeats it in the background until `signal` is aborted or `refresh` throws. */
+export async function poll(intervalMs, signal, onError, refresh) {
+  const refreshAndGetDelay = async () => {
+    const start = performance.now();
+    await refresh();
+    return Math.max(intervalMs, DELAY_FACTOR * (performance.now() - start));
+  };
+  const repeat = async (delayMs) => {
+    for (;;) {
+      await sleep(delayMs);
+      await whenVisible();
+      if (signal.aborted) return;
+      delayMs = await refreshAndGetDelay();
+    }
+  };
+  repeat(await refreshAndGetDelay()).catch(onError);
+}
