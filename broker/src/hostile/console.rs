@@ -42,7 +42,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     let write = format!("POST /api/topics/orders/records\n\n{RECORD}");
     let requests = [
         write.as_str(),
-        "POST /api/group/seek\n\n{\"group\":\"g\",\"to\":\"@1\",\"topic\":\"orders\",\"dry_run\":false}",
+        "POST /api/group/reset-offsets\n\n{\"group\":\"g\",\"to\":\"@1\",\"topic\":\"orders\",\"dry_run\":false}",
         "POST /api/login\nOrigin: http://localhost\n{\"user\":\"b\",\"password\":\"b\"}",
         "POST /api/logout\n\nnull",
         "POST /api/topics\n\n{\"name\":\"x\",\"replication_factor\":1,\"configs\":{\"retention.ms\":\"1\"}}",
@@ -52,7 +52,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         "GET /main.js\nSec-Fetch-Site: none",
         "GET /readyz",
         "GET /api/session\nCookie: a=b; c=d",
-        "GET /api/find?text=%C3%A9",
+        "GET /api/search?text=%C3%A9",
         "GET /api/cluster",
         "GET /api/overview",
         "GET /api/topics?search=o&internal=true&from=0",
@@ -60,8 +60,8 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         "GET /api/topics/orders/configs",
         "GET /api/topics/orders/records?from=@1&partition=0&limit=5&search=%C3%A9",
         "GET /api/topics/orders/records?from=0",
-        "GET /api/topics/orders/records?on=0:0,1:0",
-        "GET /api/topics/orders/records?back=0:9223372036854775807",
+        "GET /api/topics/orders/records?forward=0:0,1:0",
+        "GET /api/topics/orders/records?backward=0:9223372036854775807",
         "GET /api/topics/orders/records?newest=0:1",
         "GET /api/topics/orders/records/0/0/value",
         "GET /api/groups?search=g&from=0",

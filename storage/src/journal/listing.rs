@@ -76,8 +76,8 @@ pub fn list<E: From<JournalError>>(
             visit(JournalItem::Entry {
                 kind: match entry.kind {
                     EntryKind::Bytes => "bytes",
-                    EntryKind::DurableEnd => "note",
-                    EntryKind::Invalidate => "forget",
+                    EntryKind::DurableEnd => "durable-end",
+                    EntryKind::Invalidate => "invalidate",
                 },
                 topic: entry.topic,
                 partition: entry.partition,

@@ -161,7 +161,7 @@ fn page(address: &str, query: &str) -> Value {
 /// Returns why the console cannot decode the first value. It repeats the request while the registry is slow.
 fn decoding_error(address: &str, offset: i64) -> String {
     let error = || {
-        page(address, &format!("from={offset}&limit=1"))["records"][0]["value"]["unreadable"]
+        page(address, &format!("from={offset}&limit=1"))["records"][0]["value"]["decode_error"]
             .as_str()
             .map(str::to_owned)
     };

@@ -309,7 +309,7 @@ fn inspection_includes_the_journal_after_a_kill() {
     let journal = node.data().join("barnabas-journal");
     let output = barnabas(&["log", "dump", text(&journal)]).ok();
     let frames = fields(&output, "sequence: ");
-    assert!(frames.iter().any(|frame| frame["counts"] == "true"), "{output}");
+    assert!(frames.iter().any(|frame| frame["live"] == "true"), "{output}");
     let entries = fields(&output, "| entry: ");
     let of_topic = entries.iter().filter(|entry| entry["topic"] == "looked");
     let end = of_topic.map(|entry| entry["endOffset"].parse::<i64>().unwrap()).max();
@@ -417,7 +417,7 @@ fn flip_and_verify(data: &Path, file: &Path, at: usize) {
     let found = verify(data).failed();
     assert!(found.contains(&format!("Corrupt: {}", file.display())), "{found}");
     let json = barnabas(&["log", "verify", "--json", text(data)]).failed();
-    assert!(json.contains(r#""kind":"damage""#), "{json}");
+    assert!(json.contains(r#""kind":"corruption""#), "{json}");
     if text(file).ends_with(".log") && at > 60 {
         let shown = barnabas(&["log", "dump", text(file)]).failed();
         assert!(shown.contains("isvalid: false"), "{shown}");

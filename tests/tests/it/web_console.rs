@@ -124,7 +124,7 @@ fn browses_records_groups_and_errors() {
         "location.hash = '#/groups/billing'; (await having('button', 'Reset offsets')).click();
          await having('dialog td', 'orders-0');
          const to = document.querySelector('dialog select'); type(to, 'offset');
-         type(document.querySelector('dialog [type=number]'), '99'); await having('dialog .error', 'orders-0 ends at 3');
+         type(document.querySelector('dialog [type=number]'), '99'); await having('dialog .error', 'past the end of orders-0 (end offset 3)');
          type(to, 'start'); await having('dialog td', 'orders-0'); document.querySelector('dialog .primary').click();
          await until(() => !document.querySelector('dialog'));",
     );

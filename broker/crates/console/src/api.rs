@@ -37,7 +37,7 @@ pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
     // `write` limits the body itself, because the limit depends on the user's permissions.
     let records = get(records::page).post(write::write);
     Router::new()
-        .route("/find", get(find::find))
+        .route("/search", get(find::find))
         .route("/cluster", get(cluster::cluster))
         .route("/overview", get(overview::overview))
         .route("/topics", get(topics::list).post(topics::create))
@@ -51,7 +51,7 @@ pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
         )
         .route("/groups", get(groups::list))
         .route("/group", get(groups::describe))
-        .route("/group/seek", post(groups::seek))
+        .route("/group/reset-offsets", post(groups::seek))
         .route_layer(from_fn(small_body))
         .route("/topics/{topic}/records", records.layer(DefaultBodyLimit::disable()))
         .route_layer(from_fn_with_state(state.clone(), authenticate))

@@ -68,10 +68,10 @@ pub(super) struct Editor(pub(super) Cluster);
 pub(super) struct LoginStatus {
     login: LoginRequirement,
     /// The login takes an OAuth token instead of a user name and password.
-    by_token: bool,
+    token_auth: bool,
     user: Option<String>,
     /// Whether the console allows changes. ACLs may still deny them.
-    may_change: bool,
+    writable: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -79,9 +79,9 @@ pub(super) struct LoginStatus {
 enum LoginRequirement {
     /// No login is required.
     None,
-    Needed,
+    Required,
     /// No listener accepts a password or token.
-    Impossible,
+    Unavailable,
 }
 
 impl ConsoleUsers {
@@ -103,14 +103,14 @@ impl ConsoleUsers {
         let mode = AuthMode::of(&self.broker.config());
         let login = match mode {
             AuthMode::Open(_) => LoginRequirement::None,
-            AuthMode::Login(_) | AuthMode::Token(_) => LoginRequirement::Needed,
-            AuthMode::Closed => LoginRequirement::Impossible,
+            AuthMode::Login(_) | AuthMode::Token(_) => LoginRequirement::Required,
+            AuthMode::Closed => LoginRequirement::Unavailable,
         };
-        let by_token = matches!(mode, AuthMode::Token(_));
+        let token_auth = matches!(mode, AuthMode::Token(_));
         LoginStatus {
             login,
-            by_token,
-            may_change: user.is_some() || self.allows_anonymous_writes(),
+            token_auth,
+            writable: user.is_some() || self.allows_anonymous_writes(),
             user,
         }
     }

@@ -21,7 +21,7 @@ pub(super) fn status(view: &ClusterView) -> String {
     int(&mut w, "underMinIsrPartitions", count(PartitionView::is_under_min_isr));
     int(&mut w, "underReplicatedPartitions", count(PartitionView::is_under_replicated));
     let unhealthy = of(|entry| entry.leader.is_none() || entry.is_under_replicated());
-    array(&mut w, "lacking", unhealthy, partition);
+    array(&mut w, "unhealthyPartitions", unhealthy, partition);
     array(&mut w, "advice", &view.advice(), |w, sentence| w.string(sentence));
     w.end_object();
     w.finish()
@@ -43,8 +43,8 @@ fn broker(w: &mut JsonWriter, broker: &BrokerView) {
 fn member(w: &mut JsonWriter, member: &QuorumMember) {
     w.begin_object();
     int(w, "id", member.id);
-    int(w, "behind", member.behind);
-    optional(w, "silentMs", member.silent_ms);
+    int(w, "lag", member.lag);
+    optional(w, "lastContactMs", member.last_contact_ms);
     w.end_object();
 }
 
@@ -56,8 +56,8 @@ fn partition(w: &mut JsonWriter, partition: &PartitionView) {
     array(w, "replicas", &partition.replicas, |w, id| w.int(i64::from(*id)));
     array(w, "addingReplicas", &partition.adding, |w, id| w.int(i64::from(*id)));
     array(w, "isr", &partition.isr, |w, id| w.int(i64::from(*id)));
-    int(w, "neededInSync", i64::try_from(partition.min_isr()).unwrap_or(i64::MAX));
-    array(w, "behind", &partition.behind, |w, (broker, records)| {
+    int(w, "minIsr", i64::try_from(partition.min_isr()).unwrap_or(i64::MAX));
+    array(w, "replicaLag", &partition.behind, |w, (broker, records)| {
         w.begin_object();
         int(w, "broker", *broker);
         int(w, "records", *records);

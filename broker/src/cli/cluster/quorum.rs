@@ -45,12 +45,13 @@ impl Printable for Quorum {
         let mut rows = vec![heading(&["NODE", "VOTER", "STATE", "LAG", "LAST CONTACT"])];
         rows.extend(voters.chain(observers).enumerate().map(|(index, (member, state))| {
             let votes = if index < self.voters.len() { "yes" } else { "no" };
-            let last_contact = member.silent_ms.map_or("-".to_owned(), |ms| format!("{ms} ms ago"));
+            let last_contact =
+                member.last_contact_ms.map_or("-".to_owned(), |ms| format!("{ms} ms ago"));
             vec![
                 member.id.to_string(),
                 votes.to_owned(),
                 state,
-                member.behind.to_string(),
+                member.lag.to_string(),
                 last_contact,
             ]
         }));

@@ -15,7 +15,7 @@ pub(super) struct StopCheck {
     /// The reasons why the node must keep running for now.
     reasons: Vec<String>,
     /// The things that will be unavailable while the node is down.
-    losses: Vec<String>,
+    warnings: Vec<String>,
 }
 
 impl StopCheck {
@@ -50,7 +50,7 @@ impl StopCheck {
             return;
         }
         if absent.is_empty() {
-            self.losses.push("the controller quorum has no majority without it".to_owned());
+            self.warnings.push("the controller quorum has no majority without it".to_owned());
             return;
         }
         let absent = ids(absent.iter().map(|voter| &voter.id));
@@ -79,7 +79,7 @@ impl StopCheck {
         if let Some(short) = short {
             self.reasons.push(format!("too few in-sync replicas would remain for {short}"));
         } else if let Some(lost) = lost {
-            self.losses.push(format!("there are not enough other replicas of {lost}"));
+            self.warnings.push(format!("there are not enough other replicas of {lost}"));
         }
     }
 
@@ -95,15 +95,15 @@ impl StopCheck {
     }
 
     pub(super) fn text(&self) -> String {
-        let Self { node, reasons, losses } = self;
+        let Self { node, reasons, warnings } = self;
         let mut text = if self.is_safe() {
             format!("Node {node} can be stopped.\n")
         } else {
             format!("Node {node} must not be stopped now: {}.\n", reasons.join("; "))
         };
-        if !losses.is_empty() {
-            let losses = losses.join("; ");
-            text += &format!("Availability is reduced until it is back: {losses}.\n");
+        if !warnings.is_empty() {
+            let warnings = warnings.join("; ");
+            text += &format!("Availability is reduced until it is back: {warnings}.\n");
         }
         text
     }
@@ -115,7 +115,7 @@ impl StopCheck {
         w.int(i64::from(self.node));
         w.key("canStop");
         w.bool(self.is_safe());
-        for (key, sentences) in [("reasons", &self.reasons), ("losses", &self.losses)] {
+        for (key, sentences) in [("reasons", &self.reasons), ("warnings", &self.warnings)] {
             w.key(key);
             w.begin_array();
             sentences.iter().for_each(|sentence| w.string(sentence));

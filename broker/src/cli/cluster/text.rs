@@ -105,11 +105,11 @@ pub(super) fn voter_state(leader: Option<i32>, voter: &QuorumMember) -> String {
     if leader == Some(voter.id) {
         return "active".to_owned();
     }
-    match (leader, voter.silent_ms) {
+    match (leader, voter.last_contact_ms) {
         (None, _) => "unknown".to_owned(),
         (Some(_), Some(_)) if voter.is_online() && voter.is_caught_up() => "follower".to_owned(),
-        (Some(_), Some(_)) if voter.is_online() => format!("{} entries behind", voter.behind),
-        (Some(_), Some(silent_ms)) => format!("no contact for {} s", silent_ms / 1000),
+        (Some(_), Some(_)) if voter.is_online() => format!("{} entries behind", voter.lag),
+        (Some(_), Some(last_contact_ms)) => format!("no contact for {} s", last_contact_ms / 1000),
         (Some(_), None) => "no contact".to_owned(),
     }
 }

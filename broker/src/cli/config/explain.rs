@@ -28,19 +28,19 @@ pub(in crate::cli) struct ExplainArgs {
 #[derive(Debug, Serialize)]
 struct KeyDocumentation {
     key: &'static str,
-    of: &'static str,
+    scope: &'static str,
     documentation: &'static str,
     #[serde(rename = "type")]
     kind: &'static str,
     allowed: String,
     /// The broker configs that bound the value of a group config.
-    within: Vec<&'static str>,
+    bounded_by: Vec<&'static str>,
     default: Option<&'static str>,
     /// The broker configs that provide the default, in order of precedence.
     default_from: Vec<&'static str>,
     /// The topic configs that override this broker config.
     overridden_by: Vec<&'static str>,
-    change: &'static str,
+    update_mode: &'static str,
     /// Whether Barnabas implements the config.
     has_effect: bool,
     /// Why the key is ignored, if it is.
@@ -70,7 +70,7 @@ fn find(scope: Scope, key: &str) -> Option<&'static ConfigKey> {
 fn explain(scope: Scope, key: &'static ConfigKey) -> KeyDocumentation {
     let is_overriding =
         |topic: &&ConfigKey| scope == Scope::Broker && topic.broker_defaults.contains(&key.name);
-    let change = match (scope, key.update) {
+    let update_mode = match (scope, key.update) {
         (Scope::Broker, UpdateMode::ReadOnly) => "require a restart",
         (Scope::Broker, UpdateMode::PerBroker) => "dynamic, per broker",
         (Scope::Broker, UpdateMode::ClusterWide) => "dynamic, per broker or cluster-wide",
@@ -78,11 +78,11 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> KeyDocumentation {
     };
     KeyDocumentation {
         key: key.name,
-        of: scope.noun(),
+        scope: scope.noun(),
         documentation: key.doc,
         kind: key.kind.name(),
         allowed: allowed(key),
-        within: match scope {
+        bounded_by: match scope {
             Scope::Group => table::group_bounds(key.name).into_iter().flatten().collect(),
             Scope::Topic | Scope::Broker | Scope::ClientMetrics => Vec::new(),
         },
@@ -98,7 +98,7 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> KeyDocumentation {
             .filter(is_overriding)
             .map(|entry| entry.name)
             .collect(),
-        change,
+        update_mode,
         has_effect: key.support == Support::Implemented,
         ignored: key.support.ignored_label().map(|label| format!("{label}: {}", key.reason)),
     }
@@ -167,7 +167,7 @@ impl Printable for Vec<KeyDocumentation> {
 impl KeyDocumentation {
     fn write(&self, out: &mut String) {
         // Writing to a string cannot fail.
-        let _ = writeln!(out, "{} ({})\n  {}\n", self.key, self.of, self.documentation);
+        let _ = writeln!(out, "{} ({})\n  {}\n", self.key, self.scope, self.documentation);
         let mut line = |name: &str, value: &str| {
             let _ = writeln!(out, "  {name:9}{value}");
         };
@@ -178,14 +178,14 @@ impl KeyDocumentation {
             (keys, _) => format!("the broker's {}", keys.join(", ")),
         };
         line("allowed", &self.allowed);
-        if !self.within.is_empty() {
-            line("within", &format!("the broker's {}", self.within.join(" and ")));
+        if !self.bounded_by.is_empty() {
+            line("within", &format!("the broker's {}", self.bounded_by.join(" and ")));
         }
         line("default", &default);
         if !self.overridden_by.is_empty() {
             line("topics", &format!("override it with {}", self.overridden_by.join(", ")));
         }
-        line("changes", self.change);
+        line("changes", self.update_mode);
         if let Some(reason) = &self.ignored {
             line("ignored", reason);
         } else if !self.has_effect {
@@ -209,12 +209,15 @@ mod tests {
 
     #[test]
     fn group_key_lists_its_bounds() {
-        let within = |name| explain(Scope::Group, find(Scope::Group, name).unwrap()).within;
+        let bounded_by = |name| explain(Scope::Group, find(Scope::Group, name).unwrap()).bounded_by;
         let bounds =
             ["group.share.min.delivery.count.limit", "group.share.max.delivery.count.limit"];
-        assert_eq!(within("share.delivery.count.limit"), bounds);
-        assert_eq!(within("streams.num.standby.replicas"), ["group.streams.max.standby.replicas"]);
-        assert!(within("share.isolation.level").is_empty());
+        assert_eq!(bounded_by("share.delivery.count.limit"), bounds);
+        assert_eq!(
+            bounded_by("streams.num.standby.replicas"),
+            ["group.streams.max.standby.replicas"]
+        );
+        assert!(bounded_by("share.isolation.level").is_empty());
     }
 
     #[test]

@@ -27,7 +27,7 @@ pub(super) enum Level {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(into = "&'static str")]
 pub(super) enum Check {
-    Settings,
+    Config,
     Certificates,
     Machine,
     Disks,
@@ -47,7 +47,7 @@ pub(super) struct Report {
 #[derive(Debug, Serialize)]
 struct NotChecked {
     check: Check,
-    why: String,
+    reason: String,
 }
 
 impl Finding {
@@ -70,7 +70,7 @@ impl Report {
     }
 
     pub(super) fn skip(&mut self, check: Check, reason: impl Into<String>) {
-        self.not_checked.push(NotChecked { check, why: reason.into() });
+        self.not_checked.push(NotChecked { check, reason: reason.into() });
     }
 
     pub(super) fn problems(&self) -> usize {
@@ -87,7 +87,7 @@ impl Printable for Report {
                 let _ = writeln!(out, "{}: {}", <&str>::from(level), finding.message);
             }
         }
-        for NotChecked { check, why: reason } in &self.not_checked {
+        for NotChecked { check, reason } in &self.not_checked {
             let _ = writeln!(out, "not checked: {}: {reason}", <&str>::from(*check));
         }
         if out.is_empty() { "No problems found.\n".to_owned() } else { out }
@@ -106,7 +106,7 @@ impl From<Level> for &'static str {
 impl From<Check> for &'static str {
     fn from(check: Check) -> Self {
         match check {
-            Check::Settings => "settings",
+            Check::Config => "config",
             Check::Certificates => "certificates",
             Check::Machine => "machine",
             Check::Disks => "disks",

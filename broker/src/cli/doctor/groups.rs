@@ -107,7 +107,7 @@ mod tests {
     fn group(committed: i64, end: i64) -> GroupLag {
         let lag = Some(end - committed);
         let partition = PartitionLag {
-            is_unserved: false,
+            is_leaderless: false,
             partition: 0,
             committed_offset: Some(committed),
             end_offset: Some(end),

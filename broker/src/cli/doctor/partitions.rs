@@ -104,7 +104,11 @@ mod tests {
             partition(2, Some(1), &[1]),
             partition(3, Some(1), &[1, 2]),
         ];
-        let voter = |id, silent_ms| QuorumMember { id, behind: 0, silent_ms: Some(silent_ms) };
+        let voter = |id, last_contact_ms| QuorumMember {
+            id,
+            lag: 0,
+            last_contact_ms: Some(last_contact_ms),
+        };
         let quorum = Quorum {
             leader: Some(1),
             voters: vec![voter(1, 0), voter(2, 9_000)],

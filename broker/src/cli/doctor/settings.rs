@@ -20,9 +20,8 @@ pub(super) fn check(file: PathBuf, environment: Vec<(String, String)>) -> Config
     let sources = Sources { file: Some(file), environment, ..Sources::default() };
     let validation = validate_sources(&sources);
     let errors =
-        validation.errors.iter().map(|item| Finding::problem(Check::Settings, item.to_string()));
-    let warnings =
-        validation.warnings.into_iter().map(|item| Finding::advice(Check::Settings, item));
+        validation.errors.iter().map(|item| Finding::problem(Check::Config, item.to_string()));
+    let warnings = validation.warnings.into_iter().map(|item| Finding::advice(Check::Config, item));
     let mut findings: Vec<Finding> = errors.chain(warnings).collect();
     // The errors of an invalid config are already in `findings`.
     let Ok(loaded) = BrokerConfig::load(&sources) else {

@@ -85,11 +85,11 @@ fn verify_metadata(log_dir: &Path, report: &mut VerifyReport) -> Result<(), Insp
     };
     match result {
         Err(InspectError::Node(error)) if error.is_corruption() => {
-            let (what, remedy) = (error.to_string(), Remedy::RestoreMetadata);
+            let (description, remedy) = (error.to_string(), Remedy::RestoreMetadata);
             report.corruptions.push(Corruption {
                 file: folder,
                 position: None,
-                description: what,
+                description,
                 remedy,
             });
             Ok(())
@@ -126,11 +126,11 @@ fn text(
     for note in &report.notes {
         writeln!(out, "Note: {note}")?;
     }
-    for Corruption { file, position, description: what, remedy } in &report.corruptions {
+    for Corruption { file, position, description, remedy } in &report.corruptions {
         writeln!(out, "Corrupt: {}", file.display())?;
         match position {
-            Some(position) => writeln!(out, "  at position {position}: {what}")?,
-            None => writeln!(out, "  {what}")?,
+            Some(position) => writeln!(out, "  at position {position}: {description}")?,
+            None => writeln!(out, "  {description}")?,
         }
         writeln!(out, "  remedy: {remedy}")?;
     }
@@ -142,12 +142,12 @@ fn text(
 }
 
 fn json(out: &mut impl Write, report: &VerifyReport, used_by: Option<i32>) -> io::Result<()> {
-    for Corruption { file, position, description: what, remedy } in &report.corruptions {
+    for Corruption { file, position, description, remedy } in &report.corruptions {
         let fields = [
-            ("kind", Value::from("damage")),
+            ("kind", Value::from("corruption")),
             ("file", Value::from(file.display().to_string())),
             ("position", Value::from(*position)),
-            ("what", Value::from(what.as_str())),
+            ("description", Value::from(description.as_str())),
             ("remedy", Value::from(remedy.name())),
             ("remedyText", Value::from(remedy.to_string())),
         ];
@@ -165,8 +165,8 @@ fn json(out: &mut impl Write, report: &VerifyReport, used_by: Option<i32>) -> io
         ("batches", Value::from(report.batches)),
         ("records", Value::from(report.records)),
         ("bytes", Value::from(report.bytes)),
-        ("sumsCompared", Value::from(report.checksums_compared)),
-        ("damages", Value::from(report.corruptions.len())),
+        ("checksumsCompared", Value::from(report.checksums_compared)),
+        ("problems", Value::from(report.corruptions.len())),
     ];
     writeln!(out, "{}", json_line(&fields))
 }

@@ -52,7 +52,7 @@ impl Remedy {
             Self::DeleteIndexes => "delete-indexes",
             Self::DeleteSnapshot => "delete-snapshot",
             Self::DeleteEpochs => "delete-epochs",
-            Self::DeleteChecksums => "delete-sums",
+            Self::DeleteChecksums => "delete-checksums",
             Self::DeleteCheckpoint => "delete-checkpoint",
             Self::EditLogStart => "edit-log-start",
             Self::DeletePartitionMetadata => "delete-partition-metadata",

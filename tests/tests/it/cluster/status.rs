@@ -34,7 +34,7 @@ fn reports_a_fenced_node_and_blocks_further_stops() {
     assert!(overview.contains(r#""id":3,"#) && overview.contains(r#""fenced":true"#), "{overview}");
     let records =
         http_request(console, "GET /api/topics/alone/records?from=start", "Host: localhost");
-    assert!(records.contains(r#""unserved":[0]"#), "{records}");
+    assert!(records.contains(r#""leaderless":[0]"#), "{records}");
     let alone = DeleteTopicState { name: Some("alone".into()), ..Default::default() };
     let delete =
         delete_topics::Request { topics: vec![alone], timeout_ms: 30_000, ..Default::default() };

@@ -276,7 +276,7 @@ fn clients_and_console_authenticate_with_tokens() {
     let console = broker.process().wait_for_line("Web console: ");
     let (_, console) = console.split_once("Web console: http://").unwrap();
     let session = http_request(console, "GET /api/session", "Host: localhost");
-    assert!(session.contains(r#""by_token":true"#), "{session}");
+    assert!(session.contains(r#""token_auth":true"#), "{session}");
     let login = |token: &str| {
         let body = format!(r#"{{"password":"{token}"}}"#);
         let length = body.len();

@@ -25,9 +25,9 @@ pub struct Quorum {
 pub struct QuorumMember {
     pub id: i32,
     /// The number of committed metadata entries that this member lacks.
-    pub behind: i64,
+    pub lag: i64,
     /// The time since its last contact with the active controller, or `None` if there was none.
-    pub silent_ms: Option<i64>,
+    pub last_contact_ms: Option<i64>,
 }
 
 /// A member without contact for longer counts as offline. Healthy members respond several times in this period.
@@ -39,12 +39,12 @@ const LAG_MAX: i64 = 100;
 impl QuorumMember {
     /// Returns whether the member was recently in contact with the active controller.
     pub fn is_online(&self) -> bool {
-        self.silent_ms.is_some_and(|silent_ms| silent_ms <= CONTACT_TIMEOUT_MS)
+        self.last_contact_ms.is_some_and(|ms| ms <= CONTACT_TIMEOUT_MS)
     }
 
     /// Returns whether the member has caught up, except for entries in flight.
     pub fn is_caught_up(&self) -> bool {
-        self.behind <= LAG_MAX
+        self.lag <= LAG_MAX
     }
 }
 
@@ -73,8 +73,8 @@ pub fn read(mut response: describe_quorum::Response) -> Result<Quorum, ClusterEr
     let clock_ms = active.map(|active| active.last_fetch_timestamp).filter(|ms| *ms >= 0);
     let member = |replica: &ReplicaState| QuorumMember {
         id: replica.replica_id,
-        behind: (partition.high_watermark - replica.log_end_offset).max(0),
-        silent_ms: (replica.last_fetch_timestamp >= 0)
+        lag: (partition.high_watermark - replica.log_end_offset).max(0),
+        last_contact_ms: (replica.last_fetch_timestamp >= 0)
             .then(|| (clock_ms.unwrap_or(-1) - replica.last_fetch_timestamp).max(0)),
     };
     Ok(Quorum {

@@ -27,28 +27,28 @@ pub(super) struct ClusterView {
     #[serde(flatten)]
     health: PartitionHealth,
     /// Out-of-sync replicas.
-    lacking: Vec<LaggingReplica>,
+    lagging_replicas: Vec<LaggingReplica>,
     /// Ongoing reassignments. `None` if the user is not authorized.
-    moves: Option<Vec<Reassignment>>,
-    moves_count: usize,
+    reassignments: Option<Vec<Reassignment>>,
+    reassignment_count: usize,
 }
 
 pub(super) async fn cluster(user: ConsoleUser) -> Result<Json<ClusterView>, ApiError> {
     let cluster = &user.cluster;
     let metadata = cluster.retry(|| cluster.metadata(None)).await?;
-    let (brokers, quorum, moves, lacking) = tokio::join!(
+    let (brokers, quorum, reassignments, lagging_replicas) = tokio::join!(
         nodes(cluster, &metadata),
         quorum::describe(cluster),
         placement::list_reassignments(cluster),
         replicas::lagging(cluster, &metadata, LISTED_MAX),
     );
-    let moves = moves.ok();
+    let reassignments = reassignments.ok();
     Ok(Json(ClusterView {
         brokers,
         quorum: quorum.ok(),
-        health: PartitionHealth::of(&metadata, moves.as_ref().unwrap_or(&BTreeMap::new())),
-        lacking,
-        moves_count: moves.as_ref().map_or(0, BTreeMap::len),
-        moves: moves.map(|moves| moves.into_values().take(LISTED_MAX).collect()),
+        health: PartitionHealth::of(&metadata, reassignments.as_ref().unwrap_or(&BTreeMap::new())),
+        lagging_replicas,
+        reassignment_count: reassignments.as_ref().map_or(0, BTreeMap::len),
+        reassignments: reassignments.map(|all| all.into_values().take(LISTED_MAX).collect()),
     }))
 }

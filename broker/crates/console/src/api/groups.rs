@@ -34,7 +34,7 @@ pub(super) struct GroupList {
     /// The matching groups, starting at index `from`.
     groups: Vec<GroupRow>,
     matching: usize,
-    all: usize,
+    total: usize,
 }
 
 #[derive(Debug, Serialize)]
@@ -43,7 +43,7 @@ struct GroupRow {
     group: GroupListing,
     lag: Option<i64>,
     /// A partition has no leader, so the actual lag may be higher.
-    unserved: bool,
+    leaderless: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -85,7 +85,7 @@ pub(super) async fn list(
     Query(query): Query<GroupListQuery>,
 ) -> Result<Json<GroupList>, ApiError> {
     let mut groups = groups::list(&user.cluster).await?;
-    let all = groups.len();
+    let total = groups.len();
     let search = query.search.to_lowercase();
     groups.retain(|entry| entry.group.to_lowercase().contains(&search));
     let matching = groups.len();
@@ -98,10 +98,10 @@ pub(super) async fn list(
         lags.into_iter().map(|entry| (entry.group.clone(), entry)).collect();
     let row = |group: GroupListing| {
         let lag = lags.get(&group.group);
-        let unserved = lag.is_some_and(|entry| entry.leaderless().next().is_some());
-        GroupRow { lag: lag.and_then(|entry| entry.lag), unserved, group }
+        let leaderless = lag.is_some_and(|entry| entry.leaderless().next().is_some());
+        GroupRow { lag: lag.and_then(|entry| entry.lag), leaderless, group }
     };
-    Ok(Json(GroupList { groups: page.into_iter().map(row).collect(), matching, all }))
+    Ok(Json(GroupList { groups: page.into_iter().map(row).collect(), matching, total }))
 }
 
 pub(super) async fn describe(

@@ -20,7 +20,7 @@ pub(super) struct SessionResponse {
     cluster_id: Option<String>,
     version: &'static str,
     #[serde(flatten)]
-    standing: LoginStatus,
+    status: LoginStatus,
 }
 
 #[derive(Deserialize)]
@@ -41,7 +41,7 @@ pub(super) async fn session(
         node_id: broker.node_id(),
         cluster_id: broker.identity().cluster_id().map(ToString::to_string),
         version: env!("CARGO_PKG_VERSION"),
-        standing: users.login_status(&headers, endpoints),
+        status: users.login_status(&headers, endpoints),
     })
 }
 

@@ -17,7 +17,7 @@ pub(super) struct BrokerSummary {
     controller: bool,
     /// The broker is registered but fenced.
     fenced: bool,
-    leads: usize,
+    leader_count: usize,
     replicas: usize,
     in_sync: usize,
     /// Empty if the user is not authorized or the broker does not respond.
@@ -31,7 +31,7 @@ pub(super) async fn nodes(cluster: &Cluster, metadata: &metadata::Response) -> V
         tokio::join!(registered_brokers(cluster, metadata), disks::describe(cluster, unfenced));
     for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
         if let Some(leader) = nodes.get_mut(&partition.leader_id) {
-            leader.leads += 1;
+            leader.leader_count += 1;
         }
         for id in &partition.replica_nodes {
             let Some(node) = nodes.get_mut(id) else { continue };

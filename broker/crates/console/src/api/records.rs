@@ -1,7 +1,7 @@
 //! Serves pages of records, and downloads of a single key or value.
 //!
-//! The first page is selected with `from`. Later pages pass a cursor from the previous response in `on`, `back` or
-//! `newest`.
+//! The first page is selected with `from`. Later pages pass a cursor from the previous response in `forward`,
+//! `backward` or `newest`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,8 +46,8 @@ pub(super) struct RecordsQuery {
     /// Defaults to all partitions.
     partition: Option<i32>,
     /// A cursor from a previous response, such as `0:12,1:4`.
-    on: Option<String>,
-    back: Option<String>,
+    forward: Option<String>,
+    backward: Option<String>,
     newest: Option<String>,
     search: String,
     limit: Option<usize>,
@@ -59,10 +59,10 @@ pub(super) struct RecordsResponse {
     records: Vec<RecordView>,
     before: String,
     after: String,
-    looked_at: usize,
+    scanned: usize,
     skipped: i64,
     /// Partitions without a leader. Their records are missing, and their offsets in the cursors are unchanged.
-    unserved: Vec<i32>,
+    leaderless: Vec<i32>,
     /// There are currently no more records in this direction.
     last: bool,
 }
@@ -89,13 +89,13 @@ struct FieldText {
     base64: Option<String>,
     /// The size in bytes before truncation.
     size: usize,
-    cut: bool,
+    truncated: bool,
     /// The JSON form, if the data is schema-encoded and the schema is available.
     #[serde(skip_serializing_if = "Option::is_none")]
     decoded: Option<Box<FieldText>>,
     /// The reason why decoding failed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    unreadable: Option<String>,
+    decode_error: Option<String>,
 }
 
 pub(super) async fn page(
@@ -124,8 +124,10 @@ async fn read_page(
     query: RecordsQuery,
 ) -> Result<RecordsResponse, ApiError> {
     let cursor = match &query {
-        RecordsQuery { on: Some(positions), .. } => Cursor::Forward(parse_cursor(positions)?),
-        RecordsQuery { back: Some(positions), .. } => Cursor::Backward(parse_cursor(positions)?),
+        RecordsQuery { forward: Some(positions), .. } => Cursor::Forward(parse_cursor(positions)?),
+        RecordsQuery { backward: Some(positions), .. } => {
+            Cursor::Backward(parse_cursor(positions)?)
+        }
         RecordsQuery { newest: Some(positions), partition, .. } => {
             let mut positions = parse_cursor(positions)?;
             if partition.is_none() {
@@ -188,9 +190,9 @@ async fn read_page(
         records: page.records.into_iter().map(|entry| RecordView::new(entry, &mut text)).collect(),
         before: format_cursor(&page.before),
         after: format_cursor(&page.after),
-        looked_at: page.scanned,
+        scanned: page.scanned,
         skipped: page.skipped,
-        unserved: page.leaderless,
+        leaderless: page.leaderless,
         last: page.is_last,
     })
 }
@@ -283,7 +285,7 @@ impl FieldText {
         let text = Self::from(part);
         match read {
             DecodeResult::Plain => text,
-            DecodeResult::Unreadable(reason) => Self { unreadable: Some(reason), ..text },
+            DecodeResult::Unreadable(reason) => Self { decode_error: Some(reason), ..text },
             DecodeResult::Json(json) => Self { decoded: Some(Box::new(Self::from(json))), ..text },
         }
     }
@@ -304,7 +306,7 @@ impl From<RecordField> for FieldText {
         };
         let base64 = text.is_none().then(|| BASE64_STANDARD.encode(&prefix));
         let text = text.map(str::to_owned);
-        Self { text, base64, size, cut: is_truncated, decoded: None, unreadable: None }
+        Self { text, base64, size, truncated: is_truncated, decoded: None, decode_error: None }
     }
 }
 
@@ -316,7 +318,7 @@ mod tests {
     fn truncates_text_at_character_boundary_and_encodes_binary() {
         let shown = |bytes: &[u8], size| {
             let text = FieldText::from(RecordField { prefix: Bytes::copy_from_slice(bytes), size });
-            (text.text, text.base64, text.cut)
+            (text.text, text.base64, text.truncated)
         };
         assert_eq!(shown("aü".as_bytes(), 3), (Some("aü".into()), None, false));
         assert_eq!(shown(b"a\xc3", 3), (Some("a".into()), None, true));

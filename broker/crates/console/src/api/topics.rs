@@ -27,7 +27,7 @@ pub(super) struct TopicList {
     /// The matching topics, starting at index `from`.
     topics: Vec<TopicListing>,
     matching: usize,
-    all: usize,
+    total: usize,
 }
 
 #[derive(Debug, Deserialize)]
@@ -45,12 +45,12 @@ pub(super) async fn list(
 ) -> Result<Json<TopicList>, ApiError> {
     let mut topics = topics::list(&user.cluster).await?;
     topics.retain(|topic| query.internal || !topic.is_internal);
-    let all = topics.len();
+    let total = topics.len();
     let search = query.search.to_lowercase();
     topics.retain(|topic| topic.name.to_lowercase().contains(&search));
     let matching = topics.len();
     let topics = topics.into_iter().skip(query.from).take(TOPICS_MAX).collect();
-    Ok(Json(TopicList { topics, matching, all }))
+    Ok(Json(TopicList { topics, matching, total }))
 }
 
 pub(super) async fn describe(

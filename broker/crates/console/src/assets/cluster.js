@@ -25,21 +25,21 @@ function brokerRow(broker) {
     h("td", {}, h("a", { href: `#/brokers/${broker.id}`, title: "Broker configs" }, broker.id)),
     h("td", {}, `${broker.host}:${broker.port}`), h("td", {}, broker.rack ?? ""),
     h("td", {}, broker.fenced ? h("span", { class: "critical" }, "fenced") : "online"),
-    h("td", { class: "number" }, formatNumber(broker.leads)), h("td", { class: "number" }, formatNumber(broker.replicas)),
+    h("td", { class: "number" }, formatNumber(broker.leader_count)), h("td", { class: "number" }, formatNumber(broker.replicas)),
     h("td", { class: `number ${broker.in_sync < broker.replicas ? "critical" : ""}` }, formatNumber(broker.in_sync)),
     h("td", {}, broker.disks.map(diskUsage)));
 }
 
 function controllerRow({ leader }, member, isVoter) {
-  const isOutOfContact = member.silent_ms === null || member.silent_ms > LAST_CONTACT_MAX_MS;
+  const isOutOfContact = member.last_contact_ms === null || member.last_contact_ms > LAST_CONTACT_MAX_MS;
   const state = () => {
     if (member.id === leader) return "active";
     if (leader === null) return "unknown";
-    if (isOutOfContact) return h("span", { class: "critical" }, member.silent_ms === null ? "no contact" : `no contact for ${formatDuration(member.silent_ms / 1000)}`);
+    if (isOutOfContact) return h("span", { class: "critical" }, member.last_contact_ms === null ? "no contact" : `no contact for ${formatDuration(member.last_contact_ms / 1000)}`);
     return isVoter ? "follower" : "observer";
   };
   return h("tr", {}, h("td", {}, member.id), h("td", {}, state()),
-    h("td", { class: `number ${member.behind > QUORUM_LAG_MAX ? "critical" : ""}` }, formatNumber(member.behind)));
+    h("td", { class: `number ${member.lag > QUORUM_LAG_MAX ? "critical" : ""}` }, formatNumber(member.lag)));
 }
 
 function laggingReplicaRow(replica) {
@@ -54,7 +54,7 @@ const reassignmentRow = (reassignment) => h("tr", {}, h("td", {}, partitionLink(
 export async function clusterView({ main, signal, onError }) {
   await poll(REFRESH_INTERVAL_MS, signal, onError, async () => {
     const cluster = await get("cluster", {}, signal);
-    const { quorum, moves: reassignments, lacking: lagging } = cluster;
+    const { quorum, reassignments, lagging_replicas: lagging } = cluster;
     render(main,
       h("div", { class: "row" }, h("h1", {}, "Cluster"), commandButton("barnabas cluster status --watch")),
       quorum && quorum.leader === null ? h("div", { class: "panel notice", role: "alert" }, "No active controller. Topics, configs and partition leaders cannot change until a majority of the controllers is online.") : null,
@@ -68,7 +68,7 @@ export async function clusterView({ main, signal, onError }) {
       ],
       h("div", { class: "row section" }, h("h2", {}, "Reassignments and lagging replicas"), commandButton("barnabas cluster reassign")),
       lagging.length ? table([["Partition"], ["Lagging replica"], ["Progress"]], lagging.map(laggingReplicaRow)) : null,
-      reassignments?.length ? table([["Partition"], [cluster.moves_count > reassignments.length ? `Target replicas (${formatNumber(cluster.moves_count)} reassignments in total)` : "Target replicas"], ["Adding"], ["Removing"]], reassignments.map(reassignmentRow)) : null,
+      reassignments?.length ? table([["Partition"], [cluster.reassignment_count > reassignments.length ? `Target replicas (${formatNumber(cluster.reassignment_count)} reassignments in total)` : "Target replicas"], ["Adding"], ["Removing"]], reassignments.map(reassignmentRow)) : null,
       !lagging.length && !reassignments?.length ? h("div", { class: "panel empty" }, "No reassignments in progress and no lagging replicas.") : null);
   });
 }

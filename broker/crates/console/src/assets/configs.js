@@ -31,7 +31,7 @@ export async function configsTable(context, path, cliSelector, overrideSource) {
     h("td", {}, h("strong", {}, config.name), h("div", { class: "muted" }, config.documentation)),
     h("td", { class: "value mono" }, config.value ?? (config.sensitive ? "(hidden)" : "")),
     h("td", {}, config.source === overrideSource ? "override" : h("span", { class: "muted" }, config.source.replaceAll("_", " "))),
-    h("td", { class: "number" }, session.may_change && !config.read_only
+    h("td", { class: "number" }, session.writable && !config.read_only
       ? [h("button", { onclick: () => edit(config) }, "Edit"), config.source === overrideSource ? [" ", h("button", { onclick: () => alter({ [config.name]: null }).catch(context.onError) }, "Reset")] : null]
       : null));
   const tableBody = h("tbody", {});

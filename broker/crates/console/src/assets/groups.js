@@ -36,7 +36,7 @@ export const groupUrl = (group) => `#/groups/${encodeURIComponent(group)}`;
 const formatOptional = (value) => (value === null || value === undefined ? "" : formatNumber(value));
 
 // The lag of a leaderless partition is unknown, so "+" marks the total as a lower bound.
-const formatLag = (group) => (group.unserved ? `${formatOptional(group.lag)}+` : formatOptional(group.lag));
+const formatLag = (group) => (group.leaderless ? `${formatOptional(group.lag)}+` : formatOptional(group.lag));
 
 export async function groupListView(context) {
   const { main, query } = context;
@@ -86,13 +86,13 @@ function openResetOffsetsDialog(name, hasOffsets, onReset) {
     submitButton.disabled = targetInputs[target.value]?.value === "" || (!hasOffsets && topic.value === "");
     if (submitButton.disabled) return render(preview), render(commandPreview);
     render(commandPreview, commandButton(`barnabas group seek ${shellQuote(name)} --to ${cliTarget()}${hasOffsets ? "" : ` --topic ${shellQuote(topic.value)}`}`));
-    const resets = await post("group/seek", { ...request(), dry_run: true });
+    const resets = await post("group/reset-offsets", { ...request(), dry_run: true });
     render(preview, h("table", {}, h("thead", {}, h("tr", {}, h("th", {}, "Partition"), h("th", { class: "number" }, "Current offset"), h("th", { class: "number" }, "New offset"))),
       h("tbody", {}, resets.map((reset) => h("tr", {}, h("td", {}, `${reset.topic}-${reset.partition}`),
         h("td", { class: "number" }, formatOptional(reset.committed_offset)), h("td", { class: "number" }, formatNumber(reset.new_offset)))))));
   });
   const submit = showingErrors(async () => {
-    await post("group/seek", request());
+    await post("group/reset-offsets", request());
     dialog.close();
     onReset();
   });
@@ -116,7 +116,7 @@ export async function groupView({ main, session, signal, onError }, name) {
     const lags = samples.map((sample) => sample.lag);
     const partitions = (group.lag?.topics ?? []).flatMap((topic) => topic.partitions);
     const hasOffsets = partitions.some((partition) => partition.committed_offset !== null);
-    const total = { lag: group.lag?.lag, unserved: partitions.some((partition) => partition.unserved) };
+    const total = { lag: group.lag?.lag, leaderless: partitions.some((partition) => partition.leaderless) };
     const members = new Map(group.members.map((member) => [member.member, member]));
     const memberLabel = (member) => `${member.client_id} at ${member.host}`;
     const consumerLabel = (partition) => (members.has(partition.member) ? memberLabel(members.get(partition.member)) : partition.members > 0 ? formatCount(partition.members, "member") : "");
@@ -128,7 +128,7 @@ export async function groupView({ main, session, signal, onError }, name) {
     const columns = [["Partition"], ["Committed offset", "number"], ["End offset", "number"], ["Lag", "number"], ["Consumer"]];
     render(main,
       h("div", { class: "row" }, h("h1", {}, name), commandButton(`barnabas group lag ${shellQuote(name)}`),
-        session.may_change ? h("button", { onclick: () => openResetOffsetsDialog(name, hasOffsets, () => refresh().catch(onError)) }, "Reset offsets…") : null),
+        session.writable ? h("button", { onclick: () => openResetOffsetsDialog(name, hasOffsets, () => refresh().catch(onError)) }, "Reset offsets…") : null),
       h("div", { class: "tiles" },
         h("div", { class: "panel tile" }, h("span", { class: "muted" }, "Lag"), h("strong", {}, formatLag(total) || "n/a"), chart(lags, `Lag in the last ${formatDuration((samples.at(-1).time - samples[0].time) / 1000)}`, LAG_SAMPLES_MAX),
           h("span", { class: "muted" }, lagTrend(samples))),

@@ -19,7 +19,7 @@ export function paginatedList({ signal, onError }, { path, state, columns, row, 
     const end = state.from + response[path].length;
     const pageButton = (label, from, disabled) => h("button", { disabled, onclick: () => update({ from }) }, label);
     render(element,
-      response.all === 0
+      response.total === 0
         ? h("div", { class: "panel empty" }, empty)
         : h("div", { class: "panel table" }, h("table", {},
           h("thead", {}, h("tr", {}, columns(response).map(([label, className]) => h("th", { class: className }, label)))),

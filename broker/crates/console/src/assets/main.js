@@ -26,7 +26,7 @@ const main = document.getElementById("main");
 let session = null;
 let viewController = new AbortController();
 
-const hasAccess = () => session !== null && (session.login !== "needed" || session.user !== null);
+const hasAccess = () => session !== null && (session.login !== "required" || session.user !== null);
 const openSearch = () => hasAccess() && openSearchDialog(ROUTES.filter(({ name }) => name).map(({ name, link }) => [name, link]));
 
 function renderHeader(activeName) {
@@ -43,7 +43,7 @@ function renderHeader(activeName) {
     h("a", { class: "logo", href: "#/" }, h("img", { src: "icon.svg", alt: "" }), "Barnabas"),
     h("nav", {}, hasAccess() ? ROUTES.filter(({ name }) => name).map(navLink) : []),
     hasAccess() ? h("button", { class: "link", title: "Search topics, groups and pages (Ctrl+K, or / on a page without a search field)", onclick: openSearch }, "Search") : null,
-    session.may_change ? null : h("span", { class: "muted", title: "To enable changes, restart the node with barnabas server --override barnabas.http.write=true. Its data is preserved." }, "read-only"),
+    session.writable ? null : h("span", { class: "muted", title: "To enable changes, restart the node with barnabas server --override barnabas.http.write=true. Its data is preserved." }, "read-only"),
     h("button", { class: "link", title: "Switch between UTC and local time", onclick: toggleTimeZone }, timeZoneName()),
     session.user ? h("button", { class: "link", onclick: logOut }, `Log out ${session.user}`) : null);
 }
@@ -63,7 +63,7 @@ function renderLoginForm() {
   render(main, h("form", { class: "panel login", onsubmit: submit },
     h("h1", {}, "Log in"),
     h("p", { class: "muted" }, "Use your Kafka credentials. The web console applies the same ACLs as the Kafka API."),
-    session.by_token
+    session.token_auth
       ? h("label", {}, "OAuth access token", h("input", { name: "password", type: "password", autocomplete: "off", required: true, autofocus: true }))
       : [
         h("label", {}, "Username", h("input", { name: "user", autocomplete: "username", required: true, autofocus: true })),

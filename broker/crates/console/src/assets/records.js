@@ -44,12 +44,12 @@ function payloadDetails(label, payload, path) {
     if (event) event.target.disabled = true;
     content.replaceChildren(formatBytes(await getBytes(path)));
   };
-  if (payload.cut && path && payload.size <= AUTO_FETCH_BYTES_MAX) showAll().catch((error) => content.append(`\n${error.message}`));
+  if (payload.truncated && path && payload.size <= AUTO_FETCH_BYTES_MAX) showAll().catch((error) => content.append(`\n${error.message}`));
   return [
     h("div", {}, label, " ", h("span", { class: "muted" }, formatSize(payload.size)), " ",
-      payload.cut && path && payload.size > AUTO_FETCH_BYTES_MAX && payload.size <= DISPLAY_BYTES_MAX ? [h("button", { class: "link", onclick: showAll }, "Show all"), " "] : null,
+      payload.truncated && path && payload.size > AUTO_FETCH_BYTES_MAX && payload.size <= DISPLAY_BYTES_MAX ? [h("button", { class: "link", onclick: showAll }, "Show all"), " "] : null,
       path && payload.size > 0 ? h("a", { href: `api/${path}`, download: "" }, "Download") : null),
-    payload.unreadable ? h("p", { class: "critical" }, `Failed to decode the data with its schema: ${payload.unreadable}`) : null,
+    payload.decode_error ? h("p", { class: "critical" }, `Failed to decode the data with its schema: ${payload.decode_error}`) : null,
     content,
   ];
 }
@@ -58,7 +58,7 @@ function payloadDetails(label, payload, path) {
 async function fetchFullRecord(path, record) {
   const fullPayload = async (name) => {
     const payload = record[name];
-    if (!payload?.cut) return payload;
+    if (!payload?.truncated) return payload;
     const raw = await getBytes(`${path}/${name}`);
     try {
       return { text: new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(raw) };
@@ -77,7 +77,7 @@ function detailsRow(topic, record, produceCopy) {
     payloadDetails("Key", record.key, `${path}/key`),
     payloadDetails("Value", record.value, `${path}/value`),
     // The API cannot return the rest of a truncated header, so such a record cannot be copied.
-    produceCopy && !record.note && !record.headers.some(([, value]) => value?.cut) ? h("button", { onclick: async () => produceCopy(await fetchFullRecord(path, record)) }, "Produce a copy…") : null));
+    produceCopy && !record.note && !record.headers.some(([, value]) => value?.truncated) ? h("button", { onclick: async () => produceCopy(await fetchFullRecord(path, record)) }, "Produce a copy…") : null));
 }
 
 function recordRow(topic, record, produceCopy) {
@@ -119,7 +119,7 @@ export async function recordsTab({ container, session, signal, query, onError },
   };
   const fetchPage = async (params, loadSignal) => {
     const page = await get(path, { ...params, search: filter.search }, loadSignal);
-    leaderlessWarning.textContent = page.unserved?.length ? `Records from partitions without a leader are not shown: ${page.unserved.join(", ")}` : "";
+    leaderlessWarning.textContent = page.leaderless?.length ? `Records from partitions without a leader are not shown: ${page.leaderless.join(", ")}` : "";
     return page;
   };
 
@@ -132,7 +132,7 @@ export async function recordsTab({ container, session, signal, query, onError },
     let [params, scanned, found] = [firstParams, 0, 0];
     for (;;) {
       const page = await fetchPage(params, loadSignal);
-      scanned += page.looked_at;
+      scanned += page.scanned;
       found += page.records.length;
       insertRows(page.records.map((record) => recordRow(topic, record, produceCopy)));
       if (isBackward || !cursors.before) cursors.before = page.before;
@@ -142,7 +142,7 @@ export async function recordsTab({ container, session, signal, query, onError },
         if (isBackward) olderButton.disabled = page.last;
         break;
       }
-      params = isBackward ? { back: page.before } : { on: page.after };
+      params = isBackward ? { backward: page.before } : { forward: page.after };
     }
     if (!rows.hasChildNodes()) rows.append(h("tr", { class: "details" }, h("td", { colspan: 5 }, "No records found.")));
   };
@@ -177,8 +177,8 @@ export async function recordsTab({ container, session, signal, query, onError },
     }
   };
 
-  const loadOlder = userAction(() => load({ back: cursors.before }, true, (elements) => (isOldestFirst() ? rows.prepend(...elements) : appendRows(elements.reverse()))));
-  const loadNewer = userAction(() => load({ on: cursors.after }, false, (elements) => (isOldestFirst() ? appendRows(elements) : rows.prepend(...elements.reverse()))));
+  const loadOlder = userAction(() => load({ backward: cursors.before }, true, (elements) => (isOldestFirst() ? rows.prepend(...elements) : appendRows(elements.reverse()))));
+  const loadNewer = userAction(() => load({ forward: cursors.after }, false, (elements) => (isOldestFirst() ? appendRows(elements) : rows.prepend(...elements.reverse()))));
   const setFilter = (changes) => {
     Object.assign(filter, changes);
     const params = new URLSearchParams(Object.entries(filter).filter(([, value]) => value && value !== "end"));
@@ -226,7 +226,7 @@ export async function recordsTab({ container, session, signal, query, onError },
   if (!positionInput.hidden) positionInput.value = isTime ? formatTime(Number(filter.from.slice(1))).slice(0, 19).replace(" ", "T") : filter.from;
   const olderButton = h("button", { onclick: loadOlder }, "Older");
   const produce = (template) => openProduceDialog(topic, template, () => loadNewer());
-  const produceCopy = session.may_change ? produce : null;
+  const produceCopy = session.writable ? produce : null;
   const liveButton = h("button", { "aria-pressed": String(filter.live), onclick: toggleLive }, "Live");
   const commandPreview = h("span", {}, commandButton(consumeCommand(topic, filter)));
 

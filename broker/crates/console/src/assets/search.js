@@ -26,7 +26,7 @@ export function openSearchDialog(pages) {
     // Pages are listed even before the response arrives, and if the request fails.
     const emptyResponse = { topics: [], groups: [] };
     if (!list.hasChildNodes()) renderResults(emptyResponse);
-    const response = await get("find", { text }, controller.signal).catch(() => emptyResponse);
+    const response = await get("search", { text }, controller.signal).catch(() => emptyResponse);
     if (requestId === latestRequestId && !controller.signal.aborted) renderResults(response);
   };
   const field = h("input", { type: "text", placeholder: "Topic, group or page", "aria-label": "Search", autocomplete: "off", autofocus: true, oninput: search });

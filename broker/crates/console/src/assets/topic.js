@@ -28,7 +28,7 @@ export async function topicView(context, name, activeTab = "records") {
   });
   const container = h("div", {});
   render(context.main,
-    h("div", { class: "row" }, h("h1", {}, name), context.session.may_change ? h("button", { class: "danger", onclick: confirmDelete }, "Delete") : null),
+    h("div", { class: "row" }, h("h1", {}, name), context.session.writable ? h("button", { class: "danger", onclick: confirmDelete }, "Delete") : null),
     h("div", { class: "tabs" }, Object.entries(TABS).map(tabLink)),
     container);
   const tab = TABS[activeTab] ?? TABS.records;

@@ -36,7 +36,7 @@ export async function topicListView(context) {
   });
   render(main,
     h("div", { class: "row" }, h("h1", {}, "Topics"), commandButton("barnabas topic list"),
-      session.may_change ? h("button", { class: "primary", onclick: openCreateTopicDialog }, "Create topic") : null),
+      session.writable ? h("button", { class: "primary", onclick: openCreateTopicDialog }, "Create topic") : null),
     h("div", { class: "row" },
       h("input", { type: "search", placeholder: "Search  /", "aria-label": "Search topics", value: state.search, autofocus: true, oninput: (event) => update({ search: event.target.value }) }),
       h("label", {}, h("input", { type: "checkbox", checked: state.internal, onchange: (event) => update({ internal: event.target.checked }) }), " Show internal topics")),

@@ -8,7 +8,7 @@ use crate::cli::cluster::view::BrokerView;
 /// Returns three combined broker and controller nodes, with one partition replicated on all of them.
 fn healthy() -> ClusterView {
     let broker = |id| BrokerView { id, address: format!("n{id}:9092"), ..Default::default() };
-    let voter = |id| QuorumMember { id, silent_ms: Some(100), behind: 1 };
+    let voter = |id| QuorumMember { id, last_contact_ms: Some(100), lag: 1 };
     ClusterView {
         cluster_id: "c".to_owned(),
         brokers: [1, 2, 3].map(broker).to_vec(),
@@ -76,8 +76,8 @@ fn reports_partitions_that_become_unavailable() {
 fn requires_controller_majority_to_remain() {
     let outages: [fn(&mut ClusterView); 3] = [
         |view| view.brokers[2].is_fenced = true,
-        |view| view.quorum.voters[2].silent_ms = Some(60_000),
-        |view| view.quorum.voters[2].behind = 100_000,
+        |view| view.quorum.voters[2].last_contact_ms = Some(60_000),
+        |view| view.quorum.voters[2].lag = 100_000,
     ];
     for change in outages {
         let mut view = healthy();

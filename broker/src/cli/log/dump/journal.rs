@@ -46,13 +46,13 @@ fn show<W: Write>(dump: &mut DumpWriter<'_, W>, listed: JournalItem<'_>) -> Resu
                 )?;
             }
         }
-        JournalItem::Frame { position, sequence, tail, bytes, is_live: counts } => {
+        JournalItem::Frame { position, sequence, tail, bytes, is_live } => {
             let fields = [
                 ("sequence", Value::from(sequence)),
                 ("position", Value::from(position)),
                 ("size", Value::from(bytes)),
                 ("tail", Value::from(tail)),
-                ("counts", Value::from(counts)),
+                ("live", Value::from(is_live)),
             ];
             dump.line("frame", &fields)?;
         }

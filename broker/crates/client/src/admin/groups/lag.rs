@@ -55,8 +55,8 @@ pub struct PartitionLag {
     pub end_offset: Option<i64>,
     pub lag: Option<i64>,
     /// The partition exists but has no leader, so the totals may be too low.
-    #[serde(rename = "unserved")]
-    pub is_unserved: bool,
+    #[serde(rename = "leaderless")]
+    pub is_leaderless: bool,
     /// The assigned member, if there is exactly one.
     pub member: Option<String>,
     /// The number of assigned members.
@@ -66,7 +66,7 @@ pub struct PartitionLag {
 impl TopicLag {
     /// Returns the leaderless partitions, which the total omits.
     pub fn leaderless(&self) -> impl Iterator<Item = TopicPartition> {
-        let leaderless = self.partitions.iter().filter(|entry| entry.is_unserved);
+        let leaderless = self.partitions.iter().filter(|entry| entry.is_leaderless);
         leaderless.map(|entry| TopicPartition::new(self.topic.as_str(), entry.partition))
     }
 }
@@ -231,7 +231,7 @@ fn partition_lag(
         committed_offset: committed,
         end_offset: end,
         lag: progress.lag.get(partition).copied().or(distance),
-        is_unserved: ends.leaderless.contains(partition),
+        is_leaderless: ends.leaderless.contains(partition),
         member: if let [entry] = &assignees[..] { Some(entry.member.clone()) } else { None },
         members: assignees.len(),
     }
