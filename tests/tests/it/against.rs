@@ -1,6 +1,7 @@
-//! The differential test harness: runs a scenario on Barnabas and on Apache Kafka and compares the transcripts.
+//! The differential test harness: runs a scenario on Barnabas and compares its transcript with Apache Kafka's.
 
 mod steps;
+mod transcript;
 
 use protocol_codec::messages::Request;
 use std::fmt::Debug;
@@ -10,8 +11,7 @@ use tests::client::Client;
 use tests::kafka::Kafka;
 use tests::secured::AUTHORIZER;
 
-/// The maximum number of differing lines in a failure message.
-const DIFFERENCES_SHOWN: usize = 30;
+pub(crate) use transcript::{assert_matches_kafka, assert_same};
 
 /// Returns the Kafka broker shared by all scenarios. Each scenario must use its own topic and group names.
 fn kafka() -> &'static Kafka {
@@ -19,18 +19,15 @@ fn kafka() -> &'static Kafka {
     KAFKA.get_or_init(|| Kafka::start(&[]))
 }
 
-/// Runs `scenario` with the bootstrap address of a fresh Barnabas and of Kafka, and asserts equal transcripts.
+/// Runs `scenario` with the bootstrap address of a fresh Barnabas, and asserts that it returns Kafka's transcript.
+///
+/// The transcript is stored, so it must not contain ports, times or random IDs.
 pub(crate) fn compare_with_kafka(scenario: impl Fn(&str) -> String) {
     let node = Node::new();
     let broker = node.start();
     let ours = scenario(&broker.bootstrap());
     broker.stop();
-    assert_same(&ours, &scenario(&kafka().bootstrap()));
-}
-
-/// Asserts that the transcripts of Barnabas and Kafka are equal.
-pub(crate) fn assert_same(ours: &str, theirs: &str) {
-    assert!(ours == theirs, "{}", differences(ours, theirs));
+    assert_matches_kafka(&ours, || scenario(&kafka().bootstrap()));
 }
 
 /// Like [`compare_with_kafka`], with a protocol-level [`Session`] that records the transcript.
@@ -54,8 +51,9 @@ pub(crate) fn compare_with_acls(scenario: impl Fn(&str) -> String) {
     let broker = node.start();
     let ours = scenario(&broker.bootstrap());
     broker.stop();
-    let theirs = scenario(&KAFKA.get_or_init(|| Kafka::start(ACL_CONFIGS)).bootstrap());
-    assert!(ours == theirs, "{}", differences(&ours, &theirs));
+    assert_matches_kafka(&ours, || {
+        scenario(&KAFKA.get_or_init(|| Kafka::start(ACL_CONFIGS)).bootstrap())
+    });
 }
 
 /// Like [`compare_responses`], with the authorizer enabled.
@@ -122,24 +120,4 @@ impl Session {
     pub(crate) fn line(&mut self, text: &str) {
         self.transcript += &format!("  {text}\n");
     }
-}
-
-/// Formats the differing lines, each below the label of its transcript entry.
-fn differences(ours: &str, theirs: &str) -> String {
-    let diff = similar::TextDiff::from_lines(ours, theirs);
-    let mut shown = "Barnabas (-) and Kafka (+) differ:\n".to_owned();
-    let (mut heading, mut count) = (String::new(), 0);
-    for change in diff.iter_all_changes() {
-        let line = change.value();
-        if !line.starts_with([' ', '}', ']', ')']) && line.contains(": ") {
-            heading = line.to_owned();
-        }
-        if change.tag() == similar::ChangeTag::Equal || count > DIFFERENCES_SHOWN {
-            continue;
-        }
-        count += 1;
-        shown += &std::mem::take(&mut heading);
-        shown += &format!("  {}{line}", change.tag());
-    }
-    shown
 }

@@ -8,5 +8,6 @@ mod container;
 mod flink;
 mod network_faults;
 mod old_clients;
+mod secured_kafka;
 mod streams;
 mod tools;

@@ -9,7 +9,6 @@ mod dead_letters;
 mod decompression;
 mod delegation_tokens;
 mod docs;
-mod harness;
 mod matrix;
 mod metadata_limits;
 mod metrics;

@@ -8,7 +8,7 @@ use tests::barnabas::Node;
 use tests::environment::barnabas_binary;
 use tests::tool::{ToolOutput, output_of, run_each};
 
-use crate::against::assert_same;
+use crate::against::assert_matches_kafka;
 
 /// The calls, run in order on a new node. `@B` is its address, `@F` is its config file, and stdin follows `<<<`.
 ///
@@ -178,17 +178,25 @@ fn node() -> Node {
 
 #[test]
 fn builtin_tools_match_kafkas_tools() {
-    let (ours, theirs) = (node(), node());
-    let (broker, other) = (ours.start(), theirs.start());
+    let ours = node();
+    let broker = ours.start();
     let links = tempfile::tempdir().unwrap();
     let outputs: Vec<ToolOutput> =
         calls(&ours).iter().map(|args| call(links.path(), args)).collect();
-    let calls = calls(&theirs);
+    broker.stop();
+    assert_matches_kafka(&transcript(&ours, &outputs), run_kafkas_tools);
+}
+
+/// Runs the calls with Kafka's own tools against a new Barnabas node, and returns the transcript.
+fn run_kafkas_tools() -> String {
+    let node = node();
+    let broker = node.start();
+    let calls = calls(&node);
     let calls: Vec<Vec<&str>> =
         calls.iter().map(|args| args.iter().map(String::as_str).collect()).collect();
-    assert_same(&transcript(&ours, &outputs), &transcript(&theirs, &run_each(&calls)));
+    let outputs = run_each(&calls);
     broker.stop();
-    other.stop();
+    transcript(&node, &outputs)
 }
 
 #[test]

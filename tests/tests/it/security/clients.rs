@@ -12,7 +12,7 @@ use tests::secured::{Access, Secured, password};
 use tests::tool::{kcat, kcat_command, output_of, run_kcat};
 
 use super::certificates::served_certificate;
-use crate::against::assert_same;
+use crate::against::assert_matches_kafka;
 
 const CLIENTS: [&str; 5] = ["confluent-kafka", "franz-go", "java", "kafka-python", "sarama"];
 
@@ -55,7 +55,7 @@ fn third_party_clients_authenticate() {
     let broker = secured.node().start();
     let ours = run_clients(&secured, &broker.bootstrap());
     broker.stop();
-    assert_same(&ours, &run_clients(&secured, &secured.kafka().bootstrap()));
+    assert_matches_kafka(&ours, || run_clients(&secured, &secured.kafka().bootstrap()));
 }
 
 /// Returns the last line of the first certificate in a PEM file.

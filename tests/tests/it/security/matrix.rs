@@ -13,7 +13,7 @@ mod rules;
 use self::caller::{Caller, Observation};
 use self::rows::ApiRow;
 use self::rules::{Rights, all_identities};
-use crate::against::ACL_CONFIGS;
+use crate::against::{ACL_CONFIGS, assert_matches_kafka, assert_same};
 use protocol_codec::ErrorCode;
 use protocol_codec::messages::{quorum_command, quorum_fetch, quorum_hello, quorum_messages};
 use std::collections::BTreeSet;
@@ -42,17 +42,18 @@ fn authorization_matches_kafka_for_every_api() {
     let broker = node.start();
     let ours = run_matrix(&broker.bootstrap(), &rows);
     broker.stop();
-    let kafka = Kafka::start(ACL_CONFIGS);
-    let theirs = run_matrix(&kafka.bootstrap(), &rows);
-    let mut count = 0;
-    let mut differing = Vec::new();
-    for (ours, theirs) in ours.iter().zip(&theirs) {
-        count += theirs.responses.len();
-        let pairs = ours.responses.iter().zip(&theirs.responses);
-        differing.extend(pairs.filter_map(|(a, b)| difference(&ours.caller, a, b)));
-    }
+    let count: usize = ours.iter().map(|results| results.responses.len()).sum();
     assert!(count > 1000, "only {count} requests were sent");
-    assert_none("responses differ from Kafka's", &differing);
+    let run_on_kafka = || {
+        let kafka = Kafka::start(ACL_CONFIGS);
+        transcript(&run_matrix(&kafka.bootstrap(), &rows))
+    };
+    if is_long() {
+        // Only the short form has a stored transcript.
+        assert_same(("Barnabas", &transcript(&ours)), ("Kafka", &run_on_kafka()), "");
+    } else {
+        assert_matches_kafka(&transcript(&ours), run_on_kafka);
+    }
     assert_none(
         "permissions in the API table affect no response",
         &ineffective_permissions(&rows, &ours),
@@ -91,12 +92,20 @@ fn assert_none(description: &str, found: &[String]) {
     assert!(found.is_empty(), "{} {description}:\n{shown}", found.len());
 }
 
-fn difference(caller: &str, ours: &Observation, theirs: &Observation) -> Option<String> {
-    let only = |left: &Observation, other: &Observation| {
-        left.facts.difference(&other.facts).cloned().collect::<Vec<_>>().join(", ")
-    };
-    let (request, a, b) = (&ours.request, only(ours, theirs), only(theirs, ours));
-    (a != b).then(|| format!("{caller}: {request}\n  Barnabas {a}\n  Kafka    {b}"))
+fn is_long() -> bool {
+    rounds(0, 1) == 1
+}
+
+/// Formats the facts of each response as one line, grouped by caller.
+fn transcript(results: &[ApiResults]) -> String {
+    let mut text = String::new();
+    for results in results.chunk_by(|left, right| left.caller == right.caller) {
+        text += &format!("{}: {:?}\n", results[0].caller, results[0].rights);
+        for Observation { request, facts } in results.iter().flat_map(|api| &api.responses) {
+            text += &format!("  {request} {{{}}}\n", Vec::from_iter(facts.clone()).join(", "));
+        }
+    }
+    text
 }
 
 /// Checked only for active groups, whose topics are hidden or auto-created. This test has no active groups.
@@ -166,7 +175,7 @@ fn run_matrix(bootstrap: &str, rows: &[ApiRow]) -> Vec<ApiResults> {
     rules::prepare(bootstrap, &mut identities);
     let (last, first): (Vec<_>, Vec<_>) =
         rows.iter().partition(|row| row.name.starts_with("Delete"));
-    let is_long = rounds(0, 1) == 1;
+    let is_long = is_long();
     let mut all = Vec::new();
     for identity in &identities {
         let mut caller = Caller::connect(bootstrap, identity);

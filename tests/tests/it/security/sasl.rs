@@ -10,6 +10,8 @@ use tests::client::Client;
 use tests::secured::{Secured, password};
 use tests::tool::{kcat, run_kcat};
 
+use crate::against::assert_matches_kafka;
+
 /// One client action.
 #[derive(Clone, Copy, Debug)]
 enum SaslStep {
@@ -92,15 +94,13 @@ fn run_exchange(bootstrap: &str, steps: &[SaslStep]) -> String {
 #[test]
 fn sasl_responses_match_kafka() {
     let secured = Secured::new("SASL_PLAINTEXT");
-    let (broker, kafka) = (secured.node().start(), secured.kafka());
-    let all = |bootstrap: String| -> Vec<String> {
-        EXCHANGES.iter().map(|steps| run_exchange(&bootstrap, steps)).collect()
+    let all = |bootstrap: &str| -> String {
+        EXCHANGES.iter().map(|steps| run_exchange(bootstrap, steps)).collect()
     };
-    let (ours, theirs) = (all(broker.bootstrap()), all(kafka.bootstrap()));
-    for (ours, theirs) in ours.iter().zip(&theirs) {
-        assert_eq!(ours, theirs);
-    }
+    let broker = secured.node().start();
+    let ours = all(&broker.bootstrap());
     broker.stop();
+    assert_matches_kafka(&ours, || all(&secured.kafka().bootstrap()));
 }
 
 fn authenticate(client: &mut Client, user: &str) -> sasl_authenticate::Response {

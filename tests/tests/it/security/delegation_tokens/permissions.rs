@@ -9,6 +9,7 @@ use tests::coordinator::eventually;
 use tests::secured::Secured;
 
 use super::KEY;
+use crate::against::assert_matches_kafka;
 
 /// Kafka's codes for resource types and ACL operations.
 const DELEGATION_TOKEN: i8 = 6;
@@ -71,7 +72,7 @@ fn wait_until_visible(client: &mut Client, count: usize) {
     assert!(visible.is_some(), "{count} tokens never became visible");
 }
 
-fn run_scenario(bootstrap: &str, secured: &Secured) -> Vec<String> {
+fn run_scenario(bootstrap: &str, secured: &Secured) -> String {
     let client = |user: &str| Client::connect_as(&secured.access(user), bootstrap);
     let [mut admin, mut alice, mut bob, mut carol] = ["admin", "alice", "bob", "carol"].map(client);
     let refused = [create(&mut bob, "User").error_code, create(&mut bob, "Group").error_code];
@@ -118,7 +119,7 @@ fn run_scenario(bootstrap: &str, secured: &Secured) -> Vec<String> {
     transcript.push(alice.call(2, &expire).error_code.to_string());
     wait_until_visible(&mut alice, 1);
     transcript.push(alice.call(2, &renew).error_code.to_string());
-    transcript
+    transcript.join("\n") + "\n"
 }
 
 #[test]
@@ -132,5 +133,5 @@ fn token_permissions_match_kafka() {
     let broker = secured.node().start();
     let ours = run_scenario(&broker.bootstrap(), &secured);
     broker.stop();
-    assert_eq!(ours, run_scenario(&secured.kafka().bootstrap(), &secured));
+    assert_matches_kafka(&ours, || run_scenario(&secured.kafka().bootstrap(), &secured));
 }

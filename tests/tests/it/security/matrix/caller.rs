@@ -9,9 +9,6 @@ use std::fmt::Debug;
 use tests::client::Client;
 use tests::coordinator::eventually;
 
-/// The length of the request text in a failure message.
-const REQUEST_CHARS: usize = 200;
-
 /// The resources that one caller's requests refer to.
 #[derive(Debug)]
 pub(super) struct OwnResources {
@@ -50,7 +47,7 @@ impl OwnResources {
     }
 }
 
-/// A request and the facts that its response revealed.
+/// A request's API and version, and the facts that its response revealed.
 #[derive(Debug)]
 pub(super) struct Observation {
     pub(super) request: String,
@@ -106,17 +103,15 @@ impl<'a> Caller<'a> {
         assert!(gone.is_some(), "{topic:?} was never deleted");
     }
 
-    pub(super) fn call<R: Request + Debug>(&mut self, version: i16, request: &R)
+    pub(super) fn call<R: Request>(&mut self, version: i16, request: &R)
     where
         R::Response: Debug,
     {
         let attempt = || Some(self.try_call(version, request)).filter(|text| !is_loading(text));
         let text = eventually(attempt).expect("a coordinator that has loaded");
-        let request: String = format!("{request:?}").chars().take(REQUEST_CHARS).collect();
-        let summary = format!("{} {version} {request}", R::NAME);
         // Masking the caller's name makes the responses of different callers comparable.
         let facts = facts(&text.replace(&self.identity.name, "OWN"));
-        self.responses.push(Observation { request: summary, facts });
+        self.responses.push(Observation { request: format!("{} {version}", R::NAME), facts });
     }
 
     fn try_call<R: Request>(&mut self, version: i16, request: &R) -> String
