@@ -1,27 +1,48 @@
 //! Checks the repository conventions from CONTRIBUTING.md that can be automated.
 
+mod dependencies;
+mod lexer;
+mod modules;
+mod names;
+
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
 use tests::environment::workspace;
 
 /// The maximum length of a source file. Split longer files by operation.
 const FILE_LINES_MAX: usize = 600;
 
-/// The crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 5] = ["protocol-codec", "storage", "controller", "broker", "tests"];
+/// The directories of the crates in dependency order. Each may use only earlier ones.
+const CRATES: [&str; 13] = [
+    "protocol-codec",
+    "storage",
+    "controller",
+    "broker/crates/common",
+    "broker/crates/config",
+    "broker/crates/security",
+    "broker/crates/transport",
+    "broker/crates/client",
+    "broker/crates/coordinator",
+    "broker/crates/server",
+    "broker/crates/console",
+    "broker",
+    "tests",
+];
 
 /// Deterministic code, which must not use files, sockets, clocks or randomness.
 const PURE: [&str; 12] = [
     "protocol-codec/src",
     "controller/src/state",
     "controller/src/image",
-    "broker/src/group/classic",
-    "broker/src/group/consumer",
-    "broker/src/group/modern",
-    "broker/src/group/offsets",
-    "broker/src/group/share",
-    "broker/src/group/streams",
-    "broker/src/share/partition",
-    "broker/src/transaction/machine",
+    "broker/crates/coordinator/src/group/classic",
+    "broker/crates/coordinator/src/group/consumer",
+    "broker/crates/coordinator/src/group/modern",
+    "broker/crates/coordinator/src/group/offsets",
+    "broker/crates/coordinator/src/group/share",
+    "broker/crates/coordinator/src/group/streams",
+    "broker/crates/coordinator/src/share/partition",
+    "broker/crates/coordinator/src/transaction/machine",
     "storage/src/log/producer_state",
 ];
 
@@ -50,15 +71,23 @@ fn rust_files(below: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// Returns the content of a file, given its path in the workspace.
+fn read(path: &str) -> String {
+    std::fs::read_to_string(workspace().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
+}
+
 /// Returns the relative path and the content of every Rust file in the workspace.
-fn sources() -> Vec<(String, String)> {
-    let mut found = Vec::new();
-    for crate_name in CRATES {
-        rust_files(&workspace().join(crate_name), &mut found);
-    }
-    assert!(found.len() > 50, "the walk found only {} files", found.len());
-    let relative = |path: &PathBuf| path.strip_prefix(workspace()).unwrap().display().to_string();
-    found.iter().map(|path| (relative(path), std::fs::read_to_string(path).unwrap())).collect()
+fn sources() -> &'static [(String, String)] {
+    static SOURCES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
+        let mut found = Vec::new();
+        for directory in CRATES.iter().filter(|directory| !directory.contains('/')) {
+            rust_files(&workspace().join(directory), &mut found);
+        }
+        assert!(found.len() > 50, "the walk found only {} files", found.len());
+        let paths = found.iter().map(|path| path.strip_prefix(workspace()).unwrap().display());
+        paths.map(|path| (path.to_string(), read(&path.to_string()))).collect()
+    });
+    &SOURCES
 }
 
 fn assert_no_offenders(rule: &str, offenders: &[String]) {
@@ -95,6 +124,10 @@ fn no_unfinished_work_markers() {
 
 #[test]
 fn pure_code_has_no_side_effects() {
+    for prefix in PURE {
+        let exists = sources().iter().any(|(path, _)| path.starts_with(prefix));
+        assert!(exists, "{prefix} does not exist: update PURE");
+    }
     let impure = |(path, text): &(String, String)| {
         let pure = PURE.iter().any(|prefix| path.starts_with(prefix)) && !path.contains("tests");
         let word = IMPURE_WORDS.iter().find(|word| text.contains(**word));
@@ -104,56 +137,6 @@ fn pure_code_has_no_side_effects() {
         "pure code uses I/O, a clock or randomness",
         &sources().iter().filter_map(impure).collect::<Vec<_>>(),
     );
-}
-
-#[test]
-fn crate_dependencies_follow_the_layering() {
-    for (index, name) in CRATES.iter().enumerate() {
-        let manifest = std::fs::read_to_string(workspace().join(name).join("Cargo.toml")).unwrap();
-        let dependencies = manifest.split("[dependencies]").nth(1).unwrap_or_default();
-        for later in &CRATES[index..] {
-            let used = dependencies.lines().any(|line| {
-                line.split(['.', ' ', '=']).next().is_some_and(|dependency| dependency == *later)
-            });
-            assert!(
-                !used,
-                "{name} must not depend on {later}: the order is {}",
-                CRATES.join(" <- ")
-            );
-        }
-    }
-}
-
-/// The modules of `storage`, lowest first. Each may use only earlier ones.
-const STORAGE_LAYERS: [&str; 9] =
-    ["fs", "files", "data_dirs", "segment", "journal", "log", "cleaner", "log_manager", "inspect"];
-
-#[test]
-fn storage_modules_follow_the_layering() {
-    let mut offenders = Vec::new();
-    for (path, text) in sources() {
-        let Some(inside) = path.strip_prefix("storage/src/") else { continue };
-        let module = inside.split(['/', '.']).next().unwrap_or_default();
-        let Some(index) = STORAGE_LAYERS.iter().position(|name| *name == module) else { continue };
-        if inside.contains("tests") {
-            continue;
-        }
-        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-        let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
-        for line in lines {
-            let used = line.split("crate::").nth(1).unwrap_or_default();
-            // The crate root re-exports items from all layers.
-            let is_reexport = used.starts_with(|c: char| c.is_uppercase() || c == '{')
-                && !used.starts_with("TopicPartition;");
-            let later = STORAGE_LAYERS[index + 1..]
-                .iter()
-                .any(|name| used.starts_with(&format!("{name}::")));
-            if is_reexport || later {
-                offenders.push(format!("{path}: {line}"));
-            }
-        }
-    }
-    assert_no_offenders(&format!("the layer order is {}", STORAGE_LAYERS.join(" <- ")), &offenders);
 }
 
 /// Code that parses untrusted bytes must not panic. Clippy enforces that, and this test checks that the lints stay
@@ -206,9 +189,8 @@ fn documentation_links_resolve() {
 /// Each API has a schema, a handler and a test file that are named after it.
 #[test]
 fn every_served_api_has_its_three_files() {
-    let dispatch =
-        std::fs::read_to_string(workspace().join("broker/crates/server/src/api.rs")).unwrap();
-    let table = dispatch.split("\napis! {").nth(1).unwrap().split("\n}").next().unwrap();
+    let dispatch = read("broker/crates/server/src/api.rs");
+    let table = dispatch.split("=> { $generate! {").nth(1).unwrap().split("\n}").next().unwrap();
     let modules: Vec<&str> = table
         .lines()
         .filter(|row| row.contains("..="))
@@ -217,7 +199,7 @@ fn every_served_api_has_its_three_files() {
     assert!(modules.len() >= 32, "only {} rows were read", modules.len());
     let locations = [
         ("protocol-codec/schema/api", "txt"),
-        ("broker/src/handlers", "rs"),
+        ("broker/crates/server/src/handlers", "rs"),
         ("tests/tests/it/api", "rs"),
     ];
     let mut missing = Vec::new();
