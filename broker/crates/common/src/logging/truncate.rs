@@ -82,9 +82,9 @@ pub(super) struct TruncatedFields;
 
 impl<'w> FormatFields<'w> for TruncatedFields {
     fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
-        let mut visitor = DefaultVisitor::new(writer, true);
-        fields.record(&mut Truncate(&mut visitor));
-        visitor.finish()
+        let mut formatter = DefaultVisitor::new(writer, true);
+        fields.record(&mut Truncate(&mut formatter));
+        formatter.finish()
     }
 }
 

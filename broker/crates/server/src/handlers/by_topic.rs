@@ -20,8 +20,8 @@ impl<T> ByTopic<T> {
         id: Uuid,
         new: impl FnOnce() -> T,
     ) -> &mut T {
-        let Self { topics, indexes: places } = self;
-        let index = *places.entry((name.clone(), id)).or_insert_with(|| {
+        let Self { topics, indexes } = self;
+        let index = *indexes.entry((name.clone(), id)).or_insert_with(|| {
             topics.push(new());
             topics.len() - 1
         });

@@ -1,0 +1,48 @@
+//! Tests of the leadership encoding and the `min.insync.replicas` rules.
+
+use super::*;
+
+#[test]
+fn leadership_survives_packing() {
+    for (leader, epoch) in [(0, 0), (-1, 7), (i32::MAX, i32::MAX), (1, -1)] {
+        let leadership = Leadership { leader, epoch };
+        assert_eq!(Leadership::unpack(leadership.pack()), leadership);
+    }
+}
+
+#[test]
+fn min_isr_is_capped_at_the_replica_count() {
+    let is_enough = |replicas: &[i32], isr: &[i32], required| {
+        let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
+        let registration = PartitionRegistration { replicas, isr, ..Default::default() };
+        ReplicaSummary::new(&registration, 0).is_enough(required)
+    };
+    assert!(is_enough(&[0, 1, 2], &[0, 1], 2) && !is_enough(&[0, 1, 2], &[0], 2));
+    assert!(is_enough(&[0], &[0], 2) && !is_enough(&[0], &[], 2));
+}
+
+/// The controller may elect the ELR member, regardless of this node's `min.insync.replicas`.
+#[test]
+fn nothing_is_committed_without_an_eligible_replica() {
+    let registration = PartitionRegistration {
+        replicas: vec![0, 1, 2],
+        isr: vec![0, 1],
+        eligible_leader_replicas: vec![2],
+        ..Default::default()
+    };
+    assert!(!ReplicaSummary::new(&registration, 0).is_enough(1));
+}
+
+/// An adding replica can join the ISR and become the leader before this broker learns of it. So can the last
+/// remaining replica when this one is removed.
+#[test]
+fn has_other_replicas_throughout_a_reassignment() {
+    let has_others = |replicas: &[i32], adding: &[i32]| {
+        let (replicas, adding_replicas) = (replicas.to_vec(), adding.to_vec());
+        let registration =
+            PartitionRegistration { replicas, adding_replicas, ..Default::default() };
+        ReplicaSummary::new(&registration, 0).has_others
+    };
+    assert!(!has_others(&[0], &[]));
+    assert!(has_others(&[1, 0], &[1]) && has_others(&[1], &[]));
+}
