@@ -8,6 +8,7 @@ mod consumers;
 mod migrations;
 mod property;
 mod replica;
+mod revocations;
 mod script;
 mod settings;
 mod streams;

@@ -13,6 +13,7 @@ use protocol_codec::messages::consumer_group_heartbeat::{Request, Response, Topi
 use protocol_codec::{ErrorCode, StrBytes, Uuid};
 
 use super::replica::Replica;
+use super::revocations::{REBALANCE_MS, Revocations};
 use super::script::{topics, viewer};
 use crate::group::GroupConfig;
 use crate::group::assignor::Partitions;
@@ -25,9 +26,6 @@ use crate::group::modern::epochs::LEAVE_EPOCH;
 use crate::runtime::StateMachine;
 
 const SESSION_MS: i64 = 45_000;
-
-/// Longer than any test history. As in Kafka, a member that exceeds it is evicted without noticing.
-const REBALANCE_MS: i32 = 86_400_000;
 
 /// A model of the Java consumer.
 #[derive(Debug, Default)]
@@ -42,11 +40,15 @@ struct Consumer {
     renewed_ms: i64,
     /// The in-flight heartbeat and its send time.
     in_flight: Option<(Token, i64)>,
+    /// The next token at the time of an eviction for exceeding the rebalance timeout. A response to an earlier request
+    /// may predate the eviction.
+    evicted_before: Option<u64>,
 }
 
 struct World {
     machine: GroupMachine,
     replica: Replica,
+    revocations: Revocations,
     image: Arc<MetadataImage>,
     now_ms: i64,
     next_token: u64,
@@ -81,6 +83,7 @@ impl World {
         Self {
             machine: GroupMachine::new(Arc::new(GroupConfig::default())),
             replica: Replica::new(),
+            revocations: Revocations::default(),
             image: topics(&["t:5".to_owned()]),
             now_ms: 0,
             next_token: 0,
@@ -98,6 +101,11 @@ impl World {
 
     fn apply(&mut self, outcome: Outcome) {
         self.replica.follow(&self.machine, &outcome);
+        if let Some(Group::Consumer(group)) = self.machine.groups.get("g") {
+            for index in self.revocations.follow(group, self.now_ms) {
+                self.consumers[index].evicted_before = Some(self.next_token);
+            }
+        }
         for (token, reply) in outcome.replies {
             if let GroupResponse::ConsumerHeartbeat(response) = reply {
                 self.responses.push((token, response));
@@ -171,6 +179,7 @@ impl World {
         let config = Arc::new(GroupConfig::default());
         let (machine, outcome) = self.replica.restart(config, self.now(), &self.image);
         self.machine = machine;
+        self.revocations = Revocations::default();
         self.tasks.clear();
         // Requests to the old coordinator are lost with their connections.
         let lost: Vec<Token> = self.requests.drain(..).map(|(token, _)| token).collect();
@@ -237,6 +246,7 @@ impl World {
         match ErrorCode::from_code(response.error_code).unwrap() {
             ErrorCode::None => {
                 consumer.renewed_ms = sent_ms;
+                consumer.evicted_before.take_if(|next_token| token.0 >= *next_token);
                 consumer.epoch = response.member_epoch;
                 if let Some(assignment) = &response.assignment {
                     let topics = assignment.topic_partitions.iter();
@@ -257,8 +267,8 @@ impl World {
     fn check(&self) {
         let mut readers: BTreeMap<(Uuid, i32), usize> = BTreeMap::new();
         for (number, consumer) in self.consumers.iter().enumerate() {
-            // This consumer's session may have expired.
-            if !consumer.is_running || self.now_ms - consumer.renewed_ms >= SESSION_MS {
+            let may_have_expired = self.now_ms - consumer.renewed_ms >= SESSION_MS;
+            if !consumer.is_running || may_have_expired || consumer.evicted_before.is_some() {
                 continue;
             }
             for (topic, partitions) in &consumer.owned {
@@ -333,6 +343,35 @@ fn thousand_members_converge_across_failovers() {
     }
     world.assert_converged();
     assert!(world.consumers.iter().all(|item| item.owned.values().flatten().count() == 1));
+}
+
+#[test]
+fn member_with_live_session_is_evicted_at_rebalance_timeout() {
+    let mut world = World::new(2);
+    world.step(&Action::Partitions(4));
+    world.heartbeat_all(0..1);
+    world.advance(5_000);
+    world.heartbeat_all(1..2);
+    // Consumer 0 misses the first request to revoke and never acknowledges the second.
+    for step in [
+        Action::Heartbeat(0),
+        Action::Request(0),
+        Action::LoseResponse(0),
+        Action::Timeout(0),
+        Action::Time(30_000),
+    ] {
+        world.step(&step);
+    }
+    world.heartbeat_all(0..2);
+    world.step(&Action::Time(29_999));
+    assert_eq!(world.machine.groups["g"].member_count(), 2);
+    world.step(&Action::Time(1));
+    world.heartbeat_all(1..2);
+    assert_eq!(world.consumers[1].owned.values().flatten().count(), 5);
+    assert!(world.consumers[0].evicted_before.is_some() && !world.consumers[0].owned.is_empty());
+    world.heal();
+    world.assert_converged();
+    assert_eq!(world.consumers[0].evicted_before, None);
 }
 
 fn step() -> impl Strategy<Value = Action> {

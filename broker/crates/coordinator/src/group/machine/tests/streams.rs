@@ -17,6 +17,7 @@ use protocol_codec::messages::streams_group_heartbeat::{
 use protocol_codec::{ErrorCode, StrBytes};
 
 use super::replica::Replica;
+use super::revocations::{REBALANCE_MS, Revocations};
 use super::script::topics;
 use super::settings::configured;
 use crate::group::GroupConfig;
@@ -31,9 +32,6 @@ use crate::runtime::StateMachine;
 
 const SESSION_MS: i64 = 45_000;
 
-/// Longer than any test history. As in Kafka, a member that exceeds it is evicted without noticing.
-const REBALANCE_MS: i32 = 86_400_000;
-
 #[derive(Debug, Default)]
 struct Member {
     epoch: i32,
@@ -44,12 +42,15 @@ struct Member {
     port: Option<u16>,
     /// When the member last received a response.
     last_response_ms: i64,
+    /// Whether the member has exceeded the rebalance timeout since its last response.
+    is_evicted: bool,
 }
 
 struct World {
     config: Arc<GroupConfig>,
     machine: GroupMachine,
     replica: Replica,
+    revocations: Revocations,
     image: Arc<MetadataImage>,
     now_ms: i64,
     next_token: u64,
@@ -96,6 +97,7 @@ impl World {
             machine: GroupMachine::new(Arc::clone(&config)),
             config,
             replica: Replica::new(),
+            revocations: Revocations::default(),
             image: topics(&["t:4", "log:4", "u:3"].map(str::to_owned)),
             now_ms: 0,
             next_token: 0,
@@ -113,6 +115,11 @@ impl World {
 
     fn apply(&mut self, outcome: Outcome) {
         self.replica.follow(&self.machine, &outcome);
+        if let Some(Group::Streams(group)) = self.machine.groups.get("g") {
+            for index in self.revocations.follow(group, self.now_ms) {
+                self.members[index].is_evicted = true;
+            }
+        }
         for (token, reply) in outcome.replies {
             if let GroupResponse::StreamsHeartbeat(reply) = reply {
                 self.responses.insert(token, reply.response);
@@ -152,6 +159,7 @@ impl World {
                 let config = Arc::clone(&self.config);
                 let (machine, outcome) = self.replica.restart(config, self.now(), &self.image);
                 self.machine = machine;
+                self.revocations = Revocations::default();
                 self.tasks.clear();
                 self.apply(outcome);
                 self.advance(0);
@@ -230,6 +238,7 @@ impl World {
         match ErrorCode::from_code(response.error_code).unwrap() {
             ErrorCode::None => {
                 (member.epoch, member.last_response_ms) = (response.member_epoch, self.now_ms);
+                member.is_evicted = false;
                 let roles = [
                     (TaskRole::Active, &response.active_tasks),
                     (TaskRole::Standby, &response.standby_tasks),
@@ -250,7 +259,9 @@ impl World {
 
     fn check(&self) {
         let mut running = BTreeSet::new();
-        let alive = |member: &&Member| self.now_ms - member.last_response_ms < SESSION_MS;
+        let alive = |member: &&Member| {
+            !member.is_evicted && self.now_ms - member.last_response_ms < SESSION_MS
+        };
         for member in self.members.iter().filter(alive) {
             for ((_, part), tasks) in
                 member.tasks.iter().filter(|((role, _), _)| *role == TaskRole::Active)
@@ -425,6 +436,32 @@ fn status_reports_missing_client_tags() {
     world.set_group_config("streams.rack.aware.assignment.tags", "");
     assert_eq!(world.status(0), "");
     world.assert_converged();
+}
+
+#[test]
+fn member_with_live_session_is_evicted_at_rebalance_timeout() {
+    let config = configured("group.streams.initial.rebalance.delay.ms=0");
+    let mut world = World::new(Arc::new(config), 2);
+    // Member 0 misses the first request to revoke and never acknowledges the second.
+    for step in [
+        Action::Heartbeat(0),
+        Action::Time(5_000),
+        Action::Heartbeat(1),
+        Action::LostResponse(0),
+        Action::Time(30_000),
+        Action::Heartbeat(0),
+        Action::Heartbeat(1),
+        Action::Time(29_999),
+    ] {
+        world.step(&step);
+    }
+    assert_eq!(world.machine.groups["g"].member_count(), 2);
+    world.step(&Action::Time(1));
+    world.step(&Action::Heartbeat(1));
+    assert_eq!(world.members[1].tasks.values().flatten().count(), 7);
+    assert!(world.members[0].is_evicted && !world.members[0].tasks.is_empty());
+    world.step(&Action::Heartbeat(0));
+    assert!(world.members[0].tasks.is_empty());
 }
 
 fn step() -> impl Strategy<Value = Action> {
