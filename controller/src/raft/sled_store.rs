@@ -266,8 +266,7 @@ impl SledStore {
     /// snapshot covers them.
     fn truncate_prefix(&mut self, index: u64) -> Result<(), StoreError> {
         let dropped = usize::try_from(index - self.truncated.index).unwrap_or(usize::MAX);
-        let term = self.term(index).unwrap_or_default();
-        let truncated = LogPosition { index, term };
+        let truncated = self.position(index)?;
         let mut batch = sled::Batch::default();
         for (index, pieces) in (self.truncated.index + 1..).zip(&self.pieces[..dropped]) {
             values::remove_entry(&mut batch, index, *pieces);
@@ -317,6 +316,13 @@ impl SledStore {
 
     fn sled_error(&self, source: sled::Error) -> StoreError {
         sled_error(&self.path, source)
+    }
+
+    /// Returns the position of an entry that must be in the log or immediately before it.
+    fn position(&self, index: u64) -> Result<LogPosition, StoreError> {
+        let term =
+            self.term(index).ok_or_else(|| self.corrupt(format!("entry {index} is missing")))?;
+        Ok(LogPosition { index, term })
     }
 
     fn corrupt(&self, reason: String) -> StoreError {
@@ -380,9 +386,7 @@ impl RaftStore for SledStore {
             for (index, pieces) in (first.index..).zip(&self.pieces[kept..]) {
                 values::remove_entry(&mut batch, index, *pieces);
             }
-            let index = first.index - 1;
-            let term = self.term(index).unwrap_or_default();
-            self.durable.lower(LogPosition { index, term })?;
+            self.durable.lower(self.position(first.index - 1)?)?;
         }
         let mut added = Vec::with_capacity(entries.len());
         for entry in entries {

@@ -113,7 +113,7 @@ fn between(facts: &LogSummary, from: i64, to: i64) -> &[SegmentSummary] {
     }
     let first = facts.segments.partition_point(|segment| segment.base_offset <= from);
     let after = facts.segments.partition_point(|segment| segment.base_offset < to);
-    facts.segments.get(first.saturating_sub(1)..after).unwrap_or_default()
+    &facts.segments[first.saturating_sub(1)..after]
 }
 
 #[cfg(test)]

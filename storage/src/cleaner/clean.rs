@@ -169,9 +169,9 @@ impl CompactionRun<'_> {
         work.transactions.add_aborted(self.log.aborted_transactions(first, bound)?);
 
         work.segments = segments.get(..=end).unwrap_or_default().to_vec();
-        let segments = segments.get(..end).unwrap_or_default();
+        let segments = &segments[..end];
         for range in self.groups(&work, segments)? {
-            self.clean_group(&mut work, segments.get(range).unwrap_or_default())?;
+            self.clean_group(&mut work, &segments[range])?;
         }
         Ok(work.stats)
     }

@@ -280,7 +280,7 @@ impl BatchFilter {
     ) -> Result<BatchHeader, FilterError> {
         let first = self.kept.first().map_or(NO_TIMESTAMP, |record| record.timestamp);
         let base_timestamp = horizon.unwrap_or(first);
-        // The compression type is valid, because the records have already been decoded.
+        debug_assert!(header.attributes.compression().is_ok(), "the records have been decoded");
         let compression = header.attributes.compression().unwrap_or_default();
         let start = out.len();
         out.extend_from_slice(&[0; BATCH_OVERHEAD]);

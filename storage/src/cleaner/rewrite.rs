@@ -110,7 +110,7 @@ impl CompactionRun<'_> {
         let mut buffer = vec![0; cleaned.unwritten().min(chunk_bytes) as usize];
         while cleaned.unwritten() > 0 {
             let bytes = cleaned.unwritten().min(chunk_bytes) as usize;
-            let bytes = buffer.get_mut(..bytes).unwrap_or_default();
+            let bytes = &mut buffer[..bytes];
             let read = read_exact_at(&*file, bytes, cleaned.written());
             read.map_err(|error| segment.io_error(error))?;
             cleaned.append(bytes)?;

@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
@@ -27,14 +27,13 @@ pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 #[derive(Debug)]
 pub struct LogDir {
     path: PathBuf,
-    offline: AtomicBool,
     full: AtomicBool,
     io: Arc<IoWatch>,
     /// Bytes appended since the recovery points were last advanced.
     appended: AtomicU64,
     truncations_below_high_watermark: AtomicU64,
     /// The first reason for which the directory went offline.
-    reason: Mutex<Option<String>>,
+    offline_reason: OnceLock<String>,
     sealed: SealedFiles,
     /// The current contents of the checkpoint files, by file name.
     checkpoints: Mutex<HashMap<&'static str, Offsets>>,
@@ -45,12 +44,11 @@ impl LogDir {
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self {
             path: path.into(),
-            offline: AtomicBool::new(false),
             full: AtomicBool::new(false),
             io: Arc::default(),
             appended: AtomicU64::new(0),
             truncations_below_high_watermark: AtomicU64::new(0),
-            reason: Mutex::new(None),
+            offline_reason: OnceLock::new(),
             sealed: SealedFiles::default(),
             checkpoints: Mutex::default(),
         }
@@ -135,7 +133,7 @@ impl LogDir {
 
     /// Returns whether the directory has failed permanently.
     pub fn is_offline(&self) -> bool {
-        self.offline.load(Ordering::Acquire)
+        self.offline_reason.get().is_some()
     }
 
     /// Returns whether the disk is full. [`LogDir::set_full`] sets and clears this.
@@ -160,17 +158,15 @@ impl LogDir {
 
     /// Returns the reason why the directory is offline, if it is.
     pub fn offline_reason(&self) -> Option<String> {
-        self.reason.lock().clone()
+        self.offline_reason.get().cloned()
     }
 
     /// Takes the directory offline until the process restarts.
     pub fn take_offline(&self, reason: &str) {
-        let mut first = self.reason.lock();
-        if first.is_none() {
+        self.offline_reason.get_or_init(|| {
             tracing::error!(dir = %self.path.display(), reason, "Log directory is taken offline");
-            *first = Some(reason.to_owned());
-        }
-        self.offline.store(true, Ordering::Release);
+            reason.to_owned()
+        });
     }
 
     pub(crate) fn note_appended(&self, bytes: u64) {

@@ -70,7 +70,7 @@ impl WindowReader {
         let read_size = len.saturating_sub(kept).max(WINDOW_BYTES) as u64;
         let more = read_size.min(self.end.saturating_sub(window_end)) as usize;
         self.window.resize(kept + more, 0);
-        let fresh = self.window.get_mut(kept..).unwrap_or_default();
+        let fresh = &mut self.window[kept..];
         let read = read_at_most(&*self.file, fresh, window_end);
         self.window.truncate(kept + read.as_ref().copied().unwrap_or(0));
         let read = read?;

@@ -232,14 +232,15 @@ impl File for ReplayedFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let left = usize::try_from(self.len()?.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = buf.len().min(left);
-        let buf = buf.get_mut(..wanted).unwrap_or_default();
+        let buf = &mut buf[..wanted];
         let read = read_at_most(&*self.inner, buf, position)?;
         // A gap between the end of the file and replayed bytes reads as zeros.
-        buf.get_mut(read..).unwrap_or_default().fill(0);
+        buf[read..].fill(0);
         let range = position..position + wanted as u64;
         for piece in self.pieces.iter() {
             let Some((from, size)) = piece.within(&range) else { continue };
             let at = (from - position) as usize;
+            debug_assert!(at + size <= wanted, "`within` clips the piece to the range");
             let into = buf.get_mut(at..at + size).unwrap_or_default();
             read_exact_at(&*self.journal, into, piece.at + (from - piece.position))?;
         }

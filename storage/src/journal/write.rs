@@ -259,7 +259,7 @@ impl Frame<'_> {
         head.encode(dirty.bytes, buffer);
         let start = buffer.len();
         buffer.resize(start + dirty.bytes, 0);
-        if let Err(error) = read(buffer.get_mut(start..).unwrap_or_default()) {
+        if let Err(error) = read(&mut buffer[start..]) {
             buffer.truncate(before);
             return Err(error);
         }
@@ -374,7 +374,7 @@ impl Frame<'_> {
         }
         while state.filled < slot.filled {
             let bytes = (slot.filled - state.filled).min(ZEROS.len() as u64);
-            let zeros = ZEROS.get(..bytes as usize).unwrap_or_default();
+            let zeros = &ZEROS[..bytes as usize];
             write_at(&*file, zeros, BLOCK_BYTES + state.filled).map_err(FrameWriteError::Write)?;
             state.filled += bytes;
         }

@@ -48,10 +48,9 @@ struct CommitPart<'a> {
 }
 
 /// The outcome of a commit for one log.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CommitOutcome {
     /// The log is durable and its waiters have been notified.
-    #[default]
     Done,
     /// The log must fsync its own files.
     ByFiles,

@@ -79,13 +79,14 @@ impl Log {
         let (next_offset, high_watermark) = (writer.next_offset, writer.high_watermark);
         let is_present = |batch: &&FetchedBatch| batch.header.last_offset() < next_offset;
         let present = incoming.iter().take_while(is_present).count();
-        let (present, mut rest) = incoming.split_at_checked(present).unwrap_or_default();
+        let (present, mut rest) = incoming.split_at(present);
         check_order(rest, next_offset)?;
+        debug_assert!(size_of(&incoming) <= records.len(), "only complete batches are parsed");
         let mut bytes = records.get(size_of(present)..).unwrap_or_default();
         let mut appended = FollowerAppendInfo::default();
         while !rest.is_empty() {
             let run = self.begin_run(&mut writer, rest, &config, now_ms);
-            let (run, after) = rest.split_at_checked(run).unwrap_or_default();
+            let (run, after) = rest.split_at(run);
             let (written, bytes_after) = bytes.split_at_checked(size_of(run)).unwrap_or_default();
             self.append_run(&mut writer, run, written, &config)?;
             appended.records += writer.note_unflushed(run, now_ms);

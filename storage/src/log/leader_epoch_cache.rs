@@ -151,7 +151,7 @@ impl LeaderEpochCache {
     /// Like [`Self::encode`], without the epochs that start at or after `end`.
     pub fn encode_before(&self, end: i64) -> Vec<u8> {
         let before = self.entries.partition_point(|entry| entry.start_offset < end);
-        let entries = self.entries.get(..before).unwrap_or_default();
+        let entries = &self.entries[..before];
         let mut writer = CheckpointWriter::new(entries.len());
         for entry in entries {
             writer.line(format_args!("{} {}", entry.epoch, entry.start_offset));

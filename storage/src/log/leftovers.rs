@@ -88,10 +88,10 @@ impl DirCleanup<'_> {
 
     /// Replaces the old segments with the swap files. Returns the resulting file names.
     fn finish_swap(&self, names: &[String]) -> Result<Vec<String>, OpenLogError> {
-        let swaps: Vec<&String> = names.iter().filter(|n| n.ends_with(SWAP_SUFFIX)).collect();
+        let swaps: Vec<_> =
+            names.iter().filter_map(|name| Some((name, name.strip_suffix(SWAP_SUFFIX)?))).collect();
         let mut replaced = BTreeSet::new();
-        for name in &swaps {
-            let log = name.strip_suffix(SWAP_SUFFIX).unwrap_or_default();
+        for (name, log) in &swaps {
             let Some(base) = base_offset(log, LOG_SUFFIX) else { continue };
             let next_offset = self.next_offset_of_swap(base)?;
             tracing::info!(
@@ -109,9 +109,8 @@ impl DirCleanup<'_> {
         self.remove(&old)?;
         // A replaced segment must not reappear next to its replacement after a crash.
         self.sync()?;
-        for name in &swaps {
-            let (from, to) = (self.dir.join(name), name.strip_suffix(SWAP_SUFFIX));
-            let to = self.dir.join(to.unwrap_or_default());
+        for (swap, name) in &swaps {
+            let (from, to) = (self.dir.join(swap), self.dir.join(name));
             self.fs.rename(&from, &to).map_err(|error| self.failed(&from, error))?;
         }
         self.sync()?;

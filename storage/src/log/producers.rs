@@ -180,7 +180,7 @@ pub(super) fn replay(
     on_abort: &mut dyn FnMut(AbortedTxn),
 ) -> Result<(), SegmentError> {
     let first = segments.partition_point(|segment| segment.base_offset() <= from);
-    for segment in segments.get(first.saturating_sub(1)..).unwrap_or_default() {
+    for segment in &segments[first.saturating_sub(1)..] {
         if segment.size() == 0 {
             continue;
         }

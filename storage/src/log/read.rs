@@ -231,7 +231,7 @@ pub(super) fn with_next_base(
     segments: &[Arc<Segment>],
     start: usize,
 ) -> impl Iterator<Item = (&Arc<Segment>, Option<i64>)> {
-    let rest = segments.get(start..).unwrap_or_default();
+    let rest = &segments[start..];
     rest.iter()
         .enumerate()
         .map(move |(at, segment)| (segment, rest.get(at + 1).map(|next| next.base_offset())))

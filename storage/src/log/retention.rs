@@ -121,8 +121,9 @@ impl Log {
         }
         let mut writer = self.lock_to_write()?;
         let segments = Vec::clone(&self.segments.load());
-        let (old, kept) = segments.split_at_checked(count).unwrap_or_default();
-        let Some(first) = kept.first() else { return Ok(0) };
+        let Some((old, kept @ [first, ..])) = segments.split_at_checked(count) else {
+            return Ok(0);
+        };
         self.move_start(&mut writer, first.base_offset());
         self.segments.store(Arc::new(kept.to_vec()));
         writer.rolled.remove(old);

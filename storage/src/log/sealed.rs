@@ -46,7 +46,7 @@ impl Log {
     ) -> io::Result<Option<MutexGuard<'_, ()>>> {
         let segments = self.segments.load();
         let behind = segments.partition_point(|segment| segment.base_offset() <= offset);
-        let first = segments.get(behind.saturating_sub(1)..).unwrap_or_default();
+        let first = &segments[behind.saturating_sub(1)..];
         // The active segment has no checksums.
         let [first, _, ..] = first else { return Ok(None) };
         let from = first.base_offset();

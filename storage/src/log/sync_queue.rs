@@ -245,7 +245,8 @@ impl SyncQueue {
         let mut queue = self.shared.queue.lock();
         let mut outcomes = committed.outcomes.into_iter();
         for log in logs {
-            match outcomes.next().unwrap_or_default() {
+            // A failed commit has no outcomes, and its waiters have already been failed.
+            match outcomes.next().unwrap_or(CommitOutcome::Done) {
                 CommitOutcome::Done => self.finish(&mut queue, log),
                 CommitOutcome::ByFiles => {
                     *log.queue_state.0.lock() = SyncState::Queued;

@@ -255,9 +255,9 @@ fn ensure_txn_index(
 ) -> Result<(), SegmentError> {
     let Some(segment) = segments.get(number) else { return Ok(()) };
     segment.load_aborted(fs, || {
-        let (before, from) = segments.split_at_checked(number).unwrap_or_default();
+        let (before, from) = segments.split_at(number);
         let mut producers = producers::state_before(fs, dir, before, segment.base_offset())?;
-        aborted_in(fs, from.get(..1).unwrap_or_default(), &mut producers)
+        aborted_in(fs, &from[..1], &mut producers)
     })
 }
 

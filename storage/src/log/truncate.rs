@@ -74,7 +74,7 @@ impl Log {
             return Ok(true);
         }
         let kept = segments.partition_point(|segment| segment.base_offset() <= offset);
-        let (kept, removed) = segments.split_at_checked(kept).unwrap_or_default();
+        let (kept, removed) = segments.split_at(kept);
         let Some(last) = kept.last() else { return Ok(false) };
 
         let number = kept.len() - 1;
@@ -251,7 +251,7 @@ impl Log {
         }
         // One of the later segments may have the file name of the new one, so they are removed first.
         let earlier = old.partition_point(|segment| segment.base_offset() < writer.next_offset);
-        let (earlier, later) = old.split_at_checked(earlier).unwrap_or_default();
+        let (earlier, later) = old.split_at(earlier);
         for segment in later.iter().rev() {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
         }

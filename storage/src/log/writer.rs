@@ -193,8 +193,7 @@ impl Log {
             return Err(Unwritable::LogFailed { log, reason });
         }
         let dir = &self.context.dir;
-        if dir.is_offline() {
-            let reason = dir.offline_reason().unwrap_or_default();
+        if let Some(reason) = dir.offline_reason() {
             return Err(Unwritable::DirOffline { dir: dir.path().display().to_string(), reason });
         }
         Ok(())

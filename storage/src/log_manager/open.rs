@@ -77,9 +77,9 @@ impl LogManager {
         lost.into_iter().for_each(|(partition, lost)| logs.add_lost(partition, lost));
         report.logs = logs.by_partition.len();
         report.failed = logs.failed.iter().map(|(p, f)| (p.clone(), f.clone())).collect();
-        for dir in dirs.iter().filter(|dir| !dir.is_online()) {
+        for dir in &dirs {
+            let Some(reason) = dir.log_dir().offline_reason() else { continue };
             dir.offline_reported.store(true, Ordering::Relaxed);
-            let reason = dir.log_dir().offline_reason().unwrap_or_default();
             report.may_miss_logs = true;
             report.offline.push((dir.log_dir().path().to_owned(), reason));
         }

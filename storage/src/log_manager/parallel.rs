@@ -29,6 +29,12 @@ pub(super) fn for_each<T: Send, R: Send>(
     }
     thread::scope(|scope| {
         let threads: Vec<_> = (0..threads).map(|_| scope.spawn(run)).collect();
-        threads.into_iter().flat_map(|thread| thread.join().unwrap_or_default()).collect()
+        let joined = threads.into_iter().filter_map(|thread| {
+            thread
+                .join()
+                .inspect_err(|_| tracing::error!("A thread of a parallel log operation panicked"))
+                .ok()
+        });
+        joined.flatten().collect()
     })
 }

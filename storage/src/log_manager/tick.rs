@@ -169,9 +169,10 @@ impl LogManager {
 
     fn report(&self) -> TickReport {
         let mut newly_offline = Vec::new();
-        for dir in self.dirs.iter().filter(|dir| !dir.is_online()) {
-            if !dir.offline_reported.swap(true, Ordering::Relaxed) {
-                let reason = dir.log_dir().offline_reason().unwrap_or_default();
+        for dir in &self.dirs {
+            if let Some(reason) = dir.log_dir().offline_reason()
+                && !dir.offline_reported.swap(true, Ordering::Relaxed)
+            {
                 newly_offline.push((dir.log_dir().path().to_owned(), reason));
             }
         }

@@ -109,7 +109,7 @@ impl<E: IndexEntry> Index<E> {
             Self::Disk { entries, .. } if at >= *entries => Ok(None),
             Self::Disk { file, .. } => {
                 let mut buffer = [0; ENTRY_BYTES_MAX];
-                let bytes = buffer.get_mut(..E::BYTES).unwrap_or_default();
+                let bytes = &mut buffer[..E::BYTES];
                 read_exact_at(&**file, bytes, (at * E::BYTES) as u64)?;
                 Ok(Some(E::decode(bytes)))
             }

@@ -124,7 +124,7 @@ impl ProducerStateEntry {
 
     /// Returns the retained batches of the current epoch, oldest first.
     pub fn batches(&self) -> &[BatchMetadata] {
-        self.batches.get(..self.batches_len).unwrap_or_default()
+        &self.batches[..self.batches_len]
     }
 
     /// Returns the last sequence of the current epoch, or [`NO_SEQUENCE`].

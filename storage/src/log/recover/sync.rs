@@ -13,7 +13,7 @@ impl LogLoader<'_> {
     /// Fsyncs the segments from index `first` on and their directory entries, and writes the indexes of all but the
     /// last. With `sync_later`, nothing is fsynced.
     pub(super) fn sync(&self, first: usize) -> Result<(), OpenLogError> {
-        let recovered = self.segments.get(first..).unwrap_or_default();
+        let recovered = &self.segments[first..];
         let count = recovered.len();
         let sync_now = !self.open.sync_later;
         if sync_now {

@@ -57,7 +57,7 @@ impl LogLoader<'_> {
         valid_bytes: u64,
         next_offset: i64,
     ) -> Result<Option<String>, OpenLogError> {
-        let later = self.segments.get(number..).unwrap_or_default();
+        let later = &self.segments[number..];
         for (at, segment) in later.iter().enumerate() {
             let position = if at == 0 { valid_bytes } else { 0 };
             if let Some(position) = segment.find_valid_batch(self.fs, position, next_offset)? {
@@ -74,7 +74,7 @@ impl LogLoader<'_> {
         let file = segment.file(self.fs)?;
         tail.copy(self.fs, &segment.path(LOG_SUFFIX), &*file, valid_bytes, segment.size())
             .map_err(|error| segment.io_error(error))?;
-        for later in self.segments.get(number + 1..).unwrap_or_default() {
+        for later in &self.segments[number + 1..] {
             let path = later.path(LOG_SUFFIX);
             let moved = tail.move_file(self.fs, &path, later.size());
             moved.map_err(|source| OpenLogError::Io { path, source })?;

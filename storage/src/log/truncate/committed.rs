@@ -30,7 +30,7 @@ impl Log {
     ) -> Result<Option<CommittedLoss>, TruncateError> {
         let segments = Vec::clone(&self.segments.load());
         let staying = segments.partition_point(|segment| segment.base_offset() <= offset);
-        let (staying, removed) = segments.split_at_checked(staying).unwrap_or_default();
+        let (staying, removed) = segments.split_at(staying);
         let (Some(last), Some(mut loss)) = (staying.last(), self.loss_from(offset)) else {
             return Ok(None);
         };
