@@ -7,11 +7,19 @@ use std::any::Any;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+/// A caught panic.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Panic {
+    pub(crate) message: String,
+}
+
 /// Runs `work` and returns the panic message as an error if it panics.
 ///
 /// State that `work` shares is behind locks that a panic does not poison.
-pub(crate) fn isolated<T>(work: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(work)).map_err(|panic| message(&*panic).to_owned())
+pub(crate) fn isolated<T>(work: impl FnOnce() -> T) -> Result<T, Panic> {
+    catch_unwind(AssertUnwindSafe(work))
+        .map_err(|panic| Panic { message: message(&*panic).to_owned() })
 }
 
 /// Runs `work`, which must leave no shared state inconsistent. If it panics, logs the panic with `operation` and
@@ -19,7 +27,9 @@ pub(crate) fn isolated<T>(work: impl FnOnce() -> T) -> Result<T, String> {
 pub fn catch_panic<T>(operation: impl Display, work: impl FnOnce() -> T) -> Option<T> {
     let result = isolated(work);
     result
-        .inspect_err(|reason| tracing::error!(reason, "Caught a panic in {operation}; continuing"))
+        .inspect_err(|panic| {
+            tracing::error!(reason = panic.message, "Caught a panic in {operation}; continuing")
+        })
         .ok()
 }
 

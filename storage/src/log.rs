@@ -403,7 +403,7 @@ impl Log {
 
     /// Runs `work`. If it panics, fails the log and all its waiters.
     fn isolated<T>(&self, activity: &str, work: impl FnOnce() -> T) -> Option<T> {
-        isolated(work).inspect_err(|reason| self.panicked(activity, reason)).ok()
+        isolated(work).inspect_err(|panic| self.panicked(activity, &panic.message)).ok()
     }
 
     fn panicked(&self, activity: &str, reason: &str) {

@@ -207,7 +207,8 @@ impl SledStore {
         let mut parts = 0;
         for item in self.tree.scan_prefix([values::ENTRY_PREFIX]) {
             let (key, value) = item.map_err(|source| self.sled_error(source))?;
-            let value = values::checked(&key, &value).map_err(|reason| self.corrupt(reason))?;
+            let value =
+                values::checked(&key, &value).map_err(|error| self.corrupt(error.to_string()))?;
             let (index, part) = values::entry_key(&key)
                 .ok_or_else(|| self.corrupt("an entry has an invalid key".to_owned()))?;
             let (entry_parts, term, _) = values::piece(value)
@@ -283,7 +284,8 @@ impl SledStore {
         let key = key.bytes();
         let value = self.tree.get(&key).map_err(|source| self.sled_error(source))?;
         let Some(value) = value else { return Ok(None) };
-        let value = values::checked(&key, &value).map_err(|reason| self.corrupt(reason))?;
+        let value =
+            values::checked(&key, &value).map_err(|error| self.corrupt(error.to_string()))?;
         Ok(Some(value.to_vec()))
     }
 

@@ -14,7 +14,9 @@ use super::transactions::producer_marker;
 use super::{Log, Writer};
 use crate::files::names;
 use crate::fs::{Fs, OpenMode, read_file, write_whole};
-use crate::log::producer_state::{CompletedTxn, ProducerBatch, ProducerStateManager, snapshot};
+use crate::log::producer_state::{
+    CompletedTxn, ProducerBatch, ProducerStateEntry, ProducerStateManager, snapshot,
+};
 use crate::segment::index::txn::AbortedTxn;
 use crate::segment::scan::BatchAt;
 use crate::segment::{Segment, SegmentError};
@@ -113,7 +115,8 @@ pub(super) fn load(
                 from = offset;
                 break;
             }
-            Err(reason) => {
+            Err(error) => {
+                let reason = error.to_string();
                 tracing::warn!(path = %path.display(), reason, "Deleting a corrupt producer snapshot");
                 remove(fs, &path);
             }
@@ -156,13 +159,9 @@ pub(super) fn state_before(
     Ok(producers)
 }
 
-fn read(
-    fs: &dyn Fs,
-    path: &Path,
-) -> Result<Vec<crate::log::producer_state::ProducerStateEntry>, String> {
-    let bytes =
-        read_file(fs, path, snapshot::SNAPSHOT_BYTES_MAX).map_err(|error| error.to_string())?;
-    snapshot::decode(&bytes).map_err(|error| error.to_string())
+fn read(fs: &dyn Fs, path: &Path) -> io::Result<Vec<ProducerStateEntry>> {
+    let bytes = read_file(fs, path, snapshot::SNAPSHOT_BYTES_MAX)?;
+    snapshot::decode(&bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 pub(super) fn remove(fs: &dyn Fs, path: &Path) {

@@ -233,8 +233,8 @@ impl SyncQueue {
                 logs.iter().for_each(|log| drop(log.fail_waiters()));
                 GroupCommit::default()
             }
-            Err(reason) => {
-                logs.iter().for_each(|log| log.panicked("synced", &reason));
+            Err(panic) => {
+                logs.iter().for_each(|log| log.panicked("synced", &panic.message));
                 GroupCommit::default()
             }
         };

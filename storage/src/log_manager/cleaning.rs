@@ -20,7 +20,7 @@ use crate::cleaner::status::LastCleaning;
 use crate::cleaner::throttle::Throttle;
 use crate::cleaner::{CleanerConfig, CleanerStatus};
 use crate::data_dirs::log_dir::is_out_of_space;
-use crate::isolate::isolated;
+use crate::isolate::{Panic, isolated};
 use crate::log::Log;
 use crate::log_manager::cleaner_threads::{CleanerClock, CleanerThreads, StopSignal};
 
@@ -174,7 +174,7 @@ impl LogManager {
 
     /// Runs one step of compacting `log`. A panic marks only this log as uncleanable.
     fn catch_panic<T>(&self, log: &Arc<Log>, work: impl FnOnce() -> T) -> Option<T> {
-        let panicked = |reason: &String| self.mark_uncleanable(log, &format!("a panic: {reason}"));
+        let panicked = |panic: &Panic| self.mark_uncleanable(log, &format!("a panic: {panic}"));
         isolated(work).inspect_err(panicked).ok()
     }
 
@@ -226,7 +226,7 @@ impl LogManager {
             if state.should_skip(&log) {
                 continue;
             }
-            match isolated(|| log.cleaner_summary(now_ms).map_err(|error| error.to_string())) {
+            match isolated(|| log.cleaner_summary(now_ms)) {
                 Ok(Ok(facts)) => {
                     let range = cleanable(&facts, now_ms);
                     if range.invalid_checkpoint.is_some() {
@@ -236,7 +236,8 @@ impl LogManager {
                     ranges.push((range, config.min_cleanable_dirty_ratio));
                     logs.push(log);
                 }
-                Ok(Err(reason)) | Err(reason) => state.mark_uncleanable(&log, &reason),
+                Ok(Err(error)) => state.mark_uncleanable(&log, &error.to_string()),
+                Err(panic) => state.mark_uncleanable(&log, &panic.message),
             }
         }
         let ratios = ranges.iter().map(|(range, _)| range.ratio());

@@ -210,8 +210,10 @@ impl DirLoader<'_> {
     ) -> Result<Option<LogEntry>, FailedLog> {
         let failed = |topic_id, reason| FailedLog { path: path.to_owned(), reason, topic_id };
         let stored_id = self.read_topic_id(path).map_err(|error| {
-            self.fail(&error);
-            failed(None, error)
+            let reason =
+                format!("cannot read the partition.metadata in {}: {error}", path.display());
+            self.fail(&reason);
+            failed(None, reason)
         })?;
         let recovery_point = self.recovery_points.get(partition).copied().unwrap_or(0);
         let topic_id = match stored_id {
@@ -281,14 +283,14 @@ impl DirLoader<'_> {
     }
 
     /// Reads the topic ID from `partition.metadata`.
-    fn read_topic_id(&self, path: &Path) -> Result<StoredTopicId, String> {
+    fn read_topic_id(&self, path: &Path) -> io::Result<StoredTopicId> {
         match partition_metadata::read(self.dir.fs(), path) {
             Ok(Some(topic_id)) => Ok(StoredTopicId::Present(topic_id)),
             Ok(None) | Err(PartitionMetadataError::Blank) => Ok(StoredTopicId::Missing),
             Err(PartitionMetadataError::Io(error))
                 if error.kind() != io::ErrorKind::InvalidData =>
             {
-                Err(format!("cannot read the partition.metadata in {}: {error}", path.display()))
+                Err(error)
             }
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "Ignoring a corrupt partition.metadata");

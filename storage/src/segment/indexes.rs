@@ -17,6 +17,23 @@ use crate::fs::{File, Fs, OpenMode, remove_if_exists};
 /// If more trailing bytes of a segment are unindexed, its index is considered incomplete.
 const UNINDEXED_BYTES_MAX: u64 = 4 << 20;
 
+/// The reason why the index files of a segment must be rebuilt.
+#[derive(Debug, thiserror::Error)]
+enum InvalidIndex {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Segment(#[from] SegmentError),
+    #[error("the last entry points to position {position}, but the segment has {size} bytes")]
+    BeyondEnd { position: u64, size: u64 },
+    #[error("the last entry does not match the batch at position {0}")]
+    WrongOffset(u64),
+    #[error("the batches after position {0} are not indexed")]
+    Incomplete(u64),
+    #[error("the time index lacks the timestamp of the batch at position {0}")]
+    MissingTimestamp(u64),
+}
+
 /// The offset and time indexes, with the state for their next entries.
 #[derive(Debug)]
 pub(crate) struct Indexes {
@@ -141,12 +158,12 @@ impl Segment {
     }
 
     fn load_indexes(&self, fs: &dyn Fs) -> Result<Indexes, SegmentError> {
-        let read = self.read_indexes().map_err(|error| error.to_string());
+        let read = self.read_indexes().map_err(InvalidIndex::Io);
         let checked = read.and_then(|indexes| self.check_indexes(fs, &indexes).map(|()| indexes));
         match checked {
             Ok(indexes) => Ok(indexes),
-            Err(reason) => {
-                let path = self.path(OFFSET_INDEX_SUFFIX);
+            Err(error) => {
+                let (path, reason) = (self.path(OFFSET_INDEX_SUFFIX), error.to_string());
                 tracing::warn!(path = %path.display(), reason, "Rebuilding the indexes of a segment");
                 self.rebuild_indexes(fs)
             }
@@ -175,33 +192,26 @@ impl Segment {
 
     /// Checks the last entries against the batches after them. They mismatch if the index files are older than the
     /// segment, after a crash between a clean shutdown and the next roll.
-    fn check_indexes(&self, fs: &dyn Fs, indexes: &Indexes) -> Result<(), String> {
-        let last = indexes.offsets.last().map_err(|error| error.to_string())?;
+    fn check_indexes(&self, fs: &dyn Fs, indexes: &Indexes) -> Result<(), InvalidIndex> {
+        let last = indexes.offsets.last()?;
         let start = last.map_or(0, |last| u64::from(last.position));
         if last.is_some() && start >= self.size() {
-            return Err(format!(
-                "the last entry points to position {start}, but the segment has {} bytes",
-                self.size()
-            ));
+            return Err(InvalidIndex::BeyondEnd { position: start, size: self.size() });
         }
-        let failed = |error: SegmentError| error.to_string();
-        let mut scan = self.scan(fs, start, self.size()).map_err(failed)?;
+        let mut scan = self.scan(fs, start, self.size())?;
         let mut is_first = true;
-        while let Some(batch) = scan.next().map_err(failed)? {
+        while let Some(batch) = scan.next()? {
             let relative = relative(self.base_offset, batch.header.last_offset());
             if let Some(last) = last.filter(|_| is_first)
                 && relative != Some(last.relative_offset)
             {
-                return Err(format!("the last entry does not match the batch at position {start}"));
+                return Err(InvalidIndex::WrongOffset(start));
             }
             if batch.position - start > UNINDEXED_BYTES_MAX {
-                return Err(format!("the batches after position {start} are not indexed"));
+                return Err(InvalidIndex::Incomplete(start));
             }
             if batch.header.max_timestamp > indexes.max_timestamp.timestamp {
-                return Err(format!(
-                    "the time index lacks the timestamp of the batch at position {}",
-                    batch.position
-                ));
+                return Err(InvalidIndex::MissingTimestamp(batch.position));
             }
             is_first = false;
         }

@@ -52,17 +52,22 @@ pub(super) fn put(batch: &mut sled::Batch, key: &StoreKey, value: &[u8]) {
     batch.insert(key, bytes);
 }
 
-/// Verifies and strips the checksum of a stored value. The error describes the corruption.
-pub(super) fn checked<'a>(key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], String> {
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ChecksumError {
+    #[error("the value of {key} is too short")]
+    TooShort { key: String },
+    #[error("the checksum of {key} is {computed:08x} but should be {stored:08x}")]
+    Mismatch { key: String, stored: u32, computed: u32 },
+}
+
+/// Verifies and strips the checksum of a stored value.
+pub(super) fn checked<'a>(key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], ChecksumError> {
     let Some((value, stored)) = stored.split_last_chunk::<CRC_SIZE>() else {
-        return Err(format!("the value of {} is too short", name(key)));
+        return Err(ChecksumError::TooShort { key: name(key) });
     };
     let (stored, computed) = (u32::from_le_bytes(*stored), crc(key, value));
     if stored != computed {
-        return Err(format!(
-            "the checksum of {} is {computed:08x} but should be {stored:08x}",
-            name(key)
-        ));
+        return Err(ChecksumError::Mismatch { key: name(key), stored, computed });
     }
     Ok(value)
 }

@@ -111,7 +111,7 @@ impl IndexCheck {
             }
             match self.rule.check(at, entry, position, header) {
                 Ok(()) => self.read_next(),
-                Err(message) => self.fail(at, message),
+                Err(error) => self.fail(at, error.to_string()),
             }
         }
     }
@@ -197,6 +197,26 @@ fn is_due(entry: IndexFileEntry, position: u64, header: &BatchHeader) -> bool {
     }
 }
 
+/// An index entry that contradicts the log or the previous entry.
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error("entries are not increasing: offset {offset}, position {position}")]
+    OffsetOrder { offset: i64, position: u32 },
+    #[error("an entry points to position {0}, where no batch starts")]
+    NoBatchAtPosition(u32),
+    #[error("an entry has offset {offset}, but its batch ends at offset {end}")]
+    WrongOffset { offset: i64, end: i64 },
+    #[error("entries are not increasing: timestamp {timestamp}, offset {offset}")]
+    TimeOrder { timestamp: i64, offset: i64 },
+    #[error("an entry has offset {0}, which is in no batch")]
+    NoBatchAtOffset(i64),
+    #[error(
+        "an entry has timestamp {timestamp} at offset {offset}, but the largest timestamp up to \
+         that offset is {max}"
+    )]
+    WrongTimestamp { timestamp: i64, offset: i64, max: i64 },
+}
+
 impl IndexRule {
     fn check(
         &mut self,
@@ -204,44 +224,37 @@ impl IndexRule {
         entry: IndexFileEntry,
         batch_position: u64,
         header: &BatchHeader,
-    ) -> Result<(), String> {
+    ) -> Result<(), EntryError> {
         match (self, entry) {
             (Self::Offsets { last, pending }, IndexFileEntry::Offset { offset, position }) => {
                 if last.is_some_and(|(o, p)| offset <= o || position <= p) {
-                    return Err(format!(
-                        "entries are not increasing: offset {offset}, position {position}"
-                    ));
+                    return Err(EntryError::OffsetOrder { offset, position });
                 }
                 *last = Some((offset, position));
                 if u64::from(position) != batch_position {
-                    return Err(format!(
-                        "an entry points to position {position}, where no batch starts"
-                    ));
+                    return Err(EntryError::NoBatchAtPosition(position));
                 }
                 if offset > header.last_offset() {
                     *pending = Some((at, offset));
                 } else if offset < header.last_offset() {
                     let end = header.last_offset();
-                    return Err(format!(
-                        "an entry has offset {offset}, but its batch ends at offset {end}"
-                    ));
+                    return Err(EntryError::WrongOffset { offset, end });
                 }
             }
             (Self::Times { last, max_timestamp }, IndexFileEntry::Time { timestamp, offset }) => {
                 if last.is_some_and(|(t, o)| timestamp <= t || offset < o) {
-                    return Err(format!(
-                        "entries are not increasing: timestamp {timestamp}, offset {offset}"
-                    ));
+                    return Err(EntryError::TimeOrder { timestamp, offset });
                 }
                 *last = Some((timestamp, offset));
                 if offset < header.base_offset {
-                    return Err(format!("an entry has offset {offset}, which is in no batch"));
+                    return Err(EntryError::NoBatchAtOffset(offset));
                 }
                 if timestamp != *max_timestamp || timestamp != header.max_timestamp {
-                    return Err(format!(
-                        "an entry has timestamp {timestamp} at offset {offset}, but the largest \
-                         timestamp up to that offset is {max_timestamp}"
-                    ));
+                    return Err(EntryError::WrongTimestamp {
+                        timestamp,
+                        offset,
+                        max: *max_timestamp,
+                    });
                 }
             }
             _ => {}

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use protocol_codec::records::control::EndTransactionMarker;
-use protocol_codec::records::{BatchView, Compression};
+use protocol_codec::records::{BatchView, Compression, ReadError};
 
 use super::indexes::{IndexCheck, IndexTolerance};
 use super::report::{Corruption, Remedy, VerifyReport};
@@ -151,7 +151,11 @@ impl LogVerifier<'_, '_> {
                     return Err(ScanError { position, description: error.to_string(), is_torn });
                 }
             };
-            let stop = |description| ScanError { position, description, is_torn: false };
+            let stop = |error: BatchError| ScanError {
+                position,
+                description: error.to_string(),
+                is_torn: false,
+            };
             check_header(&batch, bounds, offset_min).map_err(stop)?;
             let records = batch.view.as_ref().map_or(Ok(()), check_records);
             records.map_err(stop)?;
@@ -331,55 +335,59 @@ fn name_of(file: &Path) -> String {
     file.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
+/// The reason why a complete batch is corrupt.
+#[derive(Debug, thiserror::Error)]
+enum BatchError {
+    #[error("checksum mismatch (stored crc = {stored}, computed crc = {computed})")]
+    Checksum { stored: u32, computed: u32 },
+    #[error("the batch has offsets {first} to {last}, expected at least {offset_min}")]
+    OutOfOrder { first: i64, last: i64, offset_min: i64 },
+    #[error("the batch has offsets {first} to {last}, which are beyond this segment")]
+    BeyondSegment { first: i64, last: i64 },
+    #[error("the batch has the invalid record count {0}")]
+    RecordCount(i32),
+    #[error("a record has the out-of-order offset {0}")]
+    RecordOffset(i64),
+    #[error(transparent)]
+    Records(#[from] ReadError),
+}
+
 fn check_header(
     batch: &ScannedBatch<'_>,
     bounds: SegmentBounds,
     offset_min: i64,
-) -> Result<(), String> {
+) -> Result<(), BatchError> {
     let header = &batch.header;
     if !batch.is_valid() {
-        let (stored, computed) = (header.crc, batch.computed_crc);
-        return Err(format!(
-            "checksum mismatch (stored crc = {stored}, computed crc = {computed})"
-        ));
+        return Err(BatchError::Checksum { stored: header.crc, computed: batch.computed_crc });
     }
     let (first, last) = (header.base_offset, header.last_offset());
     if first < offset_min || header.last_offset_delta < 0 {
-        return Err(format!(
-            "the batch has offsets {first} to {last}, expected at least {offset_min}"
-        ));
+        return Err(BatchError::OutOfOrder { first, last, offset_min });
     }
     if relative(bounds.base, last).is_none() || bounds.next_base.is_some_and(|next| last >= next) {
-        return Err(format!(
-            "the batch has offsets {first} to {last}, which are beyond this segment"
-        ));
+        return Err(BatchError::BeyondSegment { first, last });
     }
     Ok(())
 }
 
 /// Checks the records of a batch with a valid CRC: their count, their offset range and, if compressed, their order.
 /// Clients may number uncompressed records differently, for example from 1.
-fn check_records(view: &BatchView<'_>) -> Result<(), String> {
+fn check_records(view: &BatchView<'_>) -> Result<(), BatchError> {
     let header = view.header();
     if header.records_count < 0 {
-        return Err(format!("the batch has the invalid record count {}", header.records_count));
+        return Err(BatchError::RecordCount(header.records_count));
     }
     let is_uncompressed = header.attributes.compression() == Ok(Compression::None);
     let (mut delta_min, mut misplaced) = (0, None);
     let delta_max = header.last_offset_delta.saturating_add(i32::from(is_uncompressed));
-    let read = view.offset_deltas(|delta| {
+    view.offset_deltas(|delta| {
         if delta < delta_min || delta > delta_max {
             misplaced = misplaced.or(Some(delta));
         }
         delta_min = if is_uncompressed { 0 } else { delta.saturating_add(1) };
-    });
-    read.map_err(|error| error.to_string())?;
-    match misplaced {
-        Some(delta) => {
-            Err(format!("a record has the out-of-order offset {}", header.offset_of(delta)))
-        }
-        None => Ok(()),
-    }
+    })?;
+    misplaced.map_or(Ok(()), |delta| Err(BatchError::RecordOffset(header.offset_of(delta))))
 }
 
 /// Verifies one sealed segment in isolation, using its batch CRCs and indexes.

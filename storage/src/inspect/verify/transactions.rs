@@ -111,7 +111,7 @@ impl TxnCheck {
         let is_stable = |found| OpenTransactions::allow(found, Some(stable), open.missing_before);
         match check(txn, producer_id, is_first, is_stable) {
             Ok(()) => self.read_next(),
-            Err(description) => self.corruption = Some((Some(at), description)),
+            Err(error) => self.corruption = Some((Some(at), error.to_string())),
         }
     }
 
@@ -147,31 +147,42 @@ impl TxnCheck {
     }
 }
 
+/// A transaction index entry that contradicts the log.
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error("an entry has the unsupported version {0}")]
+    Version(i16),
+    #[error("an entry has producer {producer_id}, but its marker has producer {marker_producer}")]
+    Producer { producer_id: i64, marker_producer: i64 },
+    #[error("an entry has the wrong first offset {0}")]
+    FirstOffset(i64),
+    #[error("an entry has the wrong last stable offset {0}")]
+    LastStableOffset(i64),
+}
+
 /// Validates an entry. `is_first` and `is_stable` check its offsets against the log.
 fn check(
     txn: IndexFileEntry,
     marker_producer: i64,
     is_first: impl Fn(i64) -> bool,
     is_stable: impl Fn(i64) -> bool,
-) -> Result<(), String> {
+) -> Result<(), EntryError> {
     let IndexFileEntry::Txn { version, producer_id, first_offset, last_offset, last_stable_offset } =
         txn
     else {
         return Ok(());
     };
     if version != 0 {
-        return Err(format!("an entry has the unsupported version {version}"));
+        return Err(EntryError::Version(version));
     }
     if producer_id != marker_producer {
-        return Err(format!(
-            "an entry has producer {producer_id}, but its marker has producer {marker_producer}"
-        ));
+        return Err(EntryError::Producer { producer_id, marker_producer });
     }
     if first_offset > last_offset || !is_first(first_offset) {
-        return Err(format!("an entry has the wrong first offset {first_offset}"));
+        return Err(EntryError::FirstOffset(first_offset));
     }
     if last_stable_offset > last_offset + 1 || !is_stable(last_stable_offset) {
-        return Err(format!("an entry has the wrong last stable offset {last_stable_offset}"));
+        return Err(EntryError::LastStableOffset(last_stable_offset));
     }
     Ok(())
 }
