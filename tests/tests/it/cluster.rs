@@ -22,7 +22,6 @@ mod rejoin;
 mod roles;
 mod shutdown;
 mod status;
-mod tools;
 mod truncation;
 mod unclean_recovery;
 mod voters;

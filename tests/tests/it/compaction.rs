@@ -229,15 +229,19 @@ fn output_matches_kafkas_cleaner() {
     }
 }
 
-/// Keys in the clean part are only looked up, while keys in the dirty part populate the offset map.
-#[test]
-fn output_matches_kafka_for_a_partly_clean_log() {
-    for seed in 1..=rounds(1, 10) {
-        compare(100 + seed as u64, 1000, &[Compression::None]);
-    }
-}
+mod ecosystem {
+    use super::*;
 
-#[test]
-fn records_match_kafka_for_compressed_batches() {
-    compare(3, 0, &Compression::ALL);
+    /// Keys in the clean part are only looked up, while keys in the dirty part populate the offset map.
+    #[test]
+    fn output_matches_kafka_for_a_partly_clean_log() {
+        for seed in 1..=rounds(1, 10) {
+            compare(100 + seed as u64, 1000, &[Compression::None]);
+        }
+    }
+
+    #[test]
+    fn records_match_kafka_for_compressed_batches() {
+        compare(3, 0, &Compression::ALL);
+    }
 }

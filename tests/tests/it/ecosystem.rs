@@ -1,11 +1,12 @@
 //! Slow tests against third-party software.
 //!
-//! `./test` skips this module and `./test ecosystem` runs only this module. Both select it by the
-//! name `ecosystem::`, so they share one build.
+//! `./test` skips every test with `ecosystem::` in its path, and `./test ecosystem` runs them. A slow test that shares
+//! helpers with fast ones stays in their file, inside a nested `mod ecosystem`.
 
 mod connect;
 mod container;
 mod flink;
+mod golden;
 mod network_faults;
 mod old_clients;
 mod secured_kafka;

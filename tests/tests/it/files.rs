@@ -426,49 +426,56 @@ fn flip_and_verify(data: &Path, file: &Path, at: usize) {
     std::fs::write(file, &good).unwrap();
 }
 
-#[test]
-fn dumps_and_verifies_kafkas_files() {
-    let kafka = Kafka::start(&[
-        ("log.index.interval.bytes", "100"),
-        ("log.roll.ms", "200"),
-        ("offsets.topic.num.partitions", "2"),
-    ]);
-    use_broker(&kafka.bootstrap(), "looked");
-    let while_running = verify(&kafka.directory().join("data")).ok();
-    assert!(while_running.contains("is using the directory"), "{while_running}");
-    let stopped = kafka.stop();
-    let data = stopped.directory().join("data");
-    let output = verify(&data).ok();
-    assert!(output.ends_with("No corruption found.\n"), "{output}");
-    assert!(!output.contains("Note: there is no .kafka_cleanshutdown"), "{output}");
-    compare_with_kafkas_tool(&data.join("looked-0"));
+mod ecosystem {
+    use super::*;
 
-    let metadata = data.join("__cluster_metadata-0/00000000000000000000.log");
-    let ours = barnabas(&["log", "dump", "--records", text(&metadata)]).ok();
-    let arguments = format!("--files {} --cluster-metadata-decoder", metadata.display());
-    let kafkas = run("kafka-dump-log", &arguments).ok();
-    let payloads = |output: &str| -> Vec<String> {
-        let payload = |line: &str| line.split_once(" payload: ").map(|(_, json)| json.to_owned());
-        output.lines().filter_map(payload).collect()
-    };
-    assert!(ours.contains(r#""type":"TOPIC_RECORD""#), "{ours}");
-    assert_eq!(payloads(&ours), payloads(&kafkas));
-    let offsets: Vec<PathBuf> = files(&data)
-        .into_iter()
-        .filter(|path| text(path).contains("__consumer_offsets-") && text(path).ends_with(".log"))
-        .collect();
-    let mut decoded = 0;
-    for log in &offsets {
-        let ours = barnabas(&["log", "dump", "--records", text(log)]).ok();
-        let arguments = format!("--files {} --offsets-decoder", log.display());
+    #[test]
+    fn dumps_and_verifies_kafkas_files() {
+        let kafka = Kafka::start(&[
+            ("log.index.interval.bytes", "100"),
+            ("log.roll.ms", "200"),
+            ("offsets.topic.num.partitions", "2"),
+        ]);
+        use_broker(&kafka.bootstrap(), "looked");
+        let while_running = verify(&kafka.directory().join("data")).ok();
+        assert!(while_running.contains("is using the directory"), "{while_running}");
+        let stopped = kafka.stop();
+        let data = stopped.directory().join("data");
+        let output = verify(&data).ok();
+        assert!(output.ends_with("No corruption found.\n"), "{output}");
+        assert!(!output.contains("Note: there is no .kafka_cleanshutdown"), "{output}");
+        compare_with_kafkas_tool(&data.join("looked-0"));
+
+        let metadata = data.join("__cluster_metadata-0/00000000000000000000.log");
+        let ours = barnabas(&["log", "dump", "--records", text(&metadata)]).ok();
+        let arguments = format!("--files {} --cluster-metadata-decoder", metadata.display());
         let kafkas = run("kafka-dump-log", &arguments).ok();
-        let commits = |output: &str| -> Vec<String> {
-            let is_commit = |line: &&str| line.contains(r#"key: {"type":"1""#);
-            let key = |line: &str| line.split_once(" key: ").map(|(_, rest)| rest.to_owned());
-            output.lines().filter(is_commit).filter_map(key).collect()
+        let payloads = |output: &str| -> Vec<String> {
+            let payload =
+                |line: &str| line.split_once(" payload: ").map(|(_, json)| json.to_owned());
+            output.lines().filter_map(payload).collect()
         };
-        decoded += commits(&ours).len();
-        assert_eq!(commits(&ours), commits(&kafkas));
+        assert!(ours.contains(r#""type":"TOPIC_RECORD""#), "{ours}");
+        assert_eq!(payloads(&ours), payloads(&kafkas));
+        let offsets: Vec<PathBuf> = files(&data)
+            .into_iter()
+            .filter(|path| {
+                text(path).contains("__consumer_offsets-") && text(path).ends_with(".log")
+            })
+            .collect();
+        let mut decoded = 0;
+        for log in &offsets {
+            let ours = barnabas(&["log", "dump", "--records", text(log)]).ok();
+            let arguments = format!("--files {} --offsets-decoder", log.display());
+            let kafkas = run("kafka-dump-log", &arguments).ok();
+            let commits = |output: &str| -> Vec<String> {
+                let is_commit = |line: &&str| line.contains(r#"key: {"type":"1""#);
+                let key = |line: &str| line.split_once(" key: ").map(|(_, rest)| rest.to_owned());
+                output.lines().filter(is_commit).filter_map(key).collect()
+            };
+            decoded += commits(&ours).len();
+            assert_eq!(commits(&ours), commits(&kafkas));
+        }
+        assert!(decoded > 0);
     }
-    assert!(decoded > 0);
 }

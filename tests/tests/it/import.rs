@@ -2,10 +2,9 @@
 //!
 //! One Kafka is populated (`tests/java/Moving.java`) and stopped. Each test works on its own copy.
 
+mod ecosystem;
 mod formatted;
-mod killed;
 mod rejections;
-mod rollback;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -19,7 +19,6 @@ mod ecosystem;
 mod effects;
 mod exactly_once;
 mod files;
-mod golden;
 mod hostile;
 mod idempotence;
 mod import;

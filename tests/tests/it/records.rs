@@ -50,16 +50,6 @@ fn rich(builder: BatchBuilder) -> Bytes {
 }
 
 #[test]
-fn golden_batches_match_kafka() {
-    let golden = read(&workspace().join("protocol-codec/tests/golden/records.txt"));
-    let generated = java("golden", None);
-    let differing =
-        generated.lines().zip(golden.lines()).find(|(generated, golden)| generated != golden);
-    assert_eq!(differing, None, "see tests/java/RecordBatches.java for how to regenerate the file");
-    assert_eq!(generated.len(), golden.len());
-}
-
-#[test]
 fn kafka_reads_what_the_builder_writes() {
     let mut batches = Vec::new();
     for kind in Compression::ALL {
@@ -78,4 +68,21 @@ fn kafka_reads_what_the_builder_writes() {
     }
     let kafkas = java("read", Some(&batches));
     assert_eq!(kafkas, text::format_batches(&batches.into()));
+}
+
+mod ecosystem {
+    use super::*;
+
+    #[test]
+    fn golden_batches_match_kafka() {
+        let golden = read(&workspace().join("protocol-codec/tests/golden/records.txt"));
+        let generated = java("golden", None);
+        let differing =
+            generated.lines().zip(golden.lines()).find(|(generated, golden)| generated != golden);
+        assert_eq!(
+            differing, None,
+            "see tests/java/RecordBatches.java for how to regenerate the file"
+        );
+        assert_eq!(generated.len(), golden.len());
+    }
 }

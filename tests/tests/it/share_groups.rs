@@ -14,29 +14,6 @@ use tests::share_member::{Acknowledge, ShareMember, start_from_earliest};
 use tests::tool::{kcat, output_of, run_each};
 use tests::topics::create_topic_on;
 
-#[test]
-fn delivery_and_admin_tools_match_kafka() {
-    compare_with_kafka(|bootstrap| {
-        let mut queue = java(&kafka_tools(), "Queue.java");
-        let transcript = output_of(queue.args(["hands", bootstrap]), "").ok();
-        // Once the group is empty, an operator resets its offsets and deletes it.
-        let steps = [
-            "--reset-offsets --topic queue-letters --to-earliest --execute",
-            "--describe",
-            "--delete-offsets --topic queue-letters",
-            "--describe",
-            "--delete",
-        ];
-        let start =
-            ["kafka-share-groups", "--bootstrap-server", bootstrap, "--group", "queue-castle"];
-        let call =
-            |step: &&'static str| start.into_iter().chain(step.split(' ')).chain([""]).collect();
-        let calls: Vec<Vec<&str>> = steps.iter().map(call).collect();
-        let outputs = run_each(&calls);
-        outputs.into_iter().fold(transcript, |text, output| text + &output.stdout)
-    });
-}
-
 /// Kills each node in turn, which takes down a partition leader and a share coordinator, usually of different
 /// partitions. Meanwhile, some members hang or disconnect while they hold records.
 #[test]
@@ -125,4 +102,32 @@ fn acquire_without_ack(cluster: &Cluster, partition: i32) -> Client {
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         partitions.any(|entry| !entry.acquired_records.is_empty()).then_some(client)
     })
+}
+
+mod ecosystem {
+    use super::*;
+
+    #[test]
+    fn delivery_and_admin_tools_match_kafka() {
+        compare_with_kafka(|bootstrap| {
+            let mut queue = java(&kafka_tools(), "Queue.java");
+            let transcript = output_of(queue.args(["hands", bootstrap]), "").ok();
+            // Once the group is empty, an operator resets its offsets and deletes it.
+            let steps = [
+                "--reset-offsets --topic queue-letters --to-earliest --execute",
+                "--describe",
+                "--delete-offsets --topic queue-letters",
+                "--describe",
+                "--delete",
+            ];
+            let start =
+                ["kafka-share-groups", "--bootstrap-server", bootstrap, "--group", "queue-castle"];
+            let call = |step: &&'static str| {
+                start.into_iter().chain(step.split(' ')).chain([""]).collect()
+            };
+            let calls: Vec<Vec<&str>> = steps.iter().map(call).collect();
+            let outputs = run_each(&calls);
+            outputs.into_iter().fold(transcript, |text, output| text + &output.stdout)
+        });
+    }
 }

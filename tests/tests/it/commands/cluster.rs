@@ -1,4 +1,4 @@
-//! `barnabas txn`, and `barnabas cluster` on a single broker. `cluster/tools.rs` covers three brokers.
+//! `barnabas txn`, and `barnabas cluster` on a single broker. `ecosystem/tools/cluster.rs` covers three brokers.
 
 use tests::client::Client;
 use tests::transactions::Producer;

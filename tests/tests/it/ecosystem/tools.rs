@@ -1,5 +1,6 @@
 //! Kafka's command-line tools must print the same output against Barnabas and Kafka.
 
+mod cluster;
 mod configs;
 mod console;
 mod dump_log;

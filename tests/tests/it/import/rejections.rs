@@ -181,19 +181,23 @@ fn rejects_a_second_import() {
     assert_rejected(&kafka, &properties, &["Barnabas uses this directory already"]);
 }
 
-/// Starts Kafka again to leave a transaction open.
-#[test]
-fn rejects_open_transactions() {
-    let kafka = populated().kafka.copy().start();
-    let _ = moving("open", &kafka.bootstrap());
-    let kafka = kafka.stop();
-    let properties = server_properties(kafka.directory());
-    assert_rejected(
-        &kafka,
-        &properties,
-        &[
-            "the transaction of transactional.id forgotten has not ended",
-            "money-0 has an open transaction of producer",
-        ],
-    );
+mod ecosystem {
+    use super::*;
+
+    /// Starts Kafka again to leave a transaction open.
+    #[test]
+    fn rejects_open_transactions() {
+        let kafka = populated().kafka.copy().start();
+        let _ = moving("open", &kafka.bootstrap());
+        let kafka = kafka.stop();
+        let properties = server_properties(kafka.directory());
+        assert_rejected(
+            &kafka,
+            &properties,
+            &[
+                "the transaction of transactional.id forgotten has not ended",
+                "money-0 has an open transaction of producer",
+            ],
+        );
+    }
 }

@@ -21,29 +21,6 @@ fn sorted(text: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Compares the output of `kafka-acls.sh` for typical operator commands.
-#[test]
-fn kafkas_tool_adds_lists_and_removes() {
-    compare_with_acls(|bootstrap| {
-        let acls = |arguments: &str| {
-            let output = run("kafka-acls", &format!("--bootstrap-server {bootstrap} {arguments}"));
-            format!("{arguments}\n{}", sorted(&output.ok()))
-        };
-        [
-            "--add --allow-principal User:alice --producer --topic tool-acls",
-            "--add --allow-principal User:bob --consumer --topic tool- --group tool-acls \
-             --resource-pattern-type prefixed",
-            "--add --deny-principal User:bob --deny-host 10.0.0.1 --operation Write --topic tool-acls",
-            "--list --topic tool-acls --resource-pattern-type match",
-            "--list --principal User:bob --group tool-acls --resource-pattern-type any",
-            "--remove --force --topic tool- --resource-pattern-type prefixed",
-            "--list --topic tool-acls --resource-pattern-type match",
-        ]
-        .map(acls)
-        .concat()
-    });
-}
-
 /// Adding or removing a deny ACL affects the next request.
 #[test]
 fn deny_acl_applies_until_it_is_removed() {
@@ -122,4 +99,32 @@ fn audit_log_has_denials_in_kafkas_format() {
                 operation=DESCRIBE, permissionType=DENY])";
     assert!(text.ends_with(line), "{text}");
     broker.stop();
+}
+
+mod ecosystem {
+    use super::*;
+
+    /// Compares the output of `kafka-acls.sh` for typical operator commands.
+    #[test]
+    fn kafkas_tool_adds_lists_and_removes() {
+        compare_with_acls(|bootstrap| {
+            let acls = |arguments: &str| {
+                let output =
+                    run("kafka-acls", &format!("--bootstrap-server {bootstrap} {arguments}"));
+                format!("{arguments}\n{}", sorted(&output.ok()))
+            };
+            [
+                "--add --allow-principal User:alice --producer --topic tool-acls",
+                "--add --allow-principal User:bob --consumer --topic tool- --group tool-acls \
+                 --resource-pattern-type prefixed",
+                "--add --deny-principal User:bob --deny-host 10.0.0.1 --operation Write --topic tool-acls",
+                "--list --topic tool-acls --resource-pattern-type match",
+                "--list --principal User:bob --group tool-acls --resource-pattern-type any",
+                "--remove --force --topic tool- --resource-pattern-type prefixed",
+                "--list --topic tool-acls --resource-pattern-type match",
+            ]
+            .map(acls)
+            .concat()
+        });
+    }
 }

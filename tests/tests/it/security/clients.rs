@@ -49,15 +49,6 @@ fn run_clients(secured: &Secured, bootstrap: &str) -> String {
     })
 }
 
-#[test]
-fn third_party_clients_authenticate() {
-    let secured = Secured::new("SASL_SSL").with_authorizer();
-    let broker = secured.node().start();
-    let ours = run_clients(&secured, &broker.bootstrap());
-    broker.stop();
-    assert_matches_kafka(&ours, || run_clients(&secured, &secured.kafka().bootstrap()));
-}
-
 /// Returns the last line of the first certificate in a PEM file.
 fn signature(pem: &str) -> &str {
     let (certificate, _) = pem.split_once("-----END CERTIFICATE").expect("a certificate");
@@ -110,4 +101,17 @@ fn deleted_user_is_disconnected_immediately() {
     let _ = reader.wait_for_line("Disconnected");
     let refused = run_kcat(&bootstrap, &format!("{access} -L"), "").failed();
     assert!(refused.contains("Authentication failed"), "{refused}");
+}
+
+mod ecosystem {
+    use super::*;
+
+    #[test]
+    fn third_party_clients_authenticate() {
+        let secured = Secured::new("SASL_SSL").with_authorizer();
+        let broker = secured.node().start();
+        let ours = run_clients(&secured, &broker.bootstrap());
+        broker.stop();
+        assert_matches_kafka(&ours, || run_clients(&secured, &secured.kafka().bootstrap()));
+    }
 }

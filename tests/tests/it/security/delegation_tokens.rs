@@ -61,27 +61,6 @@ fn token_lifecycle(bootstrap: &str, secured: &Secured) -> Vec<String> {
     messages
 }
 
-#[test]
-fn token_lifecycle_matches_kafka_and_survives_import() {
-    let secured = Secured::new("SASL_PLAINTEXT").with(KEY, "t-hush");
-    let broker = secured.node().start();
-    let ours = token_lifecycle(&broker.bootstrap(), &secured);
-    broker.stop();
-    let kafka = secured.kafka();
-    assert_eq!(ours, token_lifecycle(&kafka.bootstrap(), &secured));
-
-    let (holder, hmac) = create_token(&kafka.bootstrap(), &secured);
-    let kafka = kafka.stop();
-    let imported = import(&server_properties(kafka.directory()), &[]).ok();
-    assert!(imported.contains("1 delegation tokens"), "{imported}");
-    let data = kafka.directory().join("data").display().to_string();
-    let imported_broker = secured.node().with("log.dirs", &data).start();
-    let _ = topics(&imported_broker.bootstrap(), &holder).ok();
-    let renew = format!("--renew --renew-time-period -1 --hmac {hmac}");
-    let _ = tokens(&imported_broker.bootstrap(), &secured.access("bob"), &renew).ok();
-    imported_broker.stop();
-}
-
 /// A Go client gets alice's permissions through the token, which also works on other nodes after a full restart.
 #[test]
 fn token_acts_as_its_owner_on_every_node() {
@@ -103,4 +82,29 @@ fn token_acts_as_its_owner_on_every_node() {
     let mut barnabas = Command::new(barnabas_binary());
     barnabas.args(["topic", "list", "-b", &cluster.bootstrap_of(3), "--command-config"]);
     let _ = output_of(barnabas.arg(holder.file()), "").ok();
+}
+
+mod ecosystem {
+    use super::*;
+
+    #[test]
+    fn token_lifecycle_matches_kafka_and_survives_import() {
+        let secured = Secured::new("SASL_PLAINTEXT").with(KEY, "t-hush");
+        let broker = secured.node().start();
+        let ours = token_lifecycle(&broker.bootstrap(), &secured);
+        broker.stop();
+        let kafka = secured.kafka();
+        assert_eq!(ours, token_lifecycle(&kafka.bootstrap(), &secured));
+
+        let (holder, hmac) = create_token(&kafka.bootstrap(), &secured);
+        let kafka = kafka.stop();
+        let imported = import(&server_properties(kafka.directory()), &[]).ok();
+        assert!(imported.contains("1 delegation tokens"), "{imported}");
+        let data = kafka.directory().join("data").display().to_string();
+        let imported_broker = secured.node().with("log.dirs", &data).start();
+        let _ = topics(&imported_broker.bootstrap(), &holder).ok();
+        let renew = format!("--renew --renew-time-period -1 --hmac {hmac}");
+        let _ = tokens(&imported_broker.bootstrap(), &secured.access("bob"), &renew).ok();
+        imported_broker.stop();
+    }
 }

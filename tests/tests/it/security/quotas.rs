@@ -33,37 +33,6 @@ fn set_quotas(client: &mut Client, client_id: &str, quotas: &[(&str, f64)]) {
     assert_eq!(response.entries[0].error_code, 0, "{response:?}");
 }
 
-#[test]
-fn kafka_configs_sets_shows_and_removes_quotas() {
-    compare_with_kafka(|bootstrap| {
-        let configs = |arguments: &str| {
-            let output =
-                run("kafka-configs", &format!("--bootstrap-server {bootstrap} {arguments}"));
-            let output =
-                if output.success { output.stdout } else { output.stdout + &output.stderr };
-            let mut words: Vec<&str> = output.split([' ', ',', '\n']).collect();
-            // Kafka prints configs in an unspecified order.
-            words.sort_unstable();
-            words.join(" ") + "\n"
-        };
-        let client = "--entity-type clients --entity-name configured";
-        let both = format!("--entity-type users --entity-name configured {client}");
-        let address = "--entity-type ips --entity-name 10.20.30.40";
-        let mut output = String::new();
-        for (entity, quotas, removed) in [
-            (client, "producer_byte_rate=1024,request_percentage=12.5", "request_percentage"),
-            (&*both, "consumer_byte_rate=2048,controller_mutation_rate=10", "consumer_byte_rate"),
-            (address, "connection_creation_rate=100", "connection_creation_rate"),
-        ] {
-            output += &configs(&format!("--alter {entity} --add-config {quotas}"));
-            output += &configs(&format!("--describe {entity}"));
-            output += &configs(&format!("--alter {entity} --delete-config {removed}"));
-            output += &configs(&format!("--describe {entity}"));
-        }
-        output
-    });
-}
-
 /// A client over its quota gets an error in versions that support it, and is only throttled in older ones.
 #[test]
 fn mutation_quota_rejects_excess_partitions() {
@@ -272,19 +241,58 @@ fn byte_rate_quotas_throttle_only_their_client() {
     }
 }
 
-#[test]
-fn golden_throttle_times_match_kafka() {
-    let directory = tempfile::tempdir().unwrap();
-    let generated = directory.path().join("kafka.txt");
-    let status = Command::new("java")
-        .args(["-cp", &kafka_libs()])
-        .arg(workspace().join("tests/java/Quotas.java"))
-        .arg(&generated)
-        .status()
-        .expect("java is installed");
-    assert!(status.success());
-    let golden = workspace().join("broker/crates/server/src/quota/tests/kafka.txt");
-    let [generated, golden] =
-        [generated, golden].map(|path| std::fs::read_to_string(path).unwrap());
-    assert!(generated == golden, "see tests/java/Quotas.java for how to regenerate the file");
+mod ecosystem {
+    use super::*;
+
+    #[test]
+    fn kafka_configs_sets_shows_and_removes_quotas() {
+        compare_with_kafka(|bootstrap| {
+            let configs = |arguments: &str| {
+                let output =
+                    run("kafka-configs", &format!("--bootstrap-server {bootstrap} {arguments}"));
+                let output =
+                    if output.success { output.stdout } else { output.stdout + &output.stderr };
+                let mut words: Vec<&str> = output.split([' ', ',', '\n']).collect();
+                // Kafka prints configs in an unspecified order.
+                words.sort_unstable();
+                words.join(" ") + "\n"
+            };
+            let client = "--entity-type clients --entity-name configured";
+            let both = format!("--entity-type users --entity-name configured {client}");
+            let address = "--entity-type ips --entity-name 10.20.30.40";
+            let mut output = String::new();
+            for (entity, quotas, removed) in [
+                (client, "producer_byte_rate=1024,request_percentage=12.5", "request_percentage"),
+                (
+                    &*both,
+                    "consumer_byte_rate=2048,controller_mutation_rate=10",
+                    "consumer_byte_rate",
+                ),
+                (address, "connection_creation_rate=100", "connection_creation_rate"),
+            ] {
+                output += &configs(&format!("--alter {entity} --add-config {quotas}"));
+                output += &configs(&format!("--describe {entity}"));
+                output += &configs(&format!("--alter {entity} --delete-config {removed}"));
+                output += &configs(&format!("--describe {entity}"));
+            }
+            output
+        });
+    }
+
+    #[test]
+    fn golden_throttle_times_match_kafka() {
+        let directory = tempfile::tempdir().unwrap();
+        let generated = directory.path().join("kafka.txt");
+        let status = Command::new("java")
+            .args(["-cp", &kafka_libs()])
+            .arg(workspace().join("tests/java/Quotas.java"))
+            .arg(&generated)
+            .status()
+            .expect("java is installed");
+        assert!(status.success());
+        let golden = workspace().join("broker/crates/server/src/quota/tests/kafka.txt");
+        let [generated, golden] =
+            [generated, golden].map(|path| std::fs::read_to_string(path).unwrap());
+        assert!(generated == golden, "see tests/java/Quotas.java for how to regenerate the file");
+    }
 }

@@ -8,8 +8,8 @@ use tests::kafka::StoppedKafka;
 use tests::moving::moving;
 use tests::tool::{kcat, output_of, run, run_with_input};
 
-use super::{import, log_dirs, node_on, populated, server_properties};
 use crate::files::{last_journal_write, truncate};
+use crate::import::{import, log_dirs, node_on, populated, server_properties};
 
 /// The group has committed with a leader epoch that Kafka has not reached, so the Java client would wait for it.
 /// Resetting the offsets removes the epoch.

@@ -11,7 +11,7 @@ use std::process::{Command, ExitStatus};
 use tests::environment::barnabas_binary;
 use tests::moving::moving;
 
-use super::{assert_same_lines, contents, import, populated, server_properties};
+use crate::import::{assert_same_lines, contents, import, populated, server_properties};
 
 /// The system calls that modify files or their names. Not every architecture has all of them. An import's last one
 /// writes the summary to stdout.

@@ -1,0 +1,4 @@
+//! Import tests that start Kafka repeatedly.
+
+mod killed;
+mod rollback;
