@@ -25,7 +25,7 @@ use super::bootstrap::{self, ClusterSelection};
 use super::local_node;
 
 /// A placeholder listener name, used to parse a client's `ssl.*` configs with the broker's config loader.
-const LISTENER: &str = "ASKED";
+const LISTENER: &str = "CLIENT";
 
 /// Kafka's default address, which also applies in containers.
 const DEFAULT_ADDRESS: &str = "localhost:9092";

@@ -1,7 +1,7 @@
 //! `barnabas cluster`: cluster-wide operations, one per file.
 //!
 //! `status` reports the cluster's health and whether a node can be stopped safely. It uses the Kafka protocol, so it
-//! sees what clients see. For a rolling restart, run `--can-stop N --wait` before restarting each node N.
+//! has the same view as a client. For a rolling restart, run `--can-stop N --wait` before restarting each node N.
 
 mod drain;
 mod elect;

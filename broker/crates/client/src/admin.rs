@@ -1,6 +1,6 @@
 //! The admin client behind the CLI and the web console, with one module per resource type.
 //!
-//! Each function is one operation on a [`Cluster`](crate::client::cluster::Cluster), which may be any Kafka-compatible
+//! Each function is one operation on a [`Cluster`](crate::cluster::Cluster), which may be any Kafka-compatible
 //! cluster. The JSON form of the results is a stable interface: fields may be added, but not changed or removed.
 
 pub mod acls;

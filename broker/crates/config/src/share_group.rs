@@ -1,5 +1,5 @@
 //! The record delivery configs of a share group, with the broker's defaults. Membership configs are in
-//! `group/settings.rs`.
+//! `broker_coordinator::group::settings`.
 
 use controller::MetadataImage;
 use controller::image::configs::{ConfigResource, ConfigResourceType};

@@ -10,7 +10,7 @@
 //! | `schemas.rs` | conversion of schema-encoded records to JSON |
 //! | `record_memory.rs` | the memory limits for requests that read records |
 //! | `error.rs` | error responses |
-//! | `api.rs` and below | the JSON API, built on `crate::admin` |
+//! | `api.rs` and below | the JSON API, built on [`broker_client::admin`] |
 //! | `assets.rs` and `assets/` | the static files of the web console, which uses only the JSON API |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 

@@ -13,7 +13,7 @@
 //! - [`size`]: the memory use of a group; [`charges`]: the principal that it is charged to
 //! - [`view`]: group state for metrics
 //!
-//! The state machine runs in the runtime of [`crate::coordinator`].
+//! The state machine runs in the coordinator [runtime](crate::runtime).
 
 mod api;
 pub mod assignor;

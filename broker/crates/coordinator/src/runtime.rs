@@ -4,7 +4,7 @@
 //! - [`machine`]: the I/O-free state machine that each coordinator implements
 //! - [`shard`]: one state machine with its partition, write batching and commit tracking
 //! - [`write_queue`]: the pending writes of a shard
-//! - [`runtime`]: all shards of this broker and the timer task; [`shared`] is its state
+//! - [`coordinator`]: all shards of this broker and the timer task; [`shared`] is its state
 //! - [`loading`]: schedules partition loads; [`load`] replays one partition
 //! - [`leadership`]: reacts to metadata changes
 //! - [`timer`]: timers as data; [`partition`]: maps an ID to its partition

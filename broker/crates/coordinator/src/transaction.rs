@@ -1,11 +1,10 @@
 //! The transaction coordinator: the producer and transaction state of each transactional ID, stored in
-//! `__transaction_state`. It runs in the runtime of [`crate::coordinator`].
+//! `__transaction_state`. It runs in the coordinator [runtime](crate::runtime).
 //!
 //! - [`machine`]: the pure state machine of one partition
 //! - [`api`]: entry points for the request handlers
-//! - [`verification`]: the check that leaders make before a transaction's first batch (KIP-890)
-//! - [`blocked_readers`]: reports consumers and groups that an open transaction blocks
-//! - [`markers`]: sends transaction markers to the partition leaders
+//!
+//! `broker_server::transaction` sends the transaction markers and verifies transactional writes (KIP-890).
 //!
 //! Kafka returns `CONCURRENT_TRANSACTIONS` while the previous transaction is completing, and the client backs off. Here
 //! the request waits instead, for at most [`machine::MARKER_WAIT_MS`].

@@ -53,7 +53,7 @@ pub struct ConnectionInfo {
     client_software: OnceLock<(StrBytes, StrBytes)>,
     /// See [`ConnectionInfo::hold`].
     is_held: AtomicBool,
-    /// The number of [charges](crate::net::processing::Charge) that the connection holds or waits for.
+    /// The number of charges (`broker_transport::processing::Charge`) that the connection holds or waits for.
     pub charges: AtomicUsize,
     /// State that higher layers keep for this connection, such as its quota usage.
     pub extensions: Extensions,

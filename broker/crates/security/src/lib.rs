@@ -2,20 +2,20 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `principal.rs` | principals such as `User:alice` |
+//! | `context.rs` | the connection and the principal of a request |
 //! | `authorizer.rs` | the `Authorizer` trait, and the allow-all default |
 //! | `standard.rs` | Kafka's StandardAuthorizer, which enforces ACLs |
 //! | `audit.rs` | the log of authorization decisions |
 //! | `changes.rs` | the log of administrative changes |
 //! | `advice.rs` | startup warnings about security misconfigurations |
 //! | `core_dumps.rs` | disables core dumps, which contain secrets |
-//! | `sasl/` | SASL authentication of clients and between nodes |
+//! | `sasl.rs` | the SASL exchange and its mechanisms |
+//! | `authenticator.rs` | checks credentials against the config and the metadata |
 //! | `tls.rs` | keystores, certificates and mTLS principals |
 //! | `delegation_tokens.rs` | delegation tokens (KIP-48) |
-//! | `bootstrap_users.rs` | SCRAM users created from the config |
 //! | `http_client.rs` | HTTPS client for identity providers and schema registries |
 //! | `oauth.rs` | OAUTHBEARER token validation |
-//! | `hostile.rs` | mutation tests of all input from unauthenticated connections |
+//! | `metrics.rs` | authentication and authorizer metrics |
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod advice;

@@ -1,14 +1,11 @@
 //! Detects network faults between this broker, the active controller and the other brokers.
 //!
-//! | module | contents |
-//! |---|---|
-//! | `detector` | the pure failure detector |
-//! | [`monitor`] | the task that advances the detector and probes unresponsive brokers |
-//! | [`isolation`] | the partitions that the broker stops serving while it may have been replaced |
+//! `detector` is the pure failure detector. The task in [`crate::connectivity_monitor`] advances it and probes
+//! unresponsive brokers.
 //!
 //! A broker that reaches the controller reports its unreachable peers with each heartbeat, and the controller moves
 //! leaders and shrinks ISRs (`controller::broken_links`). A broker that does not reach the controller has to decide
-//! by itself; see [`isolation`].
+//! by itself; see [`crate::isolation`].
 
 pub(crate) mod detector;
 
@@ -89,12 +86,12 @@ impl Connectivity {
         let _status = status.wait_for(|status| status.unreachable.contains(&broker_id)).await;
     }
 
-    /// Returns whether this broker has lost both the controller and other brokers; see [`isolation`].
+    /// Returns whether this broker has lost both the controller and other brokers; see [`crate::isolation`].
     pub fn is_isolated(&self) -> bool {
         self.is_isolated.load(Ordering::Acquire)
     }
 
-    /// Keeps [`isolation`] from suspending or resuming partitions while a metadata change assigns their roles.
+    /// Keeps [`crate::isolation`] from suspending or resuming partitions while a metadata change assigns their roles.
     pub fn lock_roles(&self) -> MutexGuard<'_, ()> {
         self.roles.lock()
     }

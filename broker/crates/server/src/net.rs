@@ -1,8 +1,8 @@
-//! The network layer: listeners, connections and framing.
+//! The network layer: listeners and connection limits.
 //!
-//! Each connection has one task. It reads requests, starts them in order, polls their handlers inline, and writes the
-//! responses in order. The resources that a client can hold are bounded: see [`budget`], [`min_read_rate`],
-//! [`open_connections`], [`input`], [`pending`], [`processing`] and [`output`].
+//! Each connection has one task ([`crate::connection`]). The resources that a client can hold are bounded:
+//! [`open_connections`] limits connections, [`crate::connection::pending`] limits requests in flight, and
+//! [`broker_transport`] limits buffer memory and slow transfers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,16 +1,16 @@
 //! Share groups (KIP-932): queue semantics on topics. Members acquire and acknowledge individual records, and
 //! unprocessed records are redelivered.
 //!
-//! - [`partition`]: the pure delivery state machine of one share partition
 //! - [`leader`]: a share partition at its leader, with the log and waiting fetches; [`leaders`]: all of them
 //! - [`leader_memory`]: the limit on the share partitions that clients can load
 //! - [`dead_letters`]: DLQ writes for archived records; [`archive_metrics`]: their metrics
 //! - [`session`]: share sessions, used by `handlers/share_fetch.rs` and `share_acknowledge.rs`
-//! - [`coordinator`]: stores the state in `__share_group_state`; [`persister`]: its client
+//! - [`persister`]: the client of the share coordinator, which stores the state in `__share_group_state`
 //! - [`deletion`]: deletes a group's state for a topic
-//! - [`offset_ranges`], [`state`], [`key`]: shared types; [`end_offsets`]: high watermarks for lag
+//! - [`end_offsets`]: high watermarks for lag
 //!
-//! The group coordinator manages membership and assignment; see [`crate::group`].
+//! The delivery state machine and the share coordinator are in [`broker_coordinator::share`]. Membership and assignment
+//! are in [`broker_coordinator::group`].
 
 pub(crate) mod archive_metrics;
 pub(crate) mod compaction;

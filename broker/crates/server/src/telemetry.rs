@@ -5,7 +5,7 @@
 //! - [`instances`]: the known clients and their latest metrics
 //! - [`otlp`]: the decoder for the supported OpenTelemetry messages
 //!
-//! Invariant: the stored state is bounded regardless of what clients push, and expires when a client becomes inactive.
+//! Invariant: the stored state is bounded regardless of the pushed metrics, and expires when a client becomes inactive.
 
 pub(crate) mod instances;
 pub(crate) mod otlp;

@@ -49,7 +49,7 @@ pub(in crate::cli) struct ListArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("what").required(true).multiple(true).args(["operation", "produce", "consume"]))]
+#[command(group = ArgGroup::new("operations").required(true).multiple(true).args(["operation", "produce", "consume"]))]
 #[command(group = ArgGroup::new("resource").required(true).multiple(true)
     .args(["topic", "group", "transactional_id", "cluster"]))]
 pub(in crate::cli) struct AddArgs {

@@ -16,7 +16,7 @@ const VERSION_GROUP_ID_NOT_FOUND: i16 = 6;
 /// Describes a group. An unknown group has the state `Dead` and, since version 6, an error.
 ///
 /// Older versions describe every group as a classic group, so that old monitoring tools see its members. Clients that
-/// send version 6 know about group types, and rely on the error to tell them apart.
+/// send version 6 know about group types, and rely on the error to distinguish them.
 pub(super) fn describe(
     config: &GroupConfig,
     image: &MetadataImage,

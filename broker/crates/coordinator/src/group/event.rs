@@ -52,7 +52,7 @@ pub struct JoinRequest {
     pub member_id_suffix: StrBytes,
 }
 
-/// An input of the group state machine. Timers use [`crate::coordinator::StateMachine::on_time`] instead.
+/// An input of the group state machine. Timers use [`crate::runtime::StateMachine::on_time`] instead.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Event {
     Join(Token, Box<JoinRequest>),

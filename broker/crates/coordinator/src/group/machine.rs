@@ -1,4 +1,4 @@
-//! The group state machine for one partition of `__consumer_offsets`. See [`crate::coordinator::machine`].
+//! The group state machine for one partition of `__consumer_offsets`. See [`crate::runtime::machine`].
 //!
 //! Invariants, checked after every event in debug builds: those of each group ([`super::classic::group`]), every offset
 //! has a group, and every group with members has timers.

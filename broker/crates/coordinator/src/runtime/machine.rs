@@ -126,8 +126,8 @@ pub trait StateMachine: Sized + Send + 'static {
     /// Applies a transaction marker.
     fn replay_end(&mut self, producer_id: i64, committed: bool);
 
-    /// Applies a metadata image, before [`StateMachine::on_loaded`] and after each change that [`super::follow`]
-    /// reports. It cannot write records, so any resulting work is scheduled as immediately due.
+    /// Applies a metadata image, before [`StateMachine::on_loaded`] and after each change that affects the
+    /// coordinators. It cannot write records, so any resulting work is scheduled as immediately due.
     fn on_metadata(&mut self, _now: Now, _image: &Arc<MetadataImage>) {}
 
     /// Called once, after the whole log has been replayed and before the first event.

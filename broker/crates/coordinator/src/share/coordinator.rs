@@ -1,5 +1,5 @@
 //! The share coordinator: stores share partition state in `__share_group_state`. Partition leaders and the group
-//! coordinator call it; clients never do. It runs in the runtime of [`crate::coordinator`].
+//! coordinator call it; clients never do. It runs in the coordinator [runtime](crate::runtime).
 //!
 //! A write is rejected if a newer leader has read the state, or if its leader has not read the state since it was last
 //! initialized.

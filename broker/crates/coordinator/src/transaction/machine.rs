@@ -1,4 +1,4 @@
-//! The transaction state machine for one partition of `__transaction_state`. See [`crate::coordinator::machine`].
+//! The transaction state machine for one partition of `__transaction_state`. See [`crate::runtime::machine`].
 //!
 //! Invariants: a transaction in a Prepare state has a marker task until all its markers are written, and no new
 //! transaction starts under that ID before then. A request that meets such a transaction is parked and handled again

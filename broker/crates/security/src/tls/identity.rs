@@ -49,7 +49,7 @@ impl Identity {
         for key in store.keys {
             let key = provider.key_provider.load_private_key(rsa_pss::loadable(key));
             let key = key.map_err(|error| {
-                // rustls does not say why it rejects a key, but the key's certificate may show it.
+                // rustls does not report why it rejects a key, but the key's certificate may show it.
                 unsupported_key(&store.certificates)
                     .unwrap_or_else(|| IdentityError::UnusableKey(error.to_string()))
             })?;

@@ -3,7 +3,7 @@
 //! One seed runs three or four brokers on one thread, with simulated time. These parts are the product code:
 //! the controller's decisions, broker registration and heartbeats, `ReplicaManager` with its partitions and
 //! background tasks, `LogManager` on the in-memory file system, and the transaction coordinator. The network, the
-//! raft log and the request loops around those parts are models. docs/PROOFS.md states what is checked.
+//! raft log and the request loops around those parts are models. docs/PROOFS.md lists the checks.
 //!
 //! | file | contents |
 //! |---|---|
@@ -14,7 +14,7 @@
 //! | `machine.rs`, `process.rs` | a node's disk and restarts; a running broker |
 //! | `fetch.rs`, `writes.rs` | replica fetches; produce requests and transaction markers |
 //! | `clients.rs` | idempotent and transactional producers, and a `read_committed` consumer |
-//! | `ledger.rs`, `history.rs` | the checks on committed batches; the checks on what clients observed |
+//! | `ledger.rs`, `history.rs` | the checks on committed batches; the checks on the clients' results |
 //! | `unreplicated.rs` | a coordinator log with a deliberate defect |
 //!
 //! `BARNABAS_SEED=<number>` replays one seed and prints its trace. `BARNABAS_LONG=1` runs 100,000 seeds.

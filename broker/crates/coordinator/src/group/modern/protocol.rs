@@ -34,7 +34,7 @@ pub(crate) enum TaskOutcome<K> {
 
 /// Builds the records that all protocols have.
 pub(crate) trait Records {
-    /// What partition numbers refer to: a topic, or a subtopology and task role.
+    /// The scope of a partition number: a topic, or a subtopology and task role.
     type Resource: Debug + Clone + Ord + AssignedSize;
     /// A member's metadata, as stored in its record.
     type MemberMetadata: Debug + Clone + PartialEq + Default + MemberSize;

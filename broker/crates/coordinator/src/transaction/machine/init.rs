@@ -1,7 +1,7 @@
 //! InitProducerId for a transactional ID: bumps the epoch, which fences earlier producers.
 //!
 //! A producer that sends its current ID and epoch during its own open transaction waits for the abort and then
-//! continues. In Kafka, the retry that it is told to make would fence it.
+//! continues. In Kafka, the retry that the error code requests would fence it.
 
 use protocol_codec::ErrorCode;
 

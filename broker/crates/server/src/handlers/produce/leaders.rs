@@ -37,7 +37,7 @@ pub(super) fn add_leader_hints(broker: &Broker, context: &RequestContext, respon
 }
 
 /// Returns a partition's leader. The local replica takes precedence: it learns of a change shortly before the image is
-/// published, and that change is what triggers the response.
+/// published, and that change triggers the response.
 fn leadership(broker: &Broker, id: Option<&Uuid>, name: &str, index: i32) -> Option<Leadership> {
     let topics = broker.replicas().topics();
     let local = id.map_or_else(|| topics.by_name(name), |id| topics.by_id(id));

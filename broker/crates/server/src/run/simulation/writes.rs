@@ -140,7 +140,7 @@ impl World {
     /// Writes the markers that the broker's transaction coordinator requests.
     pub(super) async fn send_markers(self: Rc<Self>, process: Rc<Process>) {
         loop {
-            // One at a time, as `markers::turns` ensures for each transactional ID.
+            // One at a time, as `markers::queue` ensures for each transactional ID.
             for ordered in process.transactions.next_tasks().await {
                 self.end_transaction(&process, ordered).await;
             }

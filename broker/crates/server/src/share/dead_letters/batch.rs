@@ -202,7 +202,7 @@ impl Builder<'_> {
         Ok(())
     }
 
-    /// Returns Kafka's text for the cause. It is the only way for an application to tell the two causes apart.
+    /// Returns Kafka's text for the cause. It is the only way for an application to distinguish the two causes.
     fn message(&self) -> &'static str {
         let is_exhausted = match self.range.reason {
             ArchiveReason::Rejected => false,
