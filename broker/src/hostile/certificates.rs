@@ -1,7 +1,7 @@
 //! Fuzz harness for the validation of client certificate chains: a leaf, an intermediate CA and a trusted root.
 //!
-//! The first byte of an input selects the part that the rest replaces. A mutated certificate has an invalid signature, so two
-//! forms hold a `TBSCertificate` (RFC 5280), and the harness signs it. Fixed keys keep a saved corpus valid.
+//! The first byte of an input selects the part that the rest replaces. A mutated certificate has an invalid signature,
+//! so two forms hold a `TBSCertificate` (RFC 5280), and the harness signs it. Fixed keys keep a saved corpus valid.
 
 use std::sync::LazyLock;
 use std::time::Duration;

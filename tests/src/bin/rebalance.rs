@@ -36,7 +36,7 @@ fn measure(bootstrap: &str, protocol: &str, round: usize, classes: &Path, figure
         let is_this = |entry: &&(&str, &str, &str)| entry.0 == protocol && entry.1 == event;
         let (_, _, name) = EVENTS.iter().find(is_this).expect("an event of the table");
         figures.add(name, "s until all consume", total.parse().expect("seconds"));
-        figures.add(name, "s without a reader", pause.parse().expect("seconds"));
+        figures.add(name, "s without a consumer", pause.parse().expect("seconds"));
     }
 }
 

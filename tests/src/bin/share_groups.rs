@@ -75,7 +75,7 @@ fn measure_redelivery(bootstrap: &str, figures: &mut Figures) {
         let released = Instant::now();
         let _ = member.get(Acknowledge::Release);
         let late_ms = released.elapsed().as_secs_f64() * 1e3 - backoff_ms;
-        figures.add("a released record comes again", "ms after its pause", late_ms);
+        figures.add("redelivery of a released record", "ms after its backoff", late_ms);
     }
 }
 
@@ -92,7 +92,7 @@ fn measure_raw(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
     let seconds = consume_all(&mut members, records);
     let cpu = cpu_seconds(pid) - before;
     topic::delete(bootstrap, &topic);
-    let name = "4 members that cost little";
+    let name = "4 lightweight members";
     figures.add(name, "thousand records/s", records as f64 / seconds / 1e3);
     figures.add(name, "cpu-us/record", cpu * 1e6 / records as f64);
 }

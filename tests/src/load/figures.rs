@@ -39,7 +39,7 @@ impl Figures {
 
 /// Prints a Markdown table with the median, range and ratio of each measurement.
 pub fn print_table(ours: &Figures, theirs: &Figures) {
-    println!("| what | unit | Barnabas | Kafka 4.4.0 | ratio |\n|---|---|---|---|---|");
+    println!("| measurement | unit | Barnabas | Kafka 4.4.0 | ratio |\n|---|---|---|---|---|");
     let rows = if ours.0.is_empty() { theirs } else { ours };
     for row in &rows.0 {
         let (our, their) = (ours.find(row.name, row.unit), theirs.find(row.name, row.unit));

@@ -87,7 +87,7 @@ enum LoginRequirement {
 impl ConsoleUsers {
     pub(super) fn new(broker: Arc<Broker>) -> Self {
         let client = ClientConfig {
-            client_id: "barnabas-page".into(),
+            client_id: "barnabas-console".into(),
             request_timeout: Duration::from_secs(15),
             lost_after: Duration::from_secs(3),
             startup_grace: Duration::ZERO,

@@ -1,8 +1,8 @@
 //! The memory budget for decoding requests, processing them and building their responses.
 //!
-//! A request acquires its estimated cost (`Cost` in `broker_server::dispatch`) before the work starts, first from its principal's
-//! share and then from the total. A share is half of the total, and both queues are first in, first out, so a principal
-//! with many connections delays mostly itself. Anonymous clients have one share per IP address.
+//! A request acquires its estimated cost (`Cost` in `broker_server::dispatch`) before the work starts, first from its
+//! principal's share and then from the total. A share is half of the total, and both queues are first in, first out, so
+//! a principal with many connections delays mostly itself. Anonymous clients have one share per IP address.
 //!
 //! Requests wait here instead of failing, which is why this module uses semaphores and not `FairShare`. Waiting cannot
 //! deadlock, because every request acquires its permits in the same order, requests between nodes acquire none, and a
@@ -186,8 +186,8 @@ impl ProcessingBudget {
         out.counter("barnabas_request_memory_rejections_total", help, &[], rejected);
     }
 
-    /// Lists the permits for a demand in the order of acquisition, each with the counter of its waiters. The share comes
-    /// first, so a request that waits for its own principal holds nothing that other principals need.
+    /// Lists the permits for a demand in the order of acquisition, each with the counter of its waiters. The share
+    /// comes first, so a request that waits for its own principal holds nothing that other principals need.
     fn steps<'a>(
         &'a self,
         share: &'a Pool,

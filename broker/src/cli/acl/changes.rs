@@ -209,7 +209,8 @@ impl RemoveArgs {
 
 impl Printable for Vec<Acl> {
     fn text(&self) -> String {
-        let mut rows = vec![heading(&["PRINCIPAL", "MAY", "OPERATION", "ON", "NAME", "FROM"])];
+        let mut rows =
+            vec![heading(&["PRINCIPAL", "ALLOW", "OPERATION", "RESOURCE", "NAME", "HOST"])];
         rows.extend(self.iter().map(|entry| {
             let name =
                 if entry.is_prefixed { format!("{}...", entry.name) } else { entry.name.clone() };

@@ -102,7 +102,7 @@ fn assert_blocked_readers_reported(
         let partition_labels = format!("topic=\"{topic}\",partition=\"0\"");
         let holder_labels = format!("transactional_id=\"{id}\",producer_id=\"{producer_id}\"");
         let sample =
-            format!("barnabas_readers_held_back_seconds{{{partition_labels},{holder_labels}}} ");
+            format!("barnabas_blocked_readers_seconds{{{partition_labels},{holder_labels}}} ");
         let seconds = metrics.lines().find_map(|line| line.strip_prefix(&sample)?.parse().ok());
         assert!(
             seconds.is_some_and(|seconds: f64| seconds >= 5.0),
@@ -181,7 +181,7 @@ fn hanging_and_blocking_transactions_are_reported_and_aborted() {
     assert_eq!(stable(client), [2, 0]);
     let _ = tool("forceTerminateTransaction --transactionalId writer");
     assert_eq!(stable(client), [2, 2]);
-    assert!(!metrics(&address).contains("barnabas_readers_held_back_seconds{"));
+    assert!(!metrics(&address).contains("barnabas_blocked_readers_seconds{"));
     assert_eq!(stable_offset(client, "readers", "open"), Ok(-1));
     broker.stop();
 }

@@ -203,7 +203,7 @@ impl ReplicaManagerGauges {
                 self.hung_log_directories,
             ),
             (
-                "barnabas_log_damaged_files",
+                "barnabas_log_corrupt_files",
                 "Files of sealed segments that the scrub found to be corrupt.",
                 self.corrupt_files,
             ),

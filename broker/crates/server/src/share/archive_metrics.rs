@@ -79,7 +79,7 @@ impl ArchiveMetrics {
                 let help = "Records that a share group archived because a member rejected them or they \
                      reached the delivery count limit.";
                 let labels = [("group", &**group), ("topic", &**topic), ("reason", reason)];
-                out.counter("barnabas_share_records_given_up_total", help, &labels, records);
+                out.counter("barnabas_share_records_archived_total", help, &labels, records);
             }
             let (written, omitted) = dlq_records.entry(group.clone()).or_default();
             *written += counts.dlq_records;
@@ -127,9 +127,9 @@ mod tests {
         metrics.collect(&mut out);
         let text = out.finish();
         for line in [
-            r#"barnabas_share_records_given_up_total{group="7",topic="t",reason="rejected"} 2"#,
-            r#"barnabas_share_records_given_up_total{group="7",topic="t",reason="exhausted"} 2"#,
-            r#"barnabas_share_records_given_up_total{group="",topic="",reason="rejected"} 10"#,
+            r#"barnabas_share_records_archived_total{group="7",topic="t",reason="rejected"} 2"#,
+            r#"barnabas_share_records_archived_total{group="7",topic="t",reason="exhausted"} 2"#,
+            r#"barnabas_share_records_archived_total{group="",topic="",reason="rejected"} 10"#,
             r#"kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total{group="7"} 3"#,
         ] {
             assert!(text.lines().any(|found| found == line), "{line}\n{text}");

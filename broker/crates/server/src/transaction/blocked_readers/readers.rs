@@ -236,7 +236,7 @@ pub(crate) fn blocked_readers(out: &mut Exposition, held: &BlockedPartition) {
     ];
     let help = "How long read_committed consumers have been blocked by an open transaction, if more than \
          5 s. A transaction without a transactional id is hanging: no coordinator will end it.";
-    out.gauge("barnabas_readers_held_back_seconds", help, &labels, waited.as_secs_f64());
+    out.gauge("barnabas_blocked_readers_seconds", help, &labels, waited.as_secs_f64());
 }
 
 #[cfg(test)]
