@@ -2,7 +2,7 @@
 //!
 //! Commands correspond to Kafka requests but are independent of API versions: a handler authorizes the request, fills
 //! in its defaults (partition count, replication factor) and translates the outcome back. Commands are deterministic,
-//! because all randomness comes from the seed in [`crate::Context`].
+//! because all randomness comes from the seed in [`crate::DecisionContext`].
 
 use std::collections::BTreeMap;
 use std::fmt;

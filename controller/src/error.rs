@@ -25,10 +25,11 @@ impl ApiError {
     }
 }
 
-/// The reason that a command has no outcome. An [`crate::ApiError`] is a result and is part of the [`CommandOutcome`].
+/// The reason that a command has no outcome. An [`ApiError`] is a result and is part of the [`crate::CommandOutcome`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ControllerError {
-    /// The node that received the command is not the leader. From [`ControllerHandle::submit`], no leader was found.
+    /// The node that received the command is not the leader. From [`crate::ControllerHandle::submit`], no leader was
+    /// found.
     #[error("no active controller is available")]
     NotController { leader: Option<i32> },
     #[error(

@@ -1,8 +1,8 @@
 //! The metadata observer of a node that does not vote (`process.roles=broker`).
 //!
-//! It fetches committed entries from the voters (`serving.rs` is their side) and replays them. It stores nothing on
-//! disk, because a starting broker has to contact the quorum anyway. If the quorum is unavailable, it keeps its last
-//! image.
+//! It fetches committed entries from the voters (`handle/observers.rs` is their side) and replays them. It stores
+//! nothing on disk, because a starting broker has to contact the quorum anyway. If the quorum is unavailable, it keeps
+//! its last image.
 
 pub(crate) mod fallback;
 
@@ -23,7 +23,8 @@ use crate::peers::Peers;
 use crate::publisher::{MetadataListener, Publication, PublicationSender, Publisher};
 use crate::raft::driver::FetchedMetadata;
 use crate::raft::driver::RaftEvent;
-use crate::raft::node::{RaftNodeError, check_cluster, replay_entry};
+use crate::raft::node::RaftNodeError;
+use crate::raft::replay::{check_cluster, replay_entry};
 use crate::raft::{snapshot, store};
 use crate::shared::SharedState;
 use crate::state::features;
@@ -201,7 +202,7 @@ impl Observer {
             node_id: voter.node_id,
             directory_id: voter.directory_id,
             log_end_offset: None,
-            silent_ms: None,
+            ms_since_contact: None,
         });
         QuorumStatus {
             leader: (leader >= 0).then_some(leader),

@@ -3,6 +3,7 @@
 //!
 //! - [`store`]: the trait for a node's durable state, implemented by [`sled_store`] and [`mem_store`].
 //! - [`node`]: proposals, replay and snapshots. It has no threads or clock, so tests can run several nodes at once.
+//! - `replay`: applies committed entries to an image.
 //! - [`driver`]: the thread around a node, with its queue, clock and snapshot writer.
 //! - `conf_change`: converts the membership to raft's configuration types.
 //! - [`message`]: the messages between nodes.
@@ -24,6 +25,7 @@ pub mod node;
 mod node_error;
 mod propose;
 mod recovery;
+pub(crate) mod replay;
 pub mod sled_store;
 pub mod snapshot;
 pub(crate) mod start;

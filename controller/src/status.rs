@@ -25,7 +25,8 @@ pub struct VoterStatus {
     pub log_end_offset: Option<i64>,
     /// The time since the leader's last contact with the node. `None` if there was none, or if only the leader knows
     /// it.
-    pub silent_ms: Option<i64>,
+    #[serde(rename = "silent_ms")]
+    pub ms_since_contact: Option<i64>,
 }
 
 /// The lifecycle state of a controller.

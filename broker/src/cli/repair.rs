@@ -77,8 +77,8 @@ fn write_plan(repair: &Repair, dry_run: bool, out: &mut dyn Write) -> io::Result
             writeln!(out, "{}: {verb}{line}", partition.partition)?;
         }
     }
-    for damage in &repair.unrepaired {
-        writeln!(out, "cannot repair: {damage}")?;
+    for corruption in &repair.unrepaired {
+        writeln!(out, "cannot repair: {corruption}")?;
     }
     if repair.is_empty() {
         writeln!(out, "nothing to repair")?;
@@ -89,7 +89,7 @@ fn write_plan(repair: &Repair, dry_run: bool, out: &mut dyn Write) -> io::Result
 fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
     let log = match &partition.log {
         None => None,
-        Some(LogRepair::Truncate(cut)) => Some(truncation_text(cut)),
+        Some(LogRepair::Truncate(truncation)) => Some(truncation_text(truncation)),
         Some(LogRepair::AcceptLoss { end, lost }) => Some(format!(
             "end the log at offset {end}, where its last segment ends; {}",
             lost_text(lost)
@@ -109,15 +109,15 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
     log.into_iter().chain(partition.files.iter().map(removal_text)).collect()
 }
 
-fn truncation_text(cut: &PlannedTruncation) -> String {
-    let PlannedTruncation { offset, segment, position, reason: why, later, bytes, lost } = cut;
+fn truncation_text(truncation: &PlannedTruncation) -> String {
+    let PlannedTruncation { offset, segment, position, reason, later, bytes, lost } = truncation;
     let with = match later.len() {
         0 => String::new(),
         1 => ", and the following segment".to_owned(),
         count => format!(", and the {count} following segments"),
     };
     format!(
-        "truncate at offset {offset}: {} at position {position}{with} ({why}); {bytes} bytes are \
+        "truncate at offset {offset}: {} at position {position}{with} ({reason}); {bytes} bytes are \
          kept as .cut- files; {}",
         segment.display(),
         lost_text(lost)

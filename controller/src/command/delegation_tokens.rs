@@ -28,7 +28,7 @@ pub enum RequesterCredential {
     Scram(i8),
     /// A user in the JAAS configuration of a listener.
     Jaas,
-    /// A certificate or an OAuth token. The cluster cannot tell when its user is deleted.
+    /// A certificate or an OAuth token. The cluster cannot detect when its user is deleted.
     #[default]
     External,
 }

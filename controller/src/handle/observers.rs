@@ -78,7 +78,7 @@ impl ControllerHandle {
 
     async fn entries_after(&self, last: LogPosition, bytes_max: u64) -> Option<LogSuffix> {
         let (reply, entries) = oneshot::channel();
-        self.send_peer_event(|room| RaftEvent::Read { last, bytes_max, reply, permit: room });
+        self.send_peer_event(|permit| RaftEvent::Read { last, bytes_max, reply, permit });
         entries.await.ok()
     }
 

@@ -92,7 +92,7 @@ struct ScratchDir {
     _lock: File,
 }
 
-const SCRATCH_PREFIX: &str = "barnabas-look-";
+const SCRATCH_PREFIX: &str = "barnabas-inspect-";
 
 impl ScratchDir {
     /// Creates a new directory. An existing one is never reused, because it may belong to another process.
@@ -159,7 +159,7 @@ mod tests {
             fs::write(path.join("copy"), "credentials").unwrap();
             path
         };
-        let (abandoned, used) = (folder("barnabas-look-1-0"), folder("barnabas-look-2-0"));
+        let (abandoned, used) = (folder("barnabas-inspect-1-0"), folder("barnabas-inspect-2-0"));
         let other = folder("someone-elses");
         let lock = lock(&used).unwrap();
         remove_abandoned(temporary.path());

@@ -24,6 +24,7 @@ use super::members::PendingMembership;
 use super::message;
 pub use super::node_error::RaftNodeError;
 use super::recovery::{self, RestoreRecovery};
+use super::replay::{check_cluster, replay_entry};
 use super::snapshot;
 use super::store::{self, RaftStorage, RaftStore, SnapshotWriter};
 use super::{conf_change, start};
@@ -36,7 +37,6 @@ use crate::image::{LogPosition, MetadataImage, history_of};
 use crate::log_reports::LogReports;
 use crate::mutation_quota::MutationBuckets;
 use crate::publisher::{Publication, Reply};
-use crate::record::encoding;
 use crate::sessions::BrokerSessions;
 use crate::state::features;
 
@@ -553,47 +553,6 @@ impl RaftNode {
     pub fn leader(&self) -> Option<i32> {
         self.contacts.node_id(self.raw.raft.leader_id, &self.image.voters)
     }
-}
-
-/// Applies one log entry to an image that includes all earlier entries.
-pub(crate) fn replay_entry(image: &mut MetadataImage, entry: &Entry) -> Result<(), RaftNodeError> {
-    let index = entry.index;
-    let decode_error = |source| RaftNodeError::Record { index, source };
-    if entry.get_entry_type() != EntryType::EntryNormal {
-        image.voters = encoding::decode_voters_entry(&entry.context).map_err(decode_error)?;
-        image.last_applied = LogPosition { index, term: entry.term };
-        return Ok(());
-    }
-    // A new leader's first entry has no data.
-    let records = if entry.data.is_empty() {
-        Vec::new()
-    } else {
-        encoding::decode_entry(&entry.data).map_err(decode_error)?
-    };
-    for record in &records {
-        image.replay(record).map_err(|source| RaftNodeError::Apply { index, source })?;
-    }
-    image.last_applied = LogPosition { index, term: entry.term };
-    Ok(())
-}
-
-/// Checks that the image has the configured cluster ID and only supported feature levels.
-pub(crate) fn check_cluster(
-    image: &MetadataImage,
-    config: &ControllerConfig,
-) -> Result<(), RaftNodeError> {
-    if let (Some(stored), Some(given)) = (&image.cluster_id, &config.cluster_id)
-        && stored != given
-    {
-        return Err(RaftNodeError::ClusterId { stored: stored.clone(), given: given.clone() });
-    }
-    for (name, level) in image.features.iter() {
-        let supported = features::supported_level(name);
-        if level > supported {
-            return Err(RaftNodeError::Feature { name: name.clone(), level, supported });
-        }
-    }
-    Ok(())
 }
 
 /// The size charged per entry in addition to its data, so that many small entries also trigger a snapshot.

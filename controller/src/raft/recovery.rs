@@ -5,7 +5,7 @@
 //! recovery protocol of Viewstamped Replication (Liskov and Cowling, 2012, section 4.3):
 //!
 //! 1. It ignores raft messages and probes every other voter for its term and log end. A leader that
-//!    receives a probe discards what it knew about the log of the sender.
+//!    receives a probe discards its record of the log of the sender.
 //! 2. It adopts the highest term and counts its vote in that term as cast. Every candidate that it ever
 //!    voted for has reported at least the term of that vote.
 //! 3. It follows the leader. Until its log has reached the highest reported log end, it does not
@@ -244,7 +244,7 @@ impl RaftNode {
     }
 
     /// Returns the node IDs of the other voters whose response is missing. The voters may have changed
-    /// since the backup, so the node with the most recent log decides who they are.
+    /// since the backup, so the node with the most recent log determines them.
     fn voters_to_probe(&self) -> BTreeSet<i32> {
         let RecoveryPhase::Probing(responses) = &self.recovery.phase else {
             return BTreeSet::new();

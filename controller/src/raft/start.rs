@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use super::node::{RaftNodeError, check_cluster, replay_entry};
+use super::node::RaftNodeError;
+use super::replay::{check_cluster, replay_entry};
 use super::snapshot;
 use super::store::RaftStore;
 use crate::config::ControllerConfig;

@@ -18,7 +18,7 @@ impl RaftNode {
             node_id: voter.node_id,
             directory_id: voter.directory_id,
             log_end_offset: self.log_end(voter),
-            silent_ms: self.ms_since_contact(voter),
+            ms_since_contact: self.ms_since_contact(voter),
         };
         QuorumStatus {
             leader: self.leader(),

@@ -90,7 +90,7 @@ pub trait RaftStore: Send + std::fmt::Debug {
     /// Returns whether this store may be an old copy that lacks votes or acknowledged entries.
     fn is_restored(&self) -> bool;
 
-    /// Sets what [`RaftStore::is_restored`] returns. Durable on return.
+    /// Sets the result of [`RaftStore::is_restored`]. Durable on return.
     fn set_restored(&mut self, is_restored: bool) -> Result<(), StoreError>;
 
     /// Returns whether the disk has space for `bytes` plus a margin. The margin is smaller with `may_use_reserve`.

@@ -8,8 +8,8 @@ use protocol_codec::Uuid;
 /// An error while decoding a primitive field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    #[error("{what} ends after {remaining} of {needed} bytes")]
-    Truncated { what: &'static str, needed: usize, remaining: usize },
+    #[error("{subject} ends after {remaining} of {needed} bytes")]
+    Truncated { subject: &'static str, needed: usize, remaining: usize },
     #[error("a string is not UTF-8")]
     NotUtf8,
     #[error("{0} is not a valid boolean or option tag")]
@@ -96,13 +96,13 @@ impl FieldWriter<'_> {
 #[derive(Debug)]
 pub(super) struct FieldReader<'a> {
     bytes: &'a [u8],
-    what: &'static str,
+    subject: &'static str,
 }
 
 impl<'a> FieldReader<'a> {
-    /// Creates a reader. `what` describes the input in error messages.
-    pub(super) fn new(bytes: &'a [u8], what: &'static str) -> Self {
-        FieldReader { bytes, what }
+    /// Creates a reader. `subject` describes the input in error messages.
+    pub(super) fn new(bytes: &'a [u8], subject: &'static str) -> Self {
+        FieldReader { bytes, subject }
     }
 
     pub(super) fn remaining(&self) -> usize {
@@ -126,7 +126,7 @@ impl<'a> FieldReader<'a> {
     }
 
     fn truncated(&self, needed: usize) -> WireError {
-        WireError::Truncated { what: self.what, needed, remaining: self.bytes.len() }
+        WireError::Truncated { subject: self.subject, needed, remaining: self.bytes.len() }
     }
 
     pub(super) fn u8(&mut self) -> Result<u8, WireError> {

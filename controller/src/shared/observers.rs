@@ -38,7 +38,7 @@ impl Observers {
             node_id: from.node_id,
             directory_id: from.directory_id,
             log_end_offset: i64::try_from(seen.last_index.saturating_add(1)).ok(),
-            silent_ms: i64::try_from((now - seen.fetched_at).as_millis()).ok(),
+            ms_since_contact: i64::try_from((now - seen.fetched_at).as_millis()).ok(),
         })
     }
 }

@@ -1,7 +1,7 @@
 //! The file `barnabas-running`, which proves that a killed broker lost no data.
 //!
 //! A killed process leaves its writes in the page cache, so its logs are complete as long as the same mount of
-//! the same files is still there. The marker records what identifies them:
+//! the same files is still there. The marker records their identity:
 //!
 //! | field | changes when |
 //! |---|---|

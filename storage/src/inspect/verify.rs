@@ -142,12 +142,12 @@ fn pending(
     }
     match ReplayView::open(fs, log_dir) {
         Ok(pending) => {
-            if !pending.lacking.is_empty() {
+            if !pending.incomplete.is_empty() {
                 report.note(format!(
                     "{}: {} segments lack data that is in the journal; they were verified as they \
                      will be after the next startup replays it",
                     log_dir.join(JOURNAL_FILE).display(),
-                    pending.lacking.len()
+                    pending.incomplete.len()
                 ));
             }
             pending

@@ -25,7 +25,7 @@ pub struct ReplayView {
     /// The durable end offsets recorded in the journal.
     pub(crate) durable_ends: HashMap<TopicPartition, i64>,
     /// The segments that the replay would modify.
-    pub(crate) lacking: Vec<PathBuf>,
+    pub(crate) incomplete: Vec<PathBuf>,
     /// The concrete type behind `fs`, if there is a journal to replay.
     restored: Option<Arc<ReplayedFs>>,
 }
@@ -35,7 +35,7 @@ impl ReplayView {
     /// everything in the journal.
     pub fn unchanged(fs: &Arc<dyn Fs>) -> Self {
         let fs = Arc::clone(fs);
-        Self { fs, durable_ends: HashMap::new(), lacking: Vec::new(), restored: None }
+        Self { fs, durable_ends: HashMap::new(), incomplete: Vec::new(), restored: None }
     }
 
     /// Opens the segment at `path`, or returns `None` if the journal has no bytes for it.
@@ -79,18 +79,18 @@ impl ReplayView {
             journal: Arc::clone(replay.file()),
             segments: segments.into_iter().map(|(path, pieces)| (path, pieces.into())).collect(),
         };
-        let mut lacking = Vec::new();
+        let mut incomplete = Vec::new();
         for segment in restored.segments.keys() {
             let failed = |source| JournalError::Io { path: segment.clone(), source };
             if restored.lacks(segment).map_err(failed)? {
-                lacking.push(segment.clone());
+                incomplete.push(segment.clone());
             }
         }
-        lacking.sort_unstable();
+        incomplete.sort_unstable();
         let restored = Arc::new(restored);
         let fs = Arc::clone(&restored) as Arc<dyn Fs>;
         let durable_ends = durable_ends.collect();
-        Ok(Self { fs, durable_ends, lacking, restored: Some(restored) })
+        Ok(Self { fs, durable_ends, incomplete, restored: Some(restored) })
     }
 }
 

@@ -31,8 +31,8 @@ pub(crate) enum CommitError {
     #[error("the journal is full")]
     Full,
     /// A permanent failure of the log directory.
-    #[error("{what}: {source}")]
-    Io { what: String, source: io::Error },
+    #[error("{action}: {source}")]
+    Io { action: String, source: io::Error },
 }
 
 /// The journal file and the buffer of the frame being built.
@@ -231,8 +231,8 @@ impl Journal {
         closed.map_err(|source| self.io_error("write the header of", source))
     }
 
-    fn io_error(&self, what: &str, source: io::Error) -> CommitError {
-        CommitError::Io { what: format!("cannot {what} {}", self.path.display()), source }
+    fn io_error(&self, action: &str, source: io::Error) -> CommitError {
+        CommitError::Io { action: format!("cannot {action} {}", self.path.display()), source }
     }
 }
 

@@ -309,8 +309,8 @@ impl Log {
         self.create_active_file(writer).map_err(|error| self.write_error(error))?;
         let interval = u64::try_from(config.index_interval_bytes).unwrap_or(0);
         let written = writer.active.append(self.fs(), parts, info, interval);
-        written.map_err(|WriteError { error, rolled_back: cut_back }| {
-            if !cut_back {
+        written.map_err(|WriteError { error, rolled_back }| {
+            if !rolled_back {
                 let reason = "failed to truncate a partially written batch";
                 self.context.dir.take_offline(reason);
             }

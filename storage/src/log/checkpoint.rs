@@ -1,5 +1,5 @@
 //! Advances the recovery point of a running log. It also saves a producer snapshot and the active segment's indexes
-//! (see [`crate::segment::saved`]), so that recovery scans only later appends.
+//! (see [`crate::segment::index_checkpoint`]), so that recovery scans only later appends.
 //!
 //! Invariant: the saved state describes only durable records, and is invalidated before a truncation
 //! ([`Log::invalidate_checkpoint`]).

@@ -93,7 +93,7 @@ impl Log {
             return false;
         }
         let synced = self.sync_dir(&self.path);
-        synced.map_err(|(error, what)| self.handle_sync_error(&error, &what)).is_ok()
+        synced.map_err(|(error, action)| self.handle_sync_error(&error, &action)).is_ok()
     }
 
     /// Lowers the first dirty offset after a truncation to `offset`.

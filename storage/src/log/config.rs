@@ -59,7 +59,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// `compression.type` of a topic: keep what the producer sent, or recompress.
+/// `compression.type` of a topic: keep the producer's compression, or recompress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompressionType {
     Producer,

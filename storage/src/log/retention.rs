@@ -261,8 +261,8 @@ impl Log {
 
     fn retention_error(&self, source: io::Error) -> RetentionError {
         if !is_out_of_space(&source) {
-            let what = format!("cannot delete segments of {}: {source}", self.topic_partition);
-            self.context.dir.take_offline(&what);
+            let reason = format!("cannot delete segments of {}: {source}", self.topic_partition);
+            self.context.dir.take_offline(&reason);
         }
         RetentionError::Io { log: self.topic_partition.to_string(), source }
     }

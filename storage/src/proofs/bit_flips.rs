@@ -125,13 +125,13 @@ fn abort_one(world: &mut World) {
 fn write_checksums(mem: &MemFs, world: &World) {
     for partition in &world.partitions {
         let (dir, bases) = (partition.log.path(), partition.log.segment_offsets());
-        let mut sums = SealedChecksums::default();
+        let mut checksums = SealedChecksums::default();
         for base in &bases[..bases.len() - 1] {
             for (name, sum) in checksum_segment(mem, dir, *base).unwrap() {
-                sums.set(name, sum);
+                checksums.set(name, sum);
             }
         }
-        sums.write(mem, dir).unwrap();
+        checksums.write(mem, dir).unwrap();
     }
 }
 

@@ -5,7 +5,7 @@
 //! and is not fsynced. If it is missing or corrupt, the segment is scanned from the start.
 //!
 //! ```text
-//! "barnabas-active 1\n" | crc32c u32 of what follows | base offset i64 | next offset i64
+//! "barnabas-active 1\n" | crc32c u32 of the rest | base offset i64 | next offset i64
 //! | position u64 | largest timestamp i64, its offset i64 | first timestamp: known u8, i64
 //! | bytes since the last entry u64 | any aborted transactions u8 | offset entries u32
 //! | time entries u32 | entries as in `.index` and `.timeindex`

@@ -195,7 +195,7 @@ impl DumpArgs {
             FileKind::PartitionMetadata => files::partition_metadata(&RealFs, dump),
             FileKind::MetaProperties => files::meta_properties(&RealFs, dump),
             FileKind::CleanShutdown => files::clean_shutdown(&RealFs, dump),
-            FileKind::SealedChecksums => files::sealed_sums(&RealFs, dump),
+            FileKind::SealedChecksums => files::sealed_checksums(&RealFs, dump),
             FileKind::Journal => journal::dump(&RealFs, dump),
         }
     }

@@ -244,12 +244,12 @@ mod tests {
         let snapshot = folder.join("00000000000000000007-0000000001.checkpoint");
         std::fs::write(&snapshot, "no snapshot").unwrap();
         verify_metadata(dir.path(), &mut report).unwrap();
-        let [damage] = &report.corruptions[..] else { panic!("{report:?}") };
-        assert_eq!((&damage.file, damage.remedy), (&folder, Remedy::RestoreMetadata));
+        let [corruption] = &report.corruptions[..] else { panic!("{report:?}") };
+        assert_eq!((&corruption.file, corruption.remedy), (&folder, Remedy::RestoreMetadata));
         assert!(
-            damage.description.contains(&snapshot.display().to_string()),
+            corruption.description.contains(&snapshot.display().to_string()),
             "{}",
-            damage.description
+            corruption.description
         );
     }
 }

@@ -69,8 +69,8 @@ fn partial_directory_removal_can_survive_crash() {
     fs.sync_dir(Path::new("/")).unwrap();
     fs.sync_dir(Path::new("/d")).unwrap();
     fs.remove_dir_all(Path::new("/d")).unwrap();
-    fs.cut_power_keeping(&mut |what, _| {
-        usize::from(what == Unsynced::Names { dir: Path::new("/d") })
+    fs.cut_power_keeping(&mut |unsynced, _| {
+        usize::from(unsynced == Unsynced::Names { dir: Path::new("/d") })
     });
     let names: Vec<_> = fs.list(Path::new("/d")).unwrap().into_iter().map(|e| e.name).collect();
     assert_eq!(names, ["y"]);
@@ -83,7 +83,9 @@ fn unsynced_truncation_can_be_lost() {
     file.sync_data().unwrap();
     fs.sync_dir(Path::new("/")).unwrap();
     file.set_len(10).unwrap();
-    fs.cut_power_keeping(&mut |what, _| usize::from(matches!(what, Unsynced::Length { .. })));
+    fs.cut_power_keeping(&mut |unsynced, _| {
+        usize::from(matches!(unsynced, Unsynced::Length { .. }))
+    });
     assert_eq!(read_file(&fs, Path::new("/f"), 1000).unwrap(), [7; 10]);
 
     let file = fs.open(Path::new("/f"), OpenMode::ReadWrite).unwrap();

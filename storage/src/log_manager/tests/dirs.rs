@@ -18,7 +18,7 @@ fn create_in(
 }
 
 #[test]
-fn places_new_log_in_directory_with_fewest_logs() {
+fn creates_new_log_in_directory_with_fewest_logs() {
     let machine = Machine::new(&["/a", "/b", "/c"]);
     let (manager, _) = machine.start();
     for number in 0..4 {

@@ -34,9 +34,9 @@ fn verify_dir(machine: &Machine) -> VerifyReport {
 }
 
 fn single_corruption(machine: &Machine) -> Corruption {
-    let mut damages = verify_dir(machine).corruptions;
-    assert_eq!(damages.len(), 1, "{damages:?}");
-    damages.remove(0)
+    let mut corruptions = verify_dir(machine).corruptions;
+    assert_eq!(corruptions.len(), 1, "{corruptions:?}");
+    corruptions.remove(0)
 }
 
 fn set_len(machine: &Machine, len: u64) {
@@ -107,18 +107,18 @@ fn detects_loss_below_journaled_durable_end() {
     // Remove the whole last batch, and later part of the previous one.
     let batch_bytes = whole / 3;
     set_len(&machine, whole - batch_bytes);
-    let damage = single_corruption(&machine);
+    let corruption = single_corruption(&machine);
     assert_eq!(
-        (&*damage.file, damage.remedy),
+        (&*corruption.file, corruption.remedy),
         (Path::new("/a/barnabas-journal"), Remedy::RepairLog)
     );
     assert!(
-        damage.description.contains("it has offset 12 for orders-0, which ends at offset 8"),
-        "{damage}"
+        corruption.description.contains("it has offset 12 for orders-0, which ends at offset 8"),
+        "{corruption}"
     );
     set_len(&machine, whole - batch_bytes - 9);
-    let damage = single_corruption(&machine);
-    assert_eq!((&*damage.file, damage.remedy), (Path::new(SEGMENT), Remedy::RepairLog));
+    let corruption = single_corruption(&machine);
+    assert_eq!((&*corruption.file, corruption.remedy), (Path::new(SEGMENT), Remedy::RepairLog));
     assert_eq!(machine.start().1.failed.len(), 1, "startup must reject the log too");
 
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
@@ -137,8 +137,8 @@ fn verify_reports_corrupt_journal_and_checks_files_without_it() {
     let machine = crashed_machine();
     let journal = machine.mem.open(&Path::new("/a").join(JOURNAL_FILE), OpenMode::ReadWrite);
     journal.unwrap().write_at(&[std::io::IoSlice::new(b"!")], 20).unwrap();
-    let damage = single_corruption(&machine);
-    assert_eq!((damage.position, damage.remedy), (Some(0), Remedy::RestoreJournal));
+    let corruption = single_corruption(&machine);
+    assert_eq!((corruption.position, corruption.remedy), (Some(0), Remedy::RestoreJournal));
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
     let message = Repair::plan(&fs, Path::new("/a")).unwrap_err().to_string();
     assert!(message.contains("barnabas-journal is corrupt at position 0"), "{message}");

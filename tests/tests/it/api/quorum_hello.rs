@@ -25,7 +25,7 @@ fn bootstrapping_node_accepts_only_super_users() {
         let response =
             wait_until("a response", || call_once(&controllers[0], 0, &Request::default()));
         waiting.kill();
-        (response.error_code, response.greeting.node_id)
+        (response.error_code, response.sender.node_id)
     };
     assert_eq!(handshake("User:ANONYMOUS"), (ErrorCode::None.code(), 1));
     assert_eq!(handshake("User:admin"), (ErrorCode::ClusterAuthorizationFailed.code(), 0));

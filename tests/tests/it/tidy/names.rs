@@ -18,7 +18,7 @@ const RETIRED: [(&str, &str); 20] = [
     ("rouse hasten", "wake, advance"),
     ("bury buried", "write to the DLQ"),
     ("debt debts settle", "dirty range, flush"),
-    ("parted", "diverged"),
+    ("parted damage damages", "diverged, corruption"),
     ("stranger strangers visitor visitors", "unauthenticated connection, console user"),
     ("judge verdict", "validate, verify, decision"),
     ("trouble obstacle mend", "error, fix"),

@@ -125,8 +125,8 @@ fn reasons(failures: &[(Address, ClientError)]) -> String {
         let separator = if index == 0 { ": " } else { "; " };
         // Writing to a string cannot fail.
         let _ = match error {
-            ClientError::Unreachable { reason: why, .. } => {
-                write!(out, "{separator}{address}: {why}")
+            ClientError::Unreachable { reason, .. } => {
+                write!(out, "{separator}{address}: {reason}")
             }
             other => write!(out, "{separator}{other}"),
         };

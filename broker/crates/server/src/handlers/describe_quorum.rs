@@ -72,7 +72,7 @@ fn unknown(partition_index: i32) -> ResponsePartitionData {
 
 fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
     let replica = |member: &controller::VoterStatus| {
-        let last_fetch_ms = member.silent_ms.map_or(-1, |silent_ms| now_ms - silent_ms);
+        let last_fetch_ms = member.ms_since_contact.map_or(-1, |elapsed_ms| now_ms - elapsed_ms);
         let log_end_offset = member.log_end_offset.unwrap_or(-1);
         ReplicaState {
             replica_id: member.node_id,

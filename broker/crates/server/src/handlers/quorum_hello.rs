@@ -13,16 +13,16 @@ pub(crate) async fn handle(
     request: Request,
 ) -> Response {
     let identity = broker.identity();
-    let checked = handshake::decode(&request.greeting)
+    let checked = handshake::decode(&request.sender)
         .and_then(|peer_hello| handshake::check_cluster(&peer_hello, identity));
     match checked {
-        Ok(()) => handshake::learn_addresses(&request.greeting, identity),
+        Ok(()) => handshake::learn_addresses(&request.sender, identity),
         Err(error) => {
-            let node_id = request.greeting.node_id;
+            let node_id = request.sender.node_id;
             // Omit the port, which differs for each connection, so that repeated log lines are deduplicated.
             let host = context.connection.peer.ip();
             tracing::warn!(%host, node_id, "Rejected quorum handshake: {error}");
         }
     }
-    Response { greeting: handshake::local_hello(identity), ..Default::default() }
+    Response { sender: handshake::local_hello(identity), ..Default::default() }
 }

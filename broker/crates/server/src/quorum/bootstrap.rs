@@ -207,7 +207,7 @@ fn handshake_response(
     let (operation, cluster) = (Operation::ClusterAction, Resource::Cluster);
     match authorizer.authorize(&request, operation, cluster, Purpose::Act) {
         Decision::Allowed => quorum_hello::Response {
-            greeting: handshake::local_hello(identity),
+            sender: handshake::local_hello(identity),
             ..Default::default()
         },
         Decision::Denied => {

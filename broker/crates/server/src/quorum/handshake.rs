@@ -10,7 +10,7 @@ use bytes::Bytes;
 use controller::bootstrap::{ClusterMembership, PeerInfo};
 use controller::image::voters::Voter;
 use protocol_codec::messages::quorum_hello::{
-    QuorumController, QuorumGreeting, QuorumVoter, Request, Response,
+    QuorumController, QuorumNode, QuorumVoter, Request, Response,
 };
 use protocol_codec::wire::EncodeError;
 use protocol_codec::{ErrorCode, StrBytes};
@@ -43,21 +43,21 @@ pub(crate) enum QuorumHandshakeError {
 }
 
 /// Builds this node's handshake message, including the known controller addresses.
-pub(crate) fn local_hello(identity: &QuorumIdentity) -> QuorumGreeting {
+pub(crate) fn local_hello(identity: &QuorumIdentity) -> QuorumNode {
     let controller = |(node_id, Address { host, port }): (i32, Address)| QuorumController {
         node_id,
         host: StrBytes::from(&*host),
         port,
     };
     let controllers = identity.addresses().into_iter().map(controller).collect();
-    QuorumGreeting { controllers, ..encode(&identity.peer_info()) }
+    QuorumNode { controllers, ..encode(&identity.peer_info()) }
 }
 
-fn encode(peer: &PeerInfo) -> QuorumGreeting {
+fn encode(peer: &PeerInfo) -> QuorumNode {
     let voter =
         |voter: &Voter| QuorumVoter { node_id: voter.node_id, directory_id: voter.directory_id };
     let membership = peer.membership.as_ref();
-    QuorumGreeting {
+    QuorumNode {
         min_version: *VERSIONS.start(),
         max_version: *VERSIONS.end(),
         node_id: peer.from.node_id,
@@ -73,7 +73,7 @@ fn encode(peer: &PeerInfo) -> QuorumGreeting {
 ///
 /// # Errors
 /// The peer has no quorum protocol version in common with this node.
-pub(crate) fn decode(hello: &QuorumGreeting) -> Result<PeerInfo, QuorumHandshakeError> {
+pub(crate) fn decode(hello: &QuorumNode) -> Result<PeerInfo, QuorumHandshakeError> {
     let (min, max) = (hello.min_version, hello.max_version);
     if min > *VERSIONS.end() || max < *VERSIONS.start() {
         return Err(QuorumHandshakeError::Version { min, max });
@@ -97,7 +97,7 @@ pub(crate) fn decode_response(response: &Response) -> Result<PeerInfo, QuorumHan
     if response.error_code != ErrorCode::None.code() {
         return Err(QuorumHandshakeError::Denied);
     }
-    decode(&response.greeting)
+    decode(&response.sender)
 }
 
 /// Checks that a peer belongs to this node's cluster, or that one of them has no cluster yet.
@@ -117,7 +117,7 @@ pub(crate) fn check_cluster(
 }
 
 /// Merges the controller addresses from the handshake of a node in this cluster.
-pub(crate) fn learn_addresses(hello: &QuorumGreeting, identity: &QuorumIdentity) {
+pub(crate) fn learn_addresses(hello: &QuorumNode, identity: &QuorumIdentity) {
     let at = |controller: &QuorumController| {
         (controller.node_id, Address::new(&*controller.host, controller.port))
     };
@@ -151,7 +151,7 @@ pub(super) struct QuorumHandshake {
 
 impl Handshake for QuorumHandshake {
     fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
-        broker_client::encode(0, 0, client_id, &Request { greeting: local_hello(&self.identity) })
+        broker_client::encode(0, 0, client_id, &Request { sender: local_hello(&self.identity) })
     }
 
     fn validate(&self, response: Bytes) -> Result<(), String> {
@@ -160,7 +160,7 @@ impl Handshake for QuorumHandshake {
         let peer = decode_response(&response).map_err(|error| error.to_string())?;
         check_cluster(&peer, &self.identity).map_err(|error| error.to_string())?;
         log_if_split_cluster(&peer, &self.identity);
-        learn_addresses(&response.greeting, &self.identity);
+        learn_addresses(&response.sender, &self.identity);
         let found = peer.from.node_id;
         let expected = self.node_id.load(Ordering::Acquire);
         if expected == UNKNOWN_NODE {

@@ -111,7 +111,7 @@ impl QuorumPeers {
     /// Sends a handshake to every connected peer and returns the successful responses.
     pub(super) async fn handshake_all(&self) -> Vec<PeerInfo> {
         let hello = handshake::local_hello(&self.identity);
-        let request = quorum_hello::Request { greeting: hello };
+        let request = quorum_hello::Request { sender: hello };
         let mut responses = Vec::new();
         for peer in &self.peers {
             if *peer.commands.link().borrow() != ConnectionState::Connected {
@@ -294,7 +294,7 @@ mod tests {
         let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
         let identity = QuorumIdentity::new(Voter { node_id: 2, directory_id: Uuid::ONE }, None);
         let response = quorum_hello::Response {
-            greeting: handshake::local_hello(&identity),
+            sender: handshake::local_hello(&identity),
             ..Default::default()
         };
         let frame = encode_response::<quorum_hello::Request>(BytesMut::new(), 0, 0, &response);

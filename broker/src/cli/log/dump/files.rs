@@ -169,12 +169,12 @@ pub(super) fn clean_shutdown<W: Write>(
 }
 
 /// Dumps the sizes and checksums of sealed files.
-pub(super) fn sealed_sums<W: Write>(
+pub(super) fn sealed_checksums<W: Write>(
     fs: &dyn Fs,
     dump: &mut DumpWriter<'_, W>,
 ) -> Result<(), DumpError> {
-    let sums = SealedChecksums::decode(&read(fs, dump.file)?).map_err(corrupt)?;
-    for (name, sum) in sums.iter() {
+    let checksums = SealedChecksums::decode(&read(fs, dump.file)?).map_err(corrupt)?;
+    for (name, sum) in checksums.iter() {
         let fields = [
             ("name", Value::from(name)),
             ("bytes", Value::from(sum.bytes)),

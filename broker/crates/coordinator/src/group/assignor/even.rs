@@ -36,7 +36,7 @@ pub(super) fn distribute(
     let mut distribution = Distribution {
         assignments,
         topics,
-        lacking: topics.iter().map(|(id, topic)| (*id, lacking(topic, sharing))).collect(),
+        vacancies: topics.iter().map(|(id, topic)| (*id, vacancies(topic, sharing))).collect(),
         min_quota: total / members.len(),
         extra: total % members.len(),
     };
@@ -49,14 +49,14 @@ struct Distribution<'a, 'h> {
     assignments: &'a mut [MemberAssignment<'h>],
     topics: &'a Topics<'a>,
     /// How many members each partition still needs.
-    lacking: BTreeMap<Uuid, Vec<usize>>,
+    vacancies: BTreeMap<Uuid, Vec<usize>>,
     /// The minimum number of partitions per member.
     min_quota: usize,
     /// The number of members that may get one extra partition.
     extra: usize,
 }
 
-fn lacking(topic: &TopicSpec, sharing: usize) -> Vec<usize> {
+fn vacancies(topic: &TopicSpec, sharing: usize) -> Vec<usize> {
     (0..topic.partition_count).map(|p| if topic.is_assignable(p) { sharing } else { 0 }).collect()
 }
 
@@ -66,7 +66,8 @@ impl Distribution<'_, '_> {
         let mut held = self.by_preference(member);
         // First revoke the partitions that already have enough members.
         held.retain(|&(.., topic_id, partition)| {
-            let is_free = self.lacking(topic_id, partition).is_some_and(|lacking| *lacking > 0);
+            let is_free =
+                self.vacancies(topic_id, partition).is_some_and(|vacancies| *vacancies > 0);
             if !is_free {
                 self.assignments[member].revoke(topic_id, partition);
             }
@@ -82,8 +83,8 @@ impl Distribution<'_, '_> {
         }
         held.truncate(quota);
         for &(.., topic_id, partition) in &held {
-            if let Some(lacking) = self.lacking(topic_id, partition) {
-                *lacking -= 1;
+            if let Some(vacancies) = self.vacancies(topic_id, partition) {
+                *vacancies -= 1;
             }
         }
         held.len()
@@ -107,15 +108,15 @@ impl Distribution<'_, '_> {
         held
     }
 
-    fn lacking(&mut self, topic_id: Uuid, partition: i32) -> Option<&mut usize> {
-        self.lacking.get_mut(&topic_id)?.get_mut(usize::try_from(partition).ok()?)
+    fn vacancies(&mut self, topic_id: Uuid, partition: i32) -> Option<&mut usize> {
+        self.vacancies.get_mut(&topic_id)?.get_mut(usize::try_from(partition).ok()?)
     }
 
     /// Assigns the remaining partitions round-robin to members below quota. `counts` holds (member, partition count).
     fn fill(&mut self, counts: &[(usize, usize)]) {
         let mut unassigned = Vec::new();
-        for (topic_id, lacking) in &self.lacking {
-            for (partition, times) in (0..).zip(lacking) {
+        for (topic_id, vacancies) in &self.vacancies {
+            for (partition, times) in (0..).zip(vacancies) {
                 unassigned.extend(std::iter::repeat_n((*topic_id, partition), *times));
             }
         }
