@@ -24,7 +24,7 @@ import org.apache.kafka.server.authorizer.AuthorizableRequestContext;
  *
  *   new EVERYONE                                          starts a new authorizer without ACLs
  *   acl TYPE NAME PATTERN PRINCIPAL HOST OPERATION PERMISSION
- *   ask PRINCIPAL HOST OPERATION TYPE NAME                prints ALLOWED or DENIED
+ *   check PRINCIPAL HOST OPERATION TYPE NAME              prints ALLOWED or DENIED
  *   any PRINCIPAL HOST OPERATION TYPE                     does the same for any resource of the type
  */
 public final class Authorize {
@@ -58,7 +58,7 @@ public final class Authorize {
                 case "acl" -> authorizer.addAcl(Uuid.randomUuid(), new StandardAcl(
                     ResourceType.fromString(words[1]), words[2], PatternType.fromString(words[3]), words[4],
                     words[5], AclOperation.fromString(words[6]), AclPermissionType.fromString(words[7])));
-                case "ask" -> {
+                case "check" -> {
                     var resource = new ResourcePattern(
                         ResourceType.fromString(words[4]), words[5], PatternType.LITERAL);
                     var action = new Action(AclOperation.fromString(words[3]), resource, 1, true, false);

@@ -61,7 +61,7 @@ pub(super) fn routes(state: &HttpState) -> Router<HttpState> {
         .layer(map_response_with_state(state.clone(), count_rejections))
 }
 
-/// Middleware that authenticates a request before its body is read, and passes the `Visitor` to the handler.
+/// Middleware that authenticates a request before its body is read, and passes the console user to the handler.
 async fn authenticate(
     State(state): State<HttpState>,
     endpoints: ConnectionAddrs,

@@ -136,7 +136,7 @@ impl MonitoredDir {
 
 /// Reports a hung directory to the active controller.
 async fn move_leadership(broker: Arc<Broker>, heartbeat: Arc<Notify>) {
-    // The metadata log is often on the same disk. A handover needs no write, so it still succeeds now, whereas the
+    // The metadata log is often on the same disk. A leader change needs no write, so it still succeeds now, whereas the
     // leader changes would block this controller until the other voters time out.
     broker.controller().transfer_leadership().await;
     heartbeat.notify_one();

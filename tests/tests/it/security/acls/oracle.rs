@@ -61,7 +61,7 @@ fn random_acls_match_kafkas_authorizer() {
 }
 
 fn is_check(line: &str) -> bool {
-    line.starts_with("ask") || line.starts_with("any")
+    line.starts_with("check") || line.starts_with("any")
 }
 
 impl Script {
@@ -118,7 +118,7 @@ impl Script {
             writeln!(self.input, "any {action}").unwrap();
             standard::allow_any(exceptions, index, client, operation, kind)
         } else {
-            writeln!(self.input, "ask {action} {name}").unwrap();
+            writeln!(self.input, "check {action} {name}").unwrap();
             let found = index.find(client, operation, kind, name);
             standard::matching_rule(exceptions, found).decision() == Decision::Allowed
         };
