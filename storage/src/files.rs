@@ -4,7 +4,6 @@
 pub mod checkpoint;
 pub mod clean_shutdown;
 pub mod dir_lock;
-pub(crate) mod fields;
 pub mod meta_properties;
 pub(crate) mod names;
 pub mod partition_metadata;

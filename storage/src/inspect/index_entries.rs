@@ -3,7 +3,8 @@
 use std::io;
 use std::path::Path;
 
-use crate::files::fields::FieldReader;
+use bytes::{Buf, TryGetError};
+
 use crate::fs::{Fs, WindowReader};
 
 /// The type of an index file.
@@ -78,18 +79,7 @@ impl IndexFileReader {
     pub fn next_entry(&mut self) -> io::Result<Option<(u64, IndexFileEntry)>> {
         let (position, kind, base) = (self.position, self.kind, self.base_offset);
         let bytes = self.reader.bytes_at(position, kind.bytes())?;
-        let mut fields = FieldReader(bytes);
-        let entry = match kind {
-            IndexKind::Offset => fields
-                .offset(base)
-                .zip(fields.u32())
-                .map(|(offset, position)| IndexFileEntry::Offset { offset, position }),
-            IndexKind::Time => fields
-                .i64()
-                .zip(fields.offset(base))
-                .map(|(timestamp, offset)| IndexFileEntry::Time { timestamp, offset }),
-            IndexKind::Txn => fields.txn(),
-        };
+        let entry = decode(bytes, kind, base).ok();
         self.position += kind.bytes() as u64;
         Ok(entry.map(|entry| (position, entry)))
     }
@@ -112,26 +102,25 @@ impl IndexFileReader {
     }
 }
 
-impl FieldReader<'_> {
-    fn u32(&mut self) -> Option<u32> {
-        self.take().map(u32::from_be_bytes)
-    }
-
-    /// Reads an offset stored as an `i32` relative to the segment's base offset.
-    fn offset(&mut self, base: i64) -> Option<i64> {
-        let relative = self.take().map(i32::from_be_bytes)?;
-        Some(base.saturating_add(i64::from(relative)))
-    }
-
-    fn txn(&mut self) -> Option<IndexFileEntry> {
-        Some(IndexFileEntry::Txn {
-            version: self.take().map(i16::from_be_bytes)?,
-            producer_id: self.i64()?,
-            first_offset: self.i64()?,
-            last_offset: self.i64()?,
-            last_stable_offset: self.i64()?,
-        })
-    }
+/// Decodes one entry. Offset and time indexes store offsets as an `i32` relative to the segment's `base` offset.
+fn decode(mut bytes: &[u8], kind: IndexKind, base: i64) -> Result<IndexFileEntry, TryGetError> {
+    Ok(match kind {
+        IndexKind::Offset => IndexFileEntry::Offset {
+            offset: base.saturating_add(bytes.try_get_i32()?.into()),
+            position: bytes.try_get_u32()?,
+        },
+        IndexKind::Time => IndexFileEntry::Time {
+            timestamp: bytes.try_get_i64()?,
+            offset: base.saturating_add(bytes.try_get_i32()?.into()),
+        },
+        IndexKind::Txn => IndexFileEntry::Txn {
+            version: bytes.try_get_i16()?,
+            producer_id: bytes.try_get_i64()?,
+            first_offset: bytes.try_get_i64()?,
+            last_offset: bytes.try_get_i64()?,
+            last_stable_offset: bytes.try_get_i64()?,
+        },
+    })
 }
 
 #[cfg(test)]

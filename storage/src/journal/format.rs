@@ -15,6 +15,7 @@
 //! `bytes from` have been replayed, so only their durable end offsets apply. The decoder checks every length against
 //! the available bytes.
 
+use bytes::Buf;
 use protocol_codec::Uuid;
 use protocol_codec::records::header::crc32c;
 
@@ -67,20 +68,16 @@ impl JournalHeader {
             return Err(JournalHeaderError::Blank);
         }
         let fields = block.get(..HEADER_BYTES - 4).ok_or(JournalHeaderError::Corrupt)?;
-        let mut reader = Reader(block);
-        let magic = reader.take(HEADER_MAGIC.len()).ok_or(JournalHeaderError::Corrupt)?;
-        let version = reader.u32().ok_or(JournalHeaderError::Corrupt)?;
-        if magic != HEADER_MAGIC {
-            return Err(JournalHeaderError::Corrupt);
-        }
+        let mut reader = block.strip_prefix(HEADER_MAGIC).ok_or(JournalHeaderError::Corrupt)?;
+        let corrupt = |_| JournalHeaderError::Corrupt;
+        let version = reader.try_get_u32().map_err(corrupt)?;
         if version > VERSION {
             return Err(JournalHeaderError::UnsupportedVersion(version));
         }
-        let read = |reader: &mut Reader<'_>| {
-            Some((reader.u32()?, reader.u64()?, reader.u64()?, reader.u32()?))
-        };
-        let (state, generation, bytes_from, crc) =
-            read(&mut reader).ok_or(JournalHeaderError::Corrupt)?;
+        let state = reader.try_get_u32().map_err(corrupt)?;
+        let generation = reader.try_get_u64().map_err(corrupt)?;
+        let bytes_from = reader.try_get_u64().map_err(corrupt)?;
+        let crc = reader.try_get_u32().map_err(corrupt)?;
         if crc != crc32c(fields) || state > 1 || version != VERSION {
             return Err(JournalHeaderError::Corrupt);
         }
@@ -102,18 +99,17 @@ pub(super) struct FrameHead {
 
 impl FrameHead {
     /// Returns `None` if `bytes` does not start with a valid frame header.
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let mut reader = Reader(bytes);
-        if reader.u32()? != FRAME_MAGIC {
+    pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
+        if bytes.try_get_u32().ok()? != FRAME_MAGIC {
             return None;
         }
         let head = Self {
-            crc: reader.u32()?,
-            bytes: reader.u32()? as usize,
-            entries: reader.u32()?,
-            generation: reader.u64()?,
-            sequence: reader.u64()?,
-            tail: reader.u64()?,
+            crc: bytes.try_get_u32().ok()?,
+            bytes: bytes.try_get_u32().ok()? as usize,
+            entries: bytes.try_get_u32().ok()?,
+            generation: bytes.try_get_u64().ok()?,
+            sequence: bytes.try_get_u64().ok()?,
+            tail: bytes.try_get_u64().ok()?,
         };
         let fits = (FRAME_HEAD_BYTES..=FRAME_BYTES_MAX).contains(&head.bytes);
         (fits && head.tail <= head.sequence).then_some(head)
@@ -213,75 +209,45 @@ pub(super) fn entries<'a>(
     head: &FrameHead,
     frame: &'a [u8],
 ) -> Result<Vec<Entry<'a>>, &'static str> {
-    let mut reader = Reader(frame.get(FRAME_HEAD_BYTES..).unwrap_or_default());
+    let mut reader = frame.get(FRAME_HEAD_BYTES..).unwrap_or_default();
     let mut entries = Vec::new();
     for _ in 0..head.entries {
-        entries.push(reader.entry().ok_or("malformed entry")?);
+        entries.push(decode_entry(&mut reader).ok_or("malformed entry")?);
     }
-    if reader.0.is_empty() { Ok(entries) } else { Err("trailing bytes after the last entry") }
+    if reader.is_empty() { Ok(entries) } else { Err("trailing bytes after the last entry") }
 }
 
 /// An entry with its bytes.
 pub(super) type Entry<'a> = (EntryHead<'a>, &'a [u8]);
 
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    fn take(&mut self, bytes: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(bytes)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.take(N)?.try_into().ok()
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.array().map(u32::from_be_bytes)
-    }
-
-    fn i32(&mut self) -> Option<i32> {
-        self.array().map(i32::from_be_bytes)
-    }
-
-    fn u64(&mut self) -> Option<u64> {
-        self.array().map(u64::from_be_bytes)
-    }
-
-    fn i64(&mut self) -> Option<i64> {
-        self.array().map(i64::from_be_bytes)
-    }
-
-    fn entry(&mut self) -> Option<Entry<'a>> {
-        let [kind, topic_bytes, _, _] = self.array()?;
-        let kind = match kind {
-            1 => EntryKind::Bytes,
-            2 => EntryKind::DurableEnd,
-            3 => EntryKind::Invalidate,
-            _ => return None,
-        };
-        let partition = self.i32()?;
-        let topic_id = Uuid::from_bytes(self.array()?);
-        let leader_epoch = self.i32()?;
-        let bytes = self.u32()? as usize;
-        let (segment_base, position) = (self.i64()?, self.u64()?);
-        let (base_offset, end_offset) = (self.i64()?, self.i64()?);
-        let topic = std::str::from_utf8(self.take(usize::from(topic_bytes))?).ok()?;
-        let bytes = self.take(bytes)?;
-        let head = EntryHead {
-            kind,
-            topic,
-            partition,
-            topic_id,
-            leader_epoch,
-            segment_base,
-            position,
-            base_offset,
-            end_offset,
-        };
-        Some((head, bytes))
-    }
+fn decode_entry<'a>(reader: &mut &'a [u8]) -> Option<Entry<'a>> {
+    let [kind, topic_bytes, _, _] = reader.try_get_u32().ok()?.to_be_bytes();
+    let kind = match kind {
+        1 => EntryKind::Bytes,
+        2 => EntryKind::DurableEnd,
+        3 => EntryKind::Invalidate,
+        _ => return None,
+    };
+    let partition = reader.try_get_i32().ok()?;
+    let topic_id = Uuid::from_bytes(reader.try_get_u128().ok()?.to_be_bytes());
+    let leader_epoch = reader.try_get_i32().ok()?;
+    let bytes = reader.try_get_u32().ok()? as usize;
+    let (segment_base, position) = (reader.try_get_i64().ok()?, reader.try_get_u64().ok()?);
+    let (base_offset, end_offset) = (reader.try_get_i64().ok()?, reader.try_get_i64().ok()?);
+    let topic = std::str::from_utf8(reader.split_off(..usize::from(topic_bytes))?).ok()?;
+    let bytes = reader.split_off(..bytes)?;
+    let head = EntryHead {
+        kind,
+        topic,
+        partition,
+        topic_id,
+        leader_epoch,
+        segment_base,
+        position,
+        base_offset,
+        end_offset,
+    };
+    Some((head, bytes))
 }
 
 #[cfg(test)]

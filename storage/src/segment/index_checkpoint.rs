@@ -11,10 +11,10 @@
 //! | time entries u32 | entries as in `.index` and `.timeindex`
 //! ```
 
+use bytes::Buf;
 use protocol_codec::records::crc32c;
 
 use super::{Indexes, Segment, TimestampOffset};
-use crate::files::fields::FieldReader;
 use crate::segment::index::offset::OffsetEntry;
 use crate::segment::index::time::TimeEntry;
 use crate::segment::index::{Index, IndexEntry};
@@ -77,23 +77,24 @@ impl IndexCheckpoint {
 
     /// Decodes the file. Returns `None` if it is incomplete or corrupt.
     pub(crate) fn decode(file: &[u8]) -> Option<Self> {
-        let rest = file.strip_prefix(MAGIC)?;
-        let (crc, body) = rest.split_first_chunk::<CRC_BYTES>()?;
-        if u32::from_be_bytes(*crc) != crc32c(body) {
+        let mut fields = file.strip_prefix(MAGIC)?;
+        if fields.try_get_u32().ok()? != crc32c(fields) {
             return None;
         }
-        let mut fields = FieldReader(body);
-        let (base_offset, next_offset) = (fields.i64()?, fields.i64()?);
-        let position = u64::from_be_bytes(fields.take()?);
-        let max_timestamp = TimestampOffset { timestamp: fields.i64()?, offset: fields.i64()? };
-        let [has_first] = fields.take()?;
-        let first_timestamp = Some(fields.i64()?).filter(|_| has_first != 0);
-        let bytes_since_entry = u64::from_be_bytes(fields.take()?);
-        let [has_aborted] = fields.take()?;
-        let offsets = u32::from_be_bytes(fields.take()?) as usize;
-        let times = u32::from_be_bytes(fields.take()?) as usize;
+        let (base_offset, next_offset) = (fields.try_get_i64().ok()?, fields.try_get_i64().ok()?);
+        let position = fields.try_get_u64().ok()?;
+        let max_timestamp = TimestampOffset {
+            timestamp: fields.try_get_i64().ok()?,
+            offset: fields.try_get_i64().ok()?,
+        };
+        let has_first = fields.try_get_u8().ok()?;
+        let first_timestamp = Some(fields.try_get_i64().ok()?).filter(|_| has_first != 0);
+        let bytes_since_entry = fields.try_get_u64().ok()?;
+        let has_aborted = fields.try_get_u8().ok()?;
+        let offsets = fields.try_get_u32().ok()? as usize;
+        let times = fields.try_get_u32().ok()? as usize;
         let offsets_bytes = offsets.checked_mul(OffsetEntry::BYTES)?;
-        let (offset_entries, time_entries) = fields.0.split_at_checked(offsets_bytes)?;
+        let (offset_entries, time_entries) = fields.split_at_checked(offsets_bytes)?;
         if time_entries.len() != times.checked_mul(TimeEntry::BYTES)? {
             return None;
         }

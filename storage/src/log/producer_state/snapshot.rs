@@ -13,11 +13,11 @@
 //! for each retained batch, oldest first. Kafka and earlier releases load entries into a map by
 //! producer id, so they end up with the last entry, which is the one that they would have written.
 
+use bytes::{Buf, TryGetError};
 use protocol_codec::records::header::{NO_SEQUENCE, crc32c};
 use thiserror::Error;
 
 use super::{BatchMetadata, ProducerStateEntry, ProducerStateManager};
-use crate::files::fields::FieldReader;
 
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
@@ -96,42 +96,42 @@ fn encode_entry(body: &mut Vec<u8>, producer: &ProducerStateEntry, batch: &Batch
 pub fn decode(file: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
     let len = file.len();
     let too_short = SnapshotError::TooShort { len };
-    let mut fields = FieldReader(file);
-    let version = i16::from_be_bytes(fields.take().ok_or(too_short)?);
+    let mut fields = file;
+    let version = fields.try_get_i16().map_err(|_| too_short)?;
     if version != VERSION {
         return Err(SnapshotError::UnknownVersion { version });
     }
-    let stored = u32::from_be_bytes(fields.take().ok_or(too_short)?);
-    let computed = crc32c(fields.0);
+    let stored = fields.try_get_u32().map_err(|_| too_short)?;
+    let computed = crc32c(fields);
     if stored != computed {
         return Err(SnapshotError::Crc { stored, computed });
     }
-    let count = i32::from_be_bytes(fields.take().ok_or(too_short)?);
+    let count = fields.try_get_i32().map_err(|_| too_short)?;
     let wrong_count = SnapshotError::Count { count, len };
     let entries_len = usize::try_from(count).map_err(|_| wrong_count)?;
     // Checked before anything is allocated for the entries.
-    if entries_len > fields.0.len() / ENTRY_LEN {
+    if entries_len > fields.len() / ENTRY_LEN {
         return Err(wrong_count);
     }
-    (0..entries_len).map(|_| decode_entry(&mut fields).ok_or(wrong_count)).collect()
+    (0..entries_len).map(|_| decode_entry(&mut fields).map_err(|_| wrong_count)).collect()
 }
 
-fn decode_entry(fields: &mut FieldReader<'_>) -> Option<ProducerStateEntry> {
-    let producer_id = i64::from_be_bytes(fields.take()?);
-    let producer_epoch = i16::from_be_bytes(fields.take()?);
-    let last_sequence = i32::from_be_bytes(fields.take()?);
-    let last_offset = i64::from_be_bytes(fields.take()?);
-    let offset_delta = i32::from_be_bytes(fields.take()?);
-    let timestamp = i64::from_be_bytes(fields.take()?);
-    let coordinator_epoch = i32::from_be_bytes(fields.take()?);
-    let txn_first_offset = i64::from_be_bytes(fields.take()?);
+fn decode_entry(fields: &mut &[u8]) -> Result<ProducerStateEntry, TryGetError> {
+    let producer_id = fields.try_get_i64()?;
+    let producer_epoch = fields.try_get_i16()?;
+    let last_sequence = fields.try_get_i32()?;
+    let last_offset = fields.try_get_i64()?;
+    let offset_delta = fields.try_get_i32()?;
+    let timestamp = fields.try_get_i64()?;
+    let coordinator_epoch = fields.try_get_i32()?;
+    let txn_first_offset = fields.try_get_i64()?;
     let last_batch = (last_offset >= 0).then_some(BatchMetadata {
         last_sequence,
         last_offset,
         offset_delta,
         timestamp,
     });
-    Some(ProducerStateEntry::from_snapshot(
+    Ok(ProducerStateEntry::from_snapshot(
         producer_id,
         producer_epoch,
         coordinator_epoch,

@@ -12,15 +12,13 @@
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY};
+use bytes::{Buf, TryGetError};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use x509_parser::asn1_rs::{FromDer as _, OctetString, Sequence};
 
 use super::{Passwords, Store, StoreError, StoreUsage};
 
 const SHA1_BYTES: usize = 20;
-
-/// A cursor over the unread bytes.
-struct Reader<'a>(&'a [u8]);
 
 pub(super) fn read(
     bytes: &[u8],
@@ -33,19 +31,20 @@ pub(super) fn read(
         let computed = sha1(&[&utf16(password), b"Mighty Aphrodite", content]);
         verify_slices_are_equal(&computed, checksum).map_err(|_| StoreError::WrongPassword)?;
     }
-    let mut reader = Reader(content);
-    let (_magic, version, entries) = (reader.u32()?, reader.u32()?, reader.u32()?);
+    let mut reader = content;
+    let (_magic, version, entries) =
+        (reader.try_get_u32()?, reader.try_get_u32()?, reader.try_get_u32()?);
     let mut store = Store::default();
     for _ in 0..entries {
-        let tag = reader.u32()?;
-        let _alias = reader.text()?;
-        let _created = reader.take(8)?;
+        let tag = reader.try_get_u32()?;
+        let _alias = read_text(&mut reader)?;
+        let _created = reader.try_get_i64()?;
         match tag {
             1 => {
-                let key = reader.bytes()?;
+                let key = read_bytes(&mut reader)?;
                 let mut chain = Vec::new();
-                for _ in 0..reader.u32()? {
-                    chain.push(reader.certificate(version)?);
+                for _ in 0..reader.try_get_u32()? {
+                    chain.push(read_certificate(&mut reader, version)?);
                 }
                 if purpose == StoreUsage::Identity {
                     let password = passwords.key.or(passwords.store);
@@ -55,7 +54,7 @@ pub(super) fn read(
                 store.certificates.extend(chain);
             }
             2 => {
-                let certificate = reader.certificate(version)?;
+                let certificate = read_certificate(&mut reader, version)?;
                 store.trusted.push(certificate.clone());
                 store.certificates.push(certificate);
             }
@@ -69,34 +68,30 @@ fn truncated() -> StoreError {
     StoreError::Corrupt("it is truncated".to_owned())
 }
 
-impl<'a> Reader<'a> {
-    fn take(&mut self, length: usize) -> Result<&'a [u8], StoreError> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or_else(truncated)?;
-        self.0 = rest;
-        Ok(taken)
+impl From<TryGetError> for StoreError {
+    fn from(_: TryGetError) -> Self {
+        truncated()
     }
+}
 
-    fn u32(&mut self) -> Result<u32, StoreError> {
-        let bytes = self.take(4)?.try_into().map_err(|_| truncated())?;
-        Ok(u32::from_be_bytes(bytes))
-    }
+fn read_bytes<'a>(reader: &mut &'a [u8]) -> Result<&'a [u8], StoreError> {
+    let length = reader.try_get_u32()? as usize;
+    reader.split_off(..length).ok_or_else(truncated)
+}
 
-    fn bytes(&mut self) -> Result<&'a [u8], StoreError> {
-        let length = self.u32()?;
-        self.take(usize::try_from(length).map_err(|_| truncated())?)
-    }
+fn read_text<'a>(reader: &mut &'a [u8]) -> Result<&'a [u8], StoreError> {
+    let length = usize::from(reader.try_get_u16()?);
+    reader.split_off(..length).ok_or_else(truncated)
+}
 
-    fn text(&mut self) -> Result<&'a [u8], StoreError> {
-        let length = self.take(2)?.try_into().map_err(|_| truncated())?;
-        self.take(usize::from(u16::from_be_bytes(length)))
+fn read_certificate(
+    reader: &mut &[u8],
+    version: u32,
+) -> Result<CertificateDer<'static>, StoreError> {
+    if version != 1 {
+        let _kind = read_text(reader)?;
     }
-
-    fn certificate(&mut self, version: u32) -> Result<CertificateDer<'static>, StoreError> {
-        if version != 1 {
-            let _kind = self.text()?;
-        }
-        Ok(self.bytes()?.to_vec().into())
-    }
+    Ok(read_bytes(reader)?.to_vec().into())
 }
 
 /// Decrypts Sun's proprietary key protection: a salt, the key XORed with a SHA-1 keystream seeded by the salt, and a
