@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+
 /// Builds a JSON document and inserts commas automatically. The caller must balance `begin_*` and `end_*`, and write a
 /// key before each value in an object.
 #[derive(Clone, Debug, Default)]
@@ -59,20 +61,7 @@ impl JsonWriter {
 
     /// Writes bytes as a standard base64 string, as Kafka's JSON converters do.
     pub fn base64(&mut self, bytes: &[u8]) {
-        const ALPHABET: &[u8; 64] =
-            b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-        self.comma();
-        self.text.push('"');
-        for chunk in bytes.chunks(3) {
-            let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
-            let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-            for at in 0..4 {
-                let index = (bits >> (18 - 6 * at) & 0x3f) as usize;
-                let digit = ALPHABET.get(index).filter(|_| at <= chunk.len());
-                self.text.push(digit.map_or('=', |digit| char::from(*digit)));
-            }
-        }
-        self.text.push('"');
+        self.string(&BASE64_STANDARD.encode(bytes));
     }
 
     /// Writes an integer.

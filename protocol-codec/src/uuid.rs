@@ -3,10 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use thiserror::Error;
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-const TEXT_LENGTH: usize = 22;
 
 /// Identifies a topic, a log directory, an incarnation of a broker or a cluster.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,15 +42,7 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // 128 bits make 21 characters of six bits, and a last one of two bits padded with zeros.
-        let value = u128::from_be_bytes(self.0);
-        for at in 0..TEXT_LENGTH {
-            let bits = if at < 21 { value >> (122 - 6 * at) } else { value << 4 };
-            let index = usize::try_from(bits & 0x3f).unwrap_or(0);
-            let character = ALPHABET.get(index).copied().unwrap_or(b'A');
-            write!(f, "{}", char::from(character))?;
-        }
-        Ok(())
+        f.write_str(&BASE64_URL_SAFE_NO_PAD.encode(self.0))
     }
 }
 
@@ -66,22 +56,8 @@ impl FromStr for Uuid {
     type Err = ParseUuidError;
 
     fn from_str(text: &str) -> Result<Self, ParseUuidError> {
-        if text.len() != TEXT_LENGTH {
-            return Err(ParseUuidError);
-        }
-        let mut value: u128 = 0;
-        for (at, character) in text.bytes().enumerate() {
-            let index = ALPHABET.iter().position(|known| *known == character);
-            let bits = u128::try_from(index.ok_or(ParseUuidError)?).map_err(|_| ParseUuidError)?;
-            if at < 21 {
-                value = value << 6 | bits;
-            } else if bits & 0xf == 0 {
-                value = value << 2 | bits >> 4;
-            } else {
-                return Err(ParseUuidError);
-            }
-        }
-        Ok(Self(value.to_be_bytes()))
+        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text).map_err(|_| ParseUuidError)?;
+        bytes.try_into().map(Self).map_err(|_| ParseUuidError)
     }
 }
 

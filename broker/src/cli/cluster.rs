@@ -123,7 +123,9 @@ impl StatusArgs {
     fn show(&self) -> ExitCode {
         loop {
             let output = match self.fetch_view() {
-                Ok(view) if self.is_json() => Ok(json::status(&view) + "\n"),
+                Ok(view) if self.is_json() => {
+                    json::status(&view).map(|json| json + "\n").map_err(|error| error.to_string())
+                }
                 Ok(view) => Ok(text::status(&view)),
                 Err(error) => Err(error),
             };

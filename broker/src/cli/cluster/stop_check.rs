@@ -3,7 +3,7 @@
 //! Only problems that waiting can fix block the stop. Others, such as a topic with a single replica, are just reported,
 //! because the node could otherwise never be restarted.
 
-use protocol_codec::json::JsonWriter;
+use serde_json::json;
 
 use super::text::{ids, listed};
 use super::view::{ClusterView, PartitionView};
@@ -109,20 +109,9 @@ impl StopCheck {
     }
 
     pub(super) fn json(&self) -> String {
-        let mut w = JsonWriter::new();
-        w.begin_object();
-        w.key("node");
-        w.int(i64::from(self.node));
-        w.key("canStop");
-        w.bool(self.is_safe());
-        for (key, sentences) in [("reasons", &self.reasons), ("warnings", &self.warnings)] {
-            w.key(key);
-            w.begin_array();
-            sentences.iter().for_each(|sentence| w.string(sentence));
-            w.end_array();
-        }
-        w.end_object();
-        w.finish()
+        let Self { node, reasons, warnings } = self;
+        json!({ "node": node, "canStop": self.is_safe(), "reasons": reasons, "warnings": warnings })
+            .to_string()
     }
 }
 

@@ -6,6 +6,7 @@ use broker_client::admin::quorum::{Quorum, QuorumMember};
 use broker_client::admin::replicas;
 use broker_common::internal_topics::replication_warnings;
 use protocol_codec::StrBytes;
+use serde::Serialize;
 
 /// A cluster as one of its brokers sees it.
 #[derive(Clone, Debug, Default)]
@@ -18,12 +19,13 @@ pub(in crate::cli) struct ClusterView {
     pub(in crate::cli) partitions: Vec<PartitionView>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize)]
 pub(in crate::cli) struct BrokerView {
     pub(in crate::cli) id: i32,
     /// The advertised `host:port`.
     pub(in crate::cli) address: String,
     pub(in crate::cli) rack: Option<String>,
+    #[serde(rename = "fenced")]
     pub(in crate::cli) is_fenced: bool,
 }
 

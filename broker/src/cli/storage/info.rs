@@ -8,7 +8,7 @@ use std::sync::Arc;
 use clap::Args;
 use controller::image::features::{FeaturesImage, METADATA_VERSION};
 use controller::raft::inspect::read_image;
-use protocol_codec::json::JsonWriter;
+use serde_json::json;
 use storage::files::dir_lock;
 use storage::fs::{Fs, RealFs};
 use storage::inspect::info::{DirInfo, PartitionInfo, describe};
@@ -74,14 +74,8 @@ impl FeatureInfo {
 
     fn json(&self) -> Value {
         let Self::Known(features) = self else { return Value::Null };
-        let mut w = JsonWriter::new();
-        w.begin_object();
-        for (name, level) in features.iter() {
-            w.key(name);
-            w.int(i64::from(level));
-        }
-        w.end_object();
-        Value::Json(w.finish())
+        let levels = features.iter().map(|(name, level)| (&**name, level));
+        Value::Json(serde_json::Value::from_iter(levels).to_string())
     }
 
     fn metadata_version(&self) -> Option<i16> {
@@ -240,7 +234,7 @@ fn json(out: &mut Out, info: &DirInfo, features: &FeatureInfo) -> io::Result<()>
         ("totalBytes", Value::from(info.space.map(|space| space.total))),
         ("usableBytes", Value::from(info.space.map(|space| space.usable))),
         ("partitions", Value::from(info.partitions.len())),
-        ("problems", Value::Json(strings(&info.problems))),
+        ("problems", Value::Json(json!(info.problems).to_string())),
     ];
     writeln!(out, "{}", json_line(&fields))?;
     for partition in &info.partitions {
@@ -260,12 +254,4 @@ fn json(out: &mut Out, info: &DirInfo, features: &FeatureInfo) -> io::Result<()>
         writeln!(out, "{}", json_line(&fields))?;
     }
     Ok(())
-}
-
-fn strings(texts: &[String]) -> String {
-    let mut w = JsonWriter::new();
-    w.begin_array();
-    texts.iter().for_each(|text| w.string(text));
-    w.end_array();
-    w.finish()
 }

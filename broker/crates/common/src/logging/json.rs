@@ -80,17 +80,7 @@ impl Visit for Fields<'_, '_> {
 
 /// Writes a JSON string (RFC 8259, section 7).
 fn write_string(writer: &mut impl fmt::Write, text: &str) -> fmt::Result {
-    writer.write_char('"')?;
-    for c in text.chars() {
-        match c {
-            '"' => writer.write_str("\\\"")?,
-            '\\' => writer.write_str("\\\\")?,
-            '\n' => writer.write_str("\\n")?,
-            c if c < ' ' => write!(writer, "\\u{:04x}", u32::from(c))?,
-            c => writer.write_char(c)?,
-        }
-    }
-    writer.write_char('"')
+    write!(writer, "{}", serde_json::Value::from(text))
 }
 
 #[cfg(test)]
