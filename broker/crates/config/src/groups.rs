@@ -37,9 +37,9 @@ impl Default for AssignmentInterval {
     }
 }
 
-/// The `group.consumer.*` configs of consumer groups (KIP-848).
+/// The membership configs that consumer, share and streams groups each have, such as `group.share.max.size`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConsumerGroupConfig {
+pub struct MembershipConfig {
     pub session_timeout_ms: i32,
     pub session_timeout_ms_min: i32,
     pub session_timeout_ms_max: i32,
@@ -48,6 +48,27 @@ pub struct ConsumerGroupConfig {
     pub heartbeat_ms_max: i32,
     pub assignment: AssignmentInterval,
     pub max_size: usize,
+}
+
+impl Default for MembershipConfig {
+    fn default() -> Self {
+        Self {
+            session_timeout_ms: 45_000,
+            session_timeout_ms_min: 45_000,
+            session_timeout_ms_max: 60_000,
+            heartbeat_ms: 5_000,
+            heartbeat_ms_min: 5_000,
+            heartbeat_ms_max: 15_000,
+            assignment: AssignmentInterval::default(),
+            max_size: i32::MAX as usize,
+        }
+    }
+}
+
+/// The `group.consumer.*` configs of consumer groups (KIP-848).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConsumerGroupConfig {
+    pub members: MembershipConfig,
     /// The assignors that members may select. The first is the default.
     pub assignors: Vec<Assignor>,
     pub migration: MigrationPolicy,
@@ -62,14 +83,7 @@ impl ConsumerGroupConfig {
 impl Default for ConsumerGroupConfig {
     fn default() -> Self {
         Self {
-            session_timeout_ms: 45_000,
-            session_timeout_ms_min: 45_000,
-            session_timeout_ms_max: 60_000,
-            heartbeat_ms: 5_000,
-            heartbeat_ms_min: 5_000,
-            heartbeat_ms_max: 15_000,
-            assignment: AssignmentInterval::default(),
-            max_size: i32::MAX as usize,
+            members: MembershipConfig::default(),
             assignors: vec![Assignor::Uniform, Assignor::Range],
             migration: MigrationPolicy::Bidirectional,
         }
@@ -108,14 +122,7 @@ impl MigrationPolicy {
 /// The broker's `group.streams.*` configs. `Default` gives Kafka's defaults.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsConfig {
-    pub session_timeout_ms: i32,
-    pub session_timeout_ms_min: i32,
-    pub session_timeout_ms_max: i32,
-    pub heartbeat_ms: i32,
-    pub heartbeat_ms_min: i32,
-    pub heartbeat_ms_max: i32,
-    pub assignment: AssignmentInterval,
-    pub max_size: usize,
+    pub members: MembershipConfig,
     pub standby_replicas: i32,
     pub standby_replicas_max: i32,
     pub initial_rebalance_delay_ms: i32,
@@ -126,46 +133,11 @@ pub struct StreamsConfig {
 impl Default for StreamsConfig {
     fn default() -> Self {
         Self {
-            session_timeout_ms: 45_000,
-            session_timeout_ms_min: 45_000,
-            session_timeout_ms_max: 60_000,
-            heartbeat_ms: 5_000,
-            heartbeat_ms_min: 5_000,
-            heartbeat_ms_max: 15_000,
-            assignment: AssignmentInterval::default(),
-            max_size: i32::MAX as usize,
+            members: MembershipConfig::default(),
             standby_replicas: 0,
             standby_replicas_max: 2,
             initial_rebalance_delay_ms: 3_000,
             rack_aware_tags: Vec::new(),
-        }
-    }
-}
-
-/// The `group.share.*` configs for share group membership.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ShareMembersConfig {
-    pub session_timeout_ms: i32,
-    pub session_timeout_ms_min: i32,
-    pub session_timeout_ms_max: i32,
-    pub heartbeat_ms: i32,
-    pub heartbeat_ms_min: i32,
-    pub heartbeat_ms_max: i32,
-    pub assignment: AssignmentInterval,
-    pub max_size: usize,
-}
-
-impl Default for ShareMembersConfig {
-    fn default() -> Self {
-        Self {
-            session_timeout_ms: 45_000,
-            session_timeout_ms_min: 45_000,
-            session_timeout_ms_max: 60_000,
-            heartbeat_ms: 5_000,
-            heartbeat_ms_min: 5_000,
-            heartbeat_ms_max: 15_000,
-            assignment: AssignmentInterval::default(),
-            max_size: 200,
         }
     }
 }

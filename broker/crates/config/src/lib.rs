@@ -291,7 +291,7 @@ pub struct TransactionsConfig {
 pub struct ShareConfig {
     /// `group.share.max.share.sessions`
     pub max_sessions: usize,
-    pub members: groups::ShareMembersConfig,
+    pub members: groups::MembershipConfig,
     /// `errors.deadletterqueue.topic.name.prefix`
     pub dead_letter_prefix: String,
     /// `errors.deadletterqueue.auto.create.topics.enable`

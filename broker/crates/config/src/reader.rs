@@ -26,7 +26,7 @@ use super::{
 use crate::bootstrap_users;
 use crate::bootstrap_users::BootstrapUser;
 use crate::groups::Assignor;
-use crate::groups::ShareMembersConfig;
+use crate::groups::MembershipConfig;
 use crate::groups::{AssignmentInterval, ConsumerGroupConfig, MigrationPolicy, StreamsConfig};
 use crate::quorum::ConfiguredController;
 use crate::quota::Windows;
@@ -327,16 +327,24 @@ impl<'a> Reader<'a> {
         AssignmentInterval { ms, ms_min, ms_max }
     }
 
+    /// Reads the membership configs of the group type `kind`.
+    fn membership(&self, kind: &str) -> MembershipConfig {
+        let key = |name: &str| format!("group.{kind}.{name}");
+        MembershipConfig {
+            session_timeout_ms: self.int(&key("session.timeout.ms")),
+            session_timeout_ms_min: self.int(&key("min.session.timeout.ms")),
+            session_timeout_ms_max: self.int(&key("max.session.timeout.ms")),
+            heartbeat_ms: self.int(&key("heartbeat.interval.ms")),
+            heartbeat_ms_min: self.int(&key("min.heartbeat.interval.ms")),
+            heartbeat_ms_max: self.int(&key("max.heartbeat.interval.ms")),
+            assignment: self.assignment(kind),
+            max_size: self.size(&key("max.size")),
+        }
+    }
+
     fn streams_groups(&self) -> StreamsConfig {
         StreamsConfig {
-            session_timeout_ms: self.int("group.streams.session.timeout.ms"),
-            session_timeout_ms_min: self.int("group.streams.min.session.timeout.ms"),
-            session_timeout_ms_max: self.int("group.streams.max.session.timeout.ms"),
-            heartbeat_ms: self.int("group.streams.heartbeat.interval.ms"),
-            heartbeat_ms_min: self.int("group.streams.min.heartbeat.interval.ms"),
-            heartbeat_ms_max: self.int("group.streams.max.heartbeat.interval.ms"),
-            assignment: self.assignment("streams"),
-            max_size: self.size("group.streams.max.size"),
+            members: self.membership("streams"),
             standby_replicas: self.int("group.streams.num.standby.replicas"),
             standby_replicas_max: self.int("group.streams.max.standby.replicas"),
             initial_rebalance_delay_ms: self.int("group.streams.initial.rebalance.delay.ms"),
@@ -361,14 +369,7 @@ impl<'a> Reader<'a> {
             }
         };
         ConsumerGroupConfig {
-            session_timeout_ms: self.int("group.consumer.session.timeout.ms"),
-            session_timeout_ms_min: self.int("group.consumer.min.session.timeout.ms"),
-            session_timeout_ms_max: self.int("group.consumer.max.session.timeout.ms"),
-            heartbeat_ms: self.int("group.consumer.heartbeat.interval.ms"),
-            heartbeat_ms_min: self.int("group.consumer.min.heartbeat.interval.ms"),
-            heartbeat_ms_max: self.int("group.consumer.max.heartbeat.interval.ms"),
-            assignment: self.assignment("consumer"),
-            max_size: self.size("group.consumer.max.size"),
+            members: self.membership("consumer"),
             assignors: assignors.iter().filter_map(&mut parse_assignor).collect(),
             migration: MigrationPolicy::from_name(&policy.unwrap_or_default()),
         }
@@ -415,16 +416,7 @@ impl<'a> Reader<'a> {
     pub(super) fn share(&self, warnings: &mut Vec<String>) -> ShareConfig {
         ShareConfig {
             max_sessions: self.size("group.share.max.share.sessions"),
-            members: ShareMembersConfig {
-                session_timeout_ms: self.int("group.share.session.timeout.ms"),
-                session_timeout_ms_min: self.int("group.share.min.session.timeout.ms"),
-                session_timeout_ms_max: self.int("group.share.max.session.timeout.ms"),
-                heartbeat_ms: self.int("group.share.heartbeat.interval.ms"),
-                heartbeat_ms_min: self.int("group.share.min.heartbeat.interval.ms"),
-                heartbeat_ms_max: self.int("group.share.max.heartbeat.interval.ms"),
-                assignment: self.assignment("share"),
-                max_size: self.size("group.share.max.size"),
-            },
+            members: self.membership("share"),
             dead_letter_prefix: self
                 .text("errors.deadletterqueue.topic.name.prefix")
                 .unwrap_or_default(),

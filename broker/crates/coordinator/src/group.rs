@@ -48,7 +48,7 @@ use std::time::Duration;
 
 use broker_config::BrokerConfig;
 use broker_config::groups::ConsumerGroupConfig;
-use broker_config::groups::ShareMembersConfig;
+use broker_config::groups::MembershipConfig;
 use broker_config::groups::StreamsConfig;
 
 use self::metrics::GroupMetrics;
@@ -83,7 +83,7 @@ pub struct GroupConfig {
     pub record_bytes_max: usize,
     pub consumer: ConsumerGroupConfig,
     pub streams: StreamsConfig,
-    pub share: ShareMembersConfig,
+    pub share: MembershipConfig,
     /// The counters shared by all state machines of this coordinator.
     pub metrics: Arc<GroupMetrics>,
     /// The memory limit that all coordinators share. The constructors set no limit.
@@ -130,7 +130,7 @@ impl Default for GroupConfig {
             record_bytes_max: 1_048_588,
             consumer: ConsumerGroupConfig::default(),
             streams: StreamsConfig::default(),
-            share: ShareMembersConfig::default(),
+            share: MembershipConfig { max_size: 200, ..MembershipConfig::default() },
             metrics: Arc::default(),
             budget: Arc::default(),
         }

@@ -8,7 +8,7 @@
 //! - [`assigning`]: running the assignor and responding to heartbeats
 //! - [`leaving`]: leaving and expiration
 //! - [`committing`]: validation of offset commits and fetches
-//! - [`replay`]: applying records
+//! - [`record`]: building records; [`replay`]: applying them
 //! - [`reconciliation`]: moving one member to its target assignment
 //! - [`epochs`]: group and member epochs
 //! - [`topics`]: subscribed topics and the hash that detects their changes
@@ -22,6 +22,7 @@ pub(super) mod joining;
 pub(super) mod leaving;
 pub(super) mod protocol;
 pub(super) mod reconciliation;
+pub(super) mod record;
 pub(super) mod refusal;
 pub(super) mod replay;
 pub(super) mod state;

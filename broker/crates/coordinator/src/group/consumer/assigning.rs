@@ -8,7 +8,7 @@ use protocol_codec::{StrBytes, Uuid};
 use tracing::{error, info};
 
 use super::classic::respond_to_join;
-use super::group::{ConsumerGroup, PendingRequest, RequestKind, ResolvedRegex};
+use super::group::{Consumer, ConsumerGroup, PendingRequest, RequestKind, ResolvedRegex};
 use super::heartbeat::error_response;
 use super::member::Subscription;
 use super::record;
@@ -18,10 +18,11 @@ use crate::group::context::Context;
 use crate::group::event::GroupResponse;
 use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
+use crate::group::modern::protocol::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
-use crate::group::{settings, size};
+use crate::group::size;
 use crate::runtime::Token;
 use crate::runtime::machine::MachineRecord as _;
 
@@ -173,7 +174,7 @@ pub(super) fn respond(
     let response = Response {
         member_id: Some(member_id.clone()),
         member_epoch: member.assignment.epochs.current,
-        heartbeat_interval_ms: settings::heartbeat_interval_ms(ctx, &group.id),
+        heartbeat_interval_ms: Consumer::heartbeat_interval_ms(ctx, &group.id),
         assignment: (wants_assignment || has_changed).then(|| assignment(assigned)),
         ..Response::default()
     };

@@ -76,7 +76,7 @@ pub(crate) fn upgrade(
     if !classic.uses_consumer_protocol() {
         return Err(UpgradeError::OtherProtocol);
     }
-    if classic.members.len() > config.max_size {
+    if classic.members.len() > config.members.max_size {
         return Err(UpgradeError::TooManyMembers);
     }
     let mut converted = Vec::with_capacity(classic.members.len());

@@ -1,6 +1,6 @@
 //! The [`Protocol`] implementation of consumer groups (KIP-848).
 
-use broker_config::groups::AssignmentInterval;
+use broker_config::groups::MembershipConfig;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 use protocol_codec::{StrBytes, Uuid};
@@ -16,7 +16,6 @@ use crate::group::context::Context;
 use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
-use crate::group::settings;
 
 impl Protocol for Consumer {
     const NAME: &'static str = "consumer";
@@ -24,16 +23,8 @@ impl Protocol for Consumer {
     type LiveState = ConsumerLiveState;
     type RequestKind = RequestKind;
 
-    fn max_size(config: &GroupConfig) -> usize {
-        config.consumer.max_size
-    }
-
-    fn assignment_interval(config: &GroupConfig) -> AssignmentInterval {
-        config.consumer.assignment
-    }
-
-    fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
-        settings::session_timeout_ms(ctx, group_id)
+    fn membership(config: &GroupConfig) -> &MembershipConfig {
+        &config.consumer.members
     }
 
     fn rebalance_timeout_ms(metadata: &Subscription) -> i32 {

@@ -6,13 +6,8 @@ use protocol_codec::coordinator_records::consumer_offsets::consumer_group_member
 };
 use protocol_codec::coordinator_records::consumer_offsets::consumer_group_target_assignment_member::TopicPartition;
 use protocol_codec::coordinator_records::consumer_offsets::{
-    ConsumerGroupCurrentMemberAssignmentKey,
-    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataKey,
-    ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey, ConsumerGroupMetadataValue,
-    ConsumerGroupPartitionMetadataKey, ConsumerGroupRegularExpressionKey,
-    ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey,
-    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey,
-    ConsumerGroupTargetAssignmentMetadataValue, Key, Value,
+    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue,
+    ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue, Key, Value,
 };
 use protocol_codec::{StrBytes, Uuid};
 
@@ -21,10 +16,17 @@ use super::member::{ClassicMetadata, Subscription};
 use crate::group::assignor::Partitions;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
+use crate::group::modern::record::{record, record_keys};
 use crate::group::record::GroupRecord;
 
-fn record(key: Key, value: Option<Value>) -> GroupRecord {
-    GroupRecord::Modern { key, value }
+record_keys! {
+    fn epoch_key(group_id) -> ConsumerGroupMetadata(ConsumerGroupMetadataKey);
+    fn assignment_key(group_id) -> ConsumerGroupTargetAssignmentMetadata(ConsumerGroupTargetAssignmentMetadataKey);
+    fn member_key(group_id, member_id) -> ConsumerGroupMemberMetadata(ConsumerGroupMemberMetadataKey);
+    fn target_key(group_id, member_id) -> ConsumerGroupTargetAssignmentMember(ConsumerGroupTargetAssignmentMemberKey);
+    fn current_key(group_id, member_id) -> ConsumerGroupCurrentMemberAssignment(ConsumerGroupCurrentMemberAssignmentKey);
+    fn pattern_key(group_id, regular_expression) -> ConsumerGroupRegularExpression(ConsumerGroupRegularExpressionKey);
+    fn partition_metadata_key(group_id) -> ConsumerGroupPartitionMetadata(ConsumerGroupPartitionMetadataKey);
 }
 
 impl Records for Consumer {
@@ -91,14 +93,8 @@ impl Records for Consumer {
 
 /// Builds the group metadata record with the group epoch and the metadata hash.
 pub(super) fn epoch(group: &StrBytes, epoch: i32, metadata_hash: i64) -> GroupRecord {
-    let key = ConsumerGroupMetadataKey { group_id: group.clone() };
     let value = ConsumerGroupMetadataValue { epoch, metadata_hash };
-    record(Key::ConsumerGroupMetadata(key), Some(Value::ConsumerGroupMetadata(value)))
-}
-
-fn member_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    Key::ConsumerGroupMemberMetadata(ConsumerGroupMemberMetadataKey { group_id, member_id })
+    record(epoch_key(group), Some(Value::ConsumerGroupMetadata(value)))
 }
 
 fn classic(classic: &ClassicMetadata) -> ClassicMemberMetadata {
@@ -111,23 +107,6 @@ fn classic(classic: &ClassicMetadata) -> ClassicMemberMetadata {
     }
 }
 
-fn target_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    let key = ConsumerGroupTargetAssignmentMemberKey { group_id, member_id };
-    Key::ConsumerGroupTargetAssignmentMember(key)
-}
-
-fn assignment_key(group: &StrBytes) -> Key {
-    let key = ConsumerGroupTargetAssignmentMetadataKey { group_id: group.clone() };
-    Key::ConsumerGroupTargetAssignmentMetadata(key)
-}
-
-fn current_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    let key = ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id };
-    Key::ConsumerGroupCurrentMemberAssignment(key)
-}
-
 fn topic_partitions(held: &PartitionEpochs<Uuid>) -> Vec<TopicPartitions> {
     let topics = held.iter().map(|(topic_id, partitions)| TopicPartitions {
         topic_id: *topic_id,
@@ -135,12 +114,6 @@ fn topic_partitions(held: &PartitionEpochs<Uuid>) -> Vec<TopicPartitions> {
         assignment_epochs: Some(partitions.values().copied().collect()),
     });
     topics.collect()
-}
-
-fn pattern_key(group: &StrBytes, pattern: &StrBytes) -> Key {
-    let (group_id, regular_expression) = (group.clone(), pattern.clone());
-    let key = ConsumerGroupRegularExpressionKey { group_id, regular_expression };
-    Key::ConsumerGroupRegularExpression(key)
 }
 
 /// Builds the record of a resolved pattern, or its tombstone if `matches` is `None`.
@@ -164,11 +137,8 @@ pub(crate) fn tombstones(group: &ConsumerGroup) -> Vec<GroupRecord> {
     let mut records: Vec<GroupRecord> = patterns.collect();
     records.extend(group.members.keys().flat_map(|member| Consumer::member_tombstones(id, member)));
     if group.specific.has_partition_metadata {
-        let key = ConsumerGroupPartitionMetadataKey { group_id: id.clone() };
-        records.push(record(Key::ConsumerGroupPartitionMetadata(key), None));
+        records.push(record(partition_metadata_key(id), None));
     }
-    records.push(record(assignment_key(id), None));
-    let key = ConsumerGroupMetadataKey { group_id: id.clone() };
-    records.push(record(Key::ConsumerGroupMetadata(key), None));
+    records.extend([assignment_key(id), epoch_key(id)].map(|key| record(key, None)));
     records
 }

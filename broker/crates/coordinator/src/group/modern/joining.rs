@@ -104,7 +104,7 @@ pub(super) fn is_superseded<P: Protocol>(
 }
 
 pub(crate) fn is_full<P: Protocol>(ctx: &Context<'_>, group: &ModernGroup<P>) -> Option<Refusal> {
-    let max_size = P::max_size(ctx.config);
+    let max_size = P::membership(ctx.config).max_size;
     (group.members.len() >= max_size).then(|| {
         let name = P::NAME;
         let message =

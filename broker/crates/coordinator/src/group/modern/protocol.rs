@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use broker_config::groups::AssignmentInterval;
+use broker_config::groups::MembershipConfig;
 use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
@@ -17,6 +17,7 @@ use crate::group::GroupConfig;
 use crate::group::background_task::{TaskResult, TaskSpec};
 use crate::group::context::Context;
 use crate::group::record::GroupRecord;
+use crate::group::settings::group_config;
 use crate::group::size::{AssignedSize, MemberSize};
 
 /// A target assignment, by member ID.
@@ -64,7 +65,7 @@ pub(crate) trait Records {
 
 /// The behavior of one protocol.
 pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
-    /// The group type in messages.
+    /// The group type in messages and config keys.
     const NAME: &'static str;
 
     /// The protocol-specific transient state.
@@ -74,9 +75,27 @@ pub(crate) trait Protocol: Records + Debug + Clone + PartialEq + Default {
 
     // Members.
 
-    fn max_size(config: &GroupConfig) -> usize;
-    fn assignment_interval(config: &GroupConfig) -> AssignmentInterval;
-    fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32;
+    /// Returns the broker's membership configs for this group type.
+    fn membership(config: &GroupConfig) -> &MembershipConfig;
+    /// Returns the effective session timeout of a group.
+    fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
+        let config = Self::membership(ctx.config);
+        let value = group_config(ctx, group_id, &format!("{}.session.timeout.ms", Self::NAME));
+        // The broker's bounds may have changed since the group config was set.
+        value.map_or(config.session_timeout_ms, |ms| {
+            ms.min(config.session_timeout_ms_max).max(config.session_timeout_ms_min)
+        })
+    }
+    /// Returns the effective heartbeat interval of a group.
+    ///
+    /// A shorter interval would speed up rebalances, but librdkafka also uses it as the timeout of its heartbeats.
+    fn heartbeat_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
+        let config = Self::membership(ctx.config);
+        let value = group_config(ctx, group_id, &format!("{}.heartbeat.interval.ms", Self::NAME));
+        value.map_or(config.heartbeat_ms, |ms| {
+            ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min)
+        })
+    }
     /// Returns the time that a member has to revoke partitions.
     fn rebalance_timeout_ms(metadata: &Self::MemberMetadata) -> i32;
     fn instance_id(metadata: &Self::MemberMetadata) -> Option<&StrBytes>;

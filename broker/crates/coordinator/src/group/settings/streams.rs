@@ -12,32 +12,13 @@ use crate::group::context::Context;
 pub(in crate::group) const ACCEPTABLE_RECOVERY_LAG: i32 = 10_000;
 pub(in crate::group) const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
 
-const HEARTBEAT_INTERVAL: &str = "streams.heartbeat.interval.ms";
 const INITIAL_REBALANCE_DELAY: &str = "streams.initial.rebalance.delay.ms";
 const RACK_AWARE_TAGS: &str = "streams.rack.aware.assignment.tags";
-const SESSION_TIMEOUT: &str = "streams.session.timeout.ms";
 const STANDBY_REPLICAS: &str = "streams.num.standby.replicas";
 
 /// The keys that Kafka uses for the configs of the last assignment.
 const ASSIGNED_STANDBY_REPLICAS: &str = "num.standby.replicas";
 const ASSIGNED_RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
-
-pub(in crate::group) fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
-    let config = &ctx.config.streams;
-    let value = group_config(ctx, group_id, SESSION_TIMEOUT);
-    // The broker's bounds may have changed since the group config was set.
-    value.map_or(config.session_timeout_ms, |ms| {
-        ms.min(config.session_timeout_ms_max).max(config.session_timeout_ms_min)
-    })
-}
-
-pub(in crate::group) fn heartbeat_interval_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
-    let config = &ctx.config.streams;
-    let value = group_config(ctx, group_id, HEARTBEAT_INTERVAL);
-    value.map_or(config.heartbeat_ms, |ms| {
-        ms.min(config.heartbeat_ms_max).max(config.heartbeat_ms_min)
-    })
-}
 
 pub(in crate::group) fn standby_replicas(ctx: &Context<'_>, group_id: &StrBytes) -> usize {
     let config = &ctx.config.streams;

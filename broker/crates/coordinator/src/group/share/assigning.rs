@@ -8,7 +8,7 @@ use protocol_codec::messages::share_group_heartbeat::{Assignment, Response, Topi
 use protocol_codec::{StrBytes, Uuid};
 use tracing::info;
 
-use super::group::{PendingRequest, ShareGroup};
+use super::group::{PendingRequest, Share, ShareGroup};
 use super::heartbeat::error_response;
 use super::record;
 use crate::group::assignor;
@@ -17,10 +17,10 @@ use crate::group::context::Context;
 use crate::group::event::GroupResponse;
 use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
+use crate::group::modern::protocol::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::topics;
-use crate::group::settings;
 use crate::runtime::Token;
 
 /// Bumps the group epoch, which triggers a new target assignment.
@@ -79,7 +79,7 @@ pub(super) fn respond(
     let response = Response {
         member_id: Some(member_id.clone()),
         member_epoch: member.assignment.epochs.current,
-        heartbeat_interval_ms: settings::share_heartbeat_interval_ms(ctx, &group.id),
+        heartbeat_interval_ms: Share::heartbeat_interval_ms(ctx, &group.id),
         assignment: sends_assignment.then(|| assignment(&member.assignment.assigned)),
         ..Response::default()
     };

@@ -1,6 +1,6 @@
 //! The [`Protocol`] implementation of share groups (KIP-932).
 
-use broker_config::groups::AssignmentInterval;
+use broker_config::groups::MembershipConfig;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
 use protocol_codec::{StrBytes, Uuid};
@@ -15,7 +15,6 @@ use crate::group::context::Context;
 use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::state::ModernGroupState;
-use crate::group::settings;
 
 impl Protocol for Share {
     const NAME: &'static str = "share";
@@ -23,16 +22,8 @@ impl Protocol for Share {
     type LiveState = ShareLiveState;
     type RequestKind = RequestKind;
 
-    fn max_size(config: &GroupConfig) -> usize {
-        config.share.max_size
-    }
-
-    fn assignment_interval(config: &GroupConfig) -> AssignmentInterval {
-        config.share.assignment
-    }
-
-    fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
-        settings::share_session_timeout_ms(ctx, group_id)
+    fn membership(config: &GroupConfig) -> &MembershipConfig {
+        &config.share
     }
 
     /// Share group members never have to revoke partitions.

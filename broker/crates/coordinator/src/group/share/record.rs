@@ -8,12 +8,9 @@ use protocol_codec::coordinator_records::consumer_offsets::share_group_state_par
 };
 use protocol_codec::coordinator_records::consumer_offsets::share_group_target_assignment_member::TopicPartition;
 use protocol_codec::coordinator_records::consumer_offsets::{
-    Key, ShareGroupCurrentMemberAssignmentKey, ShareGroupCurrentMemberAssignmentValue,
-    ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue, ShareGroupMetadataKey,
-    ShareGroupMetadataValue, ShareGroupStatePartitionMetadataKey,
-    ShareGroupStatePartitionMetadataValue, ShareGroupTargetAssignmentMemberKey,
-    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataKey,
-    ShareGroupTargetAssignmentMetadataValue, Value,
+    Key, ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue,
+    ShareGroupMetadataValue, ShareGroupStatePartitionMetadataValue,
+    ShareGroupTargetAssignmentMemberValue, ShareGroupTargetAssignmentMetadataValue, Value,
 };
 use protocol_codec::{StrBytes, Uuid};
 
@@ -21,10 +18,16 @@ use super::group::{NamedPartitions, Share, ShareGroup, ShareMemberMetadata, Stat
 use crate::group::assignor::Partitions;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::reconciliation::CurrentAssignment;
+use crate::group::modern::record::{record, record_keys};
 use crate::group::record::GroupRecord;
 
-fn record(key: Key, value: Option<Value>) -> GroupRecord {
-    GroupRecord::Modern { key, value }
+record_keys! {
+    fn epoch_key(group_id) -> ShareGroupMetadata(ShareGroupMetadataKey);
+    fn assignment_key(group_id) -> ShareGroupTargetAssignmentMetadata(ShareGroupTargetAssignmentMetadataKey);
+    fn member_key(group_id, member_id) -> ShareGroupMemberMetadata(ShareGroupMemberMetadataKey);
+    fn target_key(group_id, member_id) -> ShareGroupTargetAssignmentMember(ShareGroupTargetAssignmentMemberKey);
+    fn current_key(group_id, member_id) -> ShareGroupCurrentMemberAssignment(ShareGroupCurrentMemberAssignmentKey);
+    fn states_key(group_id) -> ShareGroupStatePartitionMetadata(ShareGroupStatePartitionMetadataKey);
 }
 
 impl Records for Share {
@@ -89,38 +92,8 @@ impl Records for Share {
 
 /// Builds the group metadata record with the group epoch and the metadata hash.
 pub(super) fn epoch(group: &StrBytes, epoch: i32, metadata_hash: i64) -> GroupRecord {
-    let key = ShareGroupMetadataKey { group_id: group.clone() };
     let value = ShareGroupMetadataValue { epoch, metadata_hash };
-    record(Key::ShareGroupMetadata(key), Some(Value::ShareGroupMetadata(value)))
-}
-
-fn member_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    Key::ShareGroupMemberMetadata(ShareGroupMemberMetadataKey { group_id, member_id })
-}
-
-fn target_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    Key::ShareGroupTargetAssignmentMember(ShareGroupTargetAssignmentMemberKey {
-        group_id,
-        member_id,
-    })
-}
-
-fn assignment_key(group: &StrBytes) -> Key {
-    let key = ShareGroupTargetAssignmentMetadataKey { group_id: group.clone() };
-    Key::ShareGroupTargetAssignmentMetadata(key)
-}
-
-fn current_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    let key = ShareGroupCurrentMemberAssignmentKey { group_id, member_id };
-    Key::ShareGroupCurrentMemberAssignment(key)
-}
-
-fn states_key(group: &StrBytes) -> Key {
-    let key = ShareGroupStatePartitionMetadataKey { group_id: group.clone() };
-    Key::ShareGroupStatePartitionMetadata(key)
+    record(epoch_key(group), Some(Value::ShareGroupMetadata(value)))
 }
 
 /// Builds the record of the partitions that have state at the share coordinator.
@@ -149,9 +122,6 @@ pub(super) fn states(group: &StrBytes, states: &StatePartitions) -> GroupRecord 
 pub(crate) fn tombstones(group: &ShareGroup) -> Vec<GroupRecord> {
     let id = &group.id;
     let members = group.members.keys().flat_map(|member| Share::member_tombstones(id, member));
-    let mut records: Vec<GroupRecord> = members.collect();
-    records.extend([states_key(id), assignment_key(id)].map(|key| record(key, None)));
-    let key = ShareGroupMetadataKey { group_id: id.clone() };
-    records.push(record(Key::ShareGroupMetadata(key), None));
-    records
+    let keys = [states_key(id), assignment_key(id), epoch_key(id)];
+    members.chain(keys.map(|key| record(key, None))).collect()
 }

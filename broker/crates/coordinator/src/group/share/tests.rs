@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker_config::groups::ShareMembersConfig;
+use broker_config::groups::MembershipConfig;
 use controller::image::configs::{ConfigResource, ConfigResourceType};
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataImage, MetadataRecord};
@@ -36,7 +36,7 @@ struct Coordinator {
 impl Coordinator {
     fn new(partitions: i32) -> Self {
         let config = GroupConfig {
-            share: ShareMembersConfig { max_size: 2, ..ShareMembersConfig::default() },
+            share: MembershipConfig { max_size: 2, ..MembershipConfig::default() },
             ..GroupConfig::default()
         };
         let machine = GroupMachine::new(Arc::new(config));
@@ -117,7 +117,7 @@ impl Coordinator {
     /// Replaces the state machine with one that is loaded from the encoded log.
     fn reload(&mut self) {
         let config = GroupConfig {
-            share: ShareMembersConfig { max_size: 2, ..ShareMembersConfig::default() },
+            share: MembershipConfig { max_size: 2, ..MembershipConfig::default() },
             ..GroupConfig::default()
         };
         self.machine = GroupMachine::new(Arc::new(config));

@@ -5,7 +5,7 @@ use protocol_codec::messages::streams_group_heartbeat::{Response, Status, TaskId
 
 use super::assignor::{self, TaskRole};
 use super::endpoints;
-use super::group::{PendingRequest, StreamsGroup};
+use super::group::{PendingRequest, Streams, StreamsGroup};
 use super::heartbeat::error_response;
 use super::member::{StreamsMemberMetadata, TaskKey};
 use super::record;
@@ -15,6 +15,7 @@ use crate::group::context::Context;
 use crate::group::event::{GroupResponse, StreamsResponse};
 use crate::group::metrics::GroupEvent;
 use crate::group::modern::assigning::schedule_assignment;
+use crate::group::modern::protocol::Protocol;
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
 use crate::group::settings::streams as settings;
@@ -103,7 +104,7 @@ pub(super) fn respond(
     let response = Response {
         member_id: member_id.clone(),
         member_epoch: member.assignment.epochs.current,
-        heartbeat_interval_ms: settings::heartbeat_interval_ms(ctx, &group.id),
+        heartbeat_interval_ms: Streams::heartbeat_interval_ms(ctx, &group.id),
         acceptable_recovery_lag_legacy: recovery_lag,
         acceptable_recovery_lag: recovery_lag.into(),
         task_offset_interval_ms: settings::TASK_OFFSET_INTERVAL_MS,

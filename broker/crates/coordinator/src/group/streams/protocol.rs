@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use broker_config::groups::AssignmentInterval;
+use broker_config::groups::MembershipConfig;
 use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::{Key, Value};
 use protocol_codec::messages::offset_commit::OffsetCommitRequestTopic;
@@ -20,7 +20,6 @@ use crate::group::modern::protocol::{Protocol, TaskOutcome};
 use crate::group::modern::reconciliation::PartitionEpochs;
 use crate::group::modern::refusal::Refusal;
 use crate::group::modern::state::ModernGroupState;
-use crate::group::settings::streams as settings;
 
 impl Protocol for Streams {
     const NAME: &'static str = "streams";
@@ -28,16 +27,8 @@ impl Protocol for Streams {
     type LiveState = StreamsLiveState;
     type RequestKind = RequestKind;
 
-    fn max_size(config: &GroupConfig) -> usize {
-        config.streams.max_size
-    }
-
-    fn assignment_interval(config: &GroupConfig) -> AssignmentInterval {
-        config.streams.assignment
-    }
-
-    fn session_timeout_ms(ctx: &Context<'_>, group_id: &StrBytes) -> i32 {
-        settings::session_timeout_ms(ctx, group_id)
+    fn membership(config: &GroupConfig) -> &MembershipConfig {
+        &config.streams.members
     }
 
     fn rebalance_timeout_ms(metadata: &StreamsMemberMetadata) -> i32 {

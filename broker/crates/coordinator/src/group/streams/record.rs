@@ -3,11 +3,9 @@
 use protocol_codec::StrBytes;
 use protocol_codec::coordinator_records::consumer_offsets::streams_group_metadata::LastAssignmentConfig;
 use protocol_codec::coordinator_records::consumer_offsets::{
-    Key, StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue,
-    StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue, StreamsGroupMetadataKey,
-    StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberKey,
-    StreamsGroupTargetAssignmentMemberValue, StreamsGroupTargetAssignmentMetadataKey,
-    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyKey, Value,
+    Key, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
+    StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberValue,
+    StreamsGroupTargetAssignmentMetadataValue, Value,
     streams_group_current_member_assignment as current, streams_group_member_metadata as metadata,
     streams_group_target_assignment_member as target,
 };
@@ -18,13 +16,19 @@ use super::member::{StreamsMemberMetadata, TaskKey};
 use super::topology::Topology;
 use crate::group::modern::protocol::Records;
 use crate::group::modern::reconciliation::{CurrentAssignment, PartitionEpochs};
+use crate::group::modern::record::{record, record_keys};
 use crate::group::record::GroupRecord;
 
 /// Kafka numbers the states of these members from 1 (`streams.MemberState`), those of other groups from 0.
 pub(super) const FIRST_STATE: i8 = 1;
 
-fn record(key: Key, value: Option<Value>) -> GroupRecord {
-    GroupRecord::Modern { key, value }
+record_keys! {
+    fn epoch_key(group_id) -> StreamsGroupMetadata(StreamsGroupMetadataKey);
+    fn assignment_key(group_id) -> StreamsGroupTargetAssignmentMetadata(StreamsGroupTargetAssignmentMetadataKey);
+    fn member_key(group_id, member_id) -> StreamsGroupMemberMetadata(StreamsGroupMemberMetadataKey);
+    fn target_key(group_id, member_id) -> StreamsGroupTargetAssignmentMember(StreamsGroupTargetAssignmentMemberKey);
+    fn current_key(group_id, member_id) -> StreamsGroupCurrentMemberAssignment(StreamsGroupCurrentMemberAssignmentKey);
+    fn topology_key(group_id) -> StreamsGroupTopology(StreamsGroupTopologyKey);
 }
 
 impl Records for Streams {
@@ -105,10 +109,6 @@ impl Records for Streams {
     }
 }
 
-fn epoch_key(group: &StrBytes) -> Key {
-    Key::StreamsGroupMetadata(StreamsGroupMetadataKey { group_id: group.clone() })
-}
-
 /// Builds the group metadata record with the group epoch and the assignment inputs.
 pub(super) fn epoch(group: &StrBytes, epoch: i32, basis: &AssignmentBasis) -> GroupRecord {
     let configs = basis.configs.iter();
@@ -124,34 +124,8 @@ pub(super) fn epoch(group: &StrBytes, epoch: i32, basis: &AssignmentBasis) -> Gr
     record(epoch_key(group), Some(Value::StreamsGroupMetadata(value)))
 }
 
-fn topology_key(group: &StrBytes) -> Key {
-    Key::StreamsGroupTopology(StreamsGroupTopologyKey { group_id: group.clone() })
-}
-
 pub(super) fn topology(group: &StrBytes, topology: Topology) -> GroupRecord {
     record(topology_key(group), Some(Value::StreamsGroupTopology(topology)))
-}
-
-fn member_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    Key::StreamsGroupMemberMetadata(StreamsGroupMemberMetadataKey { group_id, member_id })
-}
-
-fn target_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    let key = StreamsGroupTargetAssignmentMemberKey { group_id, member_id };
-    Key::StreamsGroupTargetAssignmentMember(key)
-}
-
-fn assignment_key(group: &StrBytes) -> Key {
-    let key = StreamsGroupTargetAssignmentMetadataKey { group_id: group.clone() };
-    Key::StreamsGroupTargetAssignmentMetadata(key)
-}
-
-fn current_key(group: &StrBytes, member_id: &StrBytes) -> Key {
-    let (group_id, member_id) = (group.clone(), member_id.clone());
-    let key = StreamsGroupCurrentMemberAssignmentKey { group_id, member_id };
-    Key::StreamsGroupCurrentMemberAssignment(key)
 }
 
 fn held(held: &PartitionEpochs<TaskKey>, role: TaskRole) -> Vec<current::TaskIds> {

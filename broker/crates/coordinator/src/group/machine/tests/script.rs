@@ -158,7 +158,8 @@ impl World {
     fn configure(&mut self, args: &Args) {
         let config = &mut self.config;
         config.max_size = args.number("max_size", config.max_size);
-        config.consumer.max_size = args.number("consumers", config.consumer.max_size);
+        config.consumer.members.max_size =
+            args.number("consumers", config.consumer.members.max_size);
         config.initial_rebalance_delay_ms = args.number("delay", config.initial_rebalance_delay_ms);
         config.record_bytes_max = args.number("record_bytes", config.record_bytes_max);
         config.offset_metadata_bytes_max =

@@ -85,9 +85,9 @@ fn assignment_interval_delays_new_assignments() {
         let set = |bound, ms| format!("group.{protocol}.{bound}assignment.interval.ms={ms}\n");
         let config = configured(&(set("", 5_000) + &set("min.", 2_000) + &set("max.", 8_000)));
         let interval = match protocol {
-            "consumer" => config.consumer.assignment,
+            "consumer" => config.consumer.members.assignment,
             "share" => config.share.assignment,
-            _ => config.streams.assignment,
+            _ => config.streams.members.assignment,
         };
         assert_eq!(interval, AssignmentInterval { ms: 5_000, ms_min: 2_000, ms_max: 8_000 });
         if protocol != "consumer" {
