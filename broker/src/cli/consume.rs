@@ -16,9 +16,9 @@ use std::time::{Duration, Instant};
 
 use broker_client::admin::topics;
 use broker_client::cluster::{Cluster, ClusterError};
-use broker_client::consumer::offsets::{SeekPosition, find};
+use broker_client::consumer::offsets::find;
 use broker_client::consumer::{Consumer, FetchRange};
-use broker_client::list_offsets::Isolation;
+use broker_client::list_offsets::{Isolation, Position};
 use broker_client::topic::Topic;
 use clap::{Args, ValueEnum};
 use protocol_codec::ErrorCode;
@@ -109,7 +109,7 @@ enum Output {
 /// The parsed options that determine which records are read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ReadRange {
-    pub(super) from: SeekPosition,
+    pub(super) from: Position,
     pub(super) until: Until,
     pub(super) isolation: Isolation,
     pub(super) timeout: Duration,
@@ -149,10 +149,10 @@ impl ConsumeArgs {
         let parse = |text: &String| position::parse(text, &self.zone, now_ms);
         let from = parse(&self.from)?;
         let until = match self.until.as_ref().map(parse).transpose()? {
-            Some(SeekPosition::Time(time)) if time > now_ms => Until::Later(time),
+            Some(Position::Time(time)) if time > now_ms => Until::Later(time),
             Some(spec) => Until::Position(spec),
-            None if self.follow || from == SeekPosition::End => Until::Never,
-            None => Until::Position(SeekPosition::End),
+            None if self.follow || from == Position::End => Until::Never,
+            None => Until::Position(Position::End),
         };
         let isolation =
             if self.uncommitted { Isolation::ReadUncommitted } else { Isolation::ReadCommitted };
@@ -243,7 +243,7 @@ impl ReadRange {
         &self,
         cluster: &Cluster,
         topic: &Topic,
-        from: &[(i32, SeekPosition)],
+        from: &[(i32, Position)],
     ) -> Result<Vec<(i32, FetchRange)>, ClusterError> {
         let until = match self.until {
             Until::Position(spec) => {

@@ -1,28 +1,28 @@
 //! Parses position arguments: `start`, `end`, an offset, a time, or a relative number of records.
 
-use broker_client::admin::offsets::{OffsetSpec, Position};
+use broker_client::list_offsets::Position;
 
 use super::failure::Failure;
 use super::zone::ZoneArgs;
 
 pub(super) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position, Failure> {
     match text {
-        "start" | "beginning" | "earliest" => return Ok(Position::At(OffsetSpec::Start)),
-        "end" | "latest" | "now" => return Ok(Position::At(OffsetSpec::End)),
+        "start" | "beginning" | "earliest" => return Ok(Position::Start),
+        "end" | "latest" | "now" => return Ok(Position::End),
         _ => {}
     }
     if let Ok(number) = text.parse::<i64>() {
         let is_shift = text.starts_with(['+', '-']);
         return Ok(if is_shift { Position::Shift(number) } else { Position::Offset(number) });
     }
-    let time = zone.read(text, now_ms).map(|time| Position::At(OffsetSpec::Time(time)));
+    let time = zone.read(text, now_ms).map(|time| Position::Time(time));
     time.map_err(|reason| Failure::usage(format!("{reason}, start, end, or an offset")))
 }
 
 /// Like `parse`, but rejects a time in the future, whose offset is not known yet.
 pub(super) fn parse_past(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position, Failure> {
     match parse(text, zone, now_ms)? {
-        Position::At(OffsetSpec::Time(time)) if time > now_ms => {
+        Position::Time(time) if time > now_ms => {
             Err(Failure::new(format!("{text} is in the future; use end to select the end offset")))
         }
         position => Ok(position),
@@ -45,14 +45,14 @@ mod tests {
     fn parses_all_position_forms() {
         let zone = Line::parse_from(["x"]).zone;
         let read = |text| parse(text, &zone, 3_600_000);
-        assert_eq!(read("start"), Ok(Position::At(OffsetSpec::Start)));
-        assert_eq!(read("latest"), Ok(Position::At(OffsetSpec::End)));
+        assert_eq!(read("start"), Ok(Position::Start));
+        assert_eq!(read("latest"), Ok(Position::End));
         assert_eq!(read("now"), read("end"));
         assert_eq!(read("12"), Ok(Position::Offset(12)));
         assert_eq!(read("-12"), Ok(Position::Shift(-12)));
         assert_eq!(read("+12"), Ok(Position::Shift(12)));
-        assert_eq!(read("-10m"), Ok(Position::At(OffsetSpec::Time(50 * 60_000))));
-        assert_eq!(read("1970-01-02"), Ok(Position::At(OffsetSpec::Time(24 * 3_600_000))));
+        assert_eq!(read("-10m"), Ok(Position::Time(50 * 60_000)));
+        assert_eq!(read("1970-01-02"), Ok(Position::Time(24 * 3_600_000)));
         assert!(read("never").unwrap_err().message.ends_with("start, end, or an offset"));
         assert!(read("1970-01-02").is_ok());
         let parse_past = |text| parse_past(text, &zone, 3_600_000);

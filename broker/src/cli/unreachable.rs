@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use broker_client::ClientError;
-use broker_client::cluster::{Cluster, ClusterError, SendTo};
+use broker_client::admin::brokers;
+use broker_client::cluster::{Cluster, ClusterError};
 use broker_common::address::Address;
 use protocol_codec::messages::describe_cluster::{self, DescribeClusterBroker};
 use tokio::time::timeout;
@@ -24,27 +25,10 @@ pub(super) async fn explain(cluster: &Cluster, failure: Failure) -> Failure {
     else {
         return failure;
     };
-    let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let result = timeout(DIAGNOSIS_TIMEOUT, cluster.send(SendTo::Any, &request)).await;
+    let result = timeout(DIAGNOSIS_TIMEOUT, brokers::describe(cluster)).await;
     let Ok(Ok(response)) = result else { return failure };
     let advice = diagnose(cause, &response).or(failure.advice);
     Failure { advice, ..failure }
-}
-
-/// Returns the IDs of the fenced brokers.
-pub(super) async fn fenced_ids(cluster: &Cluster) -> Result<Vec<i32>, ClusterError> {
-    let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let response = match cluster.send(SendTo::Any, &request).await {
-        // Old brokers do not report fenced brokers.
-        Err(ClusterError::Unsupported { .. }) => return Ok(Vec::new()),
-        response => response?,
-    };
-    Ok(response
-        .brokers
-        .iter()
-        .filter(|broker| broker.is_fenced)
-        .map(|broker| broker.broker_id)
-        .collect())
 }
 
 fn diagnose(cause: &ClusterError, response: &describe_cluster::Response) -> Option<String> {

@@ -4,6 +4,7 @@
 //! cluster. The JSON form of the results is a stable interface: fields may be added, but not changed or removed.
 
 pub mod acls;
+pub mod brokers;
 pub mod browse;
 pub mod configs;
 pub mod dead_letters;

@@ -15,22 +15,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::address::Address;
+use broker_common::backoff::Backoff;
 use parking_lot::Mutex;
 use protocol_codec::codes::coordinator_type;
 use protocol_codec::messages::{Request, api_versions, find_coordinator, metadata};
 use protocol_codec::{ApiKey, StrBytes};
 use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::cache::ClusterCache;
 pub use self::error::{ClusterError, check};
 use super::{Client, ClientConfig, ClientError, Security};
 
-/// The initial retry backoff. It doubles after each attempt.
-const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(20);
-
-const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The backoff between the attempts of [`Cluster::retry`].
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
 
 /// The last FindCoordinator version that takes a single key.
 const SINGLE_KEY_VERSION: i16 = 3;
@@ -276,13 +275,12 @@ impl Cluster {
         A: Future<Output = Result<T, ClusterError>>,
     {
         let deadline = Instant::now() + self.0.config.request_timeout;
-        let mut backoff = RETRY_BACKOFF_MIN;
+        let mut backoff = RETRY_BACKOFF;
         loop {
             match attempt().await {
-                Err(error) if error.is_retriable() && Instant::now() + backoff < deadline => {
+                Err(error) if error.is_retriable() && backoff.ends_by(deadline) => {
                     self.0.cache.lock().clear_coordinators();
-                    sleep(backoff).await;
-                    backoff = (2 * backoff).min(RETRY_BACKOFF_MAX);
+                    backoff.wait().await;
                     // A failed refresh is repeated after the next attempt.
                     let _ignored = self.metadata(Some(&[])).await;
                 }

@@ -12,16 +12,17 @@ mod tests;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
 
+use broker_common::backoff::Backoff;
 use protocol_codec::messages::fetch::{self, FetchPartition, FetchTopic, PartitionData};
 use protocol_codec::{ApiKey, ErrorCode, Uuid};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 pub use self::fetched::{ConsumerRecord, Fetched, RecordReader, UnreadableRecords};
-use self::offsets::{SeekPosition, find};
+use self::offsets::find;
 use super::cluster::{Cluster, ClusterError, check};
 use super::topic::Topic;
-use crate::list_offsets::Isolation;
+use crate::list_offsets::{Isolation, Position};
 
 /// The Fetch size limits per leader and per partition. With prefetching, twice the first may be in memory per leader.
 const FETCH_BYTES_MAX: i32 = 16 << 20;
@@ -33,10 +34,11 @@ const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// The last Fetch version that identifies topics by name.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
-/// The initial backoff before a metadata refresh. It doubles after each failure.
-const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(10);
+/// The backoff before a metadata refresh after a failure.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(10, 1_000);
 
-const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How often the metadata is refreshed while only some partitions make progress.
+const STALLED_METADATA_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// A topic that stays unknown for this long counts as deleted. A restarted broker may briefly have stale metadata.
 const UNKNOWN_TOPIC_TIMEOUT: Duration = Duration::from_secs(3);
@@ -73,7 +75,7 @@ pub struct Consumer {
     /// Rotates the partition order between fetches, because the first partition gets the most data.
     rotation: usize,
     fetches: JoinSet<(i32, Result<fetch::Response, ClusterError>)>,
-    backoff: Duration,
+    backoff: Backoff,
     /// The error that currently blocks all progress.
     stall: Option<ConsumerStall>,
     /// The error that blocks some partitions while others are being read.
@@ -121,7 +123,7 @@ impl Consumer {
             in_flight: HashSet::new(),
             rotation: 0,
             fetches: JoinSet::new(),
-            backoff: RETRY_BACKOFF_MIN,
+            backoff: RETRY_BACKOFF,
             stall: None,
             partial_stall: None,
             refreshed_at: Instant::now(),
@@ -155,7 +157,7 @@ impl Consumer {
             return Ok(None);
         }
         let metadata_age = self.refreshed_at.elapsed();
-        if self.partial_stall.is_some() && metadata_age > RETRY_BACKOFF_MAX
+        if self.partial_stall.is_some() && metadata_age > STALLED_METADATA_AGE_MAX
             || self.reads_new_partitions && metadata_age > self.cluster.metadata_age_max()
         {
             self.refresh_metadata().await?;
@@ -192,7 +194,7 @@ impl Consumer {
         }
         match retriable_error {
             Some(error) => self.handle_error(error).await?,
-            None => (self.stall, self.backoff) = (None, RETRY_BACKOFF_MIN),
+            None => (self.stall, self.backoff) = (None, RETRY_BACKOFF),
         }
         if !self.ranges.is_empty() {
             // Any error recurs in the next call.
@@ -210,7 +212,7 @@ impl Consumer {
     ///
     /// # Errors
     /// The offset lookup failed.
-    pub async fn end_at(&mut self, position: SeekPosition) -> Result<(), ClusterError> {
+    pub async fn end_at(&mut self, position: Position) -> Result<(), ClusterError> {
         self.reads_new_partitions = false;
         let positions: Vec<_> =
             self.ranges.keys().map(|partition| (*partition, position)).collect();
@@ -314,7 +316,7 @@ impl Consumer {
         from: i64,
         error: ClusterError,
     ) -> Result<PartitionOutcome, ConsumeError> {
-        let positions = [(partition, SeekPosition::Start)];
+        let positions = [(partition, Position::Start)];
         let find = || find(&self.cluster, &self.topic, &positions, self.isolation);
         match self.cluster.retry(find).await?.get(&partition) {
             Some(start) if *start > from => {
@@ -342,8 +344,7 @@ impl Consumer {
             return Err(stall.error.into());
         }
         self.stall = Some(stall);
-        sleep(self.backoff).await;
-        self.backoff = (2 * self.backoff).min(RETRY_BACKOFF_MAX);
+        self.backoff.wait().await;
         Ok(self.refresh_metadata().await?)
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_common::address::Address;
+use broker_common::backoff::jitter;
 use broker_transport::stream::Transport;
 use broker_transport::tls::TlsStream;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
@@ -167,7 +168,7 @@ async fn attempt_after(
     address: &Address,
     config: &ClientConfig,
 ) -> Result<Connection, ConnectError> {
-    sleep(backoff).await;
+    sleep(jitter(backoff, BACKOFF_MIN)).await;
     let socket = with_timeout(limit, connect_tcp(address, config)).await?;
     let prepare = |socket: &TcpStream| -> io::Result<()> {
         socket.set_nodelay(true)?;

@@ -51,6 +51,21 @@ pub fn request(led: &[(TopicPartition, i64)], isolation: Isolation) -> list_offs
     }
 }
 
+/// A position in a partition, as given by the user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Position {
+    /// The log start offset.
+    Start,
+    /// The offset after the last readable record.
+    End,
+    /// The first record at or after this time (milliseconds since the Unix epoch), or the end if there is none.
+    Time(i64),
+    Offset(i64),
+    /// A number of offsets relative to the current offset, or to the end for a new consumer. Negative values move
+    /// backward. Compaction and transaction markers can make the number of records smaller.
+    Shift(i64),
+}
+
 /// The consumer's `isolation.level`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {

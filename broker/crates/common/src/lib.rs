@@ -3,6 +3,7 @@
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 pub mod address;
+pub mod backoff;
 pub mod blocking;
 pub mod broker_epoch;
 pub mod callback;

@@ -1,9 +1,9 @@
 //! `barnabas bench consume`: measures consume throughput.
 
 use broker_client::cluster::Cluster;
-use broker_client::consumer::offsets::{SeekPosition, find};
+use broker_client::consumer::offsets::find;
 use broker_client::consumer::{Consumer, FetchRange};
-use broker_client::list_offsets::Isolation;
+use broker_client::list_offsets::{Isolation, Position};
 use broker_client::topic::Topic;
 use clap::Args;
 use tokio::time::Instant;
@@ -56,8 +56,8 @@ impl ConsumeArgs {
         const ISOLATION: Isolation = Isolation::ReadCommitted;
         let topic = Topic::find(cluster, topic).await?;
         let specs = |spec| topic.leaders.keys().map(|id| (*id, spec)).collect::<Vec<_>>();
-        let from = find(cluster, &topic, &specs(SeekPosition::Start), ISOLATION).await?;
-        let until = find(cluster, &topic, &specs(SeekPosition::End), ISOLATION).await?;
+        let from = find(cluster, &topic, &specs(Position::Start), ISOLATION).await?;
+        let until = find(cluster, &topic, &specs(Position::End), ISOLATION).await?;
         let section = |(id, from): (&i32, &i64)| {
             (*id, FetchRange { from: *from, until: until.get(id).copied() })
         };

@@ -1,9 +1,9 @@
 //! `barnabas bench latency`: measures end-to-end latency from producer to consumer.
 
 use broker_client::cluster::Cluster;
-use broker_client::consumer::offsets::{SeekPosition, find};
+use broker_client::consumer::offsets::find;
 use broker_client::consumer::{Consumer, FetchRange};
-use broker_client::list_offsets::Isolation;
+use broker_client::list_offsets::{Isolation, Position};
 use broker_client::producer::{Latencies, Producer, ProducerRecord};
 use broker_client::topic::Topic;
 use clap::Args;
@@ -68,7 +68,7 @@ impl LatencyArgs {
         let timeout = self.target.cluster.timeout();
         let producer = Producer::open(cluster, name, self.batches.config(timeout)).await?;
         let topic = Topic::find(cluster, name).await?;
-        let ends: Vec<_> = topic.leaders.keys().map(|id| (*id, SeekPosition::End)).collect();
+        let ends: Vec<_> = topic.leaders.keys().map(|id| (*id, Position::End)).collect();
         let ends = find(cluster, &topic, &ends, ISOLATION).await?;
         let sections = ends.iter().map(|(id, end)| (*id, FetchRange { from: *end, until: None }));
         // Use separate connections. Responses are in order, so a waiting fetch would delay the produce it waits for.

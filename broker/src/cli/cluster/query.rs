@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
-use broker_client::admin::{configs, placement, quorum};
-use broker_client::cluster::{Cluster, ClusterError, SendTo, check};
+use broker_client::admin::{brokers, configs, placement, quorum};
+use broker_client::cluster::{Cluster, ClusterError, SendTo};
 use broker_client::list_offsets::Isolation;
 use broker_common::address::Address;
 use protocol_codec::codes::offset_spec::LATEST;
@@ -49,9 +49,7 @@ pub(in crate::cli) async fn fetch_view(
 }
 
 async fn describe(cluster: &Cluster) -> Result<ClusterView, ClusterError> {
-    let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let response = cluster.send(SendTo::Any, &request).await?;
-    check(response.error_code, response.error_message.as_deref())?;
+    let response = brokers::describe(cluster).await?;
     let mut partitions = partitions(cluster).await?;
     // Query the quorum last, so that a node that has lost the active controller cannot report a healthy cluster.
     let quorum = quorum::read(cluster.send(SendTo::Any, &quorum::request()).await?)?;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use broker_client::admin::configs;
 use broker_client::admin::configs::ConfigTarget;
+use broker_client::admin::{brokers, configs};
 use broker_config::{BrokerConfig, Sources, describe};
 use clap::Args;
 use serde::Serialize;
@@ -13,7 +13,6 @@ use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::table::table;
-use crate::cli::unreachable;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct DiffArgs {
@@ -48,7 +47,7 @@ impl DiffArgs {
                 let ids =
                     if self.broker.is_empty() { cluster.brokers() } else { self.broker.clone() };
                 if self.broker.is_empty() {
-                    for id in unreachable::fenced_ids(&cluster).await? {
+                    for id in brokers::fenced(&cluster).await?.iter().map(|entry| entry.broker_id) {
                         print_stderr(&format!("skipping broker {id}, which is offline"));
                     }
                 }

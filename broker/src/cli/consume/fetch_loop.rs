@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_client::cluster::ClusterError;
 use broker_client::consumer::Consumer;
-use broker_client::consumer::offsets::SeekPosition;
+use broker_client::list_offsets::Position;
 
 use super::delivery::StdoutWriter;
 use super::printer::Printer;
@@ -16,7 +16,7 @@ use crate::cli::zone::now_ms;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::cli) enum Until {
     Never,
-    Position(SeekPosition),
+    Position(Position),
     /// At a timestamp in ms that was in the future when the command started.
     Later(i64),
 }
@@ -105,7 +105,7 @@ impl<'a> FetchLoop<'a> {
             return Ok(LoopState::Ended);
         }
         if let Some(time) = self.ends_at.take_if(|time| *time <= now_ms()) {
-            self.consumer.end_at(SeekPosition::Time(time)).await?;
+            self.consumer.end_at(Position::Time(time)).await?;
         }
         Ok(LoopState::More)
     }

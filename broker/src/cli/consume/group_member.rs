@@ -9,7 +9,7 @@ use std::time::Duration;
 use broker_client::cluster::{Cluster, ClusterError};
 use broker_client::consumer::Consumer;
 use broker_client::consumer::group::Member;
-use broker_client::consumer::offsets::SeekPosition;
+use broker_client::list_offsets::Position;
 use broker_client::topic::Topic;
 use protocol_codec::ErrorCode;
 use tokio::time::{sleep, timeout};
@@ -161,13 +161,13 @@ async fn open_consumer(
 ) -> Result<(Topic, Consumer), ClusterError> {
     let committed = member.committed().await?;
     let start_position = |partition: &i32| match committed.get(partition) {
-        Some(offset) => (*partition, SeekPosition::Offset(*offset)),
+        Some(offset) => (*partition, Position::Offset(*offset)),
         None if usize::try_from(*partition).is_ok_and(|number| number >= initial_partitions) => {
-            (*partition, SeekPosition::Start)
+            (*partition, Position::Start)
         }
         None => (*partition, range.from),
     };
-    let from: Vec<(i32, SeekPosition)> = member.partitions().iter().map(start_position).collect();
+    let from: Vec<(i32, Position)> = member.partitions().iter().map(start_position).collect();
     let find = || async {
         let topic = Topic::find(cluster, topic).await?;
         let sections = range.sections(cluster, &topic, &from).await?;

@@ -7,8 +7,7 @@ use std::time::Duration;
 use broker_client::admin::configs;
 use broker_client::admin::configs::ConfigTarget;
 use broker_client::cluster::Cluster;
-use broker_client::consumer::offsets::SeekPosition;
-use broker_client::list_offsets::Isolation;
+use broker_client::list_offsets::{Isolation, Position};
 use broker_client::topic::Topic;
 use clap::{Parser, ValueEnum};
 
@@ -33,7 +32,7 @@ pub(super) struct ConsoleConsumer {
     partition: Option<i32>,
     /// earliest, latest or a number.
     #[arg(long, requires = "partition", value_parser = parse_offset)]
-    offset: Option<SeekPosition>,
+    offset: Option<Position>,
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
     /// Exit after this many records; -1 means no limit.
@@ -69,12 +68,12 @@ enum IsolationLevel {
     ReadUncommitted,
 }
 
-fn parse_offset(text: &str) -> Result<SeekPosition, String> {
+fn parse_offset(text: &str) -> Result<Position, String> {
     match text {
-        "earliest" => Ok(SeekPosition::Start),
-        "latest" => Ok(SeekPosition::End),
+        "earliest" => Ok(Position::Start),
+        "latest" => Ok(Position::End),
         _ => match text.parse() {
-            Ok(offset) if offset >= 0 => Ok(SeekPosition::Offset(offset)),
+            Ok(offset) if offset >= 0 => Ok(Position::Offset(offset)),
             _ => Err("Valid values are 'earliest', 'latest', or a non-negative long.".to_owned()),
         },
     }
@@ -125,9 +124,9 @@ impl ConsoleConsumer {
     fn range(&self, properties: &ClientProperties) -> Result<ReadRange, Failure> {
         let from = match (self.offset, properties.get("auto.offset.reset")) {
             (Some(offset), _) => offset,
-            _ if self.from_beginning => SeekPosition::Start,
-            (None, Some("earliest")) => SeekPosition::Start,
-            (None, None | Some("latest")) => SeekPosition::End,
+            _ if self.from_beginning => Position::Start,
+            (None, Some("earliest")) => Position::Start,
+            (None, None | Some("latest")) => Position::End,
             (None, Some(other)) => {
                 return Err(Failure::new(format!(
                     "auto.offset.reset={other} is not supported; use earliest or latest"

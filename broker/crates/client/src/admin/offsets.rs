@@ -9,8 +9,7 @@ use storage::TopicPartition;
 
 use super::grouping::{by_leader, by_topic};
 use crate::cluster::{Cluster, ClusterError, check};
-use crate::list_offsets::Isolation;
-use crate::list_offsets::list;
+use crate::list_offsets::{Isolation, Position, list};
 
 /// An offset for each partition.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
@@ -26,15 +25,6 @@ pub enum OffsetSpec {
     CommittedEnd,
     /// The first record at or after this time (milliseconds since the Unix epoch), or the end if there is none.
     Time(i64),
-}
-
-/// A target position in a partition, as given by the user.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Position {
-    At(OffsetSpec),
-    Offset(i64),
-    /// A number of records relative to the current offset. Negative values move backward.
-    Shift(i64),
 }
 
 /// Resolves `spec` for each partition. Leaderless and unknown partitions are omitted.
@@ -94,9 +84,9 @@ impl Position {
             return Err(no_leader_error(leaderless));
         }
         let targets = match self {
-            Self::At(OffsetSpec::Start) => starts.clone(),
-            Self::At(OffsetSpec::End) => ends.clone(),
-            Self::At(time) => find(cluster, partitions, time).await?,
+            Self::Start => starts.clone(),
+            Self::End => ends.clone(),
+            Self::Time(time) => find(cluster, partitions, OffsetSpec::Time(time)).await?,
             Self::Offset(offset) => {
                 if let Some(reason) = past_end_message(offset, &ends) {
                     let code = ErrorCode::OffsetOutOfRange;

@@ -11,15 +11,13 @@ use protocol_codec::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
 };
 use protocol_codec::messages::{
-    alter_partition_reassignments, describe_cluster, elect_leaders, list_partition_reassignments,
+    alter_partition_reassignments, elect_leaders, list_partition_reassignments,
 };
-use protocol_codec::wire::EncodeError;
 use serde::Serialize;
 use storage::TopicPartition;
 
 use super::TIMEOUT_MS;
 use super::grouping::by_topic;
-use crate::ClientError;
 use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
 pub use self::plan::{BrokerInfo, PlanError, PlanGoal, lost_racks, plan};
@@ -104,15 +102,7 @@ pub async fn describe(cluster: &Cluster) -> Result<Placement, ClusterError> {
 /// # Errors
 /// The DescribeCluster request fails.
 pub async fn fenced_brokers(cluster: &Cluster) -> Result<Vec<BrokerInfo>, ClusterError> {
-    let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let response = match cluster.retry(|| cluster.send(SendTo::Any, &request)).await {
-        Err(ClusterError::Call(ClientError::Encode(EncodeError::NotInVersion { .. }))) => {
-            return Ok(Vec::new());
-        }
-        response => response?,
-    };
-    check(response.error_code, response.error_message.as_deref())?;
-    let fenced = response.brokers.iter().filter(|entry| entry.is_fenced).map(|entry| BrokerInfo {
+    let fenced = super::brokers::fenced(cluster).await?.into_iter().map(|entry| BrokerInfo {
         id: entry.broker_id,
         rack: entry.rack.as_ref().map(ToString::to_string),
         is_fenced: true,

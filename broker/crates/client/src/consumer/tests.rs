@@ -81,7 +81,7 @@ async fn produce(
 }
 
 /// Returns the sorted numbers of the records in the range.
-async fn read(cluster: &Cluster, topic: &str, from: SeekPosition, until: SeekPosition) -> Vec<i64> {
+async fn read(cluster: &Cluster, topic: &str, from: Position, until: Position) -> Vec<i64> {
     let topic = Topic::find(cluster, topic).await.unwrap();
     let isolation = Isolation::ReadCommitted;
     let positions = |position| topic.leaders.keys().map(|id| (*id, position)).collect::<Vec<_>>();
@@ -113,13 +113,10 @@ async fn consumer_reads_between_any_two_positions() {
     create(&cluster, "plain", 3, &[]).await;
     produce(&cluster, "plain", 0..5000, config(Compression::None)).await;
     let all: Vec<i64> = (0..5000).collect();
-    assert_eq!(read(&cluster, "plain", SeekPosition::Start, SeekPosition::End).await, all);
-    assert_eq!(read(&cluster, "plain", SeekPosition::Last(1), SeekPosition::End).await.len(), 3);
-    assert_eq!(
-        read(&cluster, "plain", SeekPosition::Offset(7), SeekPosition::Offset(9)).await.len(),
-        6
-    );
-    assert!(read(&cluster, "plain", SeekPosition::End, SeekPosition::End).await.is_empty());
+    assert_eq!(read(&cluster, "plain", Position::Start, Position::End).await, all);
+    assert_eq!(read(&cluster, "plain", Position::Shift(-1), Position::End).await.len(), 3);
+    assert_eq!(read(&cluster, "plain", Position::Offset(7), Position::Offset(9)).await.len(), 6);
+    assert!(read(&cluster, "plain", Position::End, Position::End).await.is_empty());
 
     // Batches that exceed `max.message.bytes` are split until they fit.
     create(&cluster, "small", 1, &[("max.message.bytes", "20000")]).await;
@@ -129,10 +126,7 @@ async fn consumer_reads_between_any_two_positions() {
         produce(&cluster, "small", numbers, config(codec)).await;
     }
     let some: Vec<i64> = (500..1500).collect();
-    assert_eq!(
-        read(&cluster, "small", SeekPosition::Time(500), SeekPosition::Time(1500)).await,
-        some
-    );
+    assert_eq!(read(&cluster, "small", Position::Time(500), Position::Time(1500)).await, some);
     node.stop().await;
 }
 

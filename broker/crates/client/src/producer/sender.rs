@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use broker_common::backoff::Backoff;
 use bytes::Bytes;
 use protocol_codec::messages::api_versions;
 use protocol_codec::messages::produce::{
@@ -37,10 +38,8 @@ const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The last Produce version that identifies topics by name.
 const LAST_VERSION_WITH_NAMES: i16 = 12;
 
-/// The initial retry backoff. It doubles after each attempt.
-const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(10);
-
-const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The backoff after a failed Produce request.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(10, 1_000);
 
 /// The result of InitProducerId.
 #[derive(Clone, Copy, Debug)]
@@ -105,7 +104,7 @@ impl Sender {
 
     async fn write_with_retries(&mut self) -> Result<(), ProduceError> {
         let partition = self.written.partition;
-        let mut backoff = RETRY_BACKOFF_MIN;
+        let mut backoff = RETRY_BACKOFF;
         let mut progress = (0, Instant::now());
         loop {
             let error = match self.write().await {
@@ -117,19 +116,15 @@ impl Sender {
                 continue;
             }
             if self.written.records > progress.0 {
-                (progress, backoff) = ((self.written.records, Instant::now()), RETRY_BACKOFF_MIN);
+                (progress, backoff) = ((self.written.records, Instant::now()), RETRY_BACKOFF);
             }
             let deadline = progress.1 + self.config.delivery_timeout;
             // With `acks=0`, sent batches are not retained and cannot be resent.
             let is_lost = self.config.acks == Acks::Zero && self.written.records > 0;
-            if is_lost
-                || !error.is_transient_or_unknown_topic()
-                || Instant::now() + backoff > deadline
-            {
+            if is_lost || !error.is_transient_or_unknown_topic() || !backoff.ends_by(deadline) {
                 return Err(ProduceError::Partition { partition, error });
             }
-            sleep(backoff).await;
-            backoff = (2 * backoff).min(RETRY_BACKOFF_MAX);
+            backoff.wait().await;
             // The leader may have changed. A failed refresh is repeated after the next attempt.
             if let Ok(topic) = Topic::find(&self.cluster, &self.topic.name).await {
                 self.topic = topic;

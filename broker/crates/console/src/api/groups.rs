@@ -11,8 +11,8 @@ use broker_client::admin::configs;
 use broker_client::admin::configs::{Config, ConfigTarget};
 use broker_client::admin::groups;
 use broker_client::admin::groups::{GroupDescription, GroupLag, GroupListing};
-use broker_client::admin::offsets::{OffsetSpec, Position};
 use broker_client::admin::topics;
+use broker_client::list_offsets::Position;
 use serde::{Deserialize, Serialize};
 use storage::TopicPartition;
 
@@ -145,9 +145,9 @@ pub(super) async fn seek(
         return Err(ApiError::bad_request(message));
     }
     let to = match (seek.to.as_str(), seek.to.strip_prefix('@')) {
-        ("start", _) => Position::At(OffsetSpec::Start),
-        ("end", _) => Position::At(OffsetSpec::End),
-        (_, Some(time)) => Position::At(OffsetSpec::Time(number(time)?)),
+        ("start", _) => Position::Start,
+        ("end", _) => Position::End,
+        (_, Some(time)) => Position::Time(number(time)?),
         (offset, None) => Position::Offset(number(offset)?),
     };
     let offsets = to.find(&cluster, &partitions, &committed).await?;

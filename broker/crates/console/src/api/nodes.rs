@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use broker_client::admin::disks;
 use broker_client::admin::disks::Disk;
-use broker_client::cluster::{Cluster, SendTo, check};
-use protocol_codec::messages::{describe_cluster, metadata};
+use broker_client::admin::{brokers, disks};
+use broker_client::cluster::Cluster;
+use protocol_codec::messages::metadata;
 use serde::Serialize;
 
 #[derive(Debug, Default, Serialize)]
@@ -59,10 +59,7 @@ async fn registered_brokers(
     });
     let mut nodes: BTreeMap<i32, BrokerSummary> =
         unfenced.map(|broker| (broker.id, broker)).collect();
-    let request = describe_cluster::Request { include_fenced_brokers: true, ..Default::default() };
-    let response = cluster.send(SendTo::Any, &request).await;
-    let response =
-        response.and_then(|response| check(response.error_code, None).map(|()| response));
+    let response = brokers::describe(cluster).await;
     for broker in
         response.into_iter().flat_map(|response| response.brokers).filter(|broker| broker.is_fenced)
     {

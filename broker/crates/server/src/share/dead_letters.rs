@@ -9,8 +9,8 @@
 mod batch;
 
 use std::sync::Arc;
-use std::time::Duration;
 
+use broker_common::backoff::Backoff;
 use broker_common::{blocking, watchdog};
 use broker_coordinator::share::partition::ArchivedRange;
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use protocol_codec::messages::produce;
 use protocol_codec::wire::Records;
 use protocol_codec::{ErrorCode, StrBytes};
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use self::batch::{DeadLetterBatch, Format, Omission};
 use super::leader::ShareLeader;
@@ -40,10 +40,8 @@ const BATCH_BYTES_MAX: u32 = 64 << 20;
 /// The total size of the batches that are being built or written.
 const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
 
-/// The initial backoff after a failed write.
-const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(200);
-/// The backoff doubles up to this limit.
-const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// The backoff after a failed write.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(200, 5_000);
 
 /// Bounds the memory that all dead-letter writes of a broker use together. Tasks wait for it; no record is dropped.
 #[derive(Debug)]
@@ -167,7 +165,7 @@ async fn write_with_retry(
     range: &ArchivedRange,
     content: Content,
 ) -> Result<Written, DlqError> {
-    let (mut backoff, mut warns_at) = (RETRY_BACKOFF_MIN, Some(Instant::now() + RETRY_TIMEOUT));
+    let (mut backoff, mut warns_at) = (RETRY_BACKOFF, Some(Instant::now() + RETRY_TIMEOUT));
     while leader.serves() && context.node.image().topics.by_id(&leader.key.topic_id).is_some() {
         // The group's DLQ topic may be changed or unset between attempts.
         let group = leader.group.load_full();
@@ -185,8 +183,7 @@ async fn write_with_retry(
                  archive the records without dead-letter records"
             );
         }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(RETRY_BACKOFF_MAX);
+        backoff.wait().await;
     }
     Err(DlqError::LeaderChanged)
 }

@@ -1,9 +1,9 @@
 //! Looks up the high watermarks of local and remote partitions, for the lag of share groups.
 
+use broker_client::list_offsets::{self, Isolation};
 use protocol_codec::StrBytes;
 use protocol_codec::codes::offset_spec::LATEST;
-use protocol_codec::codes::replica::CONSUMER;
-use protocol_codec::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic, Request};
+use storage::TopicPartition;
 
 use crate::inter_broker::send_to_leader;
 use crate::share::context::ShareContext;
@@ -24,13 +24,8 @@ pub(crate) async fn high_watermark(
     }
     let image = context.node.image();
     let leader = image.topics.by_name(topic)?.partition(partition)?.leader;
-    let query = ListOffsetsPartition {
-        partition_index: partition,
-        timestamp: LATEST,
-        ..Default::default()
-    };
-    let topics = vec![ListOffsetsTopic { name: topic.clone(), partitions: vec![query] }];
-    let request = Request { replica_id: CONSUMER, topics, ..Default::default() };
+    let query = (TopicPartition::new(&**topic, partition), LATEST);
+    let request = list_offsets::request(&[query], Isolation::ReadUncommitted);
     let partitions = [(topic.clone(), partition)];
     let response =
         send_to_leader(&context.node, leader, &partitions, VERSION, &request).await.ok()?;

@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use broker_common::backoff::Backoff;
 use broker_common::internal_topics::SHARE_STATE_TOPIC;
 use broker_coordinator::share::coordinator::event::{Refusal, StateRequest, StateSummary};
 use broker_coordinator::share::coordinator::stamp::Stamp;
@@ -17,7 +18,7 @@ use protocol_codec::messages::{
     write_share_group_state as write,
 };
 use protocol_codec::{ErrorCode, StrBytes};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::inter_broker::{TopicPartitionKey, send_to_leader};
 use crate::share::context::ShareContext;
@@ -25,10 +26,8 @@ use crate::share::context::ShareContext;
 /// How long a request is retried while its coordinator is unavailable.
 pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The initial backoff before a retry.
-const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(5);
-/// The backoff doubles up to this limit.
-const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(500);
+/// The backoff while the coordinator is unavailable.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(5, 500);
 
 /// The version of WriteShareGroupState and ReadShareGroupStateSummary between brokers.
 const VERSION: i16 = 1;
@@ -94,7 +93,7 @@ async fn send(
     operation: &StateRequest,
 ) -> Result<PersisterResponse, Refusal> {
     let deadline = Instant::now() + RETRY_TIMEOUT;
-    let mut backoff = RETRY_BACKOFF_MIN;
+    let mut backoff = RETRY_BACKOFF;
     let stamp = Some(Stamp {
         metadata_index: i64::try_from(context.node.image().last_applied.index).unwrap_or(i64::MAX),
         sequence: NEXT_SEQUENCE.fetch_add(1, Ordering::Relaxed),
@@ -107,12 +106,10 @@ async fn send(
             {
                 return Err(ErrorCode::FencedLeaderEpoch.into());
             }
-            Err(refusal)
-                if is_retriable(context, key, refusal) && Instant::now() + backoff < deadline => {}
+            Err(refusal) if is_retriable(context, key, refusal) && backoff.ends_by(deadline) => {}
             result => return result,
         }
-        sleep(backoff).await;
-        backoff = (backoff * 2).min(RETRY_BACKOFF_MAX);
+        backoff.wait().await;
     }
 }
 

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use broker_common::backoff::Backoff;
 use broker_common::callback::always_called;
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use broker_common::watchdog;
@@ -40,10 +41,11 @@ use crate::inter_broker::{TopicPartitionKey, send_to_leader};
 use crate::replication::{HostedPartition, Leadership, Partition};
 use crate::transaction::context::TransactionContext;
 
-/// The initial backoff after a leader was unreachable or could not write.
-const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(20);
-/// The backoff doubles up to this limit.
-const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The backoff after a leader was unreachable or could not write.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(20, 1_000);
+
+/// The delay before a task that panicked is restarted.
+const PANIC_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The WriteTxnMarkers version between brokers.
 const VERSION: i16 = 2;
@@ -93,7 +95,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     while tokio::spawn(task()).await.is_err() && is_wanted() {
-        tokio::time::sleep(RETRY_BACKOFF_MAX).await;
+        tokio::time::sleep(PANIC_BACKOFF).await;
     }
 }
 
@@ -115,7 +117,7 @@ async fn write_markers(context: Arc<TransactionContext>, scheduled: ShardTask<Ma
             .collect::<Vec<TopicPartitionKey>>()
     };
     let mut left: Vec<TopicPartitionKey> = task.partitions.iter().flat_map(of_topic).collect();
-    let mut backoff = RETRY_BACKOFF_MIN;
+    let mut backoff = RETRY_BACKOFF;
     loop {
         left = send_to_leaders(&context, end, left).await;
         if left.is_empty() {
@@ -125,8 +127,7 @@ async fn write_markers(context: Arc<TransactionContext>, scheduled: ShardTask<Ma
             return;
         }
         tracing::debug!(transactional_id = %task.transactional_id, ?left, "Retrying transaction markers");
-        tokio::time::sleep(backoff).await;
-        backoff = (backoff * 2).min(RETRY_BACKOFF_MAX);
+        backoff.wait().await;
     }
     context.metrics.transactions.ended(committed);
     let MarkerTask { transactional_id, producer, .. } = task;

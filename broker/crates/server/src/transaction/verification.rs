@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use broker_common::backoff::Backoff;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_config::{AddPartitionsRetry, BrokerConfig};
 use broker_coordinator::transaction::event::AddPartitions;
@@ -20,7 +21,7 @@ use protocol_codec::messages::add_partitions_to_txn::{
 };
 use protocol_codec::{ErrorCode, StrBytes};
 use storage::Verification;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::inter_broker::send_to_leader;
 use crate::transaction::context::TransactionContext;
@@ -28,10 +29,8 @@ use crate::transaction::context::TransactionContext;
 /// The AddPartitionsToTxn version between brokers.
 const VERSION: i16 = 5;
 
-/// The initial backoff before a retry.
-const RETRY_BACKOFF_MIN: Duration = Duration::from_millis(5);
-/// The backoff doubles up to this limit.
-const RETRY_BACKOFF_MAX: Duration = Duration::from_millis(200);
+/// The backoff unless `add.partitions.to.txn.retry.backoff.ms` is set.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(5, 200);
 
 /// The maximum number of verifications per request. Another is needed when a marker arrives between the verification
 /// and the append.
@@ -108,14 +107,13 @@ async fn retry<F: Future<Output = Result<Partitions, ErrorCode>>>(
 ) -> Result<Partitions, ErrorCode> {
     let timeout = config.timeout.unwrap_or(Duration::from_millis(MARKER_WAIT_MS.unsigned_abs()));
     let deadline = Instant::now() + timeout;
-    let mut backoff = config.backoff.unwrap_or(RETRY_BACKOFF_MIN);
+    let mut backoff = config.backoff.map_or(RETRY_BACKOFF, Backoff::fixed);
     loop {
         match attempt().await {
-            Err(error) if is_retriable(error) && Instant::now() + backoff <= deadline => {}
+            Err(error) if is_retriable(error) && backoff.ends_by(deadline) => {}
             result => return result,
         }
-        sleep(backoff).await;
-        backoff = config.backoff.unwrap_or((backoff * 2).min(RETRY_BACKOFF_MAX));
+        backoff.wait().await;
     }
 }
 
