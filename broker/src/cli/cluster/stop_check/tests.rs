@@ -93,5 +93,5 @@ fn requires_controller_majority_to_remain() {
     assert!(!evaluate(&view, 3).is_safe());
     view = healthy();
     view.quorum.voters.truncate(1);
-    assert_eq!(evaluate(&view, 1).losses.len(), 1, "a lone controller may restart");
+    assert_eq!(evaluate(&view, 1).warnings.len(), 1, "a lone controller may restart");
 }
