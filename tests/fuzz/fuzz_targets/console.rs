@@ -9,8 +9,8 @@ mod harness;
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use broker_config::{BrokerConfig, Sources};
 use broker_common::logging::LogLevels;
+use broker_config::{BrokerConfig, Sources};
 use harness::Console;
 use libfuzzer_sys::fuzz_target;
 
@@ -22,7 +22,9 @@ static CONSOLE: LazyLock<Console> = LazyLock::new(|| {
     overrides.push(format!("log.dirs={}", data.display()));
     let config = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap().config;
     let levels = LogLevels::detached("info");
-    std::thread::spawn(move || broker_server::run::run(config, levels, Instant::now(), broker_console::start).unwrap());
+    std::thread::spawn(move || {
+        broker_server::run::run(config, levels, Instant::now(), broker_console::start).unwrap()
+    });
     Console::connect(address)
 });
 
