@@ -1,7 +1,6 @@
 //! Parses and formats times with millisecond precision in a selectable time zone.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
+use broker_common::clock::Clock;
 use clap::Args;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -84,8 +83,7 @@ fn zone(name: &str) -> Result<TimeZone, String> {
 }
 
 pub(super) fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    Clock::new().wall_ms()
 }
 
 #[cfg(test)]

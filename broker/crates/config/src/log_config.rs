@@ -6,6 +6,7 @@
 use storage::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 
 use super::BrokerConfig;
+use super::reader::in_ms;
 use super::settings::Layers;
 use super::table::{self, ConfigKey, Scope};
 use super::value::{self, Value};
@@ -78,16 +79,6 @@ pub(super) fn default_value(layers: &Layers, key: &ConfigKey) -> Option<Value> {
         }
         other => Some(other),
     }
-}
-
-/// Converts a duration to milliseconds, using the unit suffix of the key. Negative values mean unlimited and are kept.
-fn in_ms(key: &str, value: i64) -> i64 {
-    let unit = match key.rsplit('.').next() {
-        Some("hours") => 3_600_000,
-        Some("minutes") => 60_000,
-        _ => 1,
-    };
-    if value < 0 { value } else { value.saturating_mul(unit) }
 }
 
 fn set(config: &mut LogConfig, name: &str, value: &Value) {

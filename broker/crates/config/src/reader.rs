@@ -530,7 +530,7 @@ fn type_mismatch<T: Default>(name: &str, found: Option<&Value>) -> T {
 }
 
 /// Converts a duration to milliseconds, using the unit suffix of the key. Negative values mean unlimited and are kept.
-fn in_ms(key: &str, value: i64) -> i64 {
+pub(super) fn in_ms(key: &str, value: i64) -> i64 {
     let unit = match key.rsplit('.').next() {
         Some("hours") => 3_600_000,
         Some("minutes") => 60_000,

@@ -2,8 +2,8 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use broker_common::clock::Clock;
 use bytes::{Bytes, BytesMut};
 use protocol_codec::ApiKey;
 use protocol_codec::frame::encode_response;
@@ -37,8 +37,7 @@ pub async fn receive(
     frame: Bytes,
 ) -> io::Result<FrameOutcome> {
     let Some(exchange) = client.exchange() else { return Ok(FrameOutcome::Request(frame)) };
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let wall_ms = i64::try_from(since.as_millis()).unwrap_or(i64::MAX);
+    let wall_ms = Clock::new().wall_ms();
     if authenticator.admit(exchange, &frame, || wall_ms).map_err(io::Error::other)?
         == FrameKind::Bare
     {
