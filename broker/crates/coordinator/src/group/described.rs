@@ -1,13 +1,13 @@
 //! Code shared by the describe APIs of all group types.
 
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
-use protocol_codec::data::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, encode_with_version,
-};
+use protocol_codec::data::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use protocol_codec::messages::{
     consumer_group_describe, describe_groups, share_group_describe, streams_group_describe,
 };
 use protocol_codec::{ErrorCode, StrBytes};
+
+use super::subscription::encode;
 
 /// The version of the consumer protocol's structures that every tool reads.
 const CONSUMER_PROTOCOL_VERSION: i16 = 0;
@@ -40,9 +40,8 @@ pub fn classic_member(
         member_id: member_id.clone(),
         client_id: client_id.clone(),
         client_host: client_host.clone(),
-        // Encoding cannot fail, because the values came from requests.
-        member_metadata: encode_with_version(&subscription, version).unwrap_or_default(),
-        member_assignment: encode_with_version(&assignment, version).unwrap_or_default(),
+        member_metadata: encode(&subscription, version),
+        member_assignment: encode(&assignment, version),
         ..Default::default()
     }
 }

@@ -1,4 +1,5 @@
-//! Decodes the subscribed topics of a classic consumer group from its members' metadata.
+//! Encodes consumer protocol structures, and decodes the subscribed topics of a classic consumer group from its
+//! members' metadata.
 //!
 //! The metadata is otherwise opaque to the coordinator. Only offset expiration and deletion need it.
 
@@ -6,9 +7,21 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use protocol_codec::StrBytes;
-use protocol_codec::data::{ConsumerProtocolSubscription, decode_with_version};
+use protocol_codec::data::{
+    ConsumerProtocolSubscription, decode_with_version, encode_with_version,
+};
+use protocol_codec::messages::Message;
 
 use crate::runtime::owned::owned_str;
+
+/// Encodes a subscription or assignment. That fails only for a string that is too long for the classic protocol, in
+/// which case the error is logged and the result is empty.
+pub(super) fn encode(message: &impl Message, version: i16) -> Bytes {
+    encode_with_version(message, version).unwrap_or_else(|error| {
+        tracing::error!("Failed to encode a consumer subscription or assignment: {error}");
+        Bytes::new()
+    })
+}
 
 /// Returns the topics of these subscriptions, or `None` if one cannot be decoded.
 pub(super) fn topics_of(subscriptions: impl Iterator<Item = Bytes>) -> Option<BTreeSet<StrBytes>> {

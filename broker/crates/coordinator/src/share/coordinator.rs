@@ -314,6 +314,9 @@ impl ShareStateMachine {
     }
 
     fn change(&mut self, out: &mut Outcome, key: &ShareKey, change: StateChange) {
+        if let (StateChange::Snapshot(next), Some(before)) = (&change, self.states.get(key)) {
+            debug_assert!(next.state_epoch >= before.state_epoch, "state epochs must not decrease");
+        }
         let record = ShareStateRecord { key: key.clone(), change };
         self.replay(&record);
         out.records.push(record);

@@ -258,6 +258,12 @@ impl SharePartition {
             self.records.remove_before(start);
             self.start = start;
         }
+        debug_assert!(self.start <= self.end, "the start offset must not exceed the end offset");
+        debug_assert!(
+            self.records.iter().next().map_or(self.end, |range| range.first) == self.start
+                && self.records.between(self.end, i64::MAX).next().is_none(),
+            "the record states must span the start offset to the end offset"
+        );
     }
 
     /// Returns a copy of the ranges in `first..=last`.

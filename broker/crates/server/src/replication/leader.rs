@@ -244,6 +244,10 @@ impl LeaderState {
         }
         debug_assert_eq!(registered.leader_epoch, self.epoch, "a new epoch needs a new state");
         debug_assert!(registered.isr.contains(&self.node_id), "the leader must be in the ISR");
+        debug_assert!(
+            registered.isr.iter().all(|id| registered.replicas.contains(id)),
+            "the ISR must be a subset of the replicas"
+        );
         let before = std::mem::take(&mut self.isr);
         // A pending proposal was either applied by this update or is now stale because of its partition epoch.
         self.change = PendingIsr::None;
@@ -303,6 +307,10 @@ impl LeaderState {
 
     /// Returns how far the log may advance its high watermark.
     pub(crate) fn committed(&self, log: LeaderOffsets, min_isr: usize, now_ms: i64) -> CommitLimit {
+        debug_assert!(
+            log.high_watermark <= log.end,
+            "the high watermark must not exceed the log end"
+        );
         let is_alone = self.isr.len() <= 1;
         if self.has_elr || self.isr.len() < self.effective_min_isr(min_isr) {
             let limit = log.high_watermark;
@@ -388,6 +396,10 @@ impl LeaderState {
         result: ProposalResult,
         now_ms: i64,
     ) {
+        debug_assert!(
+            partition_epoch <= self.partition_epoch,
+            "partition epochs must not decrease"
+        );
         if partition_epoch != self.partition_epoch {
             return;
         }

@@ -56,7 +56,7 @@ fn ranges_by_topic(group: &GroupSpec) -> BTreeMap<Uuid, TopicRanges> {
 impl TopicRanges {
     /// Returns the next range: an equal share of the remainder, rounded up, so larger ranges come first.
     fn next(&mut self) -> BTreeSet<i32> {
-        let rest = self.partitions.get(self.assigned..).unwrap_or_default();
+        let rest = &self.partitions[self.assigned..];
         let length = rest.len().div_ceil(self.subscribers_left.max(1));
         self.assigned += length;
         self.subscribers_left = self.subscribers_left.saturating_sub(1);

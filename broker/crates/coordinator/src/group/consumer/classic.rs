@@ -9,7 +9,6 @@ use broker_config::groups::MigrationPolicy;
 use protocol_codec::data::consumer_protocol_assignment::TopicPartition;
 use protocol_codec::data::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, decode_with_version,
-    encode_with_version,
 };
 use protocol_codec::messages::{heartbeat, join_group, leave_group, sync_group};
 use protocol_codec::{ErrorCode, StrBytes};
@@ -238,8 +237,7 @@ pub(super) fn assignment(ctx: &Context<'_>, partitions: &Partitions, version: i1
     let assignment =
         ConsumerProtocolAssignment { assigned_partitions: topics.collect(), ..Default::default() };
     const NEWEST: i16 = 3;
-    // Encoding cannot fail, because topic names are short.
-    encode_with_version(&assignment, version.clamp(0, NEWEST)).unwrap_or_default()
+    crate::group::subscription::encode(&assignment, version.clamp(0, NEWEST))
 }
 
 pub(crate) fn heartbeat(

@@ -59,6 +59,10 @@ impl SharePartition {
         if self.writes.in_flight.is_some() || !self.is_dirty() {
             return None;
         }
+        debug_assert!(
+            (self.start..=self.end).contains(&start_offset),
+            "the written start offset must be between the start offset and the end offset"
+        );
         let changed = merge_ranges(std::mem::take(&mut self.writes.waiting));
         let mut batches: Vec<StateBatch> = Vec::new();
         for (first, last) in &changed {
@@ -88,6 +92,7 @@ impl SharePartition {
 
     /// Applies the result of the in-flight write and returns its number.
     pub fn written(&mut self, is_written: bool) -> u64 {
+        debug_assert!(self.writes.in_flight.is_some(), "a result needs a write in flight");
         let write = self.writes.next.saturating_sub(1);
         for (first, last) in self.writes.in_flight.take().unwrap_or_default() {
             if is_written {

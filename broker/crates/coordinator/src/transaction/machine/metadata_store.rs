@@ -117,6 +117,7 @@ impl IdleEntry {
         let parts = self.0.split_first_chunk().and_then(|(length, rest)| {
             rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
         });
+        debug_assert!(parts.is_some(), "an entry starts with its length-prefixed ID");
         parts.unwrap_or_default()
     }
 
