@@ -82,7 +82,8 @@ impl HealthArgs {
                 local_node::address(Path::new("/proc"), probe).map_err(HealthError::NoTarget)?
             }
         };
-        let target: Address = address.parse().map_err(HealthError::NoTarget)?;
+        let target =
+            address.parse::<Address>().map_err(|error| HealthError::NoTarget(error.to_string()))?;
         let timeout_after = Duration::from_millis(self.timeout);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| HealthError::NoTarget(error.to_string()))?;

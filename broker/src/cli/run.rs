@@ -53,14 +53,14 @@ impl CliCommand {
 }
 
 #[allow(clippy::print_stdout, reason = "this is the command's output")]
-fn print_result(result: Result<String, String>) -> ExitCode {
+fn print_result(result: Result<String, impl ToString>) -> ExitCode {
     match result {
         Ok(text) => {
             print!("{text}");
             ExitCode::SUCCESS
         }
-        Err(message) => {
-            print_stderr(&message);
+        Err(error) => {
+            print_stderr(&error.to_string());
             ExitCode::FAILURE
         }
     }

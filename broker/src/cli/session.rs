@@ -152,7 +152,8 @@ impl ConnectArgs {
 }
 
 fn seed(target: &BootstrapTarget) -> Result<Seed, Failure> {
-    let address: Address = target.address.parse().map_err(Failure::usage)?;
+    let address =
+        target.address.parse::<Address>().map_err(|error| Failure::usage(error.to_string()))?;
     Ok(Seed { address, security: target.access.clone().security() })
 }
 
@@ -176,7 +177,8 @@ fn mapped(text: &str) -> Result<(Address, Address), String> {
     let parts = text
         .split_once('=')
         .ok_or_else(|| format!("invalid mapping {text}; expected HOST:PORT=HOST:PORT"))?;
-    Ok((parts.0.parse()?, parts.1.parse()?))
+    let parse = |text: &str| text.parse::<Address>().map_err(|error| error.to_string());
+    Ok((parse(parts.0)?, parse(parts.1)?))
 }
 
 impl OutputArgs {

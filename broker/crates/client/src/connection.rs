@@ -22,6 +22,7 @@ use socket2::SockRef;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use self::sasl::SaslError;
 use super::{Call, ClientConfig, ClientError};
 
 /// The maximum number of in-flight requests per connection.
@@ -48,7 +49,7 @@ pub(super) enum CloseReason {
     #[error("received a response with an unexpected correlation ID")]
     OutOfOrder,
     #[error("re-authentication failed: {0}")]
-    AuthFailed(String),
+    AuthFailed(Box<SaslError>),
     #[error("the peer uses {0}, not the Kafka protocol")]
     WrongProtocol(&'static str),
     #[error(transparent)]
@@ -97,12 +98,11 @@ impl Connection {
     }
 
     /// Authenticates if SASL is configured. No request may be in flight.
-    pub(super) async fn authenticate(&mut self) -> Result<(), String> {
+    pub(super) async fn authenticate(&mut self) -> Result<(), SaslError> {
         let Some(identity) = self.identity.load_full() else { return Ok(()) };
         let client_id = self.client_id.clone();
         let login = timeout(AUTH_TIMEOUT, sasl::authenticate(self, &identity, &client_id)).await;
-        let timed_out = |_| format!("authentication timed out after {} s", AUTH_TIMEOUT.as_secs());
-        let lifetime = login.map_err(timed_out)?.map_err(|error| error.to_string())?;
+        let lifetime = login.map_err(|_| SaslError::TimedOut(AUTH_TIMEOUT))??;
         self.reauth_at =
             lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(REAUTH_FRACTION));
         Ok(())
@@ -163,7 +163,10 @@ impl Connection {
     ) -> Result<(), CloseReason> {
         let is_due = self.reauth_at.is_some_and(|at| at <= Instant::now());
         if is_due && self.in_flight.is_empty() {
-            return self.authenticate().await.map_err(CloseReason::AuthFailed);
+            return self
+                .authenticate()
+                .await
+                .map_err(|error| CloseReason::AuthFailed(error.into()));
         }
         let reauth_at = self.reauth_at.filter(|_| !is_due);
         let has_capacity = !is_due

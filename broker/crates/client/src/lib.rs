@@ -109,6 +109,9 @@ impl PeerSecurity {
     }
 }
 
+/// The error of a [`Handshake`], whose type depends on the implementation.
+pub type HandshakeError = Box<dyn std::error::Error + Send + Sync>;
+
 /// Verifies a peer's identity before any other request is sent.
 pub trait Handshake: fmt::Debug + Send + Sync {
     /// Returns the request, framed by [`encode`].
@@ -121,7 +124,7 @@ pub trait Handshake: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// A short reason why this is not the expected peer.
-    fn validate(&self, response: Bytes) -> Result<(), String>;
+    fn validate(&self, response: Bytes) -> Result<(), HandshakeError>;
 }
 
 /// The state of the connection to a peer.

@@ -86,6 +86,12 @@ enum ConnectError {
     Other(String),
 }
 
+impl ConnectError {
+    fn auth_failed(error: impl std::error::Error) -> Self {
+        Self::AuthFailed(error.to_string())
+    }
+}
+
 /// Retries until it is connected. Returns `None` if all clients have been dropped.
 async fn connect(
     address: &Address,
@@ -175,9 +181,9 @@ async fn attempt_after(
         socket2::SockRef::from(socket).set_keepalive(true)
     };
     prepare(&socket).map_err(|error| ConnectError::Other(error.to_string()))?;
-    let transport = start_tls(socket, address, config).await.map_err(ConnectError::AuthFailed)?;
+    let transport = start_tls(socket, address, config).await?;
     let mut connection = Connection::new(transport, config);
-    connection.authenticate().await.map_err(ConnectError::AuthFailed)?;
+    connection.authenticate().await.map_err(ConnectError::auth_failed)?;
     with_timeout(limit, run_handshake(&mut connection, config)).await?;
     Ok(connection)
 }
@@ -244,11 +250,11 @@ async fn start_tls(
     socket: TcpStream,
     address: &Address,
     config: &ClientConfig,
-) -> Result<Transport, String> {
+) -> Result<Transport, ConnectError> {
     let Some(tls) = &config.security.tls else { return Ok(Transport::Plain(socket)) };
-    let (tls, name) = tls.for_host(&address.host).map_err(|error| error.to_string())?;
+    let (tls, name) = tls.for_host(&address.host).map_err(ConnectError::auth_failed)?;
     let connected = TlsStream::connect(socket, tls, name).await;
-    Ok(Transport::Tls(Box::new(connected.map_err(|error| error.to_string())?)))
+    Ok(Transport::Tls(Box::new(connected.map_err(ConnectError::auth_failed)?)))
 }
 
 /// Verifies the peer's identity with the configured handshake, if any.
@@ -258,11 +264,11 @@ async fn run_handshake(
 ) -> Result<(), ConnectError> {
     let Some(handshake) = &config.handshake else { return Ok(()) };
     let verified = async {
-        let request = handshake.request(&config.client_id).map_err(|error| error.to_string())?;
-        let response = connection.exchange(request).await.map_err(|end| end.to_string())?;
+        let request = handshake.request(&config.client_id)?;
+        let response = connection.exchange(request).await?;
         handshake.validate(response)
     };
-    verified.await.map_err(ConnectError::Other)
+    verified.await.map_err(|error| ConnectError::Other(error.to_string()))
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! bytes, and every recursion is limited in depth.
 
 mod avro;
+mod error;
 mod output;
 mod protobuf;
 #[cfg(test)]
@@ -12,16 +13,20 @@ mod tests;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::io::Read as _;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use broker_security::http_client::agent;
+use broker_security::tls::TlsSetupError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use self::avro::AvroSchema;
+use self::error::SchemaError;
+pub use self::error::{FetchError, InvalidSchemaRef, SchemaUnavailable, ValueError};
 use self::protobuf::ProtobufSchema;
 
 /// The first byte of data that was serialized with a schema.
@@ -70,7 +75,7 @@ pub struct Registry {
 
 #[derive(Debug)]
 struct Entry {
-    schema: Result<Schema, String>,
+    schema: Result<Schema, SchemaUnavailable>,
     /// The estimated memory of the entry.
     bytes: usize,
     /// True after a value with this schema could not be decoded.
@@ -90,7 +95,7 @@ struct Server {
     /// `Basic ...`, if the address has a user.
     authorization: Option<String>,
     /// The HTTP client, or the error from creating it.
-    agent: Result<ureq::Agent, String>,
+    agent: Result<ureq::Agent, Arc<TlsSetupError>>,
 }
 
 /// A parsed schema.
@@ -152,7 +157,7 @@ impl Registry {
         };
         let url = format!("{scheme}://{}", host.trim_end_matches('/'));
         let server = Server {
-            agent: agent(&url, None, REQUEST_TIMEOUT),
+            agent: agent(&url, None, REQUEST_TIMEOUT).map_err(Arc::new),
             url,
             authorization: user.map(|user| format!("Basic {}", BASE64_STANDARD.encode(user))),
         };
@@ -167,8 +172,8 @@ impl Registry {
         let decoded = match &entry.schema {
             Ok(Schema::Avro(schema)) => schema.to_json(body, bytes_max).map(|json| (json, None)),
             Ok(Schema::Protobuf(schema)) => schema.to_json(body, bytes_max),
-            Ok(Schema::Json) => json(body).map(|json| (json, None)).map_err(str::to_owned),
-            Err(error) => Err(error.clone()),
+            Ok(Schema::Json) => json(body).map(|json| (json, None)).map_err(ValueError::Malformed),
+            Err(error) => Err(error.clone().into()),
         };
         match decoded {
             Ok((json, message)) => Decoded::Json(json, SchemaRef { id, message }),
@@ -189,9 +194,9 @@ impl Registry {
     ///
     /// # Errors
     /// The JSON does not match the schema, or the schema cannot be fetched.
-    pub fn encode(&mut self, schema_ref: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
+    pub fn encode(&mut self, schema_ref: &SchemaRef, json: &str) -> Result<Vec<u8>, ValueError> {
         let SchemaRef { id, message } = schema_ref;
-        let parse = || serde_json::from_str(json).map_err(|error| format!("invalid JSON: {error}"));
+        let parse = || serde_json::from_str(json).map_err(ValueError::InvalidJson);
         let budget = Budget::new(self.value_bytes_max);
         let body = match self.entry(*id).schema.as_ref().map_err(Clone::clone)? {
             Schema::Avro(schema) => schema.to_bytes(&parse()?, budget)?,
@@ -209,7 +214,7 @@ impl Registry {
     ///
     /// # Errors
     /// The registry request failed.
-    pub fn latest(&self, subject: &str) -> Result<Option<SchemaRef>, String> {
+    pub fn latest(&self, subject: &str) -> Result<Option<SchemaRef>, FetchError> {
         #[derive(Deserialize)]
         struct LatestVersion {
             id: u32,
@@ -226,7 +231,10 @@ impl Registry {
         }
         self.cache.entry(id).or_insert_with(|| {
             let mut budget = Budget::new(SCHEMA_BYTES_MAX - ENTRY_BYTES);
-            let schema = self.server.schema(id, &mut budget).map_err(|error| shorten(&error));
+            let schema = self
+                .server
+                .schema(id, &mut budget)
+                .map_err(|error| SchemaUnavailable(shorten(&error)));
             let bytes = ENTRY_BYTES + if schema.is_ok() { budget.used } else { 0 };
             self.cache_bytes += bytes;
             Entry { schema, bytes, has_failed: false }
@@ -239,10 +247,10 @@ impl Budget {
         Self { used: 0, limit }
     }
 
-    fn charge(&mut self, bytes: usize) -> Result<(), String> {
+    fn charge(&mut self, bytes: usize) -> Result<(), ValueError> {
         self.used = self.used.saturating_add(bytes);
         if self.used > self.limit {
-            return Err(format!("decoding needs more than the limit of {} bytes", self.limit));
+            return Err(ValueError::TooLarge(self.limit));
         }
         Ok(())
     }
@@ -262,25 +270,23 @@ struct Download<'a> {
 }
 
 impl Download<'_> {
-    fn add(&mut self, response: SchemaResponse) -> Result<(), String> {
+    fn add(&mut self, response: SchemaResponse) -> Result<(), FetchError> {
         let names = response.references.iter().map(|reference| {
             reference.name.len() + reference.subject.len() + size_of::<Reference>()
         });
         self.text_bytes += response.schema.len() + names.sum::<usize>();
         if self.text_bytes > SCHEMA_TEXT_BYTES_MAX {
-            return Err(format!(
-                "the schema and its references exceed {SCHEMA_TEXT_BYTES_MAX} bytes"
-            ));
+            return Err(FetchError::SchemaTooLarge);
         }
         for Reference { name, subject, version } in response.references {
             if !self.names.insert(name) {
                 continue;
             }
             if self.names.len() > REFERENCES_MAX {
-                return Err(format!("the schema has more than {REFERENCES_MAX} references"));
+                return Err(FetchError::TooManyReferences);
             }
             if Instant::now() > self.deadline {
-                return Err("the registry took too long to return the references".to_owned());
+                return Err(FetchError::TimedOut);
             }
             // Protobuf subjects are named after file paths.
             let subject = subject.replace('%', "%25").replace('/', "%2F");
@@ -293,7 +299,7 @@ impl Download<'_> {
 }
 
 impl Server {
-    fn schema(&self, id: u32, budget: &mut Budget) -> Result<Schema, String> {
+    fn schema(&self, id: u32, budget: &mut Budget) -> Result<Schema, SchemaError> {
         let path = format!("schemas/ids/{id}");
         let response = self.get_schema(&path)?;
         let texts = |response: SchemaResponse, query: &'static str| {
@@ -310,20 +316,24 @@ impl Server {
                 ProtobufSchema::parse(&texts, budget).map(Schema::Protobuf)
             }
             "JSON" => Ok(Schema::Json),
-            other => Err(format!("the schema type {other} is not supported")),
+            other => Err(SchemaError::UnsupportedType(other.to_owned())),
         }
     }
 
-    fn get_schema(&self, path: &str) -> Result<SchemaResponse, String> {
-        self.get(path)?.ok_or_else(|| format!("{} returned 404 for {path}", self.url))
+    fn get_schema(&self, path: &str) -> Result<SchemaResponse, FetchError> {
+        self.get(path)?
+            .ok_or_else(|| FetchError::NotFound { url: self.url.clone(), path: path.to_owned() })
     }
 
     /// Sends a GET request. Returns `None` for status 404.
-    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, String> {
+    fn get<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, FetchError> {
         let url = format!("{}/{path}", self.url);
-        let request_error =
-            |error: &dyn fmt::Display| format!("the request to {url} failed: {error}");
-        let mut request = self.agent.as_ref().map_err(Clone::clone)?.get(&url);
+        let request_error = |error: &dyn fmt::Display| FetchError::Request {
+            url: url.clone(),
+            reason: error.to_string(),
+        };
+        let mut request =
+            self.agent.as_ref().map_err(|error| FetchError::Tls(error.clone()))?.get(&url);
         if let Some(authorization) = &self.authorization {
             request = request.header("Authorization", authorization);
         }
@@ -337,7 +347,7 @@ impl Server {
         if reader.read_to_end(&mut body).map_err(|error| request_error(&error))?
             > SCHEMA_TEXT_BYTES_MAX
         {
-            return Err(format!("the response from {url} exceeds {SCHEMA_TEXT_BYTES_MAX} bytes"));
+            return Err(FetchError::ResponseTooLarge { url });
         }
         serde_json::from_slice(&body).map(Some).map_err(|error| request_error(&error))
     }
@@ -352,9 +362,9 @@ fn split(bytes: &[u8]) -> Option<(u32, &[u8])> {
 }
 
 impl TryFrom<Value> for SchemaRef {
-    type Error = String;
+    type Error = InvalidSchemaRef;
 
-    fn try_from(value: Value) -> Result<Self, String> {
+    fn try_from(value: Value) -> Result<Self, InvalidSchemaRef> {
         let (id, message) = match &value {
             Value::String(text) => {
                 let (id, message) = text.split_once(':').unwrap_or((text, ""));
@@ -362,7 +372,7 @@ impl TryFrom<Value> for SchemaRef {
             }
             other => (other.as_u64().and_then(|id| u32::try_from(id).ok()), None),
         };
-        let id = id.ok_or_else(|| format!("{value} is not a valid schema ID"))?;
+        let id = id.ok_or_else(|| InvalidSchemaRef(value.clone()))?;
         Ok(Self { id, message: message.map(str::to_owned) })
     }
 }
@@ -373,16 +383,16 @@ impl From<SchemaRef> for Value {
     }
 }
 
-fn check_name(name: &str) -> Result<&str, String> {
+fn check_name(name: &str) -> Result<&str, SchemaError> {
     match name.len() {
         ..=NAME_BYTES_MAX => Ok(name),
-        length => Err(format!("a name has {length} bytes, but the limit is {NAME_BYTES_MAX}")),
+        length => Err(SchemaError::NameTooLong(length)),
     }
 }
 
 /// Shortens an error message, which can quote a schema or a value, and removes its control characters.
-fn shorten(error: &str) -> String {
-    error.chars().filter(|character| !character.is_control()).take(300).collect()
+fn shorten(error: &dyn fmt::Display) -> String {
+    error.to_string().chars().filter(|character| !character.is_control()).take(300).collect()
 }
 
 /// Checks that `body` is JSON and returns it on one line.

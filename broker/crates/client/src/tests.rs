@@ -131,10 +131,10 @@ impl Handshake for ExpectApiCount {
         encode(0, 0, client_id, &api_versions::Request::default())
     }
 
-    fn validate(&self, response: Bytes) -> Result<(), String> {
-        let response = decode::<api_versions::Request>(0, response).map_err(|e| e.to_string())?;
+    fn validate(&self, response: Bytes) -> Result<(), HandshakeError> {
+        let response = decode::<api_versions::Request>(0, response)?;
         let apis = response.api_keys.len();
-        if apis == self.0 { Ok(()) } else { Err(format!("it has {apis} APIs")) }
+        if apis == self.0 { Ok(()) } else { Err(format!("it has {apis} APIs").into()) }
     }
 }
 

@@ -21,15 +21,27 @@ impl Address {
     }
 }
 
+/// The reason why a text is not an [`Address`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ParseAddressError {
+    #[error("{scheme}://{rest} is a URL; write {rest}, without {scheme}://")]
+    Url { scheme: String, rest: String },
+    #[error("{0} is not a valid HOST:PORT")]
+    Malformed(String),
+}
+
 impl FromStr for Address {
-    type Err = String;
+    type Err = ParseAddressError;
 
     /// Parses `host:port`, with an IPv6 address in brackets. The port defaults to 9092.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         if let Some((scheme, rest)) = text.split_once("://") {
-            return Err(format!("{text} is a URL; write {rest}, without {scheme}://"));
+            return Err(ParseAddressError::Url {
+                scheme: scheme.to_owned(),
+                rest: rest.to_owned(),
+            });
         }
-        let malformed = || format!("{text} is not a valid HOST:PORT");
+        let malformed = || ParseAddressError::Malformed(text.to_owned());
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
                 (host, port.parse().map_err(|_| malformed())?)

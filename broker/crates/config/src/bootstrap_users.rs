@@ -11,9 +11,6 @@ use broker_common::salt;
 use broker_common::scram::{ScramKeys, ScramMechanism};
 use controller::image::security::ScramCredential;
 
-/// The error message that shows the expected syntax.
-const FORM: &str = "expected users of the form SCRAM-SHA-512=[name=admin,password=...]";
-
 /// The allowed iteration counts. The default is the minimum.
 const ITERATIONS: RangeInclusive<u32> =
     ScramMechanism::ITERATIONS_MIN..=ScramMechanism::ITERATIONS_MAX;
@@ -34,19 +31,50 @@ enum Secret {
     Salted(Vec<u8>),
 }
 
+/// The reason why a list of users is malformed. It never contains a secret.
+#[derive(Debug, thiserror::Error)]
+pub enum ParseError {
+    #[error("expected users of the form SCRAM-SHA-512=[name=admin,password=...]")]
+    Syntax,
+    #[error("expected [ after {0}=")]
+    NotOpened(String),
+    #[error("{0}=[ is not closed by a ]")]
+    NotClosed(String),
+    #[error("expected key=value inside the brackets")]
+    NotKeyValue,
+    #[error("{0} is not valid base64")]
+    Base64(&'static str),
+    #[error("iterations must be from {} to {}", ITERATIONS.start(), ITERATIONS.end())]
+    Iterations,
+    /// The key is omitted, because it may be the rest of a password that contains a comma.
+    #[error(
+        "only name, password, salt, iterations and saltedpassword are allowed; a password cannot \
+         contain a comma here"
+    )]
+    UnknownKey,
+    #[error("a user has no name=")]
+    NoName,
+    #[error("{0} has no password=")]
+    NoPassword(String),
+    #[error("the password of {0} is empty, which would let any client authenticate")]
+    EmptyPassword(String),
+    #[error("the saltedpassword of {0} needs its salt")]
+    NoSalt(String),
+}
+
 /// Parses a list of users, separated by commas, semicolons or whitespace.
 ///
 /// # Errors
-/// The text is malformed. The message never contains a secret.
-pub fn parse(text: &str) -> Result<Vec<BootstrapUser>, String> {
+/// The text is malformed.
+pub fn parse(text: &str) -> Result<Vec<BootstrapUser>, ParseError> {
     let is_separator = |c: char| c == ',' || c == ';' || c.is_whitespace();
     let mut users = Vec::new();
     let mut rest = text.trim_matches(is_separator);
     while !rest.is_empty() {
-        let (name, after) = rest.split_once('=').ok_or(FORM)?;
-        let mechanism = ScramMechanism::from_name(name).ok_or(FORM)?;
+        let (name, after) = rest.split_once('=').ok_or(ParseError::Syntax)?;
+        let mechanism = ScramMechanism::from_name(name).ok_or(ParseError::Syntax)?;
         let settings =
-            after.strip_prefix('[').ok_or_else(|| format!("expected [ after {name}="))?;
+            after.strip_prefix('[').ok_or_else(|| ParseError::NotOpened(name.to_owned()))?;
         // A password may contain brackets, so a `]` ends the entry only before another user or the end of the text.
         let mut ends = settings.match_indices(']').map(|(at, _)| settings.split_at(at));
         let (settings, next) = ends
@@ -54,7 +82,7 @@ pub fn parse(text: &str) -> Result<Vec<BootstrapUser>, String> {
                 let next = next[1..].trim_start_matches(is_separator);
                 (next.is_empty() || next.starts_with("SCRAM-")).then_some((settings, next))
             })
-            .ok_or_else(|| format!("{name}=[ is not closed by a ]"))?;
+            .ok_or_else(|| ParseError::NotClosed(name.to_owned()))?;
         users.push(BootstrapUser::parse(mechanism, settings)?);
         rest = next;
     }
@@ -62,15 +90,12 @@ pub fn parse(text: &str) -> Result<Vec<BootstrapUser>, String> {
 }
 
 impl BootstrapUser {
-    fn parse(mechanism: ScramMechanism, settings: &str) -> Result<Self, String> {
+    fn parse(mechanism: ScramMechanism, settings: &str) -> Result<Self, ParseError> {
         let (mut name, mut password, mut salted) = (None, None, None);
         let (mut salt, mut iterations) = (None, *ITERATIONS.start());
-        let bytes = |key, text| {
-            BASE64_STANDARD.decode(text).map_err(|_| format!("{key} is not valid base64"))
-        };
+        let bytes = |key, text| BASE64_STANDARD.decode(text).map_err(|_| ParseError::Base64(key));
         for setting in settings.split(',') {
-            let (key, value) =
-                setting.split_once('=').ok_or("expected key=value inside the brackets")?;
+            let (key, value) = setting.split_once('=').ok_or(ParseError::NotKeyValue)?;
             let unquoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
             let value = unquoted.unwrap_or(value);
             match key.trim() {
@@ -82,33 +107,19 @@ impl BootstrapUser {
                 "salt" => salt = Some(bytes("salt", value)?),
                 "iterations" => {
                     let given = value.parse().ok();
-                    iterations = given.filter(|n| ITERATIONS.contains(n)).ok_or_else(|| {
-                        format!(
-                            "iterations must be from {} to {}",
-                            ITERATIONS.start(),
-                            ITERATIONS.end()
-                        )
-                    })?;
+                    iterations =
+                        given.filter(|n| ITERATIONS.contains(n)).ok_or(ParseError::Iterations)?;
                 }
-                // The message omits the key, which may be the rest of a password that contains a comma.
-                _ => {
-                    return Err(
-                        "only name, password, salt, iterations and saltedpassword are allowed; a \
-                         password cannot contain a comma here"
-                            .to_owned(),
-                    );
-                }
+                _ => return Err(ParseError::UnknownKey),
             }
         }
-        let name = name.filter(|name| !name.is_empty()).ok_or("a user has no name=")?;
-        let secret = password.or(salted).ok_or_else(|| format!("{name} has no password="))?;
+        let name = name.filter(|name| !name.is_empty()).ok_or(ParseError::NoName)?;
+        let secret = password.or(salted).ok_or_else(|| ParseError::NoPassword(name.clone()))?;
         if secret.is_empty() {
-            return Err(format!(
-                "the password of {name} is empty, which would let any client authenticate"
-            ));
+            return Err(ParseError::EmptyPassword(name));
         }
         if matches!(secret, Secret::Salted(_)) && salt.is_none() {
-            return Err(format!("the saltedpassword of {name} needs its salt"));
+            return Err(ParseError::NoSalt(name));
         }
         let iterations = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
         Ok(Self { name, mechanism, iterations, salt, secret })
@@ -215,7 +226,7 @@ mod tests {
             ("SCRAM-SHA-256=[name=a,saltedpassword=aHVzaA==]", "needs its salt"),
             ("SCRAM-SHA-256=[name=a,password=hush,salt=!]", "salt is not valid base64"),
         ] {
-            let error = parse(text).unwrap_err();
+            let error = parse(text).unwrap_err().to_string();
             assert!(error.contains(part), "{text}: {error}");
             assert!(!error.contains("hush"), "{error}");
         }

@@ -121,13 +121,22 @@ impl fmt::Display for Endpoint {
     }
 }
 
+/// The reason why a text is not an [`Endpoint`].
+#[derive(Debug, thiserror::Error)]
+pub enum ParseEndpointError {
+    #[error("{0:?} is not a valid listener; expected NAME://host:port")]
+    Malformed(String),
+    #[error("{text:?}: {port:?} is not a valid port (0 to 65535)")]
+    Port { text: String, port: String },
+}
+
 impl Endpoint {
     /// Parses `NAME://host:port`. The host may be empty or an IPv6 address in brackets.
     ///
     /// # Errors
     /// The text is malformed or the port is out of range.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let malformed = || format!("{text:?} is not a valid listener; expected NAME://host:port");
+    pub fn parse(text: &str) -> Result<Self, ParseEndpointError> {
+        let malformed = || ParseEndpointError::Malformed(text.to_owned());
         let (name, address) = text.split_once("://").ok_or_else(malformed)?;
         let (host, port) = address.rsplit_once(':').ok_or_else(malformed)?;
         let host = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
@@ -136,9 +145,10 @@ impl Endpoint {
         if name.is_empty() || !host.chars().all(allowed) {
             return Err(malformed());
         }
-        let port = port
-            .parse()
-            .map_err(|_| format!("{text:?}: {port:?} is not a valid port (0 to 65535)"))?;
+        let port = port.parse().map_err(|_| ParseEndpointError::Port {
+            text: text.to_owned(),
+            port: port.to_owned(),
+        })?;
         Ok(Self { name: name.to_uppercase(), host: host.to_owned(), port })
     }
 }
@@ -222,7 +232,7 @@ fn endpoints(layers: &Layers, key: &str) -> Result<Vec<Endpoint>, ConfigError> {
     let setting = layers.get(key);
     let text = setting.map_or("PLAINTEXT://:9092", |setting| setting.value.as_str());
     let parse = |text: &String| Endpoint::parse(text);
-    let parsed: Result<Vec<_>, String> = split_list(text).iter().map(parse).collect();
+    let parsed: Result<Vec<_>, _> = split_list(text).iter().map(parse).collect();
     parsed.map_err(|reason| ConfigError::refused(key, setting, reason))
 }
 
@@ -262,22 +272,21 @@ fn protocol_map(
     let Some(given) = setting else {
         return Ok(default_protocols(controller_names, listeners));
     };
+    let invalid = |reason: String| {
+        let reason = format!("{reason}; expected NAME:PROTOCOL,NAME:PROTOCOL");
+        ConfigError::refused(KEY, setting, reason)
+    };
     let entry = |text: &String| {
         let (name, protocol) =
-            text.split_once(':').ok_or_else(|| format!("{text:?} has no colon"))?;
+            text.split_once(':').ok_or_else(|| invalid(format!("{text:?} has no colon")))?;
         let protocol = protocol.trim().to_uppercase();
         let Some(parsed_protocol) = SecurityProtocol::from_name(&protocol) else {
             let names = SecurityProtocol::ALL.map(SecurityProtocol::name);
-            return Err(format!("{protocol} is not one of {}", names.join(", ")));
+            return Err(invalid(format!("{protocol} is not one of {}", names.join(", "))));
         };
         Ok((name.trim().to_uppercase(), parsed_protocol))
     };
-    let parsed: Result<BTreeMap<_, _>, String> =
-        split_list(&given.value).iter().map(entry).collect();
-    parsed.map_err(|reason| {
-        let reason = format!("{reason}; expected NAME:PROTOCOL,NAME:PROTOCOL");
-        ConfigError::refused(KEY, setting, reason)
-    })
+    split_list(&given.value).iter().map(entry).collect()
 }
 
 /// Returns the default map, in which each protocol name maps to itself. Controller listeners default to PLAINTEXT only

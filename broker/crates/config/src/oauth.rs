@@ -221,6 +221,13 @@ pub struct UnsecuredRules {
     pub clock_skew_ms: i64,
 }
 
+const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
+
+/// The error of [`UnsecuredRules::new`].
+#[derive(Debug, thiserror::Error)]
+#[error("{SKEW} must be a non-negative number of milliseconds")]
+pub struct InvalidClockSkew;
+
 impl UnsecuredRules {
     /// Returns whether a JAAS option with this name enables unsigned tokens.
     pub fn is_option(name: &str) -> bool {
@@ -231,13 +238,12 @@ impl UnsecuredRules {
     ///
     /// # Errors
     /// The clock skew is not a non-negative integer.
-    pub fn new<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Result<Self, String> {
-        const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
+    pub fn new<'a>(option: impl Fn(&str) -> Option<&'a str>) -> Result<Self, InvalidClockSkew> {
         let given = |name| option(name).map(java_text::trim).filter(|value| !value.is_empty());
         let clock_skew_ms = match given(SKEW).map(str::parse::<i32>) {
             None => 0,
             Some(Ok(skew)) if skew >= 0 => skew.into(),
-            Some(_) => return Err(format!("{SKEW} must be a non-negative number of milliseconds")),
+            Some(_) => return Err(InvalidClockSkew),
         };
         let required = given("unsecuredValidatorRequiredScope").unwrap_or_default();
         Ok(Self {

@@ -11,7 +11,7 @@ mod allowed;
 
 use std::collections::BTreeMap;
 
-use allowed::{AllowedNames, AllowedPaths};
+use allowed::{AllowedNames, AllowedPaths, RestrictionError};
 
 use super::error::ConfigError;
 use super::properties;
@@ -26,6 +26,27 @@ enum Provider {
     /// Reads a whole file from a directory.
     Directory(AllowedPaths),
     Env(AllowedNames),
+}
+
+/// The reason why a reference cannot be resolved.
+#[derive(Debug, thiserror::Error)]
+enum LookupError {
+    #[error("an environment variable reference cannot have a path, found {0}")]
+    VariableWithPath(String),
+    #[error("allowlist.pattern does not allow environment variable {0}")]
+    VariableNotAllowed(String),
+    #[error("environment variable {0} is not set")]
+    VariableNotSet(String),
+    #[error("{key} is not a file directly in the directory {path}")]
+    NotInDirectory { path: String, key: String },
+    #[error("{path} is not under allowed.paths ({})", allowed.join(", "))]
+    PathNotAllowed { path: String, allowed: Vec<String> },
+    #[error("cannot read {path}: {error}")]
+    Unreadable { path: String, error: std::io::Error },
+    #[error("{path}, {error}")]
+    Malformed { path: String, error: properties::MalformedEscape },
+    #[error("{path} has no key {key}")]
+    NoKey { path: String, key: String },
 }
 
 /// Replaces every reference in `settings` and removes the providers' own configs.
@@ -89,7 +110,7 @@ fn provider(settings: &Settings, name: &str) -> Result<Provider, ConfigError> {
     let key = format!("config.providers.{name}.class");
     let class = settings.get(&key);
     let class_name = class.and_then(|setting| setting.value.trim().rsplit('.').next());
-    type Constructor = fn(&str) -> Result<Provider, String>;
+    type Constructor = fn(&str) -> Result<Provider, RestrictionError>;
     let (parameter, create): (_, Constructor) = match class_name {
         Some("FileConfigProvider") => {
             ("allowed.paths", |given| AllowedPaths::parse(given).map(Provider::File))
@@ -127,7 +148,7 @@ fn replace(
     text: &str,
     providers: &BTreeMap<String, Provider>,
     environment: &[(String, String)],
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, LookupError> {
     let mut out = String::new();
     let mut rest = text;
     let mut replaced = false;
@@ -155,28 +176,35 @@ fn replace(
 
 impl Provider {
     /// Resolves `PATH:KEY` or `KEY`. The key may contain colons, but the path may not.
-    fn look_up(&self, reference: &str, environment: &[(String, String)]) -> Result<String, String> {
+    fn look_up(
+        &self,
+        reference: &str,
+        environment: &[(String, String)],
+    ) -> Result<String, LookupError> {
         let (path, key) = reference.split_once(':').unwrap_or(("", reference));
         match self {
-            Self::Env(_) if !path.is_empty() => Err(format!(
-                "an environment variable reference cannot have a path, found {reference}"
-            )),
+            Self::Env(_) if !path.is_empty() => {
+                Err(LookupError::VariableWithPath(reference.to_owned()))
+            }
             Self::Env(names) => {
                 names.check(key)?;
                 let found = environment.iter().find(|(name, _)| name == key);
-                let missing = || format!("environment variable {key} is not set");
+                let missing = || LookupError::VariableNotSet(key.to_owned());
                 found.map(|(_, value)| value.clone()).ok_or_else(missing)
             }
             Self::Directory(_) if key.contains('/') => {
-                Err(format!("{key} is not a file directly in the directory {path}"))
+                Err(LookupError::NotInDirectory { path: path.to_owned(), key: key.to_owned() })
             }
             Self::Directory(paths) => paths.read(&format!("{path}/{key}")),
             Self::File(paths) => {
                 let text = paths.read(path)?;
-                let found = properties::parse(&text).map_err(|e| format!("{path}, {e}"))?;
+                let found = properties::parse(&text)
+                    .map_err(|error| LookupError::Malformed { path: path.to_owned(), error })?;
                 let last = found.into_iter().rev().find(|property| property.key == key);
-                last.map(|property| property.value)
-                    .ok_or_else(|| format!("{path} has no key {key}"))
+                last.map(|property| property.value).ok_or_else(|| LookupError::NoKey {
+                    path: path.to_owned(),
+                    key: key.to_owned(),
+                })
             }
         }
     }

@@ -338,13 +338,20 @@ impl SaslReader<'_> {
     }
 }
 
-fn parse_mechanism(name: &str) -> Result<SaslMechanism, String> {
+/// An unsupported SASL mechanism. `names` lists the supported ones.
+#[derive(Debug, thiserror::Error)]
+enum MechanismError {
+    #[error("GSSAPI (Kerberos, the default) is not implemented yet; use one of {names}")]
+    Kerberos { names: String },
+    #[error("{name} is not supported; use one of {names}")]
+    Unknown { name: String, names: String },
+}
+
+fn parse_mechanism(name: &str) -> Result<SaslMechanism, MechanismError> {
     let names = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
     SaslMechanism::from_name(name).ok_or_else(|| match name {
-        "GSSAPI" => {
-            format!("GSSAPI (Kerberos, the default) is not implemented yet; use one of {names}")
-        }
-        _ => format!("{name} is not supported; use one of {names}"),
+        "GSSAPI" => MechanismError::Kerberos { names },
+        _ => MechanismError::Unknown { name: name.to_owned(), names },
     })
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use broker_config::tls::StoreConfig;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
-use super::tls::trusted_cas;
+use super::tls::{TlsSetupError, trusted_cas};
 
 /// Returns a client for `url` that trusts the CAs in `truststore`, or the system CAs.
 ///
@@ -16,9 +16,9 @@ pub fn agent(
     url: &str,
     truststore: Option<&StoreConfig>,
     timeout: Duration,
-) -> Result<ureq::Agent, String> {
+) -> Result<ureq::Agent, TlsSetupError> {
     let certificates: Vec<Certificate<'static>> = if url.starts_with("https:") {
-        let roots = trusted_cas(truststore).map_err(|error| error.to_string())?;
+        let roots = trusted_cas(truststore)?;
         roots.iter().map(|der| Certificate::from_der(der).to_owned()).collect()
     } else {
         Vec::new()

@@ -53,7 +53,7 @@ use self::material::TlsMaterial;
 
 pub use self::expiry::Expiry;
 pub use self::explain::explain;
-pub use self::material::{TlsError, trusted_cas};
+pub use self::material::{TlsError, TlsSetupError, trusted_cas};
 pub use self::node::NodeTls;
 pub use self::server_name::hide_invalid_server_name;
 

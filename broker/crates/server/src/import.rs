@@ -24,10 +24,11 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use broker_config::{BrokerConfig, Sources};
+use broker_config::{BrokerConfig, ConfigError, Sources};
 use controller::image::MetadataImage;
 use controller::image::security::ScramCredential;
-use controller::import::MetadataImporter;
+use controller::import::{MetadataImporter, ReplayError};
+use controller::raft::store::StoreError;
 use storage::TopicPartition;
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
 use storage::files::meta_properties::META_PROPERTIES_FILE;
@@ -74,8 +75,25 @@ pub struct ImportPlan {
     directories: Directories,
 }
 
+/// A failed import.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    #[error(transparent)]
+    Checks(#[from] ImportErrors),
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(transparent)]
+    Replay(#[from] ReplayError),
+    #[error(transparent)]
+    Fingerprint(std::io::Error),
+    #[error("Kafka has run during the import; nothing was changed: try again")]
+    KafkaHasRun,
+    #[error(transparent)]
+    Write(#[from] StoreError),
+}
+
 /// The reasons that an import is not possible: at least one message, each with its fix.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub struct ImportErrors(pub Vec<String>);
 
 impl ImportErrors {
@@ -107,10 +125,10 @@ impl Import {
     ///
     /// # Errors
     /// All failed checks, or the reason that the metadata could not be written.
-    pub fn run(&self) -> Result<String, String> {
+    pub fn run(&self) -> Result<String, ImportError> {
         let source = self.source()?;
         let fs: Arc<dyn Fs> = Arc::new(RealFs);
-        let plan = plan(&*fs, &source).map_err(|errors| errors.to_string())?;
+        let plan = plan(&*fs, &source)?;
         let report = plan.report.to_string();
         if self.dry_run {
             return Ok(format!("{report}Dry run: nothing was changed.\n"));
@@ -122,7 +140,7 @@ impl Import {
         ))
     }
 
-    fn source(&self) -> Result<ImportSource, String> {
+    fn source(&self) -> Result<ImportSource, ImportError> {
         if self.path.is_dir() {
             return Ok(ImportSource {
                 log_dirs: vec![self.path.clone()],
@@ -137,7 +155,7 @@ impl Import {
             environment: self.environment.clone(),
         };
         // A config that would keep the server from starting also fails the import.
-        let loaded = BrokerConfig::load(&sources).map_err(|error| error.to_string())?;
+        let loaded = BrokerConfig::load(&sources)?;
         Ok(ImportSource::from_config(&loaded.config))
     }
 }
@@ -163,7 +181,7 @@ impl ImportSource {
 ///
 /// # Errors
 /// All failed checks, or the reason that the metadata could not be written. Kafka can still use the directories.
-pub fn import_formatted(fs: &dyn Fs, mut source: ImportSource) -> Result<(), String> {
+pub fn import_formatted(fs: &dyn Fs, mut source: ImportSource) -> Result<(), ImportError> {
     if !is_newly_formatted(fs, &source)? {
         return Ok(());
     }
@@ -172,7 +190,7 @@ pub fn import_formatted(fs: &dyn Fs, mut source: ImportSource) -> Result<(), Str
     if source.log_dirs.is_empty() {
         return Ok(());
     }
-    let plan = plan(fs, &source).map_err(|errors| errors.to_string())?;
+    let plan = plan(fs, &source)?;
     for line in plan.report.to_string().lines() {
         tracing::info!("{}", line.trim_start());
     }
@@ -183,12 +201,12 @@ pub fn import_formatted(fs: &dyn Fs, mut source: ImportSource) -> Result<(), Str
 ///
 /// # Errors
 /// The metadata cannot be read.
-pub fn is_newly_formatted(fs: &dyn Fs, source: &ImportSource) -> Result<bool, String> {
-    let metadata_dir = source.metadata_dir().map_err(|error| error.to_string())?;
+pub fn is_newly_formatted(fs: &dyn Fs, source: &ImportSource) -> Result<bool, ImportError> {
+    let metadata_dir = source.metadata_dir()?;
     if has(fs, metadata_dir, METADATA_FOLDER) {
         return Ok(false);
     }
-    let formatted = formatted(fs, metadata_dir).map_err(|error| error.to_string())?;
+    let formatted = formatted(fs, metadata_dir)?;
     Ok(formatted.is_some())
 }
 
@@ -205,16 +223,16 @@ pub fn is_pending(fs: &dyn Fs, metadata_dir: &Path) -> bool {
 pub fn formatted_credentials(
     fs: &dyn Fs,
     source: &ImportSource,
-) -> Result<Vec<ScramCredential>, String> {
-    let metadata_dir = source.metadata_dir().map_err(|error| error.to_string())?;
+) -> Result<Vec<ScramCredential>, ImportError> {
+    let metadata_dir = source.metadata_dir()?;
     if has(fs, metadata_dir, METADATA_FOLDER) {
         return Ok(Vec::new());
     }
-    let formatted = formatted(fs, metadata_dir).map_err(|error| error.to_string())?;
+    let formatted = formatted(fs, metadata_dir)?;
     let mut takeover = MetadataImporter::default();
     for record in formatted.into_iter().flat_map(|log| log.records) {
         if let KafkaRecord::Metadata(record) = record {
-            takeover.replay(record).map_err(|error| error.to_string())?;
+            takeover.replay(record)?;
         }
     }
     Ok(takeover.credentials())
@@ -287,19 +305,16 @@ impl ImportPlan {
     ///
     /// # Errors
     /// The metadata could not be written. Nothing has changed in that case.
-    pub fn execute(mut self, fs: &dyn Fs) -> Result<(), String> {
-        self.directories.lock_all(fs).map_err(|errors| errors.to_string())?;
+    pub fn execute(mut self, fs: &dyn Fs) -> Result<(), ImportError> {
+        self.directories.lock_all(fs)?;
         // Kafka may have started and stopped before the last lock was taken.
         let now =
-            fingerprint::describe(fs, &self.metadata_dir).map_err(|error| error.to_string())?;
+            fingerprint::describe(fs, &self.metadata_dir).map_err(ImportError::Fingerprint)?;
         if now != self.fingerprint {
-            return Err(
-                "Kafka has run during the import; nothing was changed: try again".to_owned()
-            );
+            return Err(ImportError::KafkaHasRun);
         }
         let file = (fingerprint::FINGERPRINT_FILE, self.fingerprint.as_bytes());
-        controller::import::write(&self.metadata_dir, &self.image, file)
-            .map_err(|error| error.to_string())
+        Ok(controller::import::write(&self.metadata_dir, &self.image, file)?)
     }
 }
 

@@ -97,7 +97,8 @@ impl TokenRetriever {
         let secret = needed("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
         let provider = TokenEndpoint {
             url: url.to_owned(),
-            agent: agent(url, truststore(jaas).as_ref(), REQUEST_TIMEOUT)?,
+            agent: agent(url, truststore(jaas).as_ref(), REQUEST_TIMEOUT)
+                .map_err(|error| error.to_string())?,
             authorization: format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))),
             scope: either("sasl.oauthbearer.scope", "scope"),
         };

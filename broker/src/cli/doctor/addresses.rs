@@ -53,7 +53,8 @@ pub(super) async fn check(view: &ClusterView, security: &Security) -> Vec<Findin
 }
 
 async fn probe(advertised: &str, id: i32, security: Security) -> Result<(), ProbeError> {
-    let address: Address = advertised.parse().map_err(ProbeError::Other)?;
+    let address =
+        advertised.parse::<Address>().map_err(|error| ProbeError::Other(error.to_string()))?;
     let resolved = timeout(CONNECT_TIMEOUT, lookup_host((&*address.host, address.port))).await;
     let Ok(Ok(resolved)) = resolved else { return Err(ProbeError::Unresolved) };
     let mut reason = ProbeError::Unresolved;

@@ -81,7 +81,8 @@ impl BootstrapArgs {
     ) -> Result<T, Failure> {
         let access = properties.access()?;
         let seed = |text: &String| {
-            let address: Address = text.parse().map_err(Failure::usage)?;
+            let address =
+                text.parse::<Address>().map_err(|error| Failure::usage(error.to_string()))?;
             Ok(Seed { address, security: access.clone().security() })
         };
         let seeds = self.bootstrap_server.iter().map(seed).collect::<Result<Vec<_>, Failure>>()?;

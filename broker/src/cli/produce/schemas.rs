@@ -76,7 +76,8 @@ impl SchemaEncoder {
 
     fn encode(&mut self, schema: &SchemaRef, json: &str) -> Result<Vec<u8>, String> {
         let registry = self.registry.as_mut();
-        registry.ok_or("the record has a schema, which requires --registry")?.encode(schema, json)
+        let registry = registry.ok_or("the record has a schema, which requires --registry")?;
+        registry.encode(schema, json).map_err(|error| error.to_string())
     }
 
     /// Returns the subject's latest schema. It is optional for keys and required for values.
@@ -87,7 +88,7 @@ impl SchemaEncoder {
             RecordPart::Value => &mut self.value,
         };
         if subject.newest.is_none() {
-            let found = registry.latest(&subject.name)?;
+            let found = registry.latest(&subject.name).map_err(|error| error.to_string())?;
             if found.is_none() && part == RecordPart::Value {
                 let name = &subject.name;
                 return Err(format!(

@@ -21,13 +21,15 @@ const AUTHENTICATE_VERSION: i16 = 1;
 
 /// A SASL authentication failure.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SaslError {
+pub(crate) enum SaslError {
     #[error(transparent)]
     Closed(#[from] CloseReason),
     #[error("authentication as {user} failed: {reason}")]
     Refused { user: String, reason: String },
     #[error("failed to authenticate the server: {0}")]
     InvalidServer(String),
+    #[error("authentication timed out after {} s", .0.as_secs())]
+    TimedOut(Duration),
 }
 
 /// Authenticates on an idle connection. Returns the session lifetime, or `None` if it is unlimited.
@@ -79,7 +81,9 @@ impl SaslExchange<'_> {
         let client =
             if self.identity.is_delegation_token { client.with_token_auth() } else { client };
         let challenge = self.send_token(client.first()).await?.auth_bytes;
-        let (proof, expected) = client.respond(&challenge).map_err(SaslError::InvalidServer)?;
+        let (proof, expected) = client
+            .respond(&challenge)
+            .map_err(|error| SaslError::InvalidServer(error.to_string()))?;
         let response = self.send_token(proof).await?;
         if !expected.matches(&response.auth_bytes) {
             return Err(SaslError::InvalidServer(

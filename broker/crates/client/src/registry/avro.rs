@@ -14,7 +14,7 @@ use apache_avro::{AvroResult, Schema, util, validator};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use super::{Budget, DEPTH_MAX, check_name};
+use super::{Budget, DEPTH_MAX, SchemaError, ValueError, check_name};
 
 /// The longest string, bytes or fixed value. The library allocates the declared length before it reads.
 const LENGTH_MAX: usize = 32 << 20;
@@ -37,7 +37,7 @@ pub(super) struct AvroSchema(Arc<Schema>);
 
 impl AvroSchema {
     /// Parses `texts`, in which each schema follows the schemas that it references. The last one describes the values.
-    pub(super) fn parse(texts: &[String], budget: &mut Budget) -> Result<Self, String> {
+    pub(super) fn parse(texts: &[String], budget: &mut Budget) -> Result<Self, SchemaError> {
         configure_library();
         let mut fields = Vec::new();
         for (index, text) in texts.iter().enumerate() {
@@ -47,14 +47,15 @@ impl AvroSchema {
         }
         // The library's own support for references recurses from one schema into the next.
         let all = json!({ "type": "record", "name": "BarnabasSchemas", "fields": fields });
-        Schema::parse(all).map(|schema| Self(Arc::new(schema))).map_err(|error| error.to_string())
+        Ok(Self(Arc::new(Schema::parse(all).map_err(ValueError::Avro)?)))
     }
 
     /// Returns the schema of the values and all named types.
-    fn resolve(&self) -> Result<(&Schema, ResolvedSchema<'_>), String> {
-        let Schema::Record(all) = &*self.0 else { return Err("the schema is missing".to_owned()) };
-        let root = all.fields.last().ok_or("the schema is missing")?;
-        Ok((&root.schema, ResolvedSchema::new(&self.0).map_err(|error| error.to_string())?))
+    fn resolve(&self) -> Result<(&Schema, ResolvedSchema<'_>), ValueError> {
+        let missing = ValueError::Malformed("the schema is missing");
+        let Schema::Record(all) = &*self.0 else { return Err(missing) };
+        let root = all.fields.last().ok_or(missing)?;
+        Ok((&root.schema, ResolvedSchema::new(&self.0)?))
     }
 }
 
@@ -62,9 +63,9 @@ impl AvroSchema {
 ///
 /// The library cannot safely parse an untrusted schema: it copies a type for each alias and each enclosing record, and it
 /// expands nested default values in exponential time.
-fn reduce(schema: &RawValue, depth: usize, budget: &mut Budget) -> Result<Value, String> {
+fn reduce(schema: &RawValue, depth: usize, budget: &mut Budget) -> Result<Value, SchemaError> {
     if depth > SCHEMA_DEPTH_MAX {
-        return Err(format!("the schema is nested more than {SCHEMA_DEPTH_MAX} JSON levels deep"));
+        return Err(SchemaError::TooDeep { limit: SCHEMA_DEPTH_MAX });
     }
     // Each enclosing record adds three levels: the type, its list of fields and the field.
     let copies = 1 + depth / 3;
@@ -96,7 +97,7 @@ fn reduce(schema: &RawValue, depth: usize, budget: &mut Budget) -> Result<Value,
     }
     let (size, scale) = (number("size").unwrap_or(0), number("scale").unwrap_or(0));
     if size > LENGTH_MAX {
-        return Err(format!("a fixed type has {size} bytes, but the limit is {LENGTH_MAX}"));
+        return Err(SchemaError::FixedTooLarge { size, limit: LENGTH_MAX });
     }
     if string("logicalType").as_deref() == Some("decimal")
         && (reduced["type"] == "bytes" || reduced["type"] == "fixed")
@@ -108,8 +109,8 @@ fn reduce(schema: &RawValue, depth: usize, budget: &mut Budget) -> Result<Value,
     Ok(reduced)
 }
 
-fn parse<'a, T: serde::Deserialize<'a>>(text: &'a str) -> Result<T, String> {
-    serde_json::from_str(text).map_err(|error| format!("invalid Avro schema: {error}"))
+fn parse<'a, T: serde::Deserialize<'a>>(text: &'a str) -> Result<T, ValueError> {
+    serde_json::from_str(text).map_err(ValueError::InvalidAvroSchema)
 }
 
 /// Applies the settings that the library keeps per process.

@@ -4,6 +4,8 @@ use std::io;
 
 use serde::Serialize;
 
+use super::ValueError;
+
 /// The JSON of a value may take this many bytes, plus [`BYTES_PER_INPUT_BYTE`] for each encoded byte.
 const BASE_BYTES: usize = 64 << 10;
 
@@ -24,16 +26,16 @@ impl Output {
     }
 
     /// Appends JSON punctuation.
-    pub(super) fn raw(&mut self, text: &str) -> Result<(), String> {
-        io::Write::write_all(self, text.as_bytes()).map_err(|error| error.to_string())
+    pub(super) fn raw(&mut self, text: &str) -> Result<(), ValueError> {
+        Ok(io::Write::write_all(self, text.as_bytes())?)
     }
 
-    pub(super) fn value(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), String> {
-        serde_json::to_writer(self, value).map_err(|error| error.to_string())
+    pub(super) fn value(&mut self, value: &(impl Serialize + ?Sized)) -> Result<(), ValueError> {
+        Ok(serde_json::to_writer(self, value)?)
     }
 
     /// Appends a number. Numbers that JSON cannot express get the names that the Protobuf JSON mapping uses.
-    pub(super) fn float(&mut self, number: f64) -> Result<(), String> {
+    pub(super) fn float(&mut self, number: f64) -> Result<(), ValueError> {
         match number {
             f64::INFINITY => self.value("Infinity"),
             f64::NEG_INFINITY => self.value("-Infinity"),
@@ -43,7 +45,7 @@ impl Output {
     }
 
     /// Appends a comma, unless the next value is the first in its array or object or follows its key.
-    pub(super) fn separate(&mut self) -> Result<(), String> {
+    pub(super) fn separate(&mut self) -> Result<(), ValueError> {
         if matches!(self.json.last(), None | Some(b'[' | b'{' | b':')) {
             Ok(())
         } else {
@@ -51,14 +53,14 @@ impl Output {
         }
     }
 
-    pub(super) fn key(&mut self, key: &str) -> Result<(), String> {
+    pub(super) fn key(&mut self, key: &str) -> Result<(), ValueError> {
         self.separate()?;
         self.value(key)?;
         self.raw(":")
     }
 
-    pub(super) fn finish(self) -> Result<String, String> {
-        String::from_utf8(self.json).map_err(|error| error.to_string())
+    pub(super) fn finish(self) -> Result<String, ValueError> {
+        Ok(String::from_utf8(self.json)?)
     }
 }
 

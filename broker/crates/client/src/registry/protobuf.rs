@@ -17,7 +17,7 @@ use prost_reflect::{
 use protocol_codec::records::varint::{read_varint, write_varint};
 
 use super::output::Output;
-use super::{Budget, DEPTH_MAX, check_name};
+use super::{Budget, DEPTH_MAX, SchemaError, ValueError, check_name};
 
 /// The well-known types that schemas import without a reference. `Any` is left out because the library decodes nested
 /// `Any` values without a depth limit.
@@ -33,7 +33,7 @@ pub(super) struct ProtobufSchema(FileDescriptor);
 
 impl ProtobufSchema {
     /// Parses file descriptors in base64, each of which follows its imports. The last one describes the values.
-    pub(super) fn parse(texts: &[String], budget: &mut Budget) -> Result<Self, String> {
+    pub(super) fn parse(texts: &[String], budget: &mut Budget) -> Result<Self, SchemaError> {
         let global = DescriptorPool::global();
         let built_in = BUILT_IN_FILES.iter().filter_map(|name| {
             Some(
@@ -44,17 +44,19 @@ impl ProtobufSchema {
             )
         });
         let mut pool = DescriptorPool::new();
-        pool.add_file_descriptor_protos(built_in).map_err(|error| error.to_string())?;
+        pool.add_file_descriptor_protos(built_in)?;
         let file_type = global.get_message_by_name("google.protobuf.FileDescriptorProto");
-        let file_type = file_type.ok_or("descriptor.proto is missing")?;
+        let file_type = file_type.ok_or(SchemaError::Unsupported("descriptor.proto is missing"))?;
         let mut last_name = None;
         for (index, text) in texts.iter().enumerate() {
             let bytes = BASE64_STANDARD.decode(text).map_err(|_| {
-                "the registry gives no descriptors for Protobuf schemas; it must support format=serialized"
+                SchemaError::Unsupported(
+                    "the registry gives no descriptors for Protobuf schemas; it must support \
+                     format=serialized",
+                )
             })?;
             charge_message(&file_type, &bytes, 0, budget)?;
-            let mut file =
-                FileDescriptorProto::decode(&*bytes).map_err(|error| error.to_string())?;
+            let mut file = FileDescriptorProto::decode(&*bytes).map_err(ValueError::Protobuf)?;
             if file.package() == "google.protobuf" {
                 let first = file
                     .message_type
@@ -77,13 +79,13 @@ impl ProtobufSchema {
             for message in &mut file.message_type {
                 prepare(message, &package, &package, &pool)?;
             }
-            pool.add_file_descriptor_proto(file).map_err(|error| error.to_string())?;
+            pool.add_file_descriptor_proto(file)?;
         }
         if let Some(invalid) = pool.all_messages().find(is_invalid_map_entry) {
-            return Err(format!("{} is not a valid map entry", invalid.full_name()));
+            return Err(SchemaError::InvalidMapEntry(invalid.full_name().to_owned()));
         }
         let file = last_name.and_then(|name| pool.get_file_by_name(&name));
-        file.map(Self).ok_or_else(|| "this well-known type is not supported".to_owned())
+        file.map(Self).ok_or(SchemaError::Unsupported("this well-known type is not supported"))
     }
 
     /// Renders a message that is prefixed with Confluent's message indexes, in about `bytes_max` bytes of memory. Also
@@ -92,28 +94,28 @@ impl ProtobufSchema {
         &self,
         mut bytes: &[u8],
         bytes_max: usize,
-    ) -> Result<(String, Option<String>), String> {
-        let descriptor =
-            self.read_indexes(&mut bytes).ok_or("the message indexes match no message type")?;
+    ) -> Result<(String, Option<String>), ValueError> {
+        let descriptor = self
+            .read_indexes(&mut bytes)
+            .ok_or(ValueError::Malformed("the message indexes match no message type"))?;
         let is_first = self.0.messages().next().as_ref() == Some(&descriptor);
         let name = (!is_first).then(|| descriptor.full_name().to_owned());
         charge_message(&descriptor, bytes, 0, &mut Budget::new(bytes_max))?;
-        let message =
-            DynamicMessage::decode(descriptor, bytes).map_err(|error| error.to_string())?;
+        let message = DynamicMessage::decode(descriptor, bytes)?;
         let mut out = Output::new(bytes.len(), bytes_max);
         render_message(&message, &mut out)?;
         Ok((out.finish()?, name))
     }
 
     /// Encodes `json` as the message type `name`, or as the first type in the file, prefixed with its message indexes.
-    pub(super) fn to_bytes(&self, json: &str, name: Option<&str>) -> Result<Vec<u8>, String> {
+    pub(super) fn to_bytes(&self, json: &str, name: Option<&str>) -> Result<Vec<u8>, ValueError> {
         let descriptor = match name {
             Some(name) => self.0.parent_pool().get_message_by_name(name),
             None => self.0.messages().next(),
         };
         let descriptor = descriptor.filter(|descriptor| descriptor.parent_file() == self.0);
         let descriptor = descriptor
-            .ok_or_else(|| format!("the schema has no message {}", name.unwrap_or("type")))?;
+            .ok_or_else(|| ValueError::UnknownMessage(name.unwrap_or("type").to_owned()))?;
         // The path alternates between a field number of descriptor.proto and an index.
         let mut indexes: Vec<i32> = descriptor.path().iter().copied().skip(1).step_by(2).collect();
         if indexes == [0] {
@@ -125,7 +127,7 @@ impl ProtobufSchema {
         let mut input = serde_json::Deserializer::from_str(json);
         let message = DynamicMessage::deserialize(descriptor, &mut input);
         let message = message.and_then(|message| input.end().map(|()| message));
-        bytes.extend(message.map_err(|error| error.to_string())?.encode_to_vec());
+        bytes.extend(message?.encode_to_vec());
         Ok(bytes)
     }
 
@@ -148,11 +150,11 @@ fn prepare(
     scope: &str,
     package: &str,
     pool: &DescriptorPool,
-) -> Result<(), String> {
+) -> Result<(), SchemaError> {
     // The library stores the full name of the message with each of its fields.
     let full_name = format!("{scope}.{}", message.name());
     if check_name(&full_name)?.trim_start_matches('.').starts_with("google.protobuf") {
-        return Err(format!("the name {full_name} is reserved"));
+        return Err(SchemaError::ReservedName(full_name));
     }
     message.extension.clear();
     // The library collects one error for each pair of a number and a reserved range that contains it.
@@ -195,13 +197,13 @@ fn charge_message(
     bytes: &[u8],
     depth: usize,
     budget: &mut Budget,
-) -> Result<(), String> {
+) -> Result<(), ValueError> {
     if depth > DEPTH_MAX {
-        return Err(format!("the message is nested more than {DEPTH_MAX} levels deep"));
+        return Err(ValueError::MessageTooDeep);
     }
     budget.charge(MESSAGE_BYTES)?;
     for field in fields(bytes) {
-        let (number, value) = field?;
+        let (number, value) = field.map_err(ValueError::Malformed)?;
         budget.charge(VALUE_BYTES)?;
         let wire::Value::Bytes(bytes) = value else { continue };
         match descriptor.get_field(number as u32).map(|field| field.kind()) {
@@ -215,9 +217,9 @@ fn charge_message(
 }
 
 /// Renders a message. The library's serializer is not used because it writes map entries in random order.
-fn render_message(message: &DynamicMessage, out: &mut Output) -> Result<(), String> {
+fn render_message(message: &DynamicMessage, out: &mut Output) -> Result<(), ValueError> {
     if message.descriptor().package_name() == "google.protobuf" {
-        return out.value(&serde_json::to_value(message).map_err(|error| error.to_string())?);
+        return out.value(&serde_json::to_value(message)?);
     }
     out.raw("{")?;
     for (field, value) in message.fields() {
@@ -227,7 +229,7 @@ fn render_message(message: &DynamicMessage, out: &mut Output) -> Result<(), Stri
     out.raw("}")
 }
 
-fn render(value: &Value, kind: &Kind, out: &mut Output) -> Result<(), String> {
+fn render(value: &Value, kind: &Kind, out: &mut Output) -> Result<(), ValueError> {
     out.separate()?;
     match value {
         Value::Bool(value) => out.value(value),
@@ -252,8 +254,11 @@ fn render(value: &Value, kind: &Kind, out: &mut Output) -> Result<(), String> {
             out.raw("]")
         }
         Value::Map(entries) => {
-            let kind =
-                kind.as_message().ok_or("a map has no entry type")?.map_entry_value_field().kind();
+            let kind = kind
+                .as_message()
+                .ok_or(ValueError::Malformed("a map has no entry type"))?
+                .map_entry_value_field()
+                .kind();
             let mut entries: Vec<_> = entries.iter().collect();
             entries.sort_by_key(|(key, _)| *key);
             out.raw("{")?;

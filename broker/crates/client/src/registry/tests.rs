@@ -11,7 +11,7 @@ use super::*;
 
 const LIMIT: usize = 32 << 20;
 
-fn avro(schema: &Value) -> Result<AvroSchema, String> {
+fn avro(schema: &Value) -> Result<AvroSchema, SchemaError> {
     AvroSchema::parse(&[schema.to_string()], &mut Budget::new(SCHEMA_BYTES_MAX))
 }
 
@@ -22,8 +22,8 @@ fn record(name: &str, fields: Value) -> Value {
 }
 
 #[track_caller]
-fn assert_fails<T>(result: Result<T, String>, expected: &str) {
-    let error = result.err().expect("an error");
+fn assert_fails<T>(result: Result<T, impl fmt::Display>, expected: &str) {
+    let error = result.err().expect("an error").to_string();
     assert!(error.contains(expected), "{error}");
 }
 
@@ -113,7 +113,7 @@ fn avro_schemas_are_limited_in_size_and_depth() {
 }
 
 /// Parses a file with the message type `M`, whose field 1 is a repeated `M`.
-fn protobuf(change: impl FnOnce(&mut FileDescriptorProto)) -> Result<ProtobufSchema, String> {
+fn protobuf(change: impl FnOnce(&mut FileDescriptorProto)) -> Result<ProtobufSchema, SchemaError> {
     // Some registries return neither the kind of a field's type nor its full name.
     let field = FieldDescriptorProto {
         name: Some("sub_items".into()),
@@ -186,7 +186,7 @@ fn protobuf_rejects_schemas_that_the_library_cannot_handle() {
 #[test]
 fn the_cache_is_limited_in_bytes() {
     let mut registry = Registry::new("http://localhost", LIMIT);
-    registry.server.agent = Err("unreachable".to_owned());
+    registry.server.agent = Err(Arc::new(TlsSetupError::NoTruststore));
     let entries_max = CACHE_BYTES_MAX / ENTRY_BYTES;
     for id in 0..2 * entries_max as u32 {
         let decoded = registry.decode(&[&[MAGIC][..], &id.to_be_bytes()].concat());

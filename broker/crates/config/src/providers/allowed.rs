@@ -4,6 +4,8 @@ use std::path::{Component, Path, PathBuf};
 
 use fancy_regex::Regex;
 
+use super::LookupError;
+
 /// `allowed.paths`: only files under these paths may be read. An empty list allows all files.
 #[derive(Debug)]
 pub(super) struct AllowedPaths(Vec<PathBuf>);
@@ -12,15 +14,26 @@ pub(super) struct AllowedPaths(Vec<PathBuf>);
 #[derive(Debug)]
 pub(super) struct AllowedNames(Option<Regex>);
 
+/// An invalid value of `allowed.paths` or `allowlist.pattern`.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RestrictionError {
+    #[error("{} is not absolute", .0.display())]
+    RelativePath(PathBuf),
+    #[error("{} does not exist", .0.display())]
+    MissingPath(PathBuf),
+    #[error("invalid regular expression: {0}")]
+    Pattern(Box<fancy_regex::Error>),
+}
+
 impl AllowedPaths {
-    pub(super) fn parse(given: &str) -> Result<Self, String> {
+    pub(super) fn parse(given: &str) -> Result<Self, RestrictionError> {
         let path = |text: &str| {
             let path = normalize(Path::new(text.trim()));
             if !path.is_absolute() {
-                return Err(format!("{} is not absolute", path.display()));
+                return Err(RestrictionError::RelativePath(path));
             }
             if !path.exists() {
-                return Err(format!("{} does not exist", path.display()));
+                return Err(RestrictionError::MissingPath(path));
             }
             Ok(path)
         };
@@ -29,14 +42,15 @@ impl AllowedPaths {
     }
 
     /// Reads a file, if its path is allowed.
-    pub(super) fn read(&self, path: &str) -> Result<String, String> {
+    pub(super) fn read(&self, path: &str) -> Result<String, LookupError> {
         let file = if self.0.is_empty() { PathBuf::from(path) } else { normalize(Path::new(path)) };
         if !self.0.is_empty() && !self.0.iter().any(|allowed| file.starts_with(allowed)) {
             let allowed: Vec<String> =
                 self.0.iter().map(|path| path.display().to_string()).collect();
-            return Err(format!("{path} is not under allowed.paths ({})", allowed.join(", ")));
+            return Err(LookupError::PathNotAllowed { path: path.to_owned(), allowed });
         }
-        std::fs::read_to_string(&file).map_err(|error| format!("cannot read {path}: {error}"))
+        std::fs::read_to_string(&file)
+            .map_err(|error| LookupError::Unreadable { path: path.to_owned(), error })
     }
 }
 
@@ -56,20 +70,20 @@ fn normalize(path: &Path) -> PathBuf {
 }
 
 impl AllowedNames {
-    pub(super) fn parse(given: &str) -> Result<Self, String> {
+    pub(super) fn parse(given: &str) -> Result<Self, RestrictionError> {
         if given.is_empty() {
             return Ok(Self(None));
         }
         let whole = Regex::new(&format!("^(?:{given})$"));
         whole
             .map(|regex| Self(Some(regex)))
-            .map_err(|error| format!("invalid regular expression: {error}"))
+            .map_err(|error| RestrictionError::Pattern(Box::new(error)))
     }
 
-    pub(super) fn check(&self, name: &str) -> Result<(), String> {
+    pub(super) fn check(&self, name: &str) -> Result<(), LookupError> {
         match &self.0 {
             Some(regex) if !regex.is_match(name).unwrap_or(false) => {
-                Err(format!("allowlist.pattern does not allow environment variable {name}"))
+                Err(LookupError::VariableNotAllowed(name.to_owned()))
             }
             _ => Ok(()),
         }

@@ -30,15 +30,23 @@ pub(super) struct ProducedRecord {
     offset: Option<i64>,
 }
 
+/// The reason why a request body is not a record that the console can produce.
+#[derive(Debug, thiserror::Error)]
+enum RecordError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error(
+        "key_schema and value_schema are not supported here; use barnabas produce TOPIC \
+         --from-json --registry URL"
+    )]
+    HasSchema,
+}
+
 /// Parses a record. Fails if the JSON is not a valid record or refers to a schema.
-fn parse_record(json: &Value) -> Result<JsonRecord<'_>, String> {
-    let record = JsonRecord::deserialize(json).map_err(|error| error.to_string())?;
+fn parse_record(json: &Value) -> Result<JsonRecord<'_>, RecordError> {
+    let record = JsonRecord::deserialize(json)?;
     if record.key_schema.is_some() || record.value_schema.is_some() {
-        return Err(
-            "key_schema and value_schema are not supported here; use barnabas produce TOPIC \
-             --from-json --registry URL"
-                .to_owned(),
-        );
+        return Err(RecordError::HasSchema);
     }
     Ok(record)
 }
@@ -79,7 +87,7 @@ pub(super) async fn write(
     let Json(json) = Json::<Value>::from_request(request, &())
         .await
         .map_err(|rejection| ApiError::new(rejection.status(), rejection.body_text()))?;
-    let parsed = parse_record(&json).map_err(ApiError::bad_request)?;
+    let parsed = parse_record(&json).map_err(|error| ApiError::bad_request(error.to_string()))?;
     let record = ProducerRecord {
         partition: parsed.partition,
         timestamp_ms: parsed.timestamp.unwrap_or_else(|| Clock::new().wall_ms()),
@@ -113,7 +121,7 @@ mod tests {
     #[test]
     fn rejects_record_with_schema() {
         let error = parse_record(&json!({"value": "seven", "value_schema": 7})).unwrap_err();
-        assert!(error.contains("--registry"), "{error}");
+        assert!(error.to_string().contains("--registry"), "{error}");
         assert_eq!(
             parse_record(&json!({"value": "seven", "value_schema": null})).unwrap().key,
             None

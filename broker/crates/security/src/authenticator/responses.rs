@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use broker_common::sasl_mechanism::SaslMechanism;
 use protocol_codec::messages::{sasl_authenticate, sasl_handshake};
 use protocol_codec::{ErrorCode, StrBytes};
 
@@ -88,9 +89,9 @@ pub async fn authenticate(
             auth_bytes: progress.response.into(),
             ..Default::default()
         }),
-        Some(Err(client_message)) => SaslReply::Close(sasl_authenticate::Response {
+        Some(Err(error)) => SaslReply::Close(sasl_authenticate::Response {
             error_code: ErrorCode::SaslAuthenticationFailed.into(),
-            error_message: Some(client_message.into()),
+            error_message: Some(error.to_string().into()),
             ..Default::default()
         }),
     }
@@ -108,13 +109,25 @@ pub async fn bare_message(
     Some(progress.response)
 }
 
-/// Runs one step of the mechanism. An error holds the message for the client, and the details are logged.
+/// A failed authentication as it is reported to the client.
+#[derive(Debug, thiserror::Error)]
+enum AuthenticationFailed {
+    #[error("{0}")]
+    Explained(String),
+    #[error(
+        "Authentication failed during {phase} due to invalid credentials with SASL mechanism \
+         {mechanism}"
+    )]
+    InvalidCredentials { phase: &'static str, mechanism: SaslMechanism },
+}
+
+/// Runs one step of the mechanism. The details of a failure are logged.
 async fn step(
     authenticator: &Authenticator,
     client: &ConnectionInfo,
     wall_ms: i64,
     message: &[u8],
-) -> Option<Result<SaslProgress, String>> {
+) -> Option<Result<SaslProgress, AuthenticationFailed>> {
     let now = Now { instant: Instant::now(), wall_ms };
     let (mechanism, is_authenticated) = {
         let exchange = client.exchange()?.lock();
@@ -127,10 +140,8 @@ async fn step(
     authenticator.log_failure(client, mechanism.name(), &rejection);
     authenticator.delay_failure().await;
     let phase = if is_authenticated { "re-authentication" } else { "authentication" };
-    Some(Err(rejection.client_message.unwrap_or_else(|| {
-        format!(
-            "Authentication failed during {phase} due to invalid credentials with SASL mechanism \
-             {mechanism}"
-        )
-    })))
+    Some(Err(match rejection.client_message {
+        Some(message) => AuthenticationFailed::Explained(message),
+        None => AuthenticationFailed::InvalidCredentials { phase, mechanism },
+    }))
 }

@@ -78,19 +78,29 @@ pub enum VerifyError {
     Critical(String),
 }
 
+/// The reason why a JWKS cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+pub enum JwksError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("the JWKS has no \"keys\" array")]
+    NoKeysArray,
+    #[error("the JWKS has no usable signature key")]
+    NoUsableKey,
+}
+
 impl Jwks {
     /// Parses `{"keys": [...]}`. Keys that are not for signatures or have an unknown type are skipped.
     ///
     /// # Errors
     /// The JSON is malformed or has no usable key.
-    pub fn parse(json: &[u8]) -> Result<Self, String> {
-        let set: Value = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-        let keys =
-            set.get("keys").and_then(Value::as_array).ok_or("the JWKS has no \"keys\" array")?;
+    pub fn parse(json: &[u8]) -> Result<Self, JwksError> {
+        let set: Value = serde_json::from_slice(json)?;
+        let keys = set.get("keys").and_then(Value::as_array).ok_or(JwksError::NoKeysArray)?;
         let keys: Vec<Jwk> =
             keys.iter().filter_map(Value::as_object).filter_map(Jwk::parse).collect();
         if keys.is_empty() {
-            return Err("the JWKS has no usable signature key".to_owned());
+            return Err(JwksError::NoUsableKey);
         }
         Ok(Self { keys })
     }

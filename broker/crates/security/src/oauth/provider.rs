@@ -13,8 +13,9 @@ use broker_config::{JwksRefresh, KeySource};
 use parking_lot::{Condvar, Mutex};
 use storage::catch_panic;
 
-use super::jwks::Jwks;
+use super::jwks::{Jwks, JwksError};
 use crate::http_client::agent;
+use crate::tls::TlsSetupError;
 
 /// The size limit of a JWKS, which typically has a few kilobytes.
 const KEYS_BYTES_MAX: u64 = 1 << 20;
@@ -116,6 +117,21 @@ impl RefreshSignal {
     }
 }
 
+/// The reason why the keys were not refreshed.
+#[derive(Debug, thiserror::Error)]
+enum RefreshError {
+    #[error(transparent)]
+    File(#[from] std::io::Error),
+    #[error(transparent)]
+    Tls(#[from] TlsSetupError),
+    #[error(transparent)]
+    Http(#[from] ureq::Error),
+    #[error(transparent)]
+    Parse(#[from] JwksError),
+    #[error("the fetch panicked")]
+    Panicked,
+}
+
 /// The state of the refresh thread.
 struct Refresher {
     source: KeySource,
@@ -130,7 +146,7 @@ impl Refresher {
         let mut last = None;
         loop {
             let read = catch_panic("fetching the JWKS", || read(&self.source))
-                .unwrap_or_else(|| Err("the fetch panicked".to_owned()));
+                .unwrap_or(Err(RefreshError::Panicked));
             let Some(provider) = self.provider.upgrade() else { return };
             let delay = match read.and_then(|bytes| self.update_keys(bytes, &mut last, &provider)) {
                 Ok(()) => {
@@ -164,7 +180,7 @@ impl Refresher {
         bytes: Vec<u8>,
         last: &mut Option<Vec<u8>>,
         provider: &JwksProvider,
-    ) -> Result<(), String> {
+    ) -> Result<(), RefreshError> {
         if last.as_ref() != Some(&bytes) {
             provider.keys.store(Arc::new(Jwks::parse(&bytes)?));
             tracing::info!(source = %name(&self.source), "Loaded the JWKS of the identity provider");
@@ -188,22 +204,21 @@ fn interval(source: &KeySource, refresh: JwksRefresh) -> Duration {
     }
 }
 
-fn read(source: &KeySource) -> Result<Vec<u8>, String> {
+fn read(source: &KeySource) -> Result<Vec<u8>, RefreshError> {
     match source {
         KeySource::File(path) => {
-            let file = std::fs::File::open(path).map_err(|error| error.to_string())?;
             let mut bytes = Vec::new();
-            let read = file.take(KEYS_BYTES_MAX).read_to_end(&mut bytes);
-            read.map(|_| bytes).map_err(|error| error.to_string())
+            std::fs::File::open(path)?.take(KEYS_BYTES_MAX).read_to_end(&mut bytes)?;
+            Ok(bytes)
         }
         KeySource::Url { url, truststore } => fetch(url, truststore.as_ref()),
     }
 }
 
-fn fetch(url: &str, truststore: Option<&StoreConfig>) -> Result<Vec<u8>, String> {
+fn fetch(url: &str, truststore: Option<&StoreConfig>) -> Result<Vec<u8>, RefreshError> {
     // Reload the CAs for each request, because they can be rotated too.
     let agent = agent(url, truststore, FETCH_TIMEOUT)?;
-    let mut response = agent.get(url).call().map_err(|error| error.to_string())?;
+    let mut response = agent.get(url).call()?;
     let body = response.body_mut().with_config().limit(KEYS_BYTES_MAX);
-    body.read_to_vec().map_err(|error| error.to_string())
+    Ok(body.read_to_vec()?)
 }

@@ -15,7 +15,7 @@ use broker_common::scram::ScramKeys;
 use broker_common::scram::ScramMechanism;
 use subtle::ConstantTimeEq as _;
 
-pub use client::ScramClient;
+pub use client::{ChallengeError, ScramClient};
 
 use self::messages::{ClientFinal, ClientFirst, ServerFirst};
 use super::mechanism::{AuthFailure, Login, Mechanism, SaslStep};

@@ -61,7 +61,7 @@ impl Directories {
         for dir in &dirs {
             match meta_properties(fs, dir) {
                 Ok(meta) => metas.push((dir, meta)),
-                Err(message) => errors.0.push(message),
+                Err(error) => errors.0.extend(error.0),
             }
             if has_run
                 && source.log_dirs.contains(dir)
@@ -127,17 +127,18 @@ fn check_kafka_metadata(
     Ok(())
 }
 
-fn meta_properties(fs: &dyn Fs, dir: &Path) -> Result<MetaProperties, String> {
+fn meta_properties(fs: &dyn Fs, dir: &Path) -> Result<MetaProperties, ImportErrors> {
     let file = display_path(dir, META_PROPERTIES);
-    match MetaProperties::read(fs, dir) {
-        Ok(Some(meta)) => Ok(meta),
-        Ok(None) => Err(format!("{file} is missing: this is not a Kafka log directory")),
-        Err(MetaPropertiesError::UnknownVersion { version: 0 }) => Err(format!(
+    let message = match MetaProperties::read(fs, dir) {
+        Ok(Some(meta)) => return Ok(meta),
+        Ok(None) => format!("{file} is missing: this is not a Kafka log directory"),
+        Err(MetaPropertiesError::UnknownVersion { version: 0 }) => format!(
             "{file} is from a ZooKeeper cluster (version 0): migrate the cluster to KRaft first, \
              with Kafka 3.9, then upgrade it to Kafka 4"
-        )),
-        Err(error) => Err(format!("cannot read {file}: {error}")),
-    }
+        ),
+        Err(error) => format!("cannot read {file}: {error}"),
+    };
+    Err(ImportErrors::single(message))
 }
 
 fn no_directory_id(dir: &Path) -> ImportErrors {

@@ -67,7 +67,7 @@ pub(super) fn locate(
                     found.folders.push(PartitionFolder { partition, path, directory: dir.id });
                 }
                 Ok(false) => found.strays.push(folder.path),
-                Err(message) => errors.0.push(message),
+                Err(error) => errors.0.extend(error.0),
             }
         }
     }
@@ -97,15 +97,15 @@ fn directories_missing(directories: &Directories, image: &MetadataImage) -> Vec<
 }
 
 /// Returns whether the folder belongs to a partition in the metadata.
-fn belongs(image: &MetadataImage, folder: &SurveyedPartition) -> Result<bool, String> {
+fn belongs(image: &MetadataImage, folder: &SurveyedPartition) -> Result<bool, ImportErrors> {
     let file =
         display_path(&folder.path, storage::files::partition_metadata::PARTITION_METADATA_FILE);
     let Some(topic) = image.topics.by_name(&folder.partition.topic) else { return Ok(false) };
     match &folder.topic_id {
-        Err(error) => Err(format!("cannot read {file}: {error}")),
-        Ok(None) => Err(format!(
+        Err(error) => Err(ImportErrors::single(format!("cannot read {file}: {error}"))),
+        Ok(None) => Err(ImportErrors::single(format!(
             "{file} is missing, so the topic id is unknown: start Kafka and stop it, which writes the file"
-        )),
+        ))),
         Ok(Some(id)) => {
             Ok(*id == topic.id && topic.partition(folder.partition.partition).is_some())
         }

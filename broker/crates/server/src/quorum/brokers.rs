@@ -117,6 +117,11 @@ impl Drop for BrokerWatcher {
 #[derive(Debug)]
 struct BrokerIdHandshake(i32);
 
+/// The peer is not the expected broker.
+#[derive(Debug, thiserror::Error)]
+#[error("the node at this address is not broker {0}")]
+struct WrongBroker(i32);
+
 impl Handshake for BrokerIdHandshake {
     fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
         let request = Request {
@@ -128,14 +133,11 @@ impl Handshake for BrokerIdHandshake {
         broker_client::encode(API_VERSIONS_WITH_NODE_ID, 0, client_id, &request)
     }
 
-    fn validate(&self, response: Bytes) -> Result<(), String> {
+    fn validate(&self, response: Bytes) -> Result<(), broker_client::HandshakeError> {
         let response: Response =
-            broker_client::decode::<Request>(API_VERSIONS_WITH_NODE_ID, response)
-                .map_err(|e| e.to_string())?;
+            broker_client::decode::<Request>(API_VERSIONS_WITH_NODE_ID, response)?;
         let is_expected = response.error_code == i16::from(ErrorCode::None);
-        is_expected
-            .then_some(())
-            .ok_or_else(|| format!("the node at this address is not broker {}", self.0))
+        is_expected.then_some(()).ok_or_else(|| WrongBroker(self.0).into())
     }
 }
 

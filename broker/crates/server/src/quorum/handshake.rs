@@ -154,11 +154,10 @@ impl Handshake for QuorumHandshake {
         broker_client::encode(0, 0, client_id, &Request { sender: local_hello(&self.identity) })
     }
 
-    fn validate(&self, response: Bytes) -> Result<(), String> {
-        let response =
-            broker_client::decode::<Request>(0, response).map_err(|error| error.to_string())?;
-        let peer = decode_response(&response).map_err(|error| error.to_string())?;
-        check_cluster(&peer, &self.identity).map_err(|error| error.to_string())?;
+    fn validate(&self, response: Bytes) -> Result<(), broker_client::HandshakeError> {
+        let response = broker_client::decode::<Request>(0, response)?;
+        let peer = decode_response(&response)?;
+        check_cluster(&peer, &self.identity)?;
         log_if_split_cluster(&peer, &self.identity);
         learn_addresses(&response.sender, &self.identity);
         let found = peer.from.node_id;
@@ -166,7 +165,7 @@ impl Handshake for QuorumHandshake {
         if expected == UNKNOWN_NODE {
             self.node_id.store(found, Ordering::Release);
         } else if found != expected {
-            return Err(QuorumHandshakeError::OtherNode { found, expected }.to_string());
+            return Err(QuorumHandshakeError::OtherNode { found, expected }.into());
         }
         Ok(())
     }

@@ -66,7 +66,7 @@ pub enum StartError {
     #[error(transparent)]
     DataDirs(#[from] DataDirsError),
     #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
-    Formatted(String),
+    Formatted(import::ImportError),
     #[error(transparent)]
     KafkaHasRun(#[from] import::FingerprintError),
     #[error(transparent)]

@@ -18,6 +18,7 @@ use serde::de::{
 use serde_json::json;
 
 use super::{AvroSchema, DECIMAL_MAX};
+use crate::registry::ValueError;
 use crate::registry::output::Output;
 
 thread_local! {
@@ -31,15 +32,15 @@ impl AvroSchema {
         &self,
         mut bytes: &[u8],
         bytes_max: usize,
-    ) -> Result<String, String> {
+    ) -> Result<String, ValueError> {
         let (root, resolved) = self.resolve()?;
         let reader = GenericDatumReader::builder(root).resolved_writer_schemata(resolved).build();
         ARGUMENTS.set(Some((self.clone(), Output::new(bytes.len(), bytes_max))));
         let rendered = reader.and_then(|reader| reader.read_deser::<Rendered>(&mut bytes));
-        let Rendered(output) = rendered.map_err(|error| error.to_string())?;
+        let Rendered(output) = rendered?;
         match bytes.len() {
             0 => output.finish(),
-            count => Err(format!("{count} bytes remain after the value")),
+            count => Err(ValueError::TrailingBytes(count)),
         }
     }
 }

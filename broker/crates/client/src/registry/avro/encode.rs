@@ -12,7 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use serde_json::Value;
 
 use super::{AvroSchema, DECIMAL_MAX, DEFAULT_ATTRIBUTE, parse};
-use crate::registry::{Budget, DEPTH_MAX};
+use crate::registry::{Budget, DEPTH_MAX, ValueError};
 
 impl AvroSchema {
     /// Encodes `json`. Converted values and failed attempts to match a union are charged to `budget`.
@@ -20,15 +20,13 @@ impl AvroSchema {
         &self,
         json: &Value,
         budget: Budget,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, ValueError> {
         let (root, resolved) = self.resolve()?;
         let mut converter = Converter { names: resolved.get_names(), budget, is_default: false };
         let value = converter.value(root, json, 0)?;
         let writer =
             GenericDatumWriter::builder(root).resolved_schemata(resolved).validate(false).build();
-        writer
-            .and_then(|writer| writer.write_value_to_vec(value))
-            .map_err(|error| error.to_string())
+        Ok(writer?.write_value_to_vec(value)?)
     }
 }
 
@@ -40,10 +38,10 @@ struct Converter<'a> {
 }
 
 impl Converter<'_> {
-    fn value(&mut self, schema: &Schema, json: &Value, depth: usize) -> Result<Avro, String> {
+    fn value(&mut self, schema: &Schema, json: &Value, depth: usize) -> Result<Avro, ValueError> {
         self.budget.charge(size_of::<Avro>())?;
         if depth > 2 * DEPTH_MAX {
-            return Err("the value is nested too deeply".to_owned());
+            return Err(ValueError::Malformed("the value is nested too deeply"));
         }
         let names = self.names;
         let schema = match schema {
@@ -80,22 +78,20 @@ impl Converter<'_> {
             (Schema::Array(array), Value::Array(items)) => {
                 let items = items.iter().enumerate().map(|(index, item)| {
                     self.value(&array.items, item, depth + 1)
-                        .map_err(|error| format!("[{index}]: {error}"))
+                        .map_err(|error| error.within(format!("[{index}]")))
                 });
                 Some(Avro::Array(items.collect::<Result<_, _>>()?))
             }
             (Schema::Map(map), Value::Object(entries)) => {
                 let entries = entries.iter().map(|(key, value)| {
                     let value = self.value(&map.types, value, depth + 1);
-                    value
-                        .map(|value| (key.clone(), value))
-                        .map_err(|error| format!("{key}: {error}"))
+                    value.map(|value| (key.clone(), value)).map_err(|error| error.within(key))
                 });
                 Some(Avro::Map(entries.collect::<Result<_, _>>()?))
             }
             (Schema::Record(record), Value::Object(object)) => {
                 if let Some(unknown) = object.keys().find(|key| !record.lookup.contains_key(*key)) {
-                    return Err(format!("the schema has no field {unknown}"));
+                    return Err(ValueError::UnknownField(unknown.clone()));
                 }
                 let fields = record.fields.iter();
                 let fields = fields.map(|field| self.field(field, object.get(&field.name), depth));
@@ -103,8 +99,9 @@ impl Converter<'_> {
             }
             _ => None,
         };
-        converted.ok_or_else(|| {
-            format!("expected {}, found {:.40}", type_name(schema), json.to_string())
+        converted.ok_or_else(|| ValueError::WrongType {
+            expected: type_name(schema),
+            found: json.to_string(),
         })
     }
 
@@ -113,7 +110,7 @@ impl Converter<'_> {
         field: &RecordField,
         json: Option<&Value>,
         depth: usize,
-    ) -> Result<(String, Avro), String> {
+    ) -> Result<(String, Avro), ValueError> {
         let name = &field.name;
         let default = field.custom_attributes.get(DEFAULT_ATTRIBUTE).and_then(Value::as_str);
         let value = match (json, default) {
@@ -126,12 +123,17 @@ impl Converter<'_> {
                 self.is_default = was_default;
                 value
             }
-            (None, None) => return Err(format!("the field {name} is missing")),
+            (None, None) => return Err(ValueError::MissingField(name.clone())),
         };
-        value.map(|value| (name.clone(), value)).map_err(|error| format!("{name}: {error}"))
+        value.map(|value| (name.clone(), value)).map_err(|error| error.within(name))
     }
 
-    fn union(&mut self, branches: &[Schema], json: &Value, depth: usize) -> Result<Avro, String> {
+    fn union(
+        &mut self,
+        branches: &[Schema],
+        json: &Value,
+        depth: usize,
+    ) -> Result<Avro, ValueError> {
         let mut attempts: Vec<_> =
             (0_u32..).zip(branches).map(|(index, branch)| (index, branch, json)).collect();
         // An integer prefers a branch that does not round it.
@@ -142,7 +144,7 @@ impl Converter<'_> {
             let named = |(index, branch)| Some((index, branch, object.get(&type_name(branch))?));
             attempts.extend((0_u32..).zip(branches).find_map(named));
         }
-        let mut last_error = "the value fits no branch of the union".to_owned();
+        let mut last_error = ValueError::Malformed("the value fits no branch of the union");
         for (index, branch, json) in attempts {
             match self.value(branch, json, depth + 1) {
                 Ok(value) => return Ok(Avro::Union(index, Box::new(value))),

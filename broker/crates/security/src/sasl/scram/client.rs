@@ -26,6 +26,17 @@ pub struct ScramClient {
 #[derive(Debug, PartialEq, Eq)]
 pub struct ExpectedProof(String);
 
+/// The reason why the server's challenge is rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum ChallengeError {
+    #[error("the server sent a malformed SCRAM challenge")]
+    Malformed,
+    #[error("the server's SCRAM challenge has the wrong nonce")]
+    WrongNonce,
+    #[error("the server requested {0} SCRAM iterations, which is out of range")]
+    Iterations(u32),
+}
+
 impl ScramClient {
     /// Starts an exchange. `nonce` must be random and unique.
     pub fn new(mechanism: ScramMechanism, user: &str, password: &str, nonce: &str) -> Self {
@@ -52,21 +63,15 @@ impl ScramClient {
     ///
     /// # Errors
     /// The challenge is malformed, or has a wrong nonce or an unacceptable iteration count.
-    pub fn respond(&self, challenge: &[u8]) -> Result<(Vec<u8>, ExpectedProof), String> {
-        let challenge =
-            ServerFirst::parse(challenge).ok_or("the server sent a malformed SCRAM challenge")?;
+    pub fn respond(&self, challenge: &[u8]) -> Result<(Vec<u8>, ExpectedProof), ChallengeError> {
+        let challenge = ServerFirst::parse(challenge).ok_or(ChallengeError::Malformed)?;
         if !challenge.nonce.starts_with(&self.nonce) || challenge.nonce == self.nonce {
-            return Err("the server's SCRAM challenge has the wrong nonce".to_owned());
+            return Err(ChallengeError::WrongNonce);
         }
         let is_sane =
             (ScramMechanism::ITERATIONS_MIN..=ITERATIONS_MAX).contains(&challenge.iterations);
         let iterations = NonZeroU32::new(challenge.iterations).filter(|_| is_sane);
-        let iterations = iterations.ok_or_else(|| {
-            format!(
-                "the server requested {} SCRAM iterations, which is out of range",
-                challenge.iterations
-            )
-        })?;
+        let iterations = iterations.ok_or(ChallengeError::Iterations(challenge.iterations))?;
         let mechanism = self.mechanism;
         let salted = mechanism.salted_password(&self.password, &challenge.salt, iterations);
         let without_proof = messages::client_final_without_proof(GS2_HEADER, &challenge.nonce);

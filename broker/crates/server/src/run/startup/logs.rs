@@ -12,7 +12,7 @@ use storage::{DataDirs, LockedDirs, LogManager, MetadataLocation, RecoveryReport
 use super::super::settings;
 use super::StartError;
 use crate::broker::Broker;
-use crate::import;
+use crate::import::{self, ImportError};
 
 /// The interval between progress messages during log recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
     Ok(LockedDirs::lock(&settings::data_dirs(config), home, fs)?)
 }
 
-fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation, String> {
+fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation, ImportError> {
     let source = import::ImportSource::from_config(config);
     if !config.roles.is_controller() {
         return Ok(MetadataLocation::Remote);
