@@ -53,7 +53,7 @@ pub enum TlsSetupError {
     Store { store: String, source: StoreError },
     #[error("{store} cannot be used: {source}")]
     Identity { store: String, source: IdentityError },
-    #[error("{store} holds no certificate to trust")]
+    #[error("{store} contains no trusted certificate")]
     EmptyTruststore { store: String },
     #[error("it has no certificate; set ssl.keystore.location and ssl.keystore.password")]
     NoKeystore,
@@ -64,7 +64,7 @@ pub enum TlsSetupError {
     #[error("ssl.principal.mapping.rules: {0}")]
     Rules(#[from] RuleError),
     #[error(
-        "the certificate is for {new} and was for {old}; allow that with ssl.allow.dn.changes=true, or restart"
+        "the certificate's DN changed from {old} to {new}; set ssl.allow.dn.changes=true, or restart the node"
     )]
     DnChanged { old: String, new: String },
     #[error(

@@ -23,7 +23,7 @@ pub enum ProtocolConfigError {
     #[error("ssl.enabled.protocols={0}: only TLSv1.2 and TLSv1.3 are supported")]
     Protocol(String),
     #[error(
-        "ssl.cipher.suites={configured}: none of them is there for {protocols}; there are {supported}"
+        "ssl.cipher.suites={configured}: none is supported for {protocols}; use one of {supported}"
     )]
     Suite { configured: String, protocols: String, supported: String },
 }
