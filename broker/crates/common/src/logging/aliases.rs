@@ -17,6 +17,9 @@ pub(super) fn expand(directives: &str) -> String {
         if let Some(level) = rest.strip_prefix("net=") {
             expanded.push(format!("broker_server::connection={level},broker_transport={level}"));
         }
+        if let Some(level) = rest.strip_prefix("http=") {
+            expanded.push(format!("broker_console={level}"));
+        }
     }
     expanded.join(",")
 }
@@ -35,5 +38,6 @@ mod tests {
         {
             assert!(directives.contains(&alias), "{alias} is missing from {expanded}");
         }
+        assert!(expand("broker::http=warn").ends_with(",broker_console=warn"));
     }
 }
