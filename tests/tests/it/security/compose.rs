@@ -93,7 +93,7 @@ fn secure_compose_cluster_requires_the_admin_password() {
         let _ = node.wait_for_line("Kafka Server started");
         // The broker would warn about a setup that is less secure than it appears.
         let output = node.output();
-        assert!(!output.contains("WARN broker::run"), "{output}");
+        assert!(!output.contains("WARN broker_server::run"), "{output}");
         let _ = health(node, &[]).ok();
         let _ = health(node, &["--ready"]).ok();
     }

@@ -176,7 +176,7 @@ fn hanging_and_blocking_transactions_are_reported_and_aborted() {
         output_of(command.arg("txn").args(args.split(' ')).args(["-b", &bootstrap]), "").ok()
     };
     let found = ours("open");
-    assert!(found.contains("(hangs)") && found.contains("writer"), "{found}");
+    assert!(found.contains("(hanging)") && found.contains("writer"), "{found}");
     let _ = ours("abort --partition hanging:0 --yes");
     assert_eq!(stable(client), [2, 0]);
     let _ = tool("forceTerminateTransaction --transactionalId writer");
