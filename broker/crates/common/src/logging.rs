@@ -251,6 +251,7 @@ impl LevelState {
     }
 }
 
+/// The format of log lines (`barnabas.log.format`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogFormat {
     Text,

@@ -39,6 +39,10 @@ fn next<'a>(bytes: &mut &'a [u8]) -> Result<(u64, Value<'a>), &'static str> {
     Ok((tag >> 3, value))
 }
 
+/// Reads an unsigned varint and advances `bytes` past it.
+///
+/// # Errors
+/// The data ends early, or the varint is longer than ten bytes.
 pub fn varint(bytes: &mut &[u8]) -> Result<u64, &'static str> {
     let mut number = 0_u64;
     for shift in (0..64).step_by(7) {
@@ -51,6 +55,10 @@ pub fn varint(bytes: &mut &[u8]) -> Result<u64, &'static str> {
     Err("a varint is too long")
 }
 
+/// Reads `N` bytes and advances `bytes` past them.
+///
+/// # Errors
+/// Fewer than `N` bytes remain.
 pub fn array<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], &'static str> {
     let (taken, rest) = bytes.split_first_chunk().ok_or("unexpected end of data")?;
     *bytes = rest;

@@ -71,6 +71,7 @@ impl ScramMechanism {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
+    /// Returns the HMAC of `data` with this mechanism's hash function (`HMAC` in RFC 5802).
     pub fn hmac(self, key: &[u8], data: &[u8]) -> Vec<u8> {
         let algorithm = match self {
             Self::Sha256 => hmac::HMAC_SHA256,
@@ -79,6 +80,7 @@ impl ScramMechanism {
         hmac::sign(&hmac::Key::new(algorithm, key), data).as_ref().to_vec()
     }
 
+    /// Returns the hash of `data` (`H` in RFC 5802).
     pub fn digest(self, data: &[u8]) -> Vec<u8> {
         let algorithm = match self {
             Self::Sha256 => &digest::SHA256,

@@ -75,6 +75,7 @@ pub struct ConsumerGroupConfig {
 }
 
 impl ConsumerGroupConfig {
+    /// Returns the first configured assignor, or the uniform assignor if the list is empty.
     pub fn default_assignor(&self) -> Assignor {
         self.assignors.first().copied().unwrap_or(Assignor::Uniform)
     }
@@ -110,10 +111,12 @@ impl MigrationPolicy {
         }
     }
 
+    /// Returns whether a classic group may be converted to a consumer group (KIP-848).
     pub fn upgrades(self) -> bool {
         matches!(self, Self::Upgrade | Self::Bidirectional)
     }
 
+    /// Returns whether a consumer group (KIP-848) may be converted to a classic group.
     pub fn downgrades(self) -> bool {
         matches!(self, Self::Downgrade | Self::Bidirectional)
     }

@@ -7,6 +7,7 @@ use protocol_codec::{ApiKey, ErrorCode};
 
 use crate::ClientError;
 
+/// An error from a request to a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClusterError {
     /// No bootstrap server or known broker is reachable. Holds the error for each address.

@@ -17,6 +17,7 @@ const MAX_BITS: u32 = 32;
 /// The first `PARTS` values have a bucket each, then come `PARTS` for each further power of two.
 const BUCKETS: usize = (MAX_BITS - PARTS_BITS + 1) as usize * PARTS as usize;
 
+/// A histogram of durations with microsecond resolution. Threads can record values concurrently.
 #[derive(Debug)]
 pub struct Histogram {
     counts: [AtomicU64; BUCKETS],
@@ -37,6 +38,7 @@ impl Default for Histogram {
 }
 
 impl Histogram {
+    /// Records one duration, rounded down to microseconds.
     pub fn record(&self, value: Duration) {
         let us = u64::try_from(value.as_micros()).unwrap_or(u64::MAX);
         if let Some(count) = self.counts.get(bucket(us)) {
@@ -45,6 +47,7 @@ impl Histogram {
         self.sum_us.fetch_add(us, Relaxed);
     }
 
+    /// Returns the current counts. The snapshot is not atomic, so it may include part of a concurrent update.
     pub fn counts(&self) -> HistogramSnapshot {
         let counts = array::from_fn(|at| self.counts[at].load(Relaxed));
         HistogramSnapshot { counts, sum_us: self.sum_us.load(Relaxed) }
@@ -58,6 +61,7 @@ impl Default for HistogramSnapshot {
 }
 
 impl HistogramSnapshot {
+    /// Returns the number of recorded values.
     pub fn total(&self) -> u64 {
         self.counts.iter().sum()
     }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 /// As in Kafka, a rate covers the last one or two windows. If the last scrape is older, it covers the time since then.
 const WINDOW: Duration = Duration::from_secs(30);
 
+/// An event counter that also reports its recent rate.
 #[derive(Debug)]
 pub struct RateCounter {
     count: AtomicU64,
@@ -24,24 +25,29 @@ struct Marks {
 }
 
 impl RateCounter {
+    /// Creates a counter at zero whose first window starts at `now`.
     pub fn new(now: Instant) -> Self {
         let start = (now, 0);
         let marks = Mutex::new(Marks { older: start, newer: start });
         Self { count: AtomicU64::new(0), marks }
     }
 
+    /// Counts one event.
     pub fn add_one(&self) {
         self.add(1);
     }
 
+    /// Counts `times` events.
     pub fn add(&self, times: u64) {
         self.count.fetch_add(times, Relaxed);
     }
 
+    /// Returns the number of events since the counter was created.
     pub fn count(&self) -> u64 {
         self.count.load(Relaxed)
     }
 
+    /// Returns the recent rate in events per second. Starts a new window if the current one has ended.
     pub fn per_second(&self, now: Instant) -> f64 {
         let count = self.count();
         let mut marks = self.marks.lock();

@@ -183,6 +183,10 @@ impl GroupCoordinator {
     }
 
     /// Writes a transaction marker to one partition of `__consumer_offsets`.
+    ///
+    /// # Errors
+    /// `NOT_COORDINATOR` if this broker does not lead the partition, or `COORDINATOR_LOAD_IN_PROGRESS` while it loads.
+    /// `COORDINATOR_NOT_AVAILABLE` during shutdown, if the write queue is full, or if the ISR is too small.
     pub fn end_transaction(
         &self,
         partition: i32,

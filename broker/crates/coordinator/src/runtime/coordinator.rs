@@ -264,7 +264,11 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         shard.submit(self.shared.now(), Access::Read, None, event)
     }
 
-    /// Submits a read-only event to every shard. Fails if a shard is still loading.
+    /// Submits a read-only event to every shard.
+    ///
+    /// # Errors
+    /// `COORDINATOR_LOAD_IN_PROGRESS` if a shard is still loading. `COORDINATOR_NOT_AVAILABLE` if the write queue of a
+    /// shard is full.
     pub fn submit_read_all(
         &self,
         event: impl Fn(Token) -> M::Event,

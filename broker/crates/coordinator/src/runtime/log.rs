@@ -110,6 +110,7 @@ pub mod memory {
 
     use super::{AppendDone, AppendError, CoordinatorLog, ReplayError, Write};
 
+    /// An in-memory [`CoordinatorLog`] for tests. It can delay or fail appends.
     #[derive(Default)]
     #[allow(missing_debug_implementations, reason = "it holds callbacks, and only tests use it")]
     pub struct MemoryLog {
@@ -158,6 +159,7 @@ pub mod memory {
             self.state.lock().is_short_of_replicas = is_short;
         }
 
+        /// Returns the batches in the log of `partition`, oldest first.
         pub fn batches(&self, partition: i32) -> Vec<Bytes> {
             self.state.lock().partitions.get(&partition).cloned().unwrap_or_default()
         }

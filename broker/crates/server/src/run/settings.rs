@@ -62,6 +62,7 @@ pub(super) fn connection_limits(config: &BrokerConfig) -> ConnectionLimits {
     }
 }
 
+/// Returns the node's log directories, metadata directory and identity as a storage config.
 pub fn data_dirs(config: &BrokerConfig) -> DataDirsConfig {
     DataDirsConfig {
         log_dirs: config.storage.log_dirs.clone(),

@@ -48,6 +48,8 @@ const CAUGHT: [(&str, Number); 5] = [
 ];
 
 impl Signals {
+    /// Installs the handlers. A signal that the parent process ignores stays ignored, such as SIGHUP under `nohup` or
+    /// SIGINT in a background job of a script.
     pub(super) fn new() -> io::Result<Self> {
         let ignored = ignored_signals();
         let caught = CAUGHT

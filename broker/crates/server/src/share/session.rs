@@ -112,9 +112,10 @@ impl ShareSessions {
     /// Applies a ShareFetch request to its session and returns the partitions to fetch. Appends the members whose
     /// sessions end as a result to `ended`, also if it returns an error. The caller must release their records.
     ///
-    /// A session is not kept if it would contain only denied or unknown partitions that this request adds. The client
-    /// gets their errors, and then `SHARE_SESSION_NOT_FOUND`, which makes it name them again. A session with other
-    /// partitions must stay, because the client could not acknowledge their records without it.
+    /// If the session is empty and the request adds only unauthorized or unknown partitions, the session is dropped.
+    /// The response contains the partition errors. The next request fails with `SHARE_SESSION_NOT_FOUND`, so the client
+    /// sends its partitions again. A session that already has partitions is kept, because the client needs it to
+    /// acknowledge their records.
     ///
     /// # Errors
     /// `SHARE_SESSION_LIMIT_REACHED` if the cache is full. `SHARE_SESSION_NOT_FOUND` if the session is missing or

@@ -22,13 +22,15 @@ use crate::group::settings::streams as settings;
 use crate::group::timer::TimerKey;
 use crate::runtime::Token;
 
-/// The status codes of a heartbeat response.
+// The status codes of a heartbeat response.
 const STALE_TOPOLOGY: i8 = 0;
 const MISSING_SOURCE_TOPICS: i8 = 1;
 const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
+/// The heartbeat status for internal topics of the topology that do not exist yet.
 pub const MISSING_INTERNAL_TOPICS: i8 = 3;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
+/// The heartbeat status for a member that lacks required client tags.
 pub const MISSING_CLIENT_TAGS: i8 = 6;
 
 /// Delays the first assignment of an empty group, so that members that start together are assigned together.
