@@ -104,7 +104,8 @@ fn serves_more_partitions_than_file_descriptors() {
     let node = Node::new().run_by(&["prlimit", &limit]);
     let mut broker = node.start();
     let mut client = Client::connect(&node.bootstrap());
-    create_topic(&mut client, "many", PARTITIONS, &[]);
+    // The records are from 1970, so retention would delete them if the test lasted until its first check.
+    create_topic(&mut client, "many", PARTITIONS, &[("retention.ms", "-1")]);
     let before = descriptors(&mut broker);
     append_to_all(&mut client, 1, 0);
     append_to_all(&mut client, -1, 1);
