@@ -44,7 +44,7 @@ fn reports_a_fenced_node_and_blocks_further_stops() {
     });
 
     let refused = cluster.status("--can-stop 2").failed();
-    assert!(refused.contains("letters-0 (in sync: ") && refused.contains("majority"), "{refused}");
+    assert!(refused.contains("letters-0 (ISR: ") && refused.contains("majority"), "{refused}");
     // A node that is already down is always safe to stop.
     let _ = cluster.status("--can-stop 3").ok();
     let output = cluster.status("-o json").ok();
