@@ -15,7 +15,7 @@ pub(super) fn parse(text: &str, zone: &ZoneArgs, now_ms: i64) -> Result<Position
         let is_shift = text.starts_with(['+', '-']);
         return Ok(if is_shift { Position::Shift(number) } else { Position::Offset(number) });
     }
-    let time = zone.read(text, now_ms).map(|time| Position::Time(time));
+    let time = zone.read(text, now_ms).map(Position::Time);
     time.map_err(|reason| Failure::usage(format!("{reason}, start, end, or an offset")))
 }
 

@@ -306,7 +306,7 @@ pub fn validate_produce(
         Some((kind, level)) if kind != compression => {
             recompress(header, &payload, (kind, level), &scan, rules)
         }
-        _ => Ok(scan.to_validated(header, payload)),
+        _ => Ok(scan.validated_batch(header, payload)),
     }
 }
 
@@ -321,7 +321,7 @@ struct RecordScan {
 }
 
 impl RecordScan {
-    fn to_validated(&self, header: BatchHeader, payload: Bytes) -> ValidatedBatch {
+    fn validated_batch(&self, header: BatchHeader, payload: Bytes) -> ValidatedBatch {
         let Self { max_timestamp_delta, sizes, .. } = *self;
         ValidatedBatch::assemble(header, payload, max_timestamp_delta, sizes.decompressed_bytes)
     }

@@ -194,7 +194,7 @@ impl Log {
 }
 
 impl Writer {
-    /// Checks the epochs and the attempt of a marker against the producer's state.
+    /// Rejects a transaction marker whose epochs or retry number are older than those in the producer's state.
     pub(super) fn check_marker(&self, end: &EndTransaction) -> Result<(), ProducerStateError> {
         let marker = EndTxnMarker {
             producer_id: end.producer_id,

@@ -295,7 +295,7 @@ fn learner_of_the_old_quorum_stops_with_an_error() {
     world.start(last, Vec::new());
     ready_leader(&mut world);
     // Its handle sends this request periodically.
-    change(&mut world, VoterChange::Join { voter: voter, endpoint: None });
+    change(&mut world, VoterChange::Join { voter, endpoint: None });
     world.run_until("the learner stops", |world| world.failed.contains_key(&follower));
     assert!(matches!(world.failed[&follower], RaftNodeError::Diverged));
 }

@@ -30,7 +30,7 @@ pub(super) fn recompress(
         Err(DecompressError::TooLarge { .. })
             if kind != Compression::None && scan.is_sequential =>
         {
-            return Ok(scan.to_validated(header, payload.clone()));
+            return Ok(scan.validated_batch(header, payload.clone()));
         }
         plain => plain.map_err(ReadError::from)?,
     };
@@ -46,7 +46,7 @@ pub(super) fn recompress(
     header.batch_length = length.map_err(|_| RecordError::TooLarge { size, max })?;
     header.attributes = header.attributes.with_compression(kind);
     header.crc = header.checksum(&packed);
-    Ok(scan.to_validated(header, packed.into()))
+    Ok(scan.validated_batch(header, packed.into()))
 }
 
 /// Returns the records with the offset deltas 0, 1, 2, ..., renumbering them only if necessary.

@@ -161,12 +161,8 @@ async fn read_page(
                     Some(time) => {
                         let spec = OffsetSpec::Time(number(time)?);
                         let found = offsets::find(cluster, &partitions, spec).await?;
-                        Cursor::Forward(
-                            found
-                                .into_iter()
-                                .map(|(entry, offset)| (entry.partition, offset))
-                                .collect(),
-                        )
+                        let found = found.into_iter();
+                        Cursor::Forward(found.map(|(at, offset)| (at.partition, offset)).collect())
                     }
                 },
             }

@@ -2,7 +2,7 @@
 //!
 //! - [`protocol`]: the hooks for the shared code
 //! - [`group`]: regex subscriptions and partition ownership; [`member`]: member metadata
-//! - [`heartbeat`]: ConsumerGroupHeartbeat
+//! - [`heartbeat`]: the ConsumerGroupHeartbeat request
 //! - [`assigning`]: assignor input and heartbeat responses
 //! - [`classic`]: members that still use the classic protocol; [`conversion`]: online upgrade and downgrade
 //! - [`describe`]: the describe APIs; [`api`]: entry points for the request handlers

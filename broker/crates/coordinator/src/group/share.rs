@@ -5,7 +5,7 @@
 //!
 //! - [`protocol`]: the hooks for the shared code
 //! - [`group`]: the group's share partitions; [`states`]: their initialization before the first fetch
-//! - [`heartbeat`]: ShareGroupHeartbeat
+//! - [`heartbeat`]: the ShareGroupHeartbeat request
 //! - [`assigning`]: assignor input and heartbeat responses
 //! - [`describe`]: the describe APIs; [`api`]: entry points for the request handlers
 //! - [`record`], [`replay`]: writing and replaying records

@@ -4,7 +4,7 @@
 //!
 //! - [`protocol`]: the hooks for the shared code
 //! - [`group`]: the topology and task ownership; [`member`]: member metadata
-//! - [`heartbeat`]: StreamsGroupHeartbeat
+//! - [`heartbeat`]: the StreamsGroupHeartbeat request
 //! - [`topology`]: task counts and internal topics
 //! - [`assigning`]: assignor input and heartbeat responses; [`assignor`]: the task assignor
 //! - [`endpoints`]: partitions by endpoint, for interactive queries

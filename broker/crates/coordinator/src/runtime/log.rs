@@ -102,6 +102,7 @@ pub trait CoordinatorLog: Send + Sync {
 
 /// An in-memory [`CoordinatorLog`] for tests, whose appends can complete immediately, be held or fail.
 #[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, reason = "this module is compiled only for tests")]
 pub mod memory {
     use std::collections::{HashMap, VecDeque};
 

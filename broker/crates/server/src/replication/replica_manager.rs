@@ -458,11 +458,7 @@ impl ReplicaManager {
             }
         };
         if let Some(directory) = found.filter(|directory| *directory != assigned) {
-            self.assignments.push(ReplicaDirectory {
-                topic_id: topic.id,
-                partition_id: partition_id,
-                directory,
-            });
+            self.assignments.push(ReplicaDirectory { topic_id: topic.id, partition_id, directory });
         }
         let partition = Partition::new(
             topic_partition,
