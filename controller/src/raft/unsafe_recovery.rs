@@ -100,7 +100,8 @@ impl UnsafeRecovery {
         }
     }
 
-    /// Makes the node the sole voter, and removes the former voters from the leadership and ISR of all partitions.
+    /// Makes the node the sole voter, and removes the former voters from the leadership and ISR of every partition that
+    /// has another replica. A partition without one keeps its leader and ISR, and stays offline.
     ///
     /// # Errors
     /// The store cannot be written.

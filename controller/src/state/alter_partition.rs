@@ -24,7 +24,8 @@ pub(super) fn decide(
     for change in changes {
         let IsrChange { topic_id, partition_id, .. } = *change;
         // Both proposals were based on the same state, and the first has changed it. A rejected proposal does not block
-        // a later one for the same partition.
+        // a later one for the same partition: the error would make the leader wait for a newer state that does not
+        // exist.
         let result = if changed.contains(&(topic_id, partition_id)) {
             Err(ApiError::bare(ErrorCode::InvalidUpdateVersion))
         } else {

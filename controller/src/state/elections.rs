@@ -39,8 +39,8 @@ pub(super) fn elect(
         .collect()
 }
 
-/// Elects a leader for every partition without an active one, and runs preferred leader elections if `prefer` is set.
-/// Returns the number of changed partitions.
+/// Elects a leader for every partition that has no active leader but an electable replica, and runs preferred leader
+/// elections if `prefer` is set. Returns the number of changed partitions.
 pub(super) fn maintain_partitions(
     image: &MetadataImage,
     prefer: bool,

@@ -58,7 +58,7 @@ impl ValidatedBatch {
         assigned.to_bytes()
     }
 
-    /// Returns the records that follow the header.
+    /// Returns the records that follow the header, as a slice of the buffer in which they arrived (not a copy).
     #[must_use]
     pub const fn payload(&self) -> &Bytes {
         &self.payload

@@ -92,7 +92,9 @@ pub(super) fn check_identities(
     Ok(())
 }
 
-/// Checks that unformatted directories are empty and that data and metadata are both present or both absent.
+/// Checks that unformatted directories are empty. If `metadata` is `MetadataLocation::Local`, also checks that
+/// partitions have metadata and that metadata has a formatted log directory. Otherwise a node without metadata is
+/// rejected only if it has partitions next to Kafka's metadata.
 pub(super) fn check_contents(
     opened: &[OpenedDir],
     log_dirs: &[PathBuf],

@@ -103,7 +103,7 @@ pub struct PlannedTruncation {
     pub later: Vec<PathBuf>,
     /// Total number of bytes removed.
     pub bytes: u64,
-    /// The offsets known to be lost.
+    /// The offsets known to be lost. This is an estimate, because batches after an unreadable header are not counted.
     pub lost: Range<i64>,
 }
 

@@ -32,8 +32,8 @@ pub(crate) struct LogSummary {
     pub(crate) log_start_offset: i64,
     pub(crate) log_end_offset: i64,
     pub(crate) last_stable_offset: i64,
-    /// Only records below this offset are cleaned. Otherwise recovery or journal replay would find different bytes than
-    /// were written.
+    /// Records below this offset are durable in the log's own files, and only they are cleaned. Otherwise recovery or
+    /// journal replay would find different bytes than were written.
     pub(crate) recovery_point: i64,
     /// From `cleaner-offset-checkpoint`.
     pub(crate) checkpoint: Option<i64>,

@@ -3,8 +3,8 @@
 //! Fields are named after Kafka's topic configs, and `Default` has the defaults of Kafka 4.4. The code that parses
 //! configs validates their ranges.
 
-/// The topic configs that the log engine uses. Times are in milliseconds and sizes in bytes. As in Kafka, -1 means no
-/// limit.
+/// The topic configs that the log engine uses. Times are in milliseconds and sizes in bytes. A value of -1 means no
+/// limit only for the configs where Kafka defines it so.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// A segment is rolled before it grows past this size.

@@ -80,7 +80,8 @@ pub type OnHighWatermark = Arc<dyn Fn(&TopicPartition) + Send + Sync>;
 pub(super) struct CommitWaiters {
     /// The first epoch of the current term, or `None` on a follower.
     led_since: Option<i32>,
-    /// Waiters also need the local fsync, not only the high watermark.
+    /// Whether this is the only in-sync replica. Only then do waiters need the local fsync as well as the high
+    /// watermark.
     is_sole_replica: bool,
     waiting: Vec<(i64, DurableCallback)>,
     /// See [`Log::request_sync`].
@@ -250,7 +251,8 @@ impl Log {
         self.waiters.lock().waiting.iter().any(|(offset, _)| *offset > durable_end)
     }
 
-    /// Returns the offset below which records are both committed and durable.
+    /// Returns the offset up to which waiters can be completed: the high watermark, capped at the durable end offset
+    /// only on a sole in-sync replica. Otherwise the records are replicated but may not be fsynced.
     fn safe_end(&self, is_sole_replica: bool) -> i64 {
         let committed = self.high_watermark();
         if is_sole_replica { committed.min(self.durable_end()) } else { committed }

@@ -54,8 +54,8 @@ pub struct OpenLogParams {
     pub log_start_offset: i64,
     /// From `recovery-point-offset-checkpoint`; 0 if there is none.
     pub recovery_point: i64,
-    /// Records below this offset were acknowledged as durable. Those above the recovery point are scanned but must not
-    /// be truncated.
+    /// Records below this offset are known to have been acknowledged as durable. Those between the recovery point and
+    /// this offset are scanned but must not be truncated.
     pub durable_end: i64,
     /// From `cleaner-offset-checkpoint`. Compaction may have left gaps below it.
     pub first_dirty_offset: Option<i64>,

@@ -114,7 +114,8 @@ impl Log {
         Ok(offset < end)
     }
 
-    /// Deletes all records and restarts the log at `offset`. Used when the leader's log starts after this one ends.
+    /// Deletes all records and restarts the log at `offset`. Used when no local record is known to match the leader's
+    /// log, for example because that log starts after this one ends.
     ///
     /// # Errors
     /// The errors of [`Log::truncate_to`].

@@ -32,7 +32,8 @@ pub(crate) enum FollowerAction {
     Append { high_watermark: i64, log_start_offset: i64 },
     /// Remove all records from this offset on.
     Truncate { to: i64 },
-    /// Remove all records and restart at the leader's log start offset, because the logs do not overlap.
+    /// Remove all records and restart at the leader's log start offset, because no local record is known to match the
+    /// leader's log. The offset ranges of the two logs may overlap.
     StartAt(i64),
     /// Back off and retry.
     Wait(WaitReason),

@@ -10,9 +10,9 @@
 //!   been accepted.
 //! - A follower is proposed only if it has all records up to the high watermark and up to the start of this leader
 //!   epoch.
-//! - The high watermark does not advance below `min.insync.replicas` (KIP-966), because records on fewer replicas can
-//!   be lost. Nor does it advance while the ELR is not empty, because the controller may elect an ELR member regardless
-//!   of this node's config.
+//! - The high watermark does not advance while the ISR is smaller than `min.insync.replicas` (KIP-966), because records
+//!   on fewer replicas can be lost. Nor does it advance while the ELR or the last known ELR has members, because the
+//!   controller may elect one of them regardless of this node's config.
 //! - A leader that is alone in the ISR fsyncs its log before it requests that the ELR be cleared. Until then the ELR
 //!   holds the second copy of the committed records.
 //!

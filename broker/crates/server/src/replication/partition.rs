@@ -121,7 +121,7 @@ pub struct ReplicaSummary {
     pub replicas: usize,
     /// Whether another broker has or is adding a replica, and so could become the leader at any time.
     has_others: bool,
-    /// Whether the ELR has members, which blocks commits.
+    /// Whether the ELR or the last known ELR has members, which blocks commits.
     has_elr: bool,
     pub in_sync: usize,
     /// Whether this broker's replica is in the ISR.

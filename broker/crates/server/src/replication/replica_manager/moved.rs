@@ -28,7 +28,8 @@ impl ReplicaManager {
     }
 
     /// Deletes the logs of replicas that were reassigned to other brokers. Must be called on the metadata publisher's
-    /// thread, and only after [`Self::is_serving`], because the replica may have been reassigned back.
+    /// thread, like all code that creates logs, and only once [`Self::is_serving`] returns true, because until then the
+    /// image may not show that the replica was reassigned back.
     ///
     /// Logs of unknown topics are kept, because the metadata may be wrong. All logs are kept after an unsafe recovery
     /// from a single voter, whose metadata may predate the reassignment to this broker.

@@ -1,4 +1,5 @@
-//! Serves a ShareFetch for one partition: reads the log at the first available offset and acquires records.
+//! Serves a ShareFetch for one partition: reads the log at the first available offset and acquires records up to the
+//! member's limit.
 
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
