@@ -100,9 +100,9 @@ fn partition_lines(partition: &PartitionRepair) -> Vec<String> {
             lost_text(lost)
         )),
         Some(LogRepair::RemoveFromCheckpoints { checkpoint, end }) => Some(format!(
-            "drop the partition: its directory {} is missing, although {checkpoint} shows that \
-             the offsets before {end} were durable; unless the directory is restored, the log \
-             restarts at offset 0",
+            "remove the partition's checkpoint entries: its directory {} is missing, although \
+             {checkpoint} shows that the offsets before {end} were durable; unless the directory \
+             is restored, the log restarts at offset 0",
             partition.path.display()
         )),
     };
@@ -126,7 +126,7 @@ fn truncation_text(truncation: &PlannedTruncation) -> String {
 
 fn lost_text(lost: &Range<i64>) -> String {
     if lost.is_empty() {
-        "no records are lost".to_owned()
+        "no offsets are known to be lost".to_owned()
     } else {
         format!("offsets {} to {} are lost", lost.start, lost.end - 1)
     }

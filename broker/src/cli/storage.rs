@@ -38,6 +38,6 @@ pub(super) enum StorageCommand {
     ///
     /// This is a last resort: data that only the other nodes had is lost, and the command lists the affected
     /// partitions. This node must be stopped. Afterwards, start it and then add new nodes with empty directories. Never
-    /// restart the other nodes with their old directories.
+    /// restart the former voters with their old directories. Nodes that are only brokers keep their directories.
     OnlyVoter(OnlyVoterArgs),
 }

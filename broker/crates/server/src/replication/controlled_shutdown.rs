@@ -66,7 +66,8 @@ impl ReplicaManager {
         if timeout(CATCH_UP_TIMEOUT, resigned.wait_for_all(Partition::is_committed)).await.is_err()
         {
             tracing::warn!(
-                "Timed out waiting for in-sync replicas to catch up before controlled shutdown"
+                "Timed out waiting for in-sync replicas to catch up before controlled shutdown, so \
+                 the newest acks=1 records may be lost"
             );
         }
         resigned

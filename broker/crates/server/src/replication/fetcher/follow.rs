@@ -91,8 +91,8 @@ impl Partition {
     fn start_at(&self, log: &Arc<Log>, offset: i64, epoch: i32) -> Followup {
         tracing::warn!(
             partition = %self.topic_partition(), epoch, end = log.log_end_offset(),
-            "Truncating the log fully and starting at offset {offset}: it does not overlap with \
-             the leader's log"
+            "Truncating the log fully and starting at offset {offset}: no local record is known to \
+             match the leader's log"
         );
         let emptied = Arc::clone(log);
         let empty = move || emptied.truncate_fully_and_start_at(offset, epoch);
