@@ -272,7 +272,7 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
       unclean.leader.election.enable",
      "broker/crates/config/src/rules.rs", "leader_election_and_rebalance_follow_config"),
     ("min.insync.replicas",
-     "broker/crates/server/src/replication/partition.rs", "min_isr_is_capped_at_the_replica_count"),
+     "broker/crates/server/src/replication/partition/tests.rs", "min_isr_is_capped_at_the_replica_count"),
     ("internal.segment.bytes segment.bytes",
      "storage/src/log/tests/basics.rs", "segments_roll_by_size_and_reads_go_across_them"),
     ("segment.ms",
