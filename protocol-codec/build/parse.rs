@@ -1,11 +1,18 @@
 //! Parses a schema file.
 //!
-//! ```text\n# A one-line description.\napi 1 Fetch                        or: record 1 OffsetCommit, metadata 2 Topic,
-//! data EndTxnMarker\nversions 4-18\nflexible 12+                       or: never\n\nrequest
-//! then response; key and value for a record; otherwise fields\n  topics        []FetchTopic       a field: its name,
-//! its type, and optionally\n    topic       string     4-12      the versions that have it,\n    topic_id    uuid
-//! 13+       tag N, nullable, nullable 5+, ignorable, = default\n  struct Shared                    a struct that
-//! several fields use\n    ...\n```
+//! ```text
+//! # A one-line description.
+//! api 1 Fetch                        or: record 1 OffsetCommit, metadata 2 Topic, data EndTxnMarker
+//! versions 4-18
+//! flexible 12+                       or: never
+//!
+//! request                            then response; key and value for a record; otherwise fields
+//!   topics        []FetchTopic       a field: its name, its type, and optionally
+//!     topic       string     4-12      the versions that have it,
+//!     topic_id    uuid       13+       tag N, nullable, nullable 5+, ignorable, = default
+//!   struct Shared                    a struct that several fields use
+//!     ...
+//! ```
 //!
 //! The fields of a nested struct are indented below the field that has its type. Version numbers refer to the message.
 //! A field without versions inherits them from its parent.

@@ -1,12 +1,22 @@
 //! The header of a record batch, and its checksum.
 //!
-//! ```text\n at  bytes  field                      in the CRC\n  0      8  base offset                no: the broker
-//! assigns it\n  8      4  batch length               no: bytes from position 12 to the end of the batch\n 12      4
-//! partition leader epoch     no: the broker assigns it\n 16      1  magic = 2                  no\n 17      4  CRC-32C
-//! of bytes 21..end   no\n 21      2  attributes                 yes\n 23      4  last offset delta          yes\n 27
-//! 8  base timestamp, ms         yes\n 35      8  max timestamp, ms          yes\n 43      8  producer id, or -1
-//! yes\n 51      2  producer epoch, or -1      yes\n 53      4  base sequence, or -1       yes\n 57      4  number of
-//! records          yes\n 61         records, optionally compressed as a whole\n```
+//! ```text
+//!  at  bytes  field                      in the CRC
+//!   0      8  base offset                no: the broker assigns it
+//!   8      4  batch length               no: bytes from position 12 to the end of the batch
+//!  12      4  partition leader epoch     no: the broker assigns it
+//!  16      1  magic = 2                  no
+//!  17      4  CRC-32C of bytes 21..end   no
+//!  21      2  attributes                 yes
+//!  23      4  last offset delta          yes
+//!  27      8  base timestamp, ms         yes
+//!  35      8  max timestamp, ms          yes
+//!  43      8  producer id, or -1         yes
+//!  51      2  producer epoch, or -1      yes
+//!  53      4  base sequence, or -1       yes
+//!  57      4  number of records          yes
+//!  61         records, optionally compressed as a whole
+//! ```
 //!
 //! All integers are big-endian. Attributes: bits 0-2 compression, bit 3 timestamp type, bit 4 transactional,
 //! bit 5 control batch, bit 6 delete horizon (the base timestamp is then the horizon), the rest unused.

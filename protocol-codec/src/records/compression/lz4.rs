@@ -1,10 +1,16 @@
 //! The subset of the LZ4 frame format that Kafka supports: independent blocks and no dictionary.
 //!
-//! ```text\n04 22 4d 18   magic\nFLG           bits 7-6 version 01, 5 blocks are independent, 4 block checksums, 3
-//! content size,\n              2 content checksum, 1-0 reserved\nBD            bits 6-4: largest block 4: 64 KiB, 5:
-//! 256 KiB, 6: 1 MiB, 7: 4 MiB\ncontent size  8 bytes, if set in FLG\nHC            second byte of the xxHash-32 of FLG
-//! to here\nblocks        int32 length (highest bit: stored), data, xxHash-32 of the data if set in FLG\nint32 0
-//! end\nxxHash-32     of the output, if set in FLG\n```
+//! ```text
+//! 04 22 4d 18   magic
+//! FLG           bits 7-6 version 01, 5 blocks are independent, 4 block checksums, 3 content size,
+//!               2 content checksum, 1-0 reserved
+//! BD            bits 6-4: largest block 4: 64 KiB, 5: 256 KiB, 6: 1 MiB, 7: 4 MiB
+//! content size  8 bytes, if set in FLG
+//! HC            second byte of the xxHash-32 of FLG to here
+//! blocks        int32 length (highest bit: stored), data, xxHash-32 of the data if set in FLG
+//! int32 0       end
+//! xxHash-32     of the output, if set in FLG
+//! ```
 //!
 //! Integers are little-endian. As in Kafka, frames with linked blocks are rejected, because Java consumers cannot read
 //! them.

@@ -1,10 +1,15 @@
 //! The transaction index (`.txnindex`), which lists the transactions whose abort markers are in this segment. Fetch
 //! responses include them for `read_committed` consumers.
 //!
-//! ```text\n34 bytes per entry, big-endian (Kafka's `AbortedTxn`, version 0):\n  version             i16   0\n
-//! producer id         i64\n  first offset        i64   of the transaction in this partition\n  last offset         i64
-//! of its marker\n  last stable offset  i64   first offset of the transactions still open after the marker,\n
-//! or the offset after the marker\n```
+//! ```text
+//! 34 bytes per entry, big-endian (Kafka's `AbortedTxn`, version 0):
+//!   version             i16   0
+//!   producer id         i64
+//!   first offset        i64   of the transaction in this partition
+//!   last offset         i64   of its marker
+//!   last stable offset  i64   first offset of the transactions still open after the marker,
+//!                             or the offset after the marker
+//! ```
 //!
 //! Entries are in the order of their markers. A segment in which no transaction was aborted has no
 //! such file.

@@ -10,7 +10,6 @@
 //! - [`event`]: requests and responses; [`record`]: the records
 //! - [`api`]: entry points for leaders and the group coordinator
 //! - [`stamp`]: the fence against delayed and duplicated requests
-//! - [`compaction`]: enables compaction on a topic imported from Kafka
 
 pub(crate) mod api;
 pub mod event;
