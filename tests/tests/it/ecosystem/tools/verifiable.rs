@@ -35,7 +35,10 @@ fn performance_tools_move_every_record() {
              --bootstrap-server {bootstrap} --command-property acks=all"
         );
         let produced = run("kafka-producer-perf-test", &arguments).ok();
-        let sent = produced.split_whitespace().next().unwrap_or_default().to_owned();
+        // A slow run prints progress lines before the summary.
+        let summary = produced.lines().rfind(|line| line.contains("records sent"));
+        let sent =
+            summary.expect("a summary").split_whitespace().next().unwrap_or_default().to_owned();
         let arguments = format!(
             "--topic perf --num-records 20000 --bootstrap-server {bootstrap} --timeout 30000"
         );
