@@ -35,6 +35,7 @@ pub mod data;
 pub mod error_code;
 pub mod frame;
 pub mod header;
+mod ids;
 pub mod json;
 pub mod messages;
 pub mod metadata_records;
@@ -47,5 +48,6 @@ pub mod wire;
 
 pub use api_key::ApiKey;
 pub use error_code::ErrorCode;
+pub use ids::{BrokerId, LeaderEpoch, Offset, ProducerId};
 pub use string::StrBytes;
 pub use uuid::{ParseUuidError, Uuid};
