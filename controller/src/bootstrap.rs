@@ -9,6 +9,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
+
 use crate::image::voters::Voter;
 use crate::raft::node::RaftNodeError;
 use crate::raft::start;
@@ -38,7 +40,7 @@ pub struct ClusterMembership {
 pub struct BootstrapNode {
     pub local: Voter,
     /// The node IDs of the initial voters. A node that is not listed never creates a cluster.
-    pub initial_voters: Vec<i32>,
+    pub initial_voters: Vec<BrokerId>,
     /// The required cluster ID, if the configuration or the directories specify one.
     pub cluster_id: Option<Arc<str>>,
     /// A random ID, used if no node specifies a cluster ID.
@@ -51,9 +53,9 @@ pub struct BootstrapNode {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BootstrapAction {
     /// Retry the handshake with the missing nodes, and with those that have already responded.
-    Wait { missing: Vec<i32> },
+    Wait { missing: Vec<BrokerId> },
     /// All voters have responded and none has metadata. Wait for `creator` to create the cluster.
-    WaitForCreator { creator: i32 },
+    WaitForCreator { creator: BrokerId },
     /// Create a cluster by starting with these voters as [`crate::ControllerConfig::voters`].
     Create(ClusterMembership),
     /// Start without voters. The members of this cluster replicate the metadata to the node and add it.
@@ -66,20 +68,20 @@ pub enum BootstrapError {
     #[error(
         "node {node_id} belongs to the cluster {theirs}, but this node is configured for {ours}"
     )]
-    ClusterId { node_id: i32, theirs: Arc<str>, ours: Arc<str> },
+    ClusterId { node_id: BrokerId, theirs: Arc<str>, ours: Arc<str> },
     #[error(
         "nodes {first} and {second} have no voter in common, so they appear to belong to different \
          clusters. Compare `barnabas cluster status` on both, and list only the nodes of one cluster \
          in the controller quorum configuration"
     )]
-    TwoClusters { first: i32, second: i32 },
+    TwoClusters { first: BrokerId, second: BrokerId },
     #[error("another running node also has the node ID {0}")]
-    DuplicateNodeId(i32),
+    DuplicateNodeId(BrokerId),
     #[error(
         "node {0} has partition logs, but no controller has the cluster metadata. Mount or restore the \
          metadata log directory of a controller, or empty all log directories to create a new cluster"
     )]
-    MetadataMissing(i32),
+    MetadataMissing(BrokerId),
 }
 
 impl BootstrapNode {
@@ -89,7 +91,7 @@ impl BootstrapNode {
     /// [`BootstrapError`] on a conflict. The error can clear when the other nodes change.
     pub fn decide(
         &self,
-        peers: &BTreeMap<i32, PeerInfo>,
+        peers: &BTreeMap<BrokerId, PeerInfo>,
     ) -> Result<BootstrapAction, BootstrapError> {
         let others = peers.values().filter(|peer| peer.from != self.local);
         if others.clone().any(|peer| peer.from.node_id == self.local.node_id) {
@@ -117,7 +119,7 @@ impl BootstrapNode {
         }
     }
 
-    fn plan_new_cluster(&self, peers: &BTreeMap<i32, PeerInfo>) -> BootstrapAction {
+    fn plan_new_cluster(&self, peers: &BTreeMap<BrokerId, PeerInfo>) -> BootstrapAction {
         let mut voters = Vec::new();
         let mut missing = Vec::new();
         for node_id in &self.initial_voters {
@@ -145,14 +147,14 @@ impl BootstrapNode {
 
     /// Returns the ID for a new cluster. Other nodes may have joined a creator that was lost before it replicated any
     /// metadata. They are bound to that cluster ID, so it is reused.
-    fn choose_cluster_id(&self, peers: &BTreeMap<i32, PeerInfo>) -> Arc<str> {
+    fn choose_cluster_id(&self, peers: &BTreeMap<BrokerId, PeerInfo>) -> Arc<str> {
         let joined = || peers.values().find_map(|peer| peer.cluster_id.clone());
         self.cluster_id.clone().or_else(joined).unwrap_or_else(|| self.new_cluster_id.clone())
     }
 
     fn check_cluster_id(
         &self,
-        node_id: i32,
+        node_id: BrokerId,
         theirs: &ClusterMembership,
     ) -> Result<(), BootstrapError> {
         match &self.cluster_id {

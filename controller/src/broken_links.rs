@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol_codec::BrokerId;
+
 use crate::command::{BrokenLink, BypassLinks, LinkReport};
 use crate::image::brokers::BrokersImage;
 
@@ -21,9 +23,9 @@ const REPEAT_MS: i64 = 1_000;
 /// The broken links between active brokers.
 #[derive(Debug, Default)]
 pub struct BrokenLinks {
-    reports: BTreeMap<i32, LinkReport>,
+    reports: BTreeMap<BrokerId, LinkReport>,
     links: BTreeSet<BrokenLink>,
-    demoted: Vec<i32>,
+    demoted: Vec<BrokerId>,
     /// The links have changed since the last response.
     is_debouncing: bool,
     due_ms: i64,
@@ -31,7 +33,7 @@ pub struct BrokenLinks {
 
 impl BrokenLinks {
     /// Replaces the previous report of a broker.
-    pub fn report(&mut self, broker_id: i32, report: &LinkReport) {
+    pub fn report(&mut self, broker_id: BrokerId, report: &LinkReport) {
         self.reports.insert(broker_id, report.clone());
     }
 
@@ -77,11 +79,11 @@ impl BrokenLinks {
 /// The broker with the most affected peers is chosen first. Ties go to a broker that is already demoted, so that
 /// leadership does not move again while the reports of a repaired fault disappear one by one, and then to the broker
 /// that cannot be reached.
-fn choose_demoted(links: &BTreeSet<BrokenLink>, before: &[i32]) -> Vec<i32> {
+fn choose_demoted(links: &BTreeSet<BrokenLink>, before: &[BrokerId]) -> Vec<BrokerId> {
     let mut remaining: Vec<BrokenLink> = links.iter().copied().collect();
     let mut demoted = Vec::new();
     loop {
-        let mut peers: BTreeMap<i32, (BTreeSet<i32>, usize)> = BTreeMap::new();
+        let mut peers: BTreeMap<BrokerId, (BTreeSet<BrokerId>, usize)> = BTreeMap::new();
         for link in &remaining {
             peers.entry(link.from).or_default().0.insert(link.to);
             let (affected, inbound) = peers.entry(link.to).or_default();
@@ -103,30 +105,39 @@ mod tests {
     use crate::image::MetadataImage;
     use crate::image::brokers::BrokerRegistration;
     use crate::image::record::MetadataRecord;
+    use crate::testing::broker_ids;
+
+    fn numbers(ids: &[BrokerId]) -> Vec<i32> {
+        ids.iter().map(|id| id.0).collect()
+    }
 
     /// Brokers 1 to 3, of which `fenced` is fenced.
     fn brokers(fenced: i32) -> BrokersImage {
         let mut image = MetadataImage::default();
         for id in 1..=3 {
-            let broker = BrokerRegistration { id, fenced: id == fenced, ..Default::default() };
+            let broker =
+                BrokerRegistration { id: BrokerId(id), fenced: id == fenced, ..Default::default() };
             image.replay(&MetadataRecord::RegisterBroker(broker)).unwrap();
         }
         image.brokers
     }
 
     fn report(links: &mut BrokenLinks, from: i32, unreachable: &[i32]) {
-        links.report(from, &LinkReport { unreachable: unreachable.to_vec(), ..Default::default() });
+        let unreachable = broker_ids(unreachable);
+        links.report(BrokerId(from), &LinkReport { unreachable, ..Default::default() });
     }
 
     fn demoted(links: &mut BrokenLinks, now_ms: i64) -> Option<Vec<i32>> {
-        links.tick(&brokers(-1), now_ms).map(|bypass| bypass.demoted)
+        links.tick(&brokers(-1), now_ms).map(|bypass| numbers(&bypass.demoted))
     }
 
     #[test]
     fn the_broker_with_the_most_broken_links_is_demoted() {
         let choose = |links: &[(i32, i32)]| {
-            let links = links.iter().map(|&(from, to)| BrokenLink { from, to }).collect();
-            choose_demoted(&links, &[])
+            let links = links
+                .iter()
+                .map(|&(from, to)| BrokenLink { from: BrokerId(from), to: BrokerId(to) });
+            numbers(&choose_demoted(&links.collect(), &[]))
         };
         assert_eq!(choose(&[(2, 1), (3, 1)]), [1], "no broker reaches 1");
         assert_eq!(choose(&[(1, 2), (1, 3)]), [1], "1 reaches no broker");

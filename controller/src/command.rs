@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, ProducerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 use crate::acl::{self, AclBinding, AclBindingFilter};
@@ -57,22 +57,22 @@ pub enum Command {
     },
     RegisterBroker(RegisterBroker),
     UnregisterBroker {
-        broker_id: i32,
+        broker_id: BrokerId,
     },
     /// Fences a broker and moves its leaderships to other in-sync replicas.
     FenceBroker {
-        broker_id: i32,
+        broker_id: BrokerId,
         broker_epoch: i64,
     },
     /// Unfences a broker and elects it for the partitions that only it can lead.
     UnfenceBroker {
-        broker_id: i32,
+        broker_id: BrokerId,
         broker_epoch: i64,
     },
     /// Renews a broker's session. The broker is unfenced once it has caught up. If it requests a controlled shutdown,
     /// its leaderships are moved first.
     BrokerHeartbeat {
-        broker_id: i32,
+        broker_id: BrokerId,
         broker_epoch: i64,
         /// The index of the last metadata log entry that the broker has applied.
         applied: u64,
@@ -91,7 +91,7 @@ pub enum Command {
     },
     /// Changes the ISR of partitions at the request of their leader (KIP-497).
     AlterPartition {
-        broker_id: i32,
+        broker_id: BrokerId,
         broker_epoch: i64,
         partitions: Vec<IsrChange>,
     },
@@ -124,12 +124,12 @@ pub enum Command {
     AlterConfigs(AlterConfigs),
     /// Allocates a block of unused producer IDs to a broker.
     AllocateProducerIds {
-        broker_id: i32,
+        broker_id: BrokerId,
         broker_epoch: i64,
     },
     /// Records the log directories that hold a broker's replicas (KIP-858).
     AssignReplicasToDirs {
-        broker_id: i32,
+        broker_id: BrokerId,
         broker_epoch: i64,
         replicas: Vec<ReplicaDirectory>,
     },
@@ -210,9 +210,9 @@ pub enum CommandOutcome {
 }
 
 /// A broker's registration request.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RegisterBroker {
-    pub broker_id: i32,
+    pub broker_id: BrokerId,
     /// If present, it must match the cluster's ID.
     pub cluster_id: Option<Arc<str>>,
     pub incarnation_id: Uuid,
@@ -227,6 +227,22 @@ pub struct RegisterBroker {
     /// there is none. It keeps a delayed request from replacing a later registration. `None` skips the check.
     #[serde(default)]
     pub replaces_epoch: Option<i64>,
+}
+
+impl Default for RegisterBroker {
+    fn default() -> Self {
+        RegisterBroker {
+            broker_id: BrokerId(0),
+            cluster_id: None,
+            incarnation_id: Uuid::ZERO,
+            endpoints: Vec::new(),
+            features: Vec::new(),
+            rack: None,
+            log_dirs: Vec::new(),
+            previous_broker_epoch: None,
+            replaces_epoch: None,
+        }
+    }
 }
 
 /// A CreateTopics request with the defaults of the broker that received it.
@@ -249,7 +265,7 @@ pub struct NewTopic {
     /// -1 for the default, or when there are assignments.
     pub replication_factor: i16,
     /// Partition indexes with their replicas. If empty, the controller assigns the replicas.
-    pub assignments: Vec<(i32, Vec<i32>)>,
+    pub assignments: Vec<(i32, Vec<BrokerId>)>,
     pub configs: Vec<(Arc<str>, Option<Arc<str>>)>,
 }
 
@@ -294,7 +310,7 @@ pub struct NewPartitions {
     /// The new total number of partitions.
     pub count: i32,
     /// The replicas of each new partition. If `None`, the controller assigns them.
-    pub assignments: Option<Vec<Vec<i32>>>,
+    pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
 /// The result of adding partitions to one topic.
@@ -347,7 +363,7 @@ pub struct AlterConfigsResult {
 /// Producer ids `first..first + len`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerIdsBlock {
-    pub first: i64,
+    pub first: ProducerId,
     pub len: i32,
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use crate::image::controllers::ControllerEndpoint;
 use crate::image::security::ScramCredential;
@@ -20,7 +20,7 @@ pub struct ControllerConfig {
     /// there. A node that is not in this list waits until the leader replicates the metadata to it.
     pub voters: Vec<Voter>,
     /// The node IDs of the voters in the configuration. A listed node that is not a member requests to join.
-    pub configured_voters: Vec<i32>,
+    pub configured_voters: Vec<BrokerId>,
     /// The address of this node, for peers whose configuration does not list it.
     pub endpoint: Option<ControllerEndpoint>,
     /// The ID for a new cluster. An existing cluster must match it.
@@ -46,7 +46,7 @@ impl ControllerConfig {
     pub const ELECTION_TIMEOUT_MS_DEFAULT: i64 = 1000;
 
     /// Returns the configuration of a single-node quorum.
-    pub fn sole_voter(node_id: i32, cluster_id: impl Into<Arc<str>>) -> Self {
+    pub fn sole_voter(node_id: BrokerId, cluster_id: impl Into<Arc<str>>) -> Self {
         let local = Voter { node_id, directory_id: Uuid::ZERO };
         ControllerConfig {
             local,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use imbl::ordmap::DiffItem;
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use crate::image::MetadataImage;
 use crate::image::configs::{ConfigResource, ResourceConfigs};
@@ -28,7 +28,7 @@ pub struct MetadataDelta {
     /// Names of configs that were set, changed or removed, by resource.
     pub configs_changed: BTreeMap<ConfigResource, BTreeSet<Arc<str>>>,
     /// Brokers that were registered, changed or removed.
-    pub brokers_changed: BTreeSet<i32>,
+    pub brokers_changed: BTreeSet<BrokerId>,
     /// Whether the voter set or the controller registrations changed.
     pub voters_changed: bool,
     pub features_changed: bool,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
 /// A Kafka error code with Kafka's message. The message is `None` if Kafka sends none.
@@ -31,7 +31,7 @@ pub enum ControllerError {
     /// The node that received the command is not the leader. From [`crate::ControllerHandle::submit`], no leader was
     /// found.
     #[error("no active controller is available")]
-    NotController { leader: Option<i32> },
+    NotController { leader: Option<BrokerId> },
     #[error(
         "leadership was lost before the change was committed; the change may or may not take effect"
     )]

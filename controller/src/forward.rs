@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use protocol_codec::BrokerId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -202,7 +203,7 @@ impl ControllerHandle {
 
     async fn forward(
         &self,
-        leader: i32,
+        leader: BrokerId,
         command: Bytes,
         deadline: Instant,
     ) -> Result<ForwardResponse, ControllerError> {
@@ -219,7 +220,7 @@ impl ControllerHandle {
     }
 
     /// Waits for a leader change, at most for [`RETRY_BACKOFF`].
-    async fn wait_for_leader(&self, before: Option<i32>) -> Option<i32> {
+    async fn wait_for_leader(&self, before: Option<BrokerId>) -> Option<BrokerId> {
         let mut leader = self.watch_leader();
         let changed = leader.wait_for(|leader| *leader != before);
         // The result holds the channel's read lock. Taking that lock again deadlocks if the raft thread has
@@ -243,19 +244,23 @@ mod tests {
 
     #[test]
     fn waiting_for_a_leader_does_not_deadlock_with_the_raft_thread() {
-        let (handle, _publisher) = ControllerHandle::manual(1, 2, Arc::new(NoPeers)).unwrap();
+        let (handle, _publisher) =
+            ControllerHandle::manual(BrokerId(1), BrokerId(2), Arc::new(NoPeers)).unwrap();
         let shared = handle.shared().clone();
         let reader = thread::spawn(move || {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
             for _ in 0..100_000 {
-                assert_eq!(runtime.block_on(handle.wait_for_leader(None)), Some(2));
+                assert_eq!(runtime.block_on(handle.wait_for_leader(None)), Some(BrokerId(2)));
             }
         });
         let (finished, has_finished) = mpsc::channel();
         thread::spawn(move || {
             while !reader.is_finished() {
-                shared.set_quorum(QuorumStatus { leader: Some(2), ..QuorumStatus::default() });
+                shared.set_quorum(QuorumStatus {
+                    leader: Some(BrokerId(2)),
+                    ..QuorumStatus::default()
+                });
             }
             finished.send(reader.join().is_ok()).unwrap();
         });

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::{Semaphore, oneshot, watch};
 
@@ -43,7 +44,7 @@ pub enum StartError {
     #[error("{}", .0.with_remedy())]
     Node(#[from] RaftNodeError),
     #[error("node id {0} is negative")]
-    NegativeNodeId(i32),
+    NegativeNodeId(BrokerId),
     #[error("cannot start the controller's thread: {0}")]
     Thread(#[source] std::io::Error),
 }
@@ -57,7 +58,7 @@ pub struct ControllerNode;
 pub struct ControllerHandle {
     local: Voter,
     /// The other voters in the configuration.
-    pub(crate) others: Arc<[i32]>,
+    pub(crate) others: Arc<[BrokerId]>,
     events: SyncSender<RaftEvent>,
     permits: Arc<Semaphore>,
     /// Limits the number of queued events from peers.
@@ -74,7 +75,7 @@ impl ControllerHandle {
         peers: Arc<dyn Peers>,
     ) -> Result<(Self, Receiver<RaftEvent>), StartError> {
         let local = config.local;
-        if local.node_id < 0 {
+        if local.node_id.0 < 0 {
             return Err(StartError::NegativeNodeId(local.node_id));
         }
         let (state_sender, state) = watch::channel(ControllerState::Starting);
@@ -115,18 +116,18 @@ impl ControllerHandle {
     }
 
     /// Queues raft messages from a peer. They are dropped if the queue is full, and raft retransmits them.
-    pub fn receive(&self, from: i32, messages: Vec<RaftMessage>) {
+    pub fn receive(&self, from: BrokerId, messages: Vec<RaftMessage>) {
         self.send_peer_event(|permit| RaftEvent::Receive { from, messages, permit });
     }
 
     /// Reports that the connection to a peer closed and could not be reestablished. If that peer is the leader, an
     /// election starts immediately.
-    pub fn peer_lost(&self, node_id: i32) {
+    pub fn peer_lost(&self, node_id: BrokerId) {
         self.send_peer_event(|permit| RaftEvent::PeerLost { node_id, permit });
     }
 
     /// Reports that a lost peer is reachable again.
-    pub fn peer_reconnected(&self, node_id: i32) {
+    pub fn peer_reconnected(&self, node_id: BrokerId) {
         self.send_peer_event(|permit| RaftEvent::PeerReconnected { node_id, permit });
     }
 
@@ -202,21 +203,21 @@ impl ControllerHandle {
         self.local
     }
 
-    pub(crate) fn node_id(&self) -> i32 {
+    pub(crate) fn node_id(&self) -> BrokerId {
         self.local.node_id
     }
 
     /// Returns the nodes that may know the leader: the other configured voters and the other current voters.
-    pub(crate) fn others(&self) -> BTreeSet<i32> {
+    pub(crate) fn others(&self) -> BTreeSet<BrokerId> {
         let image = self.image();
         let voters = image.voters.voters.iter().map(|voter| voter.node_id);
         self.others.iter().copied().chain(voters).filter(|id| *id != self.local.node_id).collect()
     }
 
     /// Returns the node to try after `last`, in round-robin order.
-    pub(crate) fn next_peer(&self, last: Option<i32>) -> Option<i32> {
+    pub(crate) fn next_peer(&self, last: Option<BrokerId>) -> Option<BrokerId> {
         let others = self.others();
-        let next = last.and_then(|last| others.range(last.saturating_add(1)..).next());
+        let next = last.and_then(|last| others.iter().find(|id| **id > last));
         next.or(others.first()).copied()
     }
 
@@ -234,11 +235,11 @@ impl ControllerHandle {
     }
 
     /// Returns the quorum leader, if one is known.
-    pub fn leader(&self) -> Option<i32> {
+    pub fn leader(&self) -> Option<BrokerId> {
         self.shared.leader()
     }
 
-    pub(crate) fn watch_leader(&self) -> watch::Receiver<Option<i32>> {
+    pub(crate) fn watch_leader(&self) -> watch::Receiver<Option<BrokerId>> {
         self.shared.leader.subscribe()
     }
 

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use self::record::MetadataRecord;
 
@@ -97,7 +97,7 @@ pub enum ApplyError {
     )]
     UnknownPartition { topic_id: Uuid, partition_id: i32 },
     #[error("no broker {broker_id} with epoch {epoch} is registered")]
-    UnknownBroker { broker_id: i32, epoch: i64 },
+    UnknownBroker { broker_id: BrokerId, epoch: i64 },
     #[error("no access control entry has the id {0}")]
     UnknownAcl(Uuid),
     #[error("the cluster id is {current} and cannot become {new}")]

@@ -15,6 +15,7 @@ mod write;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
 use protocol_codec::data::VotersRecord;
 use protocol_codec::metadata_records::{
     ClearElrRecord, MetadataRecord as KafkaMetadata, QuorumRecord,
@@ -47,8 +48,8 @@ pub struct MetadataImporter {
     image: MetadataImage,
     /// The records of an open metadata transaction (KIP-868), which are applied together or not at all.
     open_transaction: Option<Vec<KafkaMetadata>>,
-    voters: BTreeSet<i32>,
-    controllers: BTreeSet<i32>,
+    voters: BTreeSet<BrokerId>,
+    controllers: BTreeSet<BrokerId>,
     /// Whether the voters come from the log (KIP-853) rather than from the configuration.
     has_dynamic_voters: bool,
     zk_migration_state: i8,
@@ -76,10 +77,10 @@ impl MetadataImporter {
     pub fn replay_control_record(&mut self, record: &QuorumRecord) {
         match record {
             QuorumRecord::LeaderChange(change) => {
-                self.voters = change.voters.iter().map(|voter| voter.voter_id).collect();
+                self.voters = change.voters.iter().map(|voter| BrokerId(voter.voter_id)).collect();
             }
             QuorumRecord::Voters(VotersRecord { voters, .. }) => {
-                self.voters = voters.iter().map(|voter| voter.voter_id).collect();
+                self.voters = voters.iter().map(|voter| BrokerId(voter.voter_id)).collect();
             }
             QuorumRecord::KRaftVersion(version) => {
                 self.has_dynamic_voters = version.kraft_version > 0;
@@ -125,7 +126,7 @@ impl MetadataImporter {
     /// Every [`ImportBlocker`] that was found.
     pub fn finish(
         mut self,
-        node_id: i32,
+        node_id: BrokerId,
         cluster_id: &str,
         end_offset: i64,
         epoch: i32,
@@ -146,7 +147,7 @@ impl MetadataImporter {
         for LoweredFeature { name, level, .. } in &features_lowered {
             image.features.set(name, *level);
         }
-        let next = &mut image.producer_ids.next_producer_id;
+        let next = &mut image.producer_ids.next_producer_id.0;
         *next = next.saturating_add(PRODUCER_ID_GAP);
         image.last_applied = LogPosition {
             index: u64::try_from(end_offset).unwrap_or_default().max(1),
@@ -163,11 +164,11 @@ impl MetadataImporter {
                 return Ok(());
             }
             KafkaMetadata::RegisterController(controller) => {
-                self.controllers.insert(controller.controller_id);
+                self.controllers.insert(BrokerId(controller.controller_id));
                 return Ok(());
             }
             KafkaMetadata::UnregisterController(controller) => {
-                self.controllers.remove(&controller.controller_id);
+                self.controllers.remove(&BrokerId(controller.controller_id));
                 return Ok(());
             }
             KafkaMetadata::ClearElr(record) => self.cleared_elr(&record),
@@ -178,7 +179,7 @@ impl MetadataImporter {
 
     /// Moves the only replica of each partition from the ELR back to the ISR. With KIP-966, a clean shutdown moves the
     /// last ISR member to the ELR, and that replica has all committed records.
-    fn elect_eligible(&mut self, node_id: i32) -> Result<(), ReplayError> {
+    fn elect_eligible(&mut self, node_id: BrokerId) -> Result<(), ReplayError> {
         let mut records = Vec::new();
         for topic in self.image.topics.iter() {
             for (partition_id, partition) in topic.numbered_partitions() {

@@ -8,11 +8,10 @@
 
 use std::collections::BTreeMap;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use crate::command::{LogState, ReportLogs};
 use crate::image::MetadataImage;
-use crate::image::topics::NO_LEADER;
 
 /// The latest valid report of each replica. It holds at most one entry per replica of a leaderless partition.
 #[derive(Debug, Default)]
@@ -24,13 +23,13 @@ pub struct LogReports {
 struct ReplicaKey {
     topic_id: Uuid,
     partition_id: i32,
-    broker_id: i32,
+    broker_id: BrokerId,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Report {
     broker_epoch: i64,
-    leader_epoch: i32,
+    leader_epoch: LeaderEpoch,
     state: LogState,
 }
 
@@ -59,7 +58,7 @@ impl LogReports {
         image: &MetadataImage,
         topic_id: Uuid,
         partition_id: i32,
-        broker_id: i32,
+        broker_id: BrokerId,
     ) -> Option<LogState> {
         let key = ReplicaKey { topic_id, partition_id, broker_id };
         let report = self.by_replica.get(&key)?;
@@ -74,7 +73,7 @@ impl Report {
         let partition = topic.and_then(|topic| topic.partition(key.partition_id));
         broker.is_some_and(|broker| broker.epoch == self.broker_epoch)
             && partition.is_some_and(|partition| {
-                partition.leader == NO_LEADER
+                partition.leader.is_none()
                     && partition.leader_epoch == self.leader_epoch
                     && partition.has_replica(key.broker_id)
             })

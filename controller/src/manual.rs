@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
+
 use crate::config::ControllerConfig;
 use crate::handle::{ControllerHandle, StartError};
 use crate::image::MetadataImage;
@@ -29,8 +31,8 @@ impl ControllerHandle {
     /// # Errors
     /// `node_id` is negative.
     pub fn manual(
-        node_id: i32,
-        controller_id: i32,
+        node_id: BrokerId,
+        controller_id: BrokerId,
         peers: Arc<dyn Peers>,
     ) -> Result<(Self, ManualPublisher), StartError> {
         let (handle, _events) = Self::new(&ControllerConfig::sole_voter(node_id, ""), peers)?;

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
@@ -29,12 +29,12 @@ pub enum VoterChange {
 }
 
 /// The leader's current view of the quorum membership.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct MembershipView {
     pub local: Voter,
     pub members: Arc<VoterSet>,
     /// The node IDs of the voters in the configuration.
-    pub configured_voters: Vec<i32>,
+    pub configured_voters: Vec<BrokerId>,
     pub controllers: ControllersImage,
     /// The nodes that have requested to join.
     pub joining: Vec<Voter>,
@@ -157,14 +157,14 @@ impl MembershipView {
     }
 
     /// Returns the node IDs of the desired voters.
-    fn desired_voters(&self) -> Vec<i32> {
+    fn desired_voters(&self) -> Vec<BrokerId> {
         let added = self
             .controllers
             .iter()
             .filter(|controller| matches!(controller.voter_override, VoterOverride::Added(_)));
-        let mut desired: Vec<i32> = added.map(|controller| controller.id).collect();
+        let mut desired: Vec<BrokerId> = added.map(|controller| controller.id).collect();
         let as_configured =
-            |id: &&i32| self.controllers.voter_override(**id) == VoterOverride::AsConfigured;
+            |id: &&BrokerId| self.controllers.voter_override(**id) == VoterOverride::AsConfigured;
         desired.extend(self.configured_voters.iter().filter(as_configured));
         desired
     }
@@ -230,8 +230,9 @@ impl MembershipView {
         let mut voters = members.voters.clone();
         voters.retain(|old| !replacing.iter().any(|new| new.node_id == old.node_id));
         voters.extend(&replacing);
-        let is_included =
-            |node_id: &i32| voters.iter().chain(&adding).any(|voter| voter.node_id == *node_id);
+        let is_included = |node_id: &BrokerId| {
+            voters.iter().chain(&adding).any(|voter| voter.node_id == *node_id)
+        };
         let may_wait = |new: &Voter| self.voter_override(new) == VoterOverride::AsConfigured;
         if !desired.iter().all(is_included)
             && (voters.len() + adding.len()).is_multiple_of(2)

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::quorum_fetch::{QuorumEntry, Request, Response};
+use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::oneshot;
 
 use crate::config::ControllerConfig;
@@ -109,7 +109,7 @@ async fn fetch_loop(handle: ControllerHandle) {
 /// Returns a request for the committed entries after `last`.
 fn fetch_request(handle: &ControllerHandle, last: LogPosition, max_wait: Duration) -> Request {
     Request {
-        from_node: handle.node_id(),
+        from_node: handle.node_id().0,
         from_directory: handle.local_voter().directory_id,
         last_index: last.index.cast_signed(),
         last_term: last.term.cast_signed(),
@@ -205,7 +205,7 @@ impl Observer {
             ms_since_contact: None,
         });
         QuorumStatus {
-            leader: (leader >= 0).then_some(leader),
+            leader: BrokerId::from_wire(leader),
             leader_epoch,
             high_watermark,
             voters: voters.collect(),

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_fetch;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 
@@ -15,15 +16,15 @@ pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub trait Peers: Send + Sync + std::fmt::Debug {
     /// Queues messages for in-order delivery, or drops them, because raft retransmits. Must not block: the raft thread
     /// calls it.
-    fn send(&self, node_id: i32, messages: Vec<RaftMessage>);
+    fn send(&self, node_id: BrokerId, messages: Vec<RaftMessage>);
 
     /// Sends a command to [`crate::ControllerHandle::execute_forwarded`] on another node and returns its response.
-    fn forward(&self, node_id: i32, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>>;
+    fn forward(&self, node_id: BrokerId, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>>;
 
     /// Fetches committed entries from [`crate::ControllerHandle::serve_fetch`] on a voter. Only observers need this.
     fn fetch(
         &self,
-        _node_id: i32,
+        _node_id: BrokerId,
         _request: quorum_fetch::Request,
     ) -> BoxFuture<Result<quorum_fetch::Response, ForwardError>> {
         Box::pin(std::future::ready(Err(ForwardError::NotSent)))
@@ -45,9 +46,13 @@ pub enum ForwardError {
 pub struct NoPeers;
 
 impl Peers for NoPeers {
-    fn send(&self, _node_id: i32, _messages: Vec<RaftMessage>) {}
+    fn send(&self, _node_id: BrokerId, _messages: Vec<RaftMessage>) {}
 
-    fn forward(&self, _node_id: i32, _command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
+    fn forward(
+        &self,
+        _node_id: BrokerId,
+        _command: Bytes,
+    ) -> BoxFuture<Result<Bytes, ForwardError>> {
         Box::pin(std::future::ready(Err(ForwardError::NotSent)))
     }
 }

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use protocol_codec::BrokerId;
+
 use crate::broken_links::BrokenLinks;
 use crate::image::brokers::BrokersImage;
 
@@ -13,9 +15,9 @@ use crate::image::brokers::BrokersImage;
 pub struct BrokerSessions {
     /// `broker.session.timeout.ms`.
     timeout_ms: i64,
-    by_broker: BTreeMap<i32, BrokerSession>,
+    by_broker: BTreeMap<BrokerId, BrokerSession>,
     /// The index of the entry that fenced each unresponsive broker.
-    fenced_at: BTreeMap<i32, u64>,
+    fenced_at: BTreeMap<BrokerId, u64>,
     /// The broken links that the heartbeats report.
     pub links: BrokenLinks,
 }
@@ -31,7 +33,7 @@ struct BrokerSession {
 /// A broker whose session has expired, with the fields that [`crate::Command::FenceBroker`] needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpiredSession {
-    pub broker_id: i32,
+    pub broker_id: BrokerId,
     pub broker_epoch: i64,
 }
 
@@ -48,7 +50,7 @@ impl BrokerSessions {
 
     /// Records a heartbeat, so that a broker is not penalized if a busy controller executes the command late. A
     /// heartbeat with an older broker epoch is ignored.
-    pub fn touch(&mut self, broker_id: i32, broker_epoch: i64, applied: u64, now_ms: i64) {
+    pub fn touch(&mut self, broker_id: BrokerId, broker_epoch: i64, applied: u64, now_ms: i64) {
         let session = BrokerSession { broker_epoch, last_contact_ms: now_ms, applied };
         let current = self.by_broker.entry(broker_id).or_insert(session);
         if broker_epoch >= current.broker_epoch {
@@ -57,7 +59,7 @@ impl BrokerSessions {
     }
 
     /// Returns the highest index that all unfenced brokers other than `except` have applied.
-    pub fn applied_by_all(&self, brokers: &BrokersImage, except: i32) -> u64 {
+    pub fn applied_by_all(&self, brokers: &BrokersImage, except: BrokerId) -> u64 {
         let others = brokers.unfenced().filter(|broker| broker.id != except);
         let applied = others.map(|broker| {
             let session = self.by_broker.get(&broker.id);
@@ -69,14 +71,14 @@ impl BrokerSessions {
     }
 
     /// Records the index of the entry that fences an unresponsive broker.
-    pub fn fence(&mut self, broker_id: i32, index: u64) {
+    pub fn fence(&mut self, broker_id: BrokerId, index: u64) {
         self.fenced_at.insert(broker_id, index);
     }
 
     /// Returns whether a heartbeat that reports `applied` proves that the broker is alive. A heartbeat that a dead
     /// broker sent earlier can arrive after the fencing and must not unfence it. A live broker soon reports that it has
     /// applied the fencing entry.
-    pub fn proves_liveness(&self, broker_id: i32, applied: u64) -> bool {
+    pub fn proves_liveness(&self, broker_id: BrokerId, applied: u64) -> bool {
         self.fenced_at.get(&broker_id).is_none_or(|at| applied >= *at)
     }
 
@@ -110,14 +112,15 @@ mod tests {
     fn brokers(registered: &[(i32, i64, bool)]) -> BrokersImage {
         let mut image = MetadataImage::default();
         for (id, epoch, fenced) in registered.iter().copied() {
-            let broker = BrokerRegistration { id, epoch, fenced, ..BrokerRegistration::default() };
+            let broker =
+                BrokerRegistration { id: BrokerId(id), epoch, fenced, ..Default::default() };
             image.replay(&MetadataRecord::RegisterBroker(broker)).unwrap();
         }
         image.brokers
     }
 
     fn expired(sessions: &mut BrokerSessions, brokers: &BrokersImage, now_ms: i64) -> Vec<i32> {
-        sessions.expired(brokers, now_ms).into_iter().map(|expired| expired.broker_id).collect()
+        sessions.expired(brokers, now_ms).into_iter().map(|expired| expired.broker_id.0).collect()
     }
 
     #[test]
@@ -125,7 +128,7 @@ mod tests {
         let mut sessions = BrokerSessions::new(100);
         let both = brokers(&[(1, 5, false), (2, 6, false)]);
         assert_eq!(expired(&mut sessions, &both, 1000), [0; 0], "a new controller waits a session");
-        sessions.touch(1, 5, 0, 1050);
+        sessions.touch(BrokerId(1), 5, 0, 1050);
         assert_eq!(expired(&mut sessions, &both, 1099), [0; 0]);
         assert_eq!(expired(&mut sessions, &both, 1100), [2]);
         assert_eq!(expired(&mut sessions, &both, 1101), [2]);
@@ -141,39 +144,43 @@ mod tests {
     #[test]
     fn heartbeat_from_before_fencing_is_ignored() {
         let mut sessions = BrokerSessions::new(100);
-        assert!(sessions.proves_liveness(1, 0));
-        sessions.fence(1, 8);
-        assert!(!sessions.proves_liveness(1, 7));
-        assert!(sessions.proves_liveness(1, 8));
-        assert!(sessions.proves_liveness(2, 0));
+        assert!(sessions.proves_liveness(BrokerId(1), 0));
+        sessions.fence(BrokerId(1), 8);
+        assert!(!sessions.proves_liveness(BrokerId(1), 7));
+        assert!(sessions.proves_liveness(BrokerId(1), 8));
+        assert!(sessions.proves_liveness(BrokerId(2), 0));
     }
 
     #[test]
     fn applied_by_all_is_the_minimum_of_unfenced_brokers() {
         let mut sessions = BrokerSessions::new(100);
         let three = brokers(&[(1, 5, false), (2, 6, false), (3, 7, true)]);
-        sessions.touch(1, 5, 20, 0);
-        assert_eq!(sessions.applied_by_all(&three, 9), 0, "broker 2 has sent no heartbeat");
-        sessions.touch(2, 6, 10, 0);
-        assert_eq!(sessions.applied_by_all(&three, 9), 10);
-        assert_eq!(sessions.applied_by_all(&three, 2), 20);
+        sessions.touch(BrokerId(1), 5, 20, 0);
+        assert_eq!(
+            sessions.applied_by_all(&three, BrokerId(9)),
+            0,
+            "broker 2 has sent no heartbeat"
+        );
+        sessions.touch(BrokerId(2), 6, 10, 0);
+        assert_eq!(sessions.applied_by_all(&three, BrokerId(9)), 10);
+        assert_eq!(sessions.applied_by_all(&three, BrokerId(2)), 20);
         let again = brokers(&[(1, 8, false)]);
         assert_eq!(
-            sessions.applied_by_all(&again, 9),
+            sessions.applied_by_all(&again, BrokerId(9)),
             0,
             "the heartbeat was from an earlier broker epoch"
         );
-        assert_eq!(sessions.applied_by_all(&again, 1), u64::MAX);
+        assert_eq!(sessions.applied_by_all(&again, BrokerId(1)), u64::MAX);
     }
 
     #[test]
     fn stale_broker_epoch_does_not_renew_the_session() {
         let mut sessions = BrokerSessions::new(100);
-        sessions.touch(1, 5, 0, 0);
+        sessions.touch(BrokerId(1), 5, 0, 0);
         let newer = brokers(&[(1, 7, false)]);
         assert_eq!(expired(&mut sessions, &newer, 1000), [0; 0], "the new registration counts");
-        sessions.touch(1, 7, 0, 1010);
-        sessions.touch(1, 5, 0, 1090);
+        sessions.touch(BrokerId(1), 7, 0, 1010);
+        sessions.touch(BrokerId(1), 5, 0, 1090);
         assert_eq!(expired(&mut sessions, &newer, 1110), [1]);
     }
 }

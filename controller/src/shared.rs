@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
 use tokio::sync::watch;
 
 use self::observers::Observers;
@@ -20,7 +21,7 @@ pub(crate) struct SharedState {
     /// The index of the last entry in the image.
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) quorum: Mutex<QuorumStatus>,
-    pub(crate) leader: watch::Sender<Option<i32>>,
+    pub(crate) leader: watch::Sender<Option<BrokerId>>,
     /// The observers that fetch from this node.
     pub(crate) observers: Mutex<Observers>,
     pub(crate) state: watch::Sender<ControllerState>,
@@ -32,7 +33,7 @@ pub(crate) struct SharedState {
 }
 
 impl SharedState {
-    pub(crate) fn leader(&self) -> Option<i32> {
+    pub(crate) fn leader(&self) -> Option<BrokerId> {
         *self.leader.borrow()
     }
 

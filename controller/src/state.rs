@@ -4,7 +4,7 @@
 //! draw no randomness: both come from the [`DecisionContext`]. Only the resulting records are replicated, so this logic
 //! can change between releases without replicas diverging.
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 
 use crate::command::{Command, CommandOutcome};
 use crate::config_rules::ConfigRules;
@@ -58,7 +58,7 @@ pub struct DecisionContext<'a> {
     /// Fresh randomness for this command, used for topic IDs and replica placement.
     pub seed: u128,
     /// The node ID of the active controller.
-    pub node_id: i32,
+    pub node_id: BrokerId,
     /// The client's remaining mutation quota.
     pub budget: MutationBudget,
     /// The logs that brokers have reported for partitions without a leader.
@@ -220,7 +220,7 @@ pub fn decide(
 /// Returns the registration of a broker after checking that `broker_epoch` is current.
 fn checked_broker(
     image: &MetadataImage,
-    broker_id: i32,
+    broker_id: BrokerId,
     broker_epoch: i64,
 ) -> Result<&BrokerRegistration, ApiError> {
     let Some(broker) = image.brokers.get(broker_id) else {

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// One node's view of the quorum. Offsets follow Kafka: an offset is an entry index, and end offsets are exclusive.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumStatus {
-    pub leader: Option<i32>,
+    pub leader: Option<BrokerId>,
     pub leader_epoch: i32,
     pub high_watermark: i64,
     pub voters: Vec<VoterStatus>,
@@ -19,7 +19,7 @@ pub struct QuorumStatus {
 /// The replication state of one voter or observer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VoterStatus {
-    pub node_id: i32,
+    pub node_id: BrokerId,
     pub directory_id: Uuid,
     /// `None` if only the leader knows it.
     pub log_end_offset: Option<i64>,

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use crate::command::{Command, CommandOutcome, NewTopic, RegisterBroker};
 use crate::config::ControllerConfig;
@@ -127,13 +127,17 @@ pub(crate) async fn join_all<F: Future>(futures: impl Iterator<Item = F>) -> Vec
     outputs.into_iter().flatten().collect()
 }
 
+pub(crate) fn broker_ids(ids: &[i32]) -> Vec<BrokerId> {
+    ids.iter().copied().map(BrokerId).collect()
+}
+
 pub(crate) fn new_topic(name: &str, num_partitions: i32, replication_factor: i16) -> NewTopic {
     NewTopic { name: name.into(), num_partitions, replication_factor, ..NewTopic::default() }
 }
 
 pub(crate) fn broker_registration(broker_id: i32) -> RegisterBroker {
     RegisterBroker {
-        broker_id,
+        broker_id: BrokerId(broker_id),
         incarnation_id: Uuid::from_bytes([7; 16]),
         log_dirs: vec![Uuid::from_bytes([u8::try_from(broker_id).unwrap() + 100; 16])],
         ..RegisterBroker::default()
@@ -145,7 +149,7 @@ pub(crate) async fn register_and_unfence(handle: &ControllerHandle, broker_id: i
     let Ok(CommandOutcome::RegisterBroker(Ok(broker_epoch))) = handle.submit(register).await else {
         panic!("not registered");
     };
-    let unfence = Command::UnfenceBroker { broker_id, broker_epoch };
+    let unfence = Command::UnfenceBroker { broker_id: BrokerId(broker_id), broker_epoch };
     let unfenced: Result<CommandOutcome, ControllerError> = handle.submit(unfence).await;
     assert_eq!(unfenced, Ok(CommandOutcome::UnfenceBroker(Ok(()))));
     broker_epoch

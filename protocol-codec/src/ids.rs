@@ -142,6 +142,20 @@ impl LeaderEpoch {
     }
 }
 
+impl BrokerId {
+    /// Converts a list of IDs from a message. Negative IDs are kept, so that validation can report them.
+    #[must_use]
+    pub fn list_from_wire(ids: &[i32]) -> Vec<Self> {
+        ids.iter().copied().map(Self).collect()
+    }
+
+    /// Converts a list of IDs for a message.
+    #[must_use]
+    pub fn list_to_wire(ids: &[Self]) -> Vec<i32> {
+        ids.iter().map(|id| id.0).collect()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

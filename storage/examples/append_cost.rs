@@ -11,6 +11,7 @@ use std::sync::mpsc;
 use std::time::Instant;
 
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{LeaderEpoch, Offset};
 use storage::fs::{Fs, OpenMode, RealFs, write_all_at};
 use storage::log::sync_queue::SyncThreads;
 use storage::{LogConfig, RequiredAcks};
@@ -50,7 +51,8 @@ fn append(dir: &std::path::Path, records: usize, count: usize) {
     let batch = plain(records);
     let start = Instant::now();
     for _ in 0..count {
-        log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).expect("append failed");
+        log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0)
+            .expect("append failed");
     }
     let nanos = start.elapsed().as_nanos() as f64;
     let per_append = nanos / count as f64;
@@ -85,9 +87,10 @@ fn read_at_the_end(dir: &std::path::Path) {
     let batch = plain(1);
     let mut spent = 0;
     for offset in 0..COUNT {
-        log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).expect("append failed");
+        log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0)
+            .expect("append failed");
         let start = Instant::now();
-        let slices = log.read(offset, 1 << 20, i64::MAX, true).expect("read failed");
+        let slices = log.read(Offset(offset), 1 << 20, Offset::MAX, true).expect("read failed");
         spent += start.elapsed().as_nanos();
         assert_eq!(slices.len(), batch.size());
     }
@@ -95,7 +98,9 @@ fn read_at_the_end(dir: &std::path::Path) {
     let start = Instant::now();
     for offset in 0..COUNT {
         let offset = offset * 7919 % COUNT;
-        assert!(!log.read(offset, 1 << 20, i64::MAX, true).expect("read failed").is_empty());
+        assert!(
+            !log.read(Offset(offset), 1 << 20, Offset::MAX, true).expect("read failed").is_empty()
+        );
     }
     println!("read anywhere: {} ns", start.elapsed().as_nanos() / COUNT as u128);
 }
@@ -111,13 +116,14 @@ fn durable(dir: &std::path::Path) {
     let start = Instant::now();
     for round in 0..ROUNDS * IN_FLIGHT {
         let batch = batch(1, round as i32);
-        let appended =
-            log.append_as_leader(&batch, 0, RequiredAcks::All, 0).expect("append failed");
+        let appended = log
+            .append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::All, 0)
+            .expect("append failed");
         let sender = sender.clone();
         let done = move |result: Result<storage::Durable, storage::NotDurable>| {
             sender.send(result.is_ok()).expect("the receiver is alive");
         };
-        log.when_committed(appended.last_offset + 1, 0, Box::new(done));
+        log.when_committed(appended.last_offset + 1, LeaderEpoch(0), Box::new(done));
         if round >= IN_FLIGHT {
             assert!(receiver.recv().expect("the sender is alive"));
         }

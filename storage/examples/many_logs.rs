@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::mpsc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use protocol_codec::Uuid;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 use storage::fs::RealFs;
 use storage::{
     CommitLimit, DataDirs, DataDirsConfig, LogConfig, LogManager, LogManagerConfig, Placement,
@@ -41,7 +41,7 @@ fn open(dir: &std::path::Path) -> Arc<LogManager> {
     let config = DataDirsConfig {
         log_dirs: vec![dir.to_owned()],
         metadata_dir: None,
-        node_id: 1,
+        node_id: BrokerId(1),
         cluster_id: None,
     };
     let dirs =
@@ -67,15 +67,16 @@ fn write(manager: &LogManager, count: i32, epoch: i32, acks: RequiredAcks) {
         let config = LogConfig::default();
         let log = manager.get_or_create(&partition, Uuid::ONE, config, Placement::Any);
         let log = log.expect("a log");
-        log.become_leader(epoch);
+        log.become_leader(LeaderEpoch(epoch));
         log.set_committed(CommitLimit::SoleReplica);
-        let end = log.append_as_leader(&batch, epoch, acks, now()).expect("append failed");
+        let end =
+            log.append_as_leader(&batch, LeaderEpoch(epoch), acks, now()).expect("append failed");
         if acks == RequiredAcks::All {
             let done = done.clone();
             let on_durable = Box::new(move |durable: Result<_, _>| {
                 done.send(durable.is_ok()).expect("the receiver is alive");
             });
-            log.when_committed(end.last_offset + 1, epoch, on_durable);
+            log.when_committed(end.last_offset + 1, LeaderEpoch(epoch), on_durable);
         }
     }
     drop(done);

@@ -12,6 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{LeaderEpoch, Offset};
 use storage::fs::{Fs, RealFs};
 use storage::{Log, LogConfig, RequiredAcks};
 use support::log;
@@ -52,7 +53,8 @@ fn append(log: &Arc<Log>, producer: Option<i64>, sequence: usize, timestamp: i64
     builder.append(timestamp, None, Some(&[b'x'; 100]), &[]).expect("append record");
     let batch =
         ValidatedBatch::internal(&builder.build().expect("build batch")).expect("valid batch");
-    log.append_as_leader(&batch, 0, RequiredAcks::Leader, NOW_MS).expect("append failed");
+    log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, NOW_MS)
+        .expect("append failed");
 }
 
 /// Returns the average time to delete one segment that is not the last.
@@ -63,7 +65,7 @@ fn one_by_one(dir: &Path, name: &str, producer: Option<i64>) -> Duration {
     for sequence in 1..=SEGMENTS {
         log.roll().expect("roll failed");
         append(&log, producer, sequence, OLD_MS);
-        log.delete_records_before(sequence as i64).expect("delete_records_before failed");
+        log.delete_records_before(Offset(sequence as i64)).expect("delete_records_before failed");
         log.update_config(LogConfig { retention_ms: -1, ..LogConfig::default() });
         let start = Instant::now();
         assert_eq!(log.delete_old_segments(NOW_MS).expect("deletion failed"), 1);

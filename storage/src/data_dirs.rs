@@ -23,7 +23,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use thiserror::Error;
 
 use crate::files::clean_shutdown::{self, CleanShutdown};
@@ -46,7 +46,7 @@ pub struct DataDirsConfig {
     pub log_dirs: Vec<PathBuf>,
     /// `metadata.log.dir`; the first log directory if not set.
     pub metadata_dir: Option<PathBuf>,
-    pub node_id: i32,
+    pub node_id: BrokerId,
     /// The required cluster ID. If `None`, the stored ID is used, or a new one is generated.
     pub cluster_id: Option<String>,
 }
@@ -67,7 +67,7 @@ pub struct DataDir {
 #[derive(Debug)]
 pub struct DataDirs {
     pub cluster_id: String,
-    pub node_id: i32,
+    pub node_id: BrokerId,
     /// In the order of `log.dirs`.
     pub log_dirs: Vec<DataDir>,
     pub metadata_dir: PathBuf,
@@ -102,7 +102,7 @@ pub enum DataDirsError {
         "Stored node id {found} doesn't match node.id {expected} in {}: the directory belongs to another node",
         file.display()
     )]
-    ForeignNode { file: PathBuf, expected: i32, found: i32 },
+    ForeignNode { file: PathBuf, expected: BrokerId, found: BrokerId },
     #[error("The directories {} and {} have the same directory.id: one is a copy of the other", .0.display(), .1.display())]
     SameDirectoryId(PathBuf, PathBuf),
     #[error(

@@ -53,6 +53,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use protocol_codec::Offset;
 use thiserror::Error;
 
 use crate::data_dirs::log_dir::LogDir;
@@ -97,7 +98,7 @@ pub struct JournalStartup {
     /// `None` if the journal is disabled.
     pub journal: Option<Arc<Journal>>,
     /// The durable end offset of each partition before the restart.
-    pub durable_ends: HashMap<PartitionKey, i64>,
+    pub durable_ends: HashMap<PartitionKey, Offset>,
     /// Number of segments replayed. `bytes_written` is the number of bytes that they lacked.
     pub segments: usize,
     pub bytes_written: u64,
@@ -180,7 +181,12 @@ impl Journal {
     }
 
     /// Records that the partition's segments are durable up to `durable_end`. The next frame persists this.
-    pub(crate) fn note_durable_end(&self, key: PartitionKey, topic: &Arc<str>, durable_end: i64) {
+    pub(crate) fn note_durable_end(
+        &self,
+        key: PartitionKey,
+        topic: &Arc<str>,
+        durable_end: Offset,
+    ) {
         self.dirty_table.lock().note_durable_end(key, topic, durable_end);
     }
 

@@ -17,6 +17,7 @@
 //! | `append.rs`, `follow.rs` | appending as leader and as follower |
 //! | `read.rs` | reading by offset |
 //! | `log_end.rs` | the log end, readable without a lock |
+//! | `atomic_offset.rs` | an offset that threads share |
 //! | `transactions.rs` | last stable offset, aborted transactions, markers |
 //! | `lag.rs` | the lag of a reader |
 //! | `timestamps.rs` | offset lookup by timestamp |
@@ -42,6 +43,7 @@
 //! | `config.rs` | the topic configs of a log |
 
 pub mod append;
+mod atomic_offset;
 mod checkpoint;
 pub(crate) mod cleaning;
 pub(crate) mod close;
@@ -87,7 +89,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
-use protocol_codec::Uuid;
+use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
 
 use crate::data_dirs::log_dir::LogDir;
 use crate::fs::Fs;
@@ -97,6 +99,7 @@ use crate::journal::{Journal, PartitionKey};
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 use crate::topic_partition::TopicPartition;
+use atomic_offset::AtomicOffset;
 use checkpoint::CheckpointState;
 use config::LogConfig;
 use high_watermark::{CommitWaiters, OnHighWatermark};
@@ -142,13 +145,13 @@ pub struct Log {
     config: ArcSwap<LogConfig>,
     segments: ArcSwap<Vec<Arc<Segment>>>,
     end: AtomicLogEnd,
-    log_start_offset: AtomicI64,
-    high_watermark: AtomicI64,
-    /// The first unstable offset, or `i64::MAX`. See
+    log_start_offset: AtomicOffset,
+    high_watermark: AtomicOffset,
+    /// The first unstable offset, or [`Offset::MAX`]. See
     /// [`crate::log::producer_state::ProducerStateManager::first_unstable_offset`].
-    first_unstable: AtomicI64,
-    durable_end: AtomicI64,
-    recovery_point: AtomicI64,
+    first_unstable: AtomicOffset,
+    durable_end: AtomicOffset,
+    recovery_point: AtomicOffset,
     /// The first offset not yet compacted, or -1 if the log has never been cleaned.
     first_dirty_offset: AtomicI64,
     /// See [`Log::set_replicas_in_sync`].
@@ -179,8 +182,8 @@ impl Log {
     ) -> Arc<Self> {
         let path: Arc<Path> = Arc::from(path);
         let segment_dir = context.segment_dir(&path);
-        let active = Arc::new(Segment::new(Arc::clone(&segment_dir), 0));
-        let mut writer = Writer::new(Arc::clone(&active), 0);
+        let active = Arc::new(Segment::new(Arc::clone(&segment_dir), Offset::ZERO));
+        let mut writer = Writer::new(Arc::clone(&active), Offset::ZERO);
         writer.names = DirEntryState::MISSING;
         let log =
             Self::assemble(context, topic_partition, segment_dir, config, vec![active], writer);
@@ -225,7 +228,7 @@ impl Log {
     ) -> Self {
         let active = &writer.active;
         let end = LogEnd::of_segment(writer.next_offset, active.base_offset(), active.size());
-        let start = segments.first().map_or(0, |segment| segment.base_offset());
+        let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
         writer.producers.on_high_watermark(writer.high_watermark);
         writer.counted_producers =
             CountedProducers::new(&context.producer_count, writer.producers.len());
@@ -239,11 +242,11 @@ impl Log {
             config: ArcSwap::from_pointee(config),
             segments: ArcSwap::from_pointee(segments),
             end: AtomicLogEnd::new(end),
-            log_start_offset: AtomicI64::new(start),
-            high_watermark: AtomicI64::new(writer.high_watermark),
-            first_unstable: AtomicI64::new(first_unstable),
-            durable_end: AtomicI64::new(end.offset),
-            recovery_point: AtomicI64::new(end.offset),
+            log_start_offset: AtomicOffset::new(start),
+            high_watermark: AtomicOffset::new(writer.high_watermark),
+            first_unstable: AtomicOffset::new(first_unstable),
+            durable_end: AtomicOffset::new(end.offset),
+            recovery_point: AtomicOffset::new(end.offset),
             first_dirty_offset: AtomicI64::new(-1),
             replicas_in_sync: AtomicBool::new(true),
             sync_lock: Mutex::new(()),
@@ -289,23 +292,23 @@ impl Log {
     }
 
     /// Returns the first readable offset.
-    pub fn log_start_offset(&self) -> i64 {
+    pub fn log_start_offset(&self) -> Offset {
         self.log_start_offset.load(Ordering::Acquire)
     }
 
     /// Returns the offset of the next record to be appended.
-    pub fn log_end_offset(&self) -> i64 {
+    pub fn log_end_offset(&self) -> Offset {
         self.end.offset()
     }
 
     /// Returns the offset below which all records are on stable storage, in a segment or in the journal.
-    pub fn durable_end(&self) -> i64 {
+    pub fn durable_end(&self) -> Offset {
         self.durable_end.load(Ordering::Acquire)
     }
 
     /// Returns the offset below which records, indexes and leader epochs are durable in the log's own files and need no
     /// recovery. It is stored in `recovery-point-offset-checkpoint`.
-    pub fn recovery_point(&self) -> i64 {
+    pub fn recovery_point(&self) -> Offset {
         self.recovery_point.load(Ordering::Acquire)
     }
 
@@ -335,7 +338,7 @@ impl Log {
     }
 
     /// Returns the base offsets of all segments.
-    pub fn segment_offsets(&self) -> Vec<i64> {
+    pub fn segment_offsets(&self) -> Vec<Offset> {
         self.segments.load().iter().map(|segment| segment.base_offset()).collect()
     }
 
@@ -356,7 +359,7 @@ impl Log {
     }
 
     /// Returns a copy of one producer's state, if there is any.
-    pub fn producer(&self, producer_id: i64) -> Option<ProducerStateEntry> {
+    pub fn producer(&self, producer_id: ProducerId) -> Option<ProducerStateEntry> {
         self.writer.lock().producers.entry(producer_id).cloned()
     }
 
@@ -366,12 +369,12 @@ impl Log {
     }
 
     /// Returns the leader epoch of the batch at `offset`, if known.
-    pub fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
+    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.writer.lock().epochs.epoch_for_offset(offset)
     }
 
-    /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch.
-    pub fn end_offset_for_epoch(&self, epoch: i32) -> EpochEndOffset {
+    /// Returns the end offset of `epoch`, for OffsetForLeaderEpoch, or `None` if the epoch is unknown.
+    pub fn end_offset_for_epoch(&self, epoch: LeaderEpoch) -> Option<EpochEndOffset> {
         let writer = self.writer.lock();
         writer.epochs.end_offset_for_epoch(epoch, writer.next_offset)
     }

@@ -50,7 +50,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, RwLock};
-use protocol_codec::Uuid;
+use protocol_codec::{Offset, Uuid};
 
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::LogDir;
@@ -157,7 +157,7 @@ struct ManagedDir {
     low_space: AtomicBool,
     offline_reported: AtomicBool,
     /// The durable end offsets that the journal recorded at the end of the previous run.
-    durable_ends: HashMap<PartitionKey, i64>,
+    durable_ends: HashMap<PartitionKey, Offset>,
 }
 
 impl ManagedDir {

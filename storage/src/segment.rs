@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::RwLock;
+use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
 use thiserror::Error;
 
@@ -54,14 +55,14 @@ pub enum SegmentError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimestampOffset {
     pub(crate) timestamp: i64,
-    pub(crate) offset: i64,
+    pub(crate) offset: Offset,
 }
 
 /// The fields of an appended batch that the indexes need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchInfo {
-    pub(crate) base_offset: i64,
-    pub(crate) last_offset: i64,
+    pub(crate) base_offset: Offset,
+    pub(crate) last_offset: Offset,
     pub(crate) max_timestamp: i64,
     pub(crate) size: u64,
 }
@@ -69,8 +70,8 @@ pub(crate) struct BatchInfo {
 impl From<&BatchHeader> for BatchInfo {
     fn from(header: &BatchHeader) -> Self {
         Self {
-            base_offset: header.base_offset,
-            last_offset: header.last_offset(),
+            base_offset: Offset(header.base_offset),
+            last_offset: Offset(header.last_offset()),
             max_timestamp: header.max_timestamp,
             size: header.size() as u64,
         }
@@ -80,7 +81,7 @@ impl From<&BatchHeader> for BatchInfo {
 /// A log segment, shared by its writer and its readers.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    base_offset: i64,
+    base_offset: Offset,
     files: Arc<SegmentFiles>,
     log: Handle,
     /// Keeps the `.log` file open after [`Segment::pin`].
@@ -97,14 +98,14 @@ pub(crate) struct Segment {
 
 /// Returns `offset` relative to `base_offset`, if it fits in an index entry. Kafka reads the field as signed, so only
 /// half of its range is used.
-pub(crate) fn relative(base_offset: i64, offset: i64) -> Option<u32> {
-    let relative = i32::try_from(offset.checked_sub(base_offset)?).ok()?;
+pub(crate) fn relative(base_offset: Offset, offset: Offset) -> Option<u32> {
+    let relative = i32::try_from(offset.0.checked_sub(base_offset.0)?).ok()?;
     u32::try_from(relative).ok()
 }
 
 impl Segment {
     /// Creates a segment in memory. The first append creates its file.
-    pub(crate) fn new(dir: Arc<SegmentDir>, base_offset: i64) -> Self {
+    pub(crate) fn new(dir: Arc<SegmentDir>, base_offset: Offset) -> Self {
         Self {
             base_offset,
             files: SegmentFiles::new(dir, base_offset),
@@ -122,7 +123,7 @@ impl Segment {
     pub(crate) fn existing(
         fs: &dyn Fs,
         dir: Arc<SegmentDir>,
-        base_offset: i64,
+        base_offset: Offset,
     ) -> io::Result<Self> {
         let mut segment = Self::new(dir, base_offset);
         let metadata = fs.metadata(&segment.path(LOG_SUFFIX))?;
@@ -133,7 +134,7 @@ impl Segment {
         Ok(segment)
     }
 
-    pub(crate) fn base_offset(&self) -> i64 {
+    pub(crate) fn base_offset(&self) -> Offset {
         self.base_offset
     }
 

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 
+use protocol_codec::{BrokerId, LeaderEpoch};
 use storage::fs::RealFs;
 use storage::{
     CleanerClock, CommitLimit, DataDirs, DataDirsConfig, Log, LogConfig, LogManager,
@@ -35,7 +36,7 @@ pub fn open_logs(dir: &Path, config: LogConfig, now_ms: i64) -> Arc<LogManager> 
     let dirs = DataDirsConfig {
         log_dirs: vec![dir.to_owned()],
         metadata_dir: None,
-        node_id: 1,
+        node_id: BrokerId(1),
         cluster_id: None,
     };
     let dirs = DataDirs::open(&dirs, &RealFs).expect("a directory that can be opened");
@@ -48,7 +49,7 @@ pub fn open_logs(dir: &Path, config: LogConfig, now_ms: i64) -> Arc<LogManager> 
 
 /// Makes a log the leader and only replica of its partition, as a broker does from the metadata.
 pub fn lead_alone(log: &Arc<Log>, leader_epoch: i32) {
-    log.become_leader(leader_epoch);
+    log.become_leader(LeaderEpoch(leader_epoch));
     log.set_committed(CommitLimit::SoleReplica);
 }
 

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use broker_config::{BrokerConfig, Endpoint, Listeners, SecurityProtocol, Sources};
 use clap::Parser as _;
+use protocol_codec::BrokerId;
 
 use super::access::{BootstrapTarget, ClientAccess};
 use super::health::HealthProbe;
@@ -130,7 +131,7 @@ pub(super) fn quorum_advice(proc: &Path, addresses: &[&str]) -> Option<String> {
         bound.any(|endpoint| addresses.iter().any(|address| is_at(endpoint, address)))
     };
     let target = nodes.iter().find(is_target)?;
-    let runs = |id: Option<i32>| nodes.iter().any(|entry| Some(entry.config.node_id) == id);
+    let runs = |id: Option<BrokerId>| nodes.iter().any(|entry| Some(entry.config.node_id) == id);
     let missing = target.config.controller.quorum.iter().filter(|entry| !runs(entry.node_id));
     let missing: Vec<String> = missing.map(|entry| entry.address.to_string()).collect();
     (!missing.is_empty()).then(|| {
@@ -182,7 +183,7 @@ fn are_one_cluster(nodes: &[LocalNode]) -> bool {
     };
     let is_listed = |node: &&BrokerConfig| {
         let is_at = |port: u16| node.listeners.controller.iter().any(|entry| entry.port == port);
-        let is_it = |id: Option<i32>| id.is_none_or(|id| id == node.node_id);
+        let is_it = |id: Option<BrokerId>| id.is_none_or(|id| id == node.node_id);
         matches!(&quorum[..], [only] if is_at(only.address.port) && is_it(only.node_id))
     };
     listing.iter().all(|node| node.controller.quorum == *quorum) && alone.iter().all(is_listed)

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::io::{self, BufWriter, StdoutLock, Write};
 
-use protocol_codec::Uuid;
 use protocol_codec::json::JsonWriter;
+use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId, Uuid};
 
 /// The output format of the file inspection commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +45,17 @@ macro_rules! from_int {
     };
 }
 from_int!(i8 i16 i32 i64 u32);
+
+macro_rules! from_newtype {
+    ($($newtype:ty)*) => {
+        $(impl From<$newtype> for Value {
+            fn from(value: $newtype) -> Self {
+                Self::from(value.0)
+            }
+        })*
+    };
+}
+from_newtype!(BrokerId LeaderEpoch Offset ProducerId);
 
 impl From<u64> for Value {
     fn from(value: u64) -> Self {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use broker_server::import::kafka_has_not_run_since;
 use clap::Args;
+use protocol_codec::Offset;
 use storage::fs::{Fs, RealFs};
 use storage::inspect::repair::{
     FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, Repair, RepairError,
@@ -124,7 +125,7 @@ fn truncation_text(truncation: &PlannedTruncation) -> String {
     )
 }
 
-fn lost_text(lost: &Range<i64>) -> String {
+fn lost_text(lost: &Range<Offset>) -> String {
     if lost.is_empty() {
         "no offsets are known to be lost".to_owned()
     } else {

@@ -4,6 +4,7 @@ use protocol_codec::Uuid;
 
 use super::*;
 use crate::raft::mem_store::MemStore;
+use crate::testing::broker_ids;
 
 /// Simulated nodes 1 to 3 with their on-disk state. Each is either running or stopped.
 struct SimulatedNodes {
@@ -30,7 +31,7 @@ impl SimulatedNodes {
     fn wipe(&mut self, node_id: i32) {
         self.directories += 1;
         let directory_id = Uuid::from_bytes([self.directories; 16]);
-        let from = Voter { node_id, directory_id };
+        let from = Voter { node_id: BrokerId(node_id), directory_id };
         self.by_id.insert(
             node_id,
             PeerInfo { from, cluster_id: None, membership: None, has_logs: false },
@@ -41,13 +42,13 @@ impl SimulatedNodes {
     fn decide(&self, node_id: i32) -> Result<BootstrapAction, BootstrapError> {
         let node = BootstrapNode {
             local: self.by_id[&node_id].from,
-            initial_voters: self.listed.clone(),
+            initial_voters: broker_ids(&self.listed),
             cluster_id: None,
             new_cluster_id: format!("new-of-{node_id}").into(),
             has_logs: self.by_id[&node_id].has_logs,
         };
         let reachable = self.by_id.iter().filter(|(id, _)| self.up.contains(id));
-        node.decide(&reachable.map(|(id, peer)| (*id, peer.clone())).collect())
+        node.decide(&reachable.map(|(id, peer)| (BrokerId(*id), peer.clone())).collect())
     }
 
     /// Starts a node and applies all decisions until nothing changes. Returns the node's action if it is still waiting.
@@ -85,7 +86,7 @@ impl SimulatedNodes {
 }
 
 fn missing(node_ids: &[i32]) -> Option<BootstrapAction> {
-    Some(BootstrapAction::Wait { missing: node_ids.to_vec() })
+    Some(BootstrapAction::Wait { missing: broker_ids(node_ids) })
 }
 
 #[test]
@@ -100,7 +101,7 @@ fn new_nodes_create_one_cluster_in_any_start_order() {
         assert_eq!(nodes.start(third), None);
         assert_eq!(nodes.clusters(), ["new-of-1"]);
         let voters = nodes.existing_membership().unwrap().voters;
-        assert_eq!(voters.iter().map(|voter| voter.node_id).collect::<Vec<_>>(), [1, 2, 3]);
+        assert_eq!(voters.iter().map(|voter| voter.node_id.0).collect::<Vec<_>>(), [1, 2, 3]);
     }
 }
 
@@ -172,7 +173,7 @@ fn every_initial_voter_must_respond() {
     assert_eq!(nodes.decide(1), Ok(missing(&[2]).unwrap()));
     nodes.up.push(2);
     assert!(matches!(nodes.decide(1), Ok(BootstrapAction::Create(_))));
-    assert_eq!(nodes.decide(2), Ok(BootstrapAction::WaitForCreator { creator: 1 }));
+    assert_eq!(nodes.decide(2), Ok(BootstrapAction::WaitForCreator { creator: BrokerId(1) }));
 }
 
 #[test]
@@ -201,34 +202,37 @@ fn reports_conflicting_clusters_and_duplicate_ids() {
         nodes.by_id.get_mut(&node_id).unwrap().membership = Some(membership);
     }
     nodes.up = vec![1, 2, 3];
-    assert_eq!(nodes.decide(3), Err(BootstrapError::TwoClusters { first: 1, second: 2 }));
+    assert_eq!(
+        nodes.decide(3),
+        Err(BootstrapError::TwoClusters { first: BrokerId(1), second: BrokerId(2) })
+    );
 
-    let local = Voter { node_id: 3, directory_id: Uuid::ONE };
+    let local = Voter { node_id: BrokerId(3), directory_id: Uuid::ONE };
     let configured = BootstrapNode {
         local,
-        initial_voters: vec![1, 2, 3],
+        initial_voters: broker_ids(&[1, 2, 3]),
         cluster_id: Some("mine".into()),
         new_cluster_id: "new".into(),
         has_logs: false,
     };
-    let peers = BTreeMap::from([(1, nodes.by_id[&1].clone())]);
+    let peers = BTreeMap::from([(BrokerId(1), nodes.by_id[&1].clone())]);
     assert_eq!(
         configured.decide(&peers).unwrap_err().to_string(),
         "node 1 belongs to the cluster of-an-example, but this node is configured for mine"
     );
-    let duplicate = BTreeMap::from([(3, nodes.by_id[&3].clone())]);
-    assert_eq!(configured.decide(&duplicate), Err(BootstrapError::DuplicateNodeId(3)));
+    let duplicate = BTreeMap::from([(BrokerId(3), nodes.by_id[&3].clone())]);
+    assert_eq!(configured.decide(&duplicate), Err(BootstrapError::DuplicateNodeId(BrokerId(3))));
 }
 
 #[test]
 fn reads_membership_from_store() {
-    let local = Voter { node_id: 1, directory_id: Uuid::ONE };
+    let local = Voter { node_id: BrokerId(1), directory_id: Uuid::ONE };
     let store = MemStore::new();
     assert_eq!(membership(&store, local).unwrap(), None);
     let config = crate::ControllerConfig {
         local,
         voters: vec![local],
-        ..crate::ControllerConfig::sole_voter(1, "c")
+        ..crate::ControllerConfig::sole_voter(BrokerId(1), "c")
     };
     let listener = Box::new(|_: &_, _: &_| {});
     let node =
@@ -245,7 +249,7 @@ fn unlisted_node_waits_for_initial_voters() {
     nodes.listed = vec![2, 3];
     assert_eq!(nodes.start(1), missing(&[2, 3]));
     assert_eq!(nodes.start(2), missing(&[3]));
-    assert_eq!(nodes.decide(1), Ok(BootstrapAction::Wait { missing: vec![3] }));
+    assert_eq!(nodes.decide(1), Ok(BootstrapAction::Wait { missing: broker_ids(&[3]) }));
     assert_eq!(nodes.start(3), None);
     assert_eq!(nodes.clusters(), ["new-of-2"]);
 }
@@ -255,9 +259,9 @@ fn no_cluster_is_created_while_a_node_has_partition_logs() {
     let mut nodes = SimulatedNodes::new();
     nodes.by_id.get_mut(&2).unwrap().has_logs = true;
     nodes.up = vec![1, 2];
-    assert_eq!(nodes.decide(2), Ok(BootstrapAction::Wait { missing: vec![3] }));
+    assert_eq!(nodes.decide(2), Ok(BootstrapAction::Wait { missing: broker_ids(&[3]) }));
     nodes.up.push(3);
     for node_id in 1..=3 {
-        assert_eq!(nodes.decide(node_id), Err(BootstrapError::MetadataMissing(2)));
+        assert_eq!(nodes.decide(node_id), Err(BootstrapError::MetadataMissing(BrokerId(2))));
     }
 }

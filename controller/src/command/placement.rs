@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
@@ -35,7 +36,7 @@ pub struct AlterPartitionReassignments {
 pub struct Reassignment {
     pub partition: PartitionRef,
     /// `None` cancels the ongoing reassignment.
-    pub replicas: Option<Vec<i32>>,
+    pub replicas: Option<Vec<BrokerId>>,
 }
 
 /// The result of an election or reassignment for one partition.

@@ -1,6 +1,6 @@
 //! Replication state that brokers exchange with the controller: heartbeats, ISR changes and log reports.
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
@@ -30,7 +30,7 @@ pub struct HeartbeatState {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkReport {
     /// The brokers whose inter-broker listener does not respond to the sender.
-    pub unreachable: Vec<i32>,
+    pub unreachable: Vec<BrokerId>,
     /// The sender has an explicit `replica.lag.time.max.ms`, so its followers stay in the ISR for that long.
     pub waits_for_followers: bool,
 }
@@ -38,8 +38,8 @@ pub struct LinkReport {
 /// Broker `from` cannot reach the inter-broker listener of broker `to`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BrokenLink {
-    pub from: i32,
-    pub to: i32,
+    pub from: BrokerId,
+    pub to: BrokerId,
 }
 
 /// The active controller's response to broken links; see [`crate::broken_links`].
@@ -48,9 +48,9 @@ pub struct BypassLinks {
     /// A follower that cannot reach its leader leaves the ISR.
     pub links: Vec<BrokenLink>,
     /// These brokers give up every leadership that another replica can take without losing committed records.
-    pub demoted: Vec<i32>,
+    pub demoted: Vec<BrokerId>,
     /// These leaders remove their followers from the ISR themselves ([`LinkReport::waits_for_followers`]).
-    pub waiting_leaders: Vec<i32>,
+    pub waiting_leaders: Vec<BrokerId>,
 }
 
 /// A new ISR proposed by the partition leader.
@@ -60,7 +60,7 @@ pub struct BypassLinks {
 pub struct IsrChange {
     pub topic_id: Uuid,
     pub partition_id: i32,
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     pub isr: Vec<InSyncReplica>,
     /// The leader is the only ISR member and has fsynced every committed record. With `min.insync.replicas=1`
@@ -73,7 +73,7 @@ pub struct IsrChange {
 /// records and no longer be in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InSyncReplica {
-    pub broker_id: i32,
+    pub broker_id: BrokerId,
     pub broker_epoch: i64,
 }
 
@@ -89,7 +89,7 @@ pub struct IsrChangeResult {
 /// A broker's logs for partitions that have no leader. The broker repeats the request until they have one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportLogs {
-    pub broker_id: i32,
+    pub broker_id: BrokerId,
     pub broker_epoch: i64,
     pub logs: Vec<LogReport>,
 }
@@ -100,7 +100,7 @@ pub struct LogReport {
     pub topic_id: Uuid,
     pub partition_id: i32,
     /// The leader epoch of the partition when the broker read the log.
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     pub state: LogState,
 }
 
@@ -117,10 +117,30 @@ pub enum LogState {
 /// The end position of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEnd {
-    /// The leader epoch of the last record, or -1 if the log has no records.
-    pub last_epoch: i32,
+    /// The leader epoch of the last record, or `None` if the log has no records.
+    #[serde(with = "wire_epoch")]
+    pub last_epoch: Option<LeaderEpoch>,
     /// The log end offset.
-    pub end_offset: i64,
+    pub end_offset: Offset,
     /// The replica's own high watermark, which can be lower than the partition's.
-    pub high_watermark: i64,
+    pub high_watermark: Offset,
+}
+
+/// Serializes an absent epoch as -1, which nodes of earlier releases expect.
+mod wire_epoch {
+    use protocol_codec::LeaderEpoch;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(
+        epoch: &Option<LeaderEpoch>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.serialize_i32(LeaderEpoch::to_wire(*epoch))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<LeaderEpoch>, D::Error> {
+        i32::deserialize(deserializer).map(LeaderEpoch::from_wire)
+    }
 }

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::quorum_fetch::{QuorumEntry, Request, Response};
+use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -28,7 +28,8 @@ impl ControllerHandle {
             index: request.last_index.cast_unsigned(),
             term: request.last_term.cast_unsigned(),
         };
-        let from = Voter { node_id: request.from_node, directory_id: request.from_directory };
+        let from =
+            Voter { node_id: BrokerId(request.from_node), directory_id: request.from_directory };
         self.shared().observers.lock().record_fetch(from, last.index, Instant::now());
         let wait =
             Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0)).min(FETCH_MAX_WAIT);
@@ -38,7 +39,7 @@ impl ControllerHandle {
         let status = self.quorum_status();
         let image = self.image();
         let mut response = Response {
-            leader_id: status.leader.unwrap_or(-1),
+            leader_id: BrokerId::to_wire(status.leader),
             leader_epoch: status.leader_epoch,
             high_watermark: i64::try_from(image.last_applied.index + 1).unwrap_or(i64::MAX),
             ..Response::default()
@@ -93,7 +94,7 @@ impl ControllerHandle {
     }
 
     pub(crate) fn add_observers(&self, mut status: QuorumStatus) -> QuorumStatus {
-        let members: Vec<i32> =
+        let members: Vec<BrokerId> =
             status.voters.iter().chain(&status.observers).map(|member| member.node_id).collect();
         let observers = self.shared().observers.lock();
         let others = observers.status(Instant::now());

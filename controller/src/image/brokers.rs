@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 use super::ApplyError;
@@ -12,13 +12,13 @@ use crate::image::record::BrokerRegistrationChange;
 /// All brokers that are registered, fenced or not.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BrokersImage {
-    by_id: OrdMap<i32, Arc<BrokerRegistration>>,
+    by_id: OrdMap<BrokerId, Arc<BrokerRegistration>>,
 }
 
 /// The registration of one broker.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerRegistration {
-    pub id: i32,
+    pub id: BrokerId,
     /// Increases with every registration. Requests with an older epoch are stale.
     pub epoch: i64,
     /// A random ID that changes each time the broker process starts.
@@ -31,6 +31,22 @@ pub struct BrokerRegistration {
     pub in_controlled_shutdown: bool,
     /// The IDs of the broker's online log directories.
     pub log_dirs: Vec<Uuid>,
+}
+
+impl Default for BrokerRegistration {
+    fn default() -> Self {
+        BrokerRegistration {
+            id: BrokerId(0),
+            epoch: 0,
+            incarnation_id: Uuid::ZERO,
+            endpoints: Vec::new(),
+            features: Vec::new(),
+            rack: None,
+            fenced: false,
+            in_controlled_shutdown: false,
+            log_dirs: Vec::new(),
+        }
+    }
 }
 
 /// The advertised address of one listener of a broker.
@@ -66,7 +82,7 @@ impl BrokerRegistration {
 
 impl BrokersImage {
     /// Returns the registration of a broker.
-    pub fn get(&self, broker_id: i32) -> Option<&Arc<BrokerRegistration>> {
+    pub fn get(&self, broker_id: BrokerId) -> Option<&Arc<BrokerRegistration>> {
         self.by_id.get(&broker_id)
     }
 
@@ -81,7 +97,7 @@ impl BrokersImage {
     }
 
     /// Returns whether the broker is registered and may lead and host new partitions.
-    pub fn is_active(&self, broker_id: i32) -> bool {
+    pub fn is_active(&self, broker_id: BrokerId) -> bool {
         self.get(broker_id).is_some_and(|broker| broker.is_active())
     }
 
@@ -98,7 +114,8 @@ impl BrokersImage {
     pub(crate) fn diff<'a>(
         &'a self,
         other: &'a Self,
-    ) -> impl Iterator<Item = imbl::ordmap::DiffItem<'a, 'a, i32, Arc<BrokerRegistration>>> {
+    ) -> impl Iterator<Item = imbl::ordmap::DiffItem<'a, 'a, BrokerId, Arc<BrokerRegistration>>>
+    {
         self.by_id.diff(&other.by_id)
     }
 
@@ -106,7 +123,7 @@ impl BrokersImage {
         self.by_id.insert(registration.id, Arc::new(registration.clone()));
     }
 
-    pub(super) fn unregister(&mut self, broker_id: i32, epoch: i64) -> Result<(), ApplyError> {
+    pub(super) fn unregister(&mut self, broker_id: BrokerId, epoch: i64) -> Result<(), ApplyError> {
         self.get_with_epoch(broker_id, epoch)?;
         self.by_id.remove(&broker_id);
         Ok(())
@@ -129,7 +146,7 @@ impl BrokersImage {
 
     fn get_with_epoch(
         &mut self,
-        broker_id: i32,
+        broker_id: BrokerId,
         epoch: i64,
     ) -> Result<&mut Arc<BrokerRegistration>, ApplyError> {
         match self.by_id.get_mut(&broker_id) {

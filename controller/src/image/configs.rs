@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use protocol_codec::BrokerId;
 use serde::{Deserialize, Serialize};
 
 /// The estimated memory of one config, apart from its strings.
@@ -66,7 +67,7 @@ impl ConfigResource {
     }
 
     /// Returns the resource of one broker.
-    pub fn broker(broker_id: i32) -> Self {
+    pub fn broker(broker_id: BrokerId) -> Self {
         Self::new(ConfigResourceType::Broker, broker_id.to_string())
     }
 

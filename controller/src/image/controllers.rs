@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// The registration of one controller. It outlives the membership, so that a removed voter does not rejoin.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ControllerRegistration {
-    pub id: i32,
+    pub id: BrokerId,
     /// The endpoint that the node advertised. An address in the local configuration takes precedence.
     pub endpoint: Option<ControllerEndpoint>,
     pub voter_override: VoterOverride,
@@ -37,12 +37,12 @@ pub enum VoterOverride {
 /// The registrations of all controllers that have an endpoint or a voter override.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ControllersImage {
-    by_id: OrdMap<i32, Arc<ControllerRegistration>>,
+    by_id: OrdMap<BrokerId, Arc<ControllerRegistration>>,
 }
 
 impl ControllersImage {
     /// Returns the registration of a controller.
-    pub fn get(&self, node_id: i32) -> Option<&ControllerRegistration> {
+    pub fn get(&self, node_id: BrokerId) -> Option<&ControllerRegistration> {
         self.by_id.get(&node_id).map(|registration| &**registration)
     }
 
@@ -52,7 +52,7 @@ impl ControllersImage {
     }
 
     /// Returns the voter override of a node.
-    pub fn voter_override(&self, node_id: i32) -> VoterOverride {
+    pub fn voter_override(&self, node_id: BrokerId) -> VoterOverride {
         self.get(node_id)
             .map_or(VoterOverride::AsConfigured, |registration| registration.voter_override)
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, ProducerId, Uuid};
 
 use crate::image::brokers::BrokerRegistration;
 use crate::image::client_quotas::QuotaEntity;
@@ -26,7 +26,7 @@ pub enum MetadataRecord {
     /// Creates or replaces the registration of a broker.
     RegisterBroker(BrokerRegistration),
     /// Removes the registration of a broker.
-    UnregisterBroker { broker_id: i32, broker_epoch: i64 },
+    UnregisterBroker { broker_id: BrokerId, broker_epoch: i64 },
     /// Changes parts of a broker's registration.
     BrokerRegistrationChange(BrokerRegistrationChange),
     /// Creates a topic. Its partitions follow in the same entry.
@@ -42,7 +42,7 @@ pub enum MetadataRecord {
     /// Sets a config, or removes it if the value is `None`.
     Config { resource: ConfigResource, name: Arc<str>, value: Option<Arc<str>> },
     /// Records that all producer IDs below `next_producer_id` are allocated, the last block to this broker.
-    ProducerIds { broker_id: i32, broker_epoch: i64, next_producer_id: i64 },
+    ProducerIds { broker_id: Option<BrokerId>, broker_epoch: i64, next_producer_id: ProducerId },
     /// Creates an ACL.
     AccessControlEntry(AccessControlEntry),
     /// Removes an ACL.
@@ -60,13 +60,20 @@ pub enum MetadataRecord {
 }
 
 /// A change to a broker's registration. `None` leaves a field unchanged.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct BrokerRegistrationChange {
-    pub broker_id: i32,
+    pub broker_id: BrokerId,
     pub broker_epoch: i64,
     pub fenced: Option<bool>,
     pub in_controlled_shutdown: Option<bool>,
     pub log_dirs: Option<Vec<Uuid>>,
+}
+
+impl BrokerRegistrationChange {
+    /// Creates a change that leaves all fields of this registration unchanged.
+    pub fn new(broker_id: BrokerId, broker_epoch: i64) -> Self {
+        Self { broker_id, broker_epoch, fenced: None, in_controlled_shutdown: None, log_dirs: None }
+    }
 }
 
 /// A change to a partition. `None` leaves a field unchanged.
@@ -76,13 +83,14 @@ pub struct BrokerRegistrationChange {
 pub struct PartitionChange {
     pub topic_id: Uuid,
     pub partition_id: i32,
-    pub isr: Option<Vec<i32>>,
-    pub leader: Option<i32>,
-    pub replicas: Option<Vec<i32>>,
-    pub removing_replicas: Option<Vec<i32>>,
-    pub adding_replicas: Option<Vec<i32>>,
+    pub isr: Option<Vec<BrokerId>>,
+    /// `Some(None)` leaves the partition without a leader.
+    pub leader: Option<Option<BrokerId>>,
+    pub replicas: Option<Vec<BrokerId>>,
+    pub removing_replicas: Option<Vec<BrokerId>>,
+    pub adding_replicas: Option<Vec<BrokerId>>,
     pub leader_recovery_state: Option<i8>,
     pub directories: Option<Vec<Uuid>>,
-    pub eligible_leader_replicas: Option<Vec<i32>>,
-    pub last_known_elr: Option<Vec<i32>>,
+    pub eligible_leader_replicas: Option<Vec<BrokerId>>,
+    pub last_known_elr: Option<Vec<BrokerId>>,
 }

@@ -99,7 +99,7 @@ proptest! {
             .collect();
         prop_assert_eq!(reported, changed(&configs(&old), &configs(&new)));
 
-        let brokers = |image: &MetadataImage| -> BTreeMap<i32, _> {
+        let brokers = |image: &MetadataImage| -> BTreeMap<BrokerId, _> {
             image.brokers.iter().map(|broker| (broker.id, broker.clone())).collect()
         };
         prop_assert_eq!(&delta.brokers_changed, &changed(&brokers(&old), &brokers(&new)));
@@ -164,7 +164,7 @@ fn rejects_records_that_contradict_the_image() {
         MetadataRecord::RemoveTopic { topic_id },
         MetadataRecord::Partition { topic_id, partition_id: 0, registration: registration.clone() },
         MetadataRecord::Partition { topic_id: known, partition_id: 1, registration },
-        MetadataRecord::UnregisterBroker { broker_id: 1, broker_epoch: 1 },
+        MetadataRecord::UnregisterBroker { broker_id: BrokerId(1), broker_epoch: 1 },
         MetadataRecord::ClusterId { cluster_id: "d".into() },
     ];
     for record in wrong {

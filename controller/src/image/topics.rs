@@ -6,13 +6,10 @@
 use std::sync::Arc;
 
 use imbl::{OrdMap, OrdSet, Vector};
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::ApplyError;
 use crate::image::record::PartitionChange;
-
-/// The leader ID of a partition that has no leader.
-pub const NO_LEADER: i32 = -1;
 
 /// The leader recovery state after a clean election or a completed recovery (KIP-704).
 pub const LEADER_RECOVERED: i8 = 0;
@@ -53,36 +50,35 @@ pub struct TopicImage {
 /// The state of one partition, as the controller knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionRegistration {
-    pub replicas: Vec<i32>,
+    pub replicas: Vec<BrokerId>,
     /// The log directory of each replica, in the order of `replicas`.
     pub directories: Vec<Uuid>,
-    pub isr: Vec<i32>,
-    pub removing_replicas: Vec<i32>,
-    pub adding_replicas: Vec<i32>,
-    pub eligible_leader_replicas: Vec<i32>,
+    pub isr: Vec<BrokerId>,
+    pub removing_replicas: Vec<BrokerId>,
+    pub adding_replicas: Vec<BrokerId>,
+    pub eligible_leader_replicas: Vec<BrokerId>,
     /// Former ISR or ELR members that restarted uncleanly. Unclean recovery waits for them (KIP-966).
-    pub last_known_elr: Vec<i32>,
-    /// The ID of the leader, or [`NO_LEADER`].
-    pub leader: i32,
+    pub last_known_elr: Vec<BrokerId>,
+    pub leader: Option<BrokerId>,
     pub leader_recovery_state: i8,
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
 }
 
 impl PartitionRegistration {
     /// Returns whether the broker hosts a replica.
-    pub fn has_replica(&self, broker_id: i32) -> bool {
+    pub fn has_replica(&self, broker_id: BrokerId) -> bool {
         self.replicas.contains(&broker_id)
     }
 
     /// Returns whether the broker's replica is in the ISR or the ELR, and therefore has all committed records.
-    pub fn is_in_isr_or_elr(&self, broker_id: i32) -> bool {
+    pub fn is_in_isr_or_elr(&self, broker_id: BrokerId) -> bool {
         self.isr.contains(&broker_id) || self.eligible_leader_replicas.contains(&broker_id)
     }
 
     /// Returns whether this broker's replica may be needed to recover the committed records: it is in the ISR, the
     /// ELR or the last known ELR.
-    pub fn is_holder(&self, broker_id: i32) -> bool {
+    pub fn is_holder(&self, broker_id: BrokerId) -> bool {
         self.is_in_isr_or_elr(broker_id) || self.last_known_elr.contains(&broker_id)
     }
 
@@ -97,7 +93,7 @@ impl PartitionRegistration {
     }
 
     /// Returns the log directory of the broker's replica, or `None` if the broker has no replica.
-    pub fn directory(&self, broker_id: i32) -> Option<Uuid> {
+    pub fn directory(&self, broker_id: BrokerId) -> Option<Uuid> {
         let index = self.replicas.iter().position(|replica| *replica == broker_id)?;
         self.directories.get(index).copied()
     }
@@ -123,7 +119,7 @@ impl PartitionRegistration {
                 change.leader_recovery_state.as_ref(),
                 &self.leader_recovery_state,
             ),
-            leader_epoch: self.leader_epoch + i32::from(change.leader.is_some()),
+            leader_epoch: change.leader.map_or(self.leader_epoch, |_| self.leader_epoch.next()),
             partition_epoch: self.partition_epoch + 1,
         }
     }

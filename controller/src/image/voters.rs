@@ -2,16 +2,14 @@
 
 use std::fmt;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// A member of the quorum. A node that loses its metadata directory returns as a different member, because it no longer
 /// knows how it voted.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Voter {
-    pub node_id: i32,
+    pub node_id: BrokerId,
     /// The unique ID of the node's metadata directory.
     pub directory_id: Uuid,
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
+
 use super::{MetadataImporter, ReplayError};
 use crate::image::configs::ConfigResource;
 use crate::image::features::METADATA_VERSION;
@@ -33,7 +35,7 @@ pub enum ImportBlocker {
          to know which records are committed: remove the other controllers \
          (kafka-metadata-quorum.sh remove-controller)"
     )]
-    OtherVoters { node_id: i32, voters: Vec<i32> },
+    OtherVoters { node_id: BrokerId, voters: Vec<BrokerId> },
     #[error(
         "the remaining metadata log does not list the voters: start Kafka and shut it down \
          cleanly, so that it records them"
@@ -44,21 +46,21 @@ pub enum ImportBlocker {
          --no-initial-controllers), but node {0} runs alone: reformat it with kafka-storage.sh \
          format --standalone, or start with an empty directory"
     )]
-    FormattedForOthers(i32),
+    FormattedForOthers(BrokerId),
     #[error(
         "node {0} never registered as a broker: this directory belongs to a controller-only node"
     )]
-    NotABroker(i32),
+    NotABroker(BrokerId),
     #[error(
         "broker {broker_id} is registered in addition to node {node_id}: reassign its partitions \
          (kafka-reassign-partitions.sh), stop it, and remove it with kafka-cluster.sh unregister"
     )]
-    OtherBroker { node_id: i32, broker_id: i32 },
+    OtherBroker { node_id: BrokerId, broker_id: BrokerId },
     #[error(
         "{topic}-{partition} has replicas on {replicas:?}, but node {node_id} must be the only \
          replica: reassign it with kafka-reassign-partitions.sh, or delete the topic"
     )]
-    OtherReplicas { topic: Arc<str>, partition: i32, replicas: Vec<i32>, node_id: i32 },
+    OtherReplicas { topic: Arc<str>, partition: i32, replicas: Vec<BrokerId>, node_id: BrokerId },
     #[error(
         "{topic}-{partition} is being reassigned: wait for the reassignment to finish, or cancel \
          it with kafka-reassign-partitions.sh"
@@ -82,7 +84,7 @@ pub enum ImportBlocker {
 /// Returns all import blockers in a stable order.
 pub(super) fn find(
     importer: &MetadataImporter,
-    node_id: i32,
+    node_id: BrokerId,
     is_unused: bool,
 ) -> Vec<ImportBlocker> {
     let mut blockers = Vec::new();
@@ -126,13 +128,17 @@ fn check_metadata_version(importer: &MetadataImporter, blockers: &mut Vec<Import
     }
 }
 
-fn check_cluster(importer: &MetadataImporter, node_id: i32, blockers: &mut Vec<ImportBlocker>) {
+fn check_cluster(
+    importer: &MetadataImporter,
+    node_id: BrokerId,
+    blockers: &mut Vec<ImportBlocker>,
+) {
     if ZK_MIGRATION_IN_PROGRESS.contains(&importer.zk_migration_state) {
         blockers.push(ImportBlocker::ZkMigration);
     }
     // The record that lists the voters may have been deleted with the segments that a snapshot covers.
     let known = if importer.voters.is_empty() { &importer.controllers } else { &importer.voters };
-    let voters: Vec<i32> = known.iter().copied().collect();
+    let voters: Vec<BrokerId> = known.iter().copied().collect();
     if voters.is_empty() {
         blockers.push(ImportBlocker::UnknownVoters);
     } else if voters != [node_id] {
@@ -150,7 +156,7 @@ fn check_replicas(
     topic: &Arc<str>,
     partition: i32,
     registration: &PartitionRegistration,
-    node_id: i32,
+    node_id: BrokerId,
 ) -> Option<ImportBlocker> {
     let topic = topic.clone();
     if registration.replicas != [node_id] {

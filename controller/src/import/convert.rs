@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use protocol_codec::StrBytes;
 use protocol_codec::metadata_records::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
     DelegationTokenRecord, MetadataRecord as KafkaMetadata, PartitionChangeRecord, PartitionRecord,
     RegisterBrokerRecord, UserScramCredentialRecord,
 };
+use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, StrBytes};
 
 use super::ReplayError;
 use crate::acl::AclBinding;
@@ -28,7 +28,7 @@ pub(super) fn record(record: KafkaMetadata) -> Result<Option<MetadataRecord>, Re
     Ok(Some(match record {
         K::RegisterBroker(broker) => MetadataRecord::RegisterBroker(registration(broker)),
         K::UnregisterBroker(broker) => MetadataRecord::UnregisterBroker {
-            broker_id: broker.broker_id,
+            broker_id: BrokerId(broker.broker_id),
             broker_epoch: broker.broker_epoch,
         },
         K::FenceBroker(broker) => fenced(broker.id, broker.epoch, true),
@@ -49,9 +49,9 @@ pub(super) fn record(record: KafkaMetadata) -> Result<Option<MetadataRecord>, Re
             MetadataRecord::FeatureLevel { name: text(&feature.name), level: feature.feature_level }
         }
         K::ProducerIds(ids) => MetadataRecord::ProducerIds {
-            broker_id: ids.broker_id,
+            broker_id: BrokerId::from_wire(ids.broker_id),
             broker_epoch: ids.broker_epoch,
-            next_producer_id: ids.next_producer_id,
+            next_producer_id: ProducerId(ids.next_producer_id),
         },
         K::AccessControlEntry(entry) => MetadataRecord::AccessControlEntry(acl(&entry)),
         K::RemoveAccessControlEntry(entry) => {
@@ -84,9 +84,13 @@ fn text(text: &StrBytes) -> Arc<str> {
     Arc::from(&**text)
 }
 
+fn broker_ids(ids: Vec<i32>) -> Vec<BrokerId> {
+    ids.into_iter().map(BrokerId).collect()
+}
+
 fn registration(broker: RegisterBrokerRecord) -> BrokerRegistration {
     BrokerRegistration {
-        id: broker.broker_id,
+        id: BrokerId(broker.broker_id),
         epoch: broker.broker_epoch,
         incarnation_id: broker.incarnation_id,
         endpoints: broker
@@ -117,10 +121,8 @@ fn registration(broker: RegisterBrokerRecord) -> BrokerRegistration {
 
 fn fenced(broker_id: i32, broker_epoch: i64, fenced: bool) -> MetadataRecord {
     MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-        broker_id,
-        broker_epoch,
         fenced: Some(fenced),
-        ..BrokerRegistrationChange::default()
+        ..BrokerRegistrationChange::new(BrokerId(broker_id), broker_epoch)
     })
 }
 
@@ -132,7 +134,7 @@ fn registration_change(change: BrokerRegistrationChangeRecord) -> MetadataRecord
         code => Some(code > 0),
     };
     MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-        broker_id: change.broker_id,
+        broker_id: BrokerId(change.broker_id),
         broker_epoch: change.broker_epoch,
         fenced: flag(change.fenced),
         in_controlled_shutdown: flag(change.in_controlled_shutdown),
@@ -145,16 +147,18 @@ fn partition_registration(partition: PartitionRecord) -> PartitionRegistration {
     let mut directories = partition.directories;
     directories.resize(partition.replicas.len(), UNASSIGNED_DIRECTORY);
     PartitionRegistration {
-        replicas: partition.replicas,
+        replicas: broker_ids(partition.replicas),
         directories,
-        isr: partition.isr,
-        removing_replicas: partition.removing_replicas,
-        adding_replicas: partition.adding_replicas,
-        eligible_leader_replicas: partition.eligible_leader_replicas.unwrap_or_default(),
-        last_known_elr: partition.last_known_elr.unwrap_or_default(),
-        leader: partition.leader,
+        isr: broker_ids(partition.isr),
+        removing_replicas: broker_ids(partition.removing_replicas),
+        adding_replicas: broker_ids(partition.adding_replicas),
+        eligible_leader_replicas: broker_ids(
+            partition.eligible_leader_replicas.unwrap_or_default(),
+        ),
+        last_known_elr: broker_ids(partition.last_known_elr.unwrap_or_default()),
+        leader: BrokerId::from_wire(partition.leader),
         leader_recovery_state: partition.leader_recovery_state,
-        leader_epoch: partition.leader_epoch,
+        leader_epoch: LeaderEpoch(partition.leader_epoch),
         partition_epoch: partition.partition_epoch,
     }
 }
@@ -163,16 +167,16 @@ fn partition_change(change: PartitionChangeRecord) -> PartitionChange {
     PartitionChange {
         topic_id: change.topic_id,
         partition_id: change.partition_id,
-        isr: change.isr,
-        leader: (change.leader != NO_LEADER_CHANGE).then_some(change.leader),
-        replicas: change.replicas,
-        removing_replicas: change.removing_replicas,
-        adding_replicas: change.adding_replicas,
+        isr: change.isr.map(broker_ids),
+        leader: (change.leader != NO_LEADER_CHANGE).then_some(BrokerId::from_wire(change.leader)),
+        replicas: change.replicas.map(broker_ids),
+        removing_replicas: change.removing_replicas.map(broker_ids),
+        adding_replicas: change.adding_replicas.map(broker_ids),
         leader_recovery_state: (change.leader_recovery_state != NO_RECOVERY_CHANGE)
             .then_some(change.leader_recovery_state),
         directories: change.directories,
-        eligible_leader_replicas: change.eligible_leader_replicas,
-        last_known_elr: change.last_known_elr,
+        eligible_leader_replicas: change.eligible_leader_replicas.map(broker_ids),
+        last_known_elr: change.last_known_elr.map(broker_ids),
     }
 }
 

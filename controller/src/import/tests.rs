@@ -1,16 +1,18 @@
 //! Tests the conversion of Kafka's metadata records and the detection of import blockers.
 
-use protocol_codec::Uuid;
 use protocol_codec::data::LeaderChangeMessage;
 use protocol_codec::data::leader_change_message::Voter;
 use protocol_codec::metadata_records as kafka;
+use protocol_codec::{LeaderEpoch, ProducerId, Uuid};
 
 use super::*;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::configs::ConfigResource;
 use crate::image::features::SHARE_VERSION;
-use crate::image::topics::{NO_LEADER, UNASSIGNED_DIRECTORY};
+use crate::image::topics::UNASSIGNED_DIRECTORY;
+use crate::testing::broker_ids;
 
+const NODE: BrokerId = BrokerId(1);
 const TOPIC: Uuid = Uuid::from_bytes([7; 16]);
 const DIRECTORY: Uuid = Uuid::from_bytes([8; 16]);
 
@@ -79,11 +81,11 @@ fn importer_with(more: Vec<KafkaMetadata>) -> MetadataImporter {
 }
 
 fn import(more: Vec<KafkaMetadata>) -> ImportedMetadata {
-    importer_with(more).finish(1, "c", 42, 9).unwrap()
+    importer_with(more).finish(NODE, "c", 42, 9).unwrap()
 }
 
 fn blockers(importer: MetadataImporter) -> Vec<ImportBlocker> {
-    importer.finish(1, "c", 42, 9).unwrap_err()
+    importer.finish(NODE, "c", 42, 9).unwrap_err()
 }
 
 #[test]
@@ -95,7 +97,7 @@ fn imports_topics_configs_and_producer_ids() {
         KafkaMetadata::PartitionChange(kafka::PartitionChangeRecord {
             topic_id: TOPIC,
             partition_id: 0,
-            leader: NO_LEADER,
+            leader: -1,
             ..Default::default()
         }),
         KafkaMetadata::ProducerIds(kafka::ProducerIdsRecord {
@@ -109,12 +111,12 @@ fn imports_topics_configs_and_producer_ids() {
     assert_eq!(image.cluster_id.as_deref(), Some("c"));
     assert_eq!(image.last_applied, LogPosition { index: 42, term: 9 });
     assert_eq!(image.features.level("metadata.version"), 33);
-    assert_eq!(image.producer_ids.next_producer_id, 3000 + (1 << 32));
+    assert_eq!(image.producer_ids.next_producer_id, ProducerId(3000 + (1 << 32)));
     let topic = image.topics.by_name("t").unwrap();
     let partition = topic.partition(0).unwrap();
-    assert_eq!((topic.id, partition.directory(1)), (TOPIC, Some(DIRECTORY)));
+    assert_eq!((topic.id, partition.directory(NODE)), (TOPIC, Some(DIRECTORY)));
     let numbers = (partition.leader, partition.leader_epoch, partition.partition_epoch);
-    assert_eq!(numbers, (NO_LEADER, 4, 5));
+    assert_eq!(numbers, (None, LeaderEpoch(4), 5));
     let configs = image.configs.get(&ConfigResource::topic("t")).unwrap();
     assert_eq!(configs.keys().map(|name| &**name).collect::<Vec<_>>(), ["retention.ms"]);
 }
@@ -221,7 +223,7 @@ fn imports_records_from_older_kafka_versions() {
         KafkaMetadata::ClearElr(cleared),
     ])
     .image;
-    let own: &BrokerRegistration = image.brokers.get(1).unwrap();
+    let own: &BrokerRegistration = image.brokers.get(NODE).unwrap();
     assert!(!own.fenced);
     let topic = image.topics.by_name("t").unwrap();
     assert_eq!(topic.partition(1).unwrap().directories, [UNASSIGNED_DIRECTORY]);
@@ -233,7 +235,7 @@ fn imports_records_from_older_kafka_versions() {
 fn the_only_eligible_leader_is_in_sync() {
     let record = |elr: &[i32], last_known: &[i32]| {
         KafkaMetadata::Partition(kafka::PartitionRecord {
-            leader: NO_LEADER,
+            leader: -1,
             isr: Vec::new(),
             eligible_leader_replicas: Some(elr.to_vec()),
             last_known_elr: Some(last_known.to_vec()),
@@ -242,7 +244,7 @@ fn the_only_eligible_leader_is_in_sync() {
     };
     let image = import(vec![record(&[1], &[])]).image;
     let partition = image.topics.by_name("t").unwrap().partition(0).unwrap().clone();
-    assert_eq!(partition.isr, [1]);
+    assert_eq!(partition.isr, [NODE]);
     assert!(partition.eligible_leader_replicas.is_empty());
     // The last known leader may be missing records, so Kafka must resolve this.
     let lost = ImportBlocker::NotInSync { topic: "t".into(), partition: 0 };
@@ -257,7 +259,10 @@ fn finds_each_import_blocker() {
     assert_eq!(version(6), [ImportBlocker::OlderMetadataVersion { level: 6 }]);
     let zk = kafka::ZkMigrationStateRecord { zk_migration_state: 2 };
     assert_eq!(with(KafkaMetadata::ZkMigrationState(zk)), [ImportBlocker::ZkMigration]);
-    assert_eq!(with(broker(2)), [ImportBlocker::OtherBroker { node_id: 1, broker_id: 2 }]);
+    assert_eq!(
+        with(broker(2)),
+        [ImportBlocker::OtherBroker { node_id: NODE, broker_id: BrokerId(2) }]
+    );
     let tiered = ImportBlocker::Tiered { topic: "t".into() };
     assert_eq!(with(config("remote.storage.enable", Some("true"))), [tiered]);
 
@@ -270,8 +275,8 @@ fn finds_each_import_blocker() {
     let other = ImportBlocker::OtherReplicas {
         topic: topic.clone(),
         partition: partition_id,
-        replicas: vec![1, 2],
-        node_id: 1,
+        replicas: broker_ids(&[1, 2]),
+        node_id: NODE,
     };
     assert_eq!(partition_with(|p| p.replicas = vec![1, 2]), [other]);
     let moving = ImportBlocker::Reassignment { topic: topic.clone(), partition: partition_id };
@@ -287,15 +292,15 @@ fn requires_a_sole_voter() {
         importer.replay_control_record(&voters(ids));
         importer
     };
-    let others = ImportBlocker::OtherVoters { node_id: 1, voters: vec![1, 2] };
+    let others = ImportBlocker::OtherVoters { node_id: NODE, voters: broker_ids(&[1, 2]) };
     assert_eq!(blockers(with_voters(&[2, 1])), [others]);
     assert_eq!(blockers(with_voters(&[])), [ImportBlocker::UnknownVoters]);
     let mut by_registration = with_voters(&[]);
     let controller = kafka::RegisterControllerRecord { controller_id: 1, ..Default::default() };
     by_registration.replay(KafkaMetadata::RegisterController(controller)).unwrap();
-    assert!(by_registration.finish(1, "c", 1, 1).is_ok());
-    let not_a_broker = importer_with(Vec::new()).finish(3, "c", 1, 1).unwrap_err();
-    assert!(not_a_broker.contains(&ImportBlocker::NotABroker(3)), "{not_a_broker:?}");
+    assert!(by_registration.finish(NODE, "c", 1, 1).is_ok());
+    let not_a_broker = importer_with(Vec::new()).finish(BrokerId(3), "c", 1, 1).unwrap_err();
+    assert!(not_a_broker.contains(&ImportBlocker::NotABroker(BrokerId(3))), "{not_a_broker:?}");
 }
 
 #[test]
@@ -329,7 +334,7 @@ mod written {
 
         for start in 1..=2 {
             let store = Box::new(SledStore::open(dir.path()).unwrap());
-            let config = ControllerConfig::sole_voter(1, "c");
+            let config = ControllerConfig::sole_voter(NODE, "c");
             let listener = Box::new(|_: &_, _: &_| {});
             let handle = start_without_peers(config, store, listener).unwrap();
             let image = block_on(handle.ready()).unwrap();
@@ -337,8 +342,11 @@ mod written {
             assert!(image.last_applied.index >= 42 && image.last_applied.term > 9);
             let epoch = block_on(register_and_unfence(&handle, 1));
             assert!(epoch > 42, "start {start}: {epoch}");
-            assert!(handle.image().brokers.is_active(1));
-            assert_eq!(handle.image().topics.by_name("t").unwrap().partition(0).unwrap().leader, 1);
+            assert!(handle.image().brokers.is_active(NODE));
+            assert_eq!(
+                handle.image().topics.by_name("t").unwrap().partition(0).unwrap().leader,
+                Some(NODE)
+            );
             block_on(handle.shutdown());
         }
     }

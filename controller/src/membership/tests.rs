@@ -4,12 +4,13 @@ use protocol_codec::Uuid;
 
 use super::*;
 use crate::image::controllers::ControllerRegistration;
+use crate::testing::broker_ids;
 
 /// Returns a voter whose directory ID depends on `generation`, which increases when a node loses its directory.
 fn voter(node_id: i32, generation: u8) -> Voter {
     let mut directory = [generation; 16];
     directory[0] = u8::try_from(node_id).unwrap();
-    Voter { node_id, directory_id: Uuid::from_bytes(directory) }
+    Voter { node_id: BrokerId(node_id), directory_id: Uuid::from_bytes(directory) }
 }
 
 fn voters(node_ids: &[i32]) -> Vec<Voter> {
@@ -20,13 +21,18 @@ fn view(members: &[i32], configured: &[i32]) -> MembershipView {
     MembershipView {
         local: voter(1, 0),
         members: Arc::new(VoterSet::new(voters(members))),
-        configured_voters: configured.to_vec(),
-        ..MembershipView::default()
+        configured_voters: broker_ids(configured),
+        controllers: ControllersImage::default(),
+        joining: Vec::new(),
+        expired: Vec::new(),
+        caught_up: Vec::new(),
+        alive: Vec::new(),
     }
 }
 
 /// Records an operator's voter override for a node.
 fn set_override(view: &mut MembershipView, id: i32, voter_override: VoterOverride) {
+    let id = BrokerId(id);
     view.controllers.register(&ControllerRegistration { id, endpoint: None, voter_override });
 }
 
@@ -63,11 +69,11 @@ fn growing_quorum_avoids_even_sizes() {
         "promotion waits for the third voter"
     );
 
-    single.configured_voters = vec![1, 2, 3, 4, 5];
+    single.configured_voters = broker_ids(&[1, 2, 3, 4, 5]);
     single.joining = voters(&[2, 3, 4]);
     assert_eq!(converge(single.clone()).last().unwrap().voters, voters(&[1, 2, 3]));
 
-    single.configured_voters = vec![1, 2];
+    single.configured_voters = broker_ids(&[1, 2]);
     single.joining = voters(&[2]);
     assert_eq!(
         converge(single).last().unwrap().voters,

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 use tokio::time::{Instant, sleep};
 
 use super::{Observer, RETRY_BACKOFF, fetch_request};
@@ -71,7 +71,7 @@ async fn fetch_while_blocked(handle: &ControllerHandle, mut observer: Observer, 
         let response = handle.peers().fetch(voter, request).await.ok().filter(|response| {
             // While this node is still the leader, nothing can have been committed without it.
             let has_other_leader =
-                response.leader_id >= 0 && response.leader_id != handle.node_id();
+                BrokerId::from_wire(response.leader_id).is_some_and(|id| id != handle.node_id());
             let is_current =
                 response.error_code == ErrorCode::None.code() && response.leader_epoch >= epoch;
             is_current && has_other_leader && is_blocked()
@@ -81,7 +81,7 @@ async fn fetch_while_blocked(handle: &ControllerHandle, mut observer: Observer, 
             sleep(RETRY_BACKOFF).await;
             continue;
         };
-        next_voter = Some(response.leader_id);
+        next_voter = BrokerId::from_wire(response.leader_id);
         if let Err(error) = observer.apply_response(response) {
             tracing::error!(%error, "Cannot apply the metadata fetched from another voter");
             return;

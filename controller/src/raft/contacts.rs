@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol_codec::BrokerId;
+
 use super::liveness::TICK_MS;
 use crate::image::voters::{Voter, VoterSet};
 
@@ -19,14 +21,14 @@ pub(super) struct PeerContacts {
     now: u64,
     by_raft_id: BTreeMap<u64, Contact>,
     /// The unreachable nodes.
-    lost: BTreeSet<i32>,
+    lost: BTreeSet<BrokerId>,
     /// The nodes that have returned with a new metadata directory.
-    replaced: BTreeSet<i32>,
+    replaced: BTreeSet<BrokerId>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Contact {
-    node_id: i32,
+    node_id: BrokerId,
     last_seen: u64,
 }
 
@@ -46,32 +48,32 @@ impl PeerContacts {
     }
 
     /// Marks a node as unreachable.
-    pub(super) fn mark_lost(&mut self, node_id: i32) {
+    pub(super) fn mark_lost(&mut self, node_id: BrokerId) {
         self.lost.insert(node_id);
     }
 
     /// Records that a node has returned as a different member, so its previous incarnation is dead.
-    pub(super) fn mark_replaced(&mut self, node_id: i32) {
+    pub(super) fn mark_replaced(&mut self, node_id: BrokerId) {
         self.replaced.insert(node_id);
     }
 
     /// Returns the nodes that were replaced since the last call.
-    pub(super) fn take_replaced(&mut self) -> BTreeSet<i32> {
+    pub(super) fn take_replaced(&mut self) -> BTreeSet<BrokerId> {
         std::mem::take(&mut self.replaced)
     }
 
     /// Marks a node as reachable.
-    pub(super) fn mark_reachable(&mut self, node_id: i32) {
+    pub(super) fn mark_reachable(&mut self, node_id: BrokerId) {
         self.lost.remove(&node_id);
     }
 
     /// Returns whether a node is unreachable.
-    pub(super) fn is_lost(&self, node_id: i32) -> bool {
+    pub(super) fn is_lost(&self, node_id: BrokerId) -> bool {
         self.lost.contains(&node_id)
     }
 
     /// Records a message from `node_id` with this raft ID.
-    pub(super) fn record_message(&mut self, raft_id: u64, node_id: i32) {
+    pub(super) fn record_message(&mut self, raft_id: u64, node_id: BrokerId) {
         if self.by_raft_id.len() == CONTACTS_MAX && !self.by_raft_id.contains_key(&raft_id) {
             let oldest = self.by_raft_id.iter().min_by_key(|(_, contact)| contact.last_seen);
             if let Some(oldest) = oldest.map(|(raft_id, _)| *raft_id) {
@@ -81,7 +83,7 @@ impl PeerContacts {
         self.by_raft_id.insert(raft_id, Contact { node_id, last_seen: self.now });
     }
 
-    pub(super) fn node_id(&self, raft_id: u64, members: &VoterSet) -> Option<i32> {
+    pub(super) fn node_id(&self, raft_id: u64, members: &VoterSet) -> Option<BrokerId> {
         let member = members.members().find(|voter| voter.raft_id() == raft_id);
         let from_contacts = || self.by_raft_id.get(&raft_id).map(|contact| contact.node_id);
         member.map(|voter| voter.node_id).or_else(from_contacts)

@@ -14,6 +14,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TryRecvError, sync
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_fetch::Response;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::oneshot;
@@ -41,16 +42,16 @@ pub(crate) enum RaftEvent {
         reply: Reply,
     },
     Receive {
-        from: i32,
+        from: BrokerId,
         messages: Vec<RaftMessage>,
         permit: QueuePermit,
     },
     PeerLost {
-        node_id: i32,
+        node_id: BrokerId,
         permit: QueuePermit,
     },
     PeerReconnected {
-        node_id: i32,
+        node_id: BrokerId,
         permit: QueuePermit,
     },
     Read {
@@ -208,7 +209,7 @@ impl RaftDriver {
 
     /// Sends the pending messages as one batch per node.
     fn send(&mut self) {
-        let mut by_node: BTreeMap<i32, Vec<RaftMessage>> = BTreeMap::new();
+        let mut by_node: BTreeMap<BrokerId, Vec<RaftMessage>> = BTreeMap::new();
         for (node_id, message) in self.node.take_messages() {
             by_node.entry(node_id).or_default().push(message);
         }

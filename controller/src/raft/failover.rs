@@ -1,5 +1,6 @@
 //! Fast leader failover without shorter election timeouts.
 
+use protocol_codec::BrokerId;
 use raft::StateRole;
 
 use super::node::{RaftNode, RaftNodeError};
@@ -49,7 +50,7 @@ impl RaftNode {
     ///
     /// # Errors
     /// [`RaftNodeError`] if raft cannot start the election.
-    pub fn peer_lost(&mut self, now_ms: i64, node_id: i32) -> Result<(), RaftNodeError> {
+    pub fn peer_lost(&mut self, now_ms: i64, node_id: BrokerId) -> Result<(), RaftNodeError> {
         self.contacts.mark_lost(node_id);
         self.fence_dead_brokers(now_ms);
         if self.raw.raft.state == StateRole::Leader || self.leader() != Some(node_id) {
@@ -74,7 +75,7 @@ impl RaftNode {
 
     /// Marks a peer as reachable again. Followers do not exchange messages, so a new leader would otherwise consider a
     /// node dead that restarted long ago.
-    pub fn peer_reconnected(&mut self, node_id: i32) {
+    pub fn peer_reconnected(&mut self, node_id: BrokerId) {
         self.contacts.mark_reachable(node_id);
     }
 }

@@ -99,7 +99,10 @@ impl RaftNode {
             lost.map(|broker| ExpiredSession { broker_id: broker.id, broker_epoch: broker.epoch }),
         );
         for ExpiredSession { broker_id, broker_epoch } in dead {
-            tracing::warn!(broker_id, "Fencing an unresponsive broker and moving its leaderships");
+            tracing::warn!(
+                broker_id = broker_id.0,
+                "Fencing an unresponsive broker and moving its leaderships"
+            );
             // The outcome is not needed: if the command fails, the next tick retries it.
             let fence = Command::FenceBroker { broker_id, broker_epoch };
             self.submit(now_ms, 0, fence, Box::new(|_| {}));

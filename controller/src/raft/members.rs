@@ -119,9 +119,13 @@ impl RaftNode {
     fn register(&mut self, change: &VoterChange) -> Result<(), ControllerError> {
         let Some(speculative) = &self.speculative else { return Ok(()) };
         let id = change.voter().node_id;
-        let current = speculative.controllers.get(id).cloned();
-        let mut updated = current.clone().unwrap_or_default();
-        updated.id = id;
+        let unregistered = ControllerRegistration {
+            id,
+            endpoint: None,
+            voter_override: VoterOverride::AsConfigured,
+        };
+        let current = speculative.controllers.get(id).unwrap_or(&unregistered);
+        let mut updated = current.clone();
         match change {
             VoterChange::Join { endpoint: None, .. } => {}
             VoterChange::Join { endpoint, .. } => updated.endpoint.clone_from(endpoint),
@@ -133,7 +137,7 @@ impl RaftNode {
                 updated.voter_override = VoterOverride::Removed(voter.directory_id)
             }
         }
-        if updated == current.unwrap_or(ControllerRegistration { id, ..Default::default() }) {
+        if updated == *current {
             return Ok(());
         }
         let records = [MetadataRecord::RegisterController(updated)];

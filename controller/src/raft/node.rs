@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType, Snapshot};
 use raft::{RawNode, StateRole};
@@ -224,10 +225,10 @@ impl RaftNode {
     ///
     /// # Errors
     /// [`RaftNodeError`] if the local log has diverged from the cluster or the store fails.
-    pub fn step(&mut self, from: i32, message: RaftMessage) -> Result<(), RaftNodeError> {
+    pub fn step(&mut self, from: BrokerId, message: RaftMessage) -> Result<(), RaftNodeError> {
         if message.term.cast_unsigned().saturating_sub(self.raw.raft.term) > TERMS_AHEAD_MAX {
             tracing::warn!(
-                from,
+                from = from.0,
                 term = message.term,
                 "Dropped a raft message with an implausibly high term"
             );
@@ -240,12 +241,16 @@ impl RaftNode {
         let message = match message::decode(message) {
             Ok(message) => message,
             Err(error) => {
-                tracing::warn!(from, %error, "Dropped an invalid raft message from another controller");
+                tracing::warn!(from = from.0, %error, "Dropped an invalid raft message from another controller");
                 return Ok(());
             }
         };
         if message.to != self.raw.raft.id {
-            tracing::debug!(from, to = message.to, "dropped a raft message for another member");
+            tracing::debug!(
+                from = from.0,
+                to = message.to,
+                "dropped a raft message for another member"
+            );
             return Ok(());
         }
         self.contacts.record_message(message.from, from);
@@ -483,7 +488,7 @@ impl RaftNode {
 
     /// Returns the outgoing messages since the last call, each with the receiver's node ID. Messages that a former
     /// leader would forward for other nodes are dropped, because those nodes contact the new leader themselves.
-    pub fn take_messages(&mut self) -> Vec<(i32, RaftMessage)> {
+    pub fn take_messages(&mut self) -> Vec<(BrokerId, RaftMessage)> {
         let outgoing = std::mem::take(&mut self.outgoing);
         let probes = self.recovery.take_messages();
         let members = &self.image.voters;
@@ -550,7 +555,7 @@ impl RaftNode {
     }
 
     /// Returns the leader's node ID, if it is known.
-    pub fn leader(&self) -> Option<i32> {
+    pub fn leader(&self) -> Option<BrokerId> {
         self.contacts.node_id(self.raw.raft.leader_id, &self.image.voters)
     }
 }

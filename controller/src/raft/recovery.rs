@@ -20,6 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use raft::eraftpb::{Message, MessageType};
 
@@ -41,7 +42,7 @@ pub(super) struct RestoreRecovery {
     /// Whether this node has probed other voters since it started.
     has_probed: bool,
     /// Probes and responses to send, with the node ID of the receiver.
-    outgoing: Vec<(i32, RaftMessage)>,
+    outgoing: Vec<(BrokerId, RaftMessage)>,
 }
 
 #[derive(Debug, Default)]
@@ -50,7 +51,7 @@ enum RecoveryPhase {
     #[default]
     Done,
     /// Holds the responses so far, by node ID.
-    Probing(BTreeMap<i32, PeerState>),
+    Probing(BTreeMap<BrokerId, PeerState>),
     /// Holds the highest log end that a voter reported.
     CatchingUp(RaftLogEnd),
 }
@@ -78,7 +79,7 @@ impl RestoreRecovery {
         Self { phase, ..Self::default() }
     }
 
-    pub(super) fn take_messages(&mut self) -> Vec<(i32, RaftMessage)> {
+    pub(super) fn take_messages(&mut self) -> Vec<(BrokerId, RaftMessage)> {
         std::mem::take(&mut self.outgoing)
     }
 
@@ -123,7 +124,7 @@ impl RaftNode {
     }
 
     /// Handles a probe or the response to one.
-    pub(super) fn step_recovery(&mut self, from: i32, message: &RaftMessage) {
+    pub(super) fn step_recovery(&mut self, from: BrokerId, message: &RaftMessage) {
         if message.kind == PROBE {
             return self.respond_to_probe(from, message.from.cast_unsigned());
         }
@@ -140,7 +141,7 @@ impl RaftNode {
         }
     }
 
-    fn respond_to_probe(&mut self, node_id: i32, raft_id: u64) {
+    fn respond_to_probe(&mut self, node_id: BrokerId, raft_id: u64) {
         let (log_end, raft) = (self.own_log_end(), &mut self.raw.raft);
         if raft_id != raft.id
             && let Some(progress) = raft.mut_prs().get_mut(raft_id)
@@ -245,7 +246,7 @@ impl RaftNode {
 
     /// Returns the node IDs of the other voters whose response is missing. The voters may have changed
     /// since the backup, so the node with the most recent log determines them.
-    fn voters_to_probe(&self) -> BTreeSet<i32> {
+    fn voters_to_probe(&self) -> BTreeSet<BrokerId> {
         let RecoveryPhase::Probing(responses) = &self.recovery.phase else {
             return BTreeSet::new();
         };
@@ -253,7 +254,7 @@ impl RaftNode {
             responses.values().filter_map(|peer| Some((peer.log_end, peer.voters.as_ref()?)));
         let newest = reported.chain([(self.own_log_end(), &self.image.voters)]);
         let newest = newest.max_by_key(|(log_end, _)| *log_end).map(|(_, voters)| voters);
-        let mut node_ids: BTreeSet<i32> =
+        let mut node_ids: BTreeSet<BrokerId> =
             match newest.filter(|set| !set.is_empty() && !set.is_sole_voter(self.local_voter())) {
                 Some(set) => {
                     set.voters.iter().chain(&set.outgoing).map(|voter| voter.node_id).collect()

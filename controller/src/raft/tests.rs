@@ -1,6 +1,6 @@
 //! Tests of raft nodes, as a sole voter and in a three-node quorum.
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use crate::image::voters::Voter;
 
@@ -15,5 +15,8 @@ mod three;
 mod world;
 
 fn member(node_id: i32) -> Voter {
-    Voter { node_id, directory_id: Uuid::from_bytes([u8::try_from(node_id).unwrap(); 16]) }
+    Voter {
+        node_id: BrokerId(node_id),
+        directory_id: Uuid::from_bytes([u8::try_from(node_id).unwrap(); 16]),
+    }
 }

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use protocol_codec::{BrokerId, LeaderEpoch, ProducerId};
 use raft::eraftpb::HardState;
 
 use super::node::RaftNodeError;
@@ -15,7 +16,7 @@ use super::store::RaftStore;
 use crate::image::controllers::ControllersImage;
 use crate::image::producer_ids::ProducerIdsImage;
 use crate::image::record::MetadataRecord;
-use crate::image::topics::{NO_LEADER, PartitionRegistration};
+use crate::image::topics::PartitionRegistration;
 use crate::image::voters::{Voter, VoterSet};
 use crate::image::{LogPosition, MetadataImage};
 
@@ -43,7 +44,7 @@ pub struct UnsafeRecovery {
     local: Voter,
     image: MetadataImage,
     /// The node IDs of the other voters.
-    lost_voters: Vec<i32>,
+    lost_voters: Vec<BrokerId>,
 }
 
 /// The records that a partition loses along with the former voters.
@@ -71,7 +72,7 @@ impl UnsafeRecovery {
             return Err(UnsafeRecoveryError::AlreadySoleVoter);
         }
         let voters = image.voters.voters.iter().chain(&image.voters.outgoing);
-        let mut lost_voters: Vec<i32> =
+        let mut lost_voters: Vec<BrokerId> =
             voters.map(|voter| voter.node_id).filter(|id| *id != local.node_id).collect();
         lost_voters.sort_unstable();
         lost_voters.dedup();
@@ -84,7 +85,7 @@ impl UnsafeRecovery {
     }
 
     /// Returns the node IDs of the former voters.
-    pub fn lost_voters(&self) -> &[i32] {
+    pub fn lost_voters(&self) -> &[BrokerId] {
         &self.lost_voters
     }
 
@@ -114,7 +115,8 @@ impl UnsafeRecovery {
         // The controller registrations and voter overrides belong to the old quorum.
         let controllers = ControllersImage::default();
         let allocated = self.image.producer_ids;
-        let next_producer_id = allocated.next_producer_id.saturating_add(PRODUCER_ID_GAP);
+        let next_producer_id =
+            ProducerId(allocated.next_producer_id.0.saturating_add(PRODUCER_ID_GAP));
         let producer_ids = ProducerIdsImage { next_producer_id, ..allocated };
         let mut image = MetadataImage { voters, controllers, producer_ids, ..self.image };
         for partition in partitions {
@@ -143,7 +145,7 @@ impl UnsafeRecovery {
 
     fn without_lost_voters(&self, partition: &PartitionRegistration) -> PartitionRegistration {
         let mut next = partition.clone();
-        next.leader_epoch = next.leader_epoch.saturating_add(EPOCH_GAP);
+        next.leader_epoch = LeaderEpoch(next.leader_epoch.0.saturating_add(EPOCH_GAP));
         next.partition_epoch = next.partition_epoch.saturating_add(EPOCH_GAP);
         let in_sync = self.remaining(&partition.isr);
         let eligible = self.remaining(&partition.eligible_leader_replicas);
@@ -155,7 +157,7 @@ impl UnsafeRecovery {
             // The partition stays offline until an operator reassigns or deletes it.
             return next;
         };
-        next.leader = leader;
+        next.leader = Some(leader);
         next.isr = if in_sync.is_empty() { vec![leader] } else { in_sync };
         next.eligible_leader_replicas = eligible;
         next.eligible_leader_replicas.retain(|id| *id != leader);
@@ -164,17 +166,21 @@ impl UnsafeRecovery {
     }
 
     /// Prefers the last leader, then this node, which is certain to be running, and then brokers that were last active.
-    fn choose_leader(&self, candidates: &[i32], partition: &PartitionRegistration) -> Option<i32> {
+    fn choose_leader(
+        &self,
+        candidates: &[BrokerId],
+        partition: &PartitionRegistration,
+    ) -> Option<BrokerId> {
         let led_last = |id| match partition.leader {
-            NO_LEADER => partition.last_known_elr.first() == Some(&id),
-            leader => leader == id,
+            None => partition.last_known_elr.first() == Some(&id),
+            Some(leader) => leader == id,
         };
         let is_active = |id| self.image.brokers.is_active(id);
-        let rank = |id: &i32| (!led_last(*id), *id != self.local.node_id, !is_active(*id));
+        let rank = |id: &BrokerId| (!led_last(*id), *id != self.local.node_id, !is_active(*id));
         candidates.iter().copied().min_by_key(rank)
     }
 
-    fn remaining(&self, replicas: &[i32]) -> Vec<i32> {
+    fn remaining(&self, replicas: &[BrokerId]) -> Vec<BrokerId> {
         replicas.iter().copied().filter(|id| !self.lost_voters.contains(id)).collect()
     }
 }

@@ -14,7 +14,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, Uuid};
 
 use super::wire::{FieldReader, FieldWriter, WireError};
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
@@ -220,7 +220,7 @@ fn encode_body(record: &MetadataRecord, w: &mut FieldWriter<'_>) {
         MetadataRecord::Voters(set) => {
             for voters in [&set.voters, &set.outgoing, &set.learners] {
                 w.array(voters, |w, voter| {
-                    w.i32(voter.node_id);
+                    w.broker_id(voter.node_id);
                     w.uuid(&voter.directory_id);
                 });
             }
@@ -232,11 +232,11 @@ fn encode_body(record: &MetadataRecord, w: &mut FieldWriter<'_>) {
         }
         MetadataRecord::RegisterBroker(broker) => encode_broker(broker, w),
         MetadataRecord::UnregisterBroker { broker_id, broker_epoch } => {
-            w.i32(*broker_id);
+            w.broker_id(*broker_id);
             w.i64(*broker_epoch);
         }
         MetadataRecord::BrokerRegistrationChange(change) => {
-            w.i32(change.broker_id);
+            w.broker_id(change.broker_id);
             w.i64(change.broker_epoch);
             w.option(change.fenced.as_ref(), |w, fenced| w.bool(*fenced));
             w.option(change.in_controlled_shutdown.as_ref(), |w, flag| w.bool(*flag));
@@ -262,9 +262,9 @@ fn encode_body(record: &MetadataRecord, w: &mut FieldWriter<'_>) {
             w.option(value.as_ref(), |w, value| w.string(value));
         }
         MetadataRecord::ProducerIds { broker_id, broker_epoch, next_producer_id } => {
-            w.i32(*broker_id);
+            w.i32(BrokerId::to_wire(*broker_id));
             w.i64(*broker_epoch);
-            w.i64(*next_producer_id);
+            w.i64(next_producer_id.0);
         }
         MetadataRecord::AccessControlEntry(entry) => security::encode_acl(entry, w),
         MetadataRecord::RemoveAccessControlEntry { id } => w.uuid(id),
@@ -296,11 +296,11 @@ fn decode_body(kind: u8, r: &mut FieldReader<'_>) -> Result<Option<MetadataRecor
         FEATURE_LEVEL => MetadataRecord::FeatureLevel { name: r.string()?, level: r.i16()? },
         REGISTER_BROKER => MetadataRecord::RegisterBroker(decode_broker(r)?),
         UNREGISTER_BROKER => {
-            MetadataRecord::UnregisterBroker { broker_id: r.i32()?, broker_epoch: r.i64()? }
+            MetadataRecord::UnregisterBroker { broker_id: r.broker_id()?, broker_epoch: r.i64()? }
         }
         BROKER_REGISTRATION_CHANGE => {
             MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-                broker_id: r.i32()?,
+                broker_id: r.broker_id()?,
                 broker_epoch: r.i64()?,
                 fenced: r.option(FieldReader::bool)?,
                 in_controlled_shutdown: r.option(FieldReader::bool)?,
@@ -327,9 +327,9 @@ fn decode_body(kind: u8, r: &mut FieldReader<'_>) -> Result<Option<MetadataRecor
             }
         }
         PRODUCER_IDS => MetadataRecord::ProducerIds {
-            broker_id: r.i32()?,
+            broker_id: r.optional_broker_id()?,
             broker_epoch: r.i64()?,
-            next_producer_id: r.i64()?,
+            next_producer_id: ProducerId(r.i64()?),
         },
         ACCESS_CONTROL_ENTRY => MetadataRecord::AccessControlEntry(security::decode_acl(r)?),
         REMOVE_ACCESS_CONTROL_ENTRY => MetadataRecord::RemoveAccessControlEntry { id: r.uuid()? },
@@ -349,7 +349,7 @@ fn decode_body(kind: u8, r: &mut FieldReader<'_>) -> Result<Option<MetadataRecor
 }
 
 fn encode_broker(broker: &BrokerRegistration, w: &mut FieldWriter<'_>) {
-    w.i32(broker.id);
+    w.broker_id(broker.id);
     w.i64(broker.epoch);
     w.uuid(&broker.incarnation_id);
     w.array(&broker.endpoints, |w, endpoint| {
@@ -371,7 +371,7 @@ fn encode_broker(broker: &BrokerRegistration, w: &mut FieldWriter<'_>) {
 
 fn decode_broker(r: &mut FieldReader<'_>) -> Result<BrokerRegistration, WireError> {
     Ok(BrokerRegistration {
-        id: r.i32()?,
+        id: r.broker_id()?,
         epoch: r.i64()?,
         incarnation_id: r.uuid()?,
         endpoints: r.array(12, |r| {
@@ -397,11 +397,11 @@ fn decode_broker(r: &mut FieldReader<'_>) -> Result<BrokerRegistration, WireErro
 }
 
 fn read_voters(r: &mut FieldReader<'_>) -> Result<Vec<Voter>, WireError> {
-    r.array(20, |r| Ok(Voter { node_id: r.i32()?, directory_id: r.uuid()? }))
+    r.array(20, |r| Ok(Voter { node_id: r.broker_id()?, directory_id: r.uuid()? }))
 }
 
 fn encode_controller(controller: &ControllerRegistration, w: &mut FieldWriter<'_>) {
-    w.i32(controller.id);
+    w.broker_id(controller.id);
     w.option(controller.endpoint.as_ref(), |w, endpoint| {
         w.string(&endpoint.host);
         w.u16(endpoint.port);
@@ -417,7 +417,7 @@ fn encode_controller(controller: &ControllerRegistration, w: &mut FieldWriter<'_
 
 fn decode_controller(r: &mut FieldReader<'_>) -> Result<ControllerRegistration, RecordError> {
     Ok(ControllerRegistration {
-        id: r.i32()?,
+        id: r.broker_id()?,
         endpoint: r.option(|r| Ok(ControllerEndpoint { host: r.string()?, port: r.u16()? }))?,
         voter_override: match (r.u8()?, r.uuid()?) {
             (0, _) => VoterOverride::AsConfigured,
@@ -428,12 +428,12 @@ fn decode_controller(r: &mut FieldReader<'_>) -> Result<ControllerRegistration, 
     })
 }
 
-fn write_ids(w: &mut FieldWriter<'_>, ids: &[i32]) {
-    w.array(ids, |w, id| w.i32(*id));
+fn write_ids(w: &mut FieldWriter<'_>, ids: &[BrokerId]) {
+    w.array(ids, |w, id| w.broker_id(*id));
 }
 
-fn read_ids(r: &mut FieldReader<'_>) -> Result<Vec<i32>, WireError> {
-    r.array(4, FieldReader::i32)
+fn read_ids(r: &mut FieldReader<'_>) -> Result<Vec<BrokerId>, WireError> {
+    r.array(4, FieldReader::broker_id)
 }
 
 fn encode_partition(partition: &PartitionRegistration, w: &mut FieldWriter<'_>) {
@@ -444,9 +444,9 @@ fn encode_partition(partition: &PartitionRegistration, w: &mut FieldWriter<'_>) 
     write_ids(w, &partition.adding_replicas);
     write_ids(w, &partition.eligible_leader_replicas);
     write_ids(w, &partition.last_known_elr);
-    w.i32(partition.leader);
+    w.i32(BrokerId::to_wire(partition.leader));
     w.i8(partition.leader_recovery_state);
-    w.i32(partition.leader_epoch);
+    w.i32(partition.leader_epoch.0);
     w.i32(partition.partition_epoch);
 }
 
@@ -459,21 +459,21 @@ fn decode_partition(r: &mut FieldReader<'_>) -> Result<PartitionRegistration, Wi
         adding_replicas: read_ids(r)?,
         eligible_leader_replicas: read_ids(r)?,
         last_known_elr: read_ids(r)?,
-        leader: r.i32()?,
+        leader: r.optional_broker_id()?,
         leader_recovery_state: r.i8()?,
-        leader_epoch: r.i32()?,
+        leader_epoch: LeaderEpoch(r.i32()?),
         partition_epoch: r.i32()?,
     })
 }
 
 fn encode_partition_change(change: &PartitionChange, w: &mut FieldWriter<'_>) {
-    fn ids(w: &mut FieldWriter<'_>, ids: Option<&Vec<i32>>) {
+    fn ids(w: &mut FieldWriter<'_>, ids: Option<&Vec<BrokerId>>) {
         w.option(ids, |w, ids| write_ids(w, ids));
     }
     w.uuid(&change.topic_id);
     w.i32(change.partition_id);
     ids(w, change.isr.as_ref());
-    w.option(change.leader.as_ref(), |w, leader| w.i32(*leader));
+    w.option(change.leader.as_ref(), |w, leader| w.i32(BrokerId::to_wire(*leader)));
     ids(w, change.replicas.as_ref());
     ids(w, change.removing_replicas.as_ref());
     ids(w, change.adding_replicas.as_ref());
@@ -488,7 +488,7 @@ fn decode_partition_change(r: &mut FieldReader<'_>) -> Result<PartitionChange, W
         topic_id: r.uuid()?,
         partition_id: r.i32()?,
         isr: r.option(read_ids)?,
-        leader: r.option(FieldReader::i32)?,
+        leader: r.option(FieldReader::optional_broker_id)?,
         replicas: r.option(read_ids)?,
         removing_replicas: r.option(read_ids)?,
         adding_replicas: r.option(read_ids)?,

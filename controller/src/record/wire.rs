@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 /// An error while decoding a primitive field.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,6 +59,10 @@ impl FieldWriter<'_> {
 
     pub(super) fn uuid(&mut self, value: &Uuid) {
         self.0.extend_from_slice(value.as_bytes());
+    }
+
+    pub(super) fn broker_id(&mut self, value: BrokerId) {
+        self.i32(value.0);
     }
 
     pub(super) fn string(&mut self, value: &str) {
@@ -171,6 +175,14 @@ impl<'a> FieldReader<'a> {
 
     pub(super) fn uuid(&mut self) -> Result<Uuid, WireError> {
         Ok(Uuid::from_bytes(self.array_of()?))
+    }
+
+    pub(super) fn broker_id(&mut self) -> Result<BrokerId, WireError> {
+        self.i32().map(BrokerId)
+    }
+
+    pub(super) fn optional_broker_id(&mut self) -> Result<Option<BrokerId>, WireError> {
+        self.i32().map(BrokerId::from_wire)
     }
 
     pub(super) fn string(&mut self) -> Result<Arc<str>, WireError> {

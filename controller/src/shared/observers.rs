@@ -51,7 +51,7 @@ struct ObserverState {
 
 #[cfg(test)]
 mod tests {
-    use protocol_codec::Uuid;
+    use protocol_codec::{BrokerId, Uuid};
 
     use super::*;
 
@@ -59,15 +59,17 @@ mod tests {
     fn observer_is_listed_once_until_it_times_out() {
         let mut observers = Observers::default();
         let start = Instant::now();
-        let from =
-            |node_id, directory| Voter { node_id, directory_id: Uuid::from_bytes([directory; 16]) };
+        let from = |node_id, directory| Voter {
+            node_id: BrokerId(node_id),
+            directory_id: Uuid::from_bytes([directory; 16]),
+        };
         observers.record_fetch(from(4, 1), 7, start);
         observers.record_fetch(from(5, 2), 8, start);
         let later = start + OBSERVER_TIMEOUT / 2;
         // Node 4 has lost its disk.
         observers.record_fetch(from(4, 3), 9, later);
         let listed = |observers: &Observers, now| {
-            let summary = |status: VoterStatus| (status.node_id, status.log_end_offset);
+            let summary = |status: VoterStatus| (status.node_id.0, status.log_end_offset);
             observers.status(now).map(summary).collect::<Vec<_>>()
         };
         assert_eq!(listed(&observers, later), [(4, Some(10)), (5, Some(9))]);

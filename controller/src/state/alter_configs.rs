@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 
 use super::limits::MetadataUsage;
 use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, elections, topic_name};
@@ -252,7 +252,7 @@ fn check_exists(image: &MetadataImage, resource: &ConfigResource) -> Result<(), 
             ))
         }
         ConfigResourceType::Broker if !resource.name.is_empty() => {
-            let id = resource.name.parse::<i32>().unwrap_or(-1);
+            let id = resource.name.parse().unwrap_or(BrokerId(-1));
             match image.brokers.get(id) {
                 Some(_) => Ok(()),
                 None => Err(ApiError::new(

@@ -1,7 +1,7 @@
 //! AlterPartition: a partition leader changes the ISR (KIP-497). The checks and error codes are Kafka's. A replica is
 //! eligible only with the broker epoch in which it fetched (KIP-903).
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 
 use super::partition_update::PartitionUpdate;
 use super::{DecisionContext, checked_broker, leadership};
@@ -13,7 +13,7 @@ use crate::image::topics::{LEADER_RECOVERED, PartitionRegistration};
 
 pub(super) fn decide(
     image: &MetadataImage,
-    (broker_id, broker_epoch): (i32, i64),
+    (broker_id, broker_epoch): (BrokerId, i64),
     changes: &[IsrChange],
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
@@ -43,7 +43,7 @@ pub(super) fn decide(
 
 fn alter(
     image: &MetadataImage,
-    broker_id: i32,
+    broker_id: BrokerId,
     change: &IsrChange,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
@@ -73,9 +73,9 @@ fn alter(
             Ok(())
         };
     };
-    let leader = update.leader.unwrap_or(broker_id);
+    let stays_leader = update.leader.is_none_or(|leader| leader == Some(broker_id));
     out.push(MetadataRecord::PartitionChange(update));
-    if leader == broker_id {
+    if stays_leader {
         return Ok(());
     }
     // The change completed a reassignment that removes the sender. It is applied but returns an error, so that the
@@ -86,7 +86,7 @@ fn alter(
 /// Checks that the proposal comes from the leader and is based on the current partition state.
 fn check(
     partition: &PartitionRegistration,
-    broker_id: i32,
+    broker_id: BrokerId,
     change: &IsrChange,
 ) -> Result<(), ApiError> {
     let reject = |code| Err(ApiError::bare(code));
@@ -99,17 +99,17 @@ fn check(
     if change.leader_epoch < partition.leader_epoch {
         return reject(ErrorCode::FencedLeaderEpoch);
     }
-    if broker_id != partition.leader {
+    if partition.leader != Some(broker_id) {
         return reject(ErrorCode::InvalidRequest);
     }
     if change.partition_epoch < partition.partition_epoch {
         return reject(ErrorCode::InvalidUpdateVersion);
     }
-    let mut ids: Vec<i32> = change.isr.iter().map(|replica| replica.broker_id).collect();
+    let mut ids: Vec<BrokerId> = change.isr.iter().map(|replica| replica.broker_id).collect();
     ids.sort_unstable();
     let is_repeated = ids.windows(2).any(|pair| pair[0] == pair[1]);
     let are_replicas = ids.iter().all(|id| partition.has_replica(*id));
-    if is_repeated || !are_replicas || !ids.contains(&partition.leader) {
+    if is_repeated || !are_replicas || !ids.contains(&broker_id) {
         return reject(ErrorCode::InvalidRequest);
     }
     Ok(())

@@ -1,7 +1,6 @@
 //! Broker registration, fencing, unfencing and unregistration, and AssignReplicasToDirs.
 
-use protocol_codec::ErrorCode;
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
 use super::leadership::{self, BrokerEvent};
 use super::partition_update::PartitionUpdate;
@@ -72,7 +71,7 @@ fn check_registration(image: &MetadataImage, request: &RegisterBroker) -> Result
             format!("Expected cluster ID {own}, but got cluster ID {given}"),
         ));
     }
-    if request.broker_id < 0 {
+    if request.broker_id.0 < 0 {
         let message = format!("Invalid broker id {}", request.broker_id);
         return Err(ApiError::new(ErrorCode::InvalidRegistration, message));
     }
@@ -108,7 +107,7 @@ fn check_is_same_node(
 
 pub(super) fn unregister(
     image: &MetadataImage,
-    broker_id: i32,
+    broker_id: BrokerId,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<(), ApiError> {
@@ -135,7 +134,7 @@ pub(super) fn unregister(
 }
 
 /// Returns the names of up to five partitions whose only replica is on this broker.
-fn sole_replica_partitions(image: &MetadataImage, broker_id: i32) -> Vec<String> {
+fn sole_replica_partitions(image: &MetadataImage, broker_id: BrokerId) -> Vec<String> {
     const NAMED_MAX: usize = 5;
     leadership::partitions(image)
         .filter(|(_, _, partition)| partition.replicas == [broker_id])
@@ -146,7 +145,7 @@ fn sole_replica_partitions(image: &MetadataImage, broker_id: i32) -> Vec<String>
 
 pub(super) fn fence(
     image: &MetadataImage,
-    broker_id: i32,
+    broker_id: BrokerId,
     broker_epoch: i64,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
@@ -161,7 +160,7 @@ pub(super) fn fence(
 
 pub(super) fn unfence(
     image: &MetadataImage,
-    broker_id: i32,
+    broker_id: BrokerId,
     broker_epoch: i64,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
@@ -186,7 +185,7 @@ pub(super) fn unfence(
 /// reported late, so data that the broker later finds in the new directory proves nothing.
 pub(super) fn assign_replicas_to_dirs(
     image: &MetadataImage,
-    (broker_id, broker_epoch): (i32, i64),
+    (broker_id, broker_epoch): (BrokerId, i64),
     replicas: &[ReplicaDirectory],
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
@@ -218,7 +217,7 @@ pub(super) fn assign_replicas_to_dirs(
             moved.eligible_leader_replicas.retain(|id| *id != broker_id);
             moved.last_known_elr.retain(|id| *id != broker_id);
         }
-        let change = if partition.leader == broker_id {
+        let change = if partition.leader == Some(broker_id) {
             PartitionChange::default()
         } else {
             let may_lead = |id| leadership::may_lead(image, &moved, id, None);
@@ -241,11 +240,9 @@ pub(super) fn assign_replicas_to_dirs(
     Ok(())
 }
 
-fn fenced_record(broker_id: i32, broker_epoch: i64, fenced: bool) -> MetadataRecord {
+fn fenced_record(broker_id: BrokerId, broker_epoch: i64, fenced: bool) -> MetadataRecord {
     MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-        broker_id,
-        broker_epoch,
         fenced: Some(fenced),
-        ..BrokerRegistrationChange::default()
+        ..BrokerRegistrationChange::new(broker_id, broker_epoch)
     })
 }

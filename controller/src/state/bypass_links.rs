@@ -2,6 +2,8 @@
 //!
 //! [`crate::broken_links`] chooses the demoted brokers.
 
+use protocol_codec::BrokerId;
+
 use super::partition_update::PartitionUpdate;
 use super::{DecisionContext, leadership};
 use crate::command::{BrokenLink, BypassLinks};
@@ -18,11 +20,11 @@ pub(super) fn decide(
 ) -> usize {
     let before = out.len();
     for (topic, partition_id, partition) in leadership::partitions(image) {
-        let leader = partition.leader;
+        let Some(leader) = partition.leader else { continue };
         let moves = bypass.demoted.contains(&leader) && has_successor(image, partition, bypass);
         // A demoted broker leaves the ISR with its leadership, because the new leader would otherwise wait for a
         // replica that may be unable to fetch. It rejoins as soon as it does fetch.
-        let leaves = |id: i32| {
+        let leaves = |id: BrokerId| {
             if moves {
                 return bypass.demoted.contains(&id);
             }
@@ -47,7 +49,7 @@ fn has_successor(
     partition: &PartitionRegistration,
     bypass: &BypassLinks,
 ) -> bool {
-    let stays = |id: &i32| !bypass.demoted.contains(id);
+    let stays = |id: &BrokerId| !bypass.demoted.contains(id);
     // With a short `replica.lag.time.max.ms`, the leader has already moved its followers to the ELR.
     let candidates = if partition.isr.iter().any(stays) {
         &partition.isr

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
 use super::alter_configs::check_value_length;
 use super::limits::MetadataUsage;
@@ -263,7 +262,7 @@ fn assigned_partitions(
 pub(super) fn assigned_partition(
     image: &MetadataImage,
     partition_id: i32,
-    brokers: &[i32],
+    brokers: &[BrokerId],
     replication_factor: Option<usize>,
 ) -> Result<PartitionRegistration, ApiError> {
     check_assignment(image, brokers, replication_factor)?;
@@ -278,7 +277,7 @@ pub(super) fn assigned_partition(
 /// Validates a manual replica assignment. If `replication_factor` is given, the number of replicas must match it.
 pub(super) fn check_assignment(
     image: &MetadataImage,
-    brokers: &[i32],
+    brokers: &[BrokerId],
     replication_factor: Option<usize>,
 ) -> Result<(), ApiError> {
     if brokers.is_empty() {
@@ -317,12 +316,12 @@ pub(super) fn check_assignment(
 /// replica is active.
 pub(super) fn new_partition(
     image: &MetadataImage,
-    replicas: Vec<i32>,
+    replicas: Vec<BrokerId>,
 ) -> Option<PartitionRegistration> {
-    let isr: Vec<i32> =
+    let isr: Vec<BrokerId> =
         replicas.iter().copied().filter(|id| image.brokers.is_active(*id)).collect();
     Some(PartitionRegistration {
-        leader: *isr.first()?,
+        leader: Some(*isr.first()?),
         directories: replicas.iter().map(|id| default_dir(image, *id)).collect(),
         replicas,
         isr,
@@ -333,7 +332,7 @@ pub(super) fn new_partition(
 
 /// Returns the directory for a new replica if the broker has only one. Otherwise the directory is unassigned until the
 /// broker chooses one and reports it.
-fn default_dir(image: &MetadataImage, broker_id: i32) -> Uuid {
+fn default_dir(image: &MetadataImage, broker_id: BrokerId) -> Uuid {
     match image.brokers.get(broker_id).map(|broker| &*broker.log_dirs) {
         Some([only]) => *only,
         Some(_) | None => UNASSIGNED_DIRECTORY,

@@ -10,7 +10,7 @@ use crate::command::{ElectionType, PartitionRef, PartitionResult};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
-use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
+use crate::image::topics::{PartitionRegistration, TopicImage};
 
 /// Elects leaders for the given partitions, or for all that need an election.
 pub(super) fn elect(
@@ -50,8 +50,8 @@ pub(super) fn maintain_partitions(
     let before = out.len();
     let election = if prefer { ElectionPolicy::Preferred } else { ElectionPolicy::IfNeeded };
     for (topic, partition_id, partition) in leadership::partitions(image) {
-        let is_healthy = image.brokers.is_active(partition.leader)
-            && (!prefer || partition.replicas.first() == Some(&partition.leader))
+        let is_healthy = partition.leader.is_some_and(|id| image.brokers.is_active(id))
+            && (!prefer || partition.replicas.first() == partition.leader.as_ref())
             // The ISR may now be large enough, if a node's static `min.insync.replicas` has changed.
             && !partition.has_elr();
         if !is_healthy {
@@ -141,8 +141,10 @@ fn elect_named(
 
 fn is_needed(election: ElectionType, partition: &PartitionRegistration) -> bool {
     match election {
-        ElectionType::Preferred => partition.replicas.first() != Some(&partition.leader),
-        ElectionType::Unclean => partition.leader == NO_LEADER,
+        ElectionType::Preferred => {
+            partition.leader.is_none_or(|id| partition.replicas.first() != Some(&id))
+        }
+        ElectionType::Unclean => partition.leader.is_none(),
     }
 }
 

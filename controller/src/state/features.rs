@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 
 use super::DecisionContext;
 use crate::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
@@ -147,7 +147,7 @@ fn reason_not_supported(
     image: &MetadataImage,
     name: &str,
     level: i16,
-    controller_id: i32,
+    controller_id: BrokerId,
 ) -> Option<String> {
     let own = SUPPORTED.iter().find(|feature| feature.name == name);
     let own = own.map_or((0, 0), |feature| (feature.min, feature.max));

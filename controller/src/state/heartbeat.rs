@@ -1,7 +1,7 @@
 //! BrokerHeartbeat: unfences a broker once it has caught up, and moves leadership away from a broker
 //! that is shutting down and from a log directory that has failed, is full or hangs.
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use super::leadership::{self, BrokerEvent};
 use super::{DecisionContext, brokers, checked_broker};
@@ -14,7 +14,7 @@ use crate::image::record::{BrokerRegistrationChange, MetadataRecord};
 /// The fields of a broker heartbeat that the decision needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Heartbeat<'a> {
-    pub(super) broker_id: i32,
+    pub(super) broker_id: BrokerId,
     pub(super) broker_epoch: i64,
     pub(super) applied: u64,
     pub(super) intent: BrokerIntent,
@@ -81,11 +81,9 @@ fn shut_down(
     let fences = intent == BrokerIntent::ShutDown && !leadership::leads_any(image, broker.id);
     leadership::apply_event(image, context, BrokerEvent::Deactivated(broker.id), out);
     out.push(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-        broker_id: broker.id,
-        broker_epoch: broker.epoch,
         fenced: fences.then_some(true),
         in_controlled_shutdown: Some(true),
-        ..BrokerRegistrationChange::default()
+        ..BrokerRegistrationChange::new(broker.id, broker.epoch)
     }));
     HeartbeatState { fenced: fences, may_shut_down: fences, ..state }
 }
@@ -109,10 +107,8 @@ fn handle_failed_dirs(
         leadership::apply_event(image, context, event, out);
     }
     out.push(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-        broker_id: broker.id,
-        broker_epoch: broker.epoch,
         log_dirs: Some(online),
-        ..BrokerRegistrationChange::default()
+        ..BrokerRegistrationChange::new(broker.id, broker.epoch)
     }));
     true
 }

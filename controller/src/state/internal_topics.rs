@@ -3,16 +3,18 @@
 
 use std::collections::BTreeMap;
 
+use protocol_codec::BrokerId;
+
 use super::{DecisionContext, reassignments};
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerRegistration;
 use crate::image::record::MetadataRecord;
-use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
+use crate::image::topics::{PartitionRegistration, TopicImage};
 
 /// Starts reassignments that add the missing replicas. `joining` is a broker that is about to be unfenced.
 pub(super) fn add_missing_replicas(
     image: &MetadataImage,
-    joining: Option<i32>,
+    joining: Option<BrokerId>,
     context: &DecisionContext<'_>,
     out: &mut Vec<MetadataRecord>,
 ) {
@@ -28,7 +30,7 @@ pub(super) fn add_missing_replicas(
         let mut load = ReplicaLoad::of(topic);
         for (partition_id, partition) in topic.numbered_partitions() {
             // Skip partitions that have no leader or are being reassigned to other brokers.
-            let is_stable = partition.leader != NO_LEADER && partition.removing_replicas.is_empty();
+            let is_stable = partition.leader.is_some() && partition.removing_replicas.is_empty();
             if is_stable && partition.replicas.len() < replicas {
                 let target = load.extend(image, partition, replicas, &brokers);
                 let change = reassignments::reassign(
@@ -47,8 +49,8 @@ pub(super) fn add_missing_replicas(
 
 /// The number of replicas and preferred leaderships that each broker has in one topic.
 struct ReplicaLoad {
-    replicas: BTreeMap<i32, usize>,
-    preferred: BTreeMap<i32, usize>,
+    replicas: BTreeMap<BrokerId, usize>,
+    preferred: BTreeMap<BrokerId, usize>,
 }
 
 impl ReplicaLoad {
@@ -73,14 +75,14 @@ impl ReplicaLoad {
         partition: &PartitionRegistration,
         replicas: usize,
         brokers: &[&BrokerRegistration],
-    ) -> Vec<i32> {
+    ) -> Vec<BrokerId> {
         let mut target = partition.replicas.clone();
         while target.len() < replicas {
             // The rack of a fenced replica counts too.
             let has_rack = |rack| {
                 image.brokers.iter().any(|other| target.contains(&other.id) && other.rack == rack)
             };
-            let replica_count = |id: i32| self.replicas.get(&id).copied().unwrap_or(0);
+            let replica_count = |id: BrokerId| self.replicas.get(&id).copied().unwrap_or(0);
             let free = brokers.iter().filter(|broker| !target.contains(&broker.id));
             let next = free.min_by_key(|broker| {
                 (has_rack(broker.rack.clone()), replica_count(broker.id), broker.id)
@@ -93,7 +95,11 @@ impl ReplicaLoad {
         target
     }
 
-    fn choose_preferred_leader(&mut self, partition: &PartitionRegistration, target: &mut [i32]) {
+    fn choose_preferred_leader(
+        &mut self,
+        partition: &PartitionRegistration,
+        target: &mut [BrokerId],
+    ) {
         if let Some(id) = partition.replicas.first() {
             self.preferred.entry(*id).and_modify(|count| *count = count.saturating_sub(1));
         }

@@ -2,33 +2,33 @@
 
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use super::DecisionContext;
 use super::partition_update::PartitionUpdate;
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
 use crate::image::topics::{
-    LOST_DIRECTORY, NO_LEADER, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
+    LOST_DIRECTORY, PartitionRegistration, TopicImage, UNASSIGNED_DIRECTORY,
 };
 
 /// A change in a broker's state that affects its partitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum BrokerEvent {
     /// The broker is fenced or shutting down. It loses all leaderships and leaves all ISRs.
-    Deactivated(i32),
+    Deactivated(BrokerId),
     /// A log directory has failed. Its replicas lose their leaderships and leave the ISR.
-    DirFailed(i32, Uuid),
+    DirFailed(BrokerId, Uuid),
     /// A log directory is full but still readable. Its replicas leave the partitions that another ISR member can lead.
-    DirFull(i32, Uuid),
+    DirFull(BrokerId, Uuid),
     /// A log directory does not respond. Its replicas leave the partitions that another replica can lead.
-    DirHung(i32, Uuid),
+    DirHung(BrokerId, Uuid),
     /// The broker registers again with all its data, whether or not its shutdown was noticed.
-    CleanRestart(i32),
+    CleanRestart(BrokerId),
     /// The broker registers again and may have lost data, so it leaves all ISRs and ELRs (KIP-966).
-    UncleanRestart(i32),
+    UncleanRestart(BrokerId),
     /// The broker is unfenced and may lead again.
-    Unfenced(i32),
+    Unfenced(BrokerId),
 }
 
 /// Appends the changes for all partitions that the event affects.
@@ -46,13 +46,13 @@ pub(super) fn apply_event(
             && partition.replicas == [id]
         {
             // The only replica stays the leader. If it may have lost records, it gets a new leader epoch.
-            if event == BrokerEvent::UncleanRestart(id) && partition.leader == id {
+            if event == BrokerEvent::UncleanRestart(id) && partition.leader == Some(id) {
                 out.push(bump_leader_epoch(topic, partition_id, id));
             }
             continue;
         }
         let may_lead = |id| event.allows(id) && may_lead(image, partition, id, event.returning());
-        let can_lead = |ids: &[i32]| ids.iter().any(|id| may_lead(*id));
+        let can_lead = |ids: &[BrokerId]| ids.iter().any(|id| may_lead(*id));
         let has_successor = match event {
             // A full leader still serves reads, and two full replicas must not take turns.
             BrokerEvent::DirFull(..) => can_lead(&partition.isr),
@@ -77,8 +77,8 @@ pub(super) fn apply_event(
 }
 
 /// Returns whether a broker leads any partition.
-pub(super) fn leads_any(image: &MetadataImage, broker_id: i32) -> bool {
-    partitions(image).any(|(_, _, partition)| partition.leader == broker_id)
+pub(super) fn leads_any(image: &MetadataImage, broker_id: BrokerId) -> bool {
+    partitions(image).any(|(_, _, partition)| partition.leader == Some(broker_id))
 }
 
 /// Returns whether a replica's broker is active and has the replica's log directory. The `returning` broker counts as
@@ -86,8 +86,8 @@ pub(super) fn leads_any(image: &MetadataImage, broker_id: i32) -> bool {
 pub(super) fn may_lead(
     image: &MetadataImage,
     partition: &PartitionRegistration,
-    broker_id: i32,
-    returning: Option<i32>,
+    broker_id: BrokerId,
+    returning: Option<BrokerId>,
 ) -> bool {
     let is_active = image.brokers.is_active(broker_id) || returning == Some(broker_id);
     is_active && has_directory(image, partition, broker_id)
@@ -97,7 +97,7 @@ pub(super) fn may_lead(
 pub(super) fn has_directory(
     image: &MetadataImage,
     partition: &PartitionRegistration,
-    broker_id: i32,
+    broker_id: BrokerId,
 ) -> bool {
     image.brokers.get(broker_id).is_some_and(|broker| match partition.directory(broker_id) {
         None | Some(LOST_DIRECTORY) => false,
@@ -108,7 +108,8 @@ pub(super) fn has_directory(
 
 impl BrokerEvent {
     fn affects(self, partition: &PartitionRegistration) -> bool {
-        let is_leader_or_isr = |id: i32| partition.leader == id || partition.isr.contains(&id);
+        let is_leader_or_isr =
+            |id: BrokerId| partition.leader == Some(id) || partition.isr.contains(&id);
         match self {
             BrokerEvent::Deactivated(id) | BrokerEvent::CleanRestart(id) => is_leader_or_isr(id),
             BrokerEvent::UncleanRestart(id) => {
@@ -119,12 +120,12 @@ impl BrokerEvent {
             | BrokerEvent::DirFull(id, directory) => {
                 is_leader_or_isr(id) && partition.directory(id) == Some(directory)
             }
-            BrokerEvent::Unfenced(_) => partition.leader == NO_LEADER,
+            BrokerEvent::Unfenced(_) => partition.leader.is_none(),
         }
     }
 
     /// Returns whether the broker may lead and be in the ISR after the event.
-    fn allows(self, broker_id: i32) -> bool {
+    fn allows(self, broker_id: BrokerId) -> bool {
         match self {
             BrokerEvent::Deactivated(id)
             | BrokerEvent::DirFailed(id, _)
@@ -136,7 +137,7 @@ impl BrokerEvent {
         }
     }
 
-    fn returning(self) -> Option<i32> {
+    fn returning(self) -> Option<BrokerId> {
         match self {
             BrokerEvent::Unfenced(id) => Some(id),
             _ => None,
@@ -154,11 +155,11 @@ pub(super) fn partitions(
 }
 
 /// Returns a record that increments the leader epoch without changing the leader.
-fn bump_leader_epoch(topic: &TopicImage, partition_id: i32, leader: i32) -> MetadataRecord {
+fn bump_leader_epoch(topic: &TopicImage, partition_id: i32, leader: BrokerId) -> MetadataRecord {
     MetadataRecord::PartitionChange(PartitionChange {
         topic_id: topic.id,
         partition_id,
-        leader: Some(leader),
+        leader: Some(Some(leader)),
         ..PartitionChange::default()
     })
 }

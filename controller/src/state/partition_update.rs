@@ -9,12 +9,12 @@
 //! Invariants: the ISR, the ELR and the last known ELR are disjoint sets of replicas; the leader is in the ISR; a
 //! replica outside the ISR and the ELR becomes the leader only through [`super::unclean_recovery`].
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use crate::config_rules::ElectionConfig;
 use crate::image::record::PartitionChange;
 use crate::image::topics::{
-    LEADER_RECOVERED, LEADER_RECOVERING, NO_LEADER, PartitionRegistration, UNASSIGNED_DIRECTORY,
+    LEADER_RECOVERED, LEADER_RECOVERING, PartitionRegistration, UNASSIGNED_DIRECTORY,
     effective_min_isr,
 };
 
@@ -31,11 +31,11 @@ pub(super) enum ElectionPolicy {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecoveredLeader {
     /// The replica has every committed record, unless several machines lost data at once.
-    Complete(i32),
+    Complete(BrokerId),
     /// The replica may lack committed records.
-    Incomplete(i32),
+    Incomplete(BrokerId),
     /// The replica's log directory is gone, and the partition restarts with an empty log.
-    Empty(i32),
+    Empty(BrokerId),
 }
 
 /// A builder for a partition's new state, like Kafka's `PartitionChangeBuilder`. It starts from the current state, and
@@ -43,23 +43,23 @@ pub(super) enum RecoveredLeader {
 pub(super) struct PartitionUpdate<'a> {
     current: &'a PartitionRegistration,
     config: ElectionConfig,
-    may_lead: &'a dyn Fn(i32) -> bool,
+    may_lead: &'a dyn Fn(BrokerId) -> bool,
     pub(super) election: ElectionPolicy,
     /// All replicas, including those being added and removed.
-    pub(super) replicas: Vec<i32>,
-    pub(super) adding: Vec<i32>,
-    pub(super) removing: Vec<i32>,
-    pub(super) isr: Vec<i32>,
+    pub(super) replicas: Vec<BrokerId>,
+    pub(super) adding: Vec<BrokerId>,
+    pub(super) removing: Vec<BrokerId>,
+    pub(super) isr: Vec<BrokerId>,
     /// A replica that may have lost data and is no longer eligible.
-    pub(super) lost: Option<i32>,
+    pub(super) lost: Option<BrokerId>,
     /// The only ISR member has fsynced every committed record.
     pub(super) flushed: bool,
     /// The leader to elect if no ISR or ELR member can lead.
     pub(super) recovery: Option<RecoveredLeader>,
     pub(super) leader_recovery_state: i8,
-    elr: Vec<i32>,
-    last_known_elr: Vec<i32>,
-    leader: i32,
+    elr: Vec<BrokerId>,
+    last_known_elr: Vec<BrokerId>,
+    leader: Option<BrokerId>,
 }
 
 impl<'a> PartitionUpdate<'a> {
@@ -67,7 +67,7 @@ impl<'a> PartitionUpdate<'a> {
     pub(super) fn new(
         current: &'a PartitionRegistration,
         config: ElectionConfig,
-        may_lead: &'a dyn Fn(i32) -> bool,
+        may_lead: &'a dyn Fn(BrokerId) -> bool,
     ) -> Self {
         PartitionUpdate {
             current,
@@ -121,15 +121,15 @@ impl<'a> PartitionUpdate<'a> {
     fn broken_invariant(&self) -> Option<&'static str> {
         let mut members = [&self.isr[..], &self.elr, &self.last_known_elr].concat();
         members.sort_unstable();
-        let is_new_leader = self.leader != NO_LEADER && self.leader != self.current.leader;
+        let is_new_leader = self.leader.is_some() && self.leader != self.current.leader;
         // The ISR change that completes a reassignment may elect the replica that it adds.
-        let was_eligible =
-            self.current.is_in_isr_or_elr(self.leader) || self.current.leader != NO_LEADER;
+        let was_eligible = self.leader.is_some_and(|id| self.current.is_in_isr_or_elr(id))
+            || self.current.leader.is_some();
         if !members.is_sorted_by(|a, b| a < b) {
             Some("the ISR, the ELR and the last known ELR must be disjoint")
         } else if !members.iter().all(|id| self.replicas.contains(id)) {
             Some("every member of the ISR and the ELRs must be a replica")
-        } else if self.leader != NO_LEADER && !self.isr.contains(&self.leader) {
+        } else if self.leader.is_some_and(|id| !self.isr.contains(&id)) {
             Some("the leader must be in the ISR")
         } else if is_new_leader && !was_eligible && self.recovery.is_none() {
             Some("only unclean recovery may elect a replica outside the ISR and the ELR")
@@ -144,7 +144,7 @@ impl<'a> PartitionUpdate<'a> {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
         }
-        let stay = |ids: &[i32]| -> Vec<i32> {
+        let stay = |ids: &[BrokerId]| -> Vec<BrokerId> {
             ids.iter().copied().filter(|id| !self.removing.contains(id)).collect()
         };
         let (replicas, isr) = (stay(&self.replicas), stay(&self.isr));
@@ -183,20 +183,20 @@ impl<'a> PartitionUpdate<'a> {
     }
 
     fn elect(&mut self) {
-        let is_valid = |id: &i32| {
+        let is_valid = |id: &BrokerId| {
             let is_safe = self.isr.contains(id) || self.isr.is_empty() && self.elr.contains(id);
             is_safe && (self.may_lead)(*id)
         };
         let preferred =
             self.replicas.first().filter(|_| self.election == ElectionPolicy::Preferred);
-        let current = Some(&self.leader);
+        let current = self.leader.as_ref();
         let mut clean = preferred.into_iter().chain(current).chain(&self.replicas).copied();
         if let Some(leader) = clean.find(is_valid) {
             self.recovery = None;
-            if leader != self.leader {
+            if Some(leader) != self.leader {
                 self.leader_recovery_state = LEADER_RECOVERED;
             }
-            self.leader = leader;
+            self.leader = Some(leader);
             if self.isr.is_empty() {
                 self.isr.push(leader);
                 self.elr.retain(|id| *id != leader);
@@ -204,7 +204,7 @@ impl<'a> PartitionUpdate<'a> {
         } else if let Some(recovery) = self.recovery {
             self.recover(recovery);
         } else {
-            self.leader = NO_LEADER;
+            self.leader = None;
         }
     }
 
@@ -212,7 +212,7 @@ impl<'a> PartitionUpdate<'a> {
         let (RecoveredLeader::Complete(leader)
         | RecoveredLeader::Incomplete(leader)
         | RecoveredLeader::Empty(leader)) = recovery;
-        self.leader = leader;
+        self.leader = Some(leader);
         self.isr = vec![leader];
         self.elr.clear();
         if recovery == RecoveredLeader::Complete(leader) {
@@ -227,7 +227,7 @@ impl<'a> PartitionUpdate<'a> {
 
     /// A replica keeps its directory. The broker of a new or empty replica chooses one and registers it later.
     fn directories(&self) -> Vec<Uuid> {
-        let directory = |id: &i32| {
+        let directory = |id: &BrokerId| {
             let is_empty = self.recovery == Some(RecoveredLeader::Empty(*id));
             self.current.directory(*id).filter(|_| !is_empty).unwrap_or(UNASSIGNED_DIRECTORY)
         };

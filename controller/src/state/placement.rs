@@ -8,6 +8,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
+
 use super::random::SeededRandom;
 use crate::image::brokers::BrokersImage;
 
@@ -31,7 +33,7 @@ pub(super) fn assign_replicas(
     partitions: usize,
     replication_factor: i16,
     random: &mut SeededRandom,
-) -> Result<Vec<Vec<i32>>, PlacementError> {
+) -> Result<Vec<Vec<BrokerId>>, PlacementError> {
     let replicas = usize::try_from(replication_factor)
         .ok()
         .filter(|factor| *factor > 0)
@@ -49,14 +51,14 @@ pub(super) fn assign_replicas(
 /// A list of brokers that are returned in turn, from an offset that advances with each epoch.
 #[derive(Debug, Default)]
 struct BrokerList {
-    brokers: Vec<i32>,
+    brokers: Vec<BrokerId>,
     index: usize,
     offset: usize,
     epoch: usize,
 }
 
 impl BrokerList {
-    fn next(&mut self, epoch: usize) -> Option<i32> {
+    fn next(&mut self, epoch: usize) -> Option<BrokerId> {
         let len = self.brokers.len();
         if len > 0 && self.epoch != epoch {
             self.epoch = epoch;
@@ -79,7 +81,7 @@ struct Rack {
 }
 
 impl Rack {
-    fn next(&mut self, epoch: usize) -> Option<i32> {
+    fn next(&mut self, epoch: usize) -> Option<BrokerId> {
         self.unfenced.next(epoch).or_else(|| self.fenced.next(epoch))
     }
 }
@@ -118,7 +120,7 @@ impl Racks {
 
     /// Returns the replicas of one partition. Both loops terminate because the caller has checked that there are enough
     /// brokers and that one is unfenced.
-    fn next_assignment(&mut self, replicas: usize, random: &mut SeededRandom) -> Vec<i32> {
+    fn next_assignment(&mut self, replicas: usize, random: &mut SeededRandom) -> Vec<BrokerId> {
         // With a single unfenced broker the epoch is not reset, because that would return the broker twice.
         if self.epoch == self.unfenced && self.unfenced > 1 {
             self.shuffle(random);

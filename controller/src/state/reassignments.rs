@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 
 use super::create_topics::check_assignment;
 use super::partition_update::PartitionUpdate;
@@ -15,7 +15,7 @@ use crate::command::{AlterPartitionReassignments, PartitionRef, PartitionResult,
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::MetadataRecord;
-use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
+use crate::image::topics::{PartitionRegistration, TopicImage};
 
 /// Returns the results in request order. Each partition succeeds or fails independently.
 pub(super) fn decide(
@@ -71,7 +71,7 @@ fn check_replication_factor(
     partition: &PartitionRegistration,
     replicas: usize,
 ) -> Result<(), ApiError> {
-    let stays = |id: &&i32| !partition.removing_replicas.contains(id);
+    let stays = |id: &&BrokerId| !partition.removing_replicas.contains(id);
     let current = partition.replicas.iter().filter(stays).count();
     if current == replicas {
         return Ok(());
@@ -88,11 +88,11 @@ pub(super) fn reassign(
     topic: &TopicImage,
     partition_id: i32,
     partition: &PartitionRegistration,
-    target: &[i32],
+    target: &[BrokerId],
     context: &DecisionContext<'_>,
 ) -> Option<MetadataRecord> {
     // A replica that an earlier reassignment was adding counts only once it has been in sync.
-    let is_established = |id: &i32| {
+    let is_established = |id: &BrokerId| {
         let joins = partition.adding_replicas.contains(id) && !partition.is_holder(*id);
         partition.replicas.contains(id) && !joins
     };
@@ -119,9 +119,9 @@ fn cancel(
         return Err(ApiError::bare(ErrorCode::NoReassignmentInProgress));
     }
     let config = context.rules.election(&image.configs, &topic.name);
-    let stays = |id: &i32| !adding.contains(id);
+    let stays = |id: &BrokerId| !adding.contains(id);
     let is_unclean = adding.iter().any(|id| partition.is_holder(*id))
-        && (partition.leader == NO_LEADER
+        && (partition.leader.is_none()
             || !partition.replicas.iter().any(|id| stays(id) && partition.is_in_isr_or_elr(*id)));
     if is_unclean && !config.unclean {
         return Err(ApiError::new(

@@ -9,6 +9,8 @@
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
+use protocol_codec::BrokerId;
+
 use crate::command::{Command, CommandOutcome};
 use crate::image::record::MetadataRecord;
 use crate::image::{LogPosition, MetadataImage, apply};
@@ -115,7 +117,8 @@ impl ScenarioCluster {
         }
         let (rules, log_reports, budget) =
             (&self.rules, &self.log_reports, MutationBudget::default());
-        let context = DecisionContext { rules, now_ms: 0, seed, node_id: 1, budget, log_reports };
+        let context =
+            DecisionContext { rules, now_ms: 0, seed, node_id: BrokerId(1), budget, log_reports };
         let decision = decide(&self.image, command, &context);
         assert_eq!(decision, decide(&self.image, command, &context), "decisions are deterministic");
         let records = decode_entry(&encode_entry(&decision.records)).unwrap();

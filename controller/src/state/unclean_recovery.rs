@@ -16,13 +16,15 @@
 
 use std::collections::BTreeSet;
 
+use protocol_codec::{BrokerId, Offset};
+
 use super::partition_update::{PartitionUpdate, RecoveredLeader};
 use super::{DecisionContext, checked_broker, leadership};
 use crate::command::{LogEnd, LogReport, LogState, ReportLogs};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::record::{MetadataRecord, PartitionChange};
-use crate::image::topics::{NO_LEADER, PartitionRegistration, TopicImage};
+use crate::image::topics::{PartitionRegistration, TopicImage};
 
 /// Elects leaders for the reported partitions where possible. The reports are already in [`DecisionContext::log_reports`].
 pub(super) fn report_logs(
@@ -42,7 +44,7 @@ pub(super) fn report_logs(
 
 fn change_for_report(
     image: &MetadataImage,
-    broker_id: i32,
+    broker_id: BrokerId,
     log: &LogReport,
     context: &DecisionContext<'_>,
 ) -> Option<PartitionChange> {
@@ -51,9 +53,9 @@ fn change_for_report(
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
     let config = context.rules.election(&image.configs, &topic.name);
     let mut update = PartitionUpdate::new(partition, config, &may_lead);
-    if partition.leader == NO_LEADER {
+    if partition.leader.is_none() {
         update.recovery = Some(choose(image, topic, log.partition_id, config.unclean, context)?);
-    } else if (partition.leader, partition.leader_epoch) != (broker_id, log.leader_epoch) {
+    } else if (partition.leader, partition.leader_epoch) != (Some(broker_id), log.leader_epoch) {
         return None;
     } else if partition.replicas.len() > 1 {
         // The leader cannot open its log, so it must not be elected from the ELR again.
@@ -78,7 +80,7 @@ pub(super) fn choose(
     context: &DecisionContext<'_>,
 ) -> Option<RecoveredLeader> {
     let partition = topic.partition(partition_id)?;
-    let replica = |id: &i32| {
+    let replica = |id: &BrokerId| {
         let report = context.log_reports.get(image, topic.id, partition_id, *id);
         RecoveryReplica::new(image, partition, *id, report)
     };
@@ -95,7 +97,7 @@ pub(super) fn choose(
 /// A replica of a leaderless partition.
 #[derive(Clone, Copy, Debug)]
 struct RecoveryReplica {
-    id: i32,
+    id: BrokerId,
     is_holder: bool,
     /// A reassignment is adding the replica, so it may never have had any records.
     is_new: bool,
@@ -109,7 +111,7 @@ impl RecoveryReplica {
     fn new(
         image: &MetadataImage,
         partition: &PartitionRegistration,
-        id: i32,
+        id: BrokerId,
         report: Option<LogState>,
     ) -> Self {
         // The report must agree with the directory assignment. A log that is absent from an existing directory is
@@ -189,8 +191,9 @@ fn most_complete<'a>(
 ) -> Option<&'a RecoveryReplica> {
     let logs = replicas.rev().filter_map(|replica| Some((replica, replica.position()?)));
     // A log whose records were all deleted has no last epoch, but everything before its end was committed.
-    let emptied = logs.clone().filter(|(replica, log)| replica.is_holder && log.last_epoch < 0);
-    let committed = emptied.map(|(_, log)| log.end_offset).max().unwrap_or(0);
+    let emptied =
+        logs.clone().filter(|(replica, log)| replica.is_holder && log.last_epoch.is_none());
+    let committed = emptied.map(|(_, log)| log.end_offset).max().unwrap_or(Offset::ZERO);
     let logs = logs.filter(move |(_, log)| log.end_offset >= committed);
     let rank = |(_, log): &(&RecoveryReplica, LogEnd)| (log.last_epoch, log.end_offset);
     let holder = logs.clone().filter(|(replica, _)| replica.is_holder).max_by_key(rank);

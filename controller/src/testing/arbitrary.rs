@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, LeaderEpoch, ProducerId, Uuid};
 
 use crate::acl::AclBinding;
 use crate::image::brokers::{BrokerEndpoint, BrokerFeature, BrokerRegistration};
@@ -25,8 +25,20 @@ fn uuid() -> impl Strategy<Value = Uuid> {
     any::<[u8; 16]>().prop_map(Uuid::from_bytes)
 }
 
-fn ids() -> impl Strategy<Value = Vec<i32>> {
-    vec(any::<i32>(), 0..4)
+fn id() -> impl Strategy<Value = BrokerId> {
+    any::<i32>().prop_map(BrokerId)
+}
+
+fn id_below(end: i32) -> impl Strategy<Value = BrokerId> {
+    (0..end).prop_map(BrokerId)
+}
+
+fn optional_id() -> impl Strategy<Value = Option<BrokerId>> {
+    option::of(id_below(i32::MAX))
+}
+
+fn ids() -> impl Strategy<Value = Vec<BrokerId>> {
+    vec(id(), 0..4)
 }
 
 fn resource() -> impl Strategy<Value = ConfigResource> {
@@ -41,7 +53,7 @@ fn resource() -> impl Strategy<Value = ConfigResource> {
 
 fn partition() -> impl Strategy<Value = PartitionRegistration> {
     let replicas = (ids(), vec(uuid(), 0..3), ids(), ids(), ids(), ids(), ids());
-    let numbers = (any::<i32>(), any::<i8>(), 0..i32::MAX - 1000, 0..i32::MAX - 1000);
+    let numbers = (optional_id(), any::<i8>(), 0..i32::MAX - 1000, 0..i32::MAX - 1000);
     (replicas, numbers).prop_map(|(lists, numbers)| PartitionRegistration {
         replicas: lists.0,
         directories: lists.1,
@@ -52,14 +64,15 @@ fn partition() -> impl Strategy<Value = PartitionRegistration> {
         last_known_elr: lists.6,
         leader: numbers.0,
         leader_recovery_state: numbers.1,
-        leader_epoch: numbers.2,
+        leader_epoch: LeaderEpoch(numbers.2),
         partition_epoch: numbers.3,
     })
 }
 
 fn change() -> impl Strategy<Value = PartitionChange> {
     let lists = vec(option::of(ids()), 6);
-    let others = (option::of(any::<i32>()), option::of(any::<i8>()), option::of(vec(uuid(), 0..3)));
+    let others =
+        (option::of(optional_id()), option::of(any::<i8>()), option::of(vec(uuid(), 0..3)));
     (uuid(), any::<i32>(), lists, others).prop_map(|(topic_id, partition_id, lists, others)| {
         let mut lists = lists.into_iter();
         let mut next = || lists.next().flatten();
@@ -93,7 +106,7 @@ fn broker() -> impl Strategy<Value = BrokerRegistration> {
         min_supported: min,
         max_supported: max,
     });
-    let ids = (0..5_i32, any::<i64>(), uuid(), vec(uuid(), 0..3));
+    let ids = (id_below(5), any::<i64>(), uuid(), vec(uuid(), 0..3));
     let rest =
         (vec(endpoint, 0..3), vec(feature, 0..3), option::of(text()), any::<bool>(), any::<bool>());
     (ids, rest).prop_map(|(ids, rest)| BrokerRegistration {
@@ -176,7 +189,7 @@ fn access_record() -> impl Strategy<Value = MetadataRecord> {
 }
 
 fn voters() -> impl Strategy<Value = MetadataRecord> {
-    let voter = || (0..9_i32, uuid());
+    let voter = || (id_below(9), uuid());
     let voter = move || voter().prop_map(|(node_id, directory_id)| Voter { node_id, directory_id });
     (vec(voter(), 1..4), vec(voter(), 0..4), vec(voter(), 0..4)).prop_map(
         |(voters, outgoing, learners)| {
@@ -193,9 +206,15 @@ fn controller() -> impl Strategy<Value = MetadataRecord> {
         uuid().prop_map(VoterOverride::Added),
         uuid().prop_map(VoterOverride::Removed),
     ];
-    (0..9_i32, option::of(endpoint), voter_override).prop_map(|(id, endpoint, voter_override)| {
-        MetadataRecord::RegisterController(ControllerRegistration { id, endpoint, voter_override })
-    })
+    (id_below(9), option::of(endpoint), voter_override).prop_map(
+        |(id, endpoint, voter_override)| {
+            MetadataRecord::RegisterController(ControllerRegistration {
+                id,
+                endpoint,
+                voter_override,
+            })
+        },
+    )
 }
 
 /// Generates any record, whether or not an image could apply it.
@@ -208,10 +227,10 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         (text(), any::<i16>())
             .prop_map(|(name, level)| MetadataRecord::FeatureLevel { name, level }),
         broker().prop_map(MetadataRecord::RegisterBroker),
-        (any::<i32>(), any::<i64>()).prop_map(|(broker_id, broker_epoch)| {
+        (id(), any::<i64>()).prop_map(|(broker_id, broker_epoch)| {
             MetadataRecord::UnregisterBroker { broker_id, broker_epoch }
         }),
-        (any::<i32>(), any::<i64>(), flags, option::of(vec(uuid(), 0..3))).prop_map(
+        (id(), any::<i64>(), flags, option::of(vec(uuid(), 0..3))).prop_map(
             |(broker_id, broker_epoch, flags, log_dirs)| {
                 MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
                     broker_id,
@@ -231,7 +250,7 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         (resource(), text(), option::of(text())).prop_map(|(resource, name, value)| {
             MetadataRecord::Config { resource, name, value }
         }),
-        (any::<i32>(), any::<i64>(), any::<i64>()).prop_map(
+        (optional_id(), any::<i64>(), any::<i64>().prop_map(ProducerId)).prop_map(
             |(broker_id, broker_epoch, next_producer_id)| MetadataRecord::ProducerIds {
                 broker_id,
                 broker_epoch,
@@ -264,15 +283,13 @@ pub(crate) fn related_record() -> impl Strategy<Value = MetadataRecord> {
         2 => broker().prop_map(|broker| {
             MetadataRecord::RegisterBroker(BrokerRegistration { epoch: 1, ..broker })
         }),
-        1 => (0..5_i32).prop_map(|broker_id| {
+        1 => id_below(5).prop_map(|broker_id| {
             MetadataRecord::UnregisterBroker { broker_id, broker_epoch: 1 }
         }),
-        1 => (0..5_i32, option::of(any::<bool>())).prop_map(|(broker_id, fenced)| {
+        1 => (id_below(5), option::of(any::<bool>())).prop_map(|(broker_id, fenced)| {
             MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-                broker_id,
-                broker_epoch: 1,
                 fenced,
-                ..BrokerRegistrationChange::default()
+                ..BrokerRegistrationChange::new(broker_id, 1)
             })
         }),
         4 => (0..5_u8, 0..3_u8, option::of(text())).prop_map(move |(named, key, value)| {
@@ -286,10 +303,10 @@ pub(crate) fn related_record() -> impl Strategy<Value = MetadataRecord> {
             .prop_map(|(name, level)| MetadataRecord::FeatureLevel { name, level }),
         2 => access_record(),
         1 => voters(),
-        1 => any::<i64>().prop_map(|next_producer_id| MetadataRecord::ProducerIds {
-            broker_id: 1,
+        1 => any::<i64>().prop_map(|next| MetadataRecord::ProducerIds {
+            broker_id: Some(BrokerId(1)),
             broker_epoch: 1,
-            next_producer_id,
+            next_producer_id: ProducerId(next),
         }),
     ]
 }

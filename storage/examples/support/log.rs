@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{LeaderEpoch, Uuid};
 use storage::fs::RealFs;
 use storage::log::sync_queue::SyncQueue;
 use storage::log::{LogContext, OpenFiles};
@@ -22,7 +22,7 @@ pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
     let partition = TopicPartition::new(name, 0);
     let path = dir.join(partition.dir_name());
     let log = Log::create(context, partition, Uuid::ONE, &path, config);
-    log.become_leader(0);
+    log.become_leader(LeaderEpoch(0));
     log.set_committed(CommitLimit::SoleReplica);
     log
 }

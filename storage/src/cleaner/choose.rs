@@ -4,6 +4,8 @@
 //! beyond the last stable offset, records younger than `min.compaction.lag.ms` and, unlike in Kafka, records that are
 //! not yet durable (see [`LogSummary::recovery_point`]).
 
+use protocol_codec::Offset;
+
 use crate::log::cleaning::{LogSummary, SegmentSummary};
 
 /// The reason why a log's checkpointed first dirty offset is invalid.
@@ -16,9 +18,9 @@ pub(crate) enum InvalidCheckpoint {
 /// The range of a log that may be compacted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct CleanableRange {
-    pub(crate) first_dirty_offset: i64,
+    pub(crate) first_dirty_offset: Offset,
     /// Always the base offset of a segment.
-    pub(crate) first_uncleanable_offset: i64,
+    pub(crate) first_uncleanable_offset: Offset,
     pub(crate) invalid_checkpoint: Option<InvalidCheckpoint>,
     pub(crate) clean_bytes: u64,
     pub(crate) cleanable_bytes: u64,
@@ -72,7 +74,7 @@ pub(crate) fn dirtiest(logs: &[(CleanableRange, f64)]) -> Option<usize> {
     due.max_by(|(_, (a, _)), (_, (b, _))| a.ratio().total_cmp(&b.ratio())).map(|(at, _)| at)
 }
 
-fn first_uncleanable(facts: &LogSummary, first_dirty_offset: i64, now_ms: i64) -> i64 {
+fn first_uncleanable(facts: &LogSummary, first_dirty_offset: Offset, now_ms: i64) -> Offset {
     let active = active_base(facts);
     let bound = active.min(facts.last_stable_offset).min(facts.recovery_point);
     if facts.min_compaction_lag_ms <= 0 {
@@ -85,29 +87,29 @@ fn first_uncleanable(facts: &LogSummary, first_dirty_offset: i64, now_ms: i64) -
     young.map_or(bound, |segment| bound.min(segment.base_offset))
 }
 
-fn delay_ms(facts: &LogSummary, first_dirty_offset: i64, now_ms: i64) -> i64 {
+fn delay_ms(facts: &LogSummary, first_dirty_offset: Offset, now_ms: i64) -> i64 {
     let until_ms = now_ms.saturating_sub(facts.max_compaction_lag_ms.max(0));
     let times = inactive_from(facts, first_dirty_offset).iter().filter_map(|s| s.first_timestamp);
     let earliest = times.filter(|timestamp| *timestamp > 0).min().unwrap_or(i64::MAX);
     until_ms.saturating_sub(earliest).max(0)
 }
 
-fn active_base(facts: &LogSummary) -> i64 {
-    facts.segments.last().map_or(0, |active| active.base_offset)
+fn active_base(facts: &LogSummary) -> Offset {
+    facts.segments.last().map_or(Offset::ZERO, |active| active.base_offset)
 }
 
 /// Returns the base offset of the inactive segment that holds `offset`, or else of the active segment.
-fn segment_of(facts: &LogSummary, offset: i64) -> i64 {
+fn segment_of(facts: &LogSummary, offset: Offset) -> Offset {
     inactive_from(facts, offset).first().map_or(active_base(facts), |segment| segment.base_offset)
 }
 
-fn inactive_from(facts: &LogSummary, offset: i64) -> &[SegmentSummary] {
+fn inactive_from(facts: &LogSummary, offset: Offset) -> &[SegmentSummary] {
     let active = active_base(facts);
     if offset > active { &[] } else { between(facts, offset, active) }
 }
 
 /// Returns the segments that overlap the offsets `from..to`.
-fn between(facts: &LogSummary, from: i64, to: i64) -> &[SegmentSummary] {
+fn between(facts: &LogSummary, from: Offset, to: Offset) -> &[SegmentSummary] {
     if from >= to {
         return &[];
     }
@@ -123,17 +125,17 @@ mod tests {
     /// Returns a log that ends at 35, with 100-byte segments at 0, 10, 20 and 30. The last is active.
     fn facts() -> LogSummary {
         let segment = |base_offset: i64| SegmentSummary {
-            base_offset,
+            base_offset: Offset(base_offset),
             bytes: 100,
             largest_timestamp: Some(1000 + base_offset + 9),
             first_timestamp: Some(1000 + base_offset),
         };
         LogSummary {
             segments: [0, 10, 20, 30].map(segment).to_vec(),
-            log_start_offset: 0,
-            log_end_offset: 35,
-            last_stable_offset: 35,
-            recovery_point: 35,
+            log_start_offset: Offset(0),
+            log_end_offset: Offset(35),
+            last_stable_offset: Offset(35),
+            recovery_point: Offset(35),
             checkpoint: None,
             min_compaction_lag_ms: 0,
             max_compaction_lag_ms: i64::MAX,
@@ -142,35 +144,38 @@ mod tests {
 
     fn range(facts: &LogSummary) -> (i64, i64) {
         let found = cleanable(facts, 2000);
-        (found.first_dirty_offset, found.first_uncleanable_offset)
+        (found.first_dirty_offset.0, found.first_uncleanable_offset.0)
     }
 
     #[test]
     fn all_but_the_active_segment_may_be_cleaned() {
         let found = cleanable(&facts(), 2000);
-        assert_eq!((found.first_dirty_offset, found.first_uncleanable_offset), (0, 30));
+        assert_eq!((found.first_dirty_offset.0, found.first_uncleanable_offset.0), (0, 30));
         assert_eq!((found.clean_bytes, found.cleanable_bytes, found.delay_ms), (0, 300, 0));
         assert!(found.is_due(0.5) && !found.is_due(1.0));
     }
 
     #[test]
     fn clean_bytes_lower_the_dirty_ratio() {
-        let found = cleanable(&LogSummary { checkpoint: Some(20), ..facts() }, 2000);
+        let found = cleanable(&LogSummary { checkpoint: Some(Offset(20)), ..facts() }, 2000);
         assert_eq!((found.clean_bytes, found.cleanable_bytes), (200, 100));
         assert!(!found.is_due(0.5) && found.is_due(0.3));
         // A segment that is half clean counts on both sides, as in Kafka.
-        let found = cleanable(&LogSummary { checkpoint: Some(15), ..facts() }, 2000);
+        let found = cleanable(&LogSummary { checkpoint: Some(Offset(15)), ..facts() }, 2000);
         assert_eq!((found.clean_bytes, found.cleanable_bytes), (200, 200));
-        let found = cleanable(&LogSummary { checkpoint: Some(30), ..facts() }, 2000);
+        let found = cleanable(&LogSummary { checkpoint: Some(Offset(30)), ..facts() }, 2000);
         assert_eq!((found.cleanable_bytes, found.ratio()), (0, 0.0));
-        assert_eq!(range(&LogSummary { checkpoint: Some(33), ..facts() }), (33, 30));
+        assert_eq!(range(&LogSummary { checkpoint: Some(Offset(33)), ..facts() }), (33, 30));
     }
 
     #[test]
     fn range_ends_at_segment_boundary_before_every_limit() {
         for (limit, end) in [(35, 30), (30, 30), (29, 20), (20, 20), (9, 0)] {
-            assert_eq!(range(&LogSummary { last_stable_offset: limit, ..facts() }), (0, end));
-            assert_eq!(range(&LogSummary { recovery_point: limit, ..facts() }), (0, end));
+            assert_eq!(
+                range(&LogSummary { last_stable_offset: Offset(limit), ..facts() }),
+                (0, end)
+            );
+            assert_eq!(range(&LogSummary { recovery_point: Offset(limit), ..facts() }), (0, end));
         }
     }
 
@@ -188,20 +193,22 @@ mod tests {
             cleanable(&facts, 2000)
         };
         assert_eq!((old(1000, None).delay_ms, old(999, None).delay_ms), (0, 1));
-        assert_eq!(old(970, Some(20)).delay_ms, 10);
-        assert!(old(970, Some(20)).is_due(0.9) && !old(980, Some(20)).is_due(0.9));
+        assert_eq!(old(970, Some(Offset(20))).delay_ms, 10);
+        assert!(old(970, Some(Offset(20))).is_due(0.9) && !old(980, Some(Offset(20))).is_due(0.9));
         // Nothing is cleanable.
-        let none = LogSummary { recovery_point: 0, max_compaction_lag_ms: 1, ..facts() };
+        let none = LogSummary { recovery_point: Offset(0), max_compaction_lag_ms: 1, ..facts() };
         assert!(!cleanable(&none, 2000).is_due(0.0));
     }
 
     #[test]
     fn out_of_range_checkpoint_resets_to_log_start() {
-        let facts = LogSummary { log_start_offset: 12, ..facts() };
+        let facts = LogSummary { log_start_offset: Offset(12), ..facts() };
         let invalid = |checkpoint| {
-            let found =
-                cleanable(&LogSummary { checkpoint: Some(checkpoint), ..facts.clone() }, 2000);
-            (found.first_dirty_offset, found.invalid_checkpoint)
+            let found = cleanable(
+                &LogSummary { checkpoint: Some(Offset(checkpoint)), ..facts.clone() },
+                2000,
+            );
+            (found.first_dirty_offset.0, found.invalid_checkpoint)
         };
         assert_eq!(invalid(11), (12, Some(InvalidCheckpoint::BeforeStart)));
         assert_eq!(invalid(36), (12, Some(InvalidCheckpoint::BeyondEnd)));
@@ -212,8 +219,8 @@ mod tests {
     #[test]
     fn selects_dirtiest_due_log() {
         let log = |clean_bytes, cleanable_bytes, delay_ms| CleanableRange {
-            first_dirty_offset: 0,
-            first_uncleanable_offset: 9,
+            first_dirty_offset: Offset(0),
+            first_uncleanable_offset: Offset(9),
             invalid_checkpoint: None,
             clean_bytes,
             cleanable_bytes,

@@ -10,6 +10,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use protocol_codec::{Offset, ProducerId};
 use thiserror::Error;
 
 use super::choose::CleanableRange;
@@ -74,14 +75,14 @@ pub(crate) type ThrottleFn<'a> = dyn Fn(u64) -> bool + 'a;
 
 /// Called once before files are replaced, to checkpoint a recovery point at or after the offset. Returns whether that
 /// succeeded.
-pub(crate) type BeforeReplacing<'a> = dyn Fn(i64) -> bool + 'a;
+pub(crate) type BeforeReplacing<'a> = dyn Fn(Offset) -> bool + 'a;
 
 /// Statistics of one compaction run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CleanedStats {
     /// The start of the dirty range that was cleaned.
-    pub first_dirty_offset: i64,
-    pub end_offset: i64,
+    pub first_dirty_offset: Offset,
+    pub end_offset: Offset,
     pub map_bytes_read: u64,
     pub bytes_read: u64,
     pub bytes_written: u64,
@@ -108,10 +109,10 @@ pub(super) struct CompactionState {
     /// The segments to clean, followed by the next one.
     pub(super) segments: Vec<Arc<Segment>>,
     pub(super) map: OffsetMap,
-    pub(super) last_records: HashMap<i64, LastRecord>,
+    pub(super) last_records: HashMap<ProducerId, LastRecord>,
     pub(super) transactions: CleanedTransactions,
     /// Keyed by segment base offset.
-    pub(super) plain: HashMap<i64, PlainSegment>,
+    pub(super) plain: HashMap<Offset, PlainSegment>,
     pub(super) filter: BatchFilter,
     pub(super) buffer: Vec<u8>,
     pub(super) stats: CleanedStats,
@@ -158,11 +159,11 @@ impl CompactionRun<'_> {
         };
         work.transactions.add_aborted(aborted);
         self.map_keys(&mut work, &segments, &dirty)?;
-        work.stats.end_offset = work.map.latest_offset() + 1;
+        work.stats.end_offset = work.map.end_offset();
         work.stats.buffer_utilization = work.map.utilization();
         // The second pass sees the transactions again from the start of the log.
         work.transactions = CleanedTransactions::default();
-        let first = segments.first().map_or(0, |first| first.base_offset());
+        let first = segments.first().map_or(Offset::ZERO, |first| first.base_offset());
         let end = segments.partition_point(|s| s.base_offset() < work.stats.end_offset);
         // Include the rest of the last segment, because its transaction index is rebuilt.
         let bound = segments.get(end).map_or(dirty.end, |next| next.base_offset());

@@ -24,6 +24,7 @@ use protocol_codec::records::{
     Attributes, BATCH_OVERHEAD, BatchHeader, BatchView, Compression, LOG_OVERHEAD, MalformedRecord,
     PlainRecords, RecordView, TimestampType,
 };
+use protocol_codec::{Offset, ProducerId};
 use thiserror::Error;
 
 use super::offset_map::OffsetMap;
@@ -38,8 +39,8 @@ const CONTROL_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FilterRules<'a> {
     pub(crate) map: &'a OffsetMap,
-    pub(crate) last_records: &'a HashMap<i64, LastRecord>,
-    pub(crate) high_watermark: i64,
+    pub(crate) last_records: &'a HashMap<ProducerId, LastRecord>,
+    pub(crate) high_watermark: Offset,
     /// All replicas are in the ISR, so they have every record below the high watermark.
     pub(crate) replicas_in_sync: bool,
     pub(crate) delete_retention_ms: i64,
@@ -51,13 +52,13 @@ pub(crate) struct FilterRules<'a> {
 impl FilterRules<'_> {
     /// Returns whether the batch must be retained even if it has no records.
     fn retains_empty(&self, header: &BatchHeader) -> bool {
-        let is_last = self.last_records.get(&header.producer_id).is_some_and(|last| {
+        let is_last = self.last_records.get(&ProducerId(header.producer_id)).is_some_and(|last| {
             last.last_data_offset.map_or_else(
                 || header.attributes.is_control() && header.producer_epoch == last.producer_epoch,
-                |offset| header.last_offset() == offset,
+                |offset| Offset(header.last_offset()) == offset,
             )
         });
-        header.has_producer_id() && is_last || header.next_offset() == self.high_watermark
+        header.has_producer_id() && is_last || Offset(header.next_offset()) == self.high_watermark
     }
 
     /// Returns whether the tombstones or the marker of the batch may be deleted.
@@ -70,7 +71,7 @@ impl FilterRules<'_> {
     /// Returns whether every record of a data batch was mapped and is superseded by a later record.
     pub(crate) fn are_superseded(&self, header: &BatchHeader) -> bool {
         !header.attributes.is_control()
-            && self.map.is_superseded(header.base_offset, header.last_offset())
+            && self.map.is_superseded(Offset(header.base_offset), Offset(header.last_offset()))
     }
 }
 
@@ -122,7 +123,7 @@ struct RetainedRecord {
     start: usize,
     end: usize,
     timestamp: i64,
-    offset: i64,
+    offset: Offset,
     is_tombstone: bool,
     /// The key hash, if the record still has to be looked up in the offset map.
     lookup_hash: Option<[u64; 2]>,
@@ -248,7 +249,7 @@ impl BatchFilter {
                 start,
                 end: total_len - rest.len(),
                 timestamp: header.timestamp_of(record.timestamp_delta),
-                offset: header.offset_of(record.offset_delta),
+                offset: Offset(header.offset_of(record.offset_delta)),
                 is_tombstone: record.value.is_none(),
                 lookup_hash,
             });
@@ -360,8 +361,8 @@ fn record_retention(
     rules: &FilterRules<'_>,
     discard_tombstones: bool,
 ) -> RecordRetention {
-    let offset = header.offset_of(record.offset_delta);
-    if offset > rules.map.latest_offset() {
+    let offset = Offset(header.offset_of(record.offset_delta));
+    if Some(offset) > rules.map.latest_offset() {
         return RecordRetention::Retain;
     }
     let Some(key) = record.key else { return RecordRetention::Discard };

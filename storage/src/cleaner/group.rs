@@ -3,10 +3,12 @@
 
 use std::ops::Range;
 
+use protocol_codec::Offset;
+
 /// The base offset and file sizes of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentSizes {
-    pub(crate) base_offset: i64,
+    pub(crate) base_offset: Offset,
     pub(crate) log_bytes: u64,
     pub(crate) offset_index_bytes: u64,
     pub(crate) time_index_bytes: u64,
@@ -18,7 +20,7 @@ pub(crate) struct GroupLimits {
     pub(crate) log_bytes: u64,
     pub(crate) index_bytes: u64,
     /// No offset at or after this one is cleaned.
-    pub(crate) end_offset: i64,
+    pub(crate) end_offset: Offset,
 }
 
 /// Returns the groups in order, as non-empty index ranges of `segments`.
@@ -47,7 +49,7 @@ pub(crate) fn group(segments: &[SegmentSizes], limits: GroupLimits) -> Vec<Range
 fn join(
     group: &SegmentSizes,
     next: &SegmentSizes,
-    end: i64,
+    end: Offset,
     limits: GroupLimits,
 ) -> Option<SegmentSizes> {
     let sum = SegmentSizes {
@@ -56,7 +58,7 @@ fn join(
         offset_index_bytes: group.offset_index_bytes + next.offset_index_bytes,
         time_index_bytes: group.time_index_bytes + next.time_index_bytes,
     };
-    let in_range = (end - 1).saturating_sub(group.base_offset) <= i64::from(i32::MAX);
+    let in_range = (end.0 - 1).saturating_sub(group.base_offset.0) <= i64::from(i32::MAX);
     let fits = sum.log_bytes <= limits.log_bytes
         && sum.offset_index_bytes <= limits.index_bytes
         && sum.time_index_bytes <= limits.index_bytes
@@ -70,7 +72,7 @@ mod tests {
 
     fn segment(base_offset: i64, log_bytes: u64) -> SegmentSizes {
         SegmentSizes {
-            base_offset,
+            base_offset: Offset(base_offset),
             log_bytes,
             offset_index_bytes: log_bytes / 10,
             time_index_bytes: 12,
@@ -78,7 +80,10 @@ mod tests {
     }
 
     fn groups(segments: &[SegmentSizes], log_bytes: u64, index_bytes: u64) -> Vec<Range<usize>> {
-        group(segments, GroupLimits { log_bytes, index_bytes, end_offset: i64::from(i32::MAX) + 2 })
+        group(
+            segments,
+            GroupLimits { log_bytes, index_bytes, end_offset: Offset(i64::from(i32::MAX) + 2) },
+        )
     }
 
     #[test]
@@ -104,11 +109,11 @@ mod tests {
             let segments = [segment(0, 1), segment(10, 1)];
             group(&segments, GroupLimits { log_bytes: 9, index_bytes: 99, end_offset })
         };
-        assert_eq!(ends_at(far + 1).len(), 1);
-        assert_eq!(ends_at(far + 2), [0..1, 1..2]);
+        assert_eq!(ends_at(Offset(far + 1)).len(), 1);
+        assert_eq!(ends_at(Offset(far + 2)), [0..1, 1..2]);
         // An empty segment has no offsets to index.
         let segments = [segment(0, 1), segment(far + 5, 0)];
-        let limits = GroupLimits { log_bytes: 9, index_bytes: 99, end_offset: far + 9 };
+        let limits = GroupLimits { log_bytes: 9, index_bytes: 99, end_offset: Offset(far + 9) };
         assert_eq!(group(&segments, limits).len(), 1);
     }
 }

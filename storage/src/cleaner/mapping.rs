@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use protocol_codec::Offset;
 use protocol_codec::records::BatchView;
 use protocol_codec::records::compression::DecompressError;
 
@@ -17,7 +18,7 @@ use crate::segment::Segment;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PlainSegment {
     records: u64,
-    end_offset: i64,
+    end_offset: Offset,
     /// A producer's batch may have to be retained even if all its records are dropped.
     has_producers: bool,
 }
@@ -28,7 +29,7 @@ impl CompactionRun<'_> {
         &self,
         work: &mut CompactionState,
         segments: &[Arc<Segment>],
-        dirty: &Range<i64>,
+        dirty: &Range<Offset>,
     ) -> Result<(), CleanError> {
         let first = segments.partition_point(|s| s.base_offset() <= dirty.start).saturating_sub(1);
         let end = segments.partition_point(|s| s.base_offset() < dirty.end);
@@ -55,7 +56,7 @@ impl CompactionRun<'_> {
         &self,
         work: &mut CompactionState,
         segment: &Segment,
-        start_offset: i64,
+        start_offset: Offset,
     ) -> Result<Option<PlainSegment>, CleanError> {
         let mut plain =
             PlainSegment { records: 0, end_offset: segment.base_offset(), has_producers: false };
@@ -74,6 +75,7 @@ impl CompactionRun<'_> {
                 ReadStep::Skipped(..) | ReadStep::End => break,
             };
             let header = *batch.header();
+            let last_offset = Offset(header.last_offset());
             let failed = |error: FilterError| segment.corrupt(at, error);
             is_plain &= !header.attributes.is_control()
                 && !header.attributes.is_transactional()
@@ -81,15 +83,15 @@ impl CompactionRun<'_> {
             if header.attributes.is_control() {
                 let kind = control_kind(&batch).map_err(failed)?;
                 work.transactions.on_control(&header, kind);
-            } else if !work.transactions.on_batch(&header) && header.last_offset() >= start_offset {
+            } else if !work.transactions.on_batch(&header) && last_offset >= start_offset {
                 let are_plain = map_records(&mut work.map, &batch, start_offset).map_err(failed)?;
                 is_plain &= are_plain;
                 plain.records += u64::try_from(header.records_count).unwrap_or(0);
             }
-            if header.last_offset() >= start_offset {
-                work.map.set_latest_offset(header.last_offset());
+            if last_offset >= start_offset {
+                work.map.set_latest_offset(last_offset);
             }
-            plain.end_offset = header.next_offset();
+            plain.end_offset = Offset(header.next_offset());
             plain.has_producers |= header.has_producer_id();
         }
         Ok(is_plain.then_some(plain))
@@ -123,7 +125,7 @@ impl CompactionRun<'_> {
 fn map_records(
     map: &mut OffsetMap,
     batch: &BatchView<'_>,
-    start_offset: i64,
+    start_offset: Offset,
 ) -> Result<bool, FilterError> {
     let header = batch.header();
     let records = match bounded_records(batch, DECOMPRESSED_BYTES_MAX) {
@@ -136,14 +138,14 @@ fn map_records(
     let mut are_plain = true;
     for record in &records {
         let record = record?;
-        let offset = header.offset_of(record.offset_delta);
+        let offset = Offset(header.offset_of(record.offset_delta));
         are_plain &= record.key.is_some() && record.value.is_some();
         match record.key {
             _ if offset < start_offset => {}
             Some(key) => map.put(key, offset),
             None => map.disable_bitmap(),
         }
-        if offset > header.last_offset() {
+        if offset > Offset(header.last_offset()) {
             // Some clients number records from 1. A check by the batch's offset range would miss this record.
             map.disable_bitmap();
         }

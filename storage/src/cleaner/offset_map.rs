@@ -11,6 +11,8 @@
 use std::hint::black_box;
 use std::ops::Range;
 
+use protocol_codec::Offset;
+
 use super::key_hash::KeyHasher;
 use super::latest_bitmap::LatestBitmap;
 
@@ -27,10 +29,10 @@ type Slot = [u64; 3];
 enum PendingUpdate {
     Key {
         hash: [u64; 2],
-        offset: i64,
+        offset: Offset,
     },
     /// All records up to this offset have been added.
-    Reached(i64),
+    Reached(Offset),
 }
 
 /// A hash table from keys to offsets.
@@ -43,7 +45,7 @@ pub(crate) struct OffsetMap {
     keys_max: u64,
     pending: Vec<PendingUpdate>,
     has_overflowed: bool,
-    latest_offset: i64,
+    latest_offset: Option<Offset>,
     newest: LatestBitmap,
     hasher: KeyHasher,
 }
@@ -65,15 +67,15 @@ impl OffsetMap {
             keys_max,
             pending: Vec::with_capacity(PREFETCH_GROUP),
             has_overflowed: false,
-            latest_offset: -1,
+            latest_offset: None,
             newest: LatestBitmap::none(),
             hasher: KeyHasher::random(),
         }
     }
 
     /// Creates a map for the records in `range`, all of which must be inserted in order.
-    pub(crate) fn for_range(memory_bytes: u64, load_factor: f64, range: &Range<i64>) -> Self {
-        let offsets = range.end.saturating_sub(range.start).max(0).unsigned_abs();
+    pub(crate) fn for_range(memory_bytes: u64, load_factor: f64, range: &Range<Offset>) -> Self {
+        let offsets = range.end.0.saturating_sub(range.start.0).max(0).unsigned_abs();
         let mut map = Self::new(memory_bytes, load_factor, offsets);
         // The bitmap uses only memory that the load factor leaves free, so it never reduces the key capacity.
         let bytes = LatestBitmap::bytes_of(range);
@@ -92,13 +94,13 @@ impl OffsetMap {
     }
 
     /// Records that `key` was written at `offset`. The insert may be buffered until `flush`.
-    pub(crate) fn put(&mut self, key: &[u8], offset: i64) {
+    pub(crate) fn put(&mut self, key: &[u8], offset: Offset) {
         let hash = self.hasher.hash(key);
         self.enqueue(PendingUpdate::Key { hash, offset });
     }
 
     /// Records that all records up to `offset` have been added.
-    pub(crate) fn set_latest_offset(&mut self, offset: i64) {
+    pub(crate) fn set_latest_offset(&mut self, offset: Offset) {
         self.enqueue(PendingUpdate::Reached(offset));
     }
 
@@ -128,7 +130,7 @@ impl OffsetMap {
             match *pending {
                 PendingUpdate::Key { .. } if self.is_full() => self.has_overflowed = true,
                 PendingUpdate::Key { hash, offset } => self.insert(hash, offset),
-                PendingUpdate::Reached(offset) => self.latest_offset = offset,
+                PendingUpdate::Reached(offset) => self.latest_offset = Some(offset),
             }
         }
         self.pending = pending;
@@ -141,20 +143,20 @@ impl OffsetMap {
         self.keys as u64 >= self.keys_max || self.keys + 1 >= self.slots.len()
     }
 
-    fn insert(&mut self, hash: [u64; 2], offset: i64) {
+    fn insert(&mut self, hash: [u64; 2], offset: Offset) {
         let at = self.probe(hash);
         let Some(slot) = self.slots.get_mut(at) else { return };
-        let before = std::mem::replace(slot, [hash[0], hash[1], offset.unsigned_abs() + 1]);
+        let before = std::mem::replace(slot, [hash[0], hash[1], offset.0.unsigned_abs() + 1]);
         self.keys += usize::from(before[2] == 0);
-        if offset <= self.latest_offset {
+        if Some(offset) <= self.latest_offset {
             // The bitmap requires increasing offsets.
             self.newest = LatestBitmap::none();
         }
         if let Some(before) = before[2].checked_sub(1) {
-            self.newest.set(before as i64, false);
+            self.newest.set(Offset(before as i64), false);
         }
         self.newest.set(offset, true);
-        self.latest_offset = offset;
+        self.latest_offset = Some(offset);
     }
 
     /// Loads the home slots of these hashes into the CPU cache.
@@ -171,30 +173,34 @@ impl OffsetMap {
     }
 
     /// Returns the latest offset of the key with this hash.
-    pub(crate) fn get(&self, hash: [u64; 2]) -> Option<i64> {
+    pub(crate) fn get(&self, hash: [u64; 2]) -> Option<Offset> {
         let slot = self.slots.get(self.probe(hash))?;
-        slot[2].checked_sub(1).map(|offset| offset as i64)
+        slot[2].checked_sub(1).map(|offset| Offset(offset as i64))
     }
 
     /// Returns whether the record at `offset` is the latest for its key, or `None` if that needs a lookup.
-    pub(crate) fn is_newest(&self, offset: i64) -> Option<bool> {
+    pub(crate) fn is_newest(&self, offset: Offset) -> Option<bool> {
         self.newest.contains(offset)
     }
 
     /// Returns whether all records in `first..=last` were mapped and none is the latest for its key.
-    pub(crate) fn is_superseded(&self, first: i64, last: i64) -> bool {
-        last <= self.latest_offset && self.newest.has_none_of(first, last)
+    pub(crate) fn is_superseded(&self, first: Offset, last: Offset) -> bool {
+        Some(last) <= self.latest_offset && self.newest.has_none_of(first, last)
     }
 
     /// Returns whether `offsets` is fully mapped and exactly `count` of its records are the latest for their key.
-    pub(crate) fn are_newest(&self, offsets: &Range<i64>, count: u64) -> bool {
-        offsets.end <= self.latest_offset.saturating_add(1)
-            && self.newest.count(offsets) == Some(count)
+    pub(crate) fn are_newest(&self, offsets: &Range<Offset>, count: u64) -> bool {
+        offsets.end <= self.end_offset() && self.newest.count(offsets) == Some(count)
     }
 
     /// Returns the offset up to which all records have been mapped.
-    pub(crate) fn latest_offset(&self) -> i64 {
+    pub(crate) fn latest_offset(&self) -> Option<Offset> {
         self.latest_offset
+    }
+
+    /// Returns the offset after the mapped records.
+    pub(crate) fn end_offset(&self) -> Offset {
+        self.latest_offset.map_or(Offset::ZERO, |latest| Offset(latest.0.saturating_add(1)))
     }
 
     /// Returns the fraction of the memory limit that is in use.
@@ -236,7 +242,7 @@ mod tests {
 
     impl OffsetMap {
         pub(crate) fn find(&self, key: &[u8]) -> Option<i64> {
-            self.get(self.hash(key))
+            self.get(self.hash(key)).map(|offset| offset.0)
         }
     }
 
@@ -247,7 +253,7 @@ mod tests {
         let mut model = HashMap::new();
         for offset in 0..5000_i64 {
             let key = format!("key-{}", offset * 7919 % 949);
-            map.put(key.as_bytes(), offset);
+            map.put(key.as_bytes(), Offset(offset));
             model.insert(key, offset);
         }
         map.flush();
@@ -255,14 +261,17 @@ mod tests {
             assert_eq!(map.find(key.as_bytes()), Some(*offset), "{key}");
         }
         assert_eq!((map.find(b"key-949"), map.find(b"")), (None, None));
-        assert_eq!((map.keys, map.latest_offset(), map.has_overflowed()), (949, 4999, false));
+        assert_eq!(
+            (map.keys, map.latest_offset(), map.has_overflowed()),
+            (949, Some(Offset(4999)), false)
+        );
         assert!((map.utilization() - 0.949).abs() < 1e-9);
     }
 
     #[test]
     fn supports_offset_zero_and_empty_key() {
         let mut map = OffsetMap::new(1 << 20, 0.9, 10);
-        map.put(b"", 0);
+        map.put(b"", Offset(0));
         map.flush();
         assert_eq!((map.find(b""), map.find(b"\0")), (Some(0), None));
     }
@@ -271,28 +280,28 @@ mod tests {
     fn overflows_at_load_factor() {
         let mut map = OffsetMap::new(10 * ENTRY_BYTES, 0.5, 1000);
         for offset in 0..5 {
-            map.put(&[offset as u8], offset);
+            map.put(&[offset as u8], Offset(offset));
         }
-        map.set_latest_offset(7);
+        map.set_latest_offset(Offset(7));
         map.flush();
         assert!(!map.has_overflowed());
-        assert_eq!(map.latest_offset(), 7, "the batch had offsets without records");
+        assert_eq!(map.latest_offset(), Some(Offset(7)), "the batch had offsets without records");
         // The next record overflows the map even though its key exists. Later updates are ignored.
-        map.put(&[0], 8);
-        map.set_latest_offset(9);
+        map.put(&[0], Offset(8));
+        map.set_latest_offset(Offset(9));
         map.flush();
         assert!(map.has_overflowed());
-        assert_eq!((map.latest_offset(), map.find(&[0])), (7, Some(0)));
+        assert_eq!((map.latest_offset(), map.find(&[0])), (Some(Offset(7)), Some(0)));
         assert!(OffsetMap::is_too_small(2 * ENTRY_BYTES, 0.5));
         assert!(!OffsetMap::is_too_small(3 * ENTRY_BYTES, 0.5));
     }
 
     #[test]
     fn map_for_small_range_is_small() {
-        let mut map = OffsetMap::for_range(1 << 30, 0.9, &(50..150));
+        let mut map = OffsetMap::for_range(1 << 30, 0.9, &(Offset(50)..Offset(150)));
         assert!(map.slots.len() < 1000);
         for offset in 50..150_i64 {
-            map.put(&offset.to_be_bytes(), offset);
+            map.put(&offset.to_be_bytes(), Offset(offset));
         }
         map.flush();
         assert!(!map.has_overflowed());
@@ -301,47 +310,51 @@ mod tests {
 
     #[test]
     fn bitmap_agrees_with_lookup() {
-        let mut map = OffsetMap::for_range(1 << 20, 0.9, &(100..2100));
+        let mut map = OffsetMap::for_range(1 << 20, 0.9, &(Offset(100)..Offset(2100)));
         let key = |offset: i64| (offset * offset * 31 % 257).to_be_bytes();
         // Every tenth offset has been compacted away.
         let offsets = || (100..2000).filter(|offset| offset % 10 > 0);
         for offset in offsets() {
-            map.put(&key(offset), offset);
+            map.put(&key(offset), Offset(offset));
         }
         map.flush();
         for offset in offsets() {
             let is_last = map.find(&key(offset)) == Some(offset);
-            assert_eq!(map.is_newest(offset), Some(is_last), "{offset}");
-            assert_eq!(map.is_superseded(offset, offset), !is_last);
+            assert_eq!(map.is_newest(Offset(offset)), Some(is_last), "{offset}");
+            assert_eq!(map.is_superseded(Offset(offset), Offset(offset)), !is_last);
         }
-        assert!(map.is_superseded(110, 110), "there is no record at all");
-        assert_eq!((map.is_newest(99), map.is_newest(2100)), (None, None));
-        assert!(!map.is_superseded(1999, 2000), "not reached yet");
-        let newest = offsets().filter(|offset| map.is_newest(*offset) == Some(true)).count() as u64;
-        assert!(map.are_newest(&(100..2000), newest) && !map.are_newest(&(100..2000), newest + 1));
-        assert!(!map.are_newest(&(100..2001), newest), "not reached yet");
+        assert!(map.is_superseded(Offset(110), Offset(110)), "there is no record at all");
+        assert_eq!((map.is_newest(Offset(99)), map.is_newest(Offset(2100))), (None, None));
+        assert!(!map.is_superseded(Offset(1999), Offset(2000)), "not reached yet");
+        let newest =
+            offsets().filter(|offset| map.is_newest(Offset(*offset)) == Some(true)).count() as u64;
+        assert!(
+            map.are_newest(&(Offset(100)..Offset(2000)), newest)
+                && !map.are_newest(&(Offset(100)..Offset(2000)), newest + 1)
+        );
+        assert!(!map.are_newest(&(Offset(100)..Offset(2001)), newest), "not reached yet");
     }
 
     #[test]
     fn disables_bitmap_when_unusable() {
         let ready = || {
-            let mut map = OffsetMap::for_range(1 << 20, 0.9, &(0..100));
-            map.put(b"a", 5);
+            let mut map = OffsetMap::for_range(1 << 20, 0.9, &(Offset(0)..Offset(100)));
+            map.put(b"a", Offset(5));
             map.flush();
-            assert_eq!(map.is_newest(5), Some(true));
+            assert_eq!(map.is_newest(Offset(5)), Some(true));
             map
         };
         let mut keyless = ready();
         keyless.disable_bitmap();
-        assert_eq!(keyless.is_newest(5), None);
+        assert_eq!(keyless.is_newest(Offset(5)), None);
         let mut falling = ready();
-        falling.put(b"b", 4);
+        falling.put(b"b", Offset(4));
         falling.flush();
-        assert_eq!(falling.is_newest(5), None);
+        assert_eq!(falling.is_newest(Offset(5)), None);
         // The keys need all of the memory.
-        let full = OffsetMap::for_range(24_000, 1.0, &(0..1000));
-        assert_eq!((full.is_newest(5), full.slots.len()), (None, 1000));
-        let far = OffsetMap::for_range(24_000, 0.9, &(0..1_000_000));
-        assert_eq!((far.is_newest(5), far.slots.len()), (None, 1000));
+        let full = OffsetMap::for_range(24_000, 1.0, &(Offset(0)..Offset(1000)));
+        assert_eq!((full.is_newest(Offset(5)), full.slots.len()), (None, 1000));
+        let far = OffsetMap::for_range(24_000, 0.9, &(Offset(0)..Offset(1_000_000)));
+        assert_eq!((far.is_newest(Offset(5)), far.slots.len()), (None, 1000));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use protocol_codec::Offset;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchError, BatchHeader, BatchView};
 
 use crate::fs::{File, Fs, read_at_most};
@@ -24,7 +25,7 @@ pub(crate) struct BatchReader<'a> {
     /// File position of the start of `buffer`.
     position: u64,
     end: u64,
-    next_offset: i64,
+    next_offset: Offset,
 }
 
 /// The result of [`BatchReader::next`].
@@ -139,11 +140,11 @@ fn offset_after(
     segment: &Segment,
     at: u64,
     header: &BatchHeader,
-    expected: i64,
-) -> Result<i64, SegmentError> {
-    if header.base_offset < expected || header.last_offset_delta < 0 {
+    expected: Offset,
+) -> Result<Offset, SegmentError> {
+    if Offset(header.base_offset) < expected || header.last_offset_delta < 0 {
         let text = format!("found offset {}, expected at least {expected}", header.base_offset);
         return Err(segment.corrupt(at, text));
     }
-    Ok(header.next_offset())
+    Ok(Offset(header.next_offset()))
 }

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use protocol_codec::records::BatchHeader;
 use protocol_codec::records::control::ControlRecordType;
+use protocol_codec::{Offset, ProducerId};
 
 use crate::segment::index::txn::AbortedTxn;
 
@@ -30,9 +31,9 @@ pub(crate) struct MarkerRetention {
 #[derive(Debug, Default)]
 pub(crate) struct CleanedTransactions {
     /// Aborted transactions not reached yet, keyed by first offset and producer ID.
-    ahead: BTreeMap<(i64, i64), AbortedTxn>,
-    aborted: HashMap<i64, OngoingAbortedTxn>,
-    committed: HashSet<i64>,
+    ahead: BTreeMap<(Offset, ProducerId), AbortedTxn>,
+    aborted: HashMap<ProducerId, OngoingAbortedTxn>,
+    committed: HashSet<ProducerId>,
 }
 
 impl CleanedTransactions {
@@ -43,15 +44,16 @@ impl CleanedTransactions {
 
     /// Processes a data batch. Returns whether it belongs to an aborted transaction.
     pub(crate) fn on_batch(&mut self, header: &BatchHeader) -> bool {
-        self.advance_to(header.last_offset());
+        self.advance_to(Offset(header.last_offset()));
+        let producer_id = ProducerId(header.producer_id);
         if !header.attributes.is_transactional() {
             return false;
         }
-        if let Some(ongoing) = self.aborted.get_mut(&header.producer_id) {
+        if let Some(ongoing) = self.aborted.get_mut(&producer_id) {
             ongoing.seen = true;
             return true;
         }
-        self.committed.insert(header.producer_id);
+        self.committed.insert(producer_id);
         false
     }
 
@@ -61,25 +63,24 @@ impl CleanedTransactions {
         header: &BatchHeader,
         kind: Option<ControlRecordType>,
     ) -> MarkerRetention {
-        self.advance_to(header.last_offset());
+        self.advance_to(Offset(header.last_offset()));
+        let producer_id = ProducerId(header.producer_id);
         let decision = |can_discard| MarkerRetention { can_discard, aborted: None };
         match kind {
             None => decision(true),
-            Some(ControlRecordType::Abort) => match self.aborted.remove(&header.producer_id) {
+            Some(ControlRecordType::Abort) => match self.aborted.remove(&producer_id) {
                 Some(OngoingAbortedTxn { transaction, seen: true }) => {
                     MarkerRetention { can_discard: false, aborted: Some(transaction) }
                 }
                 _ => decision(true),
             },
-            Some(ControlRecordType::Commit) => {
-                decision(!self.committed.remove(&header.producer_id))
-            }
+            Some(ControlRecordType::Commit) => decision(!self.committed.remove(&producer_id)),
             Some(_) => decision(false),
         }
     }
 
     /// Marks the aborted transactions that start at or before `offset` as ongoing.
-    fn advance_to(&mut self, offset: i64) {
+    fn advance_to(&mut self, offset: Offset) {
         while let Some((_, next)) = self.ahead.first_key_value().map(|(at, next)| (*at, *next)) {
             if next.first_offset > offset {
                 break;
@@ -104,7 +105,12 @@ mod tests {
     }
 
     fn aborted(producer_id: i64, first_offset: i64, last_offset: i64) -> AbortedTxn {
-        AbortedTxn { first_offset, producer_id, last_offset, last_stable_offset: 0 }
+        AbortedTxn {
+            producer_id: ProducerId(producer_id),
+            first_offset: Offset(first_offset),
+            last_offset: Offset(last_offset),
+            last_stable_offset: Offset::ZERO,
+        }
     }
 
     fn marker(kind: ControlRecordType) -> Option<ControlRecordType> {

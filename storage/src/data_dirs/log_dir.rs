@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use protocol_codec::Offset;
 
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
@@ -21,7 +22,7 @@ use crate::files::sealed_checksums::SealedFiles;
 use crate::fs::Fs;
 use crate::fs::watch::IoWatch;
 
-pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
+pub(crate) type Offsets = BTreeMap<TopicPartition, Offset>;
 
 /// One of the `log.dirs`. Its state is cheap enough to check on every append.
 #[derive(Debug)]
@@ -110,7 +111,11 @@ impl LogDir {
     }
 
     /// Lowers the checkpointed recovery points before a truncation. Returns whether they are durable.
-    pub(crate) fn lower_recovery_points(&self, fs: &dyn Fs, to: &[(TopicPartition, i64)]) -> bool {
+    pub(crate) fn lower_recovery_points(
+        &self,
+        fs: &dyn Fs,
+        to: &[(TopicPartition, Offset)],
+    ) -> bool {
         let is_low_enough = {
             let written = self.checkpoints.lock();
             let current = written.get(RECOVERY_POINT_CHECKPOINT);
@@ -126,7 +131,7 @@ impl LogDir {
                         .entry(partition.clone())
                         .and_modify(|current| *current = *end.min(current));
                 }
-                offsets.retain(|_, offset| *offset > 0);
+                offsets.retain(|_, offset| *offset > Offset::ZERO);
                 offsets
             })
     }

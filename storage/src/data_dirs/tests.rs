@@ -10,7 +10,7 @@ fn config(dirs: &[&str]) -> DataDirsConfig {
     DataDirsConfig {
         log_dirs: dirs.iter().map(PathBuf::from).collect(),
         metadata_dir: None,
-        node_id: 1,
+        node_id: BrokerId(1),
         cluster_id: None,
     }
 }
@@ -131,14 +131,15 @@ fn reserved_directory_id_survives_crash_and_formatting() {
 #[test]
 fn a_directory_of_another_node_or_cluster_is_refused() {
     let (fs, _) = used(&[A]);
-    let other_node = DataDirsConfig { node_id: 2, ..config(&[A]) };
+    let other_node = DataDirsConfig { node_id: BrokerId(2), ..config(&[A]) };
     assert_eq!(
         message(DataDirs::open(&other_node, &fs)),
         "Stored node id 1 doesn't match node.id 2 in /a/meta.properties: \
          the directory belongs to another node"
     );
     make_dir(&fs, B);
-    let meta = MetaProperties { cluster_id: "other".to_owned(), node_id: 1, directory_id: None };
+    let meta =
+        MetaProperties { cluster_id: "other".to_owned(), node_id: BrokerId(1), directory_id: None };
     meta.write(&fs, Path::new(B)).unwrap();
     assert!(matches!(
         open(&fs, &[A, B]),
@@ -152,7 +153,7 @@ fn a_copied_directory_is_refused() {
     make_dir(&fs, B);
     let copy = MetaProperties {
         cluster_id: first.cluster_id.clone(),
-        node_id: 1,
+        node_id: BrokerId(1),
         directory_id: first.log_dirs[0].directory_id,
     };
     copy.write(&fs, Path::new(B)).unwrap();

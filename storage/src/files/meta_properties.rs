@@ -16,7 +16,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use thiserror::Error;
 
 use crate::fs::{Fs, read_file, replace_file};
@@ -29,7 +29,7 @@ const FILE_BYTES_MAX: u64 = 64 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
     pub cluster_id: String,
-    pub node_id: i32,
+    pub node_id: BrokerId,
     /// Missing in directories that Kafka formatted before 3.7.
     pub directory_id: Option<Uuid>,
 }
@@ -128,7 +128,7 @@ impl MetaProperties {
         };
         Ok(Self {
             cluster_id: get("cluster.id")?.clone(),
-            node_id: number("node.id")?,
+            node_id: BrokerId(number("node.id")?),
             directory_id,
         })
     }
@@ -166,7 +166,7 @@ mod tests {
     fn sample() -> MetaProperties {
         MetaProperties {
             cluster_id: "5L6g3nShT-eMCtK--X86sw".to_owned(),
-            node_id: 1,
+            node_id: BrokerId(1),
             directory_id: Some("eGooObXnTI6ljtykzAGztw".parse().unwrap()),
         }
     }

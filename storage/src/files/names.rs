@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use protocol_codec::Offset;
+
 pub(crate) const LOG_SUFFIX: &str = ".log";
 pub(crate) const OFFSET_INDEX_SUFFIX: &str = ".index";
 pub(crate) const TIME_INDEX_SUFFIX: &str = ".timeindex";
@@ -18,12 +20,12 @@ pub(crate) const SEGMENT_SUFFIXES: [&str; 4] =
     [LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX];
 
 /// Returns the path of one of a segment's files.
-pub(crate) fn path(dir: &Path, base_offset: i64, suffix: &str) -> PathBuf {
+pub(crate) fn path(dir: &Path, base_offset: Offset, suffix: &str) -> PathBuf {
     dir.join(format!("{base_offset:020}{suffix}"))
 }
 
 /// Parses the base offset from a segment file name with this suffix. Returns `None` for other names.
-pub(crate) fn base_offset(name: &str, suffix: &str) -> Option<i64> {
+pub(crate) fn base_offset(name: &str, suffix: &str) -> Option<Offset> {
     let digits = name.strip_suffix(suffix)?;
     let is_ours = digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit());
     digits.parse().ok().filter(|_| is_ours)
@@ -35,9 +37,9 @@ mod tests {
 
     #[test]
     fn names_have_twenty_digits() {
-        let path = path(Path::new("/d"), 42, LOG_SUFFIX);
+        let path = path(Path::new("/d"), Offset(42), LOG_SUFFIX);
         assert_eq!(path, Path::new("/d/00000000000000000042.log"));
-        assert_eq!(base_offset("00000000000000000042.log", LOG_SUFFIX), Some(42));
+        assert_eq!(base_offset("00000000000000000042.log", LOG_SUFFIX), Some(Offset(42)));
         for name in ["42.log", "00000000000000000042.index", "0000000000000000004x.log", ".log"] {
             assert_eq!(base_offset(name, LOG_SUFFIX), None, "{name}");
         }

@@ -27,6 +27,7 @@ use std::path::{Path, PathBuf};
 use std::{io, mem};
 
 use parking_lot::{Mutex, MutexGuard};
+use protocol_codec::Offset;
 use protocol_codec::records::crc32c;
 use thiserror::Error;
 
@@ -112,7 +113,7 @@ impl SealedChecksums {
     }
 
     /// Retains the entries whose segment base offset satisfies `keep`. Returns whether any were removed.
-    pub fn retain(&mut self, keep: impl Fn(i64) -> bool) -> bool {
+    pub fn retain(&mut self, keep: impl Fn(Offset) -> bool) -> bool {
         let before = self.files.len();
         self.files.retain(|name, _| segment_of(name).is_some_and(&keep));
         self.files.len() < before
@@ -186,7 +187,7 @@ fn hex(text: &str) -> Option<u32> {
 }
 
 /// Returns the base offset of the segment that a file belongs to.
-fn segment_of(name: &str) -> Option<i64> {
+fn segment_of(name: &str) -> Option<Offset> {
     SEGMENT_SUFFIXES.iter().find_map(|suffix| base_offset(name, suffix))
 }
 
@@ -203,7 +204,7 @@ pub(crate) fn checksum_file(fs: &dyn Fs, path: &Path) -> io::Result<FileChecksum
 pub fn checksum_segment(
     fs: &dyn Fs,
     dir: &Path,
-    base: i64,
+    base: Offset,
 ) -> io::Result<Vec<(String, FileChecksum)>> {
     let mut checksums = Vec::new();
     for suffix in SEGMENT_SUFFIXES {
@@ -224,7 +225,7 @@ pub(crate) struct SealedFiles {
     /// log's writer lock.
     lock: Mutex<()>,
     /// Base offsets of the sealed segments that have no checksums yet.
-    pending: Mutex<BTreeMap<TopicPartition, Vec<i64>>>,
+    pending: Mutex<BTreeMap<TopicPartition, Vec<Offset>>>,
     /// Files that were found to be corrupt.
     corrupt: Mutex<BTreeSet<PathBuf>>,
 }
@@ -240,7 +241,7 @@ impl SealedFiles {
         &self,
         fs: &dyn Fs,
         dir: &Path,
-        is_changed: impl Fn(i64) -> bool,
+        is_changed: impl Fn(Offset) -> bool,
     ) -> io::Result<MutexGuard<'_, ()>> {
         let guard = self.lock();
         invalidate(fs, dir, is_changed)?;
@@ -248,11 +249,15 @@ impl SealedFiles {
     }
 
     /// Queues newly sealed segments for checksumming, without any I/O.
-    pub(crate) fn on_sealed(&self, partition: &TopicPartition, bases: impl Iterator<Item = i64>) {
+    pub(crate) fn on_sealed(
+        &self,
+        partition: &TopicPartition,
+        bases: impl Iterator<Item = Offset>,
+    ) {
         self.pending.lock().entry(partition.clone()).or_default().extend(bases);
     }
 
-    pub(crate) fn take_pending(&self) -> BTreeMap<TopicPartition, Vec<i64>> {
+    pub(crate) fn take_pending(&self) -> BTreeMap<TopicPartition, Vec<Offset>> {
         mem::take(&mut *self.pending.lock())
     }
 
@@ -275,7 +280,7 @@ impl SealedFiles {
 pub(crate) fn invalidate(
     fs: &dyn Fs,
     dir: &Path,
-    is_changed: impl Fn(i64) -> bool,
+    is_changed: impl Fn(Offset) -> bool,
 ) -> io::Result<()> {
     match SealedChecksums::read(fs, dir) {
         Ok(mut checksums) => {
@@ -349,7 +354,7 @@ mod tests {
         drop(sealed.invalidate(&fs, dir, |_| true).unwrap());
         assert!(!fs.exists(&dir.join(SEALED_CHECKSUMS_FILE)).unwrap(), "nothing to invalidate");
         sample().write(&fs, dir).unwrap();
-        drop(sealed.invalidate(&fs, dir, |base| base >= 7).unwrap());
+        drop(sealed.invalidate(&fs, dir, |base| base >= Offset(7)).unwrap());
         fs.crash();
         let checksums = SealedChecksums::read(&fs, dir).unwrap();
         assert_eq!(checksums.get("00000000000000000007.log"), None);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol_codec::Offset;
 use protocol_codec::records::{BATCH_OVERHEAD, Batch, BatchHeader};
 
 use crate::files::names::{LOG_SUFFIX, base_offset};
@@ -76,7 +77,7 @@ impl BatchFile {
 ///
 /// # Errors
 /// `Io` if the directory cannot be listed.
-pub fn segments(fs: &dyn Fs, dir: &Path) -> Result<Vec<(i64, PathBuf)>, SegmentError> {
+pub fn segments(fs: &dyn Fs, dir: &Path) -> Result<Vec<(Offset, PathBuf)>, SegmentError> {
     let io = |source| SegmentError::Io { path: dir.to_owned(), source };
     let mut segments = Vec::new();
     for entry in fs.list(dir).map_err(io)? {
@@ -149,7 +150,7 @@ mod tests {
             ("00000000000000000000.index", b"x"),
             ("1.log", b"x"),
         ]);
-        let bases: Vec<i64> = segments(&fs, &dir).unwrap().iter().map(|(base, _)| *base).collect();
+        let bases: Vec<i64> = segments(&fs, &dir).unwrap().iter().map(|(base, _)| base.0).collect();
         assert_eq!(bases, [0, 10]);
         assert_eq!(count(&fs, &dir).unwrap(), 3);
     }

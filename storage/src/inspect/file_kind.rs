@@ -3,6 +3,8 @@
 use std::io;
 use std::path::Path;
 
+use protocol_codec::Offset;
+
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
     CLEANER_CHECKPOINT, LOG_START_CHECKPOINT, RECOVERY_POINT_CHECKPOINT, REPLICATION_CHECKPOINT,
@@ -28,12 +30,12 @@ pub(crate) const OFFSET_CHECKPOINTS: [&str; 4] =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     /// A segment's record batches.
-    Log(i64),
-    OffsetIndex(i64),
-    TimeIndex(i64),
-    TxnIndex(i64),
+    Log(Offset),
+    OffsetIndex(Offset),
+    TimeIndex(Offset),
+    TxnIndex(Offset),
     /// A snapshot of the producer state at this offset.
-    ProducerSnapshot(i64),
+    ProducerSnapshot(Offset),
     /// A KRaft metadata snapshot, which contains record batches like a log.
     MetadataSnapshot,
     LeaderEpochs,
@@ -48,7 +50,7 @@ pub enum FileKind {
 impl FileKind {
     /// Returns the kind of the file `name`, or `None` if the name is unknown.
     pub fn of(name: &str) -> Option<Self> {
-        let with = |suffix: &str, kind: fn(i64) -> Self| base_offset(name, suffix).map(kind);
+        let with = |suffix: &str, kind: fn(Offset) -> Self| base_offset(name, suffix).map(kind);
         let by_suffix = with(LOG_SUFFIX, Self::Log)
             .or_else(|| with(OFFSET_INDEX_SUFFIX, Self::OffsetIndex))
             .or_else(|| with(TIME_INDEX_SUFFIX, Self::TimeIndex))
@@ -118,8 +120,11 @@ mod tests {
     #[test]
     fn identifies_files_by_name() {
         let kind = FileKind::of;
-        assert_eq!(kind("00000000000000000042.log"), Some(FileKind::Log(42)));
-        assert_eq!(kind("00000000000000000042.snapshot"), Some(FileKind::ProducerSnapshot(42)));
+        assert_eq!(kind("00000000000000000042.log"), Some(FileKind::Log(Offset(42))));
+        assert_eq!(
+            kind("00000000000000000042.snapshot"),
+            Some(FileKind::ProducerSnapshot(Offset(42)))
+        );
         assert_eq!(
             kind("00000000000000000030-0000000001.checkpoint"),
             Some(FileKind::MetadataSnapshot)

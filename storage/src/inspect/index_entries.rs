@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use bytes::{Buf, TryGetError};
+use protocol_codec::{Offset, ProducerId};
 
 use crate::fs::{Fs, WindowReader};
 
@@ -30,16 +31,16 @@ impl IndexKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IndexFileEntry {
     /// The batch at `position` has the last offset `offset`.
-    Offset { offset: i64, position: u32 },
+    Offset { offset: Offset, position: u32 },
     /// `timestamp` is the largest timestamp up to the batch that contains `offset`.
-    Time { timestamp: i64, offset: i64 },
+    Time { timestamp: i64, offset: Offset },
     /// An aborted transaction.
     Txn {
         version: i16,
-        producer_id: i64,
-        first_offset: i64,
-        last_offset: i64,
-        last_stable_offset: i64,
+        producer_id: ProducerId,
+        first_offset: Offset,
+        last_offset: Offset,
+        last_stable_offset: Offset,
     },
 }
 
@@ -48,7 +49,7 @@ pub enum IndexFileEntry {
 pub struct IndexFileReader {
     reader: WindowReader,
     kind: IndexKind,
-    base_offset: i64,
+    base_offset: Offset,
     position: u64,
 }
 
@@ -57,7 +58,12 @@ impl IndexFileReader {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn open(fs: &dyn Fs, path: &Path, kind: IndexKind, base_offset: i64) -> io::Result<Self> {
+    pub fn open(
+        fs: &dyn Fs,
+        path: &Path,
+        kind: IndexKind,
+        base_offset: Offset,
+    ) -> io::Result<Self> {
         let reader = WindowReader::open(fs, path)?;
         Ok(Self { reader, kind, base_offset, position: 0 })
     }
@@ -103,22 +109,23 @@ impl IndexFileReader {
 }
 
 /// Decodes one entry. Offset and time indexes store offsets as an `i32` relative to the segment's `base` offset.
-fn decode(mut bytes: &[u8], kind: IndexKind, base: i64) -> Result<IndexFileEntry, TryGetError> {
+fn decode(mut bytes: &[u8], kind: IndexKind, base: Offset) -> Result<IndexFileEntry, TryGetError> {
+    let absolute = |relative: i32| Offset(base.0.saturating_add(relative.into()));
     Ok(match kind {
         IndexKind::Offset => IndexFileEntry::Offset {
-            offset: base.saturating_add(bytes.try_get_i32()?.into()),
+            offset: absolute(bytes.try_get_i32()?),
             position: bytes.try_get_u32()?,
         },
         IndexKind::Time => IndexFileEntry::Time {
             timestamp: bytes.try_get_i64()?,
-            offset: base.saturating_add(bytes.try_get_i32()?.into()),
+            offset: absolute(bytes.try_get_i32()?),
         },
         IndexKind::Txn => IndexFileEntry::Txn {
             version: bytes.try_get_i16()?,
-            producer_id: bytes.try_get_i64()?,
-            first_offset: bytes.try_get_i64()?,
-            last_offset: bytes.try_get_i64()?,
-            last_stable_offset: bytes.try_get_i64()?,
+            producer_id: ProducerId(bytes.try_get_i64()?),
+            first_offset: Offset(bytes.try_get_i64()?),
+            last_offset: Offset(bytes.try_get_i64()?),
+            last_stable_offset: Offset(bytes.try_get_i64()?),
         },
     })
 }
@@ -133,8 +140,8 @@ mod tests {
         let fs = MemFs::new();
         let path = Path::new("/x");
         replace_file(&fs, path, &[0, 0, 0, 4, 0, 0, 1, 0, 0, 0]).unwrap();
-        let mut reader = IndexFileReader::open(&fs, path, IndexKind::Offset, 100).unwrap();
-        let entry = IndexFileEntry::Offset { offset: 104, position: 256 };
+        let mut reader = IndexFileReader::open(&fs, path, IndexKind::Offset, Offset(100)).unwrap();
+        let entry = IndexFileEntry::Offset { offset: Offset(104), position: 256 };
         assert_eq!(reader.next_entry().unwrap(), Some((0, entry)));
         assert_eq!(reader.next_entry().unwrap(), None);
         assert_eq!(reader.excess(), 2);
@@ -144,13 +151,13 @@ mod tests {
             txn.extend_from_slice(&field.to_be_bytes());
         }
         replace_file(&fs, path, &txn).unwrap();
-        let mut reader = IndexFileReader::open(&fs, path, IndexKind::Txn, 100).unwrap();
+        let mut reader = IndexFileReader::open(&fs, path, IndexKind::Txn, Offset(100)).unwrap();
         let entry = IndexFileEntry::Txn {
             version: 0,
-            producer_id: 7,
-            first_offset: 100,
-            last_offset: 120,
-            last_stable_offset: 121,
+            producer_id: ProducerId(7),
+            first_offset: Offset(100),
+            last_offset: Offset(120),
+            last_stable_offset: Offset(121),
         };
         assert_eq!(reader.next_entry().unwrap(), Some((0, entry)));
     }

@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 
 use crate::TopicPartition;
 use crate::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
@@ -69,12 +69,12 @@ pub struct PartitionInfo {
     pub segments: usize,
     /// Total size of the `.log` files.
     pub bytes: u64,
-    pub log_start_offset: i64,
+    pub log_start_offset: Offset,
     /// `None` if the last segment cannot be read.
-    pub log_end_offset: Option<i64>,
-    pub recovery_point: Option<i64>,
-    pub high_watermark: Option<i64>,
-    pub leader_epoch: Option<i32>,
+    pub log_end_offset: Option<Offset>,
+    pub recovery_point: Option<Offset>,
+    pub high_watermark: Option<Offset>,
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 /// Describes the log directory `dir`.
@@ -114,7 +114,7 @@ pub fn describe(fs: &Arc<dyn Fs>, dir: &Path) -> io::Result<DirInfo> {
             Ok(mut info) => {
                 info.recovery_point = recovery_points.get(&info.partition).copied();
                 info.high_watermark = high_watermarks.get(&info.partition).copied();
-                let start = log_starts.get(&info.partition).copied().unwrap_or(0);
+                let start = log_starts.get(&info.partition).copied().unwrap_or_default();
                 info.log_start_offset = info.log_start_offset.max(start);
                 partitions.push(info);
             }
@@ -145,7 +145,7 @@ fn describe_partition(
     partition: TopicPartition,
 ) -> io::Result<PartitionInfo> {
     let names = fs.list(dir)?.into_iter().map(|entry| entry.name);
-    let bases: Vec<i64> = names.filter_map(|name| base_offset(&name, LOG_SUFFIX)).collect();
+    let bases: Vec<Offset> = names.filter_map(|name| base_offset(&name, LOG_SUFFIX)).collect();
     let mut bytes = 0;
     for base in &bases {
         bytes += fs.metadata(&path(dir, *base, LOG_SUFFIX))?.len;
@@ -157,8 +157,10 @@ fn describe_partition(
         topic_id: partition_metadata::read(fs, dir).unwrap_or_default(),
         segments: bases.len(),
         bytes,
-        log_start_offset: bases.first().copied().unwrap_or(0),
-        log_end_offset: bases.last().map_or(Some(0), |base| log_end(fs, dir, *base).ok()),
+        log_start_offset: bases.first().copied().unwrap_or_default(),
+        log_end_offset: bases
+            .last()
+            .map_or(Some(Offset::ZERO), |base| log_end(fs, dir, *base).ok()),
         recovery_point: None,
         high_watermark: None,
         leader_epoch: epochs.and_then(|epochs| epochs.latest()).map(|latest| latest.epoch),
@@ -166,19 +168,19 @@ fn describe_partition(
 }
 
 /// Returns the segment's end offset by scanning from its last index entry. Ignores a torn write at the end.
-fn log_end(fs: &dyn Fs, dir: &Path, base: i64) -> io::Result<i64> {
+fn log_end(fs: &dyn Fs, dir: &Path, base: Offset) -> io::Result<Offset> {
     let mut reader = BatchReader::open(fs, &path(dir, base, LOG_SUFFIX))?;
     let mut end = base;
     if let Some(position) = last_indexed(fs, dir, base, reader.end()) {
         reader.skip_to(position);
     }
     while let Ok(Some((_, header))) = reader.next_header() {
-        end = header.next_offset();
+        end = Offset(header.next_offset());
     }
     Ok(end)
 }
 
-fn last_indexed(fs: &dyn Fs, dir: &Path, base: i64, bytes: u64) -> Option<u64> {
+fn last_indexed(fs: &dyn Fs, dir: &Path, base: Offset, bytes: u64) -> Option<u64> {
     let index = path(dir, base, OFFSET_INDEX_SUFFIX);
     let mut rows = IndexFileReader::open(fs, &index, IndexKind::Offset, base).ok()?;
     let mut last = None;

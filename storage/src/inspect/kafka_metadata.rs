@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 
 use protocol_codec::metadata_records::{MetadataRecord, QuorumRecord};
 use protocol_codec::records::{Batch, RecordView};
+use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
 use crate::data_dirs::KAFKA_METADATA_FOLDER;
@@ -42,7 +43,7 @@ pub enum KafkaMetadataError {
     #[error(transparent)]
     Segment(#[from] SegmentError),
     #[error("{} ends at offset {end}, but {} begins at offset {start}", dir.display(), next.display())]
-    Gap { dir: PathBuf, end: i64, next: PathBuf, start: i64 },
+    Gap { dir: PathBuf, end: Offset, next: PathBuf, start: Offset },
     #[error("{} contains neither a complete snapshot nor a log", .0.display())]
     Empty(PathBuf),
 }
@@ -61,9 +62,9 @@ pub enum KafkaRecord {
 pub struct KafkaMetadataLog {
     pub records: Vec<KafkaRecord>,
     /// The offset after the last record.
-    pub end_offset: i64,
+    pub end_offset: Offset,
     /// The leader epoch of the last batch.
-    pub epoch: i32,
+    pub epoch: LeaderEpoch,
     /// The errors of the snapshots that were skipped as incomplete.
     pub skipped_snapshots: Vec<SegmentError>,
 }
@@ -111,7 +112,7 @@ impl KafkaMetadataLog {
         };
         let folder = metadata_dir.join(KAFKA_METADATA_FOLDER);
         let mut log = if exists(&folder)? { Self::read(fs, &folder)? } else { Self::default() };
-        if log.end_offset > 0 {
+        if log.end_offset > Offset::ZERO {
             return Ok(None);
         }
         let bootstrap = metadata_dir.join(BOOTSTRAP_FILE);
@@ -131,11 +132,11 @@ impl KafkaMetadataLog {
         let mut file = BatchFile::open(fs, path)?;
         while let Some(batch) = file.next_batch()? {
             let header = batch.header();
-            if header.last_offset() < self.end_offset {
+            if Offset(header.last_offset()) < self.end_offset {
                 continue;
             }
-            if header.base_offset > self.end_offset {
-                let (end, start) = (self.end_offset, header.base_offset);
+            let (end, start) = (self.end_offset, Offset(header.base_offset));
+            if start > end {
                 let (dir, next) = (dir.to_owned(), path.to_owned());
                 return Err(KafkaMetadataError::Gap { dir, end, next, start });
             }
@@ -144,8 +145,8 @@ impl KafkaMetadataLog {
                     self.records.push(record);
                 }
             }
-            self.end_offset = header.next_offset();
-            self.epoch = header.partition_leader_epoch;
+            self.end_offset = Offset(header.next_offset());
+            self.epoch = LeaderEpoch(header.partition_leader_epoch);
         }
         Ok(())
     }
@@ -153,7 +154,7 @@ impl KafkaMetadataLog {
 
 /// Returns the end offset, epoch and path of each snapshot, in order. Partial (`.checkpoint.part`) and deleted
 /// snapshots do not match.
-fn snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<(i64, i32, PathBuf)>, SegmentError> {
+fn snapshots(fs: &dyn Fs, dir: &Path) -> Result<Vec<(Offset, LeaderEpoch, PathBuf)>, SegmentError> {
     let io = |source| SegmentError::Io { path: dir.to_owned(), source };
     let mut snapshots = Vec::new();
     for entry in fs.list(dir).map_err(io)? {
@@ -187,7 +188,7 @@ fn read_snapshot(fs: &dyn Fs, path: &Path) -> Result<Vec<KafkaRecord>, SegmentEr
 }
 
 /// Decodes the records of a batch, with their offsets.
-fn records_of(file: &BatchFile, batch: &Batch) -> Result<Vec<(i64, KafkaRecord)>, SegmentError> {
+fn records_of(file: &BatchFile, batch: &Batch) -> Result<Vec<(Offset, KafkaRecord)>, SegmentError> {
     let view = batch.view();
     let plain =
         view.plain_records(DECOMPRESSED_BATCH_BYTES_MAX).map_err(|error| file.corrupt(&error))?;
@@ -195,7 +196,7 @@ fn records_of(file: &BatchFile, batch: &Batch) -> Result<Vec<(i64, KafkaRecord)>
     let mut records = Vec::new();
     for record in &plain {
         let record = record.map_err(|error| file.corrupt(&error))?;
-        let offset = batch.header().offset_of(record.offset_delta);
+        let offset = Offset(batch.header().offset_of(record.offset_delta));
         let at = |error: &dyn std::fmt::Display| file.corrupt(&format!("offset {offset}: {error}"));
         let record = if is_control {
             KafkaRecord::Quorum(QuorumRecord::decode(&record).map_err(|error| at(&error))?)

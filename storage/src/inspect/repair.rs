@@ -26,6 +26,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol_codec::Offset;
 use thiserror::Error;
 
 use crate::TopicPartition;
@@ -82,19 +83,19 @@ pub enum LogRepair {
     /// The log is corrupt and is truncated.
     Truncate(PlannedTruncation),
     /// The log ends at `end`, below its recovery point. The offsets in `lost` are written off.
-    AcceptLoss { end: i64, lost: Range<i64> },
+    AcceptLoss { end: Offset, lost: Range<Offset> },
     /// The log has no segments and restarts at the end of `lost`.
-    Recreate { lost: Range<i64> },
+    Recreate { lost: Range<Offset> },
     /// The partition directory is missing, so its checkpoint entries are removed. If the topic still exists, the log
     /// restarts at offset 0.
-    RemoveFromCheckpoints { checkpoint: &'static str, end: i64 },
+    RemoveFromCheckpoints { checkpoint: &'static str, end: Offset },
 }
 
 /// The planned truncation of a corrupt log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedTruncation {
     /// The log end offset after the truncation.
-    pub offset: i64,
+    pub offset: Offset,
     /// The corrupt segment. The corruption starts at `position`.
     pub segment: PathBuf,
     pub position: u64,
@@ -104,7 +105,7 @@ pub struct PlannedTruncation {
     /// Total number of bytes removed.
     pub bytes: u64,
     /// The offsets known to be lost. This is an estimate, because batches after an unreadable header are not counted.
-    pub lost: Range<i64>,
+    pub lost: Range<Offset>,
 }
 
 /// A file to delete.

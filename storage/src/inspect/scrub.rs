@@ -20,6 +20,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
+use protocol_codec::Offset;
 
 use crate::TopicPartition;
 use crate::files::names::{SEGMENT_SUFFIXES, path};
@@ -175,7 +176,7 @@ impl ScrubWorker {
         tracing::debug!("Finished scrub of sealed files");
     }
 
-    fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: i64) {
+    fn scrub(&self, log: &Arc<Log>, segment: &Arc<Segment>, next_base: Offset) {
         let (stop, config) = (Arc::clone(&self.stop), self.config);
         let throttled = ThrottledFs::new(log.shared_fs(), move |bytes| {
             if stop.wait(config.delay_after(bytes)) {
@@ -212,7 +213,7 @@ fn scrub_segment(
     fs: &dyn Fs,
     log: &Arc<Log>,
     segment: &Arc<Segment>,
-    next_base: i64,
+    next_base: Offset,
 ) -> Vec<Corruption> {
     let (dir, base) = (log.path(), segment.base_offset());
     let checksums = SealedChecksums::read(fs, dir).unwrap_or_default();
@@ -249,13 +250,13 @@ fn scrub_segment(
     found
 }
 
-fn name(dir: &Path, base: i64, suffix: &str) -> String {
+fn name(dir: &Path, base: Offset, suffix: &str) -> String {
     let path: PathBuf = path(dir, base, suffix);
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
 /// Checksums newly sealed segments without verifying them.
-fn checksum_sealed(log: &Arc<Log>, bases: &[i64]) {
+fn checksum_sealed(log: &Arc<Log>, bases: &[Offset]) {
     let sealed = log.sealed_segments().into_iter().map(|(segment, _)| segment);
     let computed: Vec<SegmentChecksums> = sealed
         .filter(|segment| bases.contains(&segment.base_offset()))
@@ -277,7 +278,7 @@ fn store_checksums(log: &Arc<Log>, computed: &[SegmentChecksums]) {
     }
     let (fs, dir) = (log.shared_fs(), log.path());
     let _guard = log.dir().sealed().lock();
-    let bases: Vec<i64> = log.segment_offsets();
+    let bases: Vec<Offset> = log.segment_offsets();
     let Ok(mut checksums) = SealedChecksums::read(&*fs, dir) else { return };
     checksums.retain(|base| bases.contains(&base));
     for (segment, files) in computed.iter().filter(|(segment, _)| log.is_sealed(segment)) {

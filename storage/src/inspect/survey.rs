@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use protocol_codec::Uuid;
+use protocol_codec::{Offset, ProducerId, Uuid};
 
 use crate::TopicPartition;
 use crate::files::names::base_offset;
@@ -36,8 +36,8 @@ pub struct SurveyedPartition {
 /// A transaction that is still open in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenTransaction {
-    pub producer_id: i64,
-    pub first_offset: i64,
+    pub producer_id: ProducerId,
+    pub first_offset: Offset,
 }
 
 /// Classifies the subdirectories of `dir`.
@@ -144,7 +144,7 @@ mod tests {
         fs.create_dir_all(dir).unwrap();
         assert_eq!(open_transactions(&fs, dir).unwrap(), []);
         write(&fs, "/d/t-0/00000000000000000009.snapshot", &snapshot_with(5));
-        let open = OpenTransaction { producer_id: 7, first_offset: 5 };
+        let open = OpenTransaction { producer_id: ProducerId(7), first_offset: Offset(5) };
         assert_eq!(open_transactions(&fs, dir).unwrap(), [open]);
         write(&fs, "/d/t-0/00000000000000000012.snapshot", &snapshot_with(-1));
         assert_eq!(open_transactions(&fs, dir).unwrap(), []);

@@ -41,6 +41,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use crate::TopicPartition;
 use crate::data_dirs::METADATA_FOLDER;
 use crate::fs::Fs;
@@ -70,13 +72,13 @@ pub struct VerifyOptions {
 /// The state that the log directory records for one partition.
 #[derive(Clone, Copy, Debug, Default)]
 struct PartitionCheckpoints {
-    recovery_point: Option<i64>,
+    recovery_point: Option<Offset>,
     /// The durable end offset according to the journal.
-    journal_end: Option<i64>,
-    log_start: Option<i64>,
-    high_watermark: Option<i64>,
+    journal_end: Option<Offset>,
+    log_start: Option<Offset>,
+    high_watermark: Option<Offset>,
     /// Compaction may have left gaps before this offset.
-    compacted_up_to: Option<i64>,
+    compacted_up_to: Option<Offset>,
     /// The directory was shut down cleanly and is not in use, so no write may be incomplete.
     is_clean: bool,
     is_live: bool,
@@ -84,13 +86,13 @@ struct PartitionCheckpoints {
 
 impl PartitionCheckpoints {
     /// Returns the offset below which all records were durable.
-    fn durable_end(&self) -> i64 {
-        self.recovery_point.max(self.journal_end).unwrap_or(0)
+    fn durable_end(&self) -> Offset {
+        self.recovery_point.max(self.journal_end).unwrap_or_default()
     }
 }
 
 /// The offsets of a checkpoint file.
-type Offsets = HashMap<TopicPartition, i64>;
+type Offsets = HashMap<TopicPartition, Offset>;
 
 /// Verifies `dir`, which is a log directory or the directory of one partition.
 ///

@@ -8,7 +8,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{Offset, Uuid};
 
 use super::ring::{FrameAllocation, FrameRing};
 
@@ -22,7 +22,7 @@ pub struct PartitionKey {
 #[derive(Debug)]
 struct PartitionEntry {
     topic: Arc<str>,
-    durable_end: i64,
+    durable_end: Offset,
     /// The newest frame with any entry for the partition, or 0.
     mentioned: u64,
     /// The newest frame with bytes of the partition, or 0.
@@ -36,7 +36,7 @@ struct PartitionEntry {
 pub(super) struct DurableEndNote {
     pub(super) key: PartitionKey,
     pub(super) topic: Arc<str>,
-    pub(super) durable_end: i64,
+    pub(super) durable_end: Offset,
 }
 
 /// The sequence number, tail and durable end offsets for the next frame.
@@ -166,7 +166,7 @@ impl DirtyTable {
         &mut self,
         key: PartitionKey,
         topic: &Arc<str>,
-        durable_end: i64,
+        durable_end: Offset,
         sequence: u64,
     ) {
         let entry = self.entry(key, topic);
@@ -194,7 +194,7 @@ impl DirtyTable {
         &mut self,
         key: PartitionKey,
         topic: &Arc<str>,
-        durable_end: i64,
+        durable_end: Offset,
     ) {
         let entry = self.entry(key, topic);
         if entry.mentioned == 0 || entry.durable_end != durable_end {
@@ -208,7 +208,7 @@ impl DirtyTable {
     pub(super) fn mark_invalidated(
         &mut self,
         key: PartitionKey,
-        durable_end: i64,
+        durable_end: Offset,
         covers_all: bool,
         sequence: u64,
     ) {
@@ -236,7 +236,11 @@ impl DirtyTable {
 
     /// Returns the durable end offset to record if an invalidation is needed: a replay would apply bytes of the
     /// partition, or consider it durable beyond `end`.
-    pub(super) fn needs_invalidation(&self, key: PartitionKey, end: Option<i64>) -> Option<i64> {
+    pub(super) fn needs_invalidation(
+        &self,
+        key: PartitionKey,
+        end: Option<Offset>,
+    ) -> Option<Offset> {
         let entry = self.partitions.get(&key)?;
         let end = end.unwrap_or(entry.durable_end);
         let is_held = entry.held >= self.recorded_tail;
@@ -268,7 +272,7 @@ impl DirtyTable {
     fn entry(&mut self, key: PartitionKey, topic: &Arc<str>) -> &mut PartitionEntry {
         self.partitions.entry(key).or_insert_with(|| PartitionEntry {
             topic: Arc::clone(topic),
-            durable_end: 0,
+            durable_end: Offset::ZERO,
             mentioned: 0,
             held: 0,
             needed: None,

@@ -16,8 +16,8 @@
 //! the available bytes.
 
 use bytes::Buf;
-use protocol_codec::Uuid;
 use protocol_codec::records::header::crc32c;
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 
 /// The alignment and minimum size of a write.
 pub(super) const BLOCK_BYTES: u64 = 4096;
@@ -172,11 +172,11 @@ pub(super) struct EntryHead<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) topic_id: Uuid,
-    pub(super) leader_epoch: i32,
-    pub(super) segment_base: i64,
+    pub(super) leader_epoch: Option<LeaderEpoch>,
+    pub(super) segment_base: Offset,
     pub(super) position: u64,
-    pub(super) base_offset: i64,
-    pub(super) end_offset: i64,
+    pub(super) base_offset: Offset,
+    pub(super) end_offset: Offset,
 }
 
 impl EntryHead<'_> {
@@ -194,12 +194,12 @@ impl EntryHead<'_> {
         frame.extend_from_slice(&[0; 2]);
         frame.extend_from_slice(&self.partition.to_be_bytes());
         frame.extend_from_slice(self.topic_id.as_bytes());
-        frame.extend_from_slice(&self.leader_epoch.to_be_bytes());
+        frame.extend_from_slice(&LeaderEpoch::to_wire(self.leader_epoch).to_be_bytes());
         frame.extend_from_slice(&(bytes as u32).to_be_bytes());
-        frame.extend_from_slice(&self.segment_base.to_be_bytes());
+        frame.extend_from_slice(&self.segment_base.0.to_be_bytes());
         frame.extend_from_slice(&self.position.to_be_bytes());
-        frame.extend_from_slice(&self.base_offset.to_be_bytes());
-        frame.extend_from_slice(&self.end_offset.to_be_bytes());
+        frame.extend_from_slice(&self.base_offset.0.to_be_bytes());
+        frame.extend_from_slice(&self.end_offset.0.to_be_bytes());
         frame.extend_from_slice(self.topic.as_bytes());
     }
 }
@@ -230,10 +230,11 @@ fn decode_entry<'a>(reader: &mut &'a [u8]) -> Option<Entry<'a>> {
     };
     let partition = reader.try_get_i32().ok()?;
     let topic_id = Uuid::from_bytes(reader.try_get_u128().ok()?.to_be_bytes());
-    let leader_epoch = reader.try_get_i32().ok()?;
+    let leader_epoch = LeaderEpoch::from_wire(reader.try_get_i32().ok()?);
     let bytes = reader.try_get_u32().ok()? as usize;
-    let (segment_base, position) = (reader.try_get_i64().ok()?, reader.try_get_u64().ok()?);
-    let (base_offset, end_offset) = (reader.try_get_i64().ok()?, reader.try_get_i64().ok()?);
+    let (segment_base, position) = (Offset(reader.try_get_i64().ok()?), reader.try_get_u64().ok()?);
+    let base_offset = Offset(reader.try_get_i64().ok()?);
+    let end_offset = Offset(reader.try_get_i64().ok()?);
     let topic = std::str::from_utf8(reader.split_off(..usize::from(topic_bytes))?).ok()?;
     let bytes = reader.split_off(..bytes)?;
     let head = EntryHead {
@@ -260,11 +261,11 @@ mod tests {
             topic,
             partition: 3,
             topic_id: Uuid::ONE,
-            leader_epoch: 7,
-            segment_base: 100,
+            leader_epoch: Some(LeaderEpoch(7)),
+            segment_base: Offset(100),
             position: 4242,
-            base_offset: 110,
-            end_offset: 120,
+            base_offset: Offset(110),
+            end_offset: Offset(120),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use protocol_codec::Uuid;
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 
 use super::JournalError;
 use super::format::{self, EntryKind};
@@ -34,12 +34,12 @@ pub enum JournalItem<'a> {
         topic: &'a str,
         partition: i32,
         topic_id: Uuid,
-        leader_epoch: i32,
-        segment_base: i64,
+        leader_epoch: Option<LeaderEpoch>,
+        segment_base: Offset,
         position: u64,
         bytes: usize,
-        base_offset: i64,
-        end_offset: i64,
+        base_offset: Offset,
+        end_offset: Offset,
     },
 }
 

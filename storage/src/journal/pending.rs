@@ -10,6 +10,8 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::format::JournalHeader;
 use super::replay::{self, JournalReader, JournaledRange};
 use super::{JOURNAL_FILE, JournalError};
@@ -23,7 +25,7 @@ pub struct ReplayView {
     /// The files, overlaid with the journal's bytes.
     pub fs: Arc<dyn Fs>,
     /// The durable end offsets recorded in the journal.
-    pub(crate) durable_ends: HashMap<TopicPartition, i64>,
+    pub(crate) durable_ends: HashMap<TopicPartition, Offset>,
     /// The segments that the replay would modify.
     pub(crate) incomplete: Vec<PathBuf>,
     /// The concrete type behind `fs`, if there is a journal to replay.

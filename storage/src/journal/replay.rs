@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
+use protocol_codec::Offset;
 
 use super::JournalError;
 use super::dirty_table::{DurableEndNote, PartitionKey};
@@ -48,7 +49,7 @@ pub(super) struct ReplayResult {
 }
 
 impl ReplayResult {
-    pub(super) fn durable_ends(&self) -> HashMap<PartitionKey, i64> {
+    pub(super) fn durable_ends(&self) -> HashMap<PartitionKey, Offset> {
         self.ends.iter().map(|(_, end)| (end.key, end.durable_end)).collect()
     }
 }
@@ -77,7 +78,7 @@ pub(super) type DurableEnds = Vec<(u64, DurableEndNote)>;
 type DurableEndMap = BTreeMap<PartitionKey, (u64, DurableEndNote)>;
 
 /// The journaled ranges of each segment, in write order.
-type SegmentRangeMap = BTreeMap<(PartitionKey, i64), Vec<JournaledRange>>;
+type SegmentRangeMap = BTreeMap<(PartitionKey, Offset), Vec<JournaledRange>>;
 
 pub(super) struct JournalReader<'a> {
     fs: &'a dyn Fs,
@@ -390,8 +391,8 @@ fn apply_entry(
 ) -> Option<DurableEndNote> {
     let is_sane = is_legal_topic_name(entry.topic)
         && entry.partition >= 0
-        && entry.segment_base >= 0
-        && entry.end_offset >= 0;
+        && entry.segment_base >= Offset::ZERO
+        && entry.end_offset >= Offset::ZERO;
     if !is_sane {
         return None;
     }

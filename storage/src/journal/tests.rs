@@ -6,7 +6,7 @@ mod model;
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
+use protocol_codec::{LeaderEpoch, Uuid};
 
 use super::write::{CommitError, DirtyRange};
 use super::*;
@@ -26,14 +26,14 @@ fn committed_bytes_survive_power_failure() {
     let started = fixture.start();
     assert_eq!((started.segments, started.bytes_written), (2, 5100));
     assert_eq!((fixture.read(&a), fixture.read(&b)), (a.bytes[..100].to_vec(), b.bytes.clone()));
-    assert_eq!(started.durable_ends[&a.key], 100);
-    assert_eq!(started.durable_ends[&b.key], 5000);
+    assert_eq!(started.durable_ends[&a.key], Offset(100));
+    assert_eq!(started.durable_ends[&b.key], Offset(5000));
 
     // The segments now hold the bytes, and the journal still has the durable end offsets.
     fixture.mem.crash();
     let started = fixture.start();
     assert_eq!((started.segments, started.bytes_written), (0, 0));
-    assert_eq!(started.durable_ends[&a.key], 100);
+    assert_eq!(started.durable_ends[&a.key], Offset(100));
     assert_eq!(fixture.read(&b), b.bytes);
 }
 
@@ -81,7 +81,7 @@ fn flushing_dirty_partitions_frees_full_journal() {
     let started = fixture.start();
     assert_eq!((fixture.read(&a), fixture.read(&b)), (a.bytes.clone(), b.bytes.clone()));
     // The offset of `b` was repeated before its frame was overwritten.
-    assert_eq!(started.durable_ends[&b.key], 10);
+    assert_eq!(started.durable_ends[&b.key], Offset(10));
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn does_not_replay_into_recreated_topic() {
     let started = fixture.start();
     assert_eq!(fixture.read(&new), new.bytes);
     assert_eq!(started.durable_ends.len(), 1);
-    assert_eq!(started.durable_ends[&new.key], 100);
+    assert_eq!(started.durable_ends[&new.key], Offset(100));
 }
 
 #[test]
@@ -124,16 +124,16 @@ fn does_not_replay_invalidated_bytes() {
         fixture.commit(&mut [&mut pin, &mut a]).unwrap();
         fixture.flush(&mut a);
         if is_truncated {
-            fixture.journal().invalidate_all(a.key, &a.topic, 0).unwrap();
+            fixture.journal().invalidate_all(a.key, &a.topic, Offset(0)).unwrap();
         } else {
-            fixture.journal().invalidate_segments(a.key, &a.topic, 1).unwrap();
+            fixture.journal().invalidate_segments(a.key, &a.topic, Offset(1)).unwrap();
         }
         fixture.rewrite(&mut a, 50);
         fixture.mem.crash();
         let started = fixture.start();
         assert_eq!(fixture.read(&a), a.bytes);
         assert_eq!(fixture.read(&pin), pin.bytes);
-        assert_eq!(started.durable_ends[&a.key], if is_truncated { 0 } else { 300 });
+        assert_eq!(started.durable_ends[&a.key], Offset(if is_truncated { 0 } else { 300 }));
     }
 }
 
@@ -182,7 +182,7 @@ fn disabled_journal_is_replayed_and_closed() {
     fixture.capacity = None;
     let started = fixture.start();
     assert!(started.journal.is_none());
-    assert_eq!((started.durable_ends[&a.key], fixture.read(&a)), (300, a.bytes.clone()));
+    assert_eq!((started.durable_ends[&a.key], fixture.read(&a)), (Offset(300), a.bytes.clone()));
     fixture.rewrite(&mut a, 50);
     assert_eq!(fixture.start().segments, 0);
     assert_eq!(fixture.read(&a), a.bytes);
@@ -198,7 +198,7 @@ fn rejects_corrupt_frame_but_ignores_torn_tail() {
     }
     let frame = |number: u64| 4096 + number * 4096 + 100;
     fixture.flip(frame(2));
-    assert_eq!(fixture.start().durable_ends[&a.key], 600, "the newest may be torn");
+    assert_eq!(fixture.start().durable_ends[&a.key], Offset(600), "the newest may be torn");
     drop(fixture);
 
     let mut fixture = JournalFixture::new();
@@ -346,7 +346,7 @@ fn interrupted_replay_can_be_repeated() {
         fixture.mem.crash();
         let started = fixture.start();
         assert_eq!((fixture.read(&a), fixture.read(&b)), (a.bytes.clone(), b.bytes.clone()));
-        assert!(started.durable_ends.values().all(|end| *end == 200), "{op:?} {skip}");
+        assert!(started.durable_ends.values().all(|end| *end == Offset(200)), "{op:?} {skip}");
     }
     assert!(steps >= 8, "only {steps} replays were interrupted");
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use parking_lot::MutexGuard;
+use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
 use super::dirty_table::{DurableEndNote, FrameDraft, PartitionKey};
@@ -60,13 +61,13 @@ impl JournalFile {
 pub(crate) struct DirtyRange<'a> {
     pub(crate) key: PartitionKey,
     pub(crate) topic: &'a Arc<str>,
-    pub(crate) leader_epoch: i32,
-    pub(crate) segment_base: i64,
+    pub(crate) leader_epoch: Option<LeaderEpoch>,
+    pub(crate) segment_base: Offset,
     pub(crate) position: u64,
     pub(crate) bytes: usize,
     /// The offset range of the bytes. `end_offset` is exclusive.
-    pub(crate) base_offset: i64,
-    pub(crate) end_offset: i64,
+    pub(crate) base_offset: Offset,
+    pub(crate) end_offset: Offset,
 }
 
 /// A frame being built. Dropping it without a commit discards it.
@@ -74,7 +75,7 @@ pub(crate) struct Frame<'a> {
     journal: &'a Journal,
     file: MutexGuard<'a, JournalFile>,
     entries: u32,
-    dirtied: Vec<(PartitionKey, Arc<str>, i64)>,
+    dirtied: Vec<(PartitionKey, Arc<str>, Offset)>,
     invalidated: Vec<Invalidation>,
     /// The frame frees space, so it may use the reserve.
     uses_reserve: bool,
@@ -82,15 +83,15 @@ pub(crate) struct Frame<'a> {
 
 #[derive(Clone, Copy)]
 struct InvalidateBelow {
-    segment_base: i64,
+    segment_base: Offset,
     /// The new durable end offset, or `None` to keep it.
-    durable_end: Option<i64>,
+    durable_end: Option<Offset>,
 }
 
 #[derive(Clone, Copy)]
 struct Invalidation {
     key: PartitionKey,
-    durable_end: i64,
+    durable_end: Offset,
     /// All segments are invalidated, so the partition becomes clean.
     covers_all: bool,
 }
@@ -117,12 +118,12 @@ impl Journal {
         &self,
         key: PartitionKey,
         topic: &Arc<str>,
-        durable_end: i64,
+        durable_end: Offset,
     ) -> Result<(), CommitError> {
         self.invalidate(
             key,
             topic,
-            InvalidateBelow { segment_base: i64::MAX, durable_end: Some(durable_end) },
+            InvalidateBelow { segment_base: Offset::MAX, durable_end: Some(durable_end) },
         )
     }
 
@@ -132,7 +133,7 @@ impl Journal {
         &self,
         key: PartitionKey,
         topic: &Arc<str>,
-        segment_base: i64,
+        segment_base: Offset,
     ) -> Result<(), CommitError> {
         self.invalidate(key, topic, InvalidateBelow { segment_base, durable_end: None })
     }
@@ -161,7 +162,7 @@ impl Journal {
                 frame.invalidate(
                     *key,
                     topic,
-                    InvalidateBelow { segment_base: i64::MAX, durable_end: Some(0) },
+                    InvalidateBelow { segment_base: Offset::MAX, durable_end: Some(Offset::ZERO) },
                 );
             }
             if !frame.invalidated.is_empty() {
@@ -317,15 +318,15 @@ impl Frame<'_> {
             topic,
             partition: key.partition,
             topic_id: key.topic_id,
-            leader_epoch: -1,
+            leader_epoch: None,
             segment_base: below.segment_base,
             position: 0,
-            base_offset: 0,
+            base_offset: Offset::ZERO,
             end_offset: durable_end,
         };
         head.encode(0, &mut self.file.buffer);
         self.entries += 1;
-        let covers_all = below.segment_base == i64::MAX;
+        let covers_all = below.segment_base == Offset::MAX;
         self.invalidated.push(Invalidation { key, durable_end, covers_all });
     }
 
@@ -346,10 +347,10 @@ impl Frame<'_> {
             topic: &note.topic,
             partition: note.key.partition,
             topic_id: note.key.topic_id,
-            leader_epoch: -1,
-            segment_base: 0,
+            leader_epoch: None,
+            segment_base: Offset::ZERO,
             position: 0,
-            base_offset: 0,
+            base_offset: Offset::ZERO,
             end_offset: note.durable_end,
         };
         head.encode(0, &mut self.file.buffer);

@@ -9,6 +9,7 @@ use std::slice;
 use std::sync::Arc;
 
 use protocol_codec::records::{BatchHeader, ValidatedBatch};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 use thiserror::Error;
 
 use super::high_watermark::NotDurable;
@@ -38,11 +39,11 @@ pub enum RequiredAcks {
 /// The result of an append, like Kafka's `LogAppendInfo`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
-    pub base_offset: i64,
-    pub last_offset: i64,
+    pub base_offset: Offset,
+    pub last_offset: Offset,
     /// -1 unless the topic uses `LogAppendTime`.
     pub log_append_time_ms: i64,
-    pub log_start_offset: i64,
+    pub log_start_offset: Offset,
     /// The batch is a duplicate, and the offsets are the original's. With `acks=all`, the response still waits for the
     /// original to be committed.
     pub duplicate: bool,
@@ -53,7 +54,7 @@ pub struct AppendInfo {
 pub enum AppendError {
     /// Kafka's NOT_LEADER_OR_FOLLOWER (6).
     #[error("this broker does not lead {log} in epoch {epoch}")]
-    NotLeader { log: String, epoch: i32 },
+    NotLeader { log: String, epoch: LeaderEpoch },
     #[error(transparent)]
     Producer(#[from] ProducerStateError),
     /// The transaction coordinator must first verify the partition; retry with this guard. If the verification fails,
@@ -75,7 +76,7 @@ pub enum AppendError {
     BatchLargerThanSegment { size: usize, max: i32 },
     /// The partition has used up all offsets.
     #[error("There are no offsets left after {0}")]
-    OffsetsExhausted(i64),
+    OffsetsExhausted(Offset),
     /// The disk is full. Nothing was written, and a retry may succeed. KAFKA_STORAGE_ERROR (56).
     #[error(
         "log directory {dir} has no space left: delete topics, lower their retention or delete other \
@@ -119,7 +120,7 @@ impl Log {
     pub fn append_as_leader(
         self: &Arc<Self>,
         batch: &ValidatedBatch,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -135,7 +136,7 @@ impl Log {
         self: &Arc<Self>,
         batch: &ValidatedBatch,
         admission: impl Into<Admission<'a>>,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -152,7 +153,7 @@ impl Log {
     pub fn append_as_coordinator(
         self: &Arc<Self>,
         batch: &ValidatedBatch,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -165,7 +166,7 @@ impl Log {
         self: &Arc<Self>,
         batch: &ValidatedBatch,
         end: &EndTransaction,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -178,7 +179,7 @@ impl Log {
         self: &Arc<Self>,
         batch: &ValidatedBatch,
         origin: AppendSource<'_>,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -205,8 +206,10 @@ impl Log {
 
         let base_offset = writer.next_offset;
         let last_offset = base_offset
+            .0
             .checked_add(i64::from(batch.header().last_offset_delta))
-            .filter(|last| *last < i64::MAX)
+            .map(Offset)
+            .filter(|last| *last < Offset::MAX)
             .ok_or(AppendError::OffsetsExhausted(base_offset))?;
         let info = BatchInfo {
             base_offset,
@@ -289,11 +292,11 @@ impl Log {
         &self,
         writer: &mut Writer,
         batch: &ValidatedBatch,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         info: &BatchInfo,
         config: &LogConfig,
     ) -> Result<(), AppendError> {
-        let head = batch.head(info.base_offset, leader_epoch);
+        let head = batch.head(info.base_offset.0, leader_epoch.0);
         let mut parts = [IoSlice::new(&head), IoSlice::new(batch.payload())];
         self.write_parts(writer, &mut parts, slice::from_ref(info), config)
     }
@@ -387,7 +390,7 @@ impl Writer {
         &mut self,
         header: &BatchHeader,
         end: Option<&EndTransaction>,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         info: &BatchInfo,
         acks: RequiredAcks,
         now_ms: i64,
@@ -402,10 +405,10 @@ impl Writer {
             }
             None => {
                 self.producers.update(&ProducerBatch::from(header), info.base_offset);
-                self.verifications.end(header.producer_id);
+                self.verifications.end(ProducerId(header.producer_id));
             }
         }
-        self.assign_epoch(leader_epoch, info.base_offset);
+        self.assign_epoch(Some(leader_epoch), info.base_offset);
         self.next_offset = info.last_offset + 1;
         if acks == RequiredAcks::All {
             self.unsynced_commits.add(info.base_offset);

@@ -8,6 +8,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::high_watermark::NotDurable;
 use super::writer::WriterPhase;
 use super::{Log, producers};
@@ -24,19 +26,19 @@ const SAVE_SHARE: u64 = 16;
 #[derive(Debug, Default)]
 pub(super) struct CheckpointState {
     /// The base offset and size of the active segment.
-    flushed: (i64, u64),
+    flushed: (Offset, u64),
     /// The base offset and size of the segment whose indexes were saved.
-    saved: Option<(i64, u64)>,
+    saved: Option<(Offset, u64)>,
     /// The offset of the checkpoint's producer snapshot. It is not deleted if it is also a segment's base offset.
-    snapshot: Option<i64>,
+    snapshot: Option<Offset>,
     /// Number of truncations.
     truncations: u64,
 }
 
 /// The state to save once the records are durable.
 struct CheckpointDraft {
-    offset: i64,
-    base_offset: i64,
+    offset: Offset,
+    base_offset: Offset,
     size: u64,
     saved: Option<Vec<u8>>,
 }

@@ -5,6 +5,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::{Offset, ProducerId};
+
 use super::producer_state::ProducerStateEntry;
 use super::read::with_next_base;
 use super::replace::ReplaceError;
@@ -16,7 +18,7 @@ use crate::segment::{Segment, SegmentError};
 /// The cleaner's view of one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SegmentSummary {
-    pub(crate) base_offset: i64,
+    pub(crate) base_offset: Offset,
     pub(crate) bytes: u64,
     /// Looked up only if `min.compaction.lag.ms` needs it.
     pub(crate) largest_timestamp: Option<i64>,
@@ -29,14 +31,14 @@ pub(crate) struct SegmentSummary {
 pub(crate) struct LogSummary {
     /// All segments; the last one is active.
     pub(crate) segments: Vec<SegmentSummary>,
-    pub(crate) log_start_offset: i64,
-    pub(crate) log_end_offset: i64,
-    pub(crate) last_stable_offset: i64,
+    pub(crate) log_start_offset: Offset,
+    pub(crate) log_end_offset: Offset,
+    pub(crate) last_stable_offset: Offset,
     /// Records below this offset are durable in the log's own files, and only they are cleaned. Otherwise recovery or
     /// journal replay would find different bytes than were written.
-    pub(crate) recovery_point: i64,
+    pub(crate) recovery_point: Offset,
     /// From `cleaner-offset-checkpoint`.
-    pub(crate) checkpoint: Option<i64>,
+    pub(crate) checkpoint: Option<Offset>,
     pub(crate) min_compaction_lag_ms: i64,
     pub(crate) max_compaction_lag_ms: i64,
 }
@@ -45,7 +47,7 @@ pub(crate) struct LogSummary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LastRecord {
     /// `None` if the producer has only a transaction marker.
-    pub(crate) last_data_offset: Option<i64>,
+    pub(crate) last_data_offset: Option<Offset>,
     pub(crate) producer_epoch: i16,
 }
 
@@ -64,14 +66,13 @@ impl Log {
     }
 
     /// Returns the first offset that has not been compacted, or `None` if the log has never been cleaned.
-    pub fn first_dirty_offset(&self) -> Option<i64> {
-        let offset = self.first_dirty_offset.load(Ordering::Acquire);
-        (offset >= 0).then_some(offset)
+    pub fn first_dirty_offset(&self) -> Option<Offset> {
+        Offset::from_wire(self.first_dirty_offset.load(Ordering::Acquire))
     }
 
     /// Sets the first offset that has not been compacted.
-    pub fn set_first_dirty_offset(&self, offset: i64) {
-        self.first_dirty_offset.store(offset, Ordering::Release);
+    pub fn set_first_dirty_offset(&self, offset: Offset) {
+        self.first_dirty_offset.store(offset.0, Ordering::Release);
     }
 
     /// Sets whether all replicas are in the ISR. If not, the cleaner retains tombstones and transaction markers,
@@ -97,8 +98,8 @@ impl Log {
     }
 
     /// Lowers the first dirty offset after a truncation to `offset`.
-    pub(super) fn truncate_first_dirty_offset(&self, offset: i64) {
-        self.first_dirty_offset.fetch_min(offset, Ordering::AcqRel);
+    pub(super) fn truncate_first_dirty_offset(&self, offset: Offset) {
+        self.first_dirty_offset.fetch_min(offset.0, Ordering::AcqRel);
     }
 
     /// Returns whether the log has been closed or deleted.
@@ -121,7 +122,7 @@ impl Log {
             log_start_offset: self.log_start_offset(),
             log_end_offset: self.log_end_offset(),
             last_stable_offset: self.last_stable_offset(),
-            recovery_point: unsealed.unwrap_or(i64::MAX).min(self.recovery_point()),
+            recovery_point: unsealed.unwrap_or(Offset::MAX).min(self.recovery_point()),
             checkpoint: self.first_dirty_offset(),
             min_compaction_lag_ms: config.min_compaction_lag_ms,
             max_compaction_lag_ms: config.max_compaction_lag_ms,
@@ -147,9 +148,9 @@ impl Log {
     }
 
     /// Returns the last record of each producer, by producer ID.
-    pub(crate) fn last_records(&self) -> HashMap<i64, LastRecord> {
+    pub(crate) fn last_records(&self) -> HashMap<ProducerId, LastRecord> {
         let last = |entry: &ProducerStateEntry| {
-            let last_data_offset = Some(entry.last_data_offset()).filter(|offset| *offset >= 0);
+            let last_data_offset = entry.last_data_offset();
             let producer_epoch = entry.producer_epoch();
             (entry.producer_id(), LastRecord { last_data_offset, producer_epoch })
         };

@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use parking_lot::MutexGuard;
+use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
 use super::high_watermark::Notifications;
@@ -39,11 +40,11 @@ struct CommitPart<'a> {
     log: &'a Arc<Log>,
     key: PartitionKey,
     active: Arc<Segment>,
-    leader_epoch: i32,
+    leader_epoch: Option<LeaderEpoch>,
     position: u64,
     bytes: usize,
-    base_offset: i64,
-    end: i64,
+    base_offset: Offset,
+    end: Offset,
     _no_sync: MutexGuard<'a, ()>,
 }
 
@@ -147,7 +148,7 @@ impl Log {
             log: self,
             key,
             active: Arc::clone(&writer.active),
-            leader_epoch: writer.epochs.latest().map_or(-1, |latest| latest.epoch),
+            leader_epoch: writer.epochs.latest().map(|latest| latest.epoch),
             position,
             bytes: bytes as usize,
             base_offset,

@@ -20,6 +20,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::Offset;
+
 use super::Log;
 use super::high_watermark::{Durable, NotDurable, Notifications};
 use super::writer::{DirEntriesToSync, Writer, WriterGuard};
@@ -32,7 +34,7 @@ use crate::segment::Segment;
 /// The work of one flush, captured when it starts.
 #[derive(Debug)]
 pub(crate) struct FlushPlan {
-    end: i64,
+    end: Offset,
     rolled: Vec<Arc<Segment>>,
     active: Arc<Segment>,
     active_bytes: u64,
@@ -135,7 +137,7 @@ impl Log {
     pub(super) fn publish_durable_end(
         &self,
         mut writer: WriterGuard<'_>,
-        end: i64,
+        end: Offset,
         active: &Arc<Segment>,
         active_bytes: u64,
     ) -> Notifications {
@@ -153,7 +155,7 @@ impl Log {
 
     /// Writes the indexes and leader epochs after a flush up to `end`, and advances the recovery point. Does nothing if
     /// the log has been truncated since.
-    pub(super) fn finish_flush(&self, end: i64, truncations: u64) {
+    pub(super) fn finish_flush(&self, end: Offset, truncations: u64) {
         let _no_sync = self.sync_lock.lock();
         if self.check_writable().is_ok() && self.lock_writer().truncations == truncations {
             self.advance_recovery_point(end);
@@ -161,7 +163,7 @@ impl Log {
     }
 
     /// With a full disk or no file descriptor, the work is retried later and the recovery point stays behind.
-    fn advance_recovery_point(&self, end: i64) {
+    fn advance_recovery_point(&self, end: Offset) {
         let (unsealed, epochs) = {
             let mut writer = self.lock_writer();
             // A leader that has never appended has no directory yet.

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::high_watermark::NotDurable;
 use super::sync_queue::SyncQueue;
 use super::{Log, Unwritable};
@@ -37,7 +39,7 @@ impl Log {
         &self,
         journal: &Journal,
         key: PartitionKey,
-    ) -> Result<Option<(i64, u64)>, NotDurable> {
+    ) -> Result<Option<(Offset, u64)>, NotDurable> {
         let _file_guard = self.file_lock.lock();
         self.check_writable()?;
         // Read this before the log's state: the fsync does not cover later frames.
@@ -65,12 +67,12 @@ impl Log {
             self.sync_all_segments(journal, key)?;
         }
         let topic = &self.topic_partition.topic;
-        Ok(self.retry_when_full(journal, || journal.invalidate_all(key, topic, 0))?)
+        Ok(self.retry_when_full(journal, || journal.invalidate_all(key, topic, Offset::ZERO))?)
     }
 
     /// Invalidates the journal entries of the fsynced segments below `segment_base` before they are replaced. The
     /// caller may hold `sync_lock`.
-    pub(super) fn invalidate_replaced(&self, segment_base: i64) -> Result<(), Unwritable> {
+    pub(super) fn invalidate_replaced(&self, segment_base: Offset) -> Result<(), Unwritable> {
         let Some((journal, key)) = self.journal() else { return Ok(()) };
         self.check_writable()?;
         let topic = &self.topic_partition.topic;

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use protocol_codec::records::control::{ControlError, EndTransactionMarker};
 use protocol_codec::records::{BatchError, BatchHeader, SplitError, split_batches};
+use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
 use super::append::AppendError;
@@ -25,7 +26,7 @@ use crate::segment::{BatchInfo, relative};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FollowerAppendInfo {
     /// The offset for the next fetch.
-    pub log_end_offset: i64,
+    pub log_end_offset: Offset,
     pub records: u64,
     pub bytes: usize,
 }
@@ -36,12 +37,12 @@ pub enum FollowerAppendError {
     #[error("the leader's response is corrupt: {0}")]
     Split(#[from] SplitError),
     #[error("the batch at offset {offset} is corrupt: {source}")]
-    Corrupt { offset: i64, source: BatchError },
+    Corrupt { offset: Offset, source: BatchError },
     #[error("cannot read the transaction marker at offset {offset}: {source}")]
-    Marker { offset: i64, source: ControlError },
+    Marker { offset: Offset, source: ControlError },
     /// The batch overlaps the end of this log or has invalid offsets.
     #[error("found a batch at offset {offset}, expected at least {expected}")]
-    OutOfOrder { offset: i64, expected: i64 },
+    OutOfOrder { offset: Offset, expected: Offset },
     /// Includes [`Unwritable::NotFollower`].
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
@@ -56,6 +57,7 @@ pub enum FollowerAppendError {
 #[derive(Debug)]
 struct FetchedBatch {
     header: BatchHeader,
+    info: BatchInfo,
     marker: Option<EndTransactionMarker>,
 }
 
@@ -68,16 +70,16 @@ impl Log {
     pub fn append_as_follower(
         self: &Arc<Self>,
         records: &Bytes,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<FollowerAppendInfo, FollowerAppendError> {
         let incoming = parse(records, leader_epoch)?;
         self.check_space()?;
         self.align_empty_log(&incoming, leader_epoch)?;
         let config = self.config.load();
-        let mut writer = self.check_follows(self.lock_to_append()?, leader_epoch)?;
+        let mut writer = self.check_follows(self.lock_to_append()?, Some(leader_epoch))?;
         let (next_offset, high_watermark) = (writer.next_offset, writer.high_watermark);
-        let is_present = |batch: &&FetchedBatch| batch.header.last_offset() < next_offset;
+        let is_present = |batch: &&FetchedBatch| batch.info.last_offset < next_offset;
         let present = incoming.iter().take_while(is_present).count();
         let (present, mut rest) = incoming.split_at(present);
         check_order(rest, next_offset)?;
@@ -108,15 +110,15 @@ impl Log {
     fn align_empty_log(
         self: &Arc<Self>,
         incoming: &[FetchedBatch],
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
     ) -> Result<(), TruncateError> {
         let end = self.log_end_offset();
         if self.segment_count() > 1 || self.size() > 0 {
             return Ok(());
         }
-        let Some(first) = incoming.first().map(|batch| &batch.header) else { return Ok(()) };
-        let is_around = first.base_offset < end && end <= first.last_offset();
-        if is_around || relative(end, first.last_offset()).is_none() && first.base_offset > end {
+        let Some(first) = incoming.first().map(|batch| &batch.info) else { return Ok(()) };
+        let is_around = first.base_offset < end && end <= first.last_offset;
+        if is_around || relative(end, first.last_offset).is_none() && first.base_offset > end {
             self.truncate_fully_and_start_at(first.base_offset, leader_epoch)?;
         }
         Ok(())
@@ -130,7 +132,7 @@ impl Log {
         config: &LogConfig,
         now_ms: i64,
     ) -> usize {
-        let mut infos = batches.iter().map(|batch| BatchInfo::from(&batch.header));
+        let mut infos = batches.iter().map(|batch| batch.info);
         let Some(first) = infos.next() else { return 0 };
         if relative(writer.next_offset, first.last_offset).is_none() {
             // The gap is too large for the relative offsets of a segment.
@@ -151,7 +153,7 @@ impl Log {
         if run.iter().any(|batch| batch.marker.is_some()) {
             self.prepare_for_marker(writer)?;
         }
-        let infos: Vec<_> = run.iter().map(|batch| BatchInfo::from(&batch.header)).collect();
+        let infos: Vec<_> = run.iter().map(|batch| batch.info).collect();
         self.write_parts(writer, &mut [IoSlice::new(bytes)], &infos, config)?;
         run.iter().for_each(|batch| writer.apply_fetched_batch(batch));
         let last = infos.last().map(|last| (last.base_offset, writer.active.size() - last.size));
@@ -162,16 +164,16 @@ impl Log {
 
 impl Writer {
     /// Updates the in-memory state after the batch has been written.
-    fn apply_fetched_batch(&mut self, FetchedBatch { header, marker }: &FetchedBatch) {
-        let offset = header.base_offset;
+    fn apply_fetched_batch(&mut self, FetchedBatch { header, info, marker }: &FetchedBatch) {
+        let offset = info.base_offset;
         match marker {
             Some(marker) => self.end_transaction(header, *marker, offset),
             // Compaction has emptied this marker, so it ends no transaction.
             None if header.attributes.is_control() => {}
             None => self.producers.update(&ProducerBatch::from(header), offset),
         }
-        self.assign_epoch(header.partition_leader_epoch, offset);
-        self.next_offset = header.next_offset();
+        self.assign_epoch(LeaderEpoch::from_wire(header.partition_leader_epoch), offset);
+        self.next_offset = info.last_offset + 1;
         // The follower does not know which batches were `acks=all`, so it assumes that all were.
         self.unsynced_commits.add(offset);
     }
@@ -190,7 +192,10 @@ fn size_of(batches: &[FetchedBatch]) -> usize {
 }
 
 /// Validates the complete batches in `records`, stopping at the first one with an epoch above `leader_epoch`.
-fn parse(records: &Bytes, leader_epoch: i32) -> Result<Vec<FetchedBatch>, FollowerAppendError> {
+fn parse(
+    records: &Bytes,
+    leader_epoch: LeaderEpoch,
+) -> Result<Vec<FetchedBatch>, FollowerAppendError> {
     let mut incoming = Vec::new();
     for batch in split_batches(records.clone()) {
         let batch = match batch {
@@ -199,28 +204,29 @@ fn parse(records: &Bytes, leader_epoch: i32) -> Result<Vec<FetchedBatch>, Follow
             batch => batch?,
         };
         let (header, view) = (*batch.header(), batch.view());
-        if header.partition_leader_epoch > leader_epoch {
+        if header.partition_leader_epoch > leader_epoch.0 {
             break;
         }
-        let offset = header.base_offset;
+        let info = BatchInfo::from(&header);
+        let offset = info.base_offset;
         let corrupt = |source| FollowerAppendError::Corrupt { offset, source };
         view.verify_checksum().map_err(corrupt)?;
         let is_marker = header.attributes.is_control() && header.records_count > 0;
         let marker = is_marker.then(|| EndTransactionMarker::from_batch(&view)).transpose();
         let marker = marker.map_err(|source| FollowerAppendError::Marker { offset, source })?;
-        incoming.push(FetchedBatch { header, marker });
+        incoming.push(FetchedBatch { header, info, marker });
     }
     Ok(incoming)
 }
 
-fn check_order(batches: &[FetchedBatch], next_offset: i64) -> Result<(), FollowerAppendError> {
+fn check_order(batches: &[FetchedBatch], next_offset: Offset) -> Result<(), FollowerAppendError> {
     let mut expected = next_offset;
-    for FetchedBatch { header, .. } in batches {
-        let offset = header.base_offset;
-        if offset < expected || header.last_offset_delta < 0 || header.last_offset() == i64::MAX {
+    for FetchedBatch { header, info, .. } in batches {
+        let offset = info.base_offset;
+        if offset < expected || header.last_offset_delta < 0 || info.last_offset == Offset::MAX {
             return Err(FollowerAppendError::OutOfOrder { offset, expected });
         }
-        expected = header.next_offset();
+        expected = info.last_offset + 1;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
 use super::role::ReplicaRole;
@@ -27,10 +28,10 @@ pub enum CommitLimit {
     SoleReplica,
     /// Like `SoleReplica`, but capped at this offset, because a replica that is joining the ISR has no more, or one
     /// replica is not enough.
-    SoleReplicaUpTo(i64),
+    SoleReplicaUpTo(Offset),
     /// At least two replicas are in sync, and all have the records below this offset. On a follower that has not
     /// diverged, this is the leader's high watermark.
-    UpTo(i64),
+    UpTo(Offset),
 }
 
 impl CommitLimit {
@@ -44,17 +45,17 @@ impl CommitLimit {
 /// or on two machines.
 #[derive(Debug)]
 pub struct Durable {
-    end: i64,
+    end: Offset,
 }
 
 impl Durable {
     /// Creates the proof after an fsync that covered the records below `end`.
-    pub(super) fn synced(end: i64) -> Self {
+    pub(super) fn synced(end: Offset) -> Self {
         Self { end }
     }
 
     /// Returns the offset below which all records are durable.
-    pub fn end(&self) -> i64 {
+    pub fn end(&self) -> Offset {
         self.end
     }
 }
@@ -79,11 +80,11 @@ pub type OnHighWatermark = Arc<dyn Fn(&TopicPartition) + Send + Sync>;
 #[derive(Default)]
 pub(super) struct CommitWaiters {
     /// The first epoch of the current term, or `None` on a follower.
-    led_since: Option<i32>,
+    led_since: Option<LeaderEpoch>,
     /// Whether this is the only in-sync replica. Only then do waiters need the local fsync as well as the high
     /// watermark.
     is_sole_replica: bool,
-    waiting: Vec<(i64, DurableCallback)>,
+    waiting: Vec<(Offset, DurableCallback)>,
     /// See [`Log::request_sync`].
     after_sync: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -92,7 +93,7 @@ pub(super) struct CommitWaiters {
 #[must_use]
 pub(super) struct Notifications {
     due: Vec<DurableCallback>,
-    result: Result<i64, NotDurable>,
+    result: Result<Offset, NotDurable>,
     on_high_watermark: Option<OnHighWatermark>,
     after_sync: Option<Box<dyn FnOnce() + Send>>,
 }
@@ -127,7 +128,7 @@ impl std::fmt::Debug for CommitWaiters {
 
 impl CommitWaiters {
     /// Starts a term. Consecutive epochs of this broker continue the current one.
-    pub(super) fn begin_term(&mut self, epoch: i32) {
+    pub(super) fn begin_term(&mut self, epoch: LeaderEpoch) {
         self.led_since.get_or_insert(epoch);
     }
 
@@ -138,14 +139,14 @@ impl CommitWaiters {
 
     pub(super) fn reject(
         &mut self,
-        is_lost: impl Fn(i64) -> bool,
+        is_lost: impl Fn(Offset) -> bool,
         error: &NotDurable,
     ) -> Notifications {
         let result = Err(error.clone());
         Notifications { due: self.take(is_lost), result, on_high_watermark: None, after_sync: None }
     }
 
-    fn take(&mut self, is_due: impl Fn(i64) -> bool) -> Vec<DurableCallback> {
+    fn take(&mut self, is_due: impl Fn(Offset) -> bool) -> Vec<DurableCallback> {
         let due = self.waiting.extract_if(.., |(offset, _)| is_due(*offset));
         due.map(|(_, callback)| callback).collect()
     }
@@ -153,7 +154,7 @@ impl CommitWaiters {
 
 impl Log {
     /// Returns the high watermark: the offset below which records are committed and visible to consumers.
-    pub fn high_watermark(&self) -> i64 {
+    pub fn high_watermark(&self) -> Offset {
         self.high_watermark.load(Ordering::Acquire)
     }
 
@@ -198,8 +199,8 @@ impl Log {
     /// failure of any one machine. Runs it immediately if they already are.
     pub fn when_committed(
         self: &Arc<Self>,
-        end: i64,
-        leader_epoch: i32,
+        end: Offset,
+        leader_epoch: LeaderEpoch,
         callback: DurableCallback,
     ) {
         let mut waiters = self.waiters.lock();
@@ -236,12 +237,16 @@ impl Log {
     /// Returns the value for `replication-offset-checkpoint`, given the current one. A log that has always been the
     /// sole replica needs none. The value never exceeds the durable end offset, because a power failure may lose later
     /// records and even the partition directory.
-    pub(crate) fn high_watermark_to_checkpoint(&self, checkpointed: Option<i64>) -> Option<i64> {
+    pub(crate) fn high_watermark_to_checkpoint(
+        &self,
+        checkpointed: Option<Offset>,
+    ) -> Option<Offset> {
         let writer = self.writer.lock();
         match (writer.role, writer.committed) {
-            (ReplicaRole::Follower { epoch: -1 }, _) => checkpointed,
+            (ReplicaRole::Follower { epoch: None }, _) => checkpointed,
             (_, committed) if committed.is_sole_replica() && checkpointed.is_none() => None,
-            _ => Some(writer.high_watermark.min(self.durable_end())).filter(|offset| *offset > 0),
+            _ => Some(writer.high_watermark.min(self.durable_end()))
+                .filter(|offset| *offset > Offset::ZERO),
         }
     }
 
@@ -253,14 +258,18 @@ impl Log {
 
     /// Returns the offset up to which waiters can be completed: the high watermark, capped at the durable end offset
     /// only on a sole in-sync replica. Otherwise the records are replicated but may not be fsynced.
-    fn safe_end(&self, is_sole_replica: bool) -> i64 {
+    fn safe_end(&self, is_sole_replica: bool) -> Offset {
         let committed = self.high_watermark();
         if is_sole_replica { committed.min(self.durable_end()) } else { committed }
     }
 
     /// Collects the notifications after the high watermark or durable end offset has moved. `before` is the previous
     /// high watermark.
-    pub(super) fn complete_waiters(&self, writer: WriterGuard<'_>, before: i64) -> Notifications {
+    pub(super) fn complete_waiters(
+        &self,
+        writer: WriterGuard<'_>,
+        before: Offset,
+    ) -> Notifications {
         let has_moved = self.high_watermark() > before;
         let mut waiters = self.waiters.lock();
         waiters.is_sole_replica = writer.committed.is_sole_replica();
@@ -317,7 +326,7 @@ impl Writer {
     }
 
     /// Initializes the high watermark when the log is loaded.
-    pub(super) fn init_high_watermark(&mut self, offset: i64) {
+    pub(super) fn init_high_watermark(&mut self, offset: Offset) {
         (self.high_watermark, self.committed) = (offset, CommitLimit::UpTo(offset));
     }
 

@@ -1,5 +1,6 @@
 //! Consumer lag of a log, excluding offsets that a consumer cannot read.
 
+use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
 
 use super::Log;
@@ -14,9 +15,9 @@ impl Log {
     /// markers.
     ///
     /// Clients never deliver markers, so many do not commit past them. Open transactions do not count as lag.
-    pub fn consumer_lag(&self, committed: i64) -> i64 {
+    pub fn consumer_lag(&self, committed: Offset) -> i64 {
         let end = self.last_stable_offset();
-        let lag = end.saturating_sub(committed).max(0);
+        let lag = end.0.saturating_sub(committed.0).max(0);
         if (1..=MARKERS_MAX).contains(&lag) && self.has_only_markers(committed, end) {
             0
         } else {
@@ -24,14 +25,14 @@ impl Log {
         }
     }
 
-    fn has_only_markers(&self, from: i64, to: i64) -> bool {
+    fn has_only_markers(&self, from: Offset, to: Offset) -> bool {
         let read = self.read(from, MARKER_BYTES_MAX, to, false);
         let Some(bytes) = read.ok().and_then(|slices| slices.to_bytes().ok()) else { return false };
         let (mut rest, mut next) = (&*bytes, from);
         while next < to {
             match BatchHeader::read(rest) {
                 Ok(header) if header.attributes.is_control() => {
-                    next = header.last_offset() + 1;
+                    next = Offset(header.last_offset()) + 1;
                     rest = rest.get(header.size()..).unwrap_or_default();
                 }
                 _ => return false,

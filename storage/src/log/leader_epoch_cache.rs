@@ -5,29 +5,26 @@
 //!
 //! Invariant: epochs strictly increase from entry to entry, and start offsets increase.
 
+use protocol_codec::{LeaderEpoch, Offset};
+
 use crate::files::checkpoint::{CheckpointError, CheckpointReader, CheckpointWriter};
 
 /// The name of the file in a partition directory.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
-/// The epoch that stands for "unknown".
-pub const UNDEFINED_EPOCH: i32 = -1;
-/// The end offset of an unknown epoch.
-pub const UNDEFINED_EPOCH_OFFSET: i64 = -1;
-
 /// A leader epoch and its start offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
-    pub epoch: i32,
-    pub start_offset: i64,
+    pub epoch: LeaderEpoch,
+    pub start_offset: Offset,
 }
 
 /// The result of an OffsetForLeaderEpoch lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndOffset {
     /// The largest known epoch that does not exceed the requested one.
-    pub epoch: i32,
-    pub end_offset: i64,
+    pub epoch: LeaderEpoch,
+    pub end_offset: Offset,
 }
 
 /// The leader epochs of the records in a log.
@@ -44,8 +41,8 @@ impl LeaderEpochCache {
 
     /// Records that the batch at `start_offset` has `epoch`, dropping conflicting entries. Call it for every batch, in
     /// order. Negative arguments are ignored. Returns whether the entries changed.
-    pub fn assign(&mut self, epoch: i32, start_offset: i64) -> bool {
-        if epoch < 0 || start_offset < 0 {
+    pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
+        if epoch.0 < 0 || start_offset.0 < 0 {
             return false;
         }
         if let Some(latest) = self.latest()
@@ -66,36 +63,33 @@ impl LeaderEpochCache {
     /// Returns the end offset of the largest epoch up to `epoch`: the start of the next epoch, or `log_end_offset` for
     /// the latest.
     ///
-    /// An epoch below all known ones is returned with the start of the first. An epoch above all is undefined.
-    pub fn end_offset_for_epoch(&self, epoch: i32, log_end_offset: i64) -> EpochEndOffset {
-        let undefined =
-            EpochEndOffset { epoch: UNDEFINED_EPOCH, end_offset: UNDEFINED_EPOCH_OFFSET };
-        if epoch == UNDEFINED_EPOCH {
-            return undefined;
-        }
+    /// An epoch below all known ones is returned with the start of the first. An epoch above all returns `None`.
+    pub fn end_offset_for_epoch(
+        &self,
+        epoch: LeaderEpoch,
+        log_end_offset: Offset,
+    ) -> Option<EpochEndOffset> {
         if self.latest().is_some_and(|latest| latest.epoch == epoch) {
-            return EpochEndOffset { epoch, end_offset: log_end_offset };
+            return Some(EpochEndOffset { epoch, end_offset: log_end_offset });
         }
         let above = self.entries.partition_point(|entry| entry.epoch <= epoch);
-        let Some(next) = self.entries.get(above) else {
-            return undefined;
-        };
+        let next = self.entries.get(above)?;
         let found = above.checked_sub(1).and_then(|index| self.entries.get(index));
-        EpochEndOffset {
+        Some(EpochEndOffset {
             epoch: found.map_or(epoch, |entry| entry.epoch),
             end_offset: next.start_offset,
-        }
+        })
     }
 
     /// Returns the epoch of the record at `offset`, if known.
-    pub fn epoch_for_offset(&self, offset: i64) -> Option<i32> {
+    pub fn epoch_for_offset(&self, offset: Offset) -> Option<LeaderEpoch> {
         let above = self.entries.partition_point(|entry| entry.start_offset <= offset);
         let found = above.checked_sub(1).and_then(|index| self.entries.get(index))?;
         Some(found.epoch)
     }
 
     /// Drops the epochs that start at or after `end_offset`. Returns whether the entries changed.
-    pub fn truncate_from_end(&mut self, end_offset: i64) -> bool {
+    pub fn truncate_from_end(&mut self, end_offset: Offset) -> bool {
         let kept = self.entries.partition_point(|entry| entry.start_offset < end_offset);
         let changed = kept < self.entries.len();
         self.entries.truncate(kept);
@@ -104,7 +98,7 @@ impl LeaderEpochCache {
 
     /// Drops the epochs before the new log start offset, and moves the start of the epoch that contains it. Returns
     /// whether the entries changed.
-    pub fn truncate_from_start(&mut self, start_offset: i64) -> bool {
+    pub fn truncate_from_start(&mut self, start_offset: Offset) -> bool {
         let before = self.entries.partition_point(|entry| entry.start_offset <= start_offset);
         let Some(index) = before.checked_sub(1) else {
             return false;
@@ -128,7 +122,7 @@ impl LeaderEpochCache {
     }
 
     /// Returns the largest epoch below `epoch`.
-    pub fn previous(&self, epoch: i32) -> Option<EpochEntry> {
+    pub fn previous(&self, epoch: LeaderEpoch) -> Option<EpochEntry> {
         let below = self.entries.partition_point(|entry| entry.epoch < epoch);
         below.checked_sub(1).and_then(|index| self.entries.get(index)).copied()
     }
@@ -145,11 +139,11 @@ impl LeaderEpochCache {
 
     /// Returns the contents of `leader-epoch-checkpoint`.
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_before(i64::MAX)
+        self.encode_before(Offset::MAX)
     }
 
     /// Like [`Self::encode`], without the epochs that start at or after `end`.
-    pub fn encode_before(&self, end: i64) -> Vec<u8> {
+    pub fn encode_before(&self, end: Offset) -> Vec<u8> {
         let before = self.entries.partition_point(|entry| entry.start_offset < end);
         let entries = &self.entries[..before];
         let mut writer = CheckpointWriter::new(entries.len());
@@ -169,12 +163,9 @@ impl LeaderEpochCache {
         while let Some(line) = reader.line()? {
             let (epoch, start_offset) =
                 line.text.split_once(' ').ok_or_else(|| line.malformed())?;
-            let epoch: i32 = epoch.parse().map_err(|_| line.malformed())?;
-            let start_offset: i64 =
-                start_offset.trim_end().parse().map_err(|_| line.malformed())?;
-            if epoch < 0 || start_offset < 0 {
-                return Err(line.malformed());
-            }
+            let epoch = epoch.parse().ok().and_then(LeaderEpoch::from_wire);
+            let start_offset = start_offset.trim_end().parse().ok().and_then(Offset::from_wire);
+            let (epoch, start_offset) = epoch.zip(start_offset).ok_or_else(|| line.malformed())?;
             cache.assign(epoch, start_offset);
         }
         Ok(cache)
@@ -188,39 +179,44 @@ mod tests {
     fn cache(entries: &[(i32, i64)]) -> LeaderEpochCache {
         let mut cache = LeaderEpochCache::new();
         for &(epoch, start) in entries {
-            assert!(cache.assign(epoch, start));
+            assert!(cache.assign(LeaderEpoch(epoch), Offset(start)));
         }
         cache
     }
 
+    fn entry(epoch: i32, start_offset: i64) -> EpochEntry {
+        EpochEntry { epoch: LeaderEpoch(epoch), start_offset: Offset(start_offset) }
+    }
+
     fn pairs(cache: &LeaderEpochCache) -> Vec<(i32, i64)> {
-        cache.entries().iter().map(|entry| (entry.epoch, entry.start_offset)).collect()
+        cache.entries().iter().map(|entry| (entry.epoch.0, entry.start_offset.0)).collect()
     }
 
     fn end(cache: &LeaderEpochCache, epoch: i32) -> (i32, i64) {
-        let end = cache.end_offset_for_epoch(epoch, 100);
-        (end.epoch, end.end_offset)
+        let end = LeaderEpoch::from_wire(epoch)
+            .and_then(|epoch| cache.end_offset_for_epoch(epoch, Offset(100)));
+        end.map_or((-1, -1), |end| (end.epoch.0, end.end_offset.0))
     }
 
     #[test]
     fn only_the_first_batch_of_an_epoch_changes_the_entries() {
         let mut cache = cache(&[(0, 0), (2, 10)]);
-        assert!(!cache.assign(2, 10));
-        assert!(!cache.assign(2, 15));
-        assert!(!cache.assign(-1, 20));
+        assert!(!cache.assign(LeaderEpoch(2), Offset(10)));
+        assert!(!cache.assign(LeaderEpoch(2), Offset(15)));
+        assert!(!cache.assign(LeaderEpoch(-1), Offset(20)));
         assert_eq!(pairs(&cache), [(0, 0), (2, 10)]);
-        assert_eq!(cache.latest(), Some(EpochEntry { epoch: 2, start_offset: 10 }));
-        assert_eq!(cache.previous(2), Some(EpochEntry { epoch: 0, start_offset: 0 }));
-        assert_eq!(cache.previous(0), None);
+        assert_eq!(cache.latest(), Some(entry(2, 10)));
+        assert_eq!(cache.previous(LeaderEpoch(2)), Some(entry(0, 0)));
+        assert_eq!(cache.previous(LeaderEpoch(0)), None);
     }
 
     #[test]
     fn drops_conflicting_entries() {
         let mut offsets_back = cache(&[(0, 0), (1, 10), (2, 20)]);
-        assert!(offsets_back.assign(3, 10));
+        assert!(offsets_back.assign(LeaderEpoch(3), Offset(10)));
         assert_eq!(pairs(&offsets_back), [(0, 0), (3, 10)]);
         let mut epoch_back = cache(&[(0, 0), (1, 10), (5, 20)]);
-        assert!(epoch_back.assign(4, 25));
+        assert!(epoch_back.assign(LeaderEpoch(4), Offset(25)));
         assert_eq!(pairs(&epoch_back), [(0, 0), (1, 10), (4, 25)]);
     }
 
@@ -240,31 +236,31 @@ mod tests {
     #[test]
     fn epoch_of_an_offset() {
         let cache = cache(&[(2, 5), (4, 20)]);
-        assert_eq!(cache.epoch_for_offset(4), None);
-        assert_eq!(cache.epoch_for_offset(5), Some(2));
-        assert_eq!(cache.epoch_for_offset(19), Some(2));
-        assert_eq!(cache.epoch_for_offset(1000), Some(4));
+        assert_eq!(cache.epoch_for_offset(Offset(4)), None);
+        assert_eq!(cache.epoch_for_offset(Offset(5)), Some(LeaderEpoch(2)));
+        assert_eq!(cache.epoch_for_offset(Offset(19)), Some(LeaderEpoch(2)));
+        assert_eq!(cache.epoch_for_offset(Offset(1000)), Some(LeaderEpoch(4)));
     }
 
     #[test]
     fn truncate_from_end_drops_epochs_that_begin_there() {
         let mut cache = cache(&[(2, 5), (4, 20), (7, 50)]);
-        assert!(!cache.truncate_from_end(51));
-        assert!(cache.truncate_from_end(20));
+        assert!(!cache.truncate_from_end(Offset(51)));
+        assert!(cache.truncate_from_end(Offset(20)));
         assert_eq!(pairs(&cache), [(2, 5)]);
-        assert!(cache.truncate_from_end(0));
+        assert!(cache.truncate_from_end(Offset(0)));
         assert!(cache.is_empty());
-        assert!(!cache.truncate_from_end(0));
+        assert!(!cache.truncate_from_end(Offset(0)));
     }
 
     #[test]
     fn truncate_from_start_moves_the_first_epoch_up() {
         let mut cache = cache(&[(2, 5), (4, 20), (7, 50)]);
-        assert!(!cache.truncate_from_start(4));
-        assert!(!cache.truncate_from_start(5));
-        assert!(cache.truncate_from_start(30));
+        assert!(!cache.truncate_from_start(Offset(4)));
+        assert!(!cache.truncate_from_start(Offset(5)));
+        assert!(cache.truncate_from_start(Offset(30)));
         assert_eq!(pairs(&cache), [(4, 30), (7, 50)]);
-        assert!(cache.truncate_from_start(50));
+        assert!(cache.truncate_from_start(Offset(50)));
         assert_eq!(pairs(&cache), [(7, 50)]);
     }
 

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use protocol_codec::Offset;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader};
 
 use super::recover::OpenLogError;
@@ -95,7 +96,7 @@ impl DirCleanup<'_> {
             let Some(base) = base_offset(log, LOG_SUFFIX) else { continue };
             let next_offset = self.next_offset_of_swap(base)?;
             tracing::info!(
-                dir = %self.dir.display(), swap = name.as_str(), next_offset,
+                dir = %self.dir.display(), swap = name.as_str(), next_offset = next_offset.0,
                 "Found log file from interrupted swap operation: completing the swap"
             );
             let bases = names.iter().filter_map(|name| any_base_offset(name));
@@ -118,7 +119,7 @@ impl DirCleanup<'_> {
     }
 
     /// Returns the offset after the last batch of a `.log.swap` file.
-    fn next_offset_of_swap(&self, base: i64) -> Result<i64, OpenLogError> {
+    fn next_offset_of_swap(&self, base: Offset) -> Result<Offset, OpenLogError> {
         let path = self.dir.join(format!("{base:020}{LOG_SUFFIX}{SWAP_SUFFIX}"));
         let failed = |error| self.failed(&path, error);
         let file = self.fs.open(&path, OpenMode::Read).map_err(failed)?;
@@ -132,7 +133,7 @@ impl DirCleanup<'_> {
                 let reason = error.to_string();
                 SegmentError::Corrupt { path: path.clone(), position, reason }
             })?;
-            next_offset = header.next_offset();
+            next_offset = Offset(header.next_offset());
             position += header.size() as u64;
         }
         Ok(next_offset)
@@ -144,12 +145,12 @@ fn is_unfinished(name: &str) -> bool {
 }
 
 /// Returns the base offset of a segment file whose name has the extra suffix `added`.
-fn segment_of(name: &str, added: &str) -> Option<i64> {
+fn segment_of(name: &str, added: &str) -> Option<Offset> {
     any_base_offset(name.strip_suffix(added)?)
 }
 
 /// Returns the base offset of any segment file.
-fn any_base_offset(name: &str) -> Option<i64> {
+fn any_base_offset(name: &str) -> Option<Offset> {
     SEGMENT_SUFFIXES.iter().find_map(|suffix| base_offset(name, suffix))
 }
 

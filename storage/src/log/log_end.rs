@@ -4,26 +4,30 @@
 //! if the sequence is odd or has changed. The writer needs only a few nanoseconds.
 
 use std::hint::spin_loop;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering, fence};
+use std::sync::atomic::{AtomicU64, Ordering, fence};
+
+use protocol_codec::Offset;
+
+use super::atomic_offset::AtomicOffset;
 
 /// The end of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogEnd {
     /// Offset of the next record.
-    pub(crate) offset: i64,
+    pub(crate) offset: Offset,
     /// Base offset of the segment for the next record.
-    pub(crate) segment_base: i64,
+    pub(crate) segment_base: Offset,
     /// Size of that segment.
     pub(crate) position: u64,
     /// Base offset of the segment's last batch, which saves tailing readers an index lookup. If there is none, this and
     /// `last_batch_position` equal `offset` and `position`.
-    pub(crate) last_batch_offset: i64,
+    pub(crate) last_batch_offset: Offset,
     pub(crate) last_batch_position: u64,
 }
 
 impl LogEnd {
     /// Returns the end of a segment that is empty or whose last batch is unknown.
-    pub(crate) fn of_segment(offset: i64, segment_base: i64, position: u64) -> Self {
+    pub(crate) fn of_segment(offset: Offset, segment_base: Offset, position: u64) -> Self {
         Self {
             offset,
             segment_base,
@@ -38,10 +42,10 @@ impl LogEnd {
 #[derive(Debug)]
 pub(crate) struct AtomicLogEnd {
     sequence: AtomicU64,
-    offset: AtomicI64,
-    segment_base: AtomicI64,
+    offset: AtomicOffset,
+    segment_base: AtomicOffset,
     position: AtomicU64,
-    last_batch_offset: AtomicI64,
+    last_batch_offset: AtomicOffset,
     last_batch_position: AtomicU64,
 }
 
@@ -49,10 +53,10 @@ impl AtomicLogEnd {
     pub(crate) fn new(end: LogEnd) -> Self {
         Self {
             sequence: AtomicU64::new(0),
-            offset: AtomicI64::new(end.offset),
-            segment_base: AtomicI64::new(end.segment_base),
+            offset: AtomicOffset::new(end.offset),
+            segment_base: AtomicOffset::new(end.segment_base),
             position: AtomicU64::new(end.position),
-            last_batch_offset: AtomicI64::new(end.last_batch_offset),
+            last_batch_offset: AtomicOffset::new(end.last_batch_offset),
             last_batch_position: AtomicU64::new(end.last_batch_position),
         }
     }
@@ -73,7 +77,7 @@ impl AtomicLogEnd {
     }
 
     /// Returns only the log end offset.
-    pub(crate) fn offset(&self) -> i64 {
+    pub(crate) fn offset(&self) -> Offset {
         self.offset.load(Ordering::Acquire)
     }
 
@@ -102,10 +106,10 @@ mod tests {
 
     fn end(number: i64) -> LogEnd {
         LogEnd {
-            offset: number,
-            segment_base: number * 2,
+            offset: Offset(number),
+            segment_base: Offset(number * 2),
             position: number as u64 * 3,
-            last_batch_offset: number * 5,
+            last_batch_offset: Offset(number * 5),
             last_batch_position: number as u64 * 7,
         }
     }
@@ -120,9 +124,9 @@ mod tests {
                     let mut seen = 0;
                     while seen < LAST {
                         let loaded = mark.load();
-                        assert_eq!(loaded, end(loaded.offset));
-                        assert!(loaded.offset >= seen);
-                        seen = loaded.offset;
+                        assert_eq!(loaded, end(loaded.offset.0));
+                        assert!(loaded.offset.0 >= seen);
+                        seen = loaded.offset.0;
                     }
                 });
             }
@@ -130,6 +134,6 @@ mod tests {
                 mark.publish(end(number));
             }
         });
-        assert_eq!((mark.load(), mark.offset()), (end(LAST), LAST));
+        assert_eq!((mark.load(), mark.offset().0), (end(LAST), LAST));
     }
 }

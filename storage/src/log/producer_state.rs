@@ -26,6 +26,7 @@ use std::collections::{BTreeMap, HashMap};
 use protocol_codec::records::header::{
     BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, increment_sequence,
 };
+use protocol_codec::{Offset, ProducerId};
 use thiserror::Error;
 
 pub use entry::{BATCHES_RETAINED, BatchMetadata, ProducerStateEntry, decrement_sequence};
@@ -39,7 +40,8 @@ pub const PRODUCERS_MAX: usize = 1 << 18;
 /// The producer fields of a batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerBatch {
-    pub producer_id: i64,
+    /// The unvalidated value of the header. See [`Self::has_producer`].
+    pub producer_id: ProducerId,
     pub producer_epoch: i16,
     /// [`NO_SEQUENCE`] if a coordinator writes the batch on behalf of the producer.
     pub base_sequence: i32,
@@ -50,7 +52,7 @@ pub struct ProducerBatch {
 
 impl ProducerBatch {
     /// Describes a transactional batch that a coordinator writes on behalf of a producer.
-    pub fn of_coordinator(producer_id: i64, producer_epoch: i16) -> Self {
+    pub fn of_coordinator(producer_id: ProducerId, producer_epoch: i16) -> Self {
         Self {
             producer_id,
             producer_epoch,
@@ -63,7 +65,7 @@ impl ProducerBatch {
 
     /// Returns whether the batch has a producer ID.
     pub fn has_producer(&self) -> bool {
-        self.producer_id != NO_PRODUCER_ID
+        self.producer_id.0 != NO_PRODUCER_ID
     }
 
     /// Returns the sequence of the last record, which wraps to 0 after `i32::MAX`.
@@ -79,7 +81,7 @@ impl ProducerBatch {
 impl From<&BatchHeader> for ProducerBatch {
     fn from(header: &BatchHeader) -> Self {
         Self {
-            producer_id: header.producer_id,
+            producer_id: ProducerId(header.producer_id),
             producer_epoch: header.producer_epoch,
             base_sequence: header.base_sequence,
             last_offset_delta: header.last_offset_delta,
@@ -92,7 +94,7 @@ impl From<&BatchHeader> for ProducerBatch {
 /// A transaction marker (control batch) of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTxnMarker {
-    pub producer_id: i64,
+    pub producer_id: ProducerId,
     pub producer_epoch: i16,
     pub coordinator_epoch: i32,
     pub timestamp: i64,
@@ -101,13 +103,13 @@ pub struct EndTxnMarker {
 /// A transaction that a marker has just ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompletedTxn {
-    pub producer_id: i64,
+    pub producer_id: ProducerId,
     /// The offset of the transaction's first record in this partition.
-    pub first_offset: i64,
+    pub first_offset: Offset,
     /// The offset of the marker.
-    pub last_offset: i64,
+    pub last_offset: Offset,
     /// The first offset of the oldest transaction that is still open, or else the offset after the marker.
-    pub last_stable_offset: i64,
+    pub last_stable_offset: Offset,
 }
 
 /// The source of an append, which determines the checks.
@@ -136,42 +138,42 @@ pub enum ProducerStateError {
     #[error(
         "Out of order sequence number for producer {producer_id}: {sequence} (incoming seq. number), {last_sequence} (current end sequence number)"
     )]
-    OutOfOrderSequence { producer_id: i64, sequence: i32, last_sequence: i32 },
+    OutOfOrderSequence { producer_id: ProducerId, sequence: i32, last_sequence: i32 },
     /// Kafka's OUT_OF_ORDER_SEQUENCE_NUMBER (45) as well: a new epoch starts at sequence 0.
     #[error(
         "Invalid sequence number for new epoch of producer {producer_id}: {epoch} (request epoch), {sequence} (seq. number), {current_epoch} (current producer epoch)"
     )]
-    NewEpochNotAtZero { producer_id: i64, epoch: i16, sequence: i32, current_epoch: i16 },
+    NewEpochNotAtZero { producer_id: ProducerId, epoch: i16, sequence: i32, current_epoch: i16 },
     /// Kafka's INVALID_PRODUCER_EPOCH (47).
     #[error(
         "Epoch of producer {producer_id} is {epoch}, which is smaller than the last seen epoch {current_epoch}"
     )]
-    InvalidProducerEpoch { producer_id: i64, epoch: i16, current_epoch: i16 },
+    InvalidProducerEpoch { producer_id: ProducerId, epoch: i16, current_epoch: i16 },
     /// Kafka's INVALID_TXN_STATE (48).
     #[error("Expected transactional write from producer {producer_id}: its transaction is open")]
-    InvalidTxnState { producer_id: i64 },
+    InvalidTxnState { producer_id: ProducerId },
     /// Kafka's TRANSACTION_COORDINATOR_FENCED (52).
     #[error(
         "Invalid coordinator epoch for producer {producer_id}: {epoch} (zombie), {current_epoch} (current)"
     )]
-    TransactionCoordinatorFenced { producer_id: i64, epoch: i32, current_epoch: i32 },
+    TransactionCoordinatorFenced { producer_id: ProducerId, epoch: i32, current_epoch: i32 },
     /// The marker is delayed or duplicated. Kafka's DUPLICATE_SEQUENCE_NUMBER (46).
     #[error(
         "Stale transaction marker for producer {producer_id}: {attempt:?} is not after {last:?}, which is already written"
     )]
-    StaleMarker { producer_id: i64, attempt: MarkerAttempt, last: MarkerAttempt },
+    StaleMarker { producer_id: ProducerId, attempt: MarkerAttempt, last: MarkerAttempt },
 }
 
 /// The state of all producers of a partition.
 #[derive(Clone, Debug, Default)]
 pub struct ProducerStateManager {
-    producers: HashMap<i64, ProducerStateEntry>,
+    producers: HashMap<ProducerId, ProducerStateEntry>,
     /// The open transactions: first offset to producer ID.
-    ongoing: BTreeMap<i64, i64>,
+    ongoing: BTreeMap<Offset, ProducerId>,
     /// Completed transactions whose marker is not below the high watermark yet: first offset to marker offset.
-    unreplicated: BTreeMap<i64, i64>,
+    unreplicated: BTreeMap<Offset, Offset>,
     /// The high watermark at the last call of [`Self::remove_expired`].
-    idle_below: i64,
+    idle_below: Offset,
 }
 
 impl ProducerStateManager {
@@ -186,7 +188,7 @@ impl ProducerStateManager {
         now_ms: i64,
         producer_id_expiration_ms: i64,
     ) -> Self {
-        let mut producers: HashMap<i64, ProducerStateEntry> = HashMap::new();
+        let mut producers: HashMap<ProducerId, ProducerStateEntry> = HashMap::new();
         for entry in entries {
             let existing = producers.entry(entry.producer_id());
             existing.and_modify(|existing| existing.merge(&entry)).or_insert(entry);
@@ -247,7 +249,7 @@ impl ProducerStateManager {
     }
 
     /// Returns whether the producer has an open transaction with exactly this epoch.
-    pub fn has_ongoing(&self, producer_id: i64, producer_epoch: i16) -> bool {
+    pub fn has_ongoing(&self, producer_id: ProducerId, producer_epoch: i16) -> bool {
         self.producers.get(&producer_id).is_some_and(|entry| {
             entry.producer_epoch() == producer_epoch && entry.current_txn_first_offset().is_some()
         })
@@ -312,14 +314,14 @@ impl ProducerStateManager {
 
     /// Records the attempt that wrote the producer's last marker. Call this after
     /// [`Self::end_transaction`].
-    pub fn record_marker_attempt(&mut self, producer_id: i64, attempt: MarkerAttempt) {
+    pub fn record_marker_attempt(&mut self, producer_id: ProducerId, attempt: MarkerAttempt) {
         if let Some(entry) = self.producers.get_mut(&producer_id) {
             entry.last_marker_attempt = Some(attempt);
         }
     }
 
     /// Applies a data batch that was appended at `base_offset`. Ignores batches without a producer ID.
-    pub fn update(&mut self, batch: &ProducerBatch, base_offset: i64) {
+    pub fn update(&mut self, batch: &ProducerBatch, base_offset: Offset) {
         if !batch.has_producer() {
             return;
         }
@@ -336,7 +338,11 @@ impl ProducerStateManager {
     }
 
     /// Applies a marker that was appended at `offset`. Returns the transaction that it ends, if one was open.
-    pub fn end_transaction(&mut self, marker: &EndTxnMarker, offset: i64) -> Option<CompletedTxn> {
+    pub fn end_transaction(
+        &mut self,
+        marker: &EndTxnMarker,
+        offset: Offset,
+    ) -> Option<CompletedTxn> {
         self.evict_if_full(marker.producer_id);
         let first_offset = self
             .producers
@@ -354,22 +360,22 @@ impl ProducerStateManager {
     }
 
     /// Copies the unreplicated transactions with a marker below `end` from an earlier state.
-    pub fn inherit_unreplicated(&mut self, earlier: &Self, end: i64) {
+    pub fn inherit_unreplicated(&mut self, earlier: &Self, end: Offset) {
         let kept = earlier.unreplicated.iter().filter(|(_, marker)| **marker < end);
         self.unreplicated.extend(kept.map(|(first, marker)| (*first, *marker)));
     }
 
     /// Drops the unreplicated transactions whose marker is below `high_watermark`.
-    pub fn on_high_watermark(&mut self, high_watermark: i64) {
+    pub fn on_high_watermark(&mut self, high_watermark: Offset) {
         if !self.unreplicated.is_empty() {
             self.unreplicated.retain(|_, marker| *marker >= high_watermark);
         }
     }
 
     /// Returns the first offset of any transaction that is open or whose marker is not yet below the high watermark.
-    pub fn first_unstable_offset(&self) -> Option<i64> {
-        let first = |map: &BTreeMap<i64, i64>| map.first_key_value().map(|(first, _)| *first);
-        [first(&self.ongoing), first(&self.unreplicated)].into_iter().flatten().min()
+    pub fn first_unstable_offset(&self) -> Option<Offset> {
+        let firsts = [self.ongoing.keys().next(), self.unreplicated.keys().next()];
+        firsts.into_iter().flatten().min().copied()
     }
 
     /// Removes producers without an open transaction whose last batch is at least `expiration_ms` old and was
@@ -377,10 +383,10 @@ impl ProducerStateManager {
     ///
     /// Timestamps alone would expire an active producer if the broker's clock jumps or the records carry old
     /// timestamps. Its next retry would then be appended as a duplicate.
-    pub fn remove_expired(&mut self, now_ms: i64, expiration_ms: i64, high_watermark: i64) {
+    pub fn remove_expired(&mut self, now_ms: i64, expiration_ms: i64, high_watermark: Offset) {
         let idle_below = std::mem::replace(&mut self.idle_below, high_watermark);
         self.producers.retain(|_, entry| {
-            entry.last_data_offset() >= idle_below || !entry.is_expired(now_ms, expiration_ms)
+            entry.last_data_offset() >= Some(idle_below) || !entry.is_expired(now_ms, expiration_ms)
         });
         // The broker's limit counts entries, so the table must not keep the memory of removed ones.
         self.producers.shrink_to(self.producers.len() + self.producers.len() / 8);
@@ -392,7 +398,7 @@ impl ProducerStateManager {
     }
 
     /// Returns the state of one producer.
-    pub fn entry(&self, producer_id: i64) -> Option<&ProducerStateEntry> {
+    pub fn entry(&self, producer_id: ProducerId) -> Option<&ProducerStateEntry> {
         self.producers.get(&producer_id)
     }
 
@@ -402,12 +408,12 @@ impl ProducerStateManager {
     }
 
     /// Returns the first offset of the oldest open transaction.
-    pub fn first_undecided_offset(&self) -> Option<i64> {
+    pub fn first_undecided_offset(&self) -> Option<Offset> {
         self.first_undecided().map(|(first, _)| first)
     }
 
     /// Returns the first offset and producer ID of the oldest open transaction.
-    pub fn first_undecided(&self) -> Option<(i64, i64)> {
+    pub fn first_undecided(&self) -> Option<(Offset, ProducerId)> {
         self.ongoing.first_key_value().map(|(first, producer_id)| (*first, *producer_id))
     }
 
@@ -422,11 +428,11 @@ impl ProducerStateManager {
     }
 
     /// Enforces [`PRODUCERS_MAX`] before a producer is added. Evicts a sixteenth at once to amortize the sort.
-    fn evict_if_full(&mut self, producer_id: i64) {
+    fn evict_if_full(&mut self, producer_id: ProducerId) {
         if self.producers.len() < PRODUCERS_MAX || self.producers.contains_key(&producer_id) {
             return;
         }
-        let mut by_age: Vec<(i64, i64)> = self
+        let mut by_age: Vec<(Option<Offset>, ProducerId)> = self
             .producers
             .values()
             .filter(|entry| entry.current_txn_first_offset().is_none())

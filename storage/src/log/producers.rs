@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol_codec::Offset;
 use protocol_codec::records::control::EndTransactionMarker;
 
 use super::transactions::producer_marker;
@@ -55,7 +56,7 @@ pub(super) fn missing_snapshot(
     fs: &dyn Fs,
     dir: &Path,
     before: &[Arc<Segment>],
-    base_offset: i64,
+    base_offset: Offset,
 ) -> Result<Option<Vec<u8>>, SegmentError> {
     if read(fs, &names::path(dir, base_offset, SNAPSHOT_SUFFIX)).is_ok() {
         return Ok(None);
@@ -68,7 +69,7 @@ pub(super) fn missing_snapshot(
 pub(super) fn persist_snapshot(
     fs: &dyn Fs,
     dir: &Path,
-    offset: i64,
+    offset: Offset,
     content: Option<&[u8]>,
 ) -> io::Result<()> {
     let path = names::path(dir, offset, SNAPSHOT_SUFFIX);
@@ -80,7 +81,7 @@ pub(super) fn persist_snapshot(
 }
 
 /// Returns the offsets of the snapshots among the sorted `names`.
-pub(super) fn snapshot_offsets(names: &[String]) -> Vec<i64> {
+pub(super) fn snapshot_offsets(names: &[String]) -> Vec<Offset> {
     names.iter().filter_map(|name| names::base_offset(name, SNAPSHOT_SUFFIX)).collect()
 }
 
@@ -89,18 +90,19 @@ pub(super) fn snapshot_offsets(names: &[String]) -> Vec<i64> {
 pub(super) fn load(
     fs: &dyn Fs,
     dir: &Path,
-    mut offsets: Vec<i64>,
+    mut offsets: Vec<Offset>,
     segments: &[Arc<Segment>],
-    end: i64,
+    end: Offset,
     now_ms: i64,
     expiration_ms: i64,
 ) -> Result<ProducerStateManager, SegmentError> {
-    let start = segments.first().map_or(0, |segment| segment.base_offset());
+    let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
     let mut producers = ProducerStateManager::new();
     let mut from = start;
     if offsets.last().is_some_and(|last| *last > end) {
         // These describe truncated records and must not reappear after new ones are appended.
-        let removed = remove_beyond(fs, dir, end).and_then(|kept| fs.sync_dir(dir).map(|()| kept));
+        let removed =
+            remove_beyond(fs, dir, Some(end)).and_then(|kept| fs.sync_dir(dir).map(|()| kept));
         offsets = removed.map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?;
     }
     while let Some(offset) = offsets.pop() {
@@ -123,7 +125,7 @@ pub(super) fn load(
         }
     }
     // Snapshots at a segment's base offset are kept for truncation. The others are obsolete.
-    let is_of_segment = |offset: i64| segments.iter().any(|s| s.base_offset() == offset);
+    let is_of_segment = |offset: Offset| segments.iter().any(|s| s.base_offset() == offset);
     for offset in offsets.into_iter().filter(|offset| !is_of_segment(*offset)) {
         remove(fs, &names::path(dir, offset, SNAPSHOT_SUFFIX));
     }
@@ -137,7 +139,7 @@ pub(super) fn state_before(
     fs: &dyn Fs,
     dir: &Path,
     segments: &[Arc<Segment>],
-    base_offset: i64,
+    base_offset: Offset,
 ) -> Result<ProducerStateManager, SegmentError> {
     let list = fs.list(dir).map_err(|source| SegmentError::Io { path: dir.to_owned(), source })?;
     let names: Vec<String> = list.into_iter().map(|entry| entry.name).collect();
@@ -174,7 +176,7 @@ pub(super) fn remove(fs: &dyn Fs, path: &Path) {
 pub(super) fn replay(
     fs: &dyn Fs,
     segments: &[Arc<Segment>],
-    from: i64,
+    from: Offset,
     producers: &mut ProducerStateManager,
     on_abort: &mut dyn FnMut(AbortedTxn),
 ) -> Result<(), SegmentError> {
@@ -186,7 +188,7 @@ pub(super) fn replay(
         let position = segment.position_before(fs, from)?;
         let mut scan = segment.scan_in_bulk(fs, position)?;
         while let Some(at) = scan.next()? {
-            if at.header.base_offset >= from {
+            if Offset(at.header.base_offset) >= from {
                 replay_batch(fs, segment, &at, producers, on_abort)?;
             }
         }
@@ -206,7 +208,7 @@ fn replay_batch(
         return Ok(());
     }
     if !header.attributes.is_control() {
-        producers.update(&ProducerBatch::from(header), header.base_offset);
+        producers.update(&ProducerBatch::from(header), Offset(header.base_offset));
         return Ok(());
     }
     if header.size() > CONTROL_BATCH_BYTES_MAX {
@@ -220,7 +222,7 @@ fn replay_batch(
     let marker = EndTransactionMarker::from_batch(&batch.view())
         .map_err(|error| segment.corrupt(at.position, error))?;
     let state = producer_marker(header, marker);
-    let completed = producers.end_transaction(&state, header.base_offset);
+    let completed = producers.end_transaction(&state, Offset(header.base_offset));
     if let Some(completed) = completed.filter(|_| !marker.committed) {
         on_abort(completed.into());
     }
@@ -234,11 +236,16 @@ impl From<CompletedTxn> for AbortedTxn {
     }
 }
 
-/// Deletes the snapshots beyond `end` and returns the offsets of the rest.
-pub(super) fn remove_beyond(fs: &dyn Fs, dir: &Path, end: i64) -> io::Result<Vec<i64>> {
+/// Deletes the snapshots beyond `end`, or all for `None`, and returns the offsets of the rest.
+pub(super) fn remove_beyond(
+    fs: &dyn Fs,
+    dir: &Path,
+    end: Option<Offset>,
+) -> io::Result<Vec<Offset>> {
     let names: Vec<String> = fs.list(dir)?.into_iter().map(|entry| entry.name).collect();
-    let (kept, beyond) = snapshot_offsets(&names).into_iter().partition(|offset| *offset <= end);
-    let beyond: Vec<i64> = beyond;
+    let (kept, beyond) =
+        snapshot_offsets(&names).into_iter().partition(|offset| Some(*offset) <= end);
+    let beyond: Vec<Offset> = beyond;
     for path in beyond.iter().map(|offset| names::path(dir, *offset, SNAPSHOT_SUFFIX)) {
         fs.remove_file(&path)?;
     }

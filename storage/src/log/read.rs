@@ -7,6 +7,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use protocol_codec::Offset;
 use smallvec::SmallVec;
 use thiserror::Error;
 
@@ -37,7 +38,7 @@ pub enum ReadError {
     #[error(
         "offset {offset} is not in the log, which has offsets {log_start_offset} to {log_end_offset}"
     )]
-    OffsetOutOfRange { offset: i64, log_start_offset: i64, log_end_offset: i64 },
+    OffsetOutOfRange { offset: Offset, log_start_offset: Offset, log_end_offset: Offset },
     /// An I/O error or corruption. KAFKA_STORAGE_ERROR (56).
     #[error(transparent)]
     Segment(#[from] SegmentError),
@@ -84,7 +85,7 @@ pub(super) struct ReadEnd {
     pub(super) segment: Arc<Segment>,
     pub(super) position: u64,
     /// Base offset of the next segment.
-    pub(super) next_base: Option<i64>,
+    pub(super) next_base: Option<Offset>,
 }
 
 impl Log {
@@ -97,9 +98,9 @@ impl Log {
     /// `OffsetOutOfRange` if `offset` is outside the log; `Segment` on an I/O error or corruption.
     pub fn read(
         &self,
-        offset: i64,
+        offset: Offset,
         max_bytes: usize,
-        upper_bound: i64,
+        upper_bound: Offset,
         min_one_batch: bool,
     ) -> Result<LogSlices, ReadError> {
         let read = self.with_segments(|segments| {
@@ -112,9 +113,9 @@ impl Log {
     pub(super) fn read_from(
         &self,
         segments: &[Arc<Segment>],
-        offset: i64,
+        offset: Offset,
         max_bytes: usize,
-        upper_bound: i64,
+        upper_bound: Offset,
         min_one_batch: bool,
     ) -> Result<(LogSlices, Option<ReadEnd>), ReadError> {
         let end = self.end.load();
@@ -179,8 +180,8 @@ impl Log {
     pub(super) fn limit(
         &self,
         segment: &Segment,
-        next_base: Option<i64>,
-        bound: i64,
+        next_base: Option<Offset>,
+        bound: Offset,
         end: &LogEnd,
     ) -> Result<u64, SegmentError> {
         let is_active = end.segment_base == segment.base_offset();
@@ -200,7 +201,7 @@ impl Log {
     fn find(
         &self,
         segment: &Segment,
-        offset: i64,
+        offset: Offset,
         limit: u64,
         end: &LogEnd,
     ) -> Result<Option<ReadableRange>, SegmentError> {
@@ -230,7 +231,7 @@ impl Log {
 pub(super) fn with_next_base(
     segments: &[Arc<Segment>],
     start: usize,
-) -> impl Iterator<Item = (&Arc<Segment>, Option<i64>)> {
+) -> impl Iterator<Item = (&Arc<Segment>, Option<Offset>)> {
     let rest = &segments[start..];
     rest.iter()
         .enumerate()

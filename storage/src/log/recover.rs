@@ -28,6 +28,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::Offset;
 use thiserror::Error;
 
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
@@ -51,16 +52,16 @@ pub struct OpenLogParams {
     pub path: PathBuf,
     pub config: LogConfig,
     /// From `log-start-offset-checkpoint`; 0 if there is none.
-    pub log_start_offset: i64,
+    pub log_start_offset: Offset,
     /// From `recovery-point-offset-checkpoint`; 0 if there is none.
-    pub recovery_point: i64,
+    pub recovery_point: Offset,
     /// Records below this offset are known to have been acknowledged as durable. Those between the recovery point and
     /// this offset are scanned but must not be truncated.
-    pub durable_end: i64,
+    pub durable_end: Offset,
     /// From `cleaner-offset-checkpoint`. Compaction may have left gaps below it.
-    pub first_dirty_offset: Option<i64>,
+    pub first_dirty_offset: Option<Offset>,
     /// From `replication-offset-checkpoint`; 0 if there is none.
-    pub high_watermark: i64,
+    pub high_watermark: Offset,
     /// The log directory was closed cleanly.
     pub clean_shutdown: bool,
     /// Skip the fsyncs, because the caller fsyncs the whole log directory before using the log.
@@ -92,14 +93,14 @@ pub enum OpenLogError {
          ends at offset {end}: correct the line, or remove it to keep the whole log",
         path.display()
     )]
-    StartBeyondEnd { path: PathBuf, log_start_offset: i64, end: i64 },
+    StartBeyondEnd { path: PathBuf, log_start_offset: Offset, end: Offset },
     /// Data that was acknowledged as durable is corrupt.
     #[error(
         "{corruption}; all records before offset {durable_end} were durable, so the log was not \
          truncated: `barnabas storage repair {} --dry-run` lists the data that can be saved",
         log_dir.display()
     )]
-    DurableDataCorrupt { corruption: SegmentError, durable_end: i64, log_dir: PathBuf },
+    DurableDataCorrupt { corruption: SegmentError, durable_end: Offset, log_dir: PathBuf },
     /// All segments are missing, although the log had durable data.
     #[error(
         "{} holds no segments, but all records before offset {durable_end} were durable: restore \
@@ -107,7 +108,7 @@ pub enum OpenLogError {
         path.display(),
         log_dir.display()
     )]
-    NoSegments { path: PathBuf, durable_end: i64, log_dir: PathBuf },
+    NoSegments { path: PathBuf, durable_end: Offset, log_dir: PathBuf },
     /// A `.swap` file whose name is not that of a segment file.
     #[error("{} is not a valid compaction swap file: move it out of the directory", path.display())]
     UnfinishedCompaction { path: PathBuf },
@@ -161,7 +162,7 @@ impl Log {
         loader.epochs_changed |= loader.epochs.truncate_from_end(next_offset);
         let epochs_written = loader.write_epochs()?;
         let LogLoader { segment_dir, segments, epochs, recovery, .. } = loader;
-        let start_offset = segments.first().map_or(0, |segment| segment.base_offset());
+        let start_offset = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
 
         let snapshots = producers::snapshot_offsets(&names);
         let producers = producers::load(
@@ -207,11 +208,11 @@ impl Log {
                 return Err(OpenLogError::StartBeyondEnd { path, log_start_offset, end });
             }
             tracing::warn!(
-                log = %self.topic_partition, log_start_offset,
-                log_end_offset = self.log_end_offset(),
+                log = %self.topic_partition, log_start_offset = log_start_offset.0,
+                log_end_offset = self.log_end_offset().0,
                 "Log ends before its start offset; restarting it there"
             );
-            return self.truncate_fully_and_start_at(log_start_offset, -1).map_err(|error| {
+            return self.truncate_fully(log_start_offset, None).map_err(|error| {
                 let source = io::Error::other(error);
                 OpenLogError::Io { path: self.path.to_path_buf(), source }
             });
@@ -286,12 +287,12 @@ impl LogLoader<'_> {
     }
 
     /// Determines the log end offset. After an unclean shutdown, this recovers and fsyncs the log.
-    fn next_offset(&mut self) -> Result<i64, OpenLogError> {
+    fn next_offset(&mut self) -> Result<Offset, OpenLogError> {
         if self.segments.is_empty() {
-            return self.check_end(0).map(|()| 0);
+            return self.check_end(Offset::ZERO).map(|()| Offset::ZERO);
         }
         if self.open.clean_shutdown && !self.epochs_lost {
-            let Some(last) = self.segments.last() else { return Ok(0) };
+            let Some(last) = self.segments.last() else { return Ok(Offset::ZERO) };
             // After a clean shutdown, the whole log was durable.
             let next_offset =
                 last.activate(self.fs).map_err(|error| self.durable_data_error(error))?;
@@ -308,7 +309,7 @@ impl LogLoader<'_> {
     }
 
     /// Fails if the log ends below its durable end offset.
-    fn check_end(&self, next_offset: i64) -> Result<(), OpenLogError> {
+    fn check_end(&self, next_offset: Offset) -> Result<(), OpenLogError> {
         let durable_end = self.open.durable_end();
         if next_offset >= durable_end {
             return Ok(());
@@ -336,7 +337,7 @@ impl LogLoader<'_> {
 
 impl OpenLogParams {
     /// Returns the higher of the durable end offset and the recovery point.
-    fn durable_end(&self) -> i64 {
+    fn durable_end(&self) -> Offset {
         self.durable_end.max(self.recovery_point)
     }
 

@@ -14,6 +14,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use protocol_codec::Offset;
 use thiserror::Error;
 
 use super::writer::WriterGuard;
@@ -106,7 +107,8 @@ impl Log {
             segment.make_aborted_writable().map_err(|error| segment.io_error(error))?;
         }
         // Journal replay must not write bytes of the old segments into the new one.
-        let below = old.last().map_or(0, |last| last.base_offset().saturating_add(1));
+        let below =
+            old.last().map_or(Offset::ZERO, |last| Offset(last.base_offset().0.saturating_add(1)));
         self.invalidate_replaced(below)?;
         let failed = |source| ReplaceError::Io { log: self.topic_partition.to_string(), source };
         // Make all `.cleaned` names durable, so that a power failure cannot leave only some `.swap` files.

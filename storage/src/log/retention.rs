@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::Offset;
 use thiserror::Error;
 
 use super::read::with_next_base;
@@ -34,7 +35,7 @@ pub(super) struct DeletedFiles {
 pub(super) struct DeletableSegments {
     /// A prefix of the segment list.
     segments: Vec<Arc<Segment>>,
-    end_offset: i64,
+    end_offset: Offset,
 }
 
 /// An error deleting segments.
@@ -53,7 +54,7 @@ pub enum RetentionError {
 pub enum DeleteRecordsError {
     /// Kafka's OFFSET_OUT_OF_RANGE (1).
     #[error("cannot delete records up to offset {offset}: the high watermark is {limit}")]
-    OffsetOutOfRange { offset: i64, limit: i64 },
+    OffsetOutOfRange { offset: Offset, limit: Offset },
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
 }
@@ -66,7 +67,7 @@ impl Log {
     ///
     /// # Errors
     /// Fails if `offset` is above the high watermark or the log is not writable.
-    pub fn delete_records_before(&self, offset: i64) -> Result<i64, DeleteRecordsError> {
+    pub fn delete_records_before(&self, offset: Offset) -> Result<Offset, DeleteRecordsError> {
         let mut writer = self.lock_to_write()?;
         let limit = writer.high_watermark;
         if offset > limit {
@@ -76,7 +77,7 @@ impl Log {
         Ok(self.log_start_offset())
     }
 
-    fn move_start(&self, writer: &mut WriterGuard<'_>, offset: i64) {
+    fn move_start(&self, writer: &mut WriterGuard<'_>, offset: Offset) {
         if offset <= self.log_start_offset() {
             return;
         }

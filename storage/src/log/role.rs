@@ -5,30 +5,33 @@
 
 use std::sync::Arc;
 
+use protocol_codec::LeaderEpoch;
+
 use super::high_watermark::CommitLimit;
 use super::producer_state::AppendOrigin;
 use super::producer_state::verification::Verifications;
 use super::writer::WriterGuard;
 use super::{Log, Unwritable};
 
-/// The role of this replica. A newly opened log is a follower in epoch -1.
+/// The role of this replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplicaRole {
     Leader {
-        epoch: i32,
+        epoch: LeaderEpoch,
     },
     /// Still the leader, but rejecting client appends because leadership is about to move.
     Resigned {
-        epoch: i32,
+        epoch: LeaderEpoch,
     },
+    /// A newly opened log is a follower without an epoch.
     Follower {
-        epoch: i32,
+        epoch: Option<LeaderEpoch>,
     },
 }
 
 impl ReplicaRole {
     /// Returns whether an append from this origin in leader epoch `epoch` is allowed.
-    pub(super) fn accepts(self, origin: AppendOrigin, epoch: i32) -> bool {
+    pub(super) fn accepts(self, origin: AppendOrigin, epoch: LeaderEpoch) -> bool {
         match self {
             ReplicaRole::Leader { epoch: own } => own == epoch,
             ReplicaRole::Resigned { epoch: own } => own == epoch && origin != AppendOrigin::Client,
@@ -49,11 +52,11 @@ impl Log {
     /// and a leader change must not cost a write per log.
     ///
     /// The high watermark stays where it is until [`Log::set_committed`] is called.
-    pub fn become_leader(self: &Arc<Self>, epoch: i32) {
+    pub fn become_leader(self: &Arc<Self>, epoch: LeaderEpoch) {
         self.change_or_defer(move |log, writer| log.begin_leading(writer, epoch));
     }
 
-    fn begin_leading(&self, mut writer: WriterGuard<'_>, epoch: i32) {
+    fn begin_leading(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch) {
         let next_offset = writer.next_offset;
         // Kafka assigns an epoch at its first batch, which would drop an earlier entry.
         if writer.epochs.latest().is_none_or(|latest| latest.epoch < epoch) {
@@ -75,7 +78,7 @@ impl Log {
     }
 
     /// Makes this replica a follower in `epoch`. Pending waiters fail with `NotLeader` before any truncation.
-    pub fn become_follower(self: &Arc<Self>, epoch: i32) {
+    pub fn become_follower(self: &Arc<Self>, epoch: LeaderEpoch) {
         if !self.change_or_defer(move |log, writer| log.begin_following(writer, epoch)) {
             // Pending produce requests must not wait for the disk to learn of the new leader.
             let notifications = self.waiters.lock().end_term();
@@ -83,8 +86,8 @@ impl Log {
         }
     }
 
-    fn begin_following(&self, mut writer: WriterGuard<'_>, epoch: i32) {
-        writer.role = ReplicaRole::Follower { epoch };
+    fn begin_following(&self, mut writer: WriterGuard<'_>, epoch: LeaderEpoch) {
+        writer.role = ReplicaRole::Follower { epoch: Some(epoch) };
         writer.committed = CommitLimit::UpTo(writer.high_watermark);
         let notifications = self.waiters.lock().end_term();
         drop(writer);
@@ -92,15 +95,18 @@ impl Log {
     }
 
     /// Takes the writer lock if this replica is a follower in `epoch`, which fences data from an earlier leader.
-    pub(super) fn lock_to_follow(&self, epoch: i32) -> Result<WriterGuard<'_>, Unwritable> {
-        self.check_follows(self.lock_to_write()?, epoch)
+    pub(super) fn lock_to_follow(
+        &self,
+        epoch: impl Into<Option<LeaderEpoch>>,
+    ) -> Result<WriterGuard<'_>, Unwritable> {
+        self.check_follows(self.lock_to_write()?, epoch.into())
     }
 
     /// Returns `writer` if this replica is a follower in `epoch`.
     pub(super) fn check_follows<'a>(
         &self,
         writer: WriterGuard<'a>,
-        epoch: i32,
+        epoch: Option<LeaderEpoch>,
     ) -> Result<WriterGuard<'a>, Unwritable> {
         if writer.role != (ReplicaRole::Follower { epoch }) {
             return Err(Unwritable::NotFollower { log: self.topic_partition.clone(), epoch });

@@ -3,6 +3,8 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::{Log, Unwritable, Writer};
 use crate::log::config::LogConfig;
 use crate::segment::{BatchInfo, Segment, relative};
@@ -12,7 +14,7 @@ impl Log {
     ///
     /// # Errors
     /// Fails if the log is not writable.
-    pub fn roll(self: &Arc<Self>) -> Result<i64, Unwritable> {
+    pub fn roll(self: &Arc<Self>) -> Result<Offset, Unwritable> {
         let mut writer = self.lock_to_write()?;
         self.roll_locked(&mut writer);
         Ok(writer.active.base_offset())
@@ -82,7 +84,7 @@ impl Log {
     }
 
     /// Returns the segment's jitter: a deterministic pseudorandom value below `segment.jitter.ms`.
-    pub(super) fn jitter_ms(&self, base_offset: i64, config: &LogConfig) -> i64 {
+    pub(super) fn jitter_ms(&self, base_offset: Offset, config: &LogConfig) -> i64 {
         let range = config.segment_jitter_ms.min(config.segment_ms);
         if range <= 0 {
             return 0;

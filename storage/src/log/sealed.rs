@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::MutexGuard;
+use protocol_codec::Offset;
 
 use super::Log;
 use super::read::with_next_base;
@@ -12,7 +13,7 @@ use crate::segment::Segment;
 
 impl Log {
     /// Returns the segments entirely below the recovery point, oldest first, each with the next base offset.
-    pub(crate) fn sealed_segments(&self) -> Vec<(Arc<Segment>, i64)> {
+    pub(crate) fn sealed_segments(&self) -> Vec<(Arc<Segment>, Offset)> {
         let segments = self.segments.load();
         let recovery_point = self.recovery_point();
         with_next_base(&segments, 0)
@@ -42,7 +43,7 @@ impl Log {
     /// and keeps the guard until the segment list is updated.
     pub(super) fn invalidate_checksums_from(
         &self,
-        offset: i64,
+        offset: Offset,
     ) -> io::Result<Option<MutexGuard<'_, ()>>> {
         let segments = self.segments.load();
         let behind = segments.partition_point(|segment| segment.base_offset() <= offset);

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use protocol_codec::{LeaderEpoch, Offset};
+
 use super::Log;
 use super::high_watermark::CommitLimit;
 use super::role::ReplicaRole;
@@ -9,28 +11,29 @@ use super::truncate::TruncateError;
 
 impl Log {
     pub(crate) fn lead_alone(self: &Arc<Self>, epoch: i32) -> Arc<Self> {
-        self.become_leader(epoch);
+        self.become_leader(LeaderEpoch(epoch));
         self.set_committed(CommitLimit::SoleReplica);
         Arc::clone(self)
     }
 
     /// Truncates the log by briefly making it a follower.
     pub(crate) fn force_truncate_to(self: &Arc<Self>, offset: i64) -> Result<bool, TruncateError> {
-        self.follow(|epoch| self.truncate_to(offset, epoch))
+        self.follow(|epoch| self.truncate_to(Offset(offset), epoch))
     }
 
     /// The same for [`Log::truncate_fully_and_start_at`].
     pub(crate) fn force_truncate_fully(self: &Arc<Self>, offset: i64) -> Result<(), TruncateError> {
-        self.follow(|epoch| self.truncate_fully_and_start_at(offset, epoch))
+        self.follow(|epoch| self.truncate_fully_and_start_at(Offset(offset), epoch))
     }
 
-    fn follow<T>(self: &Arc<Self>, act: impl FnOnce(i32) -> T) -> T {
-        let (ReplicaRole::Leader { epoch }
-        | ReplicaRole::Resigned { epoch }
-        | ReplicaRole::Follower { epoch }) = self.role();
+    fn follow<T>(self: &Arc<Self>, act: impl FnOnce(LeaderEpoch) -> T) -> T {
+        let epoch = match self.role() {
+            ReplicaRole::Leader { epoch } | ReplicaRole::Resigned { epoch } => epoch,
+            ReplicaRole::Follower { epoch } => epoch.unwrap_or_default(),
+        };
         self.become_follower(epoch);
         let done = act(epoch);
-        self.lead_alone(epoch);
+        self.lead_alone(epoch.0);
         done
     }
 }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch, split_batches};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 
 use super::*;
 use crate::fs::{FaultyFs, Fs, MemFs, OpenMode};
@@ -31,9 +32,9 @@ struct TestDisk {
     faulty: FaultyFs,
     open_files: OpenFiles,
     config: LogConfig,
-    recovery_point: i64,
-    durable_end: i64,
-    log_start_offset: i64,
+    recovery_point: Offset,
+    durable_end: Offset,
+    log_start_offset: Offset,
     clean: bool,
 }
 
@@ -50,9 +51,9 @@ impl TestDisk {
             faulty,
             open_files,
             config,
-            recovery_point: 0,
-            durable_end: 0,
-            log_start_offset: 0,
+            recovery_point: Offset::ZERO,
+            durable_end: Offset::ZERO,
+            log_start_offset: Offset::ZERO,
             clean: false,
         }
     }
@@ -93,7 +94,7 @@ impl TestDisk {
             recovery_point: self.recovery_point,
             durable_end: self.durable_end,
             first_dirty_offset: None,
-            high_watermark: 0,
+            high_watermark: Offset::ZERO,
             clean_shutdown: self.clean,
             sync_later: false,
             now_ms: 0,
@@ -143,11 +144,11 @@ fn build(mut builder: BatchBuilder, records: usize, timestamp: i64) -> Validated
 }
 
 fn append(log: &Arc<Log>, batch: &ValidatedBatch) -> AppendInfo {
-    log.lead_alone(0).append_as_leader(batch, 0, RequiredAcks::Leader, 0).unwrap()
+    log.lead_alone(0).append_as_leader(batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap()
 }
 
 fn append_all(log: &Arc<Log>, batch: &ValidatedBatch) -> AppendInfo {
-    log.lead_alone(0).append_as_leader(batch, 0, RequiredAcks::All, 0).unwrap()
+    log.lead_alone(0).append_as_leader(batch, LeaderEpoch(0), RequiredAcks::All, 0).unwrap()
 }
 
 /// Returns the base offsets of all batches that a consumer sees from `offset` on.
@@ -157,7 +158,7 @@ fn batches(log: &Log, offset: i64) -> Vec<i64> {
 }
 
 fn read(log: &Log, offset: i64) -> Bytes {
-    let slices = log.read(offset, usize::MAX, log.high_watermark(), true).unwrap();
+    let slices = log.read(Offset(offset), usize::MAX, log.high_watermark(), true).unwrap();
     let bytes = slices.to_bytes().unwrap();
     for batch in split_batches(bytes.clone()) {
         batch.unwrap().view().verify_checksum().unwrap();

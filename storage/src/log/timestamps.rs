@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use protocol_codec::records::{Batch, TimestampAndOffset};
+use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
 use super::read::with_next_base;
@@ -15,9 +16,9 @@ use crate::segment::{NO_TIMESTAMP, Segment, SegmentError};
 pub struct TimestampLookup {
     /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
-    pub offset: i64,
-    /// The leader epoch of the record's batch, or -1 if unknown.
-    pub leader_epoch: i32,
+    pub offset: Offset,
+    /// The leader epoch of the record's batch, if known.
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 impl Log {
@@ -78,7 +79,7 @@ impl Log {
             }
         }
         let Some((segment, max, limit)) = best else { return Ok(None) };
-        let position = segment.position_for_timestamp(self.fs(), max - 1, 0)?;
+        let position = segment.position_for_timestamp(self.fs(), max - 1, Offset::ZERO)?;
         let mut scan = segment.scan(self.fs(), position.min(limit), limit)?;
         while let Some(at) = scan.next()? {
             if at.header.max_timestamp == max {
@@ -95,13 +96,13 @@ impl Log {
         &self,
         segment: &Segment,
         timestamp: i64,
-        start_offset: i64,
+        start_offset: Offset,
         limit: u64,
     ) -> Result<Option<TimestampLookup>, SegmentError> {
         let position = segment.position_for_timestamp(self.fs(), timestamp, start_offset)?;
         let mut scan = segment.scan(self.fs(), position.min(limit), limit)?;
         while let Some(at) = scan.next()? {
-            if at.header.max_timestamp < timestamp || at.header.last_offset() < start_offset {
+            if at.header.max_timestamp < timestamp || at.header.last_offset() < start_offset.0 {
                 continue;
             }
             let found = first_since(self.fs(), segment, &at, timestamp, start_offset)?;
@@ -118,15 +119,16 @@ fn first_since(
     segment: &Segment,
     at: &BatchAt,
     timestamp: i64,
-    start_offset: i64,
+    start_offset: Offset,
 ) -> Result<Option<TimestampLookup>, SegmentError> {
     let batch = segment.read_batch(fs, at)?;
-    let found = batch.view().first_since(timestamp, start_offset);
+    let found = batch.view().first_since(timestamp, start_offset.0);
     let found = found.map_err(|error| segment.corrupt(at.position, error))?;
     Ok(found.map(|found| with_epoch(found, &batch)))
 }
 
 fn with_epoch(found: TimestampAndOffset, batch: &Batch) -> TimestampLookup {
     let TimestampAndOffset { timestamp, offset } = found;
-    TimestampLookup { timestamp, offset, leader_epoch: batch.header().partition_leader_epoch }
+    let leader_epoch = LeaderEpoch::from_wire(batch.header().partition_leader_epoch);
+    TimestampLookup { timestamp, offset: Offset(offset), leader_epoch }
 }

@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering;
 
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchHeader, ValidatedBatch};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 
 use super::append::{AppendError, AppendInfo, RequiredAcks};
 use super::read::{LogSlices, ReadEnd, ReadError};
@@ -28,7 +29,7 @@ use crate::segment::{Segment, SegmentError};
 /// A coordinator's request to write a transaction marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTransaction {
-    pub producer_id: i64,
+    pub producer_id: ProducerId,
     pub producer_epoch: i16,
     pub marker: EndTransactionMarker,
     /// The producer's transaction version, which determines the valid marker epochs.
@@ -45,13 +46,13 @@ pub struct CommittedRead {
     pub slices: LogSlices,
     pub aborted: Vec<AbortedTxn>,
     /// The upper bound of the read.
-    pub last_stable_offset: i64,
+    pub last_stable_offset: Offset,
 }
 
 impl Log {
     /// Returns the last stable offset (LSO), the limit for `read_committed` consumers. It never exceeds the
     /// [`Log::high_watermark`] read at the start of the call.
-    pub fn last_stable_offset(&self) -> i64 {
+    pub fn last_stable_offset(&self) -> Offset {
         // Read in this order: a new transaction lowers the first unstable offset before it raises the high watermark.
         let high_watermark = self.high_watermark();
         let first_unstable = self.first_unstable.load(Ordering::Acquire);
@@ -60,7 +61,7 @@ impl Log {
 
     /// Returns the producer whose open transaction blocks `read_committed` consumers at `offset`. `None` means that no
     /// transaction is open there, although a marker may not be replicated yet.
-    pub fn blocking_producer(&self, offset: i64) -> Option<i64> {
+    pub fn blocking_producer(&self, offset: Offset) -> Option<ProducerId> {
         let (first, producer_id) = self.writer.lock().producers.first_undecided()?;
         (first <= offset).then_some(producer_id)
     }
@@ -71,7 +72,7 @@ impl Log {
     /// The errors of [`Log::read`].
     pub fn read_committed(
         &self,
-        offset: i64,
+        offset: Offset,
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<CommittedRead, ReadError> {
@@ -86,8 +87,8 @@ impl Log {
     fn with_aborted(
         &self,
         segments: &[Arc<Segment>],
-        offset: i64,
-        bound: i64,
+        offset: Offset,
+        bound: Offset,
         (slices, end): (LogSlices, Option<ReadEnd>),
     ) -> Result<CommittedRead, ReadError> {
         let Some(end) = end else {
@@ -109,8 +110,8 @@ impl Log {
     /// Fails if an index can be neither read nor rebuilt.
     pub fn aborted_transactions(
         &self,
-        from: i64,
-        to: i64,
+        from: Offset,
+        to: Offset,
     ) -> Result<Vec<AbortedTxn>, SegmentError> {
         self.with_segments(|segments| self.aborted_in(segments, from, to))
     }
@@ -118,8 +119,8 @@ impl Log {
     fn aborted_in(
         &self,
         segments: &[Arc<Segment>],
-        from: i64,
-        to: i64,
+        from: Offset,
+        to: Offset,
     ) -> Result<Vec<AbortedTxn>, SegmentError> {
         let after = segments.partition_point(|segment| segment.base_offset() <= from);
         let mut aborted = Vec::new();
@@ -148,7 +149,7 @@ impl Log {
     ///
     /// # Errors
     /// `InvalidProducerEpoch` if the producer is fenced.
-    pub fn check_producer(&self, id: i64, epoch: i16) -> Result<(), ProducerStateError> {
+    pub fn check_producer(&self, id: ProducerId, epoch: i16) -> Result<(), ProducerStateError> {
         let batch = ProducerBatch::of_coordinator(id, epoch);
         self.writer.lock().producers.check(&batch, AppendOrigin::Coordinator).map(|_decision| ())
     }
@@ -160,7 +161,7 @@ impl Log {
     pub fn append_end_transaction(
         self: &Arc<Self>,
         end: &EndTransaction,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -169,7 +170,7 @@ impl Log {
         if let Some(epoch) = target_epoch.filter(|epoch| *epoch != leader_epoch) {
             return Err(AppendError::NotLeader { log: self.topic_partition.to_string(), epoch });
         }
-        let batch = end.marker.to_batch(now_ms, end.producer_id, end.producer_epoch);
+        let batch = end.marker.to_batch(now_ms, end.producer_id.0, end.producer_epoch);
         let batch = batch.map_err(|error| AppendError::Marker(error.to_string()))?;
         let batch = ValidatedBatch::internal(&batch);
         let batch = batch.map_err(|error| AppendError::Marker(error.to_string()))?;
@@ -212,10 +213,10 @@ impl Writer {
         &mut self,
         header: &BatchHeader,
         marker: EndTransactionMarker,
-        offset: i64,
+        offset: Offset,
     ) {
         let state = producer_marker(header, marker);
-        self.verifications.end(header.producer_id);
+        self.verifications.end(state.producer_id);
         let completed = self.producers.end_transaction(&state, offset);
         if let Some(completed) = completed.filter(|_| !marker.committed) {
             self.active.push_aborted(completed.into());
@@ -226,7 +227,7 @@ impl Writer {
 /// Converts a marker to its form for the producer state.
 pub(super) fn producer_marker(header: &BatchHeader, marker: EndTransactionMarker) -> EndTxnMarker {
     EndTxnMarker {
-        producer_id: header.producer_id,
+        producer_id: ProducerId(header.producer_id),
         producer_epoch: header.producer_epoch,
         coordinator_epoch: marker.coordinator_epoch,
         timestamp: header.max_timestamp,
@@ -268,7 +269,7 @@ fn aborted_in(
     producers: &mut ProducerStateManager,
 ) -> Result<Vec<AbortedTxn>, SegmentError> {
     let mut aborted = Vec::new();
-    let from = segments.first().map_or(0, |segment| segment.base_offset());
+    let from = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
     producers::replay(fs, segments, from, producers, &mut |txn| aborted.push(txn))?;
     Ok(aborted)
 }

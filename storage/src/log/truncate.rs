@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use protocol_codec::{LeaderEpoch, Offset};
 use thiserror::Error;
 
 use self::committed::CommittedLoss;
@@ -50,8 +51,8 @@ impl Log {
     /// Fails if this is not a follower in `leader_epoch`, or on an I/O error or a full disk.
     pub fn truncate_to(
         self: &Arc<Self>,
-        offset: i64,
-        leader_epoch: i32,
+        offset: Offset,
+        leader_epoch: LeaderEpoch,
     ) -> Result<bool, TruncateError> {
         let sync_lock = self.sync_lock.lock();
         if !self.is_longer_than(offset, leader_epoch)? {
@@ -95,7 +96,7 @@ impl Log {
         writer.phase = WriterPhase::Truncating;
         self.set_end(&mut writer, end);
         let done = self.remove_truncated(&mut writer, last, removed, position, loss.as_mut());
-        self.report_loss(loss, leader_epoch);
+        self.report_loss(loss, Some(leader_epoch));
         done.map_err(|error| self.truncate_error(error))?;
         writer.phase = WriterPhase::Open;
         self.publish_high_watermark(&mut writer);
@@ -104,7 +105,11 @@ impl Log {
 
     /// Returns whether the log has records at or after `offset`. As in Kafka, an epoch without records is dropped in
     /// any case, because the current leader does not know it.
-    fn is_longer_than(&self, offset: i64, leader_epoch: i32) -> Result<bool, TruncateError> {
+    fn is_longer_than(
+        &self,
+        offset: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<bool, TruncateError> {
         let mut writer = self.lock_to_follow(leader_epoch)?;
         let end = writer.next_offset;
         if offset >= end {
@@ -121,14 +126,24 @@ impl Log {
     /// The errors of [`Log::truncate_to`].
     pub fn truncate_fully_and_start_at(
         self: &Arc<Self>,
-        offset: i64,
-        leader_epoch: i32,
+        offset: Offset,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<(), TruncateError> {
+        self.truncate_fully(offset, Some(leader_epoch))
+    }
+
+    /// Does the work of [`Log::truncate_fully_and_start_at`]. A log that is being opened has no `leader_epoch`.
+    pub(super) fn truncate_fully(
+        self: &Arc<Self>,
+        offset: Offset,
+        leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(), TruncateError> {
         let _no_sync = self.sync_lock.lock();
         drop(self.lock_to_follow(leader_epoch)?);
-        self.lower_recovery_point(0)?;
-        let _checksums_guard =
-            self.invalidate_checksums_from(i64::MIN).map_err(|error| self.truncate_error(error))?;
+        self.lower_recovery_point(Offset::ZERO)?;
+        let _checksums_guard = self
+            .invalidate_checksums_from(Offset::ZERO)
+            .map_err(|error| self.truncate_error(error))?;
         self.invalidate_journal()?;
         let _file_guard = self.file_lock.lock();
         let mut loss = self.prepare_full_loss(offset)?;
@@ -155,21 +170,21 @@ impl Log {
     }
 
     /// Lowers the recovery point for an upcoming truncation. Returns the maximum value for its checkpoint.
-    pub(crate) fn prepare_truncation(&self, offset: i64) -> (TopicPartition, i64) {
+    pub(crate) fn prepare_truncation(&self, offset: Offset) -> (TopicPartition, Offset) {
         let limit = self.recovery_limit(offset);
         self.recovery_point.fetch_min(limit, Ordering::AcqRel);
         (self.topic_partition.clone(), limit)
     }
 
     /// Returns the highest safe recovery point for a truncation to `offset`: the base offset of its segment.
-    fn recovery_limit(&self, offset: i64) -> i64 {
+    fn recovery_limit(&self, offset: Offset) -> Offset {
         let segments = self.segments.load();
         let mut bases = segments.iter().rev().map(|segment| segment.base_offset());
-        bases.find(|base| *base <= offset).unwrap_or(0)
+        bases.find(|base| *base <= offset).unwrap_or_default()
     }
 
     /// Durably lowers the recovery point to `limit`. The caller holds `sync_lock`, so that no flush raises it again.
-    fn lower_recovery_point(&self, limit: i64) -> Result<(), TruncateError> {
+    fn lower_recovery_point(&self, limit: Offset) -> Result<(), TruncateError> {
         self.recovery_point.fetch_min(limit, Ordering::AcqRel);
         let lowered = [(self.topic_partition.clone(), limit)];
         if self.context.dir.lower_recovery_points(self.fs(), &lowered) {
@@ -180,7 +195,7 @@ impl Log {
     }
 
     /// Returns the position in `segment` of the batch that contains `offset`.
-    fn position_of(&self, segment: &Arc<Segment>, offset: i64) -> Result<u64, SegmentError> {
+    fn position_of(&self, segment: &Arc<Segment>, offset: Offset) -> Result<u64, SegmentError> {
         let end = self.end.load();
         let segments = self.segments.load();
         let next = with_next_base(&segments, 0)
@@ -189,7 +204,7 @@ impl Log {
         self.limit(segment, next, offset, &end)
     }
 
-    fn set_end(&self, writer: &mut Writer, offset: i64) {
+    fn set_end(&self, writer: &mut Writer, offset: Offset) {
         writer.next_offset = offset;
         writer.high_watermark = writer.high_watermark.min(offset);
         writer.freeze_high_watermark();
@@ -226,7 +241,7 @@ impl Log {
             return Ok(());
         }
         last.remove_index_files(self.fs())?;
-        let snapshots = producers::remove_beyond(self.fs(), &self.path, offset)?;
+        let snapshots = producers::remove_beyond(self.fs(), &self.path, Some(offset))?;
         let segments = self.segments.load();
         let (fs, dir) = (self.fs(), &self.path);
         // Producer expiry needs the current time and runs separately.
@@ -247,7 +262,7 @@ impl Log {
         old: &[Arc<Segment>],
         mut loss: Option<&mut CommittedLoss>,
     ) -> io::Result<()> {
-        if !self.fs().exists(&self.path)? && writer.next_offset == 0 {
+        if !self.fs().exists(&self.path)? && writer.next_offset == Offset::ZERO {
             return Ok(());
         }
         // One of the later segments may have the file name of the new one, so they are removed first.
@@ -262,7 +277,7 @@ impl Log {
         for segment in earlier {
             self.remove_or_keep(segment, loss.as_deref_mut())?;
         }
-        producers::remove_beyond(self.fs(), &self.path, -1)?;
+        producers::remove_beyond(self.fs(), &self.path, None)?;
         self.write_epochs_now(writer)?;
         self.sync_metadata_and_dir()
     }

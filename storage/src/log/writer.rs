@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
+use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
 use super::high_watermark::CommitLimit;
@@ -25,12 +26,12 @@ pub(super) use unsynced::{
 #[derive(Debug)]
 pub(super) struct Writer {
     pub(super) active: Arc<Segment>,
-    pub(super) next_offset: i64,
+    pub(super) next_offset: Offset,
     pub(super) role: ReplicaRole,
     /// The commit position that replication last reported to the log.
     pub(super) committed: CommitLimit,
     /// See [`Log::high_watermark`].
-    pub(super) high_watermark: i64,
+    pub(super) high_watermark: Offset,
     pub(super) producers: ProducerStateManager,
     pub(super) counted_producers: CountedProducers,
     pub(super) verifications: Verifications,
@@ -102,8 +103,8 @@ pub enum Unwritable {
     #[error("log {log} has failed: {reason}")]
     LogFailed { log: TopicPartition, reason: String },
     /// The log is not a follower in this leader epoch, so the leader's response is stale.
-    #[error("{log} is not a follower in leader epoch {epoch}")]
-    NotFollower { log: TopicPartition, epoch: i32 },
+    #[error("{log} is not a follower in leader epoch {}", LeaderEpoch::to_wire(*.epoch))]
+    NotFollower { log: TopicPartition, epoch: Option<LeaderEpoch> },
     /// The log was closed or deleted.
     #[error("log {0} is closed")]
     Closed(TopicPartition),
@@ -200,7 +201,7 @@ impl Log {
     }
 
     /// Publishes the log end after an append. `last_batch` is the offset and file position of the last batch.
-    pub(super) fn publish_end(&self, writer: &mut Writer, last_batch: Option<(i64, u64)>) {
+    pub(super) fn publish_end(&self, writer: &mut Writer, last_batch: Option<(Offset, u64)>) {
         let active = &writer.active;
         let mut end = LogEnd::of_segment(writer.next_offset, active.base_offset(), active.size());
         if let Some((offset, position)) = last_batch {
@@ -214,13 +215,13 @@ impl Log {
 }
 
 impl Writer {
-    pub(super) fn new(active: Arc<Segment>, next_offset: i64) -> Self {
+    pub(super) fn new(active: Arc<Segment>, next_offset: Offset) -> Self {
         Self {
             durable_bytes: active.size(),
             truncations: 0,
             active,
             next_offset,
-            role: ReplicaRole::Follower { epoch: -1 },
+            role: ReplicaRole::Follower { epoch: None },
             committed: CommitLimit::UpTo(next_offset),
             high_watermark: next_offset,
             producers: ProducerStateManager::new(),
@@ -236,11 +237,11 @@ impl Writer {
         }
     }
 
-    pub(super) fn first_unstable(&self) -> i64 {
+    pub(super) fn first_unstable(&self) -> Offset {
         if self.phase == WriterPhase::Truncating {
-            return 0;
+            return Offset::ZERO;
         }
-        self.producers.first_unstable_offset().unwrap_or(i64::MAX)
+        self.producers.first_unstable_offset().unwrap_or(Offset::MAX)
     }
 
     /// Rejects all further writes. Returns `false` if the writer was already closed.
@@ -255,9 +256,10 @@ impl Writer {
     }
 
     /// Records that a batch of `epoch` is appended at `offset`, which is at or after the log end offset.
-    pub(super) fn assign_epoch(&mut self, epoch: i32, offset: i64) {
+    pub(super) fn assign_epoch(&mut self, epoch: Option<LeaderEpoch>, offset: Offset) {
         let is_first = self.has_epoch_without_records();
-        self.epochs_unwritten |= self.epochs.assign(epoch, offset) || is_first;
+        self.epochs_unwritten |=
+            epoch.is_some_and(|epoch| self.epochs.assign(epoch, offset)) || is_first;
     }
 
     /// Returns whether the latest epoch starts at the log end, because it has no records yet or all were deleted. The

@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::parallel::for_each;
 use super::{LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
@@ -196,7 +198,7 @@ impl ManagedDir {
     pub(super) fn cache_checkpoint(
         &self,
         name: &'static str,
-        offsets: &HashMap<TopicPartition, i64>,
+        offsets: &HashMap<TopicPartition, Offset>,
     ) {
         let entries = offsets.iter().map(|(partition, offset)| (partition.clone(), *offset));
         self.log_dir().checkpoints().lock().insert(name, entries.collect());
@@ -209,7 +211,7 @@ impl LogTable {
         let mut offsets = self.failed_log_entries(previous);
         for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == index) {
             let recovery_point = entry.log.recovery_point();
-            if recovery_point > 0 {
+            if recovery_point > Offset::ZERO {
                 offsets.insert(partition.clone(), recovery_point);
             }
         }
@@ -221,7 +223,7 @@ impl LogTable {
         let mut offsets = self.failed_log_entries(previous);
         for (partition, entry) in self.by_partition.iter().filter(|(_, e)| e.dir == index) {
             let log_start_offset = entry.log.log_start_offset();
-            if log_start_offset > entry.log.segment_offsets().first().copied().unwrap_or(0) {
+            if log_start_offset > entry.log.segment_offsets().first().copied().unwrap_or_default() {
                 offsets.insert(partition.clone(), log_start_offset);
             }
         }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use parking_lot::Mutex;
+use protocol_codec::Offset;
 
 use super::{LogManager, ManagedDir};
 use crate::TopicPartition;
@@ -130,7 +131,7 @@ impl LogManager {
     ///
     /// Segment deletions are made durable first. Otherwise uncompacted records before the log start offset could
     /// reappear after a crash and count as clean.
-    fn update_first_dirty_offset(&self, log: &Log, offset: i64) {
+    fn update_first_dirty_offset(&self, log: &Log, offset: Offset) {
         if !log.sync_partition_dir() {
             return;
         }
@@ -211,7 +212,7 @@ impl LogManager {
     }
 
     /// Returns the next log to compact, and the logs whose first dirty offset must be reset.
-    fn scan_logs(&self, now_ms: i64) -> (Option<LogToClean>, Vec<(Arc<Log>, i64)>) {
+    fn scan_logs(&self, now_ms: i64) -> (Option<LogToClean>, Vec<(Arc<Log>, Offset)>) {
         let mut state = self.cleaners.state.lock();
         state.last_run_ms = Some(now_ms);
         state.remove_expired(now_ms);
@@ -262,7 +263,7 @@ impl LogManager {
             let wait_ms = self.cleaners.throttle.lock().record(bytes, clock.monotonic_ms());
             if wait_ms == 0 { !stop.is_set() } else { stop.wait(Duration::from_millis(wait_ms)) }
         };
-        let before_replacing = |offset: i64| {
+        let before_replacing = |offset: Offset| {
             ensure_durable(&selected.log) && self.checkpoint_recovery_point(&selected.log, offset)
         };
         let cleaning = CompactionRun {
@@ -277,7 +278,7 @@ impl LogManager {
     }
 
     /// Ensures that recovery at the next startup does not begin before `offset`.
-    fn checkpoint_recovery_point(&self, log: &Log, offset: i64) -> bool {
+    fn checkpoint_recovery_point(&self, log: &Log, offset: Offset) -> bool {
         let written =
             self.dir_of(log).is_some_and(|(index, dir)| self.write_recovery_points(index, dir));
         written && log.recovery_point() >= offset
@@ -375,7 +376,7 @@ fn report_invalid_checkpoint(log: &Log, range: &CleanableRange) {
     if !is_expected {
         tracing::warn!(
             log = %log.topic_partition(), checkpoint = ?log.first_dirty_offset(),
-            log_start_offset = log.log_start_offset(), log_end_offset = log.log_end_offset(),
+            log_start_offset = %log.log_start_offset(), log_end_offset = %log.log_end_offset(),
             "Resetting first dirty offset to log start offset since the checkpointed offset is invalid"
         );
     }

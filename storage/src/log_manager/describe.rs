@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use protocol_codec::Uuid;
+use protocol_codec::{Offset, Uuid};
 
 use super::{LogManager, ManagedDir};
 use crate::TopicPartition;
@@ -39,7 +39,7 @@ pub struct LogDescription {
     pub topic_id: Option<Uuid>,
     /// Total size of the segments in bytes.
     pub size: u64,
-    pub log_end_offset: i64,
+    pub log_end_offset: Offset,
 }
 
 impl LogManager {

@@ -10,6 +10,8 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::PathBuf;
 
+use protocol_codec::Offset;
+
 use super::create::CreateLogError;
 use super::dir_names::{SubdirKind, classify};
 use super::{FailedLog, LogManager, LogTable, Placement};
@@ -21,14 +23,14 @@ use crate::fs::DirEntry;
 pub(crate) struct CheckpointedOffset {
     /// The checkpoint's file name.
     pub(crate) checkpoint: &'static str,
-    pub(crate) end: i64,
+    pub(crate) end: Offset,
 }
 
 /// Returns the partitions that had records according to `checkpoints`, but have no directory among the `entries` of the
 /// log directory. Deleted and stray partitions are excluded.
 pub(crate) fn missing_partition_dirs(
     entries: &[DirEntry],
-    checkpoints: &[(&'static str, &HashMap<TopicPartition, i64>)],
+    checkpoints: &[(&'static str, &HashMap<TopicPartition, Offset>)],
 ) -> BTreeMap<TopicPartition, CheckpointedOffset> {
     let mut present = HashSet::new();
     for entry in entries.iter().filter(|entry| entry.is_dir) {
@@ -41,7 +43,7 @@ pub(crate) fn missing_partition_dirs(
     }
     let mut missing = BTreeMap::new();
     for (checkpoint, offsets) in checkpoints {
-        for (partition, end) in offsets.iter().filter(|(_, end)| **end > 0) {
+        for (partition, end) in offsets.iter().filter(|(_, end)| **end > Offset::ZERO) {
             if !present.contains(partition) {
                 missing
                     .entry(partition.clone())

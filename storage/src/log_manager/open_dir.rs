@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use parking_lot::Mutex;
-use protocol_codec::Uuid;
+use protocol_codec::{Offset, Uuid};
 
 use super::delete::PendingRemoval;
 use super::dir_names::{SubdirKind, classify};
@@ -38,10 +38,10 @@ pub(super) struct DirLoader<'a> {
     is_clean: bool,
     /// Recovered logs are synced together once all are open.
     sync_later: bool,
-    recovery_points: HashMap<TopicPartition, i64>,
-    log_start_offsets: HashMap<TopicPartition, i64>,
-    cleaner_offsets: HashMap<TopicPartition, i64>,
-    high_watermarks: HashMap<TopicPartition, i64>,
+    recovery_points: HashMap<TopicPartition, Offset>,
+    log_start_offsets: HashMap<TopicPartition, Offset>,
+    cleaner_offsets: HashMap<TopicPartition, Offset>,
+    high_watermarks: HashMap<TopicPartition, Offset>,
     partition_dirs: Mutex<VecDeque<(TopicPartition, PathBuf)>>,
     pub(super) total: usize,
     done: AtomicUsize,
@@ -117,7 +117,7 @@ impl ManagedDir {
     }
 
     /// Treats a corrupt checkpoint as empty. That only makes recovery scan more, or exposes deleted records again.
-    fn read_checkpoint(&self, name: &'static str) -> Option<HashMap<TopicPartition, i64>> {
+    fn read_checkpoint(&self, name: &'static str) -> Option<HashMap<TopicPartition, Offset>> {
         let path = self.log_dir().path();
         let offsets = match offsets::read(self.fs(), path, name) {
             Ok(offsets) => offsets,
@@ -215,11 +215,11 @@ impl DirLoader<'_> {
             self.fail(&reason);
             failed(None, reason)
         })?;
-        let recovery_point = self.recovery_points.get(partition).copied().unwrap_or(0);
+        let recovery_point = self.recovery_points.get(partition).copied().unwrap_or_default();
         let topic_id = match stored_id {
             StoredTopicId::Present(topic_id) => Some(topic_id),
             // A recovery point proves that the file was once fsynced, so it is missing for another reason.
-            StoredTopicId::Missing if !self.is_clean && recovery_point == 0 => {
+            StoredTopicId::Missing if !self.is_clean && recovery_point == Offset::ZERO => {
                 let renamed = self.dir.mark_stray_without_id(partition, path, now_ms);
                 return renamed.map(|()| None).map_err(|error| failed(None, error.to_string()));
             }
@@ -229,11 +229,11 @@ impl DirLoader<'_> {
             topic_partition: partition.clone(),
             path: path.to_owned(),
             config: config.clone(),
-            log_start_offset: self.log_start_offsets.get(partition).copied().unwrap_or(0),
+            log_start_offset: self.log_start_offsets.get(partition).copied().unwrap_or_default(),
             recovery_point,
             durable_end: self.durable_end(partition, topic_id).max(recovery_point),
             first_dirty_offset: self.cleaner_offsets.get(partition).copied(),
-            high_watermark: self.high_watermarks.get(partition).copied().unwrap_or(0),
+            high_watermark: self.high_watermarks.get(partition).copied().unwrap_or_default(),
             clean_shutdown: self.is_clean,
             sync_later: self.sync_later,
             now_ms,
@@ -249,7 +249,7 @@ impl DirLoader<'_> {
                     }
                     // Records appended below the checkpointed offset would be mistaken for compacted ones.
                     Some(clean_point) => tracing::warn!(
-                        %partition, clean_point, log_end_offset = log.log_end_offset(),
+                        %partition, %clean_point, log_end_offset = %log.log_end_offset(),
                         "The log ends before its first dirty offset, so compaction restarts from \
                          the log start offset"
                     ),
@@ -270,10 +270,10 @@ impl DirLoader<'_> {
     }
 
     /// Returns the partition's durable end offset according to the journal.
-    fn durable_end(&self, partition: &TopicPartition, topic_id: Option<Uuid>) -> i64 {
+    fn durable_end(&self, partition: &TopicPartition, topic_id: Option<Uuid>) -> Offset {
         let key =
             topic_id.map(|topic_id| PartitionKey { topic_id, partition: partition.partition });
-        key.and_then(|key| self.dir.durable_ends.get(&key)).copied().unwrap_or(0)
+        key.and_then(|key| self.dir.durable_ends.get(&key)).copied().unwrap_or_default()
     }
 
     /// Takes the log directory offline and skips its remaining logs.

@@ -19,6 +19,7 @@ use std::path::Path;
 use std::sync::mpsc;
 
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
@@ -54,7 +55,7 @@ impl Machine {
         let config = DataDirsConfig {
             log_dirs: self.dirs.iter().map(Into::into).collect(),
             metadata_dir: None,
-            node_id: 1,
+            node_id: BrokerId(1),
             cluster_id: None,
         };
         DataDirs::open(&config, &self.faulty).unwrap()
@@ -105,16 +106,24 @@ fn batch(records: usize) -> ValidatedBatch {
 }
 
 fn append(log: &Arc<Log>, records: usize) {
-    log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::Leader, 0).unwrap();
+    log.lead_alone(0)
+        .append_as_leader(&batch(records), LeaderEpoch(0), RequiredAcks::Leader, 0)
+        .unwrap();
 }
 
 /// Appends records and waits until they are durable.
 fn append_durably(log: &Arc<Log>, records: usize) {
-    let appended =
-        log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::All, 0).unwrap();
+    let appended = log
+        .lead_alone(0)
+        .append_as_leader(&batch(records), LeaderEpoch(0), RequiredAcks::All, 0)
+        .unwrap();
     let (done, durable) = mpsc::channel();
     let end = appended.last_offset + 1;
-    log.when_committed(end, 0, Box::new(move |result| done.send(result.is_ok()).unwrap()));
+    log.when_committed(
+        end,
+        LeaderEpoch(0),
+        Box::new(move |result| done.send(result.is_ok()).unwrap()),
+    );
     assert!(durable.recv().unwrap());
     // The recovery point advances after the acknowledgement, so wait for that too.
     log.flush().unwrap();

@@ -6,6 +6,8 @@
 
 use std::sync::Arc;
 
+use protocol_codec::{LeaderEpoch, Offset};
+
 use super::LogManager;
 use super::parallel::for_each;
 use crate::log::Log;
@@ -18,8 +20,8 @@ const TRUNCATE_THREADS: usize = 8;
 #[derive(Clone, Debug)]
 pub struct Truncation {
     pub log: Arc<Log>,
-    pub offset: i64,
-    pub leader_epoch: i32,
+    pub offset: Offset,
+    pub leader_epoch: LeaderEpoch,
 }
 
 impl LogManager {

@@ -1,5 +1,7 @@
 //! Regression tests: shrunk histories that once failed.
 
+use protocol_codec::Offset;
+
 use super::power_cuts::{self, Outage, survive};
 use super::steps::{LogStep, ProducerKind};
 use super::world::World;
@@ -27,7 +29,7 @@ fn finds_abort_after_clean_shutdown_when_next_segment_starts_at_recovery_point()
             append(ProducerKind::Plain, 2, false),
         ];
         steps.iter().for_each(|step| world.run(step));
-        assert_eq!(world.partitions[2].log.segment_offsets(), [0, 8]);
+        assert_eq!(world.partitions[2].log.segment_offsets(), [0, 8].map(Offset));
         world.cut_power(PowerFailure::InOrder, seed);
         world.check();
         world.assert_writable();

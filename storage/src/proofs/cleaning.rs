@@ -4,6 +4,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::compaction_model::{ParsedBatch, parse};
 use super::machine::{COMPACTION_LAG_MS, Clock, DELETE_RETENTION_MS};
 use super::model::{LogModel, ModelBatch, read};
@@ -54,7 +56,7 @@ impl World {
                     log.first_dirty_offset().filter(|_| log.first_dirty_offset() != clean_before);
                 // Everything before the log start offset counts as clean too, even part of a batch.
                 let clean = clean.filter(|clean| *clean > log.log_start_offset());
-                partition.model.adopt_compacted(log, now_ms, clean.unwrap_or(0));
+                partition.model.adopt_compacted(log, now_ms, clean.unwrap_or_default());
             }
         }
     }
@@ -140,12 +142,12 @@ impl LogModel {
             return;
         }
         let active = log.segment_offsets().last().copied().unwrap();
-        let stable = self.open_transaction(log.high_watermark()).unwrap_or(i64::MAX);
-        let clean = log.first_dirty_offset().unwrap_or(0);
+        let stable = self.open_transaction(log.high_watermark()).unwrap_or(Offset::MAX);
+        let clean = log.first_dirty_offset().unwrap_or_default();
         let is_young = |batch: &&ModelBatch| batch.max_timestamp() > now_ms - COMPACTION_LAG_MS;
         let dirty = self.batches.iter().filter(|batch| batch.base >= clean);
         let young = dirty.filter(|batch| batch.base >= self.start).find(is_young);
-        let young = young.map_or(i64::MAX, |batch| batch.base);
+        let young = young.map_or(Offset::MAX, |batch| batch.base);
         let bound = active.min(stable).min(log.durable_end()).min(young);
         self.compaction.mark_cleanable(&self.batches, bound, now_ms, DELETE_RETENTION_MS);
     }
@@ -159,9 +161,9 @@ impl LogModel {
     }
 
     /// Asserts that the log was fully compacted before `end` at `now_ms`, and adopts its contents.
-    fn adopt_compacted(&mut self, log: &Log, now_ms: i64, end: i64) {
+    fn adopt_compacted(&mut self, log: &Log, now_ms: i64, end: Offset) {
         let actual = parse(read(log, self.start, log.high_watermark())).unwrap();
-        self.compaction.update_transactions(&self.transactions(i64::MAX));
+        self.compaction.update_transactions(&self.transactions(Offset::MAX));
         self.compaction.check_fully_compacted(&self.cleaned(&actual), end, now_ms).unwrap();
         self.adopt(actual);
     }
@@ -174,28 +176,28 @@ impl LogModel {
     }
 
     /// Adopts the contents of a reopened log. Its `start` is at or before the model's.
-    pub(super) fn adopt_reopened(&mut self, log: &Log, start: i64) {
+    pub(super) fn adopt_reopened(&mut self, log: &Log, start: Offset) {
         self.adopt(parse(read(log, start, log.high_watermark())).unwrap());
     }
 
     fn cleaned(&self, actual: &[ParsedBatch]) -> Vec<ParsedBatch> {
         let bound = self.compaction.bound();
-        actual.iter().filter(|batch| batch.header.base_offset < bound).cloned().collect()
+        actual.iter().filter(|batch| batch.base() < bound).cloned().collect()
     }
 
     /// Validates the log's batches and makes them the expected contents.
     fn adopt(&mut self, actual: Vec<ParsedBatch>) {
         let cleaned = self.cleaned(&actual);
-        self.compaction.update_transactions(&self.transactions(i64::MAX));
+        self.compaction.update_transactions(&self.transactions(Offset::MAX));
         self.compaction.validate(&cleaned, self.start, DELETE_RETENTION_MS).unwrap();
         let bound = self.compaction.bound();
         let later = self.batches.iter().filter(|batch| batch.base >= bound).cloned();
-        let first = cleaned.first().map_or(bound, |batch| batch.header.base_offset);
+        let first = cleaned.first().map_or(bound, ParsedBatch::base);
         // Batches before the log start offset, which readers cannot see.
         let hidden = self.batches.iter().filter(|batch| batch.base < first.min(bound));
         let hidden = hidden.filter(|batch| batch.end() <= self.start).cloned();
         let compact_batch = |batch: &ModelBatch| {
-            let actual = cleaned.iter().find(|actual| actual.header.base_offset == batch.base)?;
+            let actual = cleaned.iter().find(|actual| actual.base() == batch.base)?;
             Some(batch.with_only(actual))
         };
         let cleaned = self.compaction.batches().filter_map(compact_batch);
@@ -211,8 +213,9 @@ impl ModelBatch {
     }
 
     fn with_only(&self, actual: &ParsedBatch) -> Self {
-        let is_present = |offset: i64| actual.records.iter().any(|record| record.offset == offset);
-        let removed = (0..self.records).filter(|at| !is_present(self.base + at));
+        let is_present =
+            |offset: Offset| actual.records.iter().any(|record| record.offset == offset);
+        let removed = (0..self.records).filter(|at| !is_present(self.base + *at));
         let removed = removed.fold(0, |removed, at| removed | 1 << at);
         Self { bytes: actual.bytes.clone(), removed, ..self.clone() }
     }

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use bytes::Bytes;
+use protocol_codec::Offset;
 use protocol_codec::records::{BatchHeader, split_batches};
 
 use super::model::{ModelBatch, TRANSACTIONAL_PRODUCER};
@@ -24,9 +25,15 @@ pub(super) struct ParsedBatch {
     pub(super) bytes: Bytes,
 }
 
+impl ParsedBatch {
+    pub(super) fn base(&self) -> Offset {
+        Offset(self.header.base_offset)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
-    pub(super) offset: i64,
+    pub(super) offset: Offset,
     timestamp: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
@@ -47,7 +54,7 @@ pub(super) fn parse(bytes: Bytes) -> Result<Vec<ParsedBatch>, String> {
         let records = records.iter().map(|record| {
             let record = record.map_err(|error| error.to_string())?;
             Ok(Record {
-                offset: header.offset_of(record.offset_delta),
+                offset: Offset(header.offset_of(record.offset_delta)),
                 timestamp: header.timestamp_of(record.timestamp_delta),
                 key: record.key.map(<[u8]>::to_vec),
                 value: record.value.map(<[u8]>::to_vec),
@@ -62,11 +69,11 @@ pub(super) fn parse(bytes: Bytes) -> Result<Vec<ParsedBatch>, String> {
 /// The original contents of the part of a log that has ever been cleanable.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CompactionModel {
-    written: BTreeMap<i64, CleanableBatch>,
+    written: BTreeMap<Offset, CleanableBatch>,
     /// No offset from here on has ever been cleanable.
-    bound: i64,
+    bound: Offset,
     /// The log end offset at the cleaner's last run.
-    seen_end: i64,
+    seen_end: Offset,
     /// A compaction may have been interrupted at any point.
     pub(super) is_unfinished: bool,
 }
@@ -95,7 +102,7 @@ enum TxnStatus {
 }
 
 /// The first and last offset of each aborted transaction, and the first offset of the open one.
-pub(super) type Transactions = (Vec<(i64, i64)>, Option<i64>);
+pub(super) type Transactions = (Vec<(Offset, Offset)>, Option<Offset>);
 
 fn txn_status_of(batch: &ModelBatch, (aborted, open): &Transactions) -> TxnStatus {
     if batch.producer() != Some(TRANSACTIONAL_PRODUCER) {
@@ -117,12 +124,12 @@ impl CleanableBatch {
 }
 
 impl CompactionModel {
-    pub(super) fn bound(&self) -> i64 {
+    pub(super) fn bound(&self) -> Offset {
         self.bound
     }
 
     /// Returns the offset before which the cleaner has relied on the log's contents.
-    pub(super) fn seen_end(&self) -> i64 {
+    pub(super) fn seen_end(&self) -> Offset {
         self.seen_end
     }
 
@@ -135,7 +142,7 @@ impl CompactionModel {
     pub(super) fn mark_cleanable(
         &mut self,
         batches: &[ModelBatch],
-        bound: i64,
+        bound: Offset,
         now_ms: i64,
         delete_retention_ms: i64,
     ) {
@@ -153,8 +160,8 @@ impl CompactionModel {
             self.written.insert(entry.batch.base, entry);
         }
         self.bound = self.bound.max(bound);
-        self.seen_end = batches.last().map_or(0, ModelBatch::end).max(self.bound);
-        let last: HashMap<i64, i64> = last_of_producers(batches.iter());
+        self.seen_end = batches.last().map_or(Offset::ZERO, ModelBatch::end).max(self.bound);
+        let last: HashMap<i64, Offset> = last_of_producers(batches.iter());
         for entry in self.written.values_mut().filter(|entry| entry.batch.base < bound) {
             entry.horizon_passed |= entry.at_ms + delete_retention_ms <= now_ms;
             let last = entry.batch.producer().and_then(|producer| last.get(&producer));
@@ -164,7 +171,7 @@ impl CompactionModel {
     }
 
     /// Asserts that a truncation to `end` removes no compacted data.
-    pub(super) fn check_truncation(&mut self, end: i64) {
+    pub(super) fn check_truncation(&mut self, end: Offset) {
         assert!(end >= self.bound, "compacted data was lost from offset {end}");
     }
 
@@ -185,7 +192,7 @@ impl CompactionModel {
     pub(super) fn validate(
         &self,
         actual: &[ParsedBatch],
-        start: i64,
+        start: Offset,
         delete_retention_ms: i64,
     ) -> Result<(), String> {
         if !actual.is_sorted_by(|a, b| a.header.last_offset() < b.header.base_offset) {
@@ -201,7 +208,7 @@ impl CompactionModel {
 
     fn check_batch(&self, actual: &ParsedBatch, delete_retention_ms: i64) -> Result<(), String> {
         let header = &actual.header;
-        let at = header.base_offset;
+        let at = actual.base();
         let entry = self.written.get(&at).ok_or_else(|| format!("no batch was written at {at}"))?;
         if !eq_ignoring_records(header, &entry.parsed.header) {
             return Err(format!("{header:?} is not {:?}", entry.parsed.header));
@@ -227,8 +234,8 @@ impl CompactionModel {
         if is_early { Err(format!("the delete horizon at {at} is too early")) } else { Ok(()) }
     }
 
-    fn check_removals(&self, actual: &[ParsedBatch], start: i64) -> Result<(), String> {
-        let present: HashSet<i64> = records(actual).map(|record| record.offset).collect();
+    fn check_removals(&self, actual: &[ParsedBatch], start: Offset) -> Result<(), String> {
+        let present: HashSet<Offset> = records(actual).map(|record| record.offset).collect();
         let newest = self.newest();
         for entry in self.written.values() {
             let removed = entry.parsed.records.iter();
@@ -252,16 +259,16 @@ impl CompactionModel {
     }
 
     /// Returns whether any batch remains of the transaction that `marker` ends.
-    fn has_transaction_data(&self, actual: &[ParsedBatch], marker: i64) -> bool {
+    fn has_transaction_data(&self, actual: &[ParsedBatch], marker: Offset) -> bool {
         let before = self.written.range(..marker).rev();
         let mut transaction = before.take_while(|(_, entry)| !entry.batch.is_marker());
         transaction.any(|(base, entry)| {
             let is_data = entry.batch.producer() == Some(TRANSACTIONAL_PRODUCER);
-            is_data && actual.iter().any(|batch| batch.header.base_offset == *base)
+            is_data && actual.iter().any(|batch| batch.base() == *base)
         })
     }
 
-    fn check_latest_values(&self, actual: &[ParsedBatch], start: i64) -> Result<(), String> {
+    fn check_latest_values(&self, actual: &[ParsedBatch], start: Offset) -> Result<(), String> {
         let newest = self.newest();
         let mut last = HashMap::new();
         for record in self.live(actual).filter(|record| record.offset >= start) {
@@ -277,8 +284,8 @@ impl CompactionModel {
         Ok(())
     }
 
-    fn check_producers(&self, actual: &[ParsedBatch], start: i64) -> Result<(), String> {
-        let present: HashSet<i64> = actual.iter().map(|batch| batch.header.base_offset).collect();
+    fn check_producers(&self, actual: &[ParsedBatch], start: Offset) -> Result<(), String> {
+        let present: HashSet<Offset> = actual.iter().map(ParsedBatch::base).collect();
         let needed = self.written.iter().filter(|(base, entry)| {
             **base >= start && !entry.superseded && entry.batch.producer().is_some()
         });
@@ -292,7 +299,7 @@ impl CompactionModel {
     pub(super) fn check_fully_compacted(
         &self,
         actual: &[ParsedBatch],
-        end: i64,
+        end: Offset,
         now_ms: i64,
     ) -> Result<(), String> {
         let mut keys = HashSet::new();
@@ -304,7 +311,7 @@ impl CompactionModel {
         for batch in actual {
             let is_aborted = self
                 .written
-                .get(&batch.header.base_offset)
+                .get(&batch.base())
                 .is_some_and(|entry| entry.txn_status == TxnStatus::Aborted);
             let is_late = batch.header.attributes.has_delete_horizon()
                 && batch.header.base_timestamp <= now_ms
@@ -318,7 +325,7 @@ impl CompactionModel {
     }
 
     /// Returns the offset of each key's latest committed record.
-    fn newest(&self) -> HashMap<&Option<Vec<u8>>, i64> {
+    fn newest(&self) -> HashMap<&Option<Vec<u8>>, Offset> {
         let entry = self.written.values();
         let batches = entry.filter(|entry| entry.is_live());
         let records = batches.flat_map(|entry| &entry.parsed.records);
@@ -328,7 +335,7 @@ impl CompactionModel {
     /// Returns the records that `read_committed` consumers receive.
     fn live<'a>(&self, actual: &'a [ParsedBatch]) -> impl Iterator<Item = &'a Record> {
         let is_live = |batch: &&ParsedBatch| {
-            let entry = self.written.get(&batch.header.base_offset);
+            let entry = self.written.get(&batch.base());
             entry.is_some_and(CleanableBatch::is_live)
         };
         actual.iter().filter(is_live).flat_map(|batch| &batch.records)
@@ -340,7 +347,7 @@ fn records(actual: &[ParsedBatch]) -> impl Iterator<Item = &Record> {
 }
 
 /// Returns the base offset of each producer's last batch.
-fn last_of_producers<'a>(batches: impl Iterator<Item = &'a ModelBatch>) -> HashMap<i64, i64> {
+fn last_of_producers<'a>(batches: impl Iterator<Item = &'a ModelBatch>) -> HashMap<i64, Offset> {
     batches.filter_map(|batch| Some((batch.producer()?, batch.base))).collect()
 }
 

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use protocol_codec::records::split_batches;
+use protocol_codec::{Offset, ProducerId};
 
 use super::compaction::{COMPACTING, compacted, outage_of_cleaning, survive_cleaning};
 use super::compaction_model::{CompactionModel, ParsedBatch, parse};
@@ -67,7 +68,7 @@ fn catches_missing_delete_horizon() {
 struct FilterInputs {
     /// The offset to keep for each key.
     map: OffsetMap,
-    last_records: HashMap<i64, LastRecord>,
+    last_records: HashMap<ProducerId, LastRecord>,
     aborted: Vec<AbortedTxn>,
     delete_retention_ms: i64,
 }
@@ -102,7 +103,7 @@ fn log() -> LogModel {
 }
 
 fn correct_inputs(model: &LogModel) -> FilterInputs {
-    let (aborted, _) = model.transactions(i64::MAX);
+    let (aborted, _) = model.transactions(Offset::MAX);
     let mut map = OffsetMap::new(1 << 20, 0.9, 1 << 10);
     let is_aborted = |batch: &ModelBatch| {
         batch.producer() == Some(TRANSACTIONAL_PRODUCER)
@@ -118,13 +119,13 @@ fn correct_inputs(model: &LogModel) -> FilterInputs {
     let last_of = |producer: i64| {
         let last = model.batches.iter().rev().find(|batch| batch.producer() == Some(producer));
         let last_data_offset = last.map(|batch| batch.end() - 1);
-        (producer, LastRecord { last_data_offset, producer_epoch: 0 })
+        (ProducerId(producer), LastRecord { last_data_offset, producer_epoch: 0 })
     };
-    let txn = |(first_offset, last_offset): &(i64, i64)| AbortedTxn {
+    let txn = |(first_offset, last_offset): &(Offset, Offset)| AbortedTxn {
         first_offset: *first_offset,
-        producer_id: TRANSACTIONAL_PRODUCER,
+        producer_id: ProducerId(TRANSACTIONAL_PRODUCER),
         last_offset: *last_offset,
-        last_stable_offset: 0,
+        last_stable_offset: Offset(0),
     };
     FilterInputs {
         map,
@@ -138,7 +139,7 @@ fn clean(bytes: Bytes, inputs: &FilterInputs, now_ms: i64) -> Bytes {
     let rules = FilterRules {
         map: &inputs.map,
         last_records: &inputs.last_records,
-        high_watermark: i64::MAX,
+        high_watermark: Offset::MAX,
         replicas_in_sync: true,
         delete_retention_ms: inputs.delete_retention_ms,
         now_ms,
@@ -169,10 +170,10 @@ fn validate_filter(mutation: impl Fn(&mut FilterInputs, &LogModel)) -> Result<()
     let mut bytes = Bytes::from(bytes);
     for now_ms in [10_000, 10_000 + DELETE_RETENTION_MS - 1, 10_000 + DELETE_RETENTION_MS] {
         expected.mark_cleanable(&model.batches, model.end, now_ms, DELETE_RETENTION_MS);
-        expected.update_transactions(&model.transactions(i64::MAX));
+        expected.update_transactions(&model.transactions(Offset::MAX));
         bytes = clean(bytes, &inputs, now_ms);
         let parsed: Vec<ParsedBatch> = parse(bytes.clone())?;
-        expected.validate(&parsed, 0, DELETE_RETENTION_MS)?;
+        expected.validate(&parsed, Offset(0), DELETE_RETENTION_MS)?;
         expected.check_fully_compacted(&parsed, model.end, now_ms)?;
     }
     Ok(())
@@ -238,8 +239,8 @@ fn catches_committed_transactions_treated_as_aborted() {
             if batch.producer() == Some(TRANSACTIONAL_PRODUCER) {
                 first.get_or_insert(batch.base);
             } else if let Some(first_offset) = first.take_if(|_| batch.is_marker()) {
-                let (last_offset, last_stable_offset) = (batch.base, 0);
-                let producer_id = TRANSACTIONAL_PRODUCER;
+                let (last_offset, last_stable_offset) = (batch.base, Offset::ZERO);
+                let producer_id = ProducerId(TRANSACTIONAL_PRODUCER);
                 let txn = AbortedTxn { first_offset, producer_id, last_offset, last_stable_offset };
                 inputs.aborted.push(txn);
             }

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use protocol_codec::Offset;
 
 use super::histories::power_cut;
 use super::machine::{Layer, Machine};
@@ -97,13 +98,13 @@ enum ReadQuery {
 #[derive(Debug, PartialEq)]
 enum ReadResult {
     Records(Bytes),
-    Committed(Bytes, Vec<(i64, i64)>),
+    Committed(Bytes, Vec<(Offset, Offset)>),
     Offset(Option<TimestampLookup>),
 }
 
 fn run_query(log: &Log, query: ReadQuery) -> ReadResult {
     let (start, end) = (log.log_start_offset(), log.high_watermark());
-    let offset = |percent| start + (end - start) * percent / 100;
+    let offset = |percent: i64| start + (end - start) * percent / 100;
     match query {
         ReadQuery::Records(percent) => {
             ReadResult::Records(super::model::read(log, offset(percent), end))

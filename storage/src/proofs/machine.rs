@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use protocol_codec::BrokerId;
+
 use super::pauses;
 use super::power::{Power, PoweredFs};
 use crate::data_dirs::{DataDirs, DataDirsConfig};
@@ -60,7 +62,7 @@ impl Machine {
         let config = DataDirsConfig {
             log_dirs: self.dirs.iter().map(Into::into).collect(),
             metadata_dir: None,
-            node_id: 1,
+            node_id: BrokerId(1),
             cluster_id: None,
         };
         DataDirs::open(&config, fs).map_err(|error| error.to_string())

@@ -6,8 +6,9 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use bytes::{Bytes, BytesMut};
 use protocol_codec::records::split_batches;
+use protocol_codec::{LeaderEpoch, Offset};
 
-use super::compaction_model::CompactionModel;
+use super::compaction_model::{CompactionModel, Transactions};
 use crate::Log;
 use crate::log::retention::DeleteRecordsError;
 
@@ -16,11 +17,11 @@ pub(super) const TRANSACTIONAL_PRODUCER: i64 = 6;
 
 #[derive(Clone, Debug)]
 pub(super) struct ModelBatch {
-    pub(super) base: i64,
+    pub(super) base: Offset,
     pub(super) records: i64,
     /// Timestamp of the first record. Each further record is 1 ms later.
     pub(super) timestamp: i64,
-    pub(super) epoch: i32,
+    pub(super) epoch: LeaderEpoch,
     pub(super) all: bool,
     pub(super) content: BatchContent,
     /// The batch's bytes on disk.
@@ -37,7 +38,7 @@ pub(super) enum BatchContent {
 }
 
 impl ModelBatch {
-    pub(super) fn end(&self) -> i64 {
+    pub(super) fn end(&self) -> Offset {
         self.base + self.records
     }
 
@@ -62,8 +63,8 @@ impl ModelBatch {
 /// The expected state of one log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogModel {
-    pub(super) start: i64,
-    pub(super) end: i64,
+    pub(super) start: Offset,
+    pub(super) end: Offset,
     /// Batches before `start` may have been deleted.
     pub(super) batches: Vec<ModelBatch>,
     /// The original contents of the compacted range.
@@ -71,7 +72,7 @@ pub(super) struct LogModel {
     /// All offsets before this one were acknowledged as durable.
     acked: Arc<AtomicI64>,
     /// End offset of the last `acks=all` batch that a reader has seen.
-    seen: i64,
+    seen: Offset,
     /// The log was truncated and not reopened since. Completed transactions then count as stable before they are
     /// durable.
     was_truncated: bool,
@@ -81,17 +82,17 @@ pub(super) struct LogModel {
 
 impl LogModel {
     /// Returns the offset before which all records must survive a power failure.
-    pub(super) fn guaranteed_end(&self) -> i64 {
-        self.acked.load(Ordering::Relaxed).max(self.seen)
+    pub(super) fn guaranteed_end(&self) -> Offset {
+        Offset(self.acked.load(Ordering::Relaxed)).max(self.seen)
     }
 
     /// Registers a callback that advances `acked` once all offsets before `end` are durable.
-    pub(super) fn track_ack(&self, log: &Arc<Log>, end: i64, epoch: i32) {
+    pub(super) fn track_ack(&self, log: &Arc<Log>, end: Offset, epoch: LeaderEpoch) {
         let acked = Arc::clone(&self.acked);
         let on_durable = move |result: Result<crate::Durable, _>| {
             if let Ok(durable) = result {
                 assert!(durable.end() >= end);
-                acked.fetch_max(end, Ordering::Relaxed);
+                acked.fetch_max(end.0, Ordering::Relaxed);
             }
         };
         log.when_committed(end, epoch, Box::new(on_durable));
@@ -122,12 +123,12 @@ impl LogModel {
     }
 
     /// Returns the first offset of the open transaction, considering only markers before `bound`.
-    pub(super) fn open_transaction(&self, bound: i64) -> Option<i64> {
+    pub(super) fn open_transaction(&self, bound: Offset) -> Option<Offset> {
         self.transactions(bound).1
     }
 
     /// Returns the first and last offset of each aborted transaction, and the first offset of the open one.
-    pub(super) fn transactions(&self, bound: i64) -> (Vec<(i64, i64)>, Option<i64>) {
+    pub(super) fn transactions(&self, bound: Offset) -> Transactions {
         let (mut aborted, mut open) = (Vec::new(), None);
         for batch in self.written() {
             match batch.content {
@@ -145,12 +146,12 @@ impl LogModel {
     }
 
     /// Returns the offset at `percent` of the log. Above 100 it lies beyond the end.
-    pub(super) fn offset_at_percent(&self, percent: i64) -> i64 {
+    pub(super) fn offset_at_percent(&self, percent: i64) -> Offset {
         self.start + (self.end - self.start) * percent / 100
     }
 
     /// Applies a truncation to `offset`, which is inside the log.
-    pub(super) fn truncate(&mut self, offset: i64, first_base: i64) {
+    pub(super) fn truncate(&mut self, offset: Offset, first_base: Offset) {
         self.compaction.check_truncation(offset);
         self.batches.retain(|batch| batch.end() <= offset);
         self.end = self
@@ -165,15 +166,15 @@ impl LogModel {
     }
 
     /// Drops the durability guarantee from `end` on, because a truncation was requested.
-    pub(super) fn lower_guarantee(&mut self, end: i64) {
-        self.acked.fetch_min(end, Ordering::Relaxed);
+    pub(super) fn lower_guarantee(&mut self, end: Offset) {
+        self.acked.fetch_min(end.0, Ordering::Relaxed);
         self.seen = self.seen.min(end);
     }
 
     /// Records that a reader may have read up to `visible`.
-    pub(super) fn mark_seen(&mut self, visible: i64) {
+    pub(super) fn mark_seen(&mut self, visible: Offset) {
         let seen = self.batches.iter().rev().find(|batch| batch.all && batch.end() <= visible);
-        self.seen = self.seen.max(seen.map_or(0, ModelBatch::end));
+        self.seen = self.seen.max(seen.map_or(Offset::ZERO, ModelBatch::end));
     }
 
     /// Checks a reopened log and updates the model. The log must be a prefix of the written batches that reaches at
@@ -181,7 +182,7 @@ impl LogModel {
     pub(super) fn check_reopened(
         &mut self,
         log: &Arc<Log>,
-        min_end: i64,
+        min_end: Offset,
         may_fail: bool,
     ) -> Result<(), DeleteRecordsError> {
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
@@ -206,7 +207,7 @@ impl LogModel {
             self.adopt_if_readable(log);
         } else if self.compaction.is_unfinished {
             self.adopt_reopened(log, start);
-        } else if !may_fail && self.compaction.bound() > 0 && start < old_start {
+        } else if !may_fail && self.compaction.bound() > Offset::ZERO && start < old_start {
             let is_same = read(log, old_start, end) == self.bytes(old_start, end);
             assert!(is_same, "the compacted bytes have changed");
             self.adopt_reopened(log, start);
@@ -225,13 +226,13 @@ impl LogModel {
             self.compaction.clear();
         }
         (self.start, self.end, self.seen) = (old_start, end, self.seen.min(end));
-        self.acked = Arc::new(AtomicI64::new(min_end.min(end)));
+        self.acked = Arc::new(AtomicI64::new(min_end.min(end).0));
         self.was_truncated = false;
         deleted
     }
 
     /// Asserts that only previously deleted batches have reappeared.
-    fn check_deleted(&self, log: &Log, start: i64) {
+    fn check_deleted(&self, log: &Log, start: Offset) {
         let mut found = read(log, start, log.high_watermark());
         for batch in self.batches.iter().filter(|batch| batch.end() > start) {
             if found.starts_with(&batch.bytes) {
@@ -248,17 +249,17 @@ impl LogModel {
         assert_eq!((log.log_start_offset(), log.log_end_offset()), (self.start, self.end));
         let durable = log.durable_end();
         assert!(log.recovery_point() <= durable && durable <= self.end);
-        assert!(self.acked.load(Ordering::Relaxed) <= durable);
+        assert!(Offset(self.acked.load(Ordering::Relaxed)) <= durable);
         let undurable = self.batches.iter().find(|batch| batch.all && batch.end() > durable);
         let visible = undurable.map_or(self.end, |batch| batch.base);
         assert_eq!(log.high_watermark(), visible, "durable to {durable}");
-        for offset in [self.start, (self.start + visible) / 2, visible] {
+        for offset in [self.start, Offset((self.start.0 + visible.0) / 2), visible] {
             assert!(
                 read(log, offset, visible) == self.bytes(offset, visible),
                 "wrong bytes from {offset} to {visible}"
             );
         }
-        assert!(log.read(self.end + 1, 10, i64::MAX, true).is_err());
+        assert!(log.read(self.end + 1, 10, Offset::MAX, true).is_err());
         self.check_epochs(log);
         self.check_timestamps(log);
         self.check_transactions(log, visible);
@@ -273,7 +274,7 @@ impl LogModel {
             return;
         }
         let visible = log.high_watermark();
-        for offset in [self.start, (self.start + visible) / 2] {
+        for offset in [self.start, Offset((self.start.0 + visible.0) / 2)] {
             let read = log.read(offset, usize::MAX, visible, true).map(|read| read.to_bytes());
             if let Ok(Ok(bytes)) = read {
                 assert!(bytes == self.bytes(offset, visible), "wrong bytes from {offset}");
@@ -303,7 +304,7 @@ impl LogModel {
         without_epochs(found) == without_epochs(self.bytes(self.start, self.end))
     }
 
-    fn bytes(&self, from: i64, to: i64) -> Bytes {
+    fn bytes(&self, from: Offset, to: Offset) -> Bytes {
         let in_range = self.batches.iter().filter(|batch| batch.end() > from && batch.base < to);
         let bytes: BytesMut = in_range.flat_map(|batch| batch.bytes.iter().copied()).collect();
         bytes.freeze()
@@ -330,7 +331,7 @@ impl LogModel {
     }
 
     /// Transactions that began before the log start offset are optional.
-    fn check_transactions(&self, log: &Log, visible: i64) {
+    fn check_transactions(&self, log: &Log, visible: Offset) {
         let (aborted, open) = self.transactions(visible);
         if !self.was_truncated && open.is_none_or(|first| first >= self.start) {
             let stable = open.map_or(visible, |first| first.min(visible));
@@ -339,19 +340,19 @@ impl LogModel {
         let found = log.aborted_transactions(self.start, log.last_stable_offset()).unwrap();
         let found: Vec<_> = found.iter().map(|txn| (txn.first_offset, txn.last_offset)).collect();
         // A transaction whose records were all compacted away is optional too.
-        let has_records = |offsets: Range<i64>| {
+        let has_records = |offsets: Range<Offset>| {
             let mut batches = self.batches.iter().filter(|batch| offsets.contains(&batch.base));
             batches.any(|batch| {
                 batch.producer() == Some(TRANSACTIONAL_PRODUCER) && batch.remaining().count() > 0
             })
         };
-        let is_due = |txn: &&(i64, i64)| txn.0 >= self.start && has_records(txn.0..txn.1);
-        let all = self.transactions(i64::MAX).0;
-        let is_valid = |(first, last): &(i64, i64)| {
-            let began = |txn: &(i64, i64)| txn.0.max(self.start)..*first;
+        let is_due = |txn: &&(Offset, Offset)| txn.0 >= self.start && has_records(txn.0..txn.1);
+        let all = self.transactions(Offset::MAX).0;
+        let is_valid = |(first, last): &(Offset, Offset)| {
+            let began = |txn: &(Offset, Offset)| txn.0.max(self.start)..*first;
             all.iter().any(|txn| txn.1 == *last && (txn.0 == *first || !has_records(began(txn))))
         };
-        let is_found = |txn: &(i64, i64)| found.iter().any(|(_, last)| *last == txn.1);
+        let is_found = |txn: &(Offset, Offset)| found.iter().any(|(_, last)| *last == txn.1);
         assert!(
             found.iter().all(is_valid) && aborted.iter().filter(is_due).all(is_found),
             "aborted transactions: found {found:?}, expected {aborted:?}"
@@ -360,6 +361,6 @@ impl LogModel {
 }
 
 /// Reads all batches from `offset` up to `bound`.
-pub(super) fn read(log: &Log, offset: i64, bound: i64) -> Bytes {
+pub(super) fn read(log: &Log, offset: Offset, bound: Offset) -> Bytes {
     log.read(offset, usize::MAX, bound, true).unwrap().to_bytes().unwrap()
 }

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
 
 use super::machine::{KEYS, Layer, Machine, Process};
 use super::model::{
@@ -46,7 +46,7 @@ pub(super) struct Partition {
     topic_id: Uuid,
     /// ID of its log directory.
     directory_id: Uuid,
-    epoch: i32,
+    epoch: LeaderEpoch,
     pub(super) log: Arc<Log>,
     pub(super) model: LogModel,
 }
@@ -79,7 +79,8 @@ impl World {
             let log = world.log_of(&name, topic_id, Placement::Any).unwrap().lead_alone(0);
             let directory_id = world.process.manager.directory_id(&name).unwrap();
             let model = LogModel::default();
-            let partition = Partition { name, topic_id, directory_id, epoch: 0, log, model };
+            let partition =
+                Partition { name, topic_id, directory_id, epoch: LeaderEpoch(0), log, model };
             world.partitions.push(partition);
         }
         // The initial startup is not part of the history.
@@ -206,15 +207,15 @@ impl World {
     }
 
     fn end_transaction(&mut self, at: usize, committed: bool, all: bool) {
-        if self.partitions[at].model.open_transaction(i64::MAX).is_none() {
+        if self.partitions[at].model.open_transaction(Offset::MAX).is_none() {
             return;
         }
         let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
         let (producer_id, producer_epoch, version) =
-            (TRANSACTIONAL_PRODUCER, 0, TransactionVersion(1));
+            (ProducerId(TRANSACTIONAL_PRODUCER), 0, TransactionVersion(1));
         let end = EndTransaction { producer_id, producer_epoch, marker, version, fence: None };
         let timestamp = self.now_ms;
-        let batch = marker.to_batch(timestamp, producer_id, producer_epoch).unwrap();
+        let batch = marker.to_batch(timestamp, producer_id.0, producer_epoch).unwrap();
         let batch = ValidatedBatch::internal(&batch).unwrap();
         let content = BatchContent::End { committed };
         self.append_batch(at, &batch, content, timestamp, all, |log, epoch, acks, now_ms| {
@@ -229,7 +230,7 @@ impl World {
         content: BatchContent,
         timestamp: i64,
         all: bool,
-        append: impl FnOnce(&Arc<Log>, i32, RequiredAcks, i64) -> Result<AppendInfo, E>,
+        append: impl FnOnce(&Arc<Log>, LeaderEpoch, RequiredAcks, i64) -> Result<AppendInfo, E>,
     ) {
         if !self.is_served(at) {
             return;
@@ -237,7 +238,7 @@ impl World {
         let Partition { log, model, epoch, .. } = &self.partitions[at];
         let (epoch, base) = (*epoch, model.end);
         let records = i64::from(batch.header().records_count);
-        let bytes = batch.to_bytes(base, epoch);
+        let bytes = batch.to_bytes(base.0, epoch.0);
         let written =
             ModelBatch { base, records, timestamp, epoch, all, content, bytes, removed: 0 };
         let acks = if all { RequiredAcks::All } else { RequiredAcks::Leader };
@@ -274,7 +275,7 @@ impl World {
 
     fn lead(&mut self, at: usize) {
         let partition = &mut self.partitions[at];
-        partition.epoch += 1;
+        partition.epoch = partition.epoch.next();
         partition.log.become_leader(partition.epoch);
     }
 
@@ -314,7 +315,7 @@ impl World {
             let &(at, Truncation { offset, leader_epoch, .. }) =
                 truncations.iter().find(is_same).unwrap();
             let truncated = self.tolerate(at, truncated);
-            log.lead_alone(leader_epoch);
+            log.lead_alone(leader_epoch.0);
             let model = &mut self.partitions[at].model;
             match truncated {
                 Some(truncated) => {
@@ -329,7 +330,7 @@ impl World {
                         .iter()
                         .rev()
                         .find(|b| b.end() <= offset)
-                        .map_or(0, ModelBatch::end),
+                        .map_or(Offset::ZERO, ModelBatch::end),
                 ),
             }
         }
@@ -367,7 +368,8 @@ impl World {
         let deleted = self.tolerate(at, deleted);
         let topic_id = self.new_topic_id();
         let partition = &mut self.partitions[at];
-        (partition.topic_id, partition.epoch, partition.model) = (topic_id, 0, LogModel::default());
+        (partition.topic_id, partition.epoch, partition.model) =
+            (topic_id, LeaderEpoch(0), LogModel::default());
         if deleted.is_some()
             && let Some(log) = self.tolerate(at, self.assigned_log(at))
         {
@@ -471,7 +473,7 @@ impl World {
     fn assigned_log(&self, at: usize) -> Result<Arc<Log>, CreateLogError> {
         let Partition { name, topic_id, directory_id, epoch, .. } = &self.partitions[at];
         let log = self.log_of(name, *topic_id, Placement::In(*directory_id))?;
-        Ok(log.lead_alone(*epoch))
+        Ok(log.lead_alone(epoch.0))
     }
 
     fn log_of(

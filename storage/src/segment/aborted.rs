@@ -8,6 +8,8 @@
 use std::io;
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::{Segment, SegmentError};
 use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
 use crate::fs::{File, Fs};
@@ -124,7 +126,7 @@ impl Segment {
 
     /// Moves the entries into memory, so that one can be added. The index must be loaded.
     pub(crate) fn make_aborted_writable(&self) -> io::Result<()> {
-        self.truncate_aborted(i64::MAX)
+        self.truncate_aborted(Offset::MAX)
     }
 
     /// Adds a transaction whose marker was just written. Call [`Segment::make_aborted_writable`] first.
@@ -136,7 +138,7 @@ impl Segment {
 
     /// Removes the transactions whose markers are at or after `end_offset`. The index must be loaded. It moves into
     /// memory, because the segment becomes active again.
-    pub(crate) fn truncate_aborted(&self, end_offset: i64) -> io::Result<()> {
+    pub(crate) fn truncate_aborted(&self, end_offset: Offset) -> io::Result<()> {
         if let TxnIndexState::Loaded(index) = &mut *self.aborted.write() {
             if let Index::Disk { .. } = index {
                 *index = index.to_memory()?;
@@ -147,7 +149,7 @@ impl Segment {
     }
 
     /// Returns this segment's aborted transactions that overlap `from..to`. The index must be loaded.
-    pub(crate) fn collect_aborted(&self, from: i64, to: i64) -> io::Result<AbortedTxnSearch> {
+    pub(crate) fn collect_aborted(&self, from: Offset, to: Offset) -> io::Result<AbortedTxnSearch> {
         let aborted = self.aborted.read();
         let TxnIndexState::Loaded(index) = &*aborted else {
             return Ok(AbortedTxnSearch::default());
@@ -205,7 +207,7 @@ impl Segment {
         &self,
         fs: &dyn Fs,
         position: u64,
-    ) -> Result<Option<i64>, SegmentError> {
+    ) -> Result<Option<Offset>, SegmentError> {
         let indexes = self.indexes(fs)?;
         let failed = |error| self.io_error(error);
         let offsets = &indexes.offsets;

@@ -8,6 +8,7 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
 
 use super::{BatchInfo, Indexes, Segment, relative};
@@ -26,8 +27,8 @@ const WRITE_OUT_BYTES: u64 = 8 << 20;
 /// A compacted segment that is not yet part of the log. [`CleanedSegment::write`] writes `pending` once it is large.
 #[derive(Debug)]
 pub(crate) struct CleanedSegment {
-    base_offset: i64,
-    next_offset: i64,
+    base_offset: Offset,
+    next_offset: Offset,
     dir: Arc<Path>,
     /// `None` while the output is still a prefix of the original.
     file: Option<Arc<dyn File>>,
@@ -49,7 +50,7 @@ impl CleanedSegment {
     /// Creates an empty segment. `original` is the source segment, if there is only one.
     pub(crate) fn new(
         dir: Arc<Path>,
-        base_offset: i64,
+        base_offset: Offset,
         index_interval_bytes: u64,
         original: Option<&Segment>,
     ) -> Self {
@@ -124,12 +125,12 @@ impl CleanedSegment {
             .ok_or_else(|| io::Error::other("the file of the cleaned segment was not created"))
     }
 
-    pub(crate) fn base_offset(&self) -> i64 {
+    pub(crate) fn base_offset(&self) -> Offset {
         self.base_offset
     }
 
     /// Returns the offset after the last batch, or the base offset if the segment is empty.
-    pub(crate) fn next_offset(&self) -> i64 {
+    pub(crate) fn next_offset(&self) -> Offset {
         self.next_offset
     }
 

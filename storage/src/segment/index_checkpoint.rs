@@ -12,6 +12,7 @@
 //! ```
 
 use bytes::Buf;
+use protocol_codec::Offset;
 use protocol_codec::records::crc32c;
 
 use super::{Indexes, Segment, TimestampOffset};
@@ -29,9 +30,9 @@ const CRC_BYTES: usize = 4;
 /// The decoded index checkpoint of a segment.
 #[derive(Debug)]
 pub(crate) struct IndexCheckpoint {
-    pub(crate) base_offset: i64,
+    pub(crate) base_offset: Offset,
     /// All earlier offsets were durable when the checkpoint was written.
-    pub(crate) next_offset: i64,
+    pub(crate) next_offset: Offset,
     /// File position of `next_offset`.
     pub(crate) position: u64,
     pub(super) has_aborted: bool,
@@ -40,18 +41,18 @@ pub(crate) struct IndexCheckpoint {
 
 impl Segment {
     /// Encodes the index checkpoint of this segment. The caller must prevent concurrent appends.
-    pub(crate) fn encode_index_checkpoint(&self, next_offset: i64) -> Option<Vec<u8>> {
+    pub(crate) fn encode_index_checkpoint(&self, next_offset: Offset) -> Option<Vec<u8>> {
         let indexes = self.indexes.read();
         let (Index::Memory(offsets), Index::Memory(times)) = (&indexes.offsets, &indexes.times)
         else {
             return None;
         };
         let mut body = Vec::with_capacity(100 + offsets.len() * 8 + times.len() * 12);
-        body.extend_from_slice(&self.base_offset.to_be_bytes());
-        body.extend_from_slice(&next_offset.to_be_bytes());
+        body.extend_from_slice(&self.base_offset.0.to_be_bytes());
+        body.extend_from_slice(&next_offset.0.to_be_bytes());
         body.extend_from_slice(&self.size().to_be_bytes());
         body.extend_from_slice(&indexes.max_timestamp.timestamp.to_be_bytes());
-        body.extend_from_slice(&indexes.max_timestamp.offset.to_be_bytes());
+        body.extend_from_slice(&indexes.max_timestamp.offset.0.to_be_bytes());
         body.push(u8::from(indexes.first_timestamp.is_some()));
         body.extend_from_slice(&indexes.first_timestamp.unwrap_or(0).to_be_bytes());
         body.extend_from_slice(&indexes.bytes_since_entry.to_be_bytes());
@@ -70,7 +71,7 @@ impl Segment {
 
 impl IndexCheckpoint {
     /// Returns the state at the start of a segment, for use when there is no checkpoint.
-    pub(super) fn empty(base_offset: i64) -> Self {
+    pub(super) fn empty(base_offset: Offset) -> Self {
         let indexes = Indexes::empty(base_offset, true);
         Self { base_offset, next_offset: base_offset, position: 0, has_aborted: false, indexes }
     }
@@ -81,11 +82,12 @@ impl IndexCheckpoint {
         if fields.try_get_u32().ok()? != crc32c(fields) {
             return None;
         }
-        let (base_offset, next_offset) = (fields.try_get_i64().ok()?, fields.try_get_i64().ok()?);
+        let base_offset = Offset(fields.try_get_i64().ok()?);
+        let next_offset = Offset(fields.try_get_i64().ok()?);
         let position = fields.try_get_u64().ok()?;
         let max_timestamp = TimestampOffset {
             timestamp: fields.try_get_i64().ok()?,
-            offset: fields.try_get_i64().ok()?,
+            offset: Offset(fields.try_get_i64().ok()?),
         };
         let has_first = fields.try_get_u8().ok()?;
         let first_timestamp = Some(fields.try_get_i64().ok()?).filter(|_| has_first != 0);

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::{RwLockReadGuard, RwLockWriteGuard};
+use protocol_codec::Offset;
 
 use super::index::offset::OffsetEntry;
 use super::index::time::TimeEntry;
@@ -48,7 +49,7 @@ pub(crate) struct Indexes {
 }
 
 impl Indexes {
-    pub(super) fn empty(base_offset: i64, loaded: bool) -> Self {
+    pub(super) fn empty(base_offset: Offset, loaded: bool) -> Self {
         Self {
             loaded,
             offsets: Index::EMPTY,
@@ -62,7 +63,7 @@ impl Indexes {
     /// Updates the indexes for a batch at `position`, as Kafka does.
     pub(super) fn add_batch(
         &mut self,
-        base_offset: i64,
+        base_offset: Offset,
         batch: &BatchInfo,
         position: u64,
         interval: u64,
@@ -86,7 +87,7 @@ impl Indexes {
     }
 
     /// Adds the largest timestamp so far to the time index, if it is larger than the last entry.
-    pub(super) fn add_time_entry(&mut self, base_offset: i64) {
+    pub(super) fn add_time_entry(&mut self, base_offset: Offset) {
         let last = match &self.times {
             Index::Memory(entries) => entries.last().copied(),
             Index::Disk { .. } => return,
@@ -201,7 +202,7 @@ impl Segment {
         let mut scan = self.scan(fs, start, self.size())?;
         let mut is_first = true;
         while let Some(batch) = scan.next()? {
-            let relative = relative(self.base_offset, batch.header.last_offset());
+            let relative = relative(self.base_offset, Offset(batch.header.last_offset()));
             if let Some(last) = last.filter(|_| is_first)
                 && relative != Some(last.relative_offset)
             {

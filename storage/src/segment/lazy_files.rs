@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use protocol_codec::Offset;
+
 use super::open_files::{Handle, OpenFile, OpenFiles};
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::names;
@@ -28,7 +30,7 @@ pub(crate) struct SegmentDir {
 #[derive(Debug)]
 pub(crate) struct SegmentFiles {
     dir: Arc<SegmentDir>,
-    base_offset: i64,
+    base_offset: Offset,
     retired: AtomicBool,
 }
 
@@ -62,7 +64,7 @@ impl SegmentDir {
 }
 
 impl SegmentFiles {
-    pub(super) fn new(dir: Arc<SegmentDir>, base_offset: i64) -> Arc<Self> {
+    pub(super) fn new(dir: Arc<SegmentDir>, base_offset: Offset) -> Arc<Self> {
         Arc::new(Self { dir, base_offset, retired: AtomicBool::new(false) })
     }
 

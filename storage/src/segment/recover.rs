@@ -4,6 +4,7 @@
 //! unclean shutdown all batch headers are scanned, checksums are verified from the recovery point on, and the indexes
 //! are rebuilt.
 
+use protocol_codec::Offset;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, BatchView};
 
 use super::index_checkpoint::IndexCheckpoint;
@@ -22,15 +23,15 @@ pub(crate) struct SegmentRecovery {
     /// Length of the prefix of complete, valid batches.
     pub(crate) valid_bytes: u64,
     /// Offset after the last valid batch, or the base offset if there is none.
-    pub(crate) next_offset: i64,
+    pub(crate) next_offset: Offset,
     /// The corruption after the valid batches, if the file does not end there.
     pub(crate) corruption: Option<SegmentError>,
 }
 
 impl Segment {
     /// Prepares the last segment for appends after a clean shutdown. Returns the next offset.
-    pub(crate) fn activate(&self, fs: &dyn Fs) -> Result<i64, SegmentError> {
-        self.activate_up_to(fs, i64::MAX, self.size())
+    pub(crate) fn activate(&self, fs: &dyn Fs) -> Result<Offset, SegmentError> {
+        self.activate_up_to(fs, Offset::MAX, self.size())
     }
 
     /// Prepares a segment for appends after a truncation to `offset`, at file `position`. Does not change the `.log`
@@ -38,9 +39,9 @@ impl Segment {
     pub(crate) fn activate_up_to(
         &self,
         fs: &dyn Fs,
-        offset: i64,
+        offset: Offset,
         position: u64,
-    ) -> Result<i64, SegmentError> {
+    ) -> Result<Offset, SegmentError> {
         let mut indexes = Indexes::empty(self.base_offset, true);
         let mut start = 0;
         if position > 0 {
@@ -57,7 +58,7 @@ impl Segment {
                 // The interval of `u64::MAX` adds no entries, and only updates sizes and timestamps.
                 let info = BatchInfo::from(&batch.header);
                 indexes.add_batch(self.base_offset, &info, batch.position, u64::MAX);
-                next_offset = batch.header.next_offset();
+                next_offset = Offset(batch.header.next_offset());
             }
         }
         self.set_indexes(indexes);
@@ -68,11 +69,11 @@ impl Segment {
     fn copy_index_prefix(
         &self,
         fs: &dyn Fs,
-        offset: i64,
+        offset: Offset,
         position: u64,
         into: &mut Indexes,
     ) -> Result<(), SegmentError> {
-        let relative = offset.saturating_sub(self.base_offset);
+        let relative = offset.0.saturating_sub(self.base_offset.0);
         let indexes = self.indexes(fs)?;
         let failed = |error| self.io_error(error);
         into.offsets = indexes.offsets.to_memory().map_err(failed)?;
@@ -94,7 +95,7 @@ impl Segment {
     pub(crate) fn recover(
         &self,
         fs: &dyn Fs,
-        recovery_point: i64,
+        recovery_point: Offset,
         index_interval_bytes: u64,
         saved: Option<IndexCheckpoint>,
         visit: &mut dyn FnMut(&BatchHeader),
@@ -110,7 +111,7 @@ impl Segment {
         let mut valid_bytes = position;
         let corruption = loop {
             let next = scan.next().and_then(|next| match next {
-                Some(batch) if batch.header.next_offset() > recovery_point => {
+                Some(batch) if Offset(batch.header.next_offset()) > recovery_point => {
                     scan.verify(&batch, &mut buffer).map(|()| next)
                 }
                 _ => Ok(next),
@@ -123,7 +124,7 @@ impl Segment {
                     indexes.add_batch(self.base_offset, &info, position, index_interval_bytes);
                     visit(&batch.header);
                     has_control_batches |= batch.header.attributes.is_control();
-                    next_offset = batch.header.next_offset();
+                    next_offset = Offset(batch.header.next_offset());
                     valid_bytes = batch.end();
                 }
                 Err(error @ SegmentError::Io { .. }) => return Err(error),
@@ -158,7 +159,7 @@ impl Segment {
         &self,
         fs: &dyn Fs,
         position: u64,
-        offset_min: i64,
+        offset_min: Offset,
     ) -> Result<Option<u64>, SegmentError> {
         let file = self.file(fs)?;
         let end = self.size();
@@ -191,7 +192,7 @@ impl Segment {
     fn plausible_header(
         &self,
         bytes: &[u8],
-        offset_min: i64,
+        offset_min: Offset,
         remaining: u64,
     ) -> Option<BatchHeader> {
         // The magic byte alone rules out almost all positions.
@@ -200,9 +201,9 @@ impl Segment {
         }
         let header = BatchHeader::read(bytes).ok()?;
         let fits = header.size() as u64 <= remaining;
-        let in_order = header.base_offset >= offset_min
+        let in_order = Offset(header.base_offset) >= offset_min
             && header.last_offset_delta >= 0
-            && super::relative(self.base_offset, header.last_offset()).is_some();
+            && super::relative(self.base_offset, Offset(header.last_offset())).is_some();
         (fits && in_order && header.records_count >= 0).then_some(header)
     }
 

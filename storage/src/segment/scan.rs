@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use protocol_codec::Offset;
 use protocol_codec::records::{BATCH_OVERHEAD, BatchHeader, BatchView};
 
 use super::{Segment, SegmentError, relative};
@@ -36,7 +37,7 @@ pub(crate) struct HeaderScan<'a, W = [u8; WINDOW_BYTES]> {
     position: u64,
     end: u64,
     /// The smallest base offset that the next batch may have.
-    offset_min: i64,
+    offset_min: Offset,
     window: W,
     window_start: u64,
     window_len: usize,
@@ -97,7 +98,7 @@ impl Segment {
 
 impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
     /// Sets the smallest base offset that the next batch may have.
-    pub(crate) fn set_offset_min(&mut self, offset_min: i64) {
+    pub(crate) fn set_offset_min(&mut self, offset_min: Offset) {
         self.offset_min = offset_min;
     }
 
@@ -117,8 +118,9 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
                 format!("the batch has {} bytes, but only {available} remain", header.size());
             return Err(self.segment.corrupt(position, text));
         }
-        let in_order = header.base_offset >= self.offset_min && header.last_offset_delta >= 0;
-        if !in_order || relative(self.segment.base_offset, header.last_offset()).is_none() {
+        let in_order =
+            Offset(header.base_offset) >= self.offset_min && header.last_offset_delta >= 0;
+        if !in_order || relative(self.segment.base_offset, Offset(header.last_offset())).is_none() {
             let text = format!(
                 "the batch has offsets {} to {}, expected at least {}",
                 header.base_offset,
@@ -127,7 +129,7 @@ impl<W: AsRef<[u8]> + AsMut<[u8]>> HeaderScan<'_, W> {
             );
             return Err(self.segment.corrupt(position, text));
         }
-        self.offset_min = header.next_offset();
+        self.offset_min = Offset(header.next_offset());
         self.position = batch.end();
         Ok(Some(batch))
     }

@@ -1,6 +1,7 @@
 //! Finds a batch in a segment by offset or timestamp.
 
 use bytes::Bytes;
+use protocol_codec::Offset;
 use protocol_codec::records::Batch;
 
 use super::scan::BatchAt;
@@ -12,13 +13,13 @@ impl Segment {
     pub(crate) fn find_offset(
         &self,
         fs: &dyn Fs,
-        offset: i64,
+        offset: Offset,
         limit: u64,
     ) -> Result<Option<BatchAt>, SegmentError> {
         let start = self.position_before(fs, offset)?;
         let mut scan = self.scan(fs, start.min(limit), limit)?;
         while let Some(batch) = scan.next()? {
-            if batch.header.last_offset() >= offset {
+            if Offset(batch.header.last_offset()) >= offset {
                 return Ok(Some(batch));
             }
         }
@@ -30,7 +31,7 @@ impl Segment {
         &self,
         fs: &dyn Fs,
         timestamp: i64,
-        offset_min: i64,
+        offset_min: Offset,
     ) -> Result<u64, SegmentError> {
         let found = {
             let indexes = self.indexes(fs)?;
@@ -43,7 +44,7 @@ impl Segment {
     }
 
     /// Returns the position from which to scan for `offset`: that of an indexed batch that ends at or before it, or 0.
-    pub(crate) fn position_before(&self, fs: &dyn Fs, offset: i64) -> Result<u64, SegmentError> {
+    pub(crate) fn position_before(&self, fs: &dyn Fs, offset: Offset) -> Result<u64, SegmentError> {
         let relative = offset - self.base_offset;
         let indexes = self.indexes(fs)?;
         let found = indexes

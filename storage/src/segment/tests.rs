@@ -35,7 +35,7 @@ fn append(fs: &MemFs, segment: &Segment, bytes: &[u8]) {
 /// Returns a segment with 20 batches of 3 records from offset 100, with timestamps 10 ms apart.
 fn filled() -> (MemFs, Segment) {
     let fs = MemFs::new();
-    let segment = Segment::new(dir(&fs), 100);
+    let segment = Segment::new(dir(&fs), Offset(100));
     assert!(segment.create_file(&fs).unwrap());
     assert!(!segment.create_file(&fs).unwrap());
     for at in 0..20 {
@@ -45,16 +45,19 @@ fn filled() -> (MemFs, Segment) {
 }
 
 fn reopened(fs: &MemFs) -> Segment {
-    Segment::existing(fs, dir(fs), 100).unwrap()
+    Segment::existing(fs, dir(fs), Offset(100)).unwrap()
 }
 
 fn check_offsets(fs: &MemFs, segment: &Segment) {
     for offset in 100..160 {
-        let found = segment.find_offset(fs, offset, segment.size()).unwrap().unwrap();
+        let found = segment.find_offset(fs, Offset(offset), segment.size()).unwrap().unwrap();
         assert!(found.header.base_offset <= offset && offset <= found.header.last_offset());
     }
-    assert!(segment.find_offset(fs, 160, segment.size()).unwrap().is_none());
-    assert_eq!(segment.max_timestamp(fs).unwrap(), TimestampOffset { timestamp: 192, offset: 159 });
+    assert!(segment.find_offset(fs, Offset(160), segment.size()).unwrap().is_none());
+    assert_eq!(
+        segment.max_timestamp(fs).unwrap(),
+        TimestampOffset { timestamp: 192, offset: Offset(159) }
+    );
 }
 
 #[test]
@@ -67,18 +70,18 @@ fn finds_every_offset_when_active_sealed_and_reopened() {
     check_offsets(&fs, &reopened(&fs));
 
     let active = reopened(&fs);
-    assert_eq!(active.activate(&fs).unwrap(), 160);
+    assert_eq!(active.activate(&fs).unwrap(), Offset(160));
     assert_eq!(active.first_timestamp(), Some(2));
     append(&fs, &active, &batch(160, 1, 500));
-    assert!(active.find_offset(&fs, 160, active.size()).unwrap().is_some());
+    assert!(active.find_offset(&fs, Offset(160), active.size()).unwrap().is_some());
 }
 
 #[test]
 fn limit_hides_later_batches() {
     let (fs, segment) = filled();
-    let second = segment.find_offset(&fs, 103, segment.size()).unwrap().unwrap();
-    assert!(segment.find_offset(&fs, 103, second.position).unwrap().is_none());
-    assert!(segment.find_offset(&fs, 103, second.end()).unwrap().is_some());
+    let second = segment.find_offset(&fs, Offset(103), segment.size()).unwrap().unwrap();
+    assert!(segment.find_offset(&fs, Offset(103), second.position).unwrap().is_none());
+    assert!(segment.find_offset(&fs, Offset(103), second.end()).unwrap().is_some());
 }
 
 #[test]
@@ -91,7 +94,7 @@ fn indexes_point_to_batches_by_their_last_offset() {
     for (entry, time) in index.chunks(8).zip(times.chunks(12)) {
         let relative = u32::from_be_bytes(entry[..4].try_into().unwrap());
         let position = u32::from_be_bytes(entry[4..].try_into().unwrap());
-        let found = segment.find_offset(&fs, 100 + i64::from(relative), segment.size());
+        let found = segment.find_offset(&fs, Offset(100 + i64::from(relative)), segment.size());
         let found = found.unwrap().unwrap();
         assert_eq!(found.position, u64::from(position));
         assert_eq!(found.header.last_offset(), 100 + i64::from(relative));
@@ -110,47 +113,47 @@ fn rebuilds_missing_or_corrupt_indexes() {
     crate::fs::replace_file(&fs, &segment.path(OFFSET_INDEX_SUFFIX), &[0xff; 16]).unwrap();
     check_offsets(&fs, &reopened(&fs));
     let active = reopened(&fs);
-    assert_eq!(active.activate(&fs).unwrap(), 160);
+    assert_eq!(active.activate(&fs).unwrap(), Offset(160));
     check_offsets(&fs, &active);
 }
 
 #[test]
 fn distinguishes_torn_tail_from_hole() {
     let (fs, segment) = filled();
-    let torn_at = segment.find_offset(&fs, 157, segment.size()).unwrap().unwrap().position;
+    let torn_at = segment.find_offset(&fs, Offset(157), segment.size()).unwrap().unwrap().position;
     let file = segment.file(&fs).unwrap();
     file.set_len(torn_at + 70).unwrap();
     let torn = reopened(&fs);
-    let recovered = torn.recover(&fs, 0, INTERVAL, None, &mut |_| {}).unwrap();
-    assert_eq!((recovered.valid_bytes, recovered.next_offset), (torn_at, 157));
+    let recovered = torn.recover(&fs, Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
+    assert_eq!((recovered.valid_bytes, recovered.next_offset), (torn_at, Offset(157)));
     assert!(recovered.corruption.is_some());
-    assert_eq!(torn.find_valid_batch(&fs, torn_at, 157).unwrap(), None);
+    assert_eq!(torn.find_valid_batch(&fs, torn_at, Offset(157)).unwrap(), None);
 
     // Corrupt a record in the middle.
-    let hole = torn.find_offset(&fs, 130, torn_at).unwrap().unwrap();
+    let hole = torn.find_offset(&fs, Offset(130), torn_at).unwrap().unwrap();
     let byte = hole.position + 65;
     file.write_at(&[IoSlice::new(b"!")], byte).unwrap();
     let mut seen = 0;
-    let recovered = torn.recover(&fs, 0, INTERVAL, None, &mut |_| seen += 1).unwrap();
+    let recovered = torn.recover(&fs, Offset(0), INTERVAL, None, &mut |_| seen += 1).unwrap();
     assert_eq!((recovered.valid_bytes, seen), (hole.position, 10));
     let text = recovered.corruption.unwrap().to_string();
     assert!(text.contains("00000000000000000100.log is corrupt at position"), "{text}");
     let after = torn.find_valid_batch(&fs, hole.position, recovered.next_offset).unwrap();
     assert_eq!(after, Some(hole.end()));
     // Below the recovery point only the headers are checked.
-    let recovered = torn.recover(&fs, 157, INTERVAL, None, &mut |_| {}).unwrap();
+    let recovered = torn.recover(&fs, Offset(157), INTERVAL, None, &mut |_| {}).unwrap();
     assert_eq!(recovered.valid_bytes, torn_at);
 }
 
 #[test]
 fn wrong_batch_length_is_corruption() {
     let (fs, segment) = filled();
-    let at = segment.find_offset(&fs, 130, segment.size()).unwrap().unwrap();
+    let at = segment.find_offset(&fs, Offset(130), segment.size()).unwrap().unwrap();
     let file = segment.file(&fs).unwrap();
     file.write_at(&[IoSlice::new(&i32::MAX.to_be_bytes())], at.position + 8).unwrap();
-    let recovered = segment.recover(&fs, 0, INTERVAL, None, &mut |_| {}).unwrap();
+    let recovered = segment.recover(&fs, Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
     assert_eq!(recovered.valid_bytes, at.position);
-    assert_eq!(segment.find_valid_batch(&fs, at.position, 130).unwrap(), Some(at.end()));
+    assert_eq!(segment.find_valid_batch(&fs, at.position, Offset(130)).unwrap(), Some(at.end()));
 }
 
 #[test]
@@ -159,7 +162,7 @@ fn recovery_gives_the_same_indexes_as_writing() {
     segment.seal(&fs).unwrap();
     let index = read_file(&fs, &segment.path(OFFSET_INDEX_SUFFIX), 10_000).unwrap();
     let again = reopened(&fs);
-    again.recover(&fs, 0, INTERVAL, None, &mut |_| {}).unwrap();
+    again.recover(&fs, Offset(0), INTERVAL, None, &mut |_| {}).unwrap();
     again.seal(&fs).unwrap();
     assert_eq!(read_file(&fs, &segment.path(OFFSET_INDEX_SUFFIX), 10_000).unwrap(), index);
 }
@@ -167,10 +170,10 @@ fn recovery_gives_the_same_indexes_as_writing() {
 #[test]
 fn a_new_segment_has_no_file() {
     let fs = MemFs::new();
-    let segment = Segment::new(dir(&fs), 0);
+    let segment = Segment::new(dir(&fs), Offset(0));
     assert!(segment.seal(&fs).unwrap().is_none());
     assert!(fs.list(Path::new("/")).unwrap().is_empty());
-    assert_eq!(segment.path(LOG_SUFFIX), names::path(Path::new("/"), 0, LOG_SUFFIX));
-    assert_eq!(relative(0, i64::from(i32::MAX) + 1), None);
-    assert_eq!(relative(5, 4), None);
+    assert_eq!(segment.path(LOG_SUFFIX), names::path(Path::new("/"), Offset(0), LOG_SUFFIX));
+    assert_eq!(relative(Offset(0), Offset(i64::from(i32::MAX) + 1)), None);
+    assert_eq!(relative(Offset(5), Offset(4)), None);
 }

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use protocol_codec::Uuid;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::{CleanupPolicy, LogConfig, Placement, RequiredAcks, TopicPartition};
 use tests::cleaning::{FixedClock, kafka_cleaner, lead_alone, open_logs};
 use tests::load::measure::{median, peak_resident_mb};
@@ -87,7 +87,9 @@ fn write_log(dir: &Path, keys: &[u32]) {
             builder.append(BEGIN_MS, Some(key.as_bytes()), Some(&value), &[]).expect("a record");
         }
         let batch = ValidatedBatch::internal(&builder.build().expect("a batch")).expect("a batch");
-        let _ = log.append_as_leader(&batch, 0, RequiredAcks::Leader, BEGIN_MS).expect("an append");
+        let _ = log
+            .append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, BEGIN_MS)
+            .expect("an append");
     };
     for keys in keys.chunks(BATCH_RECORDS) {
         append(&mut keys.iter().map(|key| {
@@ -151,7 +153,7 @@ fn run_cleaner() {
         let log = logs.get_or_create(&partition(), Uuid::ONE, config(), Placement::Any);
         let log = log.expect("a log");
         lead_alone(&log, 0);
-        log.set_first_dirty_offset(0);
+        log.set_first_dirty_offset(Offset(0));
         let (cpu, started) = (own_cpu(), Instant::now());
         let done = logs.clean_now(&partition(), &FixedClock(BEGIN_MS)).expect("a log to clean");
         let (took, cpu) = (started.elapsed(), own_cpu() - cpu);

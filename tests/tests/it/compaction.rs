@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, Compression, ValidatedBatch, split_batches};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
 use storage::log::transactions::EndTransaction;
 use storage::{
     CleanupPolicy, Log, LogConfig, LogManager, Placement, RequiredAcks, TopicPartition,
@@ -83,19 +83,20 @@ pub(crate) fn produce(log: &Arc<Log>, seed: u64, codecs: &[Compression]) {
             *sequence += records as i32;
         }
         let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
-        log.append_as_leader(&batch, 3, RequiredAcks::Leader, START_MS + round * 100).unwrap();
+        log.append_as_leader(&batch, LeaderEpoch(3), RequiredAcks::Leader, START_MS + round * 100)
+            .unwrap();
         if numbers.below(4) == 0 && !open.is_empty() {
             let producer_id = open.remove(numbers.index(open.len()));
             let committed = numbers.below(3) > 0;
             let end = EndTransaction {
-                producer_id,
+                producer_id: ProducerId(producer_id),
                 producer_epoch: 0,
                 marker: EndTransactionMarker { committed, coordinator_epoch: 7 },
                 version: TransactionVersion(1),
                 fence: None,
             };
             let now_ms = START_MS + round * 100 + 60;
-            log.append_end_transaction(&end, 3, RequiredAcks::Leader, now_ms).unwrap();
+            log.append_end_transaction(&end, LeaderEpoch(3), RequiredAcks::Leader, now_ms).unwrap();
         }
     }
     log.flush().unwrap();
@@ -189,13 +190,13 @@ fn compare(seed: u64, clean: i64, codecs: &[Compression]) {
     for (dirty, after_ms) in [(clean, early), (0, late), (0, late + 1)] {
         let now_ms = START_MS + after_ms;
         let context = format!("seed {seed}, from {dirty}, {after_ms} ms after the start");
-        log.set_first_dirty_offset(dirty);
+        log.set_first_dirty_offset(Offset(dirty));
         let done = manager.clean_now(&partition(), &FixedClock(now_ms)).unwrap();
         log.tick(now_ms);
         dropped.push(done.records_read - done.records_kept);
         let theirs = clean_with_kafka(&kafkas_log, now_ms, 1 << 20, &[dirty]);
-        assert_eq!(theirs[0][2], done.end_offset, "{context}");
-        assert_eq!(theirs[0][1], done.end_offset, "{context}");
+        assert_eq!(theirs[0][2], done.end_offset.0, "{context}");
+        assert_eq!(theirs[0][1], done.end_offset.0, "{context}");
         let files = |dir| segment_files(dir, &["log"]);
         assert_same(&decoded(&files(&ours_log)), &decoded(&files(&kafkas_log)), &context);
         if is_plain {

@@ -15,6 +15,7 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{EnvFilter, Layer as _, Registry, fmt, reload};
@@ -136,7 +137,7 @@ pub fn announce(line: &str) {
 }
 
 /// Prints Kafka's log lines for a broker that has been unfenced.
-pub fn announce_unfenced(node_id: i32) {
+pub fn announce_unfenced(node_id: BrokerId) {
     announce(&format!(
         "[BrokerLifecycleManager id={node_id}] The broker has caught up. \
          Transitioning from STARTING to RECOVERY."
@@ -148,7 +149,7 @@ pub fn announce_unfenced(node_id: i32) {
 }
 
 /// Prints Kafka's final startup line.
-pub fn announce_ready(node_id: i32) {
+pub fn announce_ready(node_id: BrokerId) {
     announce(&format!("[KafkaRaftServer nodeId={node_id}] Kafka Server started"));
 }
 

@@ -27,6 +27,7 @@ pub enum AlterConfigError {
 use AlterConfigError::{InvalidConfig, InvalidRequest};
 use broker_common::logging::AlterLevelError;
 use broker_common::pattern::Pattern;
+use protocol_codec::BrokerId;
 
 impl BrokerConfig {
     /// Validates the proposed configs of a topic.
@@ -238,10 +239,10 @@ pub const WRONG_BROKER_FOR_LOGGERS: &str = "Unexpected node id. Expected";
 /// The name is not an integer, or it is another broker's ID, in which case the message starts with `error_prefix`.
 pub fn check_is_local_broker(
     resource_name: &str,
-    node_id: i32,
+    node_id: BrokerId,
     error_prefix: &str,
 ) -> Result<(), AlterConfigError> {
-    match resource_name.parse::<i32>() {
+    match resource_name.parse::<BrokerId>() {
         Err(_) => {
             Err(InvalidRequest(format!("Node id must be an integer, but it is: {resource_name}")))
         }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use protocol_codec::BrokerId;
+
 use super::error::{ConfigError, OriginPrefix};
 use super::hint;
 use super::reader::per_ip_overrides;
@@ -205,7 +207,7 @@ fn per_ip(layers: &Layers) -> Result<(), ConfigError> {
 }
 
 /// Returns the node ID from `node.id` or its legacy name `broker.id`. The default is 1.
-pub(super) fn node_id(layers: &Layers) -> Result<i32, ConfigError> {
+pub(super) fn node_id(layers: &Layers) -> Result<BrokerId, ConfigError> {
     let (new, old) = (number(layers, "node.id")?, number(layers, "broker.id")?);
     let old_given = layers.get("broker.id");
     let new_given = layers.get("node.id");
@@ -217,7 +219,7 @@ pub(super) fn node_id(layers: &Layers) -> Result<i32, ConfigError> {
         (Some(id), _) | (None, Some(id)) => id,
         (None, None) => 1,
     };
-    i32::try_from(id).ok().filter(|id| *id >= 0).ok_or_else(|| {
+    i32::try_from(id).ok().and_then(BrokerId::from_wire).ok_or_else(|| {
         ConfigError::refused("broker.id", old_given, "expected an integer from 0 to 2147483647")
     })
 }

@@ -60,6 +60,7 @@ use self::quorum::ConfiguredController;
 use self::quota::Windows;
 use broker_common::logging::LogFormat;
 use controller::config_rules::{LeaderBalance, MetadataLimits};
+use protocol_codec::BrokerId;
 use reader::Reader;
 use settings::Layers;
 use storage::CleanerConfig;
@@ -68,7 +69,7 @@ use storage::CleanerConfig;
 /// unless the name has another unit.
 #[derive(Debug, Clone)]
 pub struct BrokerConfig {
-    pub node_id: i32,
+    pub node_id: BrokerId,
     pub roles: ProcessRoles,
     pub rack: Option<String>,
     /// The cluster ID to format empty directories with, if one was given.

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use broker_common::address::Address;
+use protocol_codec::BrokerId;
 
 use super::ProcessRoles;
 use super::error::ConfigError;
@@ -38,7 +39,7 @@ pub(super) fn roles(layers: &Layers) -> Result<ProcessRoles, ConfigError> {
 /// The list is malformed or conflicts with the node's roles.
 pub(super) fn listed(
     layers: &Layers,
-    node_id: i32,
+    node_id: BrokerId,
     roles: ProcessRoles,
 ) -> Result<Vec<ConfiguredController>, ConfigError> {
     let values = |key: &str| layers.get(key).map_or(Vec::new(), |s| split_list(&s.value));
@@ -111,7 +112,7 @@ pub(super) fn single_address_warning(layers: &Layers, own_hosts: &[&str]) -> Opt
 
 fn parse_voter(text: &str) -> Option<ConfiguredController> {
     let (id, address) = text.split_once('@')?;
-    let node_id = id.trim().parse().ok().filter(|id| *id >= 0)?;
+    let node_id = BrokerId::from_wire(id.trim().parse().ok()?)?;
     Some(ConfiguredController { node_id: Some(node_id), address: parse_address(address)? })
 }
 
@@ -125,6 +126,6 @@ fn parse_address(text: &str) -> Option<Address> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredController {
     /// Present with `controller.quorum.voters`, but not with `controller.quorum.bootstrap.servers`.
-    pub node_id: Option<i32>,
+    pub node_id: Option<BrokerId>,
     pub address: Address,
 }

@@ -41,7 +41,7 @@ fn load_bytes(
 fn zero_configuration_is_one_node_on_localhost() {
     let loaded = BrokerConfig::load(&Sources::default()).unwrap();
     let config = loaded.config;
-    assert_eq!(config.node_id, 1);
+    assert_eq!(config.node_id.0, 1);
     assert_eq!(config.listeners.bound, [Endpoint::parse("PLAINTEXT://localhost:9092").unwrap()]);
     assert_eq!(config.listeners.advertised, config.listeners.bound);
     assert_eq!(config.storage.log_dirs, [PathBuf::from("./barnabas-data")]);
@@ -447,7 +447,7 @@ fn accepts_testcontainers_environment() {
     ];
     let config = load_with("log.dirs=/data", &environment, &[]).unwrap().config;
     assert_eq!(config.cluster_id.as_deref(), Some("5L6g3nShT-eMCtK--X86sw"));
-    assert_eq!(config.node_id, 1);
+    assert_eq!(config.node_id.0, 1);
     let shown: Vec<String> = config.listeners.advertised.iter().map(ToString::to_string).collect();
     assert_eq!(shown, ["TC-0://localhost:32768", "BROKER://b6f1:9093"]);
     assert_eq!(config.listeners.inter_broker, "BROKER");
@@ -521,7 +521,7 @@ fn invalid_node_id_error_names_configured_key() {
     assert!(error.starts_with("server.properties:1: node.id=x is not valid"), "{error}");
     let error = load("broker.id=x").unwrap_err();
     assert!(error.starts_with("server.properties:1: broker.id=x is not valid"), "{error}");
-    assert_eq!(load("broker.id=7").unwrap().config.node_id, 7);
+    assert_eq!(load("broker.id=7").unwrap().config.node_id.0, 7);
 }
 
 #[test]

@@ -18,7 +18,7 @@ use broker_security::{
     AllowAll, Authorizer, Decision, Operation, Purpose, Resource, ResourceType, StandardAuthorizer,
 };
 use controller::{ControllerHandle, MetadataImage};
-use protocol_codec::StrBytes;
+use protocol_codec::{BrokerId, StrBytes};
 use storage::LogManager;
 
 use crate::api::check::declares;
@@ -53,7 +53,7 @@ pub struct Broker {
 /// The components of a [`Broker`], which [`crate::run`] creates at startup.
 #[derive(Debug)]
 pub struct BrokerParts {
-    pub node_id: i32,
+    pub node_id: BrokerId,
     pub epoch: BrokerEpoch,
     pub identity: Arc<QuorumIdentity>,
     pub net: Arc<NetContext>,
@@ -160,7 +160,7 @@ impl Broker {
     }
 
     /// Returns `node.id`.
-    pub fn node_id(&self) -> i32 {
+    pub fn node_id(&self) -> BrokerId {
         self.parts.node_id
     }
 
@@ -368,19 +368,20 @@ impl Broker {
     }
 
     /// Returns the controller ID to report to clients. It is always an unfenced broker, because clients connect only to
-    /// brokers and any broker forwards to the active controller. Returns -1 if no controller or no broker is known.
-    pub fn controller_id(&self, image: &MetadataImage) -> i32 {
-        let Some(leader) = self.controller().leader() else { return -1 };
-        let serves = |id: &i32| image.brokers.get(*id).is_some_and(|broker| !broker.fenced);
+    /// brokers and any broker forwards to the active controller. Returns `None` if no controller or no broker is
+    /// known.
+    pub fn controller_id(&self, image: &MetadataImage) -> Option<BrokerId> {
+        let leader = self.controller().leader()?;
+        let serves = |id: &BrokerId| image.brokers.get(*id).is_some_and(|broker| !broker.fenced);
         let active = Some(leader).filter(serves);
         let own = || Some(self.node_id()).filter(serves);
         let any = || image.brokers.unfenced().next().map(|broker| broker.id);
-        active.or_else(own).or_else(any).unwrap_or(-1)
+        active.or_else(own).or_else(any)
     }
 
     /// Returns the address of a controller listener. A standalone controller is not registered, so its configuration is
     /// used.
-    pub fn controller_address(&self, image: &MetadataImage, node_id: i32) -> Option<Address> {
+    pub fn controller_address(&self, image: &MetadataImage, node_id: BrokerId) -> Option<Address> {
         let registered =
             image.controllers.get(node_id).and_then(|controller| controller.endpoint.as_ref());
         if let Some(at) = registered {
@@ -393,13 +394,13 @@ impl Broker {
     }
 
     /// Returns the address of a broker on the given listener. See [`endpoint`].
-    pub fn endpoint(&self, broker_id: i32, listener: &str) -> Option<NodeAddress> {
+    pub fn endpoint(&self, broker_id: BrokerId, listener: &str) -> Option<NodeAddress> {
         endpoint(&self.image(), broker_id, listener)
     }
 }
 
 /// Returns the address of a broker on a listener, if the broker is registered and unfenced and has that listener.
-pub fn endpoint(image: &MetadataImage, broker_id: i32, listener: &str) -> Option<NodeAddress> {
+pub fn endpoint(image: &MetadataImage, broker_id: BrokerId, listener: &str) -> Option<NodeAddress> {
     let broker = image.brokers.get(broker_id).filter(|broker| !broker.fenced)?;
     let endpoint = broker.endpoint(listener)?;
     Some(NodeAddress {

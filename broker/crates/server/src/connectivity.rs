@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use broker_config::BrokerConfig;
 use controller::command::LinkReport;
 use parking_lot::{Mutex, MutexGuard};
+use protocol_codec::BrokerId;
 use tokio::sync::watch;
 
 pub(crate) use detector::ConnectivityStatus;
@@ -49,7 +50,7 @@ impl Connectivity {
     }
 
     /// Records a response from another broker's inter-broker listener.
-    pub fn broker_responded(&self, broker_id: i32) {
+    pub fn broker_responded(&self, broker_id: BrokerId) {
         self.detector.lock().broker_responded(broker_id);
     }
 
@@ -75,12 +76,12 @@ impl Connectivity {
     }
 
     /// Returns whether an active broker has stopped responding to this one.
-    pub fn is_unreachable(&self, broker_id: i32) -> bool {
+    pub fn is_unreachable(&self, broker_id: BrokerId) -> bool {
         self.status.borrow().unreachable.contains(&broker_id)
     }
 
     /// Waits until [`Connectivity::is_unreachable`] is true.
-    pub async fn until_unreachable(&self, broker_id: i32) {
+    pub async fn until_unreachable(&self, broker_id: BrokerId) {
         let mut status = self.subscribe();
         // The sender lives as long as `self`, so this cannot fail.
         let _status = status.wait_for(|status| status.unreachable.contains(&broker_id)).await;

@@ -11,8 +11,8 @@ use std::time::Duration;
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use controller::MetadataImage;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::api_versions;
+use protocol_codec::{BrokerId, ErrorCode};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
@@ -38,7 +38,7 @@ struct Probe {
 /// Runs until the node stops.
 pub(crate) async fn run(node: Arc<NodeContext>) {
     let (connectivity, node_id) = (&node.connectivity, node.node_id);
-    let mut probes: BTreeMap<i32, Probe> = BTreeMap::new();
+    let mut probes: BTreeMap<BrokerId, Probe> = BTreeMap::new();
     while !node.net.is_draining() {
         let image = node.image();
         let peers = peers(&node, &image);
@@ -62,7 +62,7 @@ pub(crate) async fn run(node: Arc<NodeContext>) {
 }
 
 /// Returns the inter-broker addresses of the other active brokers.
-fn peers(node: &NodeContext, image: &MetadataImage) -> BTreeMap<i32, Address> {
+fn peers(node: &NodeContext, image: &MetadataImage) -> BTreeMap<BrokerId, Address> {
     let listener = node.config().listeners.inter_broker.clone();
     let others = image.brokers.iter().filter(|other| other.id != node.node_id && other.is_active());
     let addresses = others.filter_map(|other| {
@@ -83,7 +83,7 @@ fn publish(node: &NodeContext, status: ConnectivityStatus) {
     }
     for broker_id in status.unreachable.difference(&before.unreachable) {
         tracing::warn!(
-            broker_id,
+            broker_id = broker_id.0,
             "A broker does not respond on its inter-broker listener. Check the network and its \
              advertised.listeners"
         );
@@ -103,7 +103,7 @@ impl Probe {
     }
 
     /// Sends a request unless the previous one is still pending.
-    fn send(&mut self, node: &Arc<NodeContext>, broker_id: i32) {
+    fn send(&mut self, node: &Arc<NodeContext>, broker_id: BrokerId) {
         if self.request.as_ref().is_some_and(|request| !request.is_finished()) {
             return;
         }
@@ -112,7 +112,7 @@ impl Probe {
             let request = api_versions::Request {
                 client_software_name: "barnabas".into(),
                 client_software_version: env!("CARGO_PKG_VERSION").into(),
-                node_id: broker_id,
+                node_id: broker_id.0,
                 ..Default::default()
             };
             let response = client.call(PROBE_VERSION, &request).await;

@@ -29,6 +29,7 @@ use controller::image::MetadataImage;
 use controller::image::security::ScramCredential;
 use controller::import::{MetadataImporter, ReplayError};
 use controller::raft::store::StoreError;
+use protocol_codec::BrokerId;
 use storage::TopicPartition;
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
 use storage::files::meta_properties::META_PROPERTIES_FILE;
@@ -51,7 +52,7 @@ pub struct ImportSource {
     /// `metadata.log.dir`; the first log directory if not set.
     pub metadata_dir: Option<PathBuf>,
     /// The expected node id and cluster id of the directories, if they are configured.
-    pub node_id: Option<i32>,
+    pub node_id: Option<BrokerId>,
     pub cluster_id: Option<String>,
 }
 
@@ -271,7 +272,7 @@ pub fn plan(fs: &dyn Fs, source: &ImportSource) -> Result<ImportPlan, ImportErro
     }
     let (node_id, cluster_id) = (directories.node_id, &directories.cluster_id);
     let imported = takeover
-        .finish(node_id, cluster_id, log.end_offset, log.epoch)
+        .finish(node_id, cluster_id, log.end_offset.0, log.epoch.0)
         .map_err(|errors| ImportErrors(errors.iter().map(ToString::to_string).collect()))?;
     let mut image = imported.image;
     let mut errors = ImportErrors(Vec::new());

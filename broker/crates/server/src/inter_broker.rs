@@ -6,7 +6,7 @@
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
 use protocol_codec::messages::Request;
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::node::NodeContext;
 
@@ -20,7 +20,7 @@ pub(crate) type TopicPartitionKey = (StrBytes, i32);
 /// receiver must be able to reject it: docs/PROOFS.md lists the fence of each request.
 pub(crate) async fn send_to_leader<R: Request>(
     node: &NodeContext,
-    leader: i32,
+    leader: BrokerId,
     partitions: &[TopicPartitionKey],
     version: i16,
     request: &R,
@@ -33,13 +33,13 @@ pub(crate) async fn send_to_leader<R: Request>(
         () = node.connectivity.until_unreachable(leader) => return Err(ErrorCode::NetworkException),
     };
     response.map_err(|error| {
-        tracing::debug!(leader, api = %R::KEY, %error, "Failed to reach a partition leader");
+        tracing::debug!(leader = leader.0, api = %R::KEY, %error, "Failed to reach a partition leader");
         ErrorCode::NetworkException
     })
 }
 
 /// Returns the connection to another broker's registered address. Returns `None` for this broker.
-pub(crate) fn client_for(node: &NodeContext, id: i32) -> Option<Client> {
+pub(crate) fn client_for(node: &NodeContext, id: BrokerId) -> Option<Client> {
     if id == node.node_id {
         return None;
     }
@@ -57,12 +57,12 @@ pub(crate) fn client_for(node: &NodeContext, id: i32) -> Option<Client> {
 }
 
 /// Waits until `leader` no longer leads all of these partitions.
-async fn leader_changed(node: &NodeContext, leader: i32, partitions: &[TopicPartitionKey]) {
+async fn leader_changed(node: &NodeContext, leader: BrokerId, partitions: &[TopicPartitionKey]) {
     loop {
         let image = node.image();
         let leads = |(topic, index): &TopicPartitionKey| {
             let partition = image.topics.by_name(topic).and_then(|topic| topic.partition(*index));
-            partition.is_some_and(|partition| partition.leader == leader)
+            partition.is_some_and(|partition| partition.leader == Some(leader))
         };
         if !partitions.iter().all(leads) {
             return;
@@ -100,7 +100,7 @@ mod tests {
         let create = create_topics::Request { topics: vec![topic], ..Default::default() };
         assert_eq!(client.call(5, &create).await.unwrap().topics[0].error_code, 0);
 
-        leader_changed(broker.node(), broker.node_id() + 1, &partitions).await;
+        leader_changed(broker.node(), BrokerId(broker.node_id().0 + 1), &partitions).await;
         let mut waiting = Box::pin(leader_changed(broker.node(), broker.node_id(), &partitions));
         assert!(tokio::time::timeout(Duration::ZERO, &mut waiting).await.is_err());
         let delete = delete_topics::Request { topic_names: vec!["t".into()], ..Default::default() };

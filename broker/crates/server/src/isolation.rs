@@ -63,7 +63,7 @@ fn update(broker: &Broker, status: &ConnectivityStatus) {
             && if partition.is_leader() {
                 partition.has_lost_successor(fetch_timeout_ms)
             } else {
-                status.unreachable.contains(&partition.leadership().leader)
+                partition.leadership().leader.is_some_and(|id| status.unreachable.contains(&id))
             };
         suspended += usize::from(suspends);
         if suspends || partition.is_suspended() {
@@ -98,7 +98,7 @@ fn update_coordinator<M: StateMachine>(coordinator: &CoordinatorRuntime<M>, part
     }
     coordinator.resigned(name.partition);
     if !partition.is_suspended() {
-        coordinator.elected(name.partition, partition.leadership().epoch);
+        coordinator.elected(name.partition, partition.leadership().epoch.0);
     }
 }
 
@@ -114,7 +114,7 @@ pub(crate) fn is_leader_stale(
     if !connectivity.is_isolated() {
         return false;
     }
-    if registration.leader != broker.node_id() {
+    if registration.leader != Some(broker.node_id()) {
         return registration.isr.iter().any(|id| connectivity.is_unreachable(*id));
     }
     let topics = broker.replicas().topics();
@@ -129,8 +129,8 @@ pub(crate) fn omit_unneeded_broker(broker: &Broker, response: &mut metadata::Res
         return;
     }
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-    if !partitions.any(|partition| partition.leader_id == broker.node_id()) {
-        response.brokers.retain(|listed| listed.node_id != broker.node_id());
+    if !partitions.any(|partition| partition.leader_id == broker.node_id().0) {
+        response.brokers.retain(|listed| listed.node_id != broker.node_id().0);
     }
 }
 

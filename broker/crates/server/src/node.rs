@@ -11,6 +11,7 @@ use broker_common::clock::Clock;
 use broker_config::{BrokerConfig, LiveConfig};
 use controller::{ControllerHandle, MetadataImage};
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
 
 use crate::connectivity::Connectivity;
 use crate::net::NetContext;
@@ -18,7 +19,7 @@ use crate::net::NetContext;
 /// The components that a background task needs to read the metadata and to reach other brokers.
 #[derive(Debug)]
 pub struct NodeContext {
-    pub(crate) node_id: i32,
+    pub(crate) node_id: BrokerId,
     pub(crate) epoch: BrokerEpoch,
     pub(crate) clock: Clock,
     pub(crate) config: Arc<LiveConfig>,
@@ -44,4 +45,4 @@ impl NodeContext {
 
 /// Connections to the other brokers, by id.
 #[derive(Debug, Default)]
-pub(crate) struct InterBrokerClients(pub(crate) Mutex<HashMap<i32, Client>>);
+pub(crate) struct InterBrokerClients(pub(crate) Mutex<HashMap<BrokerId, Client>>);

@@ -6,12 +6,13 @@ use std::time::Duration;
 use broker_common::broker_epoch::BrokerEpoch;
 use controller::command::{Command, CommandOutcome, ProducerIdsBlock};
 use controller::{ApiError, ControllerError, ControllerHandle};
+use protocol_codec::{BrokerId, ProducerId};
 use tokio::sync::{Mutex, Notify};
 
 /// Hands out producer ids that are unique in the cluster.
 #[derive(Debug)]
 pub struct ProducerIdManager {
-    broker_id: i32,
+    broker_id: BrokerId,
     controller: ControllerHandle,
     blocks: Mutex<Blocks>,
     /// Notified when the reserve block is taken.
@@ -40,8 +41,8 @@ pub enum ProducerIdError {
 
 impl ProducerIdManager {
     /// Creates a manager without any block.
-    pub fn new(broker_id: i32, controller: ControllerHandle, epoch: BrokerEpoch) -> Self {
-        let current = ProducerIdsBlock { first: 0, len: 0 };
+    pub fn new(broker_id: BrokerId, controller: ControllerHandle, epoch: BrokerEpoch) -> Self {
+        let current = ProducerIdsBlock { first: ProducerId(0), len: 0 };
         let blocks = Mutex::new(Blocks { current, reserve: None });
         Self { broker_id, controller, blocks, taken: Notify::new(), epoch }
     }
@@ -50,7 +51,7 @@ impl ProducerIdManager {
     ///
     /// # Errors
     /// The controller is unavailable or rejected the allocation.
-    pub async fn next(&self) -> Result<i64, ProducerIdError> {
+    pub async fn next(&self) -> Result<ProducerId, ProducerIdError> {
         let mut blocks = self.blocks.lock().await;
         if blocks.current.len == 0 {
             blocks.current = match blocks.reserve.take() {
@@ -60,7 +61,7 @@ impl ProducerIdManager {
             self.taken.notify_one();
         }
         let id = blocks.current.first;
-        blocks.current.first += 1;
+        blocks.current.first.0 += 1;
         blocks.current.len -= 1;
         Ok(id)
     }

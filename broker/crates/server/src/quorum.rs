@@ -15,6 +15,7 @@ use controller::MetadataImage;
 use controller::bootstrap::{ClusterMembership, PeerInfo};
 use controller::image::voters::Voter;
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
 
 /// The maximum number of controller addresses learned from peers. Every handshake includes them and must stay small.
 const LEARNED_ADDRESSES_MAX: usize = 64;
@@ -31,7 +32,7 @@ pub struct QuorumIdentity {
     /// The cluster membership according to this node's metadata.
     membership: ArcSwapOption<ClusterMembership>,
     /// The advertised controller addresses, used for controllers that the configuration does not list.
-    addresses: Mutex<BTreeMap<i32, Address>>,
+    addresses: Mutex<BTreeMap<BrokerId, Address>>,
 }
 
 impl QuorumIdentity {
@@ -90,12 +91,12 @@ impl QuorumIdentity {
     }
 
     /// Returns the advertised address of a controller.
-    pub fn address_of(&self, node_id: i32) -> Option<Address> {
+    pub fn address_of(&self, node_id: BrokerId) -> Option<Address> {
         self.addresses.lock().get(&node_id).cloned()
     }
 
     /// Returns all known controller addresses.
-    pub fn addresses(&self) -> BTreeMap<i32, Address> {
+    pub fn addresses(&self) -> BTreeMap<BrokerId, Address> {
         self.addresses.lock().clone()
     }
 
@@ -104,7 +105,7 @@ impl QuorumIdentity {
     pub fn merge_addresses(
         &self,
         from: Voter,
-        addresses: impl IntoIterator<Item = (i32, Address)>,
+        addresses: impl IntoIterator<Item = (BrokerId, Address)>,
     ) {
         let members = self.membership.load();
         let mut voters = members.iter().flat_map(|known| &known.voters);

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use clap::Args;
 use controller::image::features::{FeaturesImage, METADATA_VERSION};
 use controller::raft::inspect::read_image;
+use protocol_codec::Offset;
 use serde_json::json;
 use storage::files::dir_lock;
 use storage::fs::{Fs, RealFs};
@@ -151,7 +152,7 @@ const COLUMNS: [&str; 9] = [
 ];
 
 fn row(partition: &PartitionInfo) -> [String; 9] {
-    let number = |value: Option<i64>| value.map_or("-".to_owned(), |value| value.to_string());
+    let number = |value: Option<Offset>| value.map_or("-".to_owned(), |value| value.to_string());
     [
         partition.partition.to_string(),
         partition.topic_id.map_or("-".to_owned(), |id| id.to_string()),
@@ -161,7 +162,7 @@ fn row(partition: &PartitionInfo) -> [String; 9] {
         number(partition.log_end_offset),
         number(partition.recovery_point),
         number(partition.high_watermark),
-        number(partition.leader_epoch.map(i64::from)),
+        partition.leader_epoch.map_or("-".to_owned(), |epoch| epoch.to_string()),
     ]
 }
 

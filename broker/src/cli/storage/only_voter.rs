@@ -9,6 +9,7 @@ use clap::Args;
 use controller::Voter;
 use controller::raft::sled_store::SledStore;
 use controller::raft::unsafe_recovery::{DataLoss, UnsafeRecovery, UnsafeRecoveryError};
+use protocol_codec::BrokerId;
 use storage::fs::RealFs;
 use storage::{LockedDirs, MetadataLocation};
 
@@ -66,8 +67,8 @@ impl OnlyVoter {
 }
 
 /// Describes the change and the data that is lost.
-fn report(survivor: &UnsafeRecovery, id: i32, dry_run: bool) -> String {
-    let gone: Vec<String> = survivor.lost_voters().iter().map(i32::to_string).collect();
+fn report(survivor: &UnsafeRecovery, id: BrokerId, dry_run: bool) -> String {
+    let gone: Vec<String> = survivor.lost_voters().iter().map(BrokerId::to_string).collect();
     let (verb, known) = (if dry_run { "would be" } else { "is" }, survivor.image());
     let mut text = format!(
         "Node {id} {verb} the only voter. The former voters {} must never be started with their \

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
 use protocol_codec::messages::quorum_fetch;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::time::Instant;
@@ -19,7 +20,7 @@ use crate::peers::{BoxFuture, ForwardError, Peers};
 use crate::raft::mem_store::MemStore;
 use crate::raft::unsafe_recovery::UnsafeRecovery;
 use crate::status::ControllerState;
-use crate::testing::{TestConfigRules, block_on, new_topic, register_and_unfence};
+use crate::testing::{TestConfigRules, block_on, broker_ids, new_topic, register_and_unfence};
 
 /// A broker that is not a quorum node, so node failures do not fence it.
 const BROKER: i32 = 7;
@@ -39,7 +40,7 @@ struct InMemoryPeers {
 }
 
 impl InMemoryPeers {
-    fn to(&self, node_id: i32) -> Option<ControllerHandle> {
+    fn to(&self, BrokerId(node_id): BrokerId) -> Option<ControllerHandle> {
         let network = self.network.upgrade()?;
         let is_blocked = network.blocked.lock().contains(&(self.from, node_id));
         if is_blocked { None } else { network.running.lock().get(&node_id).cloned() }
@@ -47,13 +48,13 @@ impl InMemoryPeers {
 }
 
 impl Peers for InMemoryPeers {
-    fn send(&self, node_id: i32, messages: Vec<RaftMessage>) {
+    fn send(&self, node_id: BrokerId, messages: Vec<RaftMessage>) {
         if let Some(node) = self.to(node_id) {
-            node.receive(self.from, messages);
+            node.receive(BrokerId(self.from), messages);
         }
     }
 
-    fn forward(&self, node_id: i32, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
+    fn forward(&self, node_id: BrokerId, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
         let node = self.to(node_id);
         Box::pin(async move {
             let node = node.ok_or(ForwardError::NotSent)?;
@@ -63,7 +64,7 @@ impl Peers for InMemoryPeers {
 
     fn fetch(
         &self,
-        node_id: i32,
+        node_id: BrokerId,
         request: quorum_fetch::Request,
     ) -> BoxFuture<Result<quorum_fetch::Response, ForwardError>> {
         let node = self.to(node_id);
@@ -91,12 +92,12 @@ impl Cluster {
     }
 
     fn start_as(&self, local: Voter, voters: Vec<Voter>) {
-        let node_id = local.node_id;
+        let node_id = local.node_id.0;
         let config = ControllerConfig {
             local,
             voters,
-            configured_voters: vec![1, 2, 3],
-            ..ControllerConfig::sole_voter(node_id, "cluster")
+            configured_voters: broker_ids(&[1, 2, 3]),
+            ..ControllerConfig::sole_voter(BrokerId(node_id), "cluster")
         };
         let store = Box::new(self.stores[&node_id].clone());
         let peers =
@@ -115,8 +116,8 @@ impl Cluster {
     fn start_observer(&self, node_id: i32, listed: &[i32]) -> ControllerHandle {
         let config = ControllerConfig {
             local: member(node_id),
-            configured_voters: listed.to_vec(),
-            ..ControllerConfig::sole_voter(node_id, "cluster")
+            configured_voters: broker_ids(listed),
+            ..ControllerConfig::sole_voter(BrokerId(node_id), "cluster")
         };
         let peers =
             Arc::new(InMemoryPeers { from: node_id, network: Arc::downgrade(&self.network) });
@@ -133,7 +134,7 @@ impl Cluster {
         node.shutdown().await;
         let others: Vec<_> = self.network.running.lock().values().cloned().collect();
         for other in others {
-            other.peer_lost(node_id);
+            other.peer_lost(BrokerId(node_id));
         }
     }
 }
@@ -202,7 +203,7 @@ fn quorum_survives_the_loss_of_any_node() {
         let cluster = Cluster::start();
         register_and_unfence(&cluster.node(1), BROKER).await;
         for round in 0..6 {
-            let leader = cluster.node(1).leader().unwrap();
+            let leader = cluster.node(1).leader().unwrap().0;
             let victim = if round % 2 == 0 { leader } else { leader % 3 + 1 };
             cluster.stop(victim).await;
             for survivor in (1..=3).filter(|id| *id != victim) {
@@ -224,7 +225,8 @@ fn observer_follows_and_forwards_commands() {
         create(&cluster.node(1), "before").await;
         let observer = cluster.start_observer(9, &[1, 2, 3]);
         let image = observer.ready().await.unwrap();
-        while observer.describe_quorum().await.observers.iter().all(|status| status.node_id != 9) {
+        while observer.describe_quorum().await.observers.iter().all(|status| status.node_id.0 != 9)
+        {
             // The observer fetches from the leader as soon as it learns of it.
             tokio::task::yield_now().await;
         }
@@ -257,7 +259,7 @@ fn isolated_leader_does_not_block_an_observer() {
         register_and_unfence(&cluster.node(1), BROKER).await;
         let observer = cluster.start_observer(9, &[1, 2, 3]);
         observer.ready().await.unwrap();
-        let before = observer.watch_leader().wait_for(Option::is_some).await.unwrap().unwrap();
+        let before = observer.watch_leader().wait_for(Option::is_some).await.unwrap().unwrap().0;
         let others = (1..=3).filter(|id| *id != before);
         *cluster.network.blocked.lock() =
             others.flat_map(|other| [(before, other), (other, before)]).collect();
@@ -277,8 +279,8 @@ fn observer_discovers_unlisted_controllers() {
         observer.ready().await.unwrap();
         cluster.stop(1).await;
         let mut leader = cluster.node(2).watch_leader();
-        let new_leader = leader.wait_for(|leader| leader.is_some_and(|id| id != 1)).await;
-        let new_leader = new_leader.unwrap().unwrap();
+        let new_leader = leader.wait_for(|leader| leader.is_some_and(|id| id.0 != 1)).await;
+        let new_leader = new_leader.unwrap().unwrap().0;
         // Also restart the leader that the observer follows.
         cluster.stop(new_leader).await;
         cluster.start_node(new_leader);
@@ -326,10 +328,10 @@ fn wiped_node_rejoins_within_the_forward_timeout() {
         let node = cluster.network.running.lock().remove(&3).unwrap();
         node.shutdown().await;
         cluster.stores.insert(3, MemStore::new());
-        cluster.start_as(Voter { node_id: 3, ..member(4) }, Vec::new());
+        cluster.start_as(Voter { node_id: BrokerId(3), ..member(4) }, Vec::new());
         let image = cluster.node(3).ready().await.unwrap();
         println!("back after {:?}", started.elapsed());
-        assert!(image.brokers.get(BROKER).is_some());
+        assert!(image.brokers.get(BrokerId(BROKER)).is_some());
         create(&cluster.node(3), "through-3").await;
     });
 }
@@ -342,7 +344,7 @@ fn replaced_node_rejoins_with_its_old_volume() {
         register_and_unfence(&cluster.node(1), BROKER).await;
         cluster.stop(3).await;
         let volume = cluster.stores.insert(3, MemStore::new()).unwrap();
-        cluster.start_as(Voter { node_id: 3, ..member(4) }, Vec::new());
+        cluster.start_as(Voter { node_id: BrokerId(3), ..member(4) }, Vec::new());
         cluster.node(3).ready().await.unwrap();
         cluster.stop(3).await;
         cluster.stores.insert(3, volume);

@@ -1,5 +1,7 @@
 //! Tests that the leader fences unresponsive brokers.
 
+use protocol_codec::BrokerId;
+
 use super::world::QuorumSimulation;
 use crate::command::{BrokerIntent, Command, LinkReport};
 use crate::testing::broker_registration;
@@ -35,6 +37,7 @@ fn heartbeats(world: &mut QuorumSimulation, brokers: &[i32]) {
 
 /// Sends a heartbeat from a broker that has applied the metadata up to `applied`.
 fn heartbeat(world: &mut QuorumSimulation, broker_id: i32, applied: u64) {
+    let broker_id = BrokerId(broker_id);
     let broker_epoch = world.newest().brokers.get(broker_id).unwrap().epoch;
     let heartbeat = Command::BrokerHeartbeat {
         broker_id,
@@ -50,7 +53,7 @@ fn heartbeat(world: &mut QuorumSimulation, broker_id: i32, applied: u64) {
 }
 
 fn unfenced(world: &QuorumSimulation) -> Vec<i32> {
-    world.newest().brokers.unfenced().map(|broker| broker.id).collect()
+    world.newest().brokers.unfenced().map(|broker| broker.id.0).collect()
 }
 
 /// Runs for `ticks` ticks while these brokers send heartbeats.
@@ -83,7 +86,7 @@ fn disconnected_node_is_fenced_immediately() {
         // Its in-flight messages arrive before the disconnect is noticed.
         (0..4).for_each(|_| world.step());
         for survivor in &survivors {
-            world.node(*survivor).peer_lost(0, victim).unwrap();
+            world.node(*survivor).peer_lost(0, BrokerId(victim)).unwrap();
         }
         run_with_heartbeats(&mut world, 15, &survivors);
         assert_eq!(unfenced(&world), survivors);
@@ -101,7 +104,7 @@ fn only_a_heartbeat_after_fencing_unfences() {
     let leader = world.leader().unwrap();
     let other = leader % 3 + 1;
     let before = world.newest().last_applied.index;
-    world.node(leader).peer_lost(0, other).unwrap();
+    world.node(leader).peer_lost(0, BrokerId(other)).unwrap();
     heartbeat(&mut world, other, before);
     (0..20).for_each(|_| world.step());
     assert!(!unfenced(&world).contains(&other));
@@ -118,8 +121,8 @@ fn a_new_leader_does_not_fence_a_node_that_restarted_long_ago() {
     let (first, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     world.blocked = [(first, other), (other, first)].into();
     for (from, to) in [(first, other), (other, first)] {
-        world.node(from).peer_lost(0, to).unwrap();
-        world.node(from).peer_reconnected(to);
+        world.node(from).peer_lost(0, BrokerId(to)).unwrap();
+        world.node(from).peer_reconnected(BrokerId(to));
     }
     run_with_heartbeats(&mut world, 20, &[1, 2, 3]);
     assert!(world.node(leader).transfer_leadership());

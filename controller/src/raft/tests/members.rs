@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use protocol_codec::messages::quorum_messages::RaftMessage;
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 use raft::eraftpb::MessageType;
 
 use super::world::QuorumSimulation;
@@ -223,12 +223,12 @@ fn removed_voter_stays_a_learner_until_added() {
 #[test]
 fn adding_an_absent_voter_times_out() {
     let mut world = three_voters();
-    let absent = Voter { node_id: 9, directory_id: Uuid::from_bytes([99; 16]) };
+    let absent = Voter { node_id: BrokerId(9), directory_id: Uuid::from_bytes([99; 16]) };
     let outcome = change(&mut world, VoterChange::Add(absent));
     world.run_until("a reply", |_| outcome.lock().is_some());
     let Some(CommandOutcome::ChangeVoters(Err(error))) = outcome.lock().take() else { panic!() };
     assert_eq!(error.code, ErrorCode::RequestTimedOut);
-    assert_eq!(world.newest().controllers.get(9), None);
+    assert_eq!(world.newest().controllers.get(BrokerId(9)), None);
 }
 
 /// A sole voter ticks only while it has timed work.
@@ -239,7 +239,7 @@ fn voter_change_times_out_on_a_sole_voter() {
     world.start(1, vec![first]);
     world.step();
     assert!(!world.node(1).needs_ticks());
-    let absent = Voter { node_id: 9, directory_id: Uuid::from_bytes([99; 16]) };
+    let absent = Voter { node_id: BrokerId(9), directory_id: Uuid::from_bytes([99; 16]) };
     let outcome = change(&mut world, VoterChange::Add(absent));
     assert!(world.node(1).needs_ticks());
     world.run_until("a reply", |_| outcome.lock().is_some());
@@ -343,6 +343,6 @@ fn ignores_message_with_maximum_term() {
     let to = world.machines[&1].voter.raft_id().cast_signed();
     let kind = MessageType::MsgHeartbeat as i8;
     let forged = RaftMessage { kind, to, from: 7, term: -1, ..RaftMessage::default() };
-    world.node(1).step(2, forged).unwrap();
+    world.node(1).step(BrokerId(2), forged).unwrap();
     assert!(world.node(1).raw.raft.term < 100);
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use crate::command::{Command, CommandOutcome, CreateTopics};
 use crate::config::ControllerConfig;
@@ -21,7 +21,8 @@ use crate::raft::store::RaftStore;
 use crate::testing::{block_on, new_topic, register_and_unfence, start_without_peers};
 
 fn start(store: impl RaftStore + 'static, snapshot_bytes: u64) -> ControllerHandle {
-    let config = ControllerConfig { snapshot_bytes, ..ControllerConfig::sole_voter(1, "c") };
+    let config =
+        ControllerConfig { snapshot_bytes, ..ControllerConfig::sole_voter(BrokerId(1), "c") };
     let listener = Box::new(|_: &_, _: &_| {});
     let handle = start_without_peers(config, Box::new(store), listener).unwrap();
     block_on(handle.ready()).unwrap();
@@ -144,7 +145,7 @@ fn first_published_image_is_complete() {
     let listener = Box::new(move |_: &_, image: &Arc<MetadataImage>| {
         sender.send(image.topics.len()).unwrap();
     });
-    let config = ControllerConfig::sole_voter(1, "c");
+    let config = ControllerConfig::sole_voter(BrokerId(1), "c");
     let _handle = start_without_peers(config, Box::new(store), listener).unwrap();
     assert_eq!(published.recv(), Ok(30));
 }
@@ -185,7 +186,7 @@ fn corrupt_store_fails_startup_with_advice() {
     std::fs::write(&newest, bytes).unwrap();
 
     let store = SledStore::open(dir.path()).unwrap();
-    let config = ControllerConfig::sole_voter(1, "c");
+    let config = ControllerConfig::sole_voter(BrokerId(1), "c");
     let listener = Box::new(|_: &_, _: &_| {});
     let error = start_without_peers(config, Box::new(store), listener).unwrap_err().to_string();
     let start = format!("the metadata in {} is corrupt: its checksum is", newest.display());
@@ -240,11 +241,14 @@ fn oversized_store_is_not_copied() {
 fn opens_a_format_1_directory() {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/raft/tests/fixtures/format-1");
     let dir = copy(&fixture);
-    let alone = ControllerConfig::sole_voter(1, "c3VwZXItc2VjcmV0LWlk");
-    let local = Voter { node_id: 1, directory_id: Uuid::ONE };
+    let alone = ControllerConfig::sole_voter(BrokerId(1), "c3VwZXItc2VjcmV0LWlk");
+    let local = Voter { node_id: BrokerId(1), directory_id: Uuid::ONE };
     let with_id = ControllerConfig { local, voters: vec![local], ..alone.clone() };
-    let growing =
-        ControllerConfig { voters: vec![], configured_voters: vec![1, 2, 3], ..with_id.clone() };
+    let growing = ControllerConfig {
+        voters: vec![],
+        configured_voters: [1, 2, 3].map(BrokerId).to_vec(),
+        ..with_id.clone()
+    };
     for config in [alone, with_id.clone(), growing, with_id] {
         let local = config.local;
         let store = Box::new(SledStore::open(dir.path()).unwrap());
@@ -262,7 +266,7 @@ fn check_format_1(image: &MetadataImage) {
     assert_eq!(topics, [("a.b", 2), ("orders", 2), ("payments", 2)]);
     let retention = image.configs.value(&ConfigResource::topic("orders"), "retention.ms");
     assert_eq!(retention.map(|value| &**value), Some("1000"));
-    assert_eq!(image.producer_ids.next_producer_id, 1000);
+    assert_eq!(image.producer_ids.next_producer_id.0, 1000);
     assert_eq!(image.features.level("metadata.version"), 33);
-    assert!(image.brokers.is_active(1));
+    assert!(image.brokers.is_active(BrokerId(1)));
 }

@@ -4,6 +4,8 @@
 //!
 //! `BARNABAS_SEED=<number>` runs one seed, and `BARNABAS_LONG=1` runs many more.
 
+use protocol_codec::BrokerId;
+
 use super::world::QuorumSimulation;
 
 /// The duration of the fault injection, about one simulated minute.
@@ -51,7 +53,7 @@ fn inject_fault(world: &mut QuorumSimulation) {
             world.kill(node_id);
             if world.rng.one_in(2) {
                 for survivor in world.running() {
-                    world.node(survivor).peer_lost(0, node_id).unwrap();
+                    world.node(survivor).peer_lost(0, BrokerId(node_id)).unwrap();
                 }
             }
         }

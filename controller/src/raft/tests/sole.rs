@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 use raft::eraftpb::Entry;
 
 use crate::acl::AclBinding;
@@ -18,7 +18,6 @@ use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
 use crate::image::configs::{ConfigResource, ConfigResourceType};
 use crate::image::record::MetadataRecord;
-use crate::image::topics::NO_LEADER;
 use crate::raft::mem_store::MemStore;
 use crate::raft::propose::RECORDS_PER_ENTRY_MAX;
 use crate::raft::sled_store::SledStore;
@@ -27,7 +26,7 @@ use crate::record::encoding::encode_entry;
 use crate::testing::{block_on, new_topic, register_and_unfence, start_without_peers};
 
 fn start(store: impl RaftStore + 'static) -> ControllerHandle {
-    let config = ControllerConfig::sole_voter(1, "cluster");
+    let config = ControllerConfig::sole_voter(BrokerId(1), "cluster");
     start_without_peers(config, Box::new(store), Box::new(|_, _| {})).unwrap()
 }
 
@@ -78,7 +77,7 @@ fn cluster_id_and_features_survive_a_restart() {
 
 /// Starts a node on this store and returns the reason that it fails.
 fn startup_error(store: MemStore, cluster_id: &str) -> String {
-    let config = ControllerConfig::sole_voter(1, cluster_id);
+    let config = ControllerConfig::sole_voter(BrokerId(1), cluster_id);
     let listener = Box::new(|_: &_, _: &_| {});
     let handle = match start_without_peers(config, Box::new(store), listener) {
         Ok(handle) => handle,
@@ -126,7 +125,7 @@ fn rejects_metadata_of_a_newer_release() {
 
 #[test]
 fn rejects_inconsistent_log() {
-    let unregister = MetadataRecord::UnregisterBroker { broker_id: 3, broker_epoch: 4 };
+    let unregister = MetadataRecord::UnregisterBroker { broker_id: BrokerId(3), broker_epoch: 4 };
     let reason = startup_error(store_with_entry(encode_entry(&[unregister])), "cluster");
     let expected = "entry 1 of the metadata log contradicts the preceding entries: no broker 3 with epoch 4 \
          is registered. To recover: ";
@@ -138,7 +137,7 @@ fn listener_runs_before_the_reply_and_the_image() {
     let seen: Arc<Mutex<Vec<Arc<MetadataImage>>>> = Arc::default();
     let listener_seen = seen.clone();
     let handle = start_without_peers(
-        ControllerConfig::sole_voter(1, "cluster"),
+        ControllerConfig::sole_voter(BrokerId(1), "cluster"),
         Box::new(MemStore::new()),
         Box::new(move |delta, image| {
             assert!(!delta.is_empty());
@@ -160,7 +159,7 @@ fn listener_runs_before_the_reply_and_the_image() {
 fn blocked_listener_does_not_block_the_node() {
     let (release, wait) = std::sync::mpsc::channel::<()>();
     let handle = start_without_peers(
-        ControllerConfig::sole_voter(1, "cluster"),
+        ControllerConfig::sole_voter(BrokerId(1), "cluster"),
         Box::new(MemStore::new()),
         Box::new(move |_, image| {
             if image.topics.by_name("slow").is_some() {
@@ -256,13 +255,13 @@ fn broker_fencing_is_split_into_entries() {
     let partitions = i32::try_from(RECORDS_PER_ENTRY_MAX).unwrap() + 1;
     assert_eq!(created(&block_on(handle.submit(create("wide", partitions))).unwrap()), Ok(()));
     let before = handle.image().last_applied.index;
-    let fence = Command::FenceBroker { broker_id: 1, broker_epoch };
+    let fence = Command::FenceBroker { broker_id: BrokerId(1), broker_epoch };
     assert_eq!(block_on(handle.submit(fence)), Ok(CommandOutcome::FenceBroker(Ok(()))));
     let image = handle.image();
     assert_eq!(image.last_applied.index - before, 2);
     let topic = image.topics.by_name("wide").unwrap();
-    assert!(topic.partitions().all(|partition| partition.leader == NO_LEADER));
-    assert!(!image.brokers.is_active(1));
+    assert!(topic.partitions().all(|partition| partition.leader.is_none()));
+    assert!(!image.brokers.is_active(BrokerId(1)));
 }
 
 #[test]
@@ -293,7 +292,7 @@ fn quorum_status_reports_leader_and_log_end() {
     let image = block_on(handle.ready()).unwrap();
     let status = handle.quorum_status();
     let end = i64::try_from(image.last_applied.index).unwrap() + 1;
-    assert_eq!(status.leader, Some(1));
+    assert_eq!(status.leader, Some(BrokerId(1)));
     assert_eq!((status.high_watermark, status.voters[0].log_end_offset), (end, Some(end)));
 }
 
@@ -335,7 +334,8 @@ fn panicking_command_does_not_stop_the_controller() {
     };
     let alter = AlterConfigs { changes: vec![change], validate_only: false };
     block_on(node.submit(Command::AlterConfigs(alter))).unwrap();
-    let (broker_id, broker_epoch) = (1, node.image().brokers.get(1).unwrap().epoch);
+    let (broker_id, broker_epoch) =
+        (BrokerId(1), node.image().brokers.get(BrokerId(1)).unwrap().epoch);
     let fence = Command::FenceBroker { broker_id, broker_epoch };
     let rejected = block_on(node.submit(fence));
     assert!(matches!(rejected, Err(ControllerError::Internal(_))), "{rejected:?}");

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
 
 use super::member;
 use crate::command::{Command, CommandOutcome, CreateTopics, RegisterBroker};
@@ -38,9 +39,9 @@ fn config(node_id: i32, snapshot_bytes: u64) -> ControllerConfig {
     ControllerConfig {
         local: member(node_id),
         voters: IDS.map(member).to_vec(),
-        configured_voters: IDS.to_vec(),
+        configured_voters: IDS.map(BrokerId).to_vec(),
         snapshot_bytes,
-        ..ControllerConfig::sole_voter(node_id, "cluster")
+        ..ControllerConfig::sole_voter(BrokerId(node_id), "cluster")
     }
 }
 
@@ -101,7 +102,7 @@ impl Cluster {
                 publication.send_replies();
                 let sent = node.take_messages();
                 if !self.isolated.contains(&id) {
-                    messages.extend(sent.into_iter().map(|(to, message)| (id, to, message)));
+                    messages.extend(sent.into_iter().map(|(to, message)| (id, to.0, message)));
                 }
             }
             if messages.is_empty() {
@@ -111,7 +112,7 @@ impl Cluster {
                 if let Some(node) = &mut self.nodes[index(to)]
                     && !self.isolated.contains(&to)
                 {
-                    node.step(from, message).unwrap();
+                    node.step(BrokerId(from), message).unwrap();
                 }
             }
         }
@@ -172,13 +173,13 @@ impl Cluster {
 
     fn with_broker() -> Self {
         let mut cluster = Cluster::new();
-        let register = RegisterBroker { broker_id: 1, ..broker_registration(1) };
+        let register = RegisterBroker { broker_id: BrokerId(1), ..broker_registration(1) };
         let CommandOutcome::RegisterBroker(Ok(broker_epoch)) =
             cluster.run(Command::RegisterBroker(register))
         else {
             panic!("not registered");
         };
-        cluster.run(Command::UnfenceBroker { broker_id: 1, broker_epoch });
+        cluster.run(Command::UnfenceBroker { broker_id: BrokerId(1), broker_epoch });
         cluster
     }
 
@@ -234,10 +235,10 @@ fn follower_redirects_to_the_leader() {
     let leader = cluster.leader();
     let follower = IDS.into_iter().find(|id| *id != leader).unwrap();
     let slot = cluster.submit(follower, create("a"));
-    let rejected = ControllerError::NotController { leader: Some(leader) };
+    let rejected = ControllerError::NotController { leader: Some(BrokerId(leader)) };
     assert_eq!(slot.lock().take(), Some(Err(rejected)));
     let status = cluster.node(follower).quorum_status();
-    assert_eq!(status.leader, Some(leader));
+    assert_eq!(status.leader, Some(BrokerId(leader)));
     assert_eq!(status.voters.len(), 3);
 }
 

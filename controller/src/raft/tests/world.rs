@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use protocol_codec::Uuid;
 use protocol_codec::messages::quorum_messages::RaftMessage;
+use protocol_codec::{BrokerId, Uuid};
 use raft::StateRole;
 use raft::eraftpb::MessageType;
 
@@ -115,7 +115,10 @@ impl QuorumSimulation {
     /// Adds a machine with an empty disk, or replaces the disk of an existing one.
     pub(super) fn add(&mut self, node_id: i32) -> Voter {
         self.directories += 1;
-        let local = Voter { node_id, directory_id: Uuid::from_bytes([self.directories; 16]) };
+        let local = Voter {
+            node_id: BrokerId(node_id),
+            directory_id: Uuid::from_bytes([self.directories; 16]),
+        };
         self.machines.insert(
             node_id,
             SimulatedNode {
@@ -171,14 +174,14 @@ impl QuorumSimulation {
 
     /// Starts a machine. `voters` is needed only for the node that bootstraps a cluster.
     pub(super) fn start(&mut self, node_id: i32, voters: Vec<Voter>) {
-        let configured_voters = self.machines.keys().copied().collect();
+        let configured_voters = self.machines.keys().copied().map(BrokerId).collect();
         let machine = self.machines.get_mut(&node_id).unwrap();
         let config = ControllerConfig {
             local: machine.voter,
             voters,
             configured_voters,
             snapshot_bytes: self.snapshot_bytes,
-            ..ControllerConfig::sole_voter(node_id, "cluster")
+            ..ControllerConfig::sole_voter(BrokerId(node_id), "cluster")
         };
         let store = Box::new(machine.store.clone());
         let mut node = RaftNode::new(config, store, Arc::new(TestConfigRules::default())).unwrap();
@@ -247,7 +250,7 @@ impl QuorumSimulation {
             if let Some(node) =
                 machine.node.as_mut().filter(|_| !self.blocked.contains(&(from, to)))
             {
-                if let Err(error) = node.step(from, message) {
+                if let Err(error) = node.step(BrokerId(from), message) {
                     machine.node = None;
                     self.failed.insert(to, error);
                 }
@@ -300,7 +303,7 @@ impl QuorumSimulation {
         }
         for (to, message) in sent {
             self.check_vote(local, &message);
-            self.send(node_id, to, message);
+            self.send(node_id, to.0, message);
         }
     }
 

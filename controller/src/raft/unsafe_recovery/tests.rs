@@ -5,17 +5,21 @@ use protocol_codec::Uuid;
 
 use super::*;
 use crate::raft::mem_store::MemStore;
+use crate::testing::broker_ids;
 
 fn voter(node_id: i32) -> Voter {
-    Voter { node_id, directory_id: Uuid::from_bytes([node_id.try_into().unwrap(); 16]) }
+    Voter {
+        node_id: BrokerId(node_id),
+        directory_id: Uuid::from_bytes([node_id.try_into().unwrap(); 16]),
+    }
 }
 
 fn partition(replicas: &[i32], isr: &[i32], elr: &[i32], leader: i32) -> PartitionRegistration {
     PartitionRegistration {
-        replicas: replicas.to_vec(),
-        isr: isr.to_vec(),
-        eligible_leader_replicas: elr.to_vec(),
-        leader,
+        replicas: broker_ids(replicas),
+        isr: broker_ids(isr),
+        eligible_leader_replicas: broker_ids(elr),
+        leader: BrokerId::from_wire(leader),
         ..PartitionRegistration::default()
     }
 }
@@ -35,7 +39,7 @@ fn recover(before: PartitionRegistration) -> (DataLoss, i32, Vec<i32>, Vec<i32>)
     start::install(&mut store, image, LogPosition { index: 7, term: 2 }).unwrap();
 
     let survivor = UnsafeRecovery::prepare(&store, voter(3)).unwrap();
-    assert_eq!(survivor.lost_voters(), [1, 2]);
+    assert_eq!(survivor.lost_voters(), broker_ids(&[1, 2]));
     let loss = survivor.loss(&before);
     survivor.execute(&mut store).unwrap();
     let image = start::replay_all(&store).unwrap();
@@ -43,9 +47,10 @@ fn recover(before: PartitionRegistration) -> (DataLoss, i32, Vec<i32>, Vec<i32>)
     assert!(image.voters.is_sole_voter(&voter(3)));
     let now = image.topics.by_id(&topic_id).unwrap().partition(0).unwrap();
     // Running brokers ignore epochs that are older than their own.
-    assert!(now.leader_epoch > before.leader_epoch + 1);
+    assert!(now.leader_epoch > before.leader_epoch.next());
     assert!(now.partition_epoch > before.partition_epoch + 1);
-    (loss, now.leader, now.isr.clone(), now.eligible_leader_replicas.clone())
+    let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect();
+    (loss, BrokerId::to_wire(now.leader), numbers(&now.isr), numbers(&now.eligible_leader_replicas))
 }
 
 #[test]
@@ -57,8 +62,8 @@ fn broker_only_nodes_keep_their_replicas() {
     let eligible = partition(&[1, 3, 5], &[1], &[2, 5], 1);
     assert_eq!(recover(eligible), (DataLoss::Nothing, 5, vec![5], vec![]));
     let last_led = PartitionRegistration {
-        last_known_elr: vec![4],
-        ..partition(&[3, 4], &[], &[], NO_LEADER)
+        last_known_elr: broker_ids(&[4]),
+        ..partition(&[3, 4], &[], &[], -1)
     };
     assert_eq!(recover(last_led), (DataLoss::Newest, 4, vec![4], vec![]));
 }

@@ -72,7 +72,7 @@ fn one_of_each() -> Vec<MetadataRecord> {
         cluster_id(),
         MetadataRecord::FeatureLevel { name: "f".into(), level: 33 },
         MetadataRecord::RegisterBroker(BrokerRegistration {
-            id: 1,
+            id: BrokerId(1),
             epoch: 2,
             incarnation_id: topic_id,
             endpoints: vec![BrokerEndpoint {
@@ -87,9 +87,9 @@ fn one_of_each() -> Vec<MetadataRecord> {
             in_controlled_shutdown: false,
             log_dirs: vec![topic_id],
         }),
-        MetadataRecord::UnregisterBroker { broker_id: 1, broker_epoch: 2 },
+        MetadataRecord::UnregisterBroker { broker_id: BrokerId(1), broker_epoch: 2 },
         MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-            broker_id: 1,
+            broker_id: BrokerId(1),
             broker_epoch: 2,
             fenced: Some(false),
             in_controlled_shutdown: None,
@@ -101,33 +101,37 @@ fn one_of_each() -> Vec<MetadataRecord> {
             topic_id,
             partition_id: 7,
             registration: PartitionRegistration {
-                replicas: vec![1],
+                replicas: vec![BrokerId(1)],
                 directories: vec![topic_id],
-                isr: vec![1],
+                isr: vec![BrokerId(1)],
                 removing_replicas: vec![],
-                adding_replicas: vec![2],
-                eligible_leader_replicas: vec![3],
-                last_known_elr: vec![4],
-                leader: -1,
+                adding_replicas: vec![BrokerId(2)],
+                eligible_leader_replicas: vec![BrokerId(3)],
+                last_known_elr: vec![BrokerId(4)],
+                leader: None,
                 leader_recovery_state: 1,
-                leader_epoch: 5,
+                leader_epoch: LeaderEpoch(5),
                 partition_epoch: 6,
             },
         },
         MetadataRecord::PartitionChange(PartitionChange {
             topic_id,
             partition_id: 7,
-            isr: Some(vec![1]),
-            leader: Some(1),
+            isr: Some(vec![BrokerId(1)]),
+            leader: Some(Some(BrokerId(1))),
             leader_recovery_state: Some(0),
             ..PartitionChange::default()
         }),
         MetadataRecord::Config {
-            resource: ConfigResource::broker(1),
+            resource: ConfigResource::broker(BrokerId(1)),
             name: "k".into(),
             value: Some("v".into()),
         },
-        MetadataRecord::ProducerIds { broker_id: 1, broker_epoch: 2, next_producer_id: 1000 },
+        MetadataRecord::ProducerIds {
+            broker_id: Some(BrokerId(1)),
+            broker_epoch: 2,
+            next_producer_id: ProducerId(1000),
+        },
     ]
 }
 
@@ -176,7 +180,7 @@ fn one_of_each_security_kind() -> Vec<MetadataRecord> {
 }
 
 fn voters() -> MetadataRecord {
-    let voter = |node_id| Voter { node_id, directory_id: Uuid::from_bytes([0xAB; 16]) };
+    let voter = |id| Voter { node_id: BrokerId(id), directory_id: Uuid::from_bytes([0xAB; 16]) };
     MetadataRecord::Voters(Arc::new(VoterSet {
         voters: vec![voter(1), voter(2)],
         outgoing: vec![voter(1)],
@@ -186,7 +190,7 @@ fn voters() -> MetadataRecord {
 
 fn controller() -> MetadataRecord {
     MetadataRecord::RegisterController(ControllerRegistration {
-        id: 3,
+        id: BrokerId(3),
         endpoint: Some(ControllerEndpoint { host: "h".into(), port: 9093 }),
         voter_override: VoterOverride::Removed(Uuid::from_bytes([0xAB; 16])),
     })

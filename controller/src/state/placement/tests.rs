@@ -11,11 +11,15 @@ use crate::image::brokers::BrokerRegistration;
 use crate::image::record::MetadataRecord;
 
 /// Generates brokers by ID, each with its rack and whether it is fenced.
-fn brokers() -> impl Strategy<Value = BTreeMap<i32, (Option<u8>, bool)>> {
-    btree_map(0..40, (proptest::option::of(0..4_u8), proptest::bool::weighted(0.2)), 1..12)
+fn brokers() -> impl Strategy<Value = BTreeMap<BrokerId, (Option<u8>, bool)>> {
+    btree_map(
+        (0..40).prop_map(BrokerId),
+        (proptest::option::of(0..4_u8), proptest::bool::weighted(0.2)),
+        1..12,
+    )
 }
 
-fn image(brokers: &BTreeMap<i32, (Option<u8>, bool)>) -> BrokersImage {
+fn image(brokers: &BTreeMap<BrokerId, (Option<u8>, bool)>) -> BrokersImage {
     let mut image = MetadataImage::default();
     for (id, (rack, fenced)) in brokers {
         let rack = rack.map(|rack| Arc::from(rack.to_string()));
@@ -32,7 +36,7 @@ proptest! {
     ) {
         let mut random = SeededRandom::new(seed);
         let assignments = assign_replicas(&image(&brokers), partitions, factor, &mut random);
-        let unfenced: BTreeSet<i32> =
+        let unfenced: BTreeSet<BrokerId> =
             brokers.iter().filter(|(_, (_, fenced))| !fenced).map(|(id, _)| *id).collect();
         let factor = usize::try_from(factor).unwrap();
         if unfenced.is_empty() || factor > brokers.len() {
@@ -43,7 +47,7 @@ proptest! {
         let assignments = assignments.unwrap();
         prop_assert_eq!(assignments.len(), partitions);
         for replicas in assignments {
-            let distinct: BTreeSet<i32> = replicas.iter().copied().collect();
+            let distinct: BTreeSet<BrokerId> = replicas.iter().copied().collect();
             prop_assert_eq!((replicas.len(), distinct.len()), (factor, factor));
             prop_assert!(unfenced.contains(&replicas[0]));
             let used: BTreeSet<Option<u8>> = replicas.iter().map(|id| brokers[id].0).collect();
@@ -55,12 +59,12 @@ proptest! {
     fn leaders_are_balanced_without_racks(
         count in 1..8_i32, rounds in 1..5_usize, seed in any::<u128>()
     ) {
-        let brokers = (0..count).map(|id| (id, (None, false))).collect();
+        let brokers = (0..count).map(|id| (BrokerId(id), (None, false))).collect();
         let partitions = rounds * usize::try_from(count).unwrap();
         let assignments =
             assign_replicas(&image(&brokers), partitions, 1, &mut SeededRandom::new(seed)).unwrap();
         for id in 0..count {
-            let led = assignments.iter().filter(|replicas| replicas[0] == id).count();
+            let led = assignments.iter().filter(|replicas| replicas[0] == BrokerId(id)).count();
             prop_assert_eq!(led, rounds);
         }
     }

@@ -6,13 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use protocol_codec::{BrokerId, LeaderEpoch};
 
 use super::ScenarioCluster;
 use super::parse::directory;
 use crate::image::MetadataImage;
-use crate::image::topics::{
-    LEADER_RECOVERING, NO_LEADER, PartitionRegistration, UNASSIGNED_DIRECTORY,
-};
+use crate::image::topics::{LEADER_RECOVERING, PartitionRegistration, UNASSIGNED_DIRECTORY};
 use crate::state::leadership;
 
 const BROKERS: i32 = 4;
@@ -27,16 +26,16 @@ enum ClusterAction {
     /// A scenario command.
     Command(String),
     /// A follower has caught up, and the leader expands the ISR.
-    CatchUp { partition: usize, broker: i32 },
+    CatchUp { partition: usize, broker: BrokerId },
     /// A follower lags, and the leader shrinks the ISR.
-    FallBehind { partition: usize, broker: i32 },
+    FallBehind { partition: usize, broker: BrokerId },
     /// The leader commits a record if the ISR satisfies its own `min.insync.replicas`.
     Commit { partition: usize, min: usize },
     /// A broker restarts with an empty disk instead of the one that held its replicas.
-    ReplaceDisk { broker: i32 },
+    ReplaceDisk { broker: BrokerId },
     /// A broker opens a replica and reports its directory. It recreates the replica if its disk is gone and other
     /// replicas are in sync.
-    Open { partition: usize, broker: i32 },
+    Open { partition: usize, broker: BrokerId },
     /// A leader that is alone in the ISR reports that it has fsynced its log.
     Flush { partition: usize },
     /// Every broker reports its log of a leaderless partition.
@@ -44,7 +43,7 @@ enum ClusterAction {
 }
 
 fn step() -> impl Strategy<Value = ClusterAction> {
-    let broker = 1..=BROKERS;
+    let broker = (1..=BROKERS).prop_map(BrokerId);
     let partition = 0..PARTITIONS.len();
     let moved = (partition.clone(), proptest::sample::subsequence(vec![1, 2, 3, 4], 1..=3))
         .prop_map(|(partition, brokers)| {
@@ -85,16 +84,16 @@ fn step() -> impl Strategy<Value = ClusterAction> {
 /// The cluster, and a model of which replicas really have all committed records.
 struct ReplicationModel {
     cluster: ScenarioCluster,
-    complete: BTreeMap<&'static str, BTreeSet<i32>>,
-    leaders: BTreeMap<(&'static str, i32), i32>,
+    complete: BTreeMap<&'static str, BTreeSet<BrokerId>>,
+    leaders: BTreeMap<(&'static str, LeaderEpoch), BrokerId>,
     /// The number of times that each broker's disk was replaced.
-    replaced: BTreeMap<i32, i32>,
+    replaced: BTreeMap<BrokerId, i32>,
 }
 
 impl ReplicationModel {
     fn new() -> Self {
         let mut cluster = ScenarioCluster::default();
-        for id in 1..=BROKERS {
+        for id in (1..=BROKERS).map(BrokerId) {
             let _ = cluster.run(&format!(
                 "register {id} dirs={},{}",
                 disk(id, PERMANENT_DISK),
@@ -113,7 +112,7 @@ impl ReplicationModel {
             replaced: BTreeMap::new(),
         };
         for name in PARTITIONS {
-            (1..=BROKERS).for_each(|id| world.open(name, id));
+            (1..=BROKERS).for_each(|id| world.open(name, BrokerId(id)));
         }
         world
     }
@@ -153,7 +152,7 @@ impl ReplicationModel {
             let _ = self.cluster.run(line);
             return;
         }
-        let id: i32 = words[1].parse().unwrap();
+        let id: BrokerId = words[1].parse().unwrap();
         let earlier = self.cluster.image.brokers.get(id).map(|broker| broker.epoch);
         let line = line.replace("whole", &earlier.unwrap_or(0).to_string());
         let _ = self.cluster.run(&line.replace("DISKS", &self.disks(id)));
@@ -164,7 +163,7 @@ impl ReplicationModel {
     }
 
     /// Models data loss on a broker. A sole replica still counts as complete, because no better copy exists.
-    fn lose(&mut self, id: i32) {
+    fn lose(&mut self, id: BrokerId) {
         for name in PARTITIONS {
             if partition(&self.cluster.image, name).replicas != [id] {
                 self.complete.get_mut(name).unwrap().remove(&id);
@@ -173,12 +172,12 @@ impl ReplicationModel {
     }
 
     /// Returns the `dirs=` argument for a broker: its permanent disk and the disk with its replicas.
-    fn disks(&self, id: i32) -> String {
+    fn disks(&self, id: BrokerId) -> String {
         let replaced = self.replaced.get(&id).copied().unwrap_or(0);
         format!("dirs={},{}", disk(id, PERMANENT_DISK), disk(id, replaced))
     }
 
-    fn replace_disk(&mut self, id: i32) {
+    fn replace_disk(&mut self, id: BrokerId) {
         let is_assigned =
             |name| partition(&self.cluster.image, name).directory(id) != Some(UNASSIGNED_DIRECTORY);
         let replaced = self.replaced.get(&id).copied().unwrap_or(0) + 1;
@@ -189,7 +188,7 @@ impl ReplicationModel {
         }
     }
 
-    fn open(&mut self, name: &'static str, id: i32) {
+    fn open(&mut self, name: &'static str, id: BrokerId) {
         let current = partition(&self.cluster.image, name);
         let Some(assigned) = current.directory(id) else { return };
         let number = disk(id, self.replaced.get(&id).copied().unwrap_or(0));
@@ -211,32 +210,34 @@ impl ReplicationModel {
                 _ if self.complete[name].contains(&id) => "0:2",
                 _ => "0:1",
             };
-            if current.leader == NO_LEADER {
+            if current.leader.is_none() {
                 let _ = self.cluster.run(&format!("report {id} {name} {state}"));
             }
         }
     }
 
     /// Lets an active follower copy the leader's log and join the ISR.
-    fn catch_up(&mut self, name: &'static str, broker: i32) {
+    fn catch_up(&mut self, name: &'static str, broker: BrokerId) {
         let image = &self.cluster.image;
         let current = partition(image, name);
         let is_available = leadership::may_lead(image, current, broker, None);
-        if !is_available || current.leader == NO_LEADER || current.isr.contains(&broker) {
+        if !is_available || current.leader.is_none() || current.isr.contains(&broker) {
             return;
         }
         let isr = [&current.isr[..], &[broker]].concat();
         let complete = self.complete.get_mut(name).unwrap();
-        if complete.contains(&current.leader) {
+        if current.leader.is_some_and(|id| complete.contains(&id)) {
             complete.insert(broker);
         }
         self.propose(name, &isr);
     }
 
-    fn propose(&mut self, name: &str, isr: &[i32]) {
+    fn propose(&mut self, name: &str, isr: &[BrokerId]) {
         let leader = partition(&self.cluster.image, name).leader;
-        if leader != NO_LEADER && isr.contains(&leader) {
-            let isr: Vec<String> = isr.iter().map(i32::to_string).collect();
+        if let Some(leader) = leader
+            && isr.contains(&leader)
+        {
+            let isr: Vec<String> = isr.iter().map(BrokerId::to_string).collect();
             let _ = self.cluster.run(&format!("isr {leader} {name} {}", isr.join(",")));
         }
     }
@@ -246,8 +247,8 @@ impl ReplicationModel {
     fn commit(&mut self, name: &'static str, min: usize) {
         let current = partition(&self.cluster.image, name);
         let is_enough = !current.has_elr() && current.isr.len() >= current.effective_min_isr(min);
-        if current.leader != NO_LEADER && is_enough {
-            let is_in_sync = |id: &i32| current.isr.contains(id);
+        if current.leader.is_some() && is_enough {
+            let is_in_sync = |id: &BrokerId| current.isr.contains(id);
             self.complete.get_mut(name).unwrap().retain(is_in_sync);
         }
     }
@@ -258,42 +259,40 @@ impl ReplicationModel {
         assert!(now.leader_epoch >= before.leader_epoch, "{name}: {before:?} -> {now:?}");
         let is_changed = now != *before;
         assert_eq!(now.partition_epoch > before.partition_epoch, is_changed, "{now:?}");
-        if now.leader == NO_LEADER {
-            return;
-        }
-        let leader = self.leaders.entry((name, now.leader_epoch)).or_insert(now.leader);
-        assert_eq!(*leader, now.leader, "{name} has two leaders in one epoch: {now:?}");
+        let Some(leader) = now.leader else { return };
+        let first = self.leaders.entry((name, now.leader_epoch)).or_insert(leader);
+        assert_eq!(*first, leader, "{name} has two leaders in one epoch: {now:?}");
         let complete = self.complete.get_mut(name).unwrap();
-        if before.leader == NO_LEADER && !before.is_in_isr_or_elr(now.leader) {
+        if before.leader.is_none() && !before.is_in_isr_or_elr(leader) {
             let is_holder =
-                |id: &i32| before.is_in_isr_or_elr(*id) || before.last_known_elr.contains(id);
+                |id: &BrokerId| before.is_in_isr_or_elr(*id) || before.last_known_elr.contains(id);
             let is_unclean = now.leader_recovery_state == LEADER_RECOVERING;
             if is_unclean || !complete.iter().any(is_holder) {
                 // Every holder lost data, so the new leader's log defines the partition from now on.
                 assert!(!complete.iter().any(is_holder), "{name}: {before:?} -> {now:?}");
-                *complete = [now.leader].into();
+                *complete = [leader].into();
             }
         }
-        assert!(complete.contains(&now.leader), "{name} lost records: {before:?} -> {now:?}");
+        assert!(complete.contains(&leader), "{name} lost records: {before:?} -> {now:?}");
     }
 }
 
 /// Returns the number of a broker's disk after `replaced` replacements.
-fn disk(id: i32, replaced: i32) -> i32 {
-    50 * id + replaced
+fn disk(id: BrokerId, replaced: i32) -> i32 {
+    50 * id.0 + replaced
 }
 
 fn check_shape(partition: &PartitionRegistration) {
     let PartitionRegistration { replicas, isr, eligible_leader_replicas: elr, .. } = partition;
-    let distinct: BTreeSet<&i32> = replicas.iter().collect();
+    let distinct: BTreeSet<&BrokerId> = replicas.iter().collect();
     assert!(distinct.len() == replicas.len() && !replicas.is_empty(), "{partition:?}");
     assert_eq!(partition.directories.len(), replicas.len(), "{partition:?}");
     let followers = isr.iter().chain(elr).chain(&partition.last_known_elr);
-    let safe: BTreeSet<&i32> = followers.clone().collect();
+    let safe: BTreeSet<&BrokerId> = followers.clone().collect();
     assert_eq!(safe.len(), followers.clone().count(), "a replica is listed twice: {partition:?}");
     let moving = partition.adding_replicas.iter().chain(&partition.removing_replicas);
     assert!(followers.chain(moving).all(|id| replicas.contains(id)), "{partition:?}");
-    assert!(partition.leader == NO_LEADER || isr.contains(&partition.leader), "{partition:?}");
+    assert!(partition.leader.is_none_or(|id| isr.contains(&id)), "{partition:?}");
 }
 
 fn partition<'a>(image: &'a MetadataImage, name: &str) -> &'a PartitionRegistration {

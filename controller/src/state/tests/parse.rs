@@ -1,6 +1,6 @@
 //! Parses the commands of a scenario.
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, LeaderEpoch, Offset, Uuid};
 
 use crate::acl::{
     AclBinding, AclBindingFilter, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES,
@@ -284,18 +284,18 @@ fn log_report(words: &[&str], image: &MetadataImage) -> LogReport {
         ["absent"] => LogState::Absent,
         ["offline"] => LogState::Offline,
         ref numbers => LogState::Present(LogEnd {
-            last_epoch: number(numbers[0]),
+            last_epoch: LeaderEpoch::from_wire(number(numbers[0])),
             end_offset: number(numbers[1]),
-            high_watermark: numbers.get(2).map_or(0, |offset| number(offset)),
+            high_watermark: numbers.get(2).map_or(Offset::ZERO, |offset| number(offset)),
         }),
     };
     let current = topic.partition(partition_id).unwrap().leader_epoch;
-    let leader_epoch = current - i32::from(words.contains(&"late"));
+    let leader_epoch = LeaderEpoch(current.0 - i32::from(words.contains(&"late")));
     LogReport { topic_id: topic.id, partition_id, leader_epoch, state }
 }
 
 /// Returns the epoch of a broker's registration, or -1 if it has none.
-fn epoch(broker_id: i32, image: &MetadataImage) -> i64 {
+fn epoch(broker_id: BrokerId, image: &MetadataImage) -> i64 {
     image.brokers.get(broker_id).map_or(-1, |broker| broker.epoch)
 }
 
@@ -356,7 +356,7 @@ fn bypass(words: &[&str]) -> Command {
 
 /// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14]`. Without `applied`, the broker has
 /// applied all metadata.
-fn heartbeat(broker_id: i32, broker_epoch: i64, words: &[&str]) -> Command {
+fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> Command {
     let (mut applied, mut intent) = (u64::MAX, BrokerIntent::Serve);
     let (mut offline_dirs, mut full_dirs, mut hung_dirs) = (Vec::new(), Vec::new(), Vec::new());
     let directories = |dirs: &str| dirs.split(',').map(|dir| directory(number(dir))).collect();
@@ -400,14 +400,14 @@ fn isr(words: &[&str], image: &MetadataImage) -> IsrChange {
     let mut change = IsrChange {
         topic_id: topic_id(name, image),
         partition_id: number(partition_id),
-        leader_epoch: partition.map_or(0, |partition| partition.leader_epoch),
+        leader_epoch: partition.map_or(LeaderEpoch(0), |partition| partition.leader_epoch),
         partition_epoch: partition.map_or(0, |partition| partition.partition_epoch),
         isr: words[1].split(',').map(replica).collect(),
         flushed: words.contains(&"flushed"),
     };
     for word in words[2..].iter().filter(|word| !["stale", "flushed"].contains(word)) {
         match word.split_once('=').unwrap() {
-            ("leader-epoch", by) => change.leader_epoch += number::<i32>(by),
+            ("leader-epoch", by) => change.leader_epoch.0 += number::<i32>(by),
             ("partition-epoch", by) => change.partition_epoch += number::<i32>(by),
             (other, _) => panic!("unknown {other}"),
         }
@@ -453,7 +453,7 @@ fn new_topic(words: &[&str]) -> NewTopic {
     topic
 }
 
-fn ids(text: &str) -> Vec<i32> {
+fn ids(text: &str) -> Vec<BrokerId> {
     text.split(',').filter(|id| !id.is_empty()).map(number).collect()
 }
 

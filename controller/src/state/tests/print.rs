@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use protocol_codec::BrokerId;
+
 use crate::acl::{
     AclBinding, OPERATIONS, PATTERN_TYPES, PERMISSION_TYPES, RESOURCE_TYPES, code_name,
 };
@@ -244,7 +246,7 @@ fn show_topic(image: &MetadataImage, name: &str, out: &mut String) {
         write!(
             out,
             "{name}-{id} leader {} epoch {} partition epoch {} replicas {:?} isr {:?} dirs {dirs:?}",
-            partition.leader,
+            BrokerId::to_wire(partition.leader),
             partition.leader_epoch,
             partition.partition_epoch,
             partition.replicas,

@@ -12,7 +12,7 @@ const RETENTION_MS: i64 = 500;
 /// A filter with its inputs.
 struct Fixture {
     map: OffsetMap,
-    last_records: HashMap<i64, LastRecord>,
+    last_records: HashMap<ProducerId, LastRecord>,
     high_watermark: i64,
     replicas_in_sync: bool,
     now_ms: i64,
@@ -25,9 +25,9 @@ impl Fixture {
     fn new(keys: &[(&str, i64)], latest: i64) -> Self {
         let mut map = OffsetMap::new(1 << 20, 0.9, 100);
         for (key, offset) in keys {
-            map.put(key.as_bytes(), *offset);
+            map.put(key.as_bytes(), Offset(*offset));
         }
-        map.set_latest_offset(latest);
+        map.set_latest_offset(Offset(latest));
         map.flush();
         Self {
             map,
@@ -44,7 +44,7 @@ impl Fixture {
         let rules = FilterRules {
             map: &self.map,
             last_records: &self.last_records,
-            high_watermark: self.high_watermark,
+            high_watermark: Offset(self.high_watermark),
             replicas_in_sync: self.replicas_in_sync,
             delete_retention_ms: RETENTION_MS,
             now_ms: self.now_ms,
@@ -154,7 +154,7 @@ fn retains_records_after_mapped_range() {
     let original = batch(builder(), &[("a", Some("1")), ("-", Some("2")), ("a", None)]);
     let mut fixture = Fixture::new(&[("a", 200)], 99);
     assert_eq!(fixture.retained(&original).len(), 3);
-    fixture.map.set_latest_offset(100);
+    fixture.map.set_latest_offset(Offset(100));
     fixture.map.flush();
     assert_eq!(fixture.retained(&original).len(), 2);
 }
@@ -223,9 +223,9 @@ fn drops_empty_batch_unless_last_of_producer() {
     );
 
     let last = |offset| LastRecord { last_data_offset: Some(offset), producer_epoch: 3 };
-    fixture.last_records.insert(9, last(200));
+    fixture.last_records.insert(ProducerId(9), last(Offset(200)));
     assert!(fixture.run(&original).1.is_empty(), "the producer has a later batch");
-    fixture.last_records.insert(9, last(101));
+    fixture.last_records.insert(ProducerId(9), last(Offset(101)));
     let (result, out) = fixture.run(&original);
     let header = rewritten_header(&result);
     assert_eq!((out.len(), header.records_count), (BATCH_OVERHEAD, 0));
@@ -260,8 +260,12 @@ fn drops_aborted_data_and_retains_marker_until_horizon() {
     let data = batch(builder().producer(9, 0, 0).transactional(true), &[("a", Some("1"))]);
     let abort = marker(false, 9, 101);
     let mut fixture = Fixture::new(&[("a", 50)], 300);
-    let transaction =
-        AbortedTxn { first_offset: 100, producer_id: 9, last_offset: 101, last_stable_offset: 102 };
+    let transaction = AbortedTxn {
+        first_offset: Offset(100),
+        producer_id: ProducerId(9),
+        last_offset: Offset(101),
+        last_stable_offset: Offset(102),
+    };
     fixture.transactions.add_aborted([transaction]);
     assert!(
         fixture.run(&data).1.is_empty(),
@@ -277,7 +281,9 @@ fn drops_aborted_data_and_retains_marker_until_horizon() {
     fixture.now_ms = NOW_MS + RETENTION_MS;
     assert!(fixture.run(&once).1.is_empty());
     // The header is retained if the marker is the producer's only batch.
-    fixture.last_records.insert(9, LastRecord { last_data_offset: None, producer_epoch: 0 });
+    fixture
+        .last_records
+        .insert(ProducerId(9), LastRecord { last_data_offset: None, producer_epoch: 0 });
     let header = rewritten_header(&fixture.run(&once).0);
     assert!(header.attributes.is_control() && header.attributes.is_transactional());
     assert_eq!((header.records_count, header.max_timestamp), (0, 900));
@@ -318,7 +324,7 @@ fn corrupt_batch_is_an_error() {
         let rules = FilterRules {
             map: &fixture.map,
             last_records: &fixture.last_records,
-            high_watermark: -1,
+            high_watermark: Offset(-1),
             replicas_in_sync: true,
             delete_retention_ms: 0,
             now_ms: 0,

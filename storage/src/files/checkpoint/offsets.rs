@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::Path;
 
+use protocol_codec::Offset;
 use thiserror::Error;
 
 use super::{CheckpointError, CheckpointReader, CheckpointWriter};
@@ -32,7 +33,7 @@ pub enum ReadCheckpointError {
 }
 
 /// Serializes `offsets` as a checkpoint file.
-pub fn encode(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<u8> {
+pub fn encode(offsets: &BTreeMap<TopicPartition, Offset>) -> Vec<u8> {
     let mut writer = CheckpointWriter::new(offsets.len());
     for (partition, offset) in offsets {
         writer.line(format_args!("{} {} {offset}", partition.topic, partition.partition));
@@ -44,7 +45,7 @@ pub fn encode(offsets: &BTreeMap<TopicPartition, i64>) -> Vec<u8> {
 ///
 /// # Errors
 /// Fails if the header or any line is malformed.
-pub fn decode(file: &[u8]) -> Result<HashMap<TopicPartition, i64>, CheckpointError> {
+pub fn decode(file: &[u8]) -> Result<HashMap<TopicPartition, Offset>, CheckpointError> {
     let mut reader = CheckpointReader::new(file)?;
     let mut offsets = HashMap::new();
     while let Some(line) = reader.line()? {
@@ -54,11 +55,11 @@ pub fn decode(file: &[u8]) -> Result<HashMap<TopicPartition, i64>, CheckpointErr
     Ok(offsets)
 }
 
-fn parse(line: &str) -> Option<(TopicPartition, i64)> {
+fn parse(line: &str) -> Option<(TopicPartition, Offset)> {
     let mut words = line.split_ascii_whitespace();
     let topic = words.next().filter(|topic| is_legal_topic_name(topic))?;
     let partition: i32 = words.next()?.parse().ok().filter(|partition| *partition >= 0)?;
-    let offset: i64 = words.next()?.parse().ok().filter(|offset| *offset >= 0)?;
+    let offset = Offset::from_wire(words.next()?.parse().ok()?)?;
     words.next().is_none().then(|| (TopicPartition::new(topic, partition), offset))
 }
 
@@ -70,7 +71,7 @@ pub fn read(
     fs: &dyn Fs,
     dir: &Path,
     name: &str,
-) -> Result<HashMap<TopicPartition, i64>, ReadCheckpointError> {
+) -> Result<HashMap<TopicPartition, Offset>, ReadCheckpointError> {
     match read_file(fs, &dir.join(name), FILE_BYTES_MAX) {
         Ok(bytes) => Ok(decode(&bytes)?),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(HashMap::new()),
@@ -86,7 +87,7 @@ pub fn write(
     fs: &dyn Fs,
     dir: &Path,
     name: &str,
-    offsets: &BTreeMap<TopicPartition, i64>,
+    offsets: &BTreeMap<TopicPartition, Offset>,
 ) -> io::Result<()> {
     replace_file(fs, &dir.join(name), &encode(offsets))
 }
@@ -96,8 +97,8 @@ mod tests {
     use super::*;
     use crate::fs::MemFs;
 
-    fn offsets(pairs: &[(&str, i32, i64)]) -> BTreeMap<TopicPartition, i64> {
-        pairs.iter().map(|&(t, p, offset)| (TopicPartition::new(t, p), offset)).collect()
+    fn offsets(pairs: &[(&str, i32, i64)]) -> BTreeMap<TopicPartition, Offset> {
+        pairs.iter().map(|&(t, p, offset)| (TopicPartition::new(t, p), Offset(offset))).collect()
     }
 
     #[test]

@@ -77,7 +77,7 @@ fn a_log_alone_is_read_to_its_end() {
     let first = [leader, data(1, &[1, 2])].concat();
     let log = read(&[(LOG, first), ("00000000000000000003.log", data(3, &[3]))]).unwrap();
     assert_eq!(levels(&log), [1, 2, 3]);
-    assert_eq!((log.end_offset, log.epoch), (4, 7));
+    assert_eq!((log.end_offset.0, log.epoch.0), (4, 7));
     assert!(matches!(&log.records[0], KafkaRecord::Quorum(QuorumRecord::LeaderChange(_))));
 }
 
@@ -90,13 +90,13 @@ fn reads_newest_snapshot_then_rest_of_log() {
     let bytes = [data(0, &[1, 2]), data(2, &[3, 4]), data(4, &[5])].concat();
     let log = read(&[old, new, unfinished, (LOG, bytes)]).unwrap();
     assert_eq!(levels(&log), [20, 4, 5]);
-    assert_eq!((log.end_offset, log.skipped_snapshots.len()), (5, 0));
+    assert_eq!((log.end_offset.0, log.skipped_snapshots.len()), (5, 0));
 }
 
 #[test]
 fn a_snapshot_without_a_log_is_enough() {
     let log = read(&[("00000000000000000005-0000000003.checkpoint", snapshot(1))]).unwrap();
-    assert_eq!((levels(&log), log.end_offset, log.epoch), (vec![1], 5, 3));
+    assert_eq!((levels(&log), log.end_offset.0, log.epoch.0), (vec![1], 5, 3));
 }
 
 #[test]
@@ -121,9 +121,15 @@ fn skips_incomplete_snapshot() {
 #[test]
 fn rejects_gaps_and_corruption() {
     let gap = read(&[(LOG, [data(0, &[1]), data(2, &[2])].concat())]).unwrap_err();
-    assert!(matches!(gap, KafkaMetadataError::Gap { end: 1, start: 2, .. }), "{gap}");
+    assert!(
+        matches!(gap, KafkaMetadataError::Gap { end: Offset(1), start: Offset(2), .. }),
+        "{gap}"
+    );
     let late = read(&[("00000000000000000004.log", data(4, &[1]))]).unwrap_err();
-    assert!(matches!(late, KafkaMetadataError::Gap { end: 0, start: 4, .. }), "{late}");
+    assert!(
+        matches!(late, KafkaMetadataError::Gap { end: Offset(0), start: Offset(4), .. }),
+        "{late}"
+    );
     let mut torn = [data(0, &[1]), data(1, &[2])].concat();
     torn.pop();
     let torn = read(&[(LOG, torn)]).unwrap_err().to_string();

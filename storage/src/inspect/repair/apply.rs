@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use protocol_codec::Offset;
+
 use super::{FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, RepairError};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
@@ -68,7 +70,7 @@ fn lower_recovery_points(
             *recovery_point = end.min(*recovery_point);
         }
     }
-    recovery_points.retain(|_, recovery_point| *recovery_point > 0);
+    recovery_points.retain(|_, recovery_point| *recovery_point > Offset::ZERO);
     if recovery_points == before {
         return Ok(());
     }

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use super::{FileRemoval, LogRepair, PartitionRepair, PlannedTruncation, RepairError};
 use crate::TopicPartition;
 use crate::files::checkpoint::offsets::{
@@ -27,7 +29,7 @@ pub(super) struct RepairPlan {
 #[derive(Debug, Default)]
 struct PartitionFindings {
     /// The segment base offset, position and description of the log's first corruption.
-    corruption: Option<(i64, u64, String)>,
+    corruption: Option<(Offset, u64, String)>,
     files: Vec<FileRemoval>,
 }
 
@@ -80,8 +82,8 @@ pub(super) fn plan(fs: &Arc<dyn Fs>, dir: &Path) -> Result<RepairPlan, RepairErr
 
 /// The offsets from the directory's checkpoints and journal.
 struct CheckpointedOffsets<'a> {
-    recovery_points: &'a HashMap<TopicPartition, i64>,
-    log_starts: &'a HashMap<TopicPartition, i64>,
+    recovery_points: &'a HashMap<TopicPartition, Offset>,
+    log_starts: &'a HashMap<TopicPartition, Offset>,
 }
 
 /// Assigns a problem to its part of the plan, according to its remedy.
@@ -157,10 +159,10 @@ fn plan_partition(
         });
         return Ok(None);
     }
-    let bases: Vec<i64> =
+    let bases: Vec<Offset> =
         entries.iter().filter_map(|entry| base_offset(&entry.name, LOG_SUFFIX)).collect();
-    let recovery_point = known.recovery_points.get(&partition).copied().unwrap_or(0);
-    let log_start = known.log_starts.get(&partition).copied().unwrap_or(0);
+    let recovery_point = known.recovery_points.get(&partition).copied().unwrap_or_default();
+    let log_start = known.log_starts.get(&partition).copied().unwrap_or_default();
     let log = match (findings.corruption, bases.last()) {
         (Some(corruption), _) => Some(LogRepair::Truncate(plan_truncation(
             fs,
@@ -169,7 +171,7 @@ fn plan_partition(
             corruption,
             recovery_point,
         )?)),
-        (None, None) if recovery_point > 0 => {
+        (None, None) if recovery_point > Offset::ZERO => {
             Some(LogRepair::Recreate { lost: log_start..recovery_point })
         }
         (None, None) => None,
@@ -191,9 +193,9 @@ fn plan_partition(
 fn plan_truncation(
     fs: &dyn Fs,
     dir: &Path,
-    bases: &[i64],
-    (base, position, reason): (i64, u64, String),
-    recovery_point: i64,
+    bases: &[Offset],
+    (base, position, reason): (Offset, u64, String),
+    recovery_point: Offset,
 ) -> Result<PlannedTruncation, RepairError> {
     let segment = path(dir, base, LOG_SUFFIX);
     let failed = |source| RepairError::Io { path: segment.clone(), source };
@@ -220,23 +222,25 @@ fn plan_truncation(
 }
 
 /// Returns the offset after the last batch before `position`.
-fn walk_to(fs: &dyn Fs, log: &Path, position: u64) -> Result<Option<i64>, RepairError> {
+fn walk_to(fs: &dyn Fs, log: &Path, position: u64) -> Result<Option<Offset>, RepairError> {
     walk(fs, log, 0, position)
 }
 
 /// Returns the offset after the last batch that is reachable from `position`.
-fn walk_from(fs: &dyn Fs, log: &Path, position: u64) -> Result<Option<i64>, RepairError> {
+fn walk_from(fs: &dyn Fs, log: &Path, position: u64) -> Result<Option<Offset>, RepairError> {
     walk(fs, log, position, u64::MAX)
 }
 
-fn walk(fs: &dyn Fs, log: &Path, start: u64, end: u64) -> Result<Option<i64>, RepairError> {
+fn walk(fs: &dyn Fs, log: &Path, start: u64, end: u64) -> Result<Option<Offset>, RepairError> {
     let failed = |source| RepairError::Io { path: log.to_owned(), source };
     let mut reader = BatchReader::open(fs, log).map_err(failed)?;
     reader.skip_to(start);
     let mut next_offset = None;
     while reader.position() < end {
         match reader.next_header() {
-            Ok(Some((_, header))) => next_offset = next_offset.max(Some(header.next_offset())),
+            Ok(Some((_, header))) => {
+                next_offset = next_offset.max(Some(Offset(header.next_offset())))
+            }
             Ok(None) | Err(BatchReadError::Torn(_) | BatchReadError::Corrupt(_)) => break,
             Err(BatchReadError::Io(source)) => return Err(failed(source)),
         }

@@ -4,8 +4,8 @@ use std::io::IoSlice;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
@@ -20,7 +20,7 @@ fn start(fs: &Arc<dyn Fs>) -> (LogManager, RecoveryReport) {
     let dirs = DataDirsConfig {
         log_dirs: vec!["/logs".into()],
         metadata_dir: None,
-        node_id: 1,
+        node_id: BrokerId(1),
         cluster_id: None,
     };
     let data_dirs = DataDirs::open(&dirs, &**fs).unwrap();
@@ -40,7 +40,11 @@ fn append(log: &Arc<Log>, records: usize) -> i64 {
         batch.append(at as i64, None, Some(b"some value"), &[]).unwrap();
     }
     let batch = ValidatedBatch::internal(&batch.build().unwrap()).unwrap();
-    log.lead_alone(0).append_as_leader(&batch, 0, RequiredAcks::All, 0).unwrap().base_offset
+    log.lead_alone(0)
+        .append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::All, 0)
+        .unwrap()
+        .base_offset
+        .0
 }
 
 /// Returns a cleanly shut down log with three segments of four batches of two records.
@@ -131,7 +135,7 @@ fn truncates_corrupt_log_and_saves_removed_bytes() {
     let Some(LogRepair::Truncate(truncation)) = &partition.log else { panic!() };
     assert_eq!(
         (truncation.offset, truncation.lost.clone(), truncation.position),
-        (10, 10..24, position)
+        (Offset(10), Offset(10)..Offset(24), position)
     );
     assert_eq!(
         (truncation.segment.as_path(), &*truncation.later),
@@ -152,7 +156,7 @@ fn truncates_corrupt_log_and_saves_removed_bytes() {
     let (manager, report) = start(&fs);
     assert!(report.failed.is_empty(), "{report:?}");
     let log = log(&manager);
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 10));
+    assert_eq!((log.log_start_offset().0, log.log_end_offset().0), (0, 10));
     assert_eq!(append(&log, 1), 10);
     log.flush().unwrap();
     assert!(manager.close(2));
@@ -174,11 +178,14 @@ fn accepts_loss_in_short_or_empty_log() {
     assert!(report.failed[0].1.reason.contains("the log ends at offset 20"), "{report:?}");
     drop(manager);
     let repair = plan(&fs);
-    assert_eq!(repair.partitions[0].log, Some(LogRepair::AcceptLoss { end: 20, lost: 20..24 }));
+    assert_eq!(
+        repair.partitions[0].log,
+        Some(LogRepair::AcceptLoss { end: Offset(20), lost: Offset(20)..Offset(24) })
+    );
     apply(&repair);
     drop(repair);
     let (manager, _) = start(&fs);
-    assert_eq!(log(&manager).log_end_offset(), 20);
+    assert_eq!(log(&manager).log_end_offset(), Offset(20));
     drop(manager);
 
     let (mem, fs) = stopped();
@@ -191,13 +198,13 @@ fn accepts_loss_in_short_or_empty_log() {
     assert!(report.failed[0].1.reason.contains("holds no segments"), "{report:?}");
     drop(manager);
     let repair = plan(&fs);
-    assert_eq!(repair.partitions[0].log, Some(LogRepair::Recreate { lost: 0..24 }));
+    assert_eq!(repair.partitions[0].log, Some(LogRepair::Recreate { lost: Offset(0)..Offset(24) }));
     apply(&repair);
     drop(repair);
     mem.crash();
     let (manager, _) = start(&fs);
     let log = log(&manager);
-    assert_eq!((log.log_start_offset(), append(&log, 1)), (24, 24));
+    assert_eq!((log.log_start_offset().0, append(&log, 1)), (24, 24));
 }
 
 #[test]
@@ -219,7 +226,7 @@ fn deletes_corrupt_derived_files() {
     let (manager, report) = start(&fs);
     assert!(report.failed.is_empty());
     let log = log(&manager);
-    assert_eq!((log.log_end_offset(), log.latest_epoch().unwrap().epoch), (24, 0));
+    assert_eq!((log.log_end_offset().0, log.latest_epoch().unwrap().epoch.0), (24, 0));
     assert!(manager.close(2));
     drop((log, manager));
     let after = plan(&fs).partitions;
@@ -263,7 +270,7 @@ fn interrupted_repair_can_be_resumed() {
             apply(&plan(&fs));
             let (manager, report) = start(&fs);
             assert!(report.failed.is_empty(), "{op:?} {skip}: {report:?}");
-            assert_eq!(log(&manager).log_end_offset(), 10, "{op:?} {skip}");
+            assert_eq!(log(&manager).log_end_offset(), Offset(10), "{op:?} {skip}");
             let saved = all_files(&mem).into_iter().any(|(path, bytes)| {
                 path.to_string_lossy().contains(".cut-") && bytes == second[position..]
             });

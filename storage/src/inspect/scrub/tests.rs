@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use protocol_codec::Uuid;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
@@ -18,7 +18,7 @@ fn start(fs: &MemFs) -> (Arc<LogManager>, Arc<Log>) {
     let dirs = DataDirsConfig {
         log_dirs: vec!["/logs".into()],
         metadata_dir: None,
-        node_id: 1,
+        node_id: BrokerId(1),
         cluster_id: None,
     };
     let data_dirs = DataDirs::open(&dirs, fs).unwrap();
@@ -47,7 +47,7 @@ fn append(log: &Arc<Log>, batches: usize) {
         let mut batch = BatchBuilder::new();
         batch.append(7, None, Some(b"some value"), &[]).unwrap();
         let batch = ValidatedBatch::internal(&batch.build().unwrap()).unwrap();
-        log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).unwrap();
+        log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
     }
 }
 
@@ -158,7 +158,7 @@ fn counts_corruption_once_and_does_not_repair() {
     }
     assert_eq!(checksummed_files(&fs), names(&[0, 10, 20]), "the checksums are unchanged");
     // Retention deletes the corrupt segments.
-    log.delete_records_before(30).unwrap();
+    log.delete_records_before(Offset(30)).unwrap();
     log.delete_old_segments(0).unwrap();
     scrub.pass();
     assert_eq!(manager.corrupt_files(), 0);
@@ -219,7 +219,7 @@ fn compaction_keeps_checksums_valid() {
             let mut batch = BatchBuilder::new();
             batch.append(7, Some(key), Some(b"some value"), &[]).unwrap();
             let batch = ValidatedBatch::internal(&batch.build().unwrap()).unwrap();
-            log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).unwrap();
+            log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
         }
     }
     log.flush().unwrap();
@@ -227,7 +227,7 @@ fn compaction_keeps_checksums_valid() {
     assert_eq!(checksummed_files(&fs), names(&[0, 2, 4]));
 
     let cleaned = manager.clean_now(log.topic_partition(), &Clock);
-    assert!(cleaned.is_some_and(|stats| stats.end_offset == 6));
+    assert!(cleaned.is_some_and(|stats| stats.end_offset == Offset(6)));
     // The old entries were removed before the files. The new segment is checksummed on the next tick.
     assert!(checksummed_files(&fs).is_empty());
     assert!(verifies(&fs));

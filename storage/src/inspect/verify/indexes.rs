@@ -6,6 +6,7 @@
 use std::io;
 use std::path::PathBuf;
 
+use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
 
 use super::report::{Remedy, VerifyReport};
@@ -36,13 +37,13 @@ pub(super) struct IndexCheck {
 #[derive(Debug)]
 enum IndexRule {
     Offsets {
-        last: Option<(i64, u32)>,
+        last: Option<(Offset, u32)>,
         /// The position and offset of an entry that covers several batches appended together, as older Kafka versions
         /// wrote them, until the last of these batches is seen.
-        pending: Option<(u64, i64)>,
+        pending: Option<(u64, Offset)>,
     },
     Times {
-        last: Option<(i64, i64)>,
+        last: Option<(i64, Offset)>,
         max_timestamp: i64,
     },
 }
@@ -51,14 +52,19 @@ impl IndexCheck {
     pub(super) fn offsets(
         fs: &dyn Fs,
         path: PathBuf,
-        base: i64,
+        base: Offset,
         tolerance: IndexTolerance,
     ) -> Self {
         let rule = IndexRule::Offsets { last: None, pending: None };
         Self::open(fs, path, IndexKind::Offset, base, tolerance, rule)
     }
 
-    pub(super) fn times(fs: &dyn Fs, path: PathBuf, base: i64, tolerance: IndexTolerance) -> Self {
+    pub(super) fn times(
+        fs: &dyn Fs,
+        path: PathBuf,
+        base: Offset,
+        tolerance: IndexTolerance,
+    ) -> Self {
         let rule = IndexRule::Times { last: None, max_timestamp: -1 };
         Self::open(fs, path, IndexKind::Time, base, tolerance, rule)
     }
@@ -67,7 +73,7 @@ impl IndexCheck {
         fs: &dyn Fs,
         path: PathBuf,
         kind: IndexKind,
-        base: i64,
+        base: Offset,
         tolerance: IndexTolerance,
         rule: IndexRule,
     ) -> Self {
@@ -118,9 +124,10 @@ impl IndexCheck {
 
     fn resolve_pending(&mut self, header: &BatchHeader) -> Result<(), (u64, String)> {
         let IndexRule::Offsets { pending, .. } = &mut self.rule else { return Ok(()) };
+        let end = Offset(header.last_offset());
         match *pending {
-            Some((_, offset)) if header.last_offset() < offset => Ok(()),
-            Some((_, offset)) if header.last_offset() == offset => {
+            Some((_, offset)) if end < offset => Ok(()),
+            Some((_, offset)) if end == offset => {
                 *pending = None;
                 Ok(())
             }
@@ -192,7 +199,7 @@ impl IndexCheck {
 fn is_due(entry: IndexFileEntry, position: u64, header: &BatchHeader) -> bool {
     match entry {
         IndexFileEntry::Offset { position: at, .. } => u64::from(at) <= position,
-        IndexFileEntry::Time { offset, .. } => offset <= header.last_offset(),
+        IndexFileEntry::Time { offset, .. } => offset <= Offset(header.last_offset()),
         IndexFileEntry::Txn { .. } => false,
     }
 }
@@ -201,20 +208,20 @@ fn is_due(entry: IndexFileEntry, position: u64, header: &BatchHeader) -> bool {
 #[derive(Debug, thiserror::Error)]
 enum EntryError {
     #[error("entries are not increasing: offset {offset}, position {position}")]
-    OffsetOrder { offset: i64, position: u32 },
+    OffsetOrder { offset: Offset, position: u32 },
     #[error("an entry points to position {0}, where no batch starts")]
     NoBatchAtPosition(u32),
     #[error("an entry has offset {offset}, but its batch ends at offset {end}")]
-    WrongOffset { offset: i64, end: i64 },
+    WrongOffset { offset: Offset, end: Offset },
     #[error("entries are not increasing: timestamp {timestamp}, offset {offset}")]
-    TimeOrder { timestamp: i64, offset: i64 },
+    TimeOrder { timestamp: i64, offset: Offset },
     #[error("an entry has offset {0}, which is in no batch")]
-    NoBatchAtOffset(i64),
+    NoBatchAtOffset(Offset),
     #[error(
         "an entry has timestamp {timestamp} at offset {offset}, but the largest timestamp up to \
          that offset is {max}"
     )]
-    WrongTimestamp { timestamp: i64, offset: i64, max: i64 },
+    WrongTimestamp { timestamp: i64, offset: Offset, max: i64 },
 }
 
 impl IndexRule {
@@ -234,10 +241,10 @@ impl IndexRule {
                 if u64::from(position) != batch_position {
                     return Err(EntryError::NoBatchAtPosition(position));
                 }
-                if offset > header.last_offset() {
+                let end = Offset(header.last_offset());
+                if offset > end {
                     *pending = Some((at, offset));
-                } else if offset < header.last_offset() {
-                    let end = header.last_offset();
+                } else if offset < end {
                     return Err(EntryError::WrongOffset { offset, end });
                 }
             }
@@ -246,7 +253,7 @@ impl IndexRule {
                     return Err(EntryError::TimeOrder { timestamp, offset });
                 }
                 *last = Some((timestamp, offset));
-                if offset < header.base_offset {
+                if offset < Offset(header.base_offset) {
                     return Err(EntryError::NoBatchAtOffset(offset));
                 }
                 if timestamp != *max_timestamp || timestamp != header.max_timestamp {

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
+use protocol_codec::Offset;
+
 use super::directory::{Checkpoints, is_not_found};
 use super::report::{Remedy, VerifyReport};
 use super::segment::{LogVerifier, SegmentBounds};
@@ -87,12 +89,12 @@ fn verify_once(
     };
     let names: Vec<&str> =
         entries.iter().filter(|entry| !entry.is_dir).map(|entry| entry.name.as_str()).collect();
-    let bases: Vec<i64> = names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect();
+    let bases: Vec<_> = names.iter().filter_map(|name| base_offset(name, LOG_SUFFIX)).collect();
     if names.iter().any(|name| name.ends_with(SWAP_SUFFIX)) {
         let dir = dir.display();
         report.note(format!("{dir}: a compaction was interrupted; the next startup finishes it"));
         // The offsets that it removed are unknown.
-        checkpointed.compacted_up_to = Some(i64::MAX);
+        checkpointed.compacted_up_to = Some(Offset::MAX);
     }
     let checksums = read_checksums(fs, dir, &mut report);
     let epochs = read_epochs(fs, dir, &mut report);
@@ -112,14 +114,14 @@ fn verify_once(
         open: OpenTransactions::default(),
         epochs_reported: false,
     };
-    walk.open.set_log_start(first.unwrap_or(0));
+    walk.open.set_log_start(first.unwrap_or_default());
     if checkpointed.compacted_up_to.is_some() {
         walk.open.note_gap();
     }
     for (at, base) in bases.iter().enumerate() {
         walk.segment(SegmentBounds { base: *base, next_base: bases.get(at + 1).copied() });
     }
-    let end = if bases.is_empty() { Some(0) } else { walk.next_offset };
+    let end = if bases.is_empty() { Some(Offset::ZERO) } else { walk.next_offset };
     let mut report = walk.report;
     if let Some(end) = end {
         check_range(dir, partition, checkpointed, &epochs, end, &mut report);
@@ -172,7 +174,7 @@ fn read_epochs(fs: &dyn Fs, dir: &Path, report: &mut VerifyReport) -> LeaderEpoc
 fn missing_logs(
     dir: &Path,
     names: &[&str],
-    bases: &[i64],
+    bases: &[Offset],
     checksums: &SealedChecksums,
     report: &mut VerifyReport,
 ) {
@@ -183,7 +185,7 @@ fn missing_logs(
     };
     let indexed = names.iter().filter_map(of_index);
     let checksummed = checksums.iter().filter_map(|(name, _)| base_offset(name, LOG_SUFFIX));
-    let missing: BTreeSet<i64> =
+    let missing: BTreeSet<Offset> =
         indexed.chain(checksummed).filter(|base| base > first && !bases.contains(base)).collect();
     for base in missing {
         let file = path(dir, base, LOG_SUFFIX);
@@ -197,11 +199,11 @@ fn check_range(
     partition: &TopicPartition,
     checkpointed: PartitionCheckpoints,
     epochs: &LeaderEpochCache,
-    end: i64,
+    end: Offset,
     report: &mut VerifyReport,
 ) {
     let parent = dir.parent().unwrap_or(Path::new(""));
-    let mut check = |offset: Option<i64>, name: &str, remedy, applies: bool| {
+    let mut check = |offset: Option<Offset>, name: &str, remedy, applies: bool| {
         if let Some(offset) = offset.filter(|offset| *offset > end && applies) {
             let message =
                 format!("it has offset {offset} for {partition}, which ends at offset {end}");
@@ -214,7 +216,7 @@ fn check_range(
     check(checkpointed.log_start, LOG_START_CHECKPOINT, Remedy::EditLogStart, true);
     let clean = checkpointed.is_clean;
     check(checkpointed.high_watermark, REPLICATION_CHECKPOINT, Remedy::DeleteCheckpoint, clean);
-    let compacted_up_to = checkpointed.compacted_up_to.filter(|end| *end < i64::MAX);
+    let compacted_up_to = checkpointed.compacted_up_to.filter(|end| *end < Offset::MAX);
     check(compacted_up_to, CLEANER_CHECKPOINT, Remedy::DeleteCheckpoint, clean);
     if let Some(latest) = epochs.latest().filter(|latest| latest.start_offset > end && clean) {
         let file = dir.join(LEADER_EPOCH_CHECKPOINT);
@@ -225,7 +227,7 @@ fn check_range(
 }
 
 /// Checks that the first segment is not missing. Deleting a log's prefix also deletes its epochs.
-fn check_start(dir: &Path, first: i64, epochs: &LeaderEpochCache, report: &mut VerifyReport) {
+fn check_start(dir: &Path, first: Offset, epochs: &LeaderEpochCache, report: &mut VerifyReport) {
     let epoch_start = epochs.entries().first().map_or(first, |entry| entry.start_offset);
     if epoch_start < first {
         let file = path(dir, epoch_start, LOG_SUFFIX);
@@ -241,7 +243,7 @@ fn check_small_file(
     fs: &dyn Fs,
     dir: &Path,
     name: &str,
-    end: Option<i64>,
+    end: Option<Offset>,
     report: &mut VerifyReport,
 ) {
     let file = dir.join(name);
@@ -264,14 +266,15 @@ fn check_small_file(
 
 type CheckResult = Result<(), (Option<u64>, String)>;
 
-fn check_snapshot(fs: &dyn Fs, file: &Path, offset: i64, end: Option<i64>) -> CheckResult {
+fn check_snapshot(fs: &dyn Fs, file: &Path, offset: Offset, end: Option<Offset>) -> CheckResult {
     let bytes = match read_file(fs, file, snapshot::SNAPSHOT_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         read => read.map_err(|error| (None, error.to_string()))?,
     };
     let entries = snapshot::decode(&bytes).map_err(|error| (None, error.to_string()))?;
-    if let Some(entry) = entries.iter().find(|entry| entry.last_data_offset() >= offset) {
-        let (producer, last) = (entry.producer_id(), entry.last_data_offset());
+    let mut last_offsets =
+        entries.iter().filter_map(|entry| Some((entry.producer_id(), entry.last_data_offset()?)));
+    if let Some((producer, last)) = last_offsets.find(|(_, last)| *last >= offset) {
         return Err((
             None,
             format!(

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchView, Compression, ReadError};
+use protocol_codec::{LeaderEpoch, Offset, ProducerId};
 
 use super::indexes::{IndexCheck, IndexTolerance};
 use super::report::{Corruption, Remedy, VerifyReport};
@@ -32,7 +33,8 @@ pub(super) struct LogVerifier<'a, 'm> {
     pub(super) meter: &'a mut ProgressMeter<'m>,
     pub(super) report: VerifyReport,
     /// The expected next offset. `None` before the first segment and after a corruption.
-    pub(super) next_offset: Option<i64>,
+    pub(super) next_offset: Option<Offset>,
+    /// The raw header field of the previous batch, so that a corrupt value below -1 is reported.
     pub(super) latest_epoch: i32,
     pub(super) open: OpenTransactions,
     pub(super) epochs_reported: bool,
@@ -41,9 +43,9 @@ pub(super) struct LogVerifier<'a, 'm> {
 /// The offset range of a segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SegmentBounds {
-    pub(super) base: i64,
+    pub(super) base: Offset,
     /// Base offset of the next segment, or `None` for the active segment.
-    pub(super) next_base: Option<i64>,
+    pub(super) next_base: Option<Offset>,
 }
 
 /// The checks that run while a segment's batches are read.
@@ -171,7 +173,7 @@ impl LogVerifier<'_, '_> {
             self.report.batches += 1;
             self.report.records += u64::try_from(batch.header.records_count).unwrap_or(0);
             self.report.bytes += batch.header.size() as u64;
-            offset_min = batch.header.next_offset();
+            offset_min = Offset(batch.header.next_offset());
             self.next_offset = Some(offset_min);
             if reader.position() - reported >= PROGRESS_INTERVAL_BYTES {
                 self.meter.add(reader.position() - reported);
@@ -184,14 +186,14 @@ impl LogVerifier<'_, '_> {
     }
 
     /// Checks for an offset gap, which is valid only in the compacted part of the log.
-    fn gap(&mut self, batch: &ScannedBatch<'_>, due: i64, checks: &mut SegmentChecks) {
-        if batch.header.base_offset == due {
+    fn gap(&mut self, batch: &ScannedBatch<'_>, due: Offset, checks: &mut SegmentChecks) {
+        let found = Offset(batch.header.base_offset);
+        if found == due {
             return;
         }
         self.open.note_gap();
         let is_compacted = self.checkpointed.compacted_up_to.is_some_and(|end| due < end);
         if !is_compacted && checks.gap.is_none() {
-            let found = batch.header.base_offset;
             let description = format!("the batch has offset {found}, expected {due}");
             checks.gap = Some((batch.position, description));
         }
@@ -209,14 +211,14 @@ impl LogVerifier<'_, '_> {
             return;
         }
         self.latest_epoch = epoch;
-        let latest = self.epochs.latest().map_or(-1, |latest| latest.epoch);
+        let latest = LeaderEpoch::to_wire(self.epochs.latest().map(|latest| latest.epoch));
         // The checkpoint is written at the next flush. Until then, recovery reads the epochs from the batches.
         let recovery_point = self.checkpointed.durable_end();
-        let may_lag = !self.checkpointed.is_clean && header.base_offset >= recovery_point;
+        let may_lag = !self.checkpointed.is_clean && Offset(header.base_offset) >= recovery_point;
         // An epoch starts at a batch boundary, so both ends of the batch must have the same epoch.
-        let ends = [header.base_offset, header.last_offset()];
+        let ends = [header.base_offset, header.last_offset()].map(Offset);
         let expected = ends.into_iter().filter_map(|offset| self.epochs.epoch_for_offset(offset));
-        let other = expected.into_iter().find(|expected| *expected != epoch);
+        let other = expected.into_iter().find(|expected| *expected != LeaderEpoch(epoch));
         if let Some(other) = other.filter(|_| !(epoch > latest && may_lag)) {
             let file = LEADER_EPOCH_CHECKPOINT;
             fail(format!("the batch has leader epoch {epoch}, but {file} has {other}"));
@@ -230,7 +232,8 @@ impl LogVerifier<'_, '_> {
         }
         // Other control records belong to Kafka's metadata log.
         if let Some(Ok(marker)) = batch.view.as_ref().map(EndTransactionMarker::from_batch) {
-            let (offset, producer) = (batch.header.base_offset, batch.header.producer_id);
+            let (offset, producer) =
+                (Offset(batch.header.base_offset), ProducerId(batch.header.producer_id));
             checks.txns.marker(offset, producer, marker.committed, &mut self.open);
         }
     }
@@ -341,13 +344,13 @@ enum BatchError {
     #[error("checksum mismatch (stored crc = {stored}, computed crc = {computed})")]
     Checksum { stored: u32, computed: u32 },
     #[error("the batch has offsets {first} to {last}, expected at least {offset_min}")]
-    OutOfOrder { first: i64, last: i64, offset_min: i64 },
+    OutOfOrder { first: Offset, last: Offset, offset_min: Offset },
     #[error("the batch has offsets {first} to {last}, which are beyond this segment")]
-    BeyondSegment { first: i64, last: i64 },
+    BeyondSegment { first: Offset, last: Offset },
     #[error("the batch has the invalid record count {0}")]
     RecordCount(i32),
     #[error("a record has the out-of-order offset {0}")]
-    RecordOffset(i64),
+    RecordOffset(Offset),
     #[error(transparent)]
     Records(#[from] ReadError),
 }
@@ -355,13 +358,13 @@ enum BatchError {
 fn check_header(
     batch: &ScannedBatch<'_>,
     bounds: SegmentBounds,
-    offset_min: i64,
+    offset_min: Offset,
 ) -> Result<(), BatchError> {
     let header = &batch.header;
     if !batch.is_valid() {
         return Err(BatchError::Checksum { stored: header.crc, computed: batch.computed_crc });
     }
-    let (first, last) = (header.base_offset, header.last_offset());
+    let (first, last) = (Offset(header.base_offset), Offset(header.last_offset()));
     if first < offset_min || header.last_offset_delta < 0 {
         return Err(BatchError::OutOfOrder { first, last, offset_min });
     }
@@ -387,14 +390,21 @@ fn check_records(view: &BatchView<'_>) -> Result<(), BatchError> {
         }
         delta_min = if is_uncompressed { 0 } else { delta.saturating_add(1) };
     })?;
-    misplaced.map_or(Ok(()), |delta| Err(BatchError::RecordOffset(header.offset_of(delta))))
+    misplaced.map_or(Ok(()), |delta| Err(BatchError::RecordOffset(Offset(header.offset_of(delta)))))
 }
 
 /// Verifies one sealed segment in isolation, using its batch CRCs and indexes.
-pub(crate) fn check_sealed(fs: &dyn Fs, dir: &Path, base: i64, next_base: i64) -> Vec<Corruption> {
+pub(crate) fn check_sealed(
+    fs: &dyn Fs,
+    dir: &Path,
+    base: Offset,
+    next_base: Offset,
+) -> Vec<Corruption> {
     let mut ignore = |_: super::VerifyProgress<'_>| {};
-    let checkpointed =
-        PartitionCheckpoints { compacted_up_to: Some(i64::MAX), ..PartitionCheckpoints::default() };
+    let checkpointed = PartitionCheckpoints {
+        compacted_up_to: Some(Offset::MAX),
+        ..PartitionCheckpoints::default()
+    };
     let mut walk = LogVerifier {
         fs,
         dir,

@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use protocol_codec::Uuid;
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use super::*;
 use crate::data_dirs::{DataDirs, DataDirsConfig};
@@ -25,7 +25,7 @@ fn directory(clean: bool) -> MemFs {
     let dirs = DataDirsConfig {
         log_dirs: vec![DIR.into()],
         metadata_dir: None,
-        node_id: 1,
+        node_id: BrokerId(1),
         cluster_id: None,
     };
     fs.remove_dir_all(Path::new("/logs/__cluster_metadata-1")).unwrap();
@@ -49,7 +49,7 @@ fn directory(clean: bool) -> MemFs {
                     .unwrap();
             }
             let batch = ValidatedBatch::internal(&batch.build().unwrap()).unwrap();
-            log.append_as_leader(&batch, epoch, RequiredAcks::All, 0).unwrap();
+            log.append_as_leader(&batch, LeaderEpoch(epoch), RequiredAcks::All, 0).unwrap();
         }
         log.flush().unwrap();
     }
@@ -58,7 +58,9 @@ fn directory(clean: bool) -> MemFs {
     }
     let mut checksums = SealedChecksums::default();
     for base in [0, 24] {
-        for (name, checksum) in checksum_segment(&fs, Path::new(PARTITION_DIR), base).unwrap() {
+        for (name, checksum) in
+            checksum_segment(&fs, Path::new(PARTITION_DIR), Offset(base)).unwrap()
+        {
             checksums.set(name, checksum);
         }
     }

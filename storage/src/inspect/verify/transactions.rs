@@ -8,6 +8,7 @@ use std::io;
 use std::path::PathBuf;
 
 use protocol_codec::records::BatchHeader;
+use protocol_codec::{Offset, ProducerId};
 
 use super::report::{Remedy, VerifyReport};
 use crate::fs::Fs;
@@ -16,38 +17,44 @@ use crate::inspect::index_entries::{IndexFileEntry, IndexFileReader, IndexKind};
 /// The first offsets of the transactions that are open at the current position, by producer ID.
 #[derive(Debug, Default)]
 pub(super) struct OpenTransactions {
-    first_offsets: HashMap<i64, i64>,
+    first_offsets: HashMap<ProducerId, Offset>,
     /// Producers with a marker seen so far. Their later transactions are fully visible.
-    ended: HashSet<i64>,
+    ended: HashSet<ProducerId>,
     /// Records before this offset may have been deleted or compacted, so unknown transactions may be open.
-    missing_before: i64,
+    missing_before: Offset,
 }
 
 impl OpenTransactions {
     /// Sets the offset at which the log starts.
-    pub(super) fn set_log_start(&mut self, offset: i64) {
+    pub(super) fn set_log_start(&mut self, offset: Offset) {
         self.missing_before = self.missing_before.max(offset);
     }
 
     pub(super) fn note_gap(&mut self) {
-        self.missing_before = i64::MAX;
+        self.missing_before = Offset::MAX;
     }
 
     /// Returns whether the index value `found` is consistent with the value `seen` in the log.
-    fn allow(found: i64, seen: Option<i64>, missing_before: i64) -> bool {
+    fn allow(found: Offset, seen: Option<Offset>, missing_before: Offset) -> bool {
         Some(found) == seen || found < missing_before && seen.is_none_or(|seen| found <= seen)
     }
 
     /// Returns the offset before which the start of this producer's transaction may be missing.
-    fn missing_before_for(&self, producer_id: i64) -> i64 {
-        let has_gaps = self.missing_before == i64::MAX;
-        if self.ended.contains(&producer_id) && !has_gaps { 0 } else { self.missing_before }
+    fn missing_before_for(&self, producer_id: ProducerId) -> Offset {
+        let has_gaps = self.missing_before == Offset::MAX;
+        if self.ended.contains(&producer_id) && !has_gaps {
+            Offset::ZERO
+        } else {
+            self.missing_before
+        }
     }
 
     /// Processes a data batch.
     pub(super) fn batch(&mut self, header: &BatchHeader) {
         if header.attributes.is_transactional() && !header.attributes.is_control() {
-            self.first_offsets.entry(header.producer_id).or_insert(header.base_offset);
+            self.first_offsets
+                .entry(ProducerId(header.producer_id))
+                .or_insert(Offset(header.base_offset));
         }
     }
 }
@@ -64,7 +71,7 @@ pub(super) struct TxnCheck {
 
 impl TxnCheck {
     /// `may_lag` means that the segment is still writable, so the index may be incomplete.
-    pub(super) fn open(fs: &dyn Fs, path: PathBuf, base: i64, may_lag: bool) -> Self {
+    pub(super) fn open(fs: &dyn Fs, path: PathBuf, base: Offset, may_lag: bool) -> Self {
         let mut check = Self { path, reader: None, next: None, may_lag, corruption: None };
         match IndexFileReader::open(fs, &check.path, IndexKind::Txn, base) {
             Ok(reader) => {
@@ -85,8 +92,8 @@ impl TxnCheck {
     /// Processes the marker at `offset`, which ends a transaction of this producer.
     pub(super) fn marker(
         &mut self,
-        offset: i64,
-        producer_id: i64,
+        offset: Offset,
+        producer_id: ProducerId,
         committed: bool,
         open: &mut OpenTransactions,
     ) {
@@ -101,7 +108,7 @@ impl TxnCheck {
         );
         let Some((at, txn)) = entry else {
             // An aborted transaction without records has no entry.
-            if first.is_some() && !self.may_lag && missing_before == 0 {
+            if first.is_some() && !self.may_lag && missing_before == Offset::ZERO {
                 self.fail_here(format!("the transaction aborted at offset {offset} has no entry"));
             }
             return;
@@ -153,19 +160,19 @@ enum EntryError {
     #[error("an entry has the unsupported version {0}")]
     Version(i16),
     #[error("an entry has producer {producer_id}, but its marker has producer {marker_producer}")]
-    Producer { producer_id: i64, marker_producer: i64 },
+    Producer { producer_id: ProducerId, marker_producer: ProducerId },
     #[error("an entry has the wrong first offset {0}")]
-    FirstOffset(i64),
+    FirstOffset(Offset),
     #[error("an entry has the wrong last stable offset {0}")]
-    LastStableOffset(i64),
+    LastStableOffset(Offset),
 }
 
 /// Validates an entry. `is_first` and `is_stable` check its offsets against the log.
 fn check(
     txn: IndexFileEntry,
-    marker_producer: i64,
-    is_first: impl Fn(i64) -> bool,
-    is_stable: impl Fn(i64) -> bool,
+    marker_producer: ProducerId,
+    is_first: impl Fn(Offset) -> bool,
+    is_stable: impl Fn(Offset) -> bool,
 ) -> Result<(), EntryError> {
     let IndexFileEntry::Txn { version, producer_id, first_offset, last_offset, last_stable_offset } =
         txn

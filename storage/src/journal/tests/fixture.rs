@@ -109,12 +109,12 @@ impl JournalFixture {
             let dirty = DirtyRange {
                 key: partition.key,
                 topic: &partition.topic,
-                leader_epoch: 0,
-                segment_base: 0,
+                leader_epoch: Some(LeaderEpoch(0)),
+                segment_base: Offset(0),
                 position: partition.durable as u64,
                 bytes: partition.bytes.len() - partition.durable,
-                base_offset: partition.durable as i64,
-                end_offset: partition.bytes.len() as i64,
+                base_offset: Offset(partition.durable as i64),
+                end_offset: Offset(partition.bytes.len() as i64),
             };
             let new = &partition.bytes[partition.durable..];
             frame

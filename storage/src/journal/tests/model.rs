@@ -126,7 +126,7 @@ impl JournalModel {
         self.fixture.flush(&mut self.partitions[p]);
         let partition = &self.partitions[p];
         let end = partition.durable as i64;
-        self.fixture.journal().note_durable_end(partition.key, &partition.topic, end);
+        self.fixture.journal().note_durable_end(partition.key, &partition.topic, Offset(end));
         if self.fixture.journal().write_durable_ends().is_ok() {
             self.noted[p] = end;
         }
@@ -136,7 +136,12 @@ impl JournalModel {
     fn truncate(&mut self, p: usize, percent: usize) {
         self.fixture.flush(&mut self.partitions[p]);
         let partition = &mut self.partitions[p];
-        if self.fixture.journal().invalidate_all(partition.key, &partition.topic, 0).is_err() {
+        if self
+            .fixture
+            .journal()
+            .invalidate_all(partition.key, &partition.topic, Offset(0))
+            .is_err()
+        {
             return;
         }
         self.noted[p] = 0;
@@ -147,7 +152,12 @@ impl JournalModel {
     fn replace(&mut self, p: usize, bytes: usize) {
         self.fixture.flush(&mut self.partitions[p]);
         let partition = &mut self.partitions[p];
-        if self.fixture.journal().invalidate_all(partition.key, &partition.topic, 0).is_err() {
+        if self
+            .fixture
+            .journal()
+            .invalidate_all(partition.key, &partition.topic, Offset(0))
+            .is_err()
+        {
             return;
         }
         self.noted[p] = 0;
@@ -202,7 +212,7 @@ impl JournalModel {
                 let written = partition.bytes.get(at).copied().unwrap_or(0);
                 assert!(*byte == written || *byte == 0, "{p}: a stale byte at {at}");
             }
-            let known = started.durable_ends.get(&partition.key).copied().unwrap_or(0);
+            let known = started.durable_ends.get(&partition.key).map_or(0, |end| end.0);
             assert!(known >= self.noted[p], "{p}: {known} {}", self.noted[p]);
             assert!(
                 known <= partition.bytes.len() as i64,

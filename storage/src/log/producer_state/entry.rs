@@ -1,6 +1,7 @@
 //! The state of one producer in one partition: its epoch and its last few batches.
 
 use protocol_codec::records::header::{NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP};
+use protocol_codec::{Offset, ProducerId};
 
 use super::{EndTxnMarker, MarkerAttempt, ProducerBatch};
 
@@ -20,7 +21,7 @@ pub fn decrement_sequence(sequence: i32, count: i32) -> i32 {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BatchMetadata {
     pub last_sequence: i32,
-    pub last_offset: i64,
+    pub last_offset: Offset,
     /// Last offset minus base offset, hence also last minus first sequence.
     pub offset_delta: i32,
     /// The batch's max timestamp.
@@ -34,7 +35,7 @@ impl BatchMetadata {
     }
 
     /// Returns the offset of the first record.
-    pub fn base_offset(&self) -> i64 {
+    pub fn base_offset(&self) -> Offset {
         self.last_offset - i64::from(self.offset_delta)
     }
 }
@@ -42,20 +43,20 @@ impl BatchMetadata {
 /// The state of one producer. Batches are stored inline, so a producer needs no allocation of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerStateEntry {
-    producer_id: i64,
+    producer_id: ProducerId,
     producer_epoch: i16,
     coordinator_epoch: i32,
     /// The last attempt in `coordinator_epoch` that this replica wrote as leader. It is not persisted.
     pub(super) last_marker_attempt: Option<MarkerAttempt>,
     last_timestamp: i64,
-    current_txn_first_offset: Option<i64>,
+    current_txn_first_offset: Option<Offset>,
     batches: [BatchMetadata; BATCHES_RETAINED],
     batches_len: usize,
 }
 
 impl ProducerStateEntry {
     /// Creates the state of a producer that has not written anything.
-    pub fn empty(producer_id: i64) -> Self {
+    pub fn empty(producer_id: ProducerId) -> Self {
         Self {
             producer_id,
             producer_epoch: NO_PRODUCER_EPOCH,
@@ -70,11 +71,11 @@ impl ProducerStateEntry {
 
     /// Creates a producer from one snapshot entry, which describes at most one batch.
     pub fn from_snapshot(
-        producer_id: i64,
+        producer_id: ProducerId,
         producer_epoch: i16,
         coordinator_epoch: i32,
         last_timestamp: i64,
-        current_txn_first_offset: Option<i64>,
+        current_txn_first_offset: Option<Offset>,
         last_batch: Option<BatchMetadata>,
     ) -> Self {
         let mut entry = Self {
@@ -98,7 +99,7 @@ impl ProducerStateEntry {
     }
 
     /// Returns the producer ID.
-    pub fn producer_id(&self) -> i64 {
+    pub fn producer_id(&self) -> ProducerId {
         self.producer_id
     }
 
@@ -118,7 +119,7 @@ impl ProducerStateEntry {
     }
 
     /// Returns the first offset of the open transaction, if any.
-    pub fn current_txn_first_offset(&self) -> Option<i64> {
+    pub fn current_txn_first_offset(&self) -> Option<Offset> {
         self.current_txn_first_offset
     }
 
@@ -132,9 +133,9 @@ impl ProducerStateEntry {
         self.batches().last().map_or(NO_SEQUENCE, |batch| batch.last_sequence)
     }
 
-    /// Returns the last data offset of the current epoch, or -1.
-    pub fn last_data_offset(&self) -> i64 {
-        self.batches().last().map_or(-1, |batch| batch.last_offset)
+    /// Returns the last data offset of the current epoch, if any.
+    pub fn last_data_offset(&self) -> Option<Offset> {
+        self.batches().last().map(|batch| batch.last_offset)
     }
 
     /// Returns the offset delta of the last batch, or 0.
@@ -154,11 +155,11 @@ impl ProducerStateEntry {
         self.batches().iter().find(same).copied()
     }
 
-    pub(super) fn add_batch(&mut self, batch: &ProducerBatch, base_offset: i64) {
+    pub(super) fn add_batch(&mut self, batch: &ProducerBatch, base_offset: Offset) {
         self.change_epoch(batch.producer_epoch);
         self.push_batch(BatchMetadata {
             last_sequence: batch.last_sequence(),
-            last_offset: base_offset.saturating_add(batch.last_offset_delta.into()),
+            last_offset: Offset(base_offset.0.saturating_add(batch.last_offset_delta.into())),
             offset_delta: batch.last_offset_delta,
             timestamp: batch.max_timestamp,
         });
@@ -168,7 +169,7 @@ impl ProducerStateEntry {
         }
     }
 
-    pub(super) fn end_transaction(&mut self, marker: &EndTxnMarker) -> Option<i64> {
+    pub(super) fn end_transaction(&mut self, marker: &EndTxnMarker) -> Option<Offset> {
         self.change_epoch(marker.producer_epoch);
         if self.coordinator_epoch != marker.coordinator_epoch {
             self.coordinator_epoch = marker.coordinator_epoch;

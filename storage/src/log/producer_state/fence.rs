@@ -19,7 +19,7 @@
 //! The leader keeps the last attempt in memory only. That is sufficient because everything that
 //! discards this memory also changes the target, except for the expiry of the producer ID.
 
-use protocol_codec::Uuid;
+use protocol_codec::{LeaderEpoch, Uuid};
 
 /// Identifies one attempt of a transaction coordinator to write a marker to one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct MarkerFence {
 pub struct MarkerTarget {
     /// A topic that is deleted and created again starts at leader epoch 0.
     pub topic_id: Uuid,
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     /// The leader's broker epoch. A partition with one replica keeps its leader epoch across a clean
     /// restart.
     pub broker_epoch: i64,

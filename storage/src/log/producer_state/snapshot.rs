@@ -15,6 +15,7 @@
 
 use bytes::{Buf, TryGetError};
 use protocol_codec::records::header::{NO_SEQUENCE, crc32c};
+use protocol_codec::{Offset, ProducerId};
 use thiserror::Error;
 
 use super::{BatchMetadata, ProducerStateEntry, ProducerStateManager};
@@ -29,8 +30,12 @@ const ENTRY_LEN: usize = 46;
 pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
 /// The batch fields of a producer that has written no batch in its current epoch.
-const NO_BATCH: BatchMetadata =
-    BatchMetadata { last_sequence: NO_SEQUENCE, last_offset: -1, offset_delta: 0, timestamp: -1 };
+const NO_BATCH: BatchMetadata = BatchMetadata {
+    last_sequence: NO_SEQUENCE,
+    last_offset: Offset(-1),
+    offset_delta: 0,
+    timestamp: -1,
+};
 
 /// An error parsing a producer snapshot.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -76,14 +81,14 @@ pub fn encode(state: &ProducerStateManager) -> Vec<u8> {
 }
 
 fn encode_entry(body: &mut Vec<u8>, producer: &ProducerStateEntry, batch: &BatchMetadata) {
-    body.extend_from_slice(&producer.producer_id().to_be_bytes());
+    body.extend_from_slice(&producer.producer_id().0.to_be_bytes());
     body.extend_from_slice(&producer.producer_epoch().to_be_bytes());
     body.extend_from_slice(&batch.last_sequence.to_be_bytes());
-    body.extend_from_slice(&batch.last_offset.to_be_bytes());
+    body.extend_from_slice(&batch.last_offset.0.to_be_bytes());
     body.extend_from_slice(&batch.offset_delta.to_be_bytes());
     body.extend_from_slice(&batch.timestamp.to_be_bytes());
     body.extend_from_slice(&producer.coordinator_epoch().to_be_bytes());
-    body.extend_from_slice(&producer.current_txn_first_offset().unwrap_or(-1).to_be_bytes());
+    body.extend_from_slice(&Offset::to_wire(producer.current_txn_first_offset()).to_be_bytes());
 }
 
 /// Returns the entries of `file` in file order, each with at most one batch.
@@ -117,15 +122,15 @@ pub fn decode(file: &[u8]) -> Result<Vec<ProducerStateEntry>, SnapshotError> {
 }
 
 fn decode_entry(fields: &mut &[u8]) -> Result<ProducerStateEntry, TryGetError> {
-    let producer_id = fields.try_get_i64()?;
+    let producer_id = ProducerId(fields.try_get_i64()?);
     let producer_epoch = fields.try_get_i16()?;
     let last_sequence = fields.try_get_i32()?;
-    let last_offset = fields.try_get_i64()?;
+    let last_offset = Offset::from_wire(fields.try_get_i64()?);
     let offset_delta = fields.try_get_i32()?;
     let timestamp = fields.try_get_i64()?;
     let coordinator_epoch = fields.try_get_i32()?;
-    let txn_first_offset = fields.try_get_i64()?;
-    let last_batch = (last_offset >= 0).then_some(BatchMetadata {
+    let txn_first_offset = Offset::from_wire(fields.try_get_i64()?);
+    let last_batch = last_offset.map(|last_offset| BatchMetadata {
         last_sequence,
         last_offset,
         offset_delta,
@@ -136,7 +141,7 @@ fn decode_entry(fields: &mut &[u8]) -> Result<ProducerStateEntry, TryGetError> {
         producer_epoch,
         coordinator_epoch,
         timestamp,
-        (txn_first_offset >= 0).then_some(txn_first_offset),
+        txn_first_offset,
         last_batch,
     ))
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 
-const PID: i64 = 7;
+const PID: ProducerId = ProducerId(7);
 
 fn batch(epoch: i16, base_sequence: i32, records: i32) -> ProducerBatch {
     ProducerBatch {
@@ -26,7 +26,7 @@ fn check(
 fn with_sequences(epoch: i16, first: i32, last: i32) -> ProducerStateManager {
     let mut state = ProducerStateManager::new();
     for sequence in first..=last {
-        state.update(&batch(epoch, sequence, 1), i64::from(sequence));
+        state.update(&batch(epoch, sequence, 1), Offset(i64::from(sequence)));
     }
     state
 }
@@ -49,9 +49,10 @@ fn sequences_wrap_to_zero() {
 #[test]
 fn ignores_batch_without_producer_id() {
     let mut state = ProducerStateManager::new();
-    let plain = ProducerBatch { producer_id: NO_PRODUCER_ID, ..batch(-1, NO_SEQUENCE, 3) };
+    let plain =
+        ProducerBatch { producer_id: ProducerId(NO_PRODUCER_ID), ..batch(-1, NO_SEQUENCE, 3) };
     assert_eq!(check(&state, plain), Ok(AppendDecision::Append));
-    state.update(&plain, 0);
+    state.update(&plain, Offset(0));
     assert!(state.is_empty());
 }
 
@@ -77,7 +78,7 @@ fn the_last_five_batches_are_duplicates_with_their_old_offsets() {
         };
         assert_eq!(
             (original.base_offset(), original.last_offset),
-            (sequence.into(), sequence.into())
+            (Offset(sequence.into()), Offset(sequence.into()))
         );
         assert_eq!(original.timestamp, 1_000);
     }
@@ -90,12 +91,12 @@ fn the_last_five_batches_are_duplicates_with_their_old_offsets() {
 fn a_duplicate_across_the_wrap_is_recognised() {
     let mut state = ProducerStateManager::new();
     let wrapping = batch(0, i32::MAX - 1, 4);
-    state.update(&wrapping, 100);
+    state.update(&wrapping, Offset(100));
     let entry = state.entry(PID).unwrap();
     assert_eq!(entry.last_sequence(), 1);
     assert_eq!(entry.batches()[0].first_sequence(), i32::MAX - 1);
     assert!(
-        matches!(check(&state, wrapping), Ok(AppendDecision::Duplicate(b)) if b.base_offset() == 100)
+        matches!(check(&state, wrapping), Ok(AppendDecision::Duplicate(b)) if b.base_offset() == Offset(100))
     );
     assert_eq!(check(&state, batch(0, 2, 1)), Ok(AppendDecision::Append));
 
@@ -125,7 +126,7 @@ fn an_older_epoch_is_refused_and_a_newer_one_starts_at_zero() {
     );
     // Sequence 0 of the new epoch is not a duplicate of sequence 0 of the old one.
     assert_eq!(check(&state, batch(5, 0, 1)), Ok(AppendDecision::Append));
-    state.update(&batch(5, 0, 1), 4);
+    state.update(&batch(5, 0, 1), Offset(4));
     assert_eq!(state.entry(PID).unwrap().batches().len(), 1);
     assert_eq!(state.entry(PID).unwrap().producer_epoch(), 5);
 }
@@ -137,7 +138,7 @@ fn coordinator_appends_check_only_the_epoch() {
     let origin = AppendOrigin::Coordinator;
     for offset in 0..3 {
         assert_eq!(state.check(&commit, origin), Ok(AppendDecision::Append));
-        state.update(&commit, offset);
+        state.update(&commit, Offset(offset));
     }
     assert_eq!(state.entry(PID).unwrap().last_sequence(), NO_SEQUENCE);
     let zombie = ProducerBatch { producer_epoch: 1, ..commit };
@@ -149,9 +150,9 @@ fn coordinator_appends_check_only_the_epoch() {
 fn a_transaction_is_open_from_its_first_batch_to_its_marker() {
     let mut state = ProducerStateManager::new();
     let first = ProducerBatch { is_transactional: true, ..batch(0, 0, 2) };
-    state.update(&first, 10);
-    state.update(&ProducerBatch { base_sequence: 2, ..first }, 12);
-    assert_eq!(state.first_undecided_offset(), Some(10));
+    state.update(&first, Offset(10));
+    state.update(&ProducerBatch { base_sequence: 2, ..first }, Offset(12));
+    assert_eq!(state.first_undecided_offset(), Some(Offset(10)));
     assert_eq!(
         check(&state, batch(0, 4, 1)),
         Err(ProducerStateError::InvalidTxnState { producer_id: PID })
@@ -164,18 +165,18 @@ fn a_transaction_is_open_from_its_first_batch_to_its_marker() {
     };
     let ended = CompletedTxn {
         producer_id: PID,
-        first_offset: 10,
-        last_offset: 14,
-        last_stable_offset: 15,
+        first_offset: Offset(10),
+        last_offset: Offset(14),
+        last_stable_offset: Offset(15),
     };
-    assert_eq!(state.end_transaction(&marker, 14), Some(ended));
-    assert_eq!(state.end_transaction(&marker, 15), None);
+    assert_eq!(state.end_transaction(&marker, Offset(14)), Some(ended));
+    assert_eq!(state.end_transaction(&marker, Offset(15)), None);
     assert_eq!(state.first_undecided_offset(), None);
     let entry = state.entry(PID).unwrap();
     assert_eq!((entry.coordinator_epoch(), entry.last_timestamp()), (9, 2_000));
     assert_eq!(check(&state, batch(0, 4, 1)), Ok(AppendDecision::Append));
     // A marker that bumps the epoch (KIP-890) makes the next sequence 0.
-    state.end_transaction(&EndTxnMarker { producer_epoch: 1, ..marker }, 16);
+    state.end_transaction(&EndTxnMarker { producer_epoch: 1, ..marker }, Offset(16));
     assert_eq!(check(&state, batch(1, 0, 1)), Ok(AppendDecision::Append));
     assert_eq!(check(&state, batch(1, 4, 1)), out_of_order(4, NO_SEQUENCE));
 }
@@ -184,41 +185,44 @@ fn a_transaction_is_open_from_its_first_batch_to_its_marker() {
 fn first_unstable_offset_waits_for_replicated_markers() {
     let mut state = ProducerStateManager::new();
     let of = |producer_id, sequence| ProducerBatch {
-        producer_id,
+        producer_id: ProducerId(producer_id),
         is_transactional: true,
         ..batch(0, sequence, 5)
     };
     let marker = |producer_id| EndTxnMarker {
-        producer_id,
+        producer_id: ProducerId(producer_id),
         producer_epoch: 0,
         coordinator_epoch: 0,
         timestamp: 0,
     };
     assert_eq!(state.first_unstable_offset(), None);
-    state.update(&of(1, 0), 10);
-    state.update(&of(2, 0), 15);
-    state.update(&of(1, 5), 20);
-    assert_eq!(state.first_unstable_offset(), Some(10));
+    state.update(&of(1, 0), Offset(10));
+    state.update(&of(2, 0), Offset(15));
+    state.update(&of(1, 5), Offset(20));
+    assert_eq!(state.first_unstable_offset(), Some(Offset(10)));
     // The second transaction ends while the earlier one is still open.
-    let second = state.end_transaction(&marker(2), 25).unwrap();
-    assert_eq!((second.first_offset, second.last_stable_offset), (15, 10));
-    let first = state.end_transaction(&marker(1), 26).unwrap();
-    assert_eq!((first.first_offset, first.last_stable_offset), (10, 27));
-    assert_eq!((state.first_undecided_offset(), state.first_unstable_offset()), (None, Some(10)));
-    state.on_high_watermark(26);
+    let second = state.end_transaction(&marker(2), Offset(25)).unwrap();
+    assert_eq!((second.first_offset, second.last_stable_offset), (Offset(15), Offset(10)));
+    let first = state.end_transaction(&marker(1), Offset(26)).unwrap();
+    assert_eq!((first.first_offset, first.last_stable_offset), (Offset(10), Offset(27)));
+    assert_eq!(
+        (state.first_undecided_offset(), state.first_unstable_offset()),
+        (None, Some(Offset(10)))
+    );
+    state.on_high_watermark(Offset(26));
     assert_eq!(
         state.first_unstable_offset(),
-        Some(10),
+        Some(Offset(10)),
         "its marker at 26 is not below the high watermark yet"
     );
-    state.on_high_watermark(27);
+    state.on_high_watermark(Offset(27));
     assert_eq!(state.first_unstable_offset(), None);
     // A snapshot preserves open transactions, but not completed ones.
-    state.update(&of(2, 5), 30);
+    state.update(&of(2, 5), Offset(30));
     let bytes = snapshot::encode(&state);
     let entries = snapshot::decode(&bytes).unwrap();
     let back = ProducerStateManager::from_entries(entries, i64::MAX, 1);
-    assert_eq!((back.first_unstable_offset(), back.len()), (Some(30), 1));
+    assert_eq!((back.first_unstable_offset(), back.len()), (Some(Offset(30)), 1));
     state.clear();
     assert_eq!(state.first_unstable_offset(), None);
 }
@@ -238,7 +242,7 @@ fn a_marker_is_fenced_by_newer_epochs() {
         "an unknown producer"
     );
     let open = ProducerBatch { is_transactional: true, ..batch(4, 0, 1) };
-    state.update(&open, 0);
+    state.update(&open, Offset(0));
     let too_old = |epoch| {
         Err(ProducerStateError::InvalidProducerEpoch { producer_id: PID, epoch, current_epoch: 4 })
     };
@@ -247,7 +251,7 @@ fn a_marker_is_fenced_by_newer_epochs() {
     // With KIP-890, each transaction has its own epoch and its marker has the next one.
     assert_eq!(state.check_marker(&marker(4, 0), TransactionVersion(2)), too_old(4));
     assert_eq!(state.check_marker(&marker(5, 0), TransactionVersion(2)), Ok(()));
-    state.end_transaction(&marker(5, 9), 1);
+    state.end_transaction(&marker(5, 9), Offset(1));
     assert_eq!(
         state.check_marker(&marker(5, 9), TransactionVersion(2)),
         Ok(()),
@@ -261,7 +265,7 @@ fn a_marker_is_fenced_by_newer_epochs() {
             current_epoch: 9
         })
     );
-    state.update(&ProducerBatch { producer_epoch: i16::MAX, ..open }, 2);
+    state.update(&ProducerBatch { producer_epoch: i16::MAX, ..open }, Offset(2));
     assert_eq!(
         state.check_marker(&marker(i16::MAX, 9), TransactionVersion(2)),
         Ok(()),
@@ -272,16 +276,17 @@ fn a_marker_is_fenced_by_newer_epochs() {
 #[test]
 fn producers_expire_unless_their_transaction_is_open() {
     let mut state = with_sequences(0, 0, 0);
-    let open = ProducerBatch { producer_id: 8, is_transactional: true, ..batch(0, 0, 1) };
-    state.update(&open, 1);
-    state.remove_expired(1_999, 1_000, 3);
+    let open =
+        ProducerBatch { producer_id: ProducerId(8), is_transactional: true, ..batch(0, 0, 1) };
+    state.update(&open, Offset(1));
+    state.remove_expired(1_999, 1_000, Offset(3));
     assert_eq!(state.len(), 2);
-    state.remove_expired(2_000, 1_000, 3);
+    state.remove_expired(2_000, 1_000, Offset(3));
     assert_eq!(state.len(), 1);
-    assert!(state.entry(8).is_some());
+    assert!(state.entry(ProducerId(8)).is_some());
     // A timestamp at either end of the range does not overflow.
-    state.update(&ProducerBatch { max_timestamp: i64::MIN, ..batch(0, 0, 1) }, 2);
-    state.remove_expired(i64::MAX, 1_000, 3);
+    state.update(&ProducerBatch { max_timestamp: i64::MIN, ..batch(0, 0, 1) }, Offset(2));
+    state.remove_expired(i64::MAX, 1_000, Offset(3));
     assert!(state.entry(PID).is_none());
 }
 
@@ -289,11 +294,11 @@ fn producers_expire_unless_their_transaction_is_open() {
 fn evicts_longest_idle_producers_at_limit() {
     let mut state = ProducerStateManager::new();
     for id in 0..=PRODUCERS_MAX as i64 {
-        state.update(&ProducerBatch { producer_id: id, ..batch(0, 0, 1) }, id);
+        state.update(&ProducerBatch { producer_id: ProducerId(id), ..batch(0, 0, 1) }, Offset(id));
     }
     assert_eq!(state.len(), PRODUCERS_MAX - PRODUCERS_MAX / 16 + 1);
-    assert!(state.entry(0).is_none());
-    assert!(state.entry(PRODUCERS_MAX as i64).is_some());
+    assert!(state.entry(ProducerId(0)).is_none());
+    assert!(state.entry(ProducerId(PRODUCERS_MAX as i64)).is_some());
 }
 
 /// Written by Kafka 4.4.0's `ProducerStateManager.writeSnapshot` for the state of the next test.
@@ -307,10 +312,17 @@ const KAFKA_SNAPSHOT: [&str; 4] = [
 #[test]
 fn snapshot_keeps_all_retained_batches_in_kafka_format() {
     let mut state = with_sequences(3, 0, 9);
-    state.update(&ProducerBatch { producer_id: 2, is_transactional: true, ..batch(0, 0, 4) }, 20);
-    let marker =
-        EndTxnMarker { producer_id: 3, producer_epoch: 1, coordinator_epoch: 2, timestamp: 5 };
-    state.end_transaction(&marker, 24);
+    state.update(
+        &ProducerBatch { producer_id: ProducerId(2), is_transactional: true, ..batch(0, 0, 4) },
+        Offset(20),
+    );
+    let marker = EndTxnMarker {
+        producer_id: ProducerId(3),
+        producer_epoch: 1,
+        coordinator_epoch: 2,
+        timestamp: 5,
+    };
+    state.end_transaction(&marker, Offset(24));
     let bytes = snapshot::encode(&state);
     let entries = snapshot::decode(&bytes).unwrap();
     assert_eq!(bytes.len(), 10 + 46 * entries.len());
@@ -323,19 +335,25 @@ fn snapshot_keeps_all_retained_batches_in_kafka_format() {
 
     let back = ProducerStateManager::from_entries(entries, 0, i64::MAX);
     assert_eq!(back.len(), 3);
-    for producer_id in [2, 3, PID] {
+    for producer_id in [ProducerId(2), ProducerId(3), PID] {
         assert_eq!(back.entry(producer_id), state.entry(producer_id));
     }
     assert_eq!(snapshot::encode(&back), bytes);
     let expired = ProducerStateManager::from_entries(snapshot::decode(&bytes).unwrap(), 1_001, 1);
-    assert_eq!(expired.active_producers().map(|e| e.producer_id()).collect::<Vec<_>>(), [2]);
+    assert_eq!(
+        expired.active_producers().map(|e| e.producer_id()).collect::<Vec<_>>(),
+        [ProducerId(2)]
+    );
 }
 
 #[test]
 fn a_producer_in_a_snapshot_expires_by_its_last_batch() {
     let mut state = ProducerStateManager::new();
     for (sequence, max_timestamp) in (0..).zip([10, 9_000, 1_000]) {
-        state.update(&ProducerBatch { max_timestamp, ..batch(0, sequence, 1) }, sequence.into());
+        state.update(
+            &ProducerBatch { max_timestamp, ..batch(0, sequence, 1) },
+            Offset(sequence.into()),
+        );
     }
     let entries = snapshot::decode(&snapshot::encode(&state)).unwrap();
     assert!(entries.iter().all(|entry| entry.is_expired(1_500, 500)), "Kafka would keep one");

@@ -8,6 +8,8 @@
 
 use std::collections::HashMap;
 
+use protocol_codec::ProducerId;
+
 use super::{ProducerBatch, ProducerStateError};
 
 /// Maximum number of pending verifications. An evicted producer is simply verified again.
@@ -31,7 +33,7 @@ pub enum Verification {
 /// The pending verifications of a partition, by producer ID.
 #[derive(Debug, Default)]
 pub struct Verifications {
-    pending: HashMap<i64, PendingVerification>,
+    pending: HashMap<ProducerId, PendingVerification>,
     guards: u64,
 }
 
@@ -98,7 +100,7 @@ impl Verifications {
     }
 
     /// Drops the producer's verification, because its transaction has started or ended here.
-    pub fn end(&mut self, producer_id: i64) {
+    pub fn end(&mut self, producer_id: ProducerId) {
         if !self.pending.is_empty() {
             self.pending.remove(&producer_id);
         }
@@ -126,7 +128,7 @@ mod tests {
 
     fn batch(producer_id: i64, producer_epoch: i16, base_sequence: i32) -> ProducerBatch {
         ProducerBatch {
-            producer_id,
+            producer_id: ProducerId(producer_id),
             producer_epoch,
             base_sequence,
             last_offset_delta: 0,
@@ -148,7 +150,7 @@ mod tests {
         );
         assert!(verifications.admits(&first, Verification::Done(guard)));
         assert!(!verifications.admits(&batch(2, 0, 0), Verification::Done(guard)));
-        verifications.end(1);
+        verifications.end(ProducerId(1));
         assert!(!verifications.admits(&first, Verification::Done(guard)));
         let next = verifications.begin(&first);
         assert!(
@@ -171,7 +173,7 @@ mod tests {
             assert!(verifications.check_sequence(&batch(1, 0, lowest)).is_ok());
             assert!(verifications.check_sequence(&batch(1, 0, earlier)).is_ok());
             assert!(verifications.check_sequence(&batch(1, 1, later)).is_ok(), "a different epoch");
-            verifications.end(1);
+            verifications.end(ProducerId(1));
         }
         verifications.begin(&batch(1, 0, 7));
         verifications.begin(&batch(1, 1, 9));

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use protocol_codec::{LeaderEpoch, Offset};
+
 use super::{LogLoader, OpenLogError};
 use crate::fs::read_file;
 use crate::segment::index_checkpoint::{
@@ -16,7 +18,7 @@ pub(super) struct RecoveryScan {
     /// Index of the first scanned segment.
     pub(super) first: usize,
     /// The offset after the last valid batch.
-    pub(super) next_offset: i64,
+    pub(super) next_offset: Offset,
     pub(super) corruption: Option<LogCorruption>,
 }
 
@@ -34,13 +36,14 @@ impl LogLoader<'_> {
     pub(super) fn scan(&mut self) -> Result<RecoveryScan, OpenLogError> {
         let mut saved = self.read_saved();
         // Without leader epochs, all batches must be read to rebuild them.
-        let from = if self.epochs.is_empty() { 0 } else { self.recovery_point(saved.as_ref()) };
+        let from =
+            if self.epochs.is_empty() { Offset::ZERO } else { self.recovery_point(saved.as_ref()) };
         let recovery_point = self.recovery_point(saved.as_ref());
         // Include a segment that ends exactly there. It may be unsealed, with incomplete indexes from an earlier clean
         // shutdown.
         let after = self.segments.partition_point(|segment| segment.base_offset() < from);
         let first = after.saturating_sub(1);
-        let mut next_offset = 0;
+        let mut next_offset = Offset::ZERO;
         for number in first..self.segments.len() {
             let Some(segment) = self.segments.get(number).map(Arc::clone) else { break };
             if number > first
@@ -63,12 +66,13 @@ impl LogLoader<'_> {
 
     /// Checks that a segment starts where the previous one ends. Compaction leaves gaps only below the recovery point;
     /// the cleaner checkpoint is the fallback if that checkpoint is lost.
-    fn gap_before(&self, number: usize, next_offset: i64) -> Option<LogCorruption> {
+    fn gap_before(&self, number: usize, next_offset: Offset) -> Option<LogCorruption> {
         let before = number.checked_sub(1)?;
         let (segment, next) = (self.segments.get(before)?, self.segments.get(number)?);
         // Even an empty segment's base offset proves that earlier records existed.
         let is_gap = next.base_offset() > next_offset;
-        let compacted = self.open.recovery_point.max(self.open.first_dirty_offset.unwrap_or(0));
+        let compacted =
+            self.open.recovery_point.max(self.open.first_dirty_offset.unwrap_or_default());
         let is_compacted = next.base_offset() <= compacted;
         if !is_gap || is_compacted {
             return None;
@@ -89,21 +93,22 @@ impl LogLoader<'_> {
     }
 
     /// Returns the recovery point. Saved indexes advance it, because they cover only durable data.
-    fn recovery_point(&self, saved: Option<&IndexCheckpoint>) -> i64 {
-        self.open.recovery_point.max(saved.map_or(0, |saved| saved.next_offset))
+    fn recovery_point(&self, saved: Option<&IndexCheckpoint>) -> Offset {
+        self.open.recovery_point.max(saved.map_or(Offset::ZERO, |saved| saved.next_offset))
     }
 
     fn scan_segment(
         &mut self,
         segment: &Segment,
-        recovery_point: i64,
+        recovery_point: Offset,
         saved: Option<IndexCheckpoint>,
     ) -> Result<SegmentRecovery, OpenLogError> {
         let interval = u64::try_from(self.open.config.index_interval_bytes).unwrap_or(0);
         let (epochs, changed) = (&mut self.epochs, &mut self.epochs_changed);
         let recovered =
             segment.recover(self.fs, recovery_point, interval, saved, &mut |header| {
-                let (epoch, base_offset) = (header.partition_leader_epoch, header.base_offset);
+                let epoch = LeaderEpoch(header.partition_leader_epoch);
+                let base_offset = Offset(header.base_offset);
                 // Reassigning a known epoch would drop the later ones.
                 if epochs.epoch_for_offset(base_offset) != Some(epoch) {
                     *changed |= epochs.assign(epoch, base_offset);

@@ -5,6 +5,8 @@
 
 use std::io;
 
+use protocol_codec::Offset;
+
 use super::saved_tail::{self, SavedTail};
 use super::scan::LogCorruption;
 use super::{LogLoader, OpenLogError};
@@ -17,7 +19,7 @@ impl LogLoader<'_> {
     pub(super) fn truncate(
         &mut self,
         corruption: LogCorruption,
-        next_offset: i64,
+        next_offset: Offset,
     ) -> Result<(), OpenLogError> {
         let LogCorruption { segment: number, valid_bytes, error } = corruption;
         let durable_end = self.open.durable_end();
@@ -44,8 +46,8 @@ impl LogLoader<'_> {
         );
         let follows = follows.as_deref().unwrap_or("nothing");
         tracing::warn!(
-            log = %self.open.topic_partition, corruption = %error, next_offset, bytes_truncated, follows,
-            saved_in, "{summary}"
+            log = %self.open.topic_partition, corruption = %error, next_offset = next_offset.0,
+            bytes_truncated, follows, saved_in, "{summary}"
         );
         Ok(())
     }
@@ -55,7 +57,7 @@ impl LogLoader<'_> {
         &self,
         number: usize,
         valid_bytes: u64,
-        next_offset: i64,
+        next_offset: Offset,
     ) -> Result<Option<String>, OpenLogError> {
         let later = &self.segments[number..];
         for (at, segment) in later.iter().enumerate() {

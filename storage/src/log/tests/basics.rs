@@ -8,11 +8,18 @@ use crate::log::timestamps::TimestampLookup;
 fn a_new_log_is_empty_and_has_no_files() {
     let disk = TestDisk::new();
     let log = disk.create();
-    assert_eq!((log.log_start_offset(), log.log_end_offset(), log.high_watermark()), (0, 0, 0));
-    assert!(log.read(0, 100, i64::MAX, true).unwrap().is_empty());
+    assert_eq!(
+        (log.log_start_offset(), log.log_end_offset(), log.high_watermark()),
+        (Offset(0), Offset(0), Offset(0))
+    );
+    assert!(log.read(Offset(0), 100, Offset::MAX, true).unwrap().is_empty());
     assert!(matches!(
-        log.read(1, 100, i64::MAX, true).unwrap_err(),
-        ReadError::OffsetOutOfRange { offset: 1, log_start_offset: 0, log_end_offset: 0 }
+        log.read(Offset(1), 100, Offset::MAX, true).unwrap_err(),
+        ReadError::OffsetOutOfRange {
+            offset: Offset(1),
+            log_start_offset: Offset(0),
+            log_end_offset: Offset(0)
+        }
     ));
     assert_eq!(log.offset_for_timestamp(0).unwrap(), None);
     assert_eq!(log.max_timestamp_offset().unwrap(), None);
@@ -28,9 +35,12 @@ fn reads_appended_batches_with_offsets_and_epoch() {
     for number in 0..10 {
         let appended = log
             .lead_alone(5)
-            .append_as_leader(&batch(3, number), 5, RequiredAcks::Leader, 0)
+            .append_as_leader(&batch(3, number), LeaderEpoch(5), RequiredAcks::Leader, 0)
             .unwrap();
-        assert_eq!((appended.base_offset, appended.last_offset), (number * 3, number * 3 + 2));
+        assert_eq!(
+            (appended.base_offset, appended.last_offset),
+            (Offset(number * 3), Offset(number * 3 + 2))
+        );
         assert_eq!((appended.log_append_time_ms, appended.duplicate), (-1, false));
     }
     for offset in 0..30 {
@@ -40,8 +50,8 @@ fn reads_appended_batches_with_offsets_and_epoch() {
     }
     let all = split_batches(read(&log, 0)).map(Result::unwrap);
     assert!(all.into_iter().all(|batch| batch.header().partition_leader_epoch == 5));
-    assert_eq!(log.end_offset_for_epoch(5).end_offset, 30);
-    assert_eq!(log.epoch_for_offset(29), Some(5));
+    assert_eq!(log.end_offset_for_epoch(LeaderEpoch(5)).unwrap().end_offset, Offset(30));
+    assert_eq!(log.epoch_for_offset(Offset(29)), Some(LeaderEpoch(5)));
 }
 
 #[test]
@@ -53,21 +63,21 @@ fn read_respects_size_limit_and_upper_bound() {
         append(&log, &batch(2, 0));
     }
     let read = |offset, max, bound, one| log.read(offset, max, bound, one).unwrap().len();
-    assert_eq!(read(0, usize::MAX, i64::MAX, false), 10 * size);
-    assert_eq!(read(4, 3 * size, i64::MAX, false), 3 * size);
+    assert_eq!(read(Offset(0), usize::MAX, Offset::MAX, false), 10 * size);
+    assert_eq!(read(Offset(4), 3 * size, Offset::MAX, false), 3 * size);
     // As in Kafka, the last batch may be partial, but never the first.
-    assert_eq!(read(4, 3 * size - 1, i64::MAX, false), 3 * size - 1);
-    assert_eq!(read(4, size - 1, i64::MAX, true), size);
-    assert_eq!(read(4, size - 1, i64::MAX, false), 0);
-    assert_eq!(read(18, size - 1, i64::MAX, true), size);
-    assert_eq!(read(4, 0, i64::MAX, true), size);
+    assert_eq!(read(Offset(4), 3 * size - 1, Offset::MAX, false), 3 * size - 1);
+    assert_eq!(read(Offset(4), size - 1, Offset::MAX, true), size);
+    assert_eq!(read(Offset(4), size - 1, Offset::MAX, false), 0);
+    assert_eq!(read(Offset(18), size - 1, Offset::MAX, true), size);
+    assert_eq!(read(Offset(4), 0, Offset::MAX, true), size);
     // The upper bound is exclusive.
-    assert_eq!(read(4, usize::MAX, 8, false), 2 * size);
-    assert_eq!(read(5, usize::MAX, 6, false), size);
-    assert_eq!(read(8, usize::MAX, 8, true), 0);
-    assert_eq!(read(18, usize::MAX, 18, true), 0);
-    assert_eq!(read(16, usize::MAX, 18, true), size);
-    assert_eq!(read(20, usize::MAX, i64::MAX, true), 0);
+    assert_eq!(read(Offset(4), usize::MAX, Offset(8), false), 2 * size);
+    assert_eq!(read(Offset(5), usize::MAX, Offset(6), false), size);
+    assert_eq!(read(Offset(8), usize::MAX, Offset(8), true), 0);
+    assert_eq!(read(Offset(18), usize::MAX, Offset(18), true), 0);
+    assert_eq!(read(Offset(16), usize::MAX, Offset(18), true), size);
+    assert_eq!(read(Offset(20), usize::MAX, Offset::MAX, true), 0);
 }
 
 #[test]
@@ -78,15 +88,15 @@ fn segments_roll_by_size_and_reads_go_across_them() {
     for _ in 0..10 {
         append(&log, &batch(2, 0));
     }
-    assert_eq!(log.segment_offsets(), [0, 6, 12, 18]);
+    assert_eq!(log.segment_offsets(), [0, 6, 12, 18].map(Offset));
     assert_eq!(log.size(), 10 * size as u64);
     for offset in 0..20 {
         assert_eq!(batches(&log, offset).len(), 10 - offset as usize / 2);
     }
-    let slices = log.read(4, 2 * size, i64::MAX, false).unwrap();
+    let slices = log.read(Offset(4), 2 * size, Offset::MAX, false).unwrap();
     assert_eq!(slices.regions.len(), 2);
-    assert_eq!(log.read(4, usize::MAX, 14, true).unwrap().len(), 5 * size);
-    assert_eq!(log.read(4, usize::MAX, 6, true).unwrap().len(), size);
+    assert_eq!(log.read(Offset(4), usize::MAX, Offset(14), true).unwrap().len(), 5 * size);
+    assert_eq!(log.read(Offset(4), usize::MAX, Offset(6), true).unwrap().len(), size);
 
     log.context.sync_queue.run_pending();
     for offset in 0..20 {
@@ -108,13 +118,13 @@ fn segments_roll_by_the_time_of_their_records() {
     append(&log, &batch(1, 1000));
     append(&log, &batch(1, 1100));
     append(&log, &batch(1, 500));
-    assert_eq!(log.segment_offsets(), [0]);
+    assert_eq!(log.segment_offsets(), [Offset(0)]);
     append(&log, &batch(1, 1101));
-    assert_eq!(log.segment_offsets(), [0, 3]);
+    assert_eq!(log.segment_offsets(), [0, 3].map(Offset));
     // Without timestamps, the wall clock is used.
     let log = TestDisk::with(|config| config.segment_ms = 100).create();
     for (now_ms, segments) in [(0, 1), (100, 1), (101, 2)] {
-        log.append_as_leader(&batch(1, -1), 0, RequiredAcks::None, now_ms).unwrap();
+        log.append_as_leader(&batch(1, -1), LeaderEpoch(0), RequiredAcks::None, now_ms).unwrap();
         assert_eq!(log.segment_count(), segments);
     }
 }
@@ -130,7 +140,7 @@ fn compacted_log_rolls_by_max_compaction_lag() {
         .create();
         append(&log, &batch(1, 1000));
         append(&log, &batch(1, 1101));
-        assert_eq!(log.segment_offsets(), segments);
+        assert_eq!(log.segment_offsets(), segments.into_iter().map(Offset).collect::<Vec<_>>());
     }
 }
 
@@ -145,7 +155,7 @@ fn segments_roll_when_an_index_is_full() {
         append(&log, &batch(1, at));
     }
     // The first batch has no entry, and a 24-byte time index holds two entries.
-    assert_eq!(log.segment_offsets(), [0, 3, 6]);
+    assert_eq!(log.segment_offsets(), [0, 3, 6].map(Offset));
 }
 
 #[test]
@@ -156,22 +166,24 @@ fn jitter_is_bounded_and_deterministic() {
     })
     .create();
     let config = log.config();
-    let jitter = log.jitter_ms(0, &config);
+    let jitter = log.jitter_ms(Offset(0), &config);
     assert!((0..500).contains(&jitter));
-    assert_eq!(jitter, log.jitter_ms(0, &config));
-    assert!((1..20).any(|base| log.jitter_ms(base, &config) != jitter));
+    assert_eq!(jitter, log.jitter_ms(Offset(0), &config));
+    assert!((1..20).any(|base| log.jitter_ms(Offset(base), &config) != jitter));
 }
 
 #[test]
 fn too_large_batches_are_refused() {
     let size = batch(1, 0).size();
     let log = TestDisk::with(|config| config.max_message_bytes = size as i32 - 1).create();
-    let refused = log.append_as_leader(&batch(1, 0), 0, RequiredAcks::None, 0).unwrap_err();
+    let refused =
+        log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::None, 0).unwrap_err();
     assert!(matches!(refused, AppendError::BatchTooLarge { .. }));
     let log = TestDisk::with(|config| config.segment_bytes = size as i32 - 1).create();
-    let refused = log.append_as_leader(&batch(1, 0), 0, RequiredAcks::None, 0).unwrap_err();
+    let refused =
+        log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::None, 0).unwrap_err();
     assert!(matches!(refused, AppendError::BatchLargerThanSegment { .. }));
-    assert_eq!(log.log_end_offset(), 0);
+    assert_eq!(log.log_end_offset(), Offset(0));
 }
 
 #[test]
@@ -183,8 +195,8 @@ fn deduplicates_retries_and_rejects_sequence_gaps() {
     let again = append(&log, &idempotent(9, 2, 3));
     assert!(again.duplicate);
     assert_eq!((again.base_offset, again.last_offset), (second.base_offset, second.last_offset));
-    assert_eq!(log.log_end_offset(), 5);
-    let skipped = log.append_as_leader(&idempotent(9, 6, 1), 0, RequiredAcks::All, 0);
+    assert_eq!(log.log_end_offset(), Offset(5));
+    let skipped = log.append_as_leader(&idempotent(9, 6, 1), LeaderEpoch(0), RequiredAcks::All, 0);
     assert!(matches!(skipped.unwrap_err(), AppendError::Producer(_)));
 
     // Duplicates are detected after a clean restart and after a crash.
@@ -192,7 +204,7 @@ fn deduplicates_retries_and_rejects_sequence_gaps() {
     assert!(append(&log, &idempotent(9, 2, 3)).duplicate);
     let log = disk.open();
     assert!(append(&log, &idempotent(9, 2, 3)).duplicate);
-    assert_eq!(append(&log, &idempotent(9, 5, 1)).base_offset, 5);
+    assert_eq!(append(&log, &idempotent(9, 5, 1)).base_offset, Offset(5));
     assert_eq!(log.active_producers().len(), 1);
 }
 
@@ -215,11 +227,19 @@ fn finds_exact_record_by_timestamp() {
             (185, 18, 190),
             (191, 19, 191),
         ] {
-            let expected = TimestampLookup { timestamp: found, offset, leader_epoch: 0 };
+            let expected = TimestampLookup {
+                timestamp: found,
+                offset: Offset(offset),
+                leader_epoch: Some(LeaderEpoch(0)),
+            };
             assert_eq!(log.offset_for_timestamp(timestamp).unwrap(), Some(expected));
         }
         assert_eq!(log.offset_for_timestamp(192).unwrap(), None);
-        let max = TimestampLookup { timestamp: 191, offset: 19, leader_epoch: 0 };
+        let max = TimestampLookup {
+            timestamp: 191,
+            offset: Offset(19),
+            leader_epoch: Some(LeaderEpoch(0)),
+        };
         assert_eq!(log.max_timestamp_offset().unwrap(), Some(max));
     };
     check(&log);
@@ -229,8 +249,8 @@ fn finds_exact_record_by_timestamp() {
     check(&log);
     check(&disk.open());
 
-    assert_eq!(log.delete_records_before(19).unwrap(), 19);
-    assert_eq!(log.offset_for_timestamp(0).unwrap().map(|found| found.offset), Some(19));
+    assert_eq!(log.delete_records_before(Offset(19)).unwrap(), Offset(19));
+    assert_eq!(log.offset_for_timestamp(0).unwrap().map(|found| found.offset), Some(Offset(19)));
 }
 
 #[test]
@@ -245,12 +265,15 @@ fn retention_by_time_size_and_start() {
     for number in 0..10 {
         append(&log, &batch(2, number * 100));
     }
-    assert_eq!(log.segment_offsets(), [0, 4, 8, 12, 16]);
+    assert_eq!(log.segment_offsets(), [0, 4, 8, 12, 16].map(Offset));
     // By time: the second segment's largest timestamp is 301.
     assert_eq!(log.delete_old_segments(1301).unwrap(), 1);
     assert_eq!(log.delete_old_segments(1302).unwrap(), 1);
-    assert_eq!((log.log_start_offset(), log.segment_offsets()), (8, vec![8, 12, 16]));
-    assert!(log.read(7, 100, i64::MAX, true).is_err());
+    assert_eq!(
+        (log.log_start_offset(), log.segment_offsets()),
+        (Offset(8), vec![Offset(8), Offset(12), Offset(16)])
+    );
+    assert!(log.read(Offset(7), 100, Offset::MAX, true).is_err());
     let deleted = |disk: &TestDisk| disk.names().iter().filter(|n| n.ends_with(".deleted")).count();
     assert!(deleted(&disk) > 0);
     log.tick(1301 + 60);
@@ -265,17 +288,17 @@ fn retention_by_time_size_and_start() {
         ..disk.config.clone()
     });
     assert_eq!(log.delete_old_segments(0).unwrap(), 1);
-    assert_eq!(log.segment_offsets(), [12, 16]);
+    assert_eq!(log.segment_offsets(), [12, 16].map(Offset));
 
     // By start offset.
     log.update_config(LogConfig { retention_ms: -1, ..disk.config.clone() });
-    assert_eq!(log.delete_records_before(15).unwrap(), 15);
+    assert_eq!(log.delete_records_before(Offset(15)).unwrap(), Offset(15));
     assert_eq!(log.delete_old_segments(0).unwrap(), 0);
-    assert_eq!(log.delete_records_before(17).unwrap(), 17);
-    assert_eq!(log.delete_records_before(3).unwrap(), 17);
-    assert!(log.delete_records_before(21).is_err());
+    assert_eq!(log.delete_records_before(Offset(17)).unwrap(), Offset(17));
+    assert_eq!(log.delete_records_before(Offset(3)).unwrap(), Offset(17));
+    assert!(log.delete_records_before(Offset(21)).is_err());
     assert_eq!(log.delete_old_segments(0).unwrap(), 1);
-    assert_eq!((log.log_start_offset(), log.segment_offsets()), (17, vec![16]));
+    assert_eq!((log.log_start_offset(), log.segment_offsets()), (Offset(17), vec![Offset(16)]));
 }
 
 #[test]
@@ -312,16 +335,19 @@ fn offsets_continue_after_retention_deletes_everything() {
     append(&log, &batch(5, 0));
     log.flush().unwrap();
     assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
-    assert_eq!((log.log_start_offset(), log.log_end_offset(), log.size()), (5, 5, 0));
+    assert_eq!(
+        (log.log_start_offset(), log.log_end_offset(), log.size()),
+        (Offset(5), Offset(5), 0)
+    );
     assert_eq!(log.delete_old_segments(1000).unwrap(), 0);
     // The offset survives although nothing else was fsynced or checkpointed.
     disk.mem.crash();
     let log = disk.open();
-    assert_eq!(log.log_end_offset(), 5);
+    assert_eq!(log.log_end_offset(), Offset(5));
     assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
-    assert_eq!(append(&log, &batch(1, 0)).base_offset, 5);
+    assert_eq!(append(&log, &batch(1, 0)).base_offset, Offset(5));
     let log = disk.restart(log);
-    assert_eq!((log.log_start_offset(), batches(&log, 5)), (5, vec![5]));
+    assert_eq!((log.log_start_offset(), batches(&log, 5)), (Offset(5), vec![5]));
 }
 
 #[test]
@@ -332,47 +358,50 @@ fn truncation_updates_batches_producers_and_epochs() {
     for number in 0..10_i32 {
         let batch = idempotent(1, number * 2, 2);
         log.lead_alone(number / 3)
-            .append_as_leader(&batch, number / 3, RequiredAcks::Leader, 0)
+            .append_as_leader(&batch, LeaderEpoch(number / 3), RequiredAcks::Leader, 0)
             .unwrap();
     }
     log.context.sync_queue.run_pending();
     assert!(!log.force_truncate_to(20).unwrap());
     assert!(log.force_truncate_to(11).unwrap());
     // Offset 11 is in the batch 10..12, which is removed entirely.
-    assert_eq!((log.log_end_offset(), log.high_watermark(), log.durable_end()), (10, 10, 10));
+    assert_eq!(
+        (log.log_end_offset(), log.high_watermark(), log.durable_end()),
+        (Offset(10), Offset(10), Offset(10))
+    );
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8]);
-    assert_eq!(log.end_offset_for_epoch(2), log.end_offset_for_epoch(1));
+    assert_eq!(log.end_offset_for_epoch(LeaderEpoch(2)), log.end_offset_for_epoch(LeaderEpoch(1)));
     assert_eq!(log.active_producers()[0].last_sequence(), 9);
-    assert_eq!(append(&log, &idempotent(1, 10, 2)).base_offset, 10);
+    assert_eq!(append(&log, &idempotent(1, 10, 2)).base_offset, Offset(10));
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8, 10]);
     assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8, 10]);
     let log = disk.restart(log);
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8, 10]);
 
     log.force_truncate_fully(100).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (100, 100));
-    assert_eq!(append(&log, &batch(1, 0)).base_offset, 100);
-    disk.recovery_point = 0;
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(100), Offset(100)));
+    assert_eq!(append(&log, &batch(1, 0)).base_offset, Offset(100));
+    disk.recovery_point = Offset(0);
     let log = disk.open();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (100, 101));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(100), Offset(101)));
     assert!(log.force_truncate_to(50).unwrap());
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (50, 50));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(50), Offset(50)));
 }
 
 #[test]
 fn explicit_roll_and_closed_log() {
     let log = TestDisk::new().create();
-    assert_eq!(log.roll().unwrap(), 0);
+    assert_eq!(log.roll().unwrap(), Offset(0));
     append(&log, &batch(1, 0));
-    assert_eq!(log.roll().unwrap(), 1);
-    assert_eq!(log.roll().unwrap(), 1);
+    assert_eq!(log.roll().unwrap(), Offset(1));
+    assert_eq!(log.roll().unwrap(), Offset(1));
     assert_eq!(log.segment_count(), 2);
     log.close().unwrap();
     log.close().unwrap();
     assert!(log.roll().is_err());
     assert_eq!(batches(&log, 0), [0]);
     assert!(matches!(
-        log.append_as_leader(&batch(1, 0), 0, RequiredAcks::None, 0).unwrap_err(),
+        log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::None, 0).unwrap_err(),
         AppendError::Unwritable(Unwritable::Closed(_))
     ));
 }

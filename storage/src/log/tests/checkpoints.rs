@@ -29,20 +29,20 @@ fn checkpointed() -> (TestDisk, i64) {
     disk.recovery_point = offset;
     append(&log, &batch(3, 1_000_000));
     append(&log, &idempotent(2, 0, 3));
-    (disk, offset)
+    (disk, offset.0)
 }
 
 /// Checks lookups by offset and timestamp, the producer state and further appends.
 fn check(log: &Arc<Log>, offset: i64) {
-    assert_eq!(log.log_end_offset(), offset + 6);
+    assert_eq!(log.log_end_offset(), Offset(offset + 6));
     for from in [offset - 30_000, offset - 1, offset, offset + 2] {
         assert!(batches(log, from).last().is_some_and(|last| *last == offset + 3), "{from}");
     }
     let found = log.offset_for_timestamp(1_000_001).unwrap().unwrap();
-    assert_eq!(found.offset, offset + 1);
+    assert_eq!(found.offset, Offset(offset + 1));
     assert!(append(log, &idempotent(1, 2, 2)).duplicate);
     assert!(append(log, &idempotent(2, 0, 3)).duplicate);
-    assert_eq!(append(log, &idempotent(2, 3, 1)).base_offset, offset + 6);
+    assert_eq!(append(log, &idempotent(2, 3, 1)).base_offset, Offset(offset + 6));
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn recovery_scans_only_after_checkpoint() {
     overwrite(&disk, LOG, third, &[0xff; 100]);
     let (log, recovery) = disk.try_open().unwrap();
     assert_eq!((recovery.segments_scanned, recovery.bytes_truncated), (1, 0));
-    assert_eq!(log.log_end_offset(), offset + 6);
+    assert_eq!(log.log_end_offset(), Offset(offset + 6));
     assert_eq!(log.active_producers().len(), 2);
     assert_eq!(batches(&log, offset), [offset, offset + 3]);
     // Without the saved indexes, the scan detects it.
@@ -80,17 +80,17 @@ fn ignores_corrupt_saved_indexes() {
         let log = disk.open();
         assert_eq!(
             (log.log_end_offset(), batches(&log, offset)),
-            (offset + 6, vec![offset, offset + 3])
+            (Offset(offset + 6), vec![offset, offset + 3])
         );
     }
     for seed in 0..20 {
         let (disk, offset) = checkpointed();
         disk.mem.cut_power(PowerFailure::AnyOrder, seed);
-        assert!(disk.open().log_end_offset() >= offset, "{seed}");
+        assert!(disk.open().log_end_offset() >= Offset(offset), "{seed}");
     }
     // A well-formed file from another log, whose positions do not match the batches.
     let (mut disk, offset) = checkpointed();
-    disk.recovery_point = 0;
+    disk.recovery_point = Offset(0);
     let other = TestDisk::new();
     let log = other.create();
     for number in 0..3 {
@@ -101,7 +101,7 @@ fn ignores_corrupt_saved_indexes() {
     let file = disk.mem.open(Path::new(SAVED), OpenMode::ReadWrite).unwrap();
     file.set_len(foreign.len() as u64).unwrap();
     overwrite(&disk, SAVED, 0, &foreign);
-    assert_eq!(disk.open().log_end_offset(), offset + 6);
+    assert_eq!(disk.open().log_end_offset(), Offset(offset + 6));
 }
 
 #[test]
@@ -148,18 +148,25 @@ fn epoch_is_persisted_with_its_first_record() {
         let path = TestDisk::path().join("leader-epoch-checkpoint");
         String::from_utf8(read_file(&disk.mem, &path, 1000).unwrap()).unwrap()
     };
-    log.lead_alone(3).append_as_leader(&batch(2, 1), 3, RequiredAcks::Leader, 0).unwrap();
+    log.lead_alone(3)
+        .append_as_leader(&batch(2, 1), LeaderEpoch(3), RequiredAcks::Leader, 0)
+        .unwrap();
     log.flush().unwrap();
-    log.become_leader(7);
+    log.become_leader(LeaderEpoch(7));
     log.flush().unwrap();
     assert_eq!(written(&disk), "0\n1\n3 0\n");
-    assert_eq!(log.latest_epoch().map(|latest| latest.start_offset), Some(2));
-    log.lead_alone(7).append_as_leader(&batch(1, 2), 7, RequiredAcks::Leader, 0).unwrap();
-    log.become_leader(8);
+    assert_eq!(log.latest_epoch().map(|latest| latest.start_offset), Some(Offset(2)));
+    log.lead_alone(7)
+        .append_as_leader(&batch(1, 2), LeaderEpoch(7), RequiredAcks::Leader, 0)
+        .unwrap();
+    log.become_leader(LeaderEpoch(8));
     log.flush().unwrap();
     assert_eq!(written(&disk), "0\n2\n3 0\n7 2\n");
     let log = disk.restart(log);
-    assert_eq!(log.latest_epoch().map(|latest| (latest.epoch, latest.start_offset)), Some((7, 2)));
+    assert_eq!(
+        log.latest_epoch().map(|latest| (latest.epoch, latest.start_offset)),
+        Some((LeaderEpoch(7), Offset(2)))
+    );
 }
 
 /// The epoch then starts at the log end offset, as if it had no records yet.
@@ -169,12 +176,12 @@ fn emptied_epoch_is_persisted_with_its_next_record() {
     let log = disk.create();
     append(&log, &batch(1, 1));
     log.roll().unwrap();
-    log.delete_records_before(1).unwrap();
+    log.delete_records_before(Offset(1)).unwrap();
     log.flush().unwrap();
     let epoch = log.latest_epoch().unwrap().epoch;
     append(&log, &batch(1, 2));
     let log = disk.restart(log);
-    assert_eq!(log.epoch_for_offset(1), Some(epoch));
+    assert_eq!(log.epoch_for_offset(Offset(1)), Some(epoch));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests of compacting one log: retained records, concurrent readers and crash safety.
 
+mod crashing_fs;
 mod reading;
 mod record_numbering;
 mod unchanged;
@@ -10,12 +11,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use protocol_codec::records::Compression;
 use protocol_codec::records::control::EndTransactionMarker;
 
+use self::crashing_fs::CrashingFs;
 use super::*;
 use crate::TransactionVersion;
 use crate::cleaner::choose::cleanable;
 use crate::cleaner::clean::{CleanError, CleanedStats, CleanerLimits, CompactionRun};
 use crate::files::sealed_checksums::{FileChecksum, SealedChecksums};
-use crate::fs::{DirEntry, DiskSpace, File, Metadata, OpenMode};
 use crate::log::producer_state::ProducerStateEntry;
 use crate::log::transactions::EndTransaction;
 
@@ -61,7 +62,7 @@ fn disk() -> TestDisk {
 fn put(log: &Arc<Log>, builder: BatchBuilder, records: &[(&str, Option<&str>)]) -> AppendInfo {
     let mut builder = builder;
     for (key, value) in records {
-        let timestamp = 1000 + log.log_end_offset();
+        let timestamp = 1000 + log.log_end_offset().0;
         builder.append(timestamp, Some(key.as_bytes()), value.map(str::as_bytes), &[]).unwrap();
     }
     append(log, &ValidatedBatch::internal(&builder.build().unwrap()).unwrap())
@@ -69,13 +70,13 @@ fn put(log: &Arc<Log>, builder: BatchBuilder, records: &[(&str, Option<&str>)]) 
 
 fn end_transaction(log: &Arc<Log>, producer_id: i64, committed: bool) {
     let end = EndTransaction {
-        producer_id,
+        producer_id: ProducerId(producer_id),
         producer_epoch: 0,
         marker: EndTransactionMarker { committed, coordinator_epoch: 1 },
         version: TransactionVersion(1),
         fence: None,
     };
-    log.append_end_transaction(&end, 0, RequiredAcks::Leader, 0).unwrap();
+    log.append_end_transaction(&end, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
 }
 
 /// Appends repeated keys, tombstones, compressed batches, two producers, and committed and aborted transactions.
@@ -106,7 +107,7 @@ fn fill(log: &Arc<Log>) {
     log.flush().unwrap();
 }
 
-type Record = (i64, String, Option<String>);
+type Record = (Offset, String, Option<String>);
 
 /// Returns the records that a `read_committed` consumer sees from the log start offset.
 fn committed(log: &Log) -> Vec<Record> {
@@ -117,9 +118,9 @@ fn committed(log: &Log) -> Vec<Record> {
         batch.view().verify_checksum().unwrap();
         let header = *batch.header();
         let is_aborted = read.aborted.iter().any(|txn| {
-            txn.producer_id == header.producer_id
+            txn.producer_id == ProducerId(header.producer_id)
                 && header.attributes.is_transactional()
-                && (txn.first_offset..txn.last_offset).contains(&header.base_offset)
+                && (txn.first_offset..txn.last_offset).contains(&Offset(header.base_offset))
         });
         if header.attributes.is_control() || is_aborted {
             continue;
@@ -127,7 +128,7 @@ fn committed(log: &Log) -> Vec<Record> {
         for record in &batch.view().plain_records(1 << 20).unwrap() {
             let record = record.unwrap();
             let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-            let offset = header.offset_of(record.offset_delta);
+            let offset = Offset(header.offset_of(record.offset_delta));
             found.push((offset, text(record.key.unwrap()), record.value.map(text)));
         }
     }
@@ -157,7 +158,7 @@ fn retains_last_record_per_key_across_restarts() {
     let dirty_end = log.segment_offsets().last().copied().unwrap();
 
     let done = clean(&log, 10_000);
-    assert_eq!((done.first_dirty_offset, done.end_offset), (0, dirty_end));
+    assert_eq!((done.first_dirty_offset, done.end_offset), (Offset(0), dirty_end));
     let after = committed(&log);
     assert_eq!(state(&after), state(&before));
     assert!(after.iter().all(|record| before.contains(record)), "{after:?}");
@@ -169,11 +170,11 @@ fn retains_last_record_per_key_across_restarts() {
     keys.sort();
     keys.dedup();
     assert_eq!(keys.len(), count);
-    assert_eq!((log.first_dirty_offset(), log.log_start_offset()), (Some(dirty_end), 0));
+    assert_eq!((log.first_dirty_offset(), log.log_start_offset()), (Some(dirty_end), Offset(0)));
 
     // The next cleaning merges the shrunken segments.
     assert_eq!(log.segment_count(), segments);
-    log.set_first_dirty_offset(0);
+    log.set_first_dirty_offset(Offset(0));
     clean(&log, 10_000);
     assert!(log.segment_count() < segments && committed(&log) == after);
 
@@ -190,7 +191,7 @@ fn retains_last_record_per_key_across_restarts() {
     assert!(disk.names().iter().all(|name| !name.contains(".cleaned") && !name.contains(".swap")));
 }
 
-fn sorted(entries: Vec<ProducerStateEntry>) -> Vec<(i64, i32, i64)> {
+fn sorted(entries: Vec<ProducerStateEntry>) -> Vec<(ProducerId, i32, Option<Offset>)> {
     let summarize = |entry: &ProducerStateEntry| {
         (entry.producer_id(), entry.last_sequence(), entry.last_data_offset())
     };
@@ -228,7 +229,7 @@ fn reader_keeps_old_files_during_swap() {
     let bytes = read(&log, 0);
     // A segment list from before the cleaning, whose files this reader has never opened.
     let segments_before = log.segment_list();
-    let slices = log.read(0, usize::MAX, log.high_watermark(), true).unwrap();
+    let slices = log.read(Offset(0), usize::MAX, log.high_watermark(), true).unwrap();
     clean(&log, 10_000);
     assert!(read(&log, 0) != bytes);
     assert!(slices.to_bytes().unwrap() == bytes);
@@ -275,7 +276,7 @@ fn transaction_after_mapped_range_stays_aborted() {
     let before = committed(&log);
     // The map is full after three keys, but the whole segment is rewritten.
     let limits = CleanerLimits { map_bytes: 8 * 24, load_factor: 0.4, ..limits() };
-    assert_eq!(clean_with(&log, 10_000, &limits).unwrap().end_offset, 3);
+    assert_eq!(clean_with(&log, 10_000, &limits).unwrap().end_offset, Offset(3));
     assert_eq!(committed(&log), before);
 }
 
@@ -304,7 +305,7 @@ fn skips_unstable_recent_and_unflushed_records() {
     config.min_compaction_lag_ms = 1000;
     log.update_config(config);
     // Records have timestamps from 1000 on.
-    assert_eq!(end(&log), 0);
+    assert_eq!(end(&log), Offset(0));
 }
 
 #[test]
@@ -346,7 +347,7 @@ fn truncation_and_retention_abort_cleaning_safely() {
     assert!(matches!(run(&|_| false), Err(CleanError::Aborted)));
     assert_eq!(committed(&log), before);
     let truncated = run(&|_| {
-        log.force_truncate_to(high).unwrap();
+        log.force_truncate_to(high.0).unwrap();
         true
     });
     assert!(matches!(truncated, Err(CleanError::Aborted)));
@@ -363,7 +364,7 @@ fn truncation_and_retention_abort_cleaning_safely() {
     assert!(!disk.names().iter().any(|name| name.ends_with(".cleaned")));
     assert_eq!(state(&committed(&log)), state(&left[left.len() - committed(&log).len()..]));
     log.set_first_dirty_offset(high);
-    log.force_truncate_to(low + 1).unwrap();
+    log.force_truncate_to(low.0 + 1).unwrap();
     assert!(log.first_dirty_offset().unwrap() <= low + 1);
 }
 
@@ -402,84 +403,9 @@ fn full_disk_aborts_cleaning_before_swap() {
     assert!(read(&log, 0) != before);
 }
 
-/// A file system that crashes after `left` modifying operations: all later ones fail.
-#[derive(Debug, Clone)]
-struct CrashingFs {
-    inner: MemFs,
-    left: Arc<AtomicUsize>,
-}
-
-#[derive(Debug)]
-struct CrashingFile(Arc<dyn File>, CrashingFs);
-
-impl CrashingFs {
-    fn step(&self) -> std::io::Result<()> {
-        let left = self.left.load(Ordering::Relaxed);
-        self.left.store(left.saturating_sub(1), Ordering::Relaxed);
-        if left == 0 { Err(std::io::Error::from_raw_os_error(5)) } else { Ok(()) }
-    }
-}
-
-impl Fs for CrashingFs {
-    fn open(&self, path: &Path, mode: OpenMode) -> std::io::Result<Arc<dyn File>> {
-        if matches!(mode, OpenMode::Create | OpenMode::CreateNew) {
-            self.step()?;
-        }
-        Ok(Arc::new(CrashingFile(self.inner.open(path, mode)?, self.clone())))
-    }
-    fn create_dir_all(&self, path: &Path) -> std::io::Result<()> {
-        self.step().and_then(|()| self.inner.create_dir_all(path))
-    }
-    fn rename(&self, from: &Path, to: &Path) -> std::io::Result<()> {
-        self.step().and_then(|()| self.inner.rename(from, to))
-    }
-    fn remove_file(&self, path: &Path) -> std::io::Result<()> {
-        self.step().and_then(|()| self.inner.remove_file(path))
-    }
-    fn remove_dir_all(&self, path: &Path) -> std::io::Result<()> {
-        self.step().and_then(|()| self.inner.remove_dir_all(path))
-    }
-    fn list(&self, path: &Path) -> std::io::Result<Vec<DirEntry>> {
-        self.inner.list(path)
-    }
-    fn exists(&self, path: &Path) -> std::io::Result<bool> {
-        self.inner.exists(path)
-    }
-    fn metadata(&self, path: &Path) -> std::io::Result<Metadata> {
-        self.inner.metadata(path)
-    }
-    fn sync_dir(&self, path: &Path) -> std::io::Result<()> {
-        self.step().and_then(|()| self.inner.sync_dir(path))
-    }
-    fn space(&self, path: &Path) -> std::io::Result<DiskSpace> {
-        self.inner.space(path)
-    }
-}
-
-impl File for CrashingFile {
-    fn write_at(&self, parts: &[std::io::IoSlice<'_>], position: u64) -> std::io::Result<usize> {
-        self.1.step().and_then(|()| self.0.write_at(parts, position))
-    }
-    fn read_at(&self, buf: &mut [u8], position: u64) -> std::io::Result<usize> {
-        self.0.read_at(buf, position)
-    }
-    fn sync_data(&self) -> std::io::Result<()> {
-        self.1.step().and_then(|()| self.0.sync_data())
-    }
-    fn set_len(&self, len: u64) -> std::io::Result<()> {
-        self.1.step().and_then(|()| self.0.set_len(len))
-    }
-    fn len(&self) -> std::io::Result<u64> {
-        self.0.len()
-    }
-    fn as_fd(&self) -> Option<std::os::fd::BorrowedFd<'_>> {
-        None
-    }
-}
-
 /// Cleans twice, so that tombstones are deleted, and crashes at operation `at`. Returns whether it crashed, the disk,
 /// the original records and the log end offset.
-fn crash_at(at: usize) -> (bool, TestDisk, Vec<Record>, i64) {
+fn crash_at(at: usize) -> (bool, TestDisk, Vec<Record>, Offset) {
     let disk = disk();
     let log = disk.create();
     fill(&log);
@@ -493,7 +419,7 @@ fn crash_at(at: usize) -> (bool, TestDisk, Vec<Record>, i64) {
     let log = Log::open(context, &open).unwrap().0.lead_alone(0);
     dying.left.store(at, Ordering::Relaxed);
     let done = clean_with(&log, 10_000, &limits()).and_then(|_| {
-        log.set_first_dirty_offset(0);
+        log.set_first_dirty_offset(Offset(0));
         clean_with(&log, 20_000, &limits())
     });
     (done.is_err(), TestDisk { recovery_point, ..disk }, before, recovery_point)
@@ -555,7 +481,8 @@ fn recovery_accepts_compaction_gaps_without_recovery_point() {
     // A topic's cleanup policy is not known yet when its logs are opened.
     let config = LogConfig::default();
     let first_dirty_offset = log.first_dirty_offset();
-    let open = OpenLogParams { config, recovery_point: 0, first_dirty_offset, ..disk.open_log() };
+    let open =
+        OpenLogParams { config, recovery_point: Offset(0), first_dirty_offset, ..disk.open_log() };
     let (log, recovery) = Log::open(disk.context(), &open).unwrap();
     assert_eq!((batches(&log.lead_alone(0), 0), recovery.bytes_truncated), (vec![0, 2, 3], 0));
     // Without a cleaner checkpoint, a gap means lost data.

@@ -13,9 +13,9 @@ type WaitResult = Result<i64, NotDurable>;
 fn wait_for(log: &Arc<Log>, end: i64) -> mpsc::Receiver<WaitResult> {
     let (sender, receiver) = mpsc::channel();
     log.when_committed(
-        end,
-        0,
-        Box::new(move |result| sender.send(result.map(|durable| durable.end())).unwrap()),
+        Offset(end),
+        LeaderEpoch(0),
+        Box::new(move |result| sender.send(result.map(|durable| durable.end().0)).unwrap()),
     );
     receiver
 }
@@ -24,11 +24,14 @@ fn wait_for(log: &Arc<Log>, end: i64) -> mpsc::Receiver<WaitResult> {
 fn readers_see_an_acks_all_batch_after_its_sync() {
     let log = TestDisk::new().create();
     append(&log, &batch(2, 0));
-    assert_eq!(log.high_watermark(), 2);
+    assert_eq!(log.high_watermark(), Offset(2));
     append_all(&log, &batch(2, 0));
     append(&log, &batch(2, 0));
     append_all(&log, &batch(2, 0));
-    assert_eq!((log.high_watermark(), log.log_end_offset(), log.durable_end()), (2, 8, 0));
+    assert_eq!(
+        (log.high_watermark(), log.log_end_offset(), log.durable_end()),
+        (Offset(2), Offset(8), Offset(0))
+    );
     assert_eq!(batches(&log, 0), [0]);
 
     let notified = Arc::new(Mutex::new(Vec::new()));
@@ -41,7 +44,7 @@ fn readers_see_an_acks_all_batch_after_its_sync() {
     assert!(first.try_recv().is_err());
     log.context.sync_queue.run_pending();
     assert_eq!((first.try_recv(), second.try_recv()), (Ok(Ok(8)), Ok(Ok(8))));
-    assert_eq!((log.high_watermark(), log.durable_end()), (8, 8));
+    assert_eq!((log.high_watermark(), log.durable_end()), (Offset(8), Offset(8)));
     assert_eq!(*notified.lock(), ["topic-0"]);
     // A wait for durable records completes immediately.
     assert_eq!(wait_for(&log, 8).try_recv(), Ok(Ok(8)));
@@ -53,12 +56,15 @@ fn append_during_fsync_waits_for_next_one() {
     append_all(&log, &batch(2, 0));
     let plan = log.lock_writer().plan_sync();
     append_all(&log, &batch(2, 0));
-    assert_eq!(log.high_watermark(), 0);
+    assert_eq!(log.high_watermark(), Offset(0));
     log.sync_files(&plan).unwrap();
     log.publish_durable(plan).call(&log);
-    assert_eq!((log.durable_end(), log.high_watermark(), log.log_end_offset()), (2, 2, 4));
+    assert_eq!(
+        (log.durable_end(), log.high_watermark(), log.log_end_offset()),
+        (Offset(2), Offset(2), Offset(4))
+    );
     log.flush().unwrap();
-    assert_eq!((log.durable_end(), log.high_watermark()), (4, 4));
+    assert_eq!((log.durable_end(), log.high_watermark()), (Offset(4), Offset(4)));
 }
 
 #[test]
@@ -70,14 +76,18 @@ fn group_commit_defers_fsync_until_all_appends_are_done() {
         for log in &logs {
             append_all(log, &batch(2, 0));
             with_group_commit(|| {
-                log.when_committed(2, 0, Box::new(|durable| assert!(durable.is_ok())))
+                log.when_committed(
+                    Offset(2),
+                    LeaderEpoch(0),
+                    Box::new(|durable| assert!(durable.is_ok())),
+                )
             });
             sync();
         }
-        assert_eq!(logs.each_ref().map(|log| log.durable_end()), [0, 0]);
+        assert_eq!(logs.each_ref().map(|log| log.durable_end()), [0, 0].map(Offset));
     });
     sync();
-    assert_eq!(logs.each_ref().map(|log| log.durable_end()), [2, 2]);
+    assert_eq!(logs.each_ref().map(|log| log.durable_end()), [2, 2].map(Offset));
 }
 
 #[test]
@@ -86,7 +96,7 @@ fn a_duplicate_waits_for_the_original() {
     append_all(&log, &idempotent(3, 0, 2));
     let again = append_all(&log, &idempotent(3, 0, 2));
     assert!(again.duplicate);
-    let result = wait_for(&log, again.last_offset + 1);
+    let result = wait_for(&log, again.last_offset.0 + 1);
     assert!(result.try_recv().is_err());
     log.context.sync_queue.run_pending();
     assert_eq!(result.try_recv(), Ok(Ok(2)));
@@ -109,7 +119,7 @@ fn an_ack_covers_every_earlier_byte_across_segments() {
 
     disk.mem.crash();
     disk.recovery_point = log.recovery_point();
-    assert_eq!(disk.recovery_point, 16);
+    assert_eq!(disk.recovery_point, Offset(16));
     let log = disk.open();
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8, 10, 12, 14]);
 }
@@ -134,22 +144,22 @@ fn flush_messages_syncs_inside_the_append() {
     let disk = TestDisk::with(|config| config.flush_messages = 3);
     let log = disk.create();
     append(&log, &batch(2, 0));
-    assert_eq!(log.durable_end(), 0);
+    assert_eq!(log.durable_end(), Offset(0));
     append(&log, &batch(1, 0));
-    assert_eq!(log.durable_end(), 3);
+    assert_eq!(log.durable_end(), Offset(3));
 }
 
 #[test]
 fn flush_ms_syncs_at_the_tick() {
     let disk = TestDisk::with(|config| config.flush_ms = 50);
     let log = disk.create();
-    log.append_as_leader(&batch(1, 0), 0, RequiredAcks::Leader, 1000).unwrap();
+    log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::Leader, 1000).unwrap();
     log.tick(1049);
     log.context.sync_queue.run_pending();
-    assert_eq!(log.durable_end(), 0);
+    assert_eq!(log.durable_end(), Offset(0));
     log.tick(1050);
     log.context.sync_queue.run_pending();
-    assert_eq!(log.durable_end(), 1);
+    assert_eq!(log.durable_end(), Offset(1));
 }
 
 #[test]
@@ -162,7 +172,7 @@ fn failed_fsync_is_permanent_and_fails_waiters() {
     log.context.sync_queue.run_pending();
     let result = waits.try_recv().unwrap();
     assert!(matches!(result, Err(NotDurable::Unwritable(Unwritable::DirOffline { .. }))));
-    assert_eq!((log.durable_end(), log.high_watermark()), (0, 0));
+    assert_eq!((log.durable_end(), log.high_watermark()), (Offset(0), Offset(0)));
     assert!(log.dir().offline_reason().unwrap().contains("00000000000000000000.log"));
 
     // The fsync is never retried, although it would succeed now.
@@ -171,7 +181,7 @@ fn failed_fsync_is_permanent_and_fails_waiters() {
     assert!(log.flush().is_err());
     assert!(log.close().is_err());
     assert_eq!(disk.faulty.count(Op::SyncData), syncs);
-    let refused = log.append_as_leader(&batch(1, 0), 0, RequiredAcks::None, 0);
+    let refused = log.append_as_leader(&batch(1, 0), LeaderEpoch(0), RequiredAcks::None, 0);
     assert!(matches!(refused, Err(AppendError::Unwritable(_))));
 }
 
@@ -183,7 +193,7 @@ fn failed_directory_fsync_is_permanent() {
     disk.faulty.add(FaultRule::next(Op::SyncDir, 1, Fault::Io));
     assert!(log.flush().is_err());
     assert!(log.dir().is_offline());
-    assert_eq!(log.high_watermark(), 0);
+    assert_eq!(log.high_watermark(), Offset(0));
 }
 
 #[test]
@@ -207,9 +217,9 @@ fn full_disk_during_index_write_delays_only_recovery_point() {
     let rule = FaultRule::next(Op::Write, 1, Fault::NoSpace);
     disk.faulty.add(FaultRule { path_contains: ".timeindex".to_owned(), ..rule });
     log.flush().unwrap();
-    assert_eq!((log.durable_end(), log.recovery_point()), (6, 0));
+    assert_eq!((log.durable_end(), log.recovery_point()), (Offset(6), Offset(0)));
     log.flush().unwrap();
-    assert_eq!(log.recovery_point(), 6);
+    assert_eq!(log.recovery_point(), Offset(6));
 }
 
 #[test]
@@ -228,7 +238,7 @@ fn threads_share_one_sync_between_many_appends() {
                     let done = move |result: Result<Durable, _>| {
                         sender.send(result.unwrap().end() >= end).unwrap();
                     };
-                    log.when_committed(end, 0, Box::new(done));
+                    log.when_committed(end, LeaderEpoch(0), Box::new(done));
                 }
             });
         }
@@ -237,6 +247,6 @@ fn threads_share_one_sync_between_many_appends() {
         assert!(receiver.recv().unwrap());
     }
     drop(threads);
-    assert_eq!((log.durable_end(), log.high_watermark()), (APPENDS, APPENDS));
+    assert_eq!((log.durable_end(), log.high_watermark()), (Offset(APPENDS), Offset(APPENDS)));
     assert!(disk.faulty.count(Op::SyncData) <= APPENDS as usize);
 }

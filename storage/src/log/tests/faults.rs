@@ -4,7 +4,7 @@ use super::*;
 use crate::fs::{Fault, FaultRule, Op};
 
 fn refused(log: &Arc<Log>) -> AppendError {
-    log.append_as_leader(&batch(2, 0), 0, RequiredAcks::All, 0).unwrap_err()
+    log.append_as_leader(&batch(2, 0), LeaderEpoch(0), RequiredAcks::All, 0).unwrap_err()
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn a_full_disk_refuses_appends_until_space_is_back() {
     log.flush().unwrap();
     assert_eq!(batches(&log, 0), [0]);
 
-    assert_eq!(append_all(&log, &batch(2, 0)).base_offset, 2);
+    assert_eq!(append_all(&log, &batch(2, 0)).base_offset, Offset(2));
     assert!(!log.dir().is_full());
     assert_eq!(batches(&disk.open(), 0), [0, 2]);
 }
@@ -41,9 +41,11 @@ fn survives_full_disk_at_any_write() {
         disk.faulty.add(FaultRule { skip, ..FaultRule::next(Op::Write, 1, Fault::NoSpace) });
         let mut acked = Vec::new();
         for _ in 0..8 {
-            if let Ok(appended) = log.append_as_leader(&batch(2, 0), 0, RequiredAcks::All, 0) {
+            if let Ok(appended) =
+                log.append_as_leader(&batch(2, 0), LeaderEpoch(0), RequiredAcks::All, 0)
+            {
                 log.flush().unwrap();
-                acked.push(appended.base_offset);
+                acked.push(appended.base_offset.0);
             }
         }
         assert!(acked.len() >= 7 && !log.dir().is_offline(), "{skip}");
@@ -96,7 +98,7 @@ fn failure_to_undo_partial_write_takes_directory_offline() {
     assert!(log.dir().is_offline());
     disk.faulty.heal();
     let (log, recovery) = disk.try_open().unwrap();
-    assert_eq!((log.log_end_offset(), recovery.bytes_truncated), (2, 30));
+    assert_eq!((log.log_end_offset(), recovery.bytes_truncated), (Offset(2), 30));
 }
 
 #[test]
@@ -109,12 +111,13 @@ fn fsync_failure_at_any_point_loses_no_ack() {
             disk.faulty.add(FaultRule { skip, ..FaultRule::next(op, 1, Fault::Io) });
             let mut acked = Vec::new();
             for _ in 0..8 {
-                let Ok(appended) = log.append_as_leader(&batch(2, 0), 0, RequiredAcks::All, 0)
+                let Ok(appended) =
+                    log.append_as_leader(&batch(2, 0), LeaderEpoch(0), RequiredAcks::All, 0)
                 else {
                     break;
                 };
                 if log.flush().is_ok() {
-                    acked.push(appended.base_offset);
+                    acked.push(appended.base_offset.0);
                 }
             }
             disk.faulty.heal();
@@ -135,7 +138,7 @@ fn a_failed_read_names_the_file_and_fails_nothing_else() {
         append(&log, &batch(2, 0));
     }
     disk.faulty.add(FaultRule::next(Op::Read, 1, Fault::Io));
-    let error = log.read(0, 1000, i64::MAX, true).unwrap_err();
+    let error = log.read(Offset(0), 1000, Offset::MAX, true).unwrap_err();
     assert!(error.to_string().contains("00000000000000000000.log"), "{error}");
     assert!(log.failure().is_none());
     assert_eq!(batches(&log, 0), [0, 2, 4]);
@@ -165,10 +168,10 @@ fn panicking_callback_affects_neither_other_waiters_nor_log() {
         .into_iter()
         .map(|end| {
             let (sender, receiver) = std::sync::mpsc::channel();
-            log.when_committed(end, 0, Box::new(|_| panic!("on purpose")));
+            log.when_committed(Offset(end), LeaderEpoch(0), Box::new(|_| panic!("on purpose")));
             log.when_committed(
-                end,
-                0,
+                Offset(end),
+                LeaderEpoch(0),
                 Box::new(move |result| sender.send(result.is_ok()).unwrap()),
             );
             receiver
@@ -176,12 +179,16 @@ fn panicking_callback_affects_neither_other_waiters_nor_log() {
         .collect();
     log.context.sync_queue.run_pending();
     assert!(receivers.iter().all(|receiver| receiver.try_recv() == Ok(true)));
-    assert_eq!((log.durable_end(), log.failure()), (2, None));
+    assert_eq!((log.durable_end(), log.failure()), (Offset(2), None));
 
     append_all(&log, &batch(2, 0));
-    log.when_committed(4, 0, Box::new(|_| panic!("on purpose")));
+    log.when_committed(Offset(4), LeaderEpoch(0), Box::new(|_| panic!("on purpose")));
     let (sender, receiver) = std::sync::mpsc::channel();
-    log.when_committed(4, 0, Box::new(move |result| sender.send(result.is_ok()).unwrap()));
+    log.when_committed(
+        Offset(4),
+        LeaderEpoch(0),
+        Box::new(move |result| sender.send(result.is_ok()).unwrap()),
+    );
     log.dir().take_offline("on purpose");
     log.context.sync_queue.run_pending();
     assert_eq!(receiver.try_recv(), Ok(false));

@@ -12,21 +12,21 @@ use crate::log::truncate::TruncateError;
 /// Creates a follower in epoch 0.
 fn follower(disk: &TestDisk) -> Arc<Log> {
     let log = disk.create();
-    log.become_follower(0);
+    log.become_follower(LeaderEpoch(0));
     log
 }
 
 /// Returns the records of the leader's response to a fetch from `offset`.
 fn fetched(leader: &Log, offset: i64) -> Bytes {
-    leader.read(offset, usize::MAX, i64::MAX, true).unwrap().to_bytes().unwrap()
+    leader.read(Offset(offset), usize::MAX, Offset::MAX, true).unwrap().to_bytes().unwrap()
 }
 
 fn wait_for(log: &Arc<Log>, end: i64, epoch: i32) -> mpsc::Receiver<Result<i64, NotDurable>> {
     let (sender, receiver) = mpsc::channel();
     let done = move |result: Result<crate::Durable, _>| {
-        sender.send(result.map(|durable| durable.end())).unwrap();
+        sender.send(result.map(|durable| durable.end().0)).unwrap();
     };
-    log.when_committed(end, epoch, Box::new(done));
+    log.when_committed(Offset(end), LeaderEpoch(epoch), Box::new(done));
     receiver
 }
 
@@ -39,17 +39,17 @@ fn appends_fetched_batches_unchanged_in_one_write() {
     }
     let records = fetched(&leader, 0);
     let writes = disk.faulty.count(Op::Write);
-    let appended = log.append_as_follower(&records, 0, 0).unwrap();
+    let appended = log.append_as_follower(&records, LeaderEpoch(0), 0).unwrap();
     assert_eq!(
         (appended.log_end_offset, appended.records, appended.bytes),
-        (10, 10, records.len())
+        (Offset(10), 10, records.len())
     );
     // The first append also writes `partition.metadata`.
     assert!(disk.faulty.count(Op::Write) - writes <= 2);
-    assert_eq!((log.high_watermark(), log.durable_end()), (0, 0));
-    log.set_committed(CommitLimit::UpTo(8));
+    assert_eq!((log.high_watermark(), log.durable_end()), (Offset(0), Offset(0)));
+    log.set_committed(CommitLimit::UpTo(Offset(8)));
     assert_eq!(batches(&log, 0), [0, 2, 4, 6]);
-    log.set_committed(CommitLimit::UpTo(11));
+    log.set_committed(CommitLimit::UpTo(Offset(11)));
     let notified = Arc::new(Mutex::new(Vec::new()));
     let recorder = Arc::clone(&notified);
     log.set_on_high_watermark(Arc::new(move |partition| {
@@ -63,9 +63,18 @@ fn appends_fetched_batches_unchanged_in_one_write() {
     append(&leader, &batch(1, 0));
     let records = fetched(&leader, 8);
     let truncated = records.slice(..records.len() - 1);
-    assert_eq!(log.append_as_follower(&truncated, 0, 0).unwrap().log_end_offset, 11);
-    assert_eq!((log.high_watermark(), &notified.lock()[..]), (11, &["topic-0".to_owned()][..]));
-    assert_eq!(log.append_as_follower(&records, 0, 0).unwrap().log_end_offset, 12);
+    assert_eq!(
+        log.append_as_follower(&truncated, LeaderEpoch(0), 0).unwrap().log_end_offset,
+        Offset(11)
+    );
+    assert_eq!(
+        (log.high_watermark(), &notified.lock()[..]),
+        (Offset(11), &["topic-0".to_owned()][..])
+    );
+    assert_eq!(
+        log.append_as_follower(&records, LeaderEpoch(0), 0).unwrap().log_end_offset,
+        Offset(12)
+    );
     assert_eq!(fetched(&log, 0), fetched(&leader, 0));
 }
 
@@ -76,18 +85,21 @@ fn rejects_corrupt_and_out_of_order_batches() {
     append(&leader, &batch(2, 0));
     let mut records = fetched(&leader, 0).to_vec();
     *records.last_mut().unwrap() ^= 1;
-    let refused = log.append_as_follower(&records.into(), 0, 0);
-    assert!(matches!(refused, Err(FollowerAppendError::Corrupt { offset: 0, .. })));
+    let refused = log.append_as_follower(&records.into(), LeaderEpoch(0), 0);
+    assert!(matches!(refused, Err(FollowerAppendError::Corrupt { offset: Offset(0), .. })));
     // Batches whose offsets do not increase.
     append(&leader, &batch(2, 0));
-    log.append_as_follower(&fetched(&leader, 0), 0, 0).unwrap();
-    log.truncate_to(2, 0).unwrap();
+    log.append_as_follower(&fetched(&leader, 0), LeaderEpoch(0), 0).unwrap();
+    log.truncate_to(Offset(2), LeaderEpoch(0)).unwrap();
     append(&leader, &batch(2, 0));
     let (first, later) = (fetched(&leader, 0), fetched(&leader, 4));
     let reordered = [&later[..], &first[..]].concat();
-    let refused = log.append_as_follower(&reordered.into(), 0, 0);
-    assert!(matches!(refused, Err(FollowerAppendError::OutOfOrder { offset: 0, expected: 6 })));
-    assert_eq!(log.log_end_offset(), 2);
+    let refused = log.append_as_follower(&reordered.into(), LeaderEpoch(0), 0);
+    assert!(matches!(
+        refused,
+        Err(FollowerAppendError::OutOfOrder { offset: Offset(0), expected: Offset(6) })
+    ));
+    assert_eq!(log.log_end_offset(), Offset(2));
 }
 
 /// A compacted leader has gaps, even before its first record.
@@ -100,21 +112,21 @@ fn offsets_may_leave_gaps() {
     let bytes = |offsets: &[i64]| -> Bytes {
         offsets.iter().flat_map(|offset| at(*offset)).collect::<Vec<u8>>().into()
     };
-    log.append_as_follower(&bytes(&[7, 20]), 0, 0).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 22));
-    log.append_as_follower(&bytes(&[FAR, FAR + 2]), 0, 0).unwrap();
-    log.set_committed(CommitLimit::UpTo(i64::MAX));
+    log.append_as_follower(&bytes(&[7, 20]), LeaderEpoch(0), 0).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(0), Offset(22)));
+    log.append_as_follower(&bytes(&[FAR, FAR + 2]), LeaderEpoch(0), 0).unwrap();
+    log.set_committed(CommitLimit::UpTo(Offset::MAX));
     assert_eq!((batches(&log, 0), log.segment_count()), (vec![7, 20, FAR, FAR + 2], 2));
     assert_eq!(batches(&log, 30), [FAR, FAR + 2]);
 
     let disk = TestDisk::new();
     let log = follower(&disk);
-    log.append_as_follower(&bytes(&[FAR]), 0, 0).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (FAR, FAR + 2));
+    log.append_as_follower(&bytes(&[FAR]), LeaderEpoch(0), 0).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(FAR), Offset(FAR + 2)));
     // The leader's log starts within a batch.
-    log.truncate_fully_and_start_at(31, 0).unwrap();
-    log.append_as_follower(&bytes(&[30, 32]), 0, 0).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (30, 34));
+    log.truncate_fully_and_start_at(Offset(31), LeaderEpoch(0)).unwrap();
+    log.append_as_follower(&bytes(&[30, 32]), LeaderEpoch(0), 0).unwrap();
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(30), Offset(34)));
 }
 
 #[test]
@@ -123,18 +135,26 @@ fn fences_operations_of_earlier_leader_epoch() {
     let (leader, log) = (leader_disk.create(), follower(&disk));
     append(&leader, &batch(2, 0));
     let records = fetched(&leader, 0);
-    log.become_follower(3);
-    let refused = log.append_as_follower(&records, 0, 0);
-    let is_late = |error: &Unwritable| matches!(error, Unwritable::NotFollower { epoch: 0, .. });
+    log.become_follower(LeaderEpoch(3));
+    let refused = log.append_as_follower(&records, LeaderEpoch(0), 0);
+    let is_late = |error: &Unwritable| {
+        matches!(error, Unwritable::NotFollower { epoch: Some(LeaderEpoch(0)), .. })
+    };
     assert!(matches!(refused, Err(FollowerAppendError::Unwritable(error)) if is_late(&error)));
-    log.append_as_follower(&records, 3, 0).unwrap();
-    for truncated in [log.truncate_to(0, 0).map(drop), log.truncate_fully_and_start_at(9, 0)] {
+    log.append_as_follower(&records, LeaderEpoch(3), 0).unwrap();
+    for truncated in [
+        log.truncate_to(Offset(0), LeaderEpoch(0)).map(drop),
+        log.truncate_fully_and_start_at(Offset(9), LeaderEpoch(0)),
+    ] {
         assert!(matches!(truncated, Err(TruncateError::Unwritable(error)) if is_late(&error)));
     }
-    assert_eq!(log.log_end_offset(), 2);
+    assert_eq!(log.log_end_offset(), Offset(2));
     // Batches of an epoch that this replica does not know yet are not appended either.
     let newer = batch(2, 0).to_bytes(2, 4);
-    assert_eq!(log.append_as_follower(&newer, 3, 0).unwrap().log_end_offset, 2);
+    assert_eq!(
+        log.append_as_follower(&newer, LeaderEpoch(3), 0).unwrap().log_end_offset,
+        Offset(2)
+    );
 }
 
 #[test]
@@ -142,46 +162,49 @@ fn a_leader_appends_in_its_own_epoch_only() {
     let log = TestDisk::new().create();
     log.lead_alone(4);
     for epoch in [3, 5] {
-        let refused = log.append_as_leader(&batch(1, 0), epoch, RequiredAcks::All, 0);
+        let refused = log.append_as_leader(&batch(1, 0), LeaderEpoch(epoch), RequiredAcks::All, 0);
         assert!(matches!(refused, Err(AppendError::NotLeader { .. })));
     }
-    log.become_follower(5);
-    let refused = log.append_as_leader(&batch(1, 0), 4, RequiredAcks::All, 0);
+    log.become_follower(LeaderEpoch(5));
+    let refused = log.append_as_leader(&batch(1, 0), LeaderEpoch(4), RequiredAcks::All, 0);
     assert!(matches!(refused, Err(AppendError::NotLeader { .. })));
-    assert_eq!((log.role(), log.log_end_offset()), (ReplicaRole::Follower { epoch: 5 }, 0));
+    assert_eq!(
+        (log.role(), log.log_end_offset()),
+        (ReplicaRole::Follower { epoch: Some(LeaderEpoch(5)) }, Offset(0))
+    );
 }
 
 /// Followers must be able to catch up completely before one becomes leader.
 #[test]
 fn resigned_leader_rejects_clients_but_still_commits() {
     let log = TestDisk::new().create();
-    log.become_leader(4);
-    log.append_as_leader(&batch(2, 0), 4, RequiredAcks::Leader, 0).unwrap();
+    log.become_leader(LeaderEpoch(4));
+    log.append_as_leader(&batch(2, 0), LeaderEpoch(4), RequiredAcks::Leader, 0).unwrap();
     log.resign();
-    let refused = log.append_as_leader(&batch(1, 0), 4, RequiredAcks::Leader, 0);
+    let refused = log.append_as_leader(&batch(1, 0), LeaderEpoch(4), RequiredAcks::Leader, 0);
     assert!(matches!(refused, Err(AppendError::NotLeader { .. })));
-    log.append_as_coordinator(&batch(1, 0), 4, RequiredAcks::All, 0).unwrap();
+    log.append_as_coordinator(&batch(1, 0), LeaderEpoch(4), RequiredAcks::All, 0).unwrap();
     let waits = wait_for(&log, 3, 4);
-    log.set_committed(CommitLimit::UpTo(3));
-    assert_eq!((waits.try_recv(), log.high_watermark()), (Ok(Ok(3)), 3));
-    log.become_leader(5);
-    log.append_as_leader(&batch(1, 0), 5, RequiredAcks::Leader, 0).unwrap();
+    log.set_committed(CommitLimit::UpTo(Offset(3)));
+    assert_eq!((waits.try_recv(), log.high_watermark()), (Ok(Ok(3)), Offset(3)));
+    log.become_leader(LeaderEpoch(5));
+    log.append_as_leader(&batch(1, 0), LeaderEpoch(5), RequiredAcks::Leader, 0).unwrap();
 }
 
 #[test]
 fn losing_leadership_fails_waiters() {
     let log = TestDisk::new().create();
-    log.become_leader(4);
-    log.append_as_leader(&batch(2, 0), 4, RequiredAcks::All, 0).unwrap();
+    log.become_leader(LeaderEpoch(4));
+    log.append_as_leader(&batch(2, 0), LeaderEpoch(4), RequiredAcks::All, 0).unwrap();
     let waits = wait_for(&log, 2, 4);
-    log.become_leader(5);
+    log.become_leader(LeaderEpoch(5));
     assert!(waits.try_recv().is_err(), "a new epoch of the same leader keeps the waiter");
-    log.become_follower(6);
+    log.become_follower(LeaderEpoch(6));
     assert_eq!(waits.try_recv(), Ok(Err(NotDurable::NotLeader)));
-    log.truncate_to(0, 6).unwrap();
-    log.become_leader(7);
-    log.append_as_leader(&batch(2, 0), 7, RequiredAcks::All, 0).unwrap();
-    log.set_committed(CommitLimit::UpTo(2));
+    log.truncate_to(Offset(0), LeaderEpoch(6)).unwrap();
+    log.become_leader(LeaderEpoch(7));
+    log.append_as_leader(&batch(2, 0), LeaderEpoch(7), RequiredAcks::All, 0).unwrap();
+    log.set_committed(CommitLimit::UpTo(Offset(2)));
     // A delayed wait for an append of the earlier term.
     assert_eq!(wait_for(&log, 2, 4).try_recv(), Ok(Err(NotDurable::NotLeader)));
     assert_eq!(wait_for(&log, 2, 7).try_recv(), Ok(Ok(2)));
@@ -191,26 +214,27 @@ fn losing_leadership_fails_waiters() {
 fn replication_replaces_fsync_unless_sole_replica() {
     let disk = TestDisk::new();
     let log = disk.create();
-    log.become_follower(0);
-    log.become_leader(1);
-    let append = || log.append_as_leader(&batch(2, 0), 1, RequiredAcks::All, 0).unwrap();
+    log.become_follower(LeaderEpoch(0));
+    log.become_leader(LeaderEpoch(1));
+    let append =
+        || log.append_as_leader(&batch(2, 0), LeaderEpoch(1), RequiredAcks::All, 0).unwrap();
     append();
     append();
     let (first, second) = (wait_for(&log, 2, 1), wait_for(&log, 4, 1));
-    log.set_committed(CommitLimit::UpTo(2));
-    assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
-    log.set_committed(CommitLimit::UpTo(1));
-    assert_eq!(log.high_watermark(), 2, "the high watermark never decreases");
+    log.set_committed(CommitLimit::UpTo(Offset(2)));
+    assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), Offset(2)));
+    log.set_committed(CommitLimit::UpTo(Offset(1)));
+    assert_eq!(log.high_watermark(), Offset(2), "the high watermark never decreases");
     log.context.sync_queue.run_pending();
     assert_eq!(
         (second.try_recv().is_err(), log.durable_end()),
-        (true, 0),
+        (true, Offset(0)),
         "no fsync was requested"
     );
 
     // The ISR has shrunk to this replica, so records must be fsynced before they are acknowledged.
     log.set_committed(CommitLimit::SoleReplica);
-    assert_eq!((second.try_recv().is_err(), log.high_watermark()), (true, 2));
+    assert_eq!((second.try_recv().is_err(), log.high_watermark()), (true, Offset(2)));
     let again = wait_for(&log, 2, 1);
     assert!(
         again.try_recv().is_err(),
@@ -218,21 +242,21 @@ fn replication_replaces_fsync_unless_sole_replica() {
     );
     log.context.sync_queue.run_pending();
     assert_eq!((second.try_recv(), again.try_recv()), (Ok(Ok(4)), Ok(Ok(4))));
-    assert_eq!(log.high_watermark(), 4);
+    assert_eq!(log.high_watermark(), Offset(4));
     append();
     let third = wait_for(&log, 6, 1);
-    assert_eq!(log.high_watermark(), 4);
-    log.set_committed(CommitLimit::UpTo(6));
-    assert_eq!((third.try_recv(), log.high_watermark()), (Ok(Ok(6)), 6));
+    assert_eq!(log.high_watermark(), Offset(4));
+    log.set_committed(CommitLimit::UpTo(Offset(6)));
+    assert_eq!((third.try_recv(), log.high_watermark()), (Ok(Ok(6)), Offset(6)));
 }
 
 /// With `durability=kafka`, the append does not reveal that a waiter will follow.
 #[test]
 fn isr_shrink_requests_fsync_for_waiters() {
     let log = TestDisk::new().create();
-    log.become_leader(1);
-    log.set_committed(CommitLimit::UpTo(0));
-    log.append_as_leader(&batch(2, 0), 1, RequiredAcks::Leader, 0).unwrap();
+    log.become_leader(LeaderEpoch(1));
+    log.set_committed(CommitLimit::UpTo(Offset(0)));
+    log.append_as_leader(&batch(2, 0), LeaderEpoch(1), RequiredAcks::Leader, 0).unwrap();
     let waits = wait_for(&log, 2, 1);
     log.set_committed(CommitLimit::SoleReplica);
     assert!(waits.try_recv().is_err(), "not fsynced yet");
@@ -243,30 +267,36 @@ fn isr_shrink_requests_fsync_for_waiters() {
 #[test]
 fn stale_commit_limit_does_not_cover_later_appends() {
     let log = TestDisk::new().create();
-    log.become_follower(1);
-    log.become_leader(2);
-    let append = || log.append_as_leader(&batch(2, 0), 2, RequiredAcks::All, 0).unwrap();
+    log.become_follower(LeaderEpoch(1));
+    log.become_leader(LeaderEpoch(2));
+    let append =
+        || log.append_as_leader(&batch(2, 0), LeaderEpoch(2), RequiredAcks::All, 0).unwrap();
     append();
-    log.set_committed(CommitLimit::UpTo(100));
+    log.set_committed(CommitLimit::UpTo(Offset(100)));
     append();
-    assert_eq!((log.high_watermark(), log.log_end_offset()), (2, 4));
+    assert_eq!((log.high_watermark(), log.log_end_offset()), (Offset(2), Offset(4)));
 }
 
 #[test]
 fn sole_replica_fsyncs_and_waits_for_joining_replica() {
     let log = TestDisk::new().create();
-    log.become_leader(1);
-    log.set_committed(CommitLimit::SoleReplicaUpTo(2));
-    let append = || log.append_as_leader(&batch(2, 0), 1, RequiredAcks::All, 0).unwrap();
+    log.become_leader(LeaderEpoch(1));
+    log.set_committed(CommitLimit::SoleReplicaUpTo(Offset(2)));
+    let append =
+        || log.append_as_leader(&batch(2, 0), LeaderEpoch(1), RequiredAcks::All, 0).unwrap();
     append();
     append();
     let (first, second) = (wait_for(&log, 2, 1), wait_for(&log, 4, 1));
-    assert_eq!((first.try_recv().is_err(), log.high_watermark()), (true, 0), "not synced yet");
+    assert_eq!(
+        (first.try_recv().is_err(), log.high_watermark()),
+        (true, Offset(0)),
+        "not synced yet"
+    );
     log.context.sync_queue.run_pending();
-    assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
+    assert_eq!((first.try_recv(), log.high_watermark()), (Ok(Ok(2)), Offset(2)));
     assert!(second.try_recv().is_err(), "the joining replica does not have it");
     log.set_committed(CommitLimit::SoleReplica);
-    assert_eq!((second.try_recv(), log.high_watermark()), (Ok(Ok(4)), 4));
+    assert_eq!((second.try_recv(), log.high_watermark()), (Ok(Ok(4)), Offset(4)));
 }
 
 /// Other replicas do not know an epoch without records.
@@ -274,9 +304,9 @@ fn sole_replica_fsyncs_and_waits_for_joining_replica() {
 fn truncation_drops_epoch_without_records() {
     let log = TestDisk::new().create();
     append(&log, &batch(2, 0));
-    log.become_leader(4);
-    assert_eq!(log.latest_epoch().unwrap().epoch, 4);
-    log.become_follower(5);
-    assert!(!log.truncate_to(2, 5).unwrap());
-    assert_eq!(log.latest_epoch().unwrap().epoch, 0);
+    log.become_leader(LeaderEpoch(4));
+    assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(4));
+    log.become_follower(LeaderEpoch(5));
+    assert!(!log.truncate_to(Offset(2), LeaderEpoch(5)).unwrap());
+    assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(0));
 }

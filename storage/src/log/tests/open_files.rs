@@ -22,7 +22,7 @@ fn disk() -> TestDisk {
 }
 
 fn bytes_at(log: &Log, offset: i64) -> Bytes {
-    log.read(offset, 1, log.high_watermark(), true).unwrap().to_bytes().unwrap()
+    log.read(Offset(offset), 1, log.high_watermark(), true).unwrap().to_bytes().unwrap()
 }
 
 #[test]
@@ -44,15 +44,15 @@ fn fifty_segments_are_served_with_two_descriptors() {
     assert_eq!(read_one_by_one(&log), all);
     for timestamp in (0..at).step_by(10) {
         let found = log.offset_for_timestamp(timestamp).unwrap().unwrap();
-        assert_eq!((found.timestamp, found.offset), (timestamp, timestamp / 10 * 3));
+        assert_eq!((found.timestamp, found.offset), (timestamp, Offset(timestamp / 10 * 3)));
     }
     assert!(disk.open_files.count() <= OPEN_FILES_MAX, "{}", disk.open_files.count());
     append(&log, &batch(1, at));
-    assert_eq!(batches(&log, log.log_end_offset() - 1).len(), 1);
+    assert_eq!(batches(&log, log.log_end_offset().0 - 1).len(), 1);
 }
 
 fn read_one_by_one(log: &Log) -> Vec<Bytes> {
-    (0..log.log_end_offset()).step_by(3).map(|offset| bytes_at(log, offset)).collect()
+    (0..log.log_end_offset().0).step_by(3).map(|offset| bytes_at(log, offset)).collect()
 }
 
 #[test]
@@ -88,14 +88,14 @@ fn a_reader_of_a_deleted_segment_gets_its_bytes_or_out_of_range() {
         append(&log, &batch(3, at));
     }
     log.context.sync_queue.run_pending();
-    let held = log.read(0, 1, log.high_watermark(), true).unwrap();
+    let held = log.read(Offset(0), 1, log.high_watermark(), true).unwrap();
     let before = held.to_bytes().unwrap();
     let segments = log.segments.load_full();
     log.update_config(LogConfig { retention_bytes: 0, ..LogConfig::clone(&log.config()) });
     assert_eq!(log.delete_old_segments(0).unwrap(), segments.len());
     log.tick(i64::MAX);
     assert_eq!(held.to_bytes().unwrap(), before);
-    let error = log.read(0, 1, log.high_watermark(), true).unwrap_err();
+    let error = log.read(Offset(0), 1, log.high_watermark(), true).unwrap_err();
     assert!(matches!(error, ReadError::OffsetOutOfRange { .. }), "{error}");
     // A holder of the old segment list must not open a new file that has an old name.
     disk.mem.rename(&log.writer.lock().active.path(".log"), &segments[1].path(".log")).unwrap();
@@ -117,7 +117,7 @@ fn a_log_of_a_deleted_partition_does_not_open_the_files_of_the_next_one() {
     for at in 0..10 {
         append(&next, &batch(3, 1_000 + at));
     }
-    assert!(log.read(0, 1, log.high_watermark(), true).is_err());
+    assert!(log.read(Offset(0), 1, log.high_watermark(), true).is_err());
     assert_eq!(batches(&next, 0).len(), 10);
 }
 
@@ -202,18 +202,16 @@ fn run(steps: &[HandleStep]) {
                 model.clock += 10;
                 let acks = if all { RequiredAcks::All } else { RequiredAcks::Leader };
                 let batch = batch(records, model.clock);
-                let base = log.append_as_leader(&batch, 0, acks, 0).unwrap().base_offset;
-                model.batches.insert(base, (model.clock, records));
+                let info = log.append_as_leader(&batch, LeaderEpoch(0), acks, 0).unwrap();
+                model.batches.insert(info.base_offset.0, (model.clock, records));
             }
-            HandleStep::Sync => {
-                log.flush().unwrap();
-            }
+            HandleStep::Sync => drop(log.flush().unwrap()),
             HandleStep::Read { at } | HandleStep::ReadAndHold { at } => {
                 let Some((base, (timestamp, records))) = model.pick(at) else { continue };
-                if base + records as i64 > visible {
+                if base + records as i64 > visible.0 {
                     continue;
                 }
-                let slices = log.read(base, 1, visible, true).unwrap();
+                let slices = log.read(Offset(base), 1, visible, true).unwrap();
                 let bytes = slices.to_bytes().unwrap();
                 check_batch(&bytes, base, timestamp, records);
                 if matches!(step, HandleStep::ReadAndHold { .. }) {
@@ -223,7 +221,7 @@ fn run(steps: &[HandleStep]) {
             HandleStep::ByTime { at } => {
                 let Some((base, (timestamp, _))) = model.pick(at) else { continue };
                 let found = log.offset_for_timestamp(timestamp).unwrap().unwrap();
-                assert_eq!((found.offset, found.timestamp), (base, timestamp));
+                assert_eq!((found.offset, found.timestamp), (Offset(base), timestamp));
             }
             HandleStep::Truncate { at } => {
                 let Some((base, _)) = model.pick(at) else { continue };
@@ -234,8 +232,8 @@ fn run(steps: &[HandleStep]) {
             }
             HandleStep::DeleteBefore { at } => {
                 let Some((base, _)) = model.pick(at) else { continue };
-                if base <= visible {
-                    log.delete_records_before(base).unwrap();
+                if base <= visible.0 {
+                    log.delete_records_before(Offset(base)).unwrap();
                     model.batches = model.batches.split_off(&base);
                 }
             }
@@ -253,7 +251,7 @@ fn run(steps: &[HandleStep]) {
     }
     // Files that readers have released are closed when descriptors are needed.
     for (base, (timestamp, records)) in model.batches {
-        if base + records as i64 <= log.high_watermark() {
+        if base + records as i64 <= log.high_watermark().0 {
             check_batch(&bytes_at(&log, base), base, timestamp, records);
         }
     }

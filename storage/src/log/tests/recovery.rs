@@ -19,7 +19,13 @@ fn killed() -> (TestDisk, u64) {
     let log = disk.create();
     for number in 0..5 {
         log.lead_alone(number as i32);
-        log.append_as_leader(&batch(2, number), number as i32, RequiredAcks::Leader, 0).unwrap();
+        log.append_as_leader(
+            &batch(2, number),
+            LeaderEpoch(number as i32),
+            RequiredAcks::Leader,
+            0,
+        )
+        .unwrap();
     }
     (disk, batch(2, 0).size() as u64)
 }
@@ -30,9 +36,9 @@ fn a_killed_process_loses_nothing() {
     let (log, recovery) = disk.try_open().unwrap();
     assert_eq!(recovery, LogRecovery { segments_scanned: 1, ..LogRecovery::default() });
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8]);
-    assert_eq!((log.durable_end(), log.high_watermark()), (10, 10));
-    assert_eq!(log.end_offset_for_epoch(2).end_offset, 6);
-    assert_eq!(log.latest_epoch().unwrap().epoch, 4);
+    assert_eq!((log.durable_end(), log.high_watermark()), (Offset(10), Offset(10)));
+    assert_eq!(log.end_offset_for_epoch(LeaderEpoch(2)).unwrap().end_offset, Offset(6));
+    assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(4));
     // Recovery has fsynced the records, because consumers see them.
     disk.mem.crash();
     assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8]);
@@ -44,14 +50,14 @@ fn clean_shutdown_skips_recovery() {
     let log = disk.open();
     let log = disk.restart(log);
     assert_eq!(batches(&log, 0), [0, 2, 4, 6, 8]);
-    assert_eq!(log.latest_epoch().unwrap().epoch, 4);
+    assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(4));
     log.close().unwrap();
 
     // No checksum is verified, so only the consumer detects the corruption.
     overwrite(&disk, LOG, size + 70, b"!");
     disk.clean = true;
     let (log, recovery) = disk.try_open().unwrap();
-    assert_eq!((recovery.segments_scanned, log.log_end_offset()), (0, 10));
+    assert_eq!((recovery.segments_scanned, log.log_end_offset()), (0, Offset(10)));
 }
 
 /// A partition without records has no files, and becoming its leader must not create any.
@@ -59,7 +65,7 @@ fn clean_shutdown_skips_recovery() {
 fn a_log_that_was_led_but_never_written_stops_cleanly() {
     let disk = TestDisk::new();
     let log = disk.create();
-    log.become_leader(3);
+    log.become_leader(LeaderEpoch(3));
     log.flush().unwrap();
     log.close().unwrap();
     assert_eq!(log.context.dir.offline_reason(), None);
@@ -73,8 +79,8 @@ fn truncates_torn_write() {
         overwrite(&disk, LOG, 5 * size, torn);
         let (log, recovery) = disk.try_open().unwrap();
         assert_eq!(recovery.bytes_truncated, torn.len() as u64);
-        assert_eq!((log.log_end_offset(), log.size()), (10, 5 * size));
-        assert_eq!(append(&log, &batch(1, 0)).base_offset, 10);
+        assert_eq!((log.log_end_offset(), log.size()), (Offset(10), 5 * size));
+        assert_eq!(append(&log, &batch(1, 0)).base_offset, Offset(10));
         assert_eq!(batches(&disk.open(), 0), [0, 2, 4, 6, 8, 10]);
     }
     // Tear the last batch at every length.
@@ -83,7 +89,7 @@ fn truncates_torn_write() {
         let file = disk.mem.open(Path::new(LOG), OpenMode::ReadWrite).unwrap();
         file.set_len(4 * size + len).unwrap();
         let (log, recovery) = disk.try_open().unwrap();
-        assert_eq!((log.log_end_offset(), recovery.bytes_truncated), (8, len));
+        assert_eq!((log.log_end_offset(), recovery.bytes_truncated), (Offset(8), len));
     }
 }
 
@@ -98,9 +104,9 @@ fn corrupt_durable_data_fails_without_modifying_files() {
         let (mut disk, size) = killed();
         overwrite(&disk, LOG, 2 * size + position, &[0xee]);
         let (before, names) = (content(&disk, LOG), disk.names());
-        disk.durable_end = 5;
+        disk.durable_end = Offset(5);
         let error = disk.try_open().unwrap_err();
-        assert!(matches!(error, OpenLogError::DurableDataCorrupt { durable_end: 5, .. }));
+        assert!(matches!(error, OpenLogError::DurableDataCorrupt { durable_end: Offset(5), .. }));
         let text = error.to_string();
         assert!(text.contains(&format!("{LOG} is corrupt at position {}", 2 * size)), "{text}");
         assert!(text.contains("`barnabas storage repair /logs --dry-run`"), "{text}");
@@ -114,11 +120,11 @@ fn truncates_and_saves_hole_above_durable_end() {
         let (mut disk, size) = killed();
         overwrite(&disk, LOG, 2 * size + position, &[0xee]);
         let before = content(&disk, LOG);
-        disk.durable_end = 4;
+        disk.durable_end = Offset(4);
         let (log, recovery) = disk.try_open().unwrap();
-        assert_eq!((log.log_end_offset(), log.size()), (4, 2 * size));
+        assert_eq!((log.log_end_offset(), log.size()), (Offset(4), 2 * size));
         assert_eq!((recovery.bytes_truncated, recovery.bytes_saved), (3 * size, 3 * size));
-        assert_eq!(log.latest_epoch().unwrap().epoch, 1);
+        assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(1));
         let kept = format!("{LOG}.cut-{}", 2 * size);
         // The saved bytes are durable, and restarts do not delete them.
         disk.mem.crash();
@@ -130,7 +136,7 @@ fn truncates_and_saves_hole_above_durable_end() {
     // The leader epoch is the only field that no check covers.
     let (disk, size) = killed();
     overwrite(&disk, LOG, 2 * size + 12, &[0xee]);
-    assert_eq!(disk.open().log_end_offset(), 10);
+    assert_eq!(disk.open().log_end_offset(), Offset(10));
 }
 
 #[test]
@@ -138,7 +144,7 @@ fn does_not_overwrite_earlier_saved_tail() {
     let (disk, size) = killed();
     let torn = |bytes: &[u8]| {
         overwrite(&disk, LOG, 5 * size, bytes);
-        assert_eq!(disk.open().log_end_offset(), 10);
+        assert_eq!(disk.open().log_end_offset(), Offset(10));
     };
     torn(b"first");
     torn(b"second");
@@ -166,7 +172,10 @@ fn truncates_torn_write_without_space_to_save_it() {
         ..FaultRule::next(Op::Write, 1, Fault::NoSpace)
     });
     let (log, recovery) = disk.try_open().unwrap();
-    assert_eq!((log.log_end_offset(), recovery.bytes_truncated, recovery.bytes_saved), (10, 4, 0));
+    assert_eq!(
+        (log.log_end_offset(), recovery.bytes_truncated, recovery.bytes_saved),
+        (Offset(10), 4, 0)
+    );
     assert!(!disk.names().iter().any(|name| name.contains(".cut-")));
 }
 
@@ -174,21 +183,27 @@ fn truncates_torn_write_without_space_to_save_it() {
 fn rejects_corrupt_tail_below_durable_end() {
     let (mut disk, size) = killed();
     overwrite(&disk, LOG, 4 * size + 17, b"!!");
-    disk.recovery_point = 9;
+    disk.recovery_point = Offset(9);
     let error = disk.try_open().unwrap_err();
-    assert!(matches!(error, OpenLogError::DurableDataCorrupt { durable_end: 9, .. }), "{error}");
-    disk.recovery_point = 8;
-    disk.durable_end = 9;
+    assert!(
+        matches!(error, OpenLogError::DurableDataCorrupt { durable_end: Offset(9), .. }),
+        "{error}"
+    );
+    disk.recovery_point = Offset(8);
+    disk.durable_end = Offset(9);
     let error = disk.try_open().unwrap_err();
-    assert!(matches!(error, OpenLogError::DurableDataCorrupt { durable_end: 9, .. }), "{error}");
-    disk.durable_end = 8;
-    assert_eq!(disk.open().log_end_offset(), 8);
+    assert!(
+        matches!(error, OpenLogError::DurableDataCorrupt { durable_end: Offset(9), .. }),
+        "{error}"
+    );
+    disk.durable_end = Offset(8);
+    assert_eq!(disk.open().log_end_offset(), Offset(8));
 }
 
 #[test]
 fn a_log_shorter_than_its_recovery_point_is_refused() {
     let (mut disk, size) = killed();
-    disk.recovery_point = 10;
+    disk.recovery_point = Offset(10);
     let file = disk.mem.open(Path::new(LOG), OpenMode::ReadWrite).unwrap();
     file.set_len(3 * size).unwrap();
     for clean in [false, true] {
@@ -200,7 +215,10 @@ fn a_log_shorter_than_its_recovery_point_is_refused() {
     for clean in [false, true] {
         disk.clean = clean;
         let error = disk.try_open().unwrap_err();
-        assert!(matches!(error, OpenLogError::NoSegments { durable_end: 10, .. }), "{error}");
+        assert!(
+            matches!(error, OpenLogError::NoSegments { durable_end: Offset(10), .. }),
+            "{error}"
+        );
         assert!(error.to_string().starts_with("/logs/topic-0 holds no segments"), "{error}");
     }
 }
@@ -216,15 +234,15 @@ fn only_segments_beyond_the_recovery_point_are_scanned() {
     log.flush().unwrap();
     append(&log, &batch(2, 0));
     disk.recovery_point = log.recovery_point();
-    assert_eq!(disk.recovery_point, 12);
+    assert_eq!(disk.recovery_point, Offset(12));
     let (log, recovery) = disk.try_open().unwrap();
     // The segment that ends at the recovery point was still active then, so its indexes must be rebuilt.
     assert_eq!(recovery.segments_scanned, 2);
-    assert_eq!((log.segment_count(), log.log_end_offset()), (4, 14));
+    assert_eq!((log.segment_count(), log.log_end_offset()), (4, Offset(14)));
     // Corruption in a sealed segment is found only if that segment is scanned.
     overwrite(&disk, LOG, size as u64 + 70, b"!");
     assert!(disk.try_open().is_ok());
-    (disk.recovery_point, disk.durable_end) = (2, 12);
+    (disk.recovery_point, disk.durable_end) = (Offset(2), Offset(12));
     assert!(matches!(disk.try_open().unwrap_err(), OpenLogError::DurableDataCorrupt { .. }));
 }
 
@@ -248,7 +266,7 @@ fn truncation_removes_and_saves_later_segments() {
     overwrite(&disk, LOG, size as u64 + 62, b"!");
     let before = [4, 8, 12].map(|base| later(&disk, base));
     let (log, recovery) = disk.try_open().unwrap();
-    assert_eq!((log.log_end_offset(), log.segment_count()), (2, 1));
+    assert_eq!((log.log_end_offset(), log.segment_count()), (Offset(2), 1));
     assert_eq!(
         (recovery.bytes_truncated, recovery.bytes_saved),
         (6 * size as u64, 6 * size as u64)
@@ -261,10 +279,10 @@ fn truncation_removes_and_saves_later_segments() {
     disk.mem.open(path, OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
     let before = later(&disk, 8);
     let (log, recovery) = disk.try_open().unwrap();
-    assert_eq!((log.log_end_offset(), log.segment_count()), (4, 2));
+    assert_eq!((log.log_end_offset(), log.segment_count()), (Offset(4), 2));
     assert_eq!(recovery.bytes_truncated, 3 * size as u64);
     assert_eq!(kept(&disk, 8), before);
-    assert_eq!(append(&log, &batch(1, 0)).base_offset, 4);
+    assert_eq!(append(&log, &batch(1, 0)).base_offset, Offset(4));
     assert_eq!(batches(&disk.open(), 0), [0, 2, 4]);
 
     // An empty segment's base offset does not extend the log over lost records.
@@ -274,13 +292,16 @@ fn truncation_removes_and_saves_later_segments() {
         disk.mem.open(Path::new(&path), OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
     }
     let log = disk.open();
-    assert_eq!((log.log_end_offset(), log.segment_offsets()), (4, vec![0, 4]));
+    assert_eq!(
+        (log.log_end_offset(), log.segment_offsets()),
+        (Offset(4), vec![Offset(0), Offset(4)])
+    );
     assert!(!disk.names().iter().any(|name| name.contains(".cut-")));
 
     // Below the durable end offset, the same gap is an error.
     let mut disk = four_segments();
     disk.mem.open(path, OpenMode::ReadWrite).unwrap().set_len(0).unwrap();
-    disk.durable_end = 6;
+    disk.durable_end = Offset(6);
     let error = disk.try_open().unwrap_err();
     assert!(error.to_string().contains("it ends at offset 4, but the next segment is"), "{error}");
 }
@@ -297,7 +318,7 @@ fn leftovers_are_removed_and_an_unfinished_compaction_is_refused() {
     ] {
         crate::fs::replace_file(&disk.mem, &TestDisk::path().join(name), b"x").unwrap();
     }
-    assert_eq!(disk.open().log_end_offset(), 10);
+    assert_eq!(disk.open().log_end_offset(), Offset(10));
     assert_eq!(
         disk.names(),
         ["00000000000000000000.log", "leader-epoch-checkpoint", "partition.metadata"]
@@ -337,10 +358,10 @@ fn rejects_start_offset_beyond_end_after_clean_shutdown() {
     let log = disk.open();
     let log = disk.restart(log);
     log.close().unwrap();
-    (disk.log_start_offset, disk.clean) = (50, true);
+    (disk.log_start_offset, disk.clean) = (Offset(50), true);
     let error = disk.try_open().unwrap_err();
     assert!(error.to_string().contains("starts at offset 50, but it ends at offset 10"), "{error}");
-    disk.log_start_offset = 0;
+    disk.log_start_offset = Offset(0);
     assert_eq!(batches(&disk.open(), 0).len(), 5);
 }
 
@@ -348,10 +369,13 @@ fn rejects_start_offset_beyond_end_after_clean_shutdown() {
 fn recovery_scan_keeps_known_leader_epochs() {
     let (disk, _) = killed();
     let log = disk.open();
-    log.become_leader(9);
+    log.become_leader(LeaderEpoch(9));
     log.flush().unwrap();
     let log = disk.open();
-    assert_eq!((log.epoch_for_offset(1), log.epoch_for_offset(9)), (Some(0), Some(4)));
+    assert_eq!(
+        (log.epoch_for_offset(Offset(1)), log.epoch_for_offset(Offset(9))),
+        (Some(LeaderEpoch(0)), Some(LeaderEpoch(4)))
+    );
 }
 
 #[test]
@@ -362,18 +386,18 @@ fn rebuilds_lost_leader_epochs_after_clean_shutdown() {
     log.close().unwrap();
     disk.clean = true;
     overwrite(&disk, "/logs/topic-0/leader-epoch-checkpoint", 0, b"?");
-    assert_eq!(disk.open().epoch_for_offset(3), Some(1));
+    assert_eq!(disk.open().epoch_for_offset(Offset(3)), Some(LeaderEpoch(1)));
     disk.mem.remove_file(&TestDisk::path().join("leader-epoch-checkpoint")).unwrap();
-    assert_eq!(disk.open().epoch_for_offset(3), Some(1));
+    assert_eq!(disk.open().epoch_for_offset(Offset(3)), Some(LeaderEpoch(1)));
 }
 
 #[test]
 fn log_that_ends_before_its_start_offset_restarts_there() {
     let (mut disk, _) = killed();
-    disk.log_start_offset = 50;
+    disk.log_start_offset = Offset(50);
     let log = disk.open();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (50, 50));
-    assert_eq!(append(&log, &batch(1, 0)).base_offset, 50);
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(50), Offset(50)));
+    assert_eq!(append(&log, &batch(1, 0)).base_offset, Offset(50));
 }
 
 /// The next recovery starts after the batches that these epochs came from.
@@ -382,9 +406,9 @@ fn leader_epochs_found_by_a_recovery_survive_the_next_crash() {
     let (mut disk, _) = killed();
     let log = disk.open();
     disk.recovery_point = log.recovery_point();
-    assert_eq!(disk.recovery_point, 10);
+    assert_eq!(disk.recovery_point, Offset(10));
     disk.mem.crash();
-    assert_eq!(disk.open().end_offset_for_epoch(2).end_offset, 6);
+    assert_eq!(disk.open().end_offset_for_epoch(LeaderEpoch(2)).unwrap().end_offset, Offset(6));
 
     // If there is no space to write them, the recovery point stays behind.
     let (disk, _) = killed();
@@ -392,5 +416,5 @@ fn leader_epochs_found_by_a_recovery_survive_the_next_crash() {
         path_contains: "leader-epoch".to_owned(),
         ..FaultRule::next(Op::Write, 1, Fault::NoSpace)
     });
-    assert_eq!(disk.open().recovery_point(), 0);
+    assert_eq!(disk.open().recovery_point(), Offset(0));
 }

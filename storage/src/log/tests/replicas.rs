@@ -37,13 +37,13 @@ struct Replica {
 struct ReplicaPair {
     replicas: [Replica; 2],
     leader: usize,
-    epoch: i32,
+    epoch: LeaderEpoch,
     is_in_sync: bool,
     committed: Bytes,
 }
 
-fn read_up_to(log: &Log, bound: i64) -> Bytes {
-    log.read(0, usize::MAX, bound, true).unwrap().to_bytes().unwrap()
+fn read_up_to(log: &Log, bound: Offset) -> Bytes {
+    log.read(Offset(0), usize::MAX, bound, true).unwrap().to_bytes().unwrap()
 }
 
 impl Replica {
@@ -53,7 +53,7 @@ impl Replica {
         Self { disk, log }
     }
 
-    fn start(&mut self, epoch: i32) {
+    fn start(&mut self, epoch: LeaderEpoch) {
         self.disk.recovery_point = self.log.recovery_point();
         self.log.context.sync_queue.abandon();
         // A power failure may have lost the whole partition directory.
@@ -70,7 +70,7 @@ impl ReplicaPair {
         let mut pair = Self {
             replicas: [Replica::new(), Replica::new()],
             leader: 1,
-            epoch: 0,
+            epoch: LeaderEpoch(0),
             is_in_sync: true,
             committed: Bytes::new(),
         };
@@ -83,7 +83,7 @@ impl ReplicaPair {
     }
 
     fn elect(&mut self, leader: usize) {
-        self.epoch += 1;
+        self.epoch = self.epoch.next();
         self.leader = leader;
         let (leader, follower) = self.logs();
         follower.become_follower(self.epoch);
@@ -95,8 +95,8 @@ impl ReplicaPair {
         let (leader, follower) = self.logs();
         if self.is_in_sync {
             // A follower that may still have to truncate does not count.
-            let agreed = read_up_to(leader, i64::MAX);
-            let theirs = read_up_to(follower, i64::MAX);
+            let agreed = read_up_to(leader, Offset::MAX);
+            let theirs = read_up_to(follower, Offset::MAX);
             if agreed.starts_with(&theirs) {
                 leader.set_committed(CommitLimit::UpTo(follower.log_end_offset()));
                 follower.set_committed(CommitLimit::UpTo(leader.high_watermark()));
@@ -112,8 +112,8 @@ impl ReplicaPair {
         let (leader, follower) = self.logs();
         while let Some(latest) = follower.latest_epoch() {
             let before = (Some(latest), follower.log_end_offset());
-            let theirs = leader.end_offset_for_epoch(latest.epoch);
-            let ours = follower.end_offset_for_epoch(theirs.epoch);
+            let theirs = leader.end_offset_for_epoch(latest.epoch).unwrap();
+            let ours = follower.end_offset_for_epoch(theirs.epoch).unwrap();
             if theirs.epoch == latest.epoch && theirs.end_offset >= follower.log_end_offset() {
                 return;
             }
@@ -127,7 +127,7 @@ impl ReplicaPair {
         self.align();
         let (leader, follower) = self.logs();
         let end = follower.log_end_offset();
-        let records = leader.read(end, max_bytes, i64::MAX, true).unwrap().to_bytes().unwrap();
+        let records = leader.read(end, max_bytes, Offset::MAX, true).unwrap().to_bytes().unwrap();
         follower.append_as_follower(&records, self.epoch, 0).unwrap();
         self.is_in_sync |= follower.log_end_offset() == leader.log_end_offset();
         self.update_high_watermarks();
@@ -136,7 +136,7 @@ impl ReplicaPair {
     fn run(&mut self, step: &ReplicaStep) {
         let (leader, epoch) = (Arc::clone(self.logs().0), self.epoch);
         let append = |builder, records| {
-            let batch = build(builder, records, i64::from(epoch));
+            let batch = build(builder, records, i64::from(epoch.0));
             leader.append_as_coordinator(&batch, epoch, RequiredAcks::All, 0).unwrap();
         };
         match *step {
@@ -144,9 +144,10 @@ impl ReplicaPair {
             ReplicaStep::Data(id) => {
                 append(BatchBuilder::new().producer(id, 0, -1).transactional(true), 1);
             }
-            ReplicaStep::End(producer_id, committed) => {
+            ReplicaStep::End(id, committed) => {
                 let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
-                let (producer_epoch, version) = (0, TransactionVersion(1));
+                let (producer_id, producer_epoch, version) =
+                    (ProducerId(id), 0, TransactionVersion(1));
                 let end =
                     EndTransaction { producer_id, producer_epoch, marker, version, fence: None };
                 leader.append_end_transaction(&end, epoch, RequiredAcks::All, 0).unwrap();
@@ -178,12 +179,12 @@ impl ReplicaPair {
     fn check(&mut self) {
         let (leader, follower) = self.logs();
         assert!(
-            read_up_to(leader, i64::MAX).starts_with(&self.committed),
+            read_up_to(leader, Offset::MAX).starts_with(&self.committed),
             "committed records were lost"
         );
         let seen = read_up_to(follower, follower.high_watermark());
         assert!(
-            read_up_to(leader, i64::MAX).starts_with(&seen),
+            read_up_to(leader, Offset::MAX).starts_with(&seen),
             "the follower exposes diverged records"
         );
         let committed = read_up_to(leader, leader.high_watermark());
@@ -214,7 +215,7 @@ impl ReplicaPair {
         };
         assert_eq!(producers(leader), producers(follower));
         assert_eq!(leader.last_stable_offset(), follower.last_stable_offset());
-        let aborted = |log: &Log| log.aborted_transactions(0, i64::MAX).unwrap();
+        let aborted = |log: &Log| log.aborted_transactions(Offset(0), Offset::MAX).unwrap();
         assert_eq!(aborted(leader), aborted(follower));
     }
 }

@@ -34,7 +34,7 @@ fn append_after_selection_keeps_active_segment() {
     // A new check keeps it too, because its newest record is recent.
     assert_eq!(log.delete_old_segments(10_000).unwrap(), 0);
     assert_eq!(log.delete_old_segments(11_000).unwrap(), 1);
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (3, 3));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(3), Offset(3)));
 }
 
 #[test]
@@ -43,11 +43,11 @@ fn future_timestamp_retains_segment_and_later_ones() {
     let log = log_of(&disk, &[0, 1_000_000, 10]);
     assert_eq!(log.delete_old_segments(10_000).unwrap(), 1);
     assert_eq!(log.delete_old_segments(500_000).unwrap(), 0);
-    assert_eq!(log.log_start_offset(), 1);
+    assert_eq!(log.log_start_offset(), Offset(1));
     // Extreme clock values do not overflow.
     assert_eq!(log.delete_old_segments(i64::MIN).unwrap(), 0);
     assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 2);
-    assert_eq!(log.log_start_offset(), 3);
+    assert_eq!(log.log_start_offset(), Offset(3));
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn keeps_at_least_retention_bytes() {
     assert_eq!(with(2 * segment_bytes + 1), 0);
     assert_eq!(with(2 * segment_bytes), 1);
     assert_eq!(with(0), 2);
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (3, 3));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(3), Offset(3)));
 }
 
 #[test]
@@ -77,7 +77,7 @@ fn only_delete_policy_deletes_by_age_and_size() {
     });
     let log = log_of(&disk, &[0, 1, 2]);
     assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 0);
-    log.delete_records_before(2).unwrap();
+    log.delete_records_before(Offset(2)).unwrap();
     assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 2);
 }
 
@@ -89,12 +89,12 @@ fn deletes_expired_active_segment() {
     log.flush().unwrap();
     assert_eq!(log.delete_old_segments(1_000).unwrap(), 0);
     assert_eq!(log.delete_old_segments(1_001).unwrap(), 1);
-    assert_eq!(log.segment_offsets(), [1]);
+    assert_eq!(log.segment_offsets(), [Offset(1)]);
     // Its empty successor is kept.
     assert_eq!(log.delete_old_segments(i64::MAX).unwrap(), 0);
     log.tick(i64::MAX);
     assert!(!disk.names().iter().any(|name| name.ends_with(".deleted")));
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (1, 1));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(1), Offset(1)));
 }
 
 /// Retention deletes all segments and persists their producer state. The test appends during each fsync.
@@ -121,7 +121,7 @@ fn appends_continue_during_retention_fsyncs() {
     let seen = seen.lock().clone();
     assert!(seen.len() >= 3 && seen.iter().all(|free| *free >= FreeLocks::AllButSync), "{seen:?}");
     let end = 4 + seen.len() as i64;
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (4, end));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(4), Offset(end)));
     assert_eq!(batches(&log, 4), (4..end).collect::<Vec<_>>());
 
     // After a power failure the producer is still known, although its segments are deleted. The unacknowledged appends
@@ -130,6 +130,6 @@ fn appends_continue_during_retention_fsyncs() {
     disk.mem.sync_dir(TestDisk::path()).unwrap();
     disk.mem.crash();
     let log = disk.open();
-    assert_eq!((log.log_start_offset(), log.active_producers().len()), (4, 1));
+    assert_eq!((log.log_start_offset(), log.active_producers().len()), (Offset(4), 1));
     assert_eq!(log.active_producers()[0].last_sequence(), 3);
 }

@@ -18,7 +18,7 @@ fn log_with_five_batches(disk: &TestDisk) -> Arc<Log> {
 fn assert_retries_are_duplicates(log: &Arc<Log>) {
     for sequence in 0..5 {
         let retry = append(log, &idempotent(PRODUCER, sequence, 1));
-        assert_eq!((retry.duplicate, retry.base_offset), (true, i64::from(sequence)));
+        assert_eq!((retry.duplicate, retry.base_offset), (true, Offset(i64::from(sequence))));
     }
 }
 
@@ -63,9 +63,9 @@ fn after_their_segment_is_deleted_and_the_broker_is_killed() {
     log.roll().unwrap();
     append(&log, &batch(1, 0));
     log.flush().unwrap();
-    log.delete_records_before(5).unwrap();
+    log.delete_records_before(Offset(5)).unwrap();
     assert_eq!(log.delete_old_segments(0).unwrap(), 1);
-    disk.log_start_offset = 5;
+    disk.log_start_offset = Offset(5);
     drop(log);
     assert_retries_are_duplicates(&disk.open());
 }

@@ -20,7 +20,7 @@ fn data(producer_id: i64, sequence: i32, records: usize) -> ValidatedBatch {
 fn end_of(producer_id: i64, committed: bool) -> EndTransaction {
     let marker = EndTransactionMarker { committed, coordinator_epoch: 1 };
     EndTransaction {
-        producer_id,
+        producer_id: ProducerId(producer_id),
         producer_epoch: 0,
         marker,
         version: TransactionVersion(1),
@@ -30,7 +30,7 @@ fn end_of(producer_id: i64, committed: bool) -> EndTransaction {
 
 fn end(log: &Arc<Log>, producer_id: i64, committed: bool, acks: RequiredAcks) -> i64 {
     let end = end_of(producer_id, committed);
-    log.append_end_transaction(&end, 0, acks, 9).unwrap().base_offset
+    log.append_end_transaction(&end, LeaderEpoch(0), acks, 9).unwrap().base_offset.0
 }
 
 fn commit(log: &Arc<Log>, producer_id: i64) -> i64 {
@@ -42,15 +42,20 @@ fn abort(log: &Arc<Log>, producer_id: i64) -> i64 {
 }
 
 fn aborted(producer_id: i64, first: i64, last: i64, stable: i64) -> AbortedTxn {
-    AbortedTxn { producer_id, first_offset: first, last_offset: last, last_stable_offset: stable }
+    AbortedTxn {
+        producer_id: ProducerId(producer_id),
+        first_offset: Offset(first),
+        last_offset: Offset(last),
+        last_stable_offset: Offset(stable),
+    }
 }
 
 fn all_aborted(log: &Log) -> Vec<AbortedTxn> {
-    log.aborted_transactions(log.log_start_offset(), i64::MAX).unwrap()
+    log.aborted_transactions(log.log_start_offset(), Offset::MAX).unwrap()
 }
 
 fn txn_index(disk: &TestDisk, base_offset: i64) -> Option<Vec<u8>> {
-    let path = names::path(TestDisk::path(), base_offset, TXN_INDEX_SUFFIX);
+    let path = names::path(TestDisk::path(), Offset(base_offset), TXN_INDEX_SUFFIX);
     read_file(&disk.mem, &path, 10_000).ok()
 }
 
@@ -71,11 +76,12 @@ fn commit_attempt(
     leader_epoch: i32,
     (coordinator_epoch, broker_epoch, sequence): (i32, i64, i64),
 ) -> Result<AppendInfo, AppendError> {
-    let target = MarkerTarget { topic_id: Uuid::ONE, leader_epoch: 0, broker_epoch: 0 };
+    let target =
+        MarkerTarget { topic_id: Uuid::ONE, leader_epoch: LeaderEpoch(0), broker_epoch: 0 };
     let fence = Some(MarkerFence { target, attempt: MarkerAttempt { broker_epoch, sequence } });
     let marker = EndTransactionMarker { committed: true, coordinator_epoch };
     let end = EndTransaction { marker, fence, ..end_of(1, true) };
-    log.append_end_transaction(&end, leader_epoch, RequiredAcks::Leader, 9)
+    log.append_end_transaction(&end, LeaderEpoch(leader_epoch), RequiredAcks::Leader, 9)
 }
 
 #[test]
@@ -103,7 +109,7 @@ fn a_delayed_marker_does_not_end_the_next_transaction() {
 
     log.lead_alone(1);
     let error = commit_attempt(&log, 1, (2, 1, 1)).unwrap_err();
-    assert!(matches!(error, AppendError::NotLeader { epoch: 0, .. }), "{error}");
+    assert!(matches!(error, AppendError::NotLeader { epoch: LeaderEpoch(0), .. }), "{error}");
 }
 
 /// Verification of a transaction's first batch (KIP-890).
@@ -112,7 +118,7 @@ fn transaction_starts_only_with_valid_verification() {
     let disk = TestDisk::new();
     let log = disk.create();
     let attempt = |batch: &ValidatedBatch, verification| {
-        log.append_verified(batch, verification, 0, RequiredAcks::Leader, 0)
+        log.append_verified(batch, verification, LeaderEpoch(0), RequiredAcks::Leader, 0)
     };
     let guard = |batch: &ValidatedBatch| match attempt(batch, Verification::Missing) {
         Err(AppendError::Unverified(guard)) => Verification::Done(guard),
@@ -120,8 +126,8 @@ fn transaction_starts_only_with_valid_verification() {
     };
     let first = data(1, 0, 2);
     let verified = guard(&first);
-    assert_eq!(attempt(&first, verified).unwrap().base_offset, 0);
-    assert_eq!(attempt(&data(1, 2, 1), Verification::Missing).unwrap().base_offset, 2);
+    assert_eq!(attempt(&first, verified).unwrap().base_offset, Offset(0));
+    assert_eq!(attempt(&data(1, 2, 1), Verification::Missing).unwrap().base_offset, Offset(2));
     assert!(attempt(&first, Verification::Missing).unwrap().duplicate);
 
     commit(&log, 1);
@@ -134,11 +140,11 @@ fn transaction_starts_only_with_valid_verification() {
     // The transaction ends between the verification and the append.
     abort(&log, 1);
     assert!(matches!(attempt(&late, verified), Err(AppendError::Unverified(_))));
-    assert_eq!((log.last_stable_offset(), log.high_watermark()), (5, 5));
+    assert_eq!((log.last_stable_offset(), log.high_watermark()), (Offset(5), Offset(5)));
 
     // A stale epoch is reported before verification, but a sequence error is not.
     let newer = EndTransaction { producer_epoch: 1, ..end_of(1, false) };
-    log.append_end_transaction(&newer, 0, RequiredAcks::Leader, 9).unwrap();
+    log.append_end_transaction(&newer, LeaderEpoch(0), RequiredAcks::Leader, 9).unwrap();
     let fenced = attempt(&data(1, 9, 1), Verification::Missing);
     let is_fenced = |error| matches!(error, ProducerStateError::InvalidProducerEpoch { .. });
     assert!(matches!(fenced, Err(AppendError::Producer(error)) if is_fenced(error)));
@@ -152,18 +158,19 @@ fn transaction_starts_only_with_valid_verification() {
 fn lag_is_zero_after_reading_all_records() {
     let disk = TestDisk::new();
     let log = disk.create();
+    let lag = |committed| log.consumer_lag(Offset(committed));
     append(&log, &batch(2, 0));
-    assert_eq!((log.consumer_lag(0), log.consumer_lag(2), log.consumer_lag(9)), (2, 0, 0));
+    assert_eq!((lag(0), lag(2), lag(9)), (2, 0, 0));
     append(&log, &data(1, 0, 3));
-    assert_eq!(log.consumer_lag(2), 0, "an open transaction is not readable yet");
+    assert_eq!(lag(2), 0, "an open transaction is not readable yet");
     append(&log, &data(2, 0, 1));
     assert_eq!((commit(&log, 1), abort(&log, 2)), (6, 7));
-    assert_eq!((log.consumer_lag(6), log.consumer_lag(7), log.consumer_lag(8)), (0, 0, 0));
-    assert_eq!((log.consumer_lag(5), log.consumer_lag(2)), (3, 6));
+    assert_eq!((lag(6), lag(7), lag(8)), (0, 0, 0));
+    assert_eq!((lag(5), lag(2)), (3, 6));
     append(&log, &data(3, 0, 1));
-    assert_eq!((log.consumer_lag(6), log.consumer_lag(5)), (0, 3));
+    assert_eq!((lag(6), lag(5)), (0, 3));
     commit(&log, 3);
-    assert_eq!((log.consumer_lag(6), log.consumer_lag(9)), (4, 0));
+    assert_eq!((lag(6), lag(9)), (4, 0));
 }
 
 #[test]
@@ -171,18 +178,18 @@ fn the_last_stable_offset_stops_at_the_first_open_transaction() {
     let disk = TestDisk::new();
     let log = disk.create();
     append(&log, &batch(2, 0));
-    assert_eq!(log.last_stable_offset(), 2);
+    assert_eq!(log.last_stable_offset(), Offset(2));
     append(&log, &data(1, 0, 3));
     append(&log, &data(2, 0, 1));
     append(&log, &batch(1, 0));
-    assert_eq!((log.last_stable_offset(), log.high_watermark()), (2, 7));
+    assert_eq!((log.last_stable_offset(), log.high_watermark()), (Offset(2), Offset(7)));
     commit(&log, 2);
-    assert_eq!(log.last_stable_offset(), 2);
+    assert_eq!(log.last_stable_offset(), Offset(2));
     abort(&log, 1);
-    assert_eq!(log.last_stable_offset(), 9);
+    assert_eq!(log.last_stable_offset(), Offset(9));
     // A marker without a transaction changes nothing.
     commit(&log, 1);
-    assert_eq!((log.last_stable_offset(), all_aborted(&log).len()), (10, 1));
+    assert_eq!((log.last_stable_offset(), all_aborted(&log).len()), (Offset(10), 1));
 }
 
 #[test]
@@ -192,9 +199,9 @@ fn a_transaction_is_unstable_until_readers_see_its_marker() {
     append(&log, &data(1, 0, 3));
     log.flush().unwrap();
     end(&log, 1, false, RequiredAcks::All);
-    assert_eq!((log.high_watermark(), log.last_stable_offset()), (3, 0));
+    assert_eq!((log.high_watermark(), log.last_stable_offset()), (Offset(3), Offset(0)));
     log.flush().unwrap();
-    assert_eq!((log.high_watermark(), log.last_stable_offset()), (4, 4));
+    assert_eq!((log.high_watermark(), log.last_stable_offset()), (Offset(4), Offset(4)));
 }
 
 #[test]
@@ -202,20 +209,20 @@ fn read_committed_stops_at_lso_and_lists_aborted_transactions() {
     let disk = TestDisk::new();
     let log = disk.create();
     overlapping(&log);
-    assert_eq!((log.last_stable_offset(), log.log_end_offset()), (11, 14));
+    assert_eq!((log.last_stable_offset(), log.log_end_offset()), (Offset(11), Offset(14)));
     let read = |offset| log.read_committed(offset, usize::MAX, true).unwrap();
     let bases = |read: &crate::CommittedRead| -> Vec<i64> {
         let bytes = read.slices.to_bytes().unwrap();
         split_batches(bytes).map(|batch| batch.unwrap().header().base_offset).collect()
     };
-    let whole = read(0);
+    let whole = read(Offset(0));
     assert_eq!(bases(&whole), [0, 3, 7, 9, 10]);
     assert_eq!(whole.aborted, [aborted(2, 3, 9, 0)]);
-    assert_eq!(read(9).aborted, [aborted(2, 3, 9, 0)], "its marker is in the range");
-    assert_eq!(read(10).aborted, []);
-    let nothing = read(11);
+    assert_eq!(read(Offset(9)).aborted, [aborted(2, 3, 9, 0)], "its marker is in the range");
+    assert_eq!(read(Offset(10)).aborted, []);
+    let nothing = read(Offset(11));
     assert!(nothing.slices.is_empty() && nothing.aborted.is_empty());
-    assert!(log.read_committed(15, 100, true).is_err());
+    assert!(log.read_committed(Offset(15), 100, true).is_err());
 }
 
 #[test]
@@ -232,18 +239,18 @@ fn aborted_transactions_are_found_over_segments_and_sorted() {
     assert_eq!(abort(&log, 3), 11);
     log.flush().unwrap();
     let (one, two, three) = (aborted(1, 0, 10, 7), aborted(2, 3, 6, 0), aborted(3, 7, 11, 12));
-    assert_eq!(log.aborted_transactions(0, 12).unwrap(), [one, two, three]);
-    assert_eq!(log.aborted_transactions(0, 3).unwrap(), [one]);
-    assert_eq!(log.aborted_transactions(3, 7).unwrap(), [one, two]);
-    assert_eq!(log.aborted_transactions(7, 8).unwrap(), [one, three]);
-    assert_eq!(log.aborted_transactions(11, 12).unwrap(), [three]);
+    assert_eq!(log.aborted_transactions(Offset(0), Offset(12)).unwrap(), [one, two, three]);
+    assert_eq!(log.aborted_transactions(Offset(0), Offset(3)).unwrap(), [one]);
+    assert_eq!(log.aborted_transactions(Offset(3), Offset(7)).unwrap(), [one, two]);
+    assert_eq!(log.aborted_transactions(Offset(7), Offset(8)).unwrap(), [one, three]);
+    assert_eq!(log.aborted_transactions(Offset(11), Offset(12)).unwrap(), [three]);
     // A sealed segment has an index file, unless it has no aborted transactions.
     assert_eq!(txn_index(&disk, 0), None);
     assert_eq!(txn_index(&disk, 3).unwrap().len(), 34);
     assert_eq!(txn_index(&disk, 7), None);
     log.close().unwrap();
     assert_eq!(txn_index(&disk, 7).unwrap().len(), 68);
-    log.read(0, usize::MAX, 12, true).unwrap();
+    log.read(Offset(0), usize::MAX, Offset(12), true).unwrap();
 }
 
 #[test]
@@ -258,7 +265,7 @@ fn rebuilds_corrupt_or_missing_transaction_index() {
     let mut log = disk.restart(log);
     assert_eq!(all_aborted(&log), expected);
     for base in [0, 14] {
-        let path = names::path(TestDisk::path(), base, TXN_INDEX_SUFFIX);
+        let path = names::path(TestDisk::path(), Offset(base), TXN_INDEX_SUFFIX);
         let good = txn_index(&disk, base).unwrap();
         let mut flipped = good.clone();
         flipped[2] ^= 0x80;
@@ -270,7 +277,9 @@ fn rebuilds_corrupt_or_missing_transaction_index() {
         }
         log.close().unwrap();
         disk.mem.remove_file(&path).unwrap();
-        disk.mem.remove_file(&names::path(TestDisk::path(), base, OFFSET_INDEX_SUFFIX)).unwrap();
+        disk.mem
+            .remove_file(&names::path(TestDisk::path(), Offset(base), OFFSET_INDEX_SUFFIX))
+            .unwrap();
         log = disk.restart(log);
         assert_eq!(all_aborted(&log), expected);
     }
@@ -289,17 +298,17 @@ fn recovery_rebuilds_indexes_and_open_transactions() {
     let good = txn_index(&disk, 0).unwrap();
     // Write indexes with a transaction that never existed, also for a segment that had no index.
     for base in [0, 14] {
-        let path = names::path(TestDisk::path(), base, TXN_INDEX_SUFFIX);
+        let path = names::path(TestDisk::path(), Offset(base), TXN_INDEX_SUFFIX);
         let wrong = [good.as_slice(), &good].concat();
         crate::fs::replace_file(&disk.mem, &path, &wrong).unwrap();
     }
     drop(log);
     let log = disk.open();
     assert_eq!(all_aborted(&log), expected);
-    assert_eq!((log.last_stable_offset(), log.log_end_offset()), (11, 16));
+    assert_eq!((log.last_stable_offset(), log.log_end_offset()), (Offset(11), Offset(16)));
     assert_eq!(txn_index(&disk, 0).unwrap(), good);
     abort(&log, 3);
-    assert_eq!(log.last_stable_offset(), 17);
+    assert_eq!(log.last_stable_offset(), Offset(17));
 }
 
 #[test]
@@ -308,13 +317,19 @@ fn truncating_marker_reopens_transaction() {
     let log = disk.create();
     overlapping(&log);
     log.force_truncate_to(10).unwrap();
-    assert_eq!((log.last_stable_offset(), all_aborted(&log)), (0, vec![aborted(2, 3, 9, 0)]));
+    assert_eq!(
+        (log.last_stable_offset(), all_aborted(&log)),
+        (Offset(0), vec![aborted(2, 3, 9, 0)])
+    );
     log.force_truncate_to(9).unwrap();
-    assert_eq!((log.last_stable_offset(), all_aborted(&log)), (0, vec![]));
+    assert_eq!((log.last_stable_offset(), all_aborted(&log)), (Offset(0), vec![]));
     abort(&log, 1);
-    assert_eq!((log.last_stable_offset(), all_aborted(&log)), (3, vec![aborted(1, 0, 9, 3)]));
+    assert_eq!(
+        (log.last_stable_offset(), all_aborted(&log)),
+        (Offset(3), vec![aborted(1, 0, 9, 3)])
+    );
     log.force_truncate_fully(20).unwrap();
-    assert_eq!((log.last_stable_offset(), all_aborted(&log)), (20, vec![]));
+    assert_eq!((log.last_stable_offset(), all_aborted(&log)), (Offset(20), vec![]));
 }
 
 #[test]
@@ -330,9 +345,9 @@ fn unreplicated_marker_stays_unstable_after_truncation() {
     append(&log, &batch(5, 0));
     append(&log, &batch(5, 0));
     log.force_truncate_to(10).unwrap();
-    assert_eq!((log.high_watermark(), log.last_stable_offset()), (4, 2));
+    assert_eq!((log.high_watermark(), log.last_stable_offset()), (Offset(4), Offset(2)));
     log.flush().unwrap();
-    assert_eq!((log.high_watermark(), log.last_stable_offset()), (10, 10));
+    assert_eq!((log.high_watermark(), log.last_stable_offset()), (Offset(10), Offset(10)));
 }
 
 #[test]
@@ -344,14 +359,14 @@ fn index_is_deleted_with_its_segment() {
     append(&log, &batch(1, 0));
     log.flush().unwrap();
     assert!(txn_index(&disk, 0).is_some());
-    log.delete_records_before(12).unwrap();
+    log.delete_records_before(Offset(12)).unwrap();
     // The log now starts inside the open transaction, whose remainder is still unstable.
-    assert_eq!(log.last_stable_offset(), 12);
-    log.delete_records_before(14).unwrap();
+    assert_eq!(log.last_stable_offset(), Offset(12));
+    log.delete_records_before(Offset(14)).unwrap();
     assert_eq!((log.delete_old_segments(0).unwrap(), all_aborted(&log)), (1, vec![]));
     log.tick(1);
     assert_eq!(txn_index(&disk, 0), None);
-    assert_eq!((log.last_stable_offset(), log.log_end_offset()), (14, 15));
+    assert_eq!((log.last_stable_offset(), log.log_end_offset()), (Offset(14), Offset(15)));
 }
 
 #[test]
@@ -360,25 +375,27 @@ fn rejects_zombie_markers_and_client_control_batches() {
     let log = disk.create();
     append(&log, &data(1, 0, 1));
     let zombie = EndTransaction { producer_epoch: -1, ..end_of(1, true) };
-    let refused = log.append_end_transaction(&zombie, 0, RequiredAcks::Leader, 0).unwrap_err();
+    let refused =
+        log.append_end_transaction(&zombie, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap_err();
     let AppendError::Producer(ProducerStateError::InvalidProducerEpoch { .. }) = refused else {
         panic!("{refused}");
     };
     commit(&log, 1);
     let marker = EndTransactionMarker { committed: true, coordinator_epoch: 0 };
     let old = EndTransaction { marker, ..end_of(1, true) };
-    let refused = log.append_end_transaction(&old, 0, RequiredAcks::Leader, 0).unwrap_err();
+    let refused =
+        log.append_end_transaction(&old, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap_err();
     let AppendError::Producer(ProducerStateError::TransactionCoordinatorFenced { .. }) = refused
     else {
         panic!("{refused}");
     };
     let control = ValidatedBatch::internal(&marker.to_batch(0, 1, 0).unwrap()).unwrap();
-    log.append_as_leader(&control, 0, RequiredAcks::Leader, 0).unwrap_err();
-    assert_eq!(log.log_end_offset(), 2);
+    log.append_as_leader(&control, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap_err();
+    assert_eq!(log.log_end_offset(), Offset(2));
     // A coordinator's batch on behalf of a producer is part of that producer's transaction.
     let offsets = build(BatchBuilder::new().producer(1, 0, -1).transactional(true), 1, 0);
-    log.append_as_coordinator(&offsets, 0, RequiredAcks::Leader, 0).unwrap();
-    assert_eq!(log.last_stable_offset(), 2);
+    log.append_as_coordinator(&offsets, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
+    assert_eq!(log.last_stable_offset(), Offset(2));
     abort(&log, 1);
     assert_eq!(all_aborted(&log), [aborted(1, 2, 3, 4)]);
 }
@@ -452,7 +469,7 @@ proptest! {
                     // Append as coordinator to avoid sequence numbers.
                     let builder = BatchBuilder::new().producer(id, 0, -1).transactional(true);
                     let batch = build(builder, 1, 7);
-                    log.append_as_coordinator(&batch, 0, RequiredAcks::Leader, 0).unwrap();
+                    log.append_as_coordinator(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
                     model.0.push((id, None));
                 }
                 TransactionStep::End(id, committed) => {
@@ -473,11 +490,11 @@ proptest! {
                 TransactionStep::CleanRestart | TransactionStep::Kill => {}
             }
             let len = model.0.len() as i64;
-            prop_assert_eq!(log.log_end_offset(), len);
-            prop_assert_eq!(log.last_stable_offset(), model.stable());
+            prop_assert_eq!(log.log_end_offset(), Offset(len));
+            prop_assert_eq!(log.last_stable_offset(), Offset(model.stable()));
             let expected = model.aborted();
             prop_assert_eq!(&all_aborted(&log), &expected);
-            let (from, to) = (len / 3, len * 2 / 3);
+            let (from, to) = (Offset(len / 3), Offset(len * 2 / 3));
             let found = log.aborted_transactions(from, to).unwrap();
             for txn in expected.iter().filter(|txn| txn.last_offset >= from && txn.first_offset < to) {
                 prop_assert!(found.contains(txn), "{txn:?} of {found:?}");

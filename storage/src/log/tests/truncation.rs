@@ -57,7 +57,7 @@ fn a_full_truncation_keeps_the_log_unless_the_leader_starts_after_it() {
         let log = log_of_three_segments(&disk);
         log.force_truncate_fully(start).unwrap();
         assert_eq!(log.dir().truncations_below_high_watermark(), u64::from(is_loss));
-        assert_eq!(disk.restart(log).log_end_offset(), start);
+        assert_eq!(disk.restart(log).log_end_offset(), Offset(start));
         assert_eq!(kept_offsets(&disk).len(), if is_loss { 6 } else { 0 });
     }
 }
@@ -66,11 +66,11 @@ fn a_full_truncation_keeps_the_log_unless_the_leader_starts_after_it() {
 fn a_truncation_of_uncommitted_records_keeps_nothing() {
     let disk = TestDisk::new();
     let log = disk.create();
-    log.set_committed(CommitLimit::UpTo(0));
+    log.set_committed(CommitLimit::UpTo(Offset(0)));
     for offset in 0..4 {
-        log.append_as_leader(&batch(1, offset), 0, RequiredAcks::Leader, 0).unwrap();
+        log.append_as_leader(&batch(1, offset), LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
     }
-    log.set_committed(CommitLimit::UpTo(2));
+    log.set_committed(CommitLimit::UpTo(Offset(2)));
     log.force_truncate_to(2).unwrap();
     assert_eq!((log.dir().truncations_below_high_watermark(), kept_offsets(&disk)), (0, vec![]));
 }

@@ -8,6 +8,8 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use protocol_codec::{LeaderEpoch, Offset};
+
 use super::TruncateError;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
@@ -17,7 +19,7 @@ use crate::segment::Segment;
 /// The committed records that a truncation removes, and the files that keep them.
 #[derive(Debug)]
 pub(super) struct CommittedLoss {
-    offsets: Range<i64>,
+    offsets: Range<Offset>,
     kept: SavedTail,
 }
 
@@ -26,7 +28,7 @@ impl Log {
     /// `offset` is before the first segment, which takes a full truncation.
     pub(super) fn prepare_partial_loss(
         &self,
-        offset: i64,
+        offset: Offset,
     ) -> Result<Option<CommittedLoss>, TruncateError> {
         let segments = Vec::clone(&self.segments.load());
         let staying = segments.partition_point(|segment| segment.base_offset() <= offset);
@@ -48,7 +50,7 @@ impl Log {
     /// committed records are before `offset`: the leader has deleted those on purpose.
     pub(super) fn prepare_full_loss(
         &self,
-        offset: i64,
+        offset: Offset,
     ) -> Result<Option<CommittedLoss>, TruncateError> {
         let loss = self.loss_from(offset);
         if loss.is_some() {
@@ -57,7 +59,7 @@ impl Log {
         Ok(loss)
     }
 
-    fn loss_from(&self, offset: i64) -> Option<CommittedLoss> {
+    fn loss_from(&self, offset: Offset) -> Option<CommittedLoss> {
         let offsets = offset.max(self.log_start_offset())..self.high_watermark();
         (!offsets.is_empty()).then(|| CommittedLoss { offsets, kept: SavedTail::unlimited() })
     }
@@ -84,11 +86,15 @@ impl Log {
         self.remove_files(segment)
     }
 
-    pub(super) fn report_loss(&self, loss: Option<CommittedLoss>, leader_epoch: i32) {
+    pub(super) fn report_loss(
+        &self,
+        loss: Option<CommittedLoss>,
+        leader_epoch: Option<LeaderEpoch>,
+    ) {
         let Some(CommittedLoss { offsets, kept }) = loss else { return };
         self.context.dir.count_truncation_below_high_watermark();
         tracing::error!(
-            partition = %self.topic_partition, leader_epoch, kept_in = %kept,
+            partition = %self.topic_partition, leader_epoch = LeaderEpoch::to_wire(leader_epoch), kept_in = %kept,
             "Truncated below the high watermark: the leader does not have the committed offsets {} to {}. \
              Read the removed records with `barnabas log dump --records FILE`",
             offsets.start, offsets.end - 1

@@ -3,6 +3,8 @@
 use std::mem;
 use std::sync::Arc;
 
+use protocol_codec::Offset;
+
 use crate::segment::Segment;
 
 /// Rolled segments that still need disk writes, oldest first.
@@ -106,17 +108,17 @@ impl DirEntryState {
 #[derive(Debug, Default)]
 pub(in crate::log) struct UnsyncedCommits {
     /// Offset of the first batch that the running fsync does not cover.
-    first_waiting: Option<i64>,
+    first_waiting: Option<Offset>,
     /// Offset of the first batch that the running fsync covers.
-    first_syncing: Option<i64>,
+    first_syncing: Option<Offset>,
 }
 
 impl UnsyncedCommits {
-    pub(in crate::log) fn add(&mut self, offset: i64) {
+    pub(in crate::log) fn add(&mut self, offset: Offset) {
         self.first_waiting.get_or_insert(offset);
     }
 
-    pub(in crate::log) fn first(&self) -> Option<i64> {
+    pub(in crate::log) fn first(&self) -> Option<Offset> {
         self.first_syncing.or(self.first_waiting)
     }
 
@@ -130,7 +132,7 @@ impl UnsyncedCommits {
     }
 
     /// Drops batches at or after the new log end offset `end`. No fsync may be running.
-    pub(in crate::log) fn truncate(&mut self, end: i64) {
+    pub(in crate::log) fn truncate(&mut self, end: Offset) {
         self.first_syncing = None;
         self.first_waiting = self.first_waiting.filter(|first| *first < end);
     }

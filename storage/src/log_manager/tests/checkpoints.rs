@@ -12,13 +12,14 @@ use crate::files::partition_metadata;
 use crate::fs::{Fault, FaultRule, Op, OpenMode, PowerFailure};
 
 fn read(machine: &Machine, name: &str) -> BTreeMap<TopicPartition, i64> {
-    offsets::read(&machine.mem, Path::new("/a"), name).unwrap().into_iter().collect()
+    let offsets = offsets::read(&machine.mem, Path::new("/a"), name).unwrap();
+    offsets.into_iter().map(|(partition, offset)| (partition, offset.0)).collect()
 }
 
 #[test]
 fn interrupted_write_leaves_old_or_new_content() {
-    let old: BTreeMap<_, _> = [(partition(0), 1)].into();
-    let new: BTreeMap<_, _> = [(partition(0), 2), (partition(1), 7)].into();
+    let old: BTreeMap<_, _> = [(partition(0), Offset(1))].into();
+    let new: BTreeMap<_, _> = [(partition(0), Offset(2)), (partition(1), Offset(7))].into();
     let dir = Path::new("/a");
     let mut outcomes = [0, 0];
     for op in [Op::Open, Op::SetLen, Op::Write, Op::SyncData, Op::Rename, Op::SyncDir] {
@@ -29,7 +30,8 @@ fn interrupted_write_leaves_old_or_new_content() {
                 machine.faulty.add(FaultRule::next(op, 1, fault));
                 let written = offsets::write(&machine.faulty, dir, RECOVERY_POINT_CHECKPOINT, &new);
                 machine.mem.cut_power(PowerFailure::AnyOrder, seed);
-                let found = read(&machine, RECOVERY_POINT_CHECKPOINT);
+                let found = offsets::read(&machine.mem, dir, RECOVERY_POINT_CHECKPOINT).unwrap();
+                let found = BTreeMap::from_iter(found);
                 assert!(found == old || found == new, "{op:?} {fault:?} {seed}: {found:?}");
                 assert!(written.is_err() || found == new, "{op:?} {fault:?} {seed}");
                 outcomes[usize::from(found == new)] += 1;
@@ -47,15 +49,15 @@ fn offsets_are_checkpointed_and_read_back() {
         append_durably(&create(&manager, number), 5);
     }
     let replicated = create(&manager, 2);
-    replicated.become_follower(1);
-    replicated.become_leader(2);
-    replicated.append_as_leader(&batch(5), 2, RequiredAcks::All, 0).unwrap();
-    replicated.set_committed(CommitLimit::UpTo(4));
-    assert_eq!(replicated.high_watermark(), 4);
+    replicated.become_follower(LeaderEpoch(1));
+    replicated.become_leader(LeaderEpoch(2));
+    replicated.append_as_leader(&batch(5), LeaderEpoch(2), RequiredAcks::All, 0).unwrap();
+    replicated.set_committed(CommitLimit::UpTo(Offset(4)));
+    assert_eq!(replicated.high_watermark(), Offset(4));
     manager.checkpoint_high_watermarks();
     assert_eq!(read(&machine, REPLICATION_CHECKPOINT), [].into());
     replicated.flush().unwrap();
-    manager.get(&partition(1)).unwrap().delete_records_before(3).unwrap();
+    manager.get(&partition(1)).unwrap().delete_records_before(Offset(3)).unwrap();
     manager.checkpoint_recovery_points();
     manager.checkpoint_log_start_offsets();
     manager.checkpoint_high_watermarks();
@@ -67,11 +69,11 @@ fn offsets_are_checkpointed_and_read_back() {
     assert_eq!(read(&machine, REPLICATION_CHECKPOINT), [(partition(2), 4)].into());
     machine.crash(manager);
     let (manager, _) = machine.start();
-    assert_eq!(manager.get(&partition(1)).unwrap().log_start_offset(), 3);
+    assert_eq!(manager.get(&partition(1)).unwrap().log_start_offset(), Offset(3));
     let replicated = manager.get(&partition(2)).unwrap();
-    assert_eq!((replicated.high_watermark(), replicated.log_end_offset()), (4, 5));
+    assert_eq!((replicated.high_watermark(), replicated.log_end_offset()), (Offset(4), Offset(5)));
     // The only replica in the ISR commits its whole log.
-    assert_eq!(replicated.lead_alone(3).high_watermark(), 5);
+    assert_eq!(replicated.lead_alone(3).high_watermark(), Offset(5));
 }
 
 #[test]
@@ -88,7 +90,7 @@ fn ignores_corrupt_checkpoints() {
     }
     let (manager, report) = machine.start();
     assert_eq!((report.logs, report.offline.len()), (1, 0));
-    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), 5);
+    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(5));
 }
 
 #[test]
@@ -131,7 +133,7 @@ fn retries_checkpoint_after_full_disk() {
 #[test]
 fn keeps_checkpoint_entries_of_failed_logs() {
     let machine = Machine::new(&["/a"]);
-    let start = [(partition(0), 4), (partition(1), 2)].into();
+    let start = [(partition(0), Offset(4)), (partition(1), Offset(2))].into();
     offsets::write(&machine.mem, Path::new("/a"), LOG_START_CHECKPOINT, &start).unwrap();
     machine.mem.create_dir_all(Path::new("/a/orders-0")).unwrap();
     partition_metadata::write(&machine.mem, Path::new("/a/orders-0"), topic_id(1)).unwrap();

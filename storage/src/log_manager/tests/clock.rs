@@ -26,15 +26,15 @@ fn retention_deletes_nothing_when_clock_goes_back() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let log = log_with_one_day_retention(&manager);
-    log.append_as_leader(&batch_at(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
+    log.append_as_leader(&batch_at(NOW, None), LeaderEpoch(0), RequiredAcks::Leader, NOW).unwrap();
     log.flush().unwrap();
     for now_ms in [NOW, NOW - 10_000 * DAY_MS, 0, NOW + DAY_MS / 2] {
         manager.tick(now_ms);
-        assert_eq!(log.log_start_offset(), 0, "at {now_ms}");
+        assert_eq!(log.log_start_offset(), Offset(0), "at {now_ms}");
     }
     // The record expires only when the clock passes its retention time.
     manager.tick(NOW + 2 * DAY_MS);
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (1, 1));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(1), Offset(1)));
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn removes_deleted_segments_after_delay_when_clock_goes_back() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
     let log = log_with_one_day_retention(&manager);
-    log.append_as_leader(&batch_at(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
+    log.append_as_leader(&batch_at(NOW, None), LeaderEpoch(0), RequiredAcks::Leader, NOW).unwrap();
     log.flush().unwrap();
     assert_eq!(log.delete_old_segments(NOW + 2 * DAY_MS).unwrap(), 1);
     let deleted =
@@ -74,7 +74,7 @@ fn producer_expires_only_when_its_last_record_is_old() {
     let (manager, _) = machine.start();
     let log = log_with_one_day_retention(&manager);
     let producer_batch = batch_at(NOW, Some(5));
-    log.append_as_leader(&producer_batch, 0, RequiredAcks::Leader, NOW).unwrap();
+    log.append_as_leader(&producer_batch, LeaderEpoch(0), RequiredAcks::Leader, NOW).unwrap();
     for now_ms in [NOW, NOW - DAY_MS, 0, 700_000, NOW + DAY_MS - 1] {
         manager.tick(now_ms);
         assert_eq!(log.active_producers().len(), 1, "at {now_ms}");
@@ -89,11 +89,11 @@ fn flush_ms_applies_when_clock_goes_back() {
     machine.config.sync_threads_per_data_dir = 0;
     let (manager, _) = machine.start();
     let log = log_with_one_day_retention(&manager);
-    log.append_as_leader(&batch_at(NOW, None), 0, RequiredAcks::Leader, NOW).unwrap();
+    log.append_as_leader(&batch_at(NOW, None), LeaderEpoch(0), RequiredAcks::Leader, NOW).unwrap();
     manager.tick(NOW + 999);
     log.sync_queue().run_pending();
-    assert_eq!(log.durable_end(), 0);
+    assert_eq!(log.durable_end(), Offset(0));
     manager.tick(NOW - 300 * DAY_MS);
     log.sync_queue().run_pending();
-    assert_eq!(log.durable_end(), 1);
+    assert_eq!(log.durable_end(), Offset(1));
 }

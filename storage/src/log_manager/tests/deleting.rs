@@ -22,7 +22,7 @@ fn removes_deleted_log_after_delay() {
     assert!(manager.delete(&partition(0), 1_000).unwrap());
     assert!(!manager.delete(&partition(0), 1_000).unwrap());
     assert!(manager.get(&partition(0)).is_none());
-    assert!(log.append_as_leader(&batch(1), 0, RequiredAcks::Leader, 0).is_err());
+    assert!(log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 0).is_err());
     assert_eq!((count_dirs(&machine, "-delete"), count_dirs(&machine, "orders-0")), (1, 0));
     manager.tick(60_999);
     assert_eq!(count_dirs(&machine, "-delete"), 1);
@@ -114,7 +114,7 @@ fn recreated_topic_starts_at_zero_after_power_failure() {
     let (manager, _) = machine.start();
     let old = with_id(&manager, 1).unwrap();
     append_durably(&old, 10);
-    old.delete_records_before(5).unwrap();
+    old.delete_records_before(Offset(5)).unwrap();
     manager.checkpoint_recovery_points();
     manager.checkpoint_log_start_offsets();
     manager.delete(&partition(0), 0).unwrap();
@@ -125,7 +125,7 @@ fn recreated_topic_starts_at_zero_after_power_failure() {
     let (manager, report) = machine.start();
     assert_eq!(report.logs, 1);
     let log = manager.get(&partition(0)).unwrap();
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (0, 3));
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(0), Offset(3)));
     assert_eq!(manager.topic_id(&partition(0)), Some(topic_id(2)));
 }
 
@@ -180,7 +180,7 @@ fn log_of_other_topic_is_detected_and_marked_stray() {
     let stray_path = manager.mark_stray(&partition(0)).unwrap().unwrap();
     assert!(machine.mem.exists(&stray_path.join("00000000000000000000.log")).unwrap());
     assert_eq!(manager.mark_stray(&partition(0)).unwrap(), None);
-    assert_eq!(with_id(&manager, 2).unwrap().log_end_offset(), 0);
+    assert_eq!(with_id(&manager, 2).unwrap().log_end_offset(), Offset(0));
     // A stray log is never removed.
     manager.tick(i64::MAX);
     assert!(machine.mem.exists(&stray_path).unwrap());
@@ -196,7 +196,7 @@ fn log_without_partition_metadata_adopts_topic_id() {
     machine.mem.remove_file(Path::new("/a/orders-0/partition.metadata")).unwrap();
     let (manager, _) = machine.start();
     assert_eq!(manager.topic_id(&partition(0)), None);
-    assert_eq!(with_id(&manager, 3).unwrap().log_end_offset(), 3);
+    assert_eq!(with_id(&manager, 3).unwrap().log_end_offset(), Offset(3));
     assert!(manager.close(EPOCH));
     drop(manager);
     let (manager, _) = machine.start();
@@ -222,7 +222,7 @@ fn directory_without_topic_id_is_not_adopted_after_power_failure() {
         }
         let (manager, report) = machine.start();
         assert_eq!((report.logs, report.failed.len()), (0, 0));
-        assert_eq!(with_id(&manager, 2).unwrap().log_end_offset(), 0);
+        assert_eq!(with_id(&manager, 2).unwrap().log_end_offset(), Offset(0));
         manager.tick(i64::MAX);
         let names = machine.names("/a");
         assert!(!names.iter().any(|name| name == "orders-0" || name.ends_with("-delete")));
@@ -239,11 +239,11 @@ fn rewrites_topic_id_after_full_disk_before_appending() {
         path_contains: "partition.metadata".to_owned(),
         ..FaultRule::next(Op::Write, 1, Fault::ShortWriteThenNoSpace(5))
     });
-    assert!(log.append_as_leader(&batch(1), 0, RequiredAcks::All, 0).is_err());
+    assert!(log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::All, 0).is_err());
     machine.faulty.heal();
     append_durably(&log, 3);
     machine.crash(manager);
     let (manager, _) = machine.start();
     assert_eq!(manager.topic_id(&partition(0)), Some(topic_id(1)));
-    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), 3);
+    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(3));
 }

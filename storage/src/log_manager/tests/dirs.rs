@@ -154,7 +154,7 @@ fn directories_are_described() {
     assert!(a.total_bytes > 0 && a.usable_bytes > 0);
     assert_eq!(a.directory_id, manager.directory_id(&partition(2)));
     let logs: Vec<_> = a.logs.iter().map(|l| (l.partition.partition, l.log_end_offset)).collect();
-    assert_eq!(logs, [(1, 3), (2, 3)]);
+    assert_eq!(logs, [(1, Offset(3)), (2, Offset(3))]);
     assert!(a.logs.iter().all(|log| log.size > 0 && log.topic_id == Some(topic_id(1))));
     let b = &described[1];
     assert_eq!((b.offline_reason.as_deref(), b.total_bytes, b.logs.len()), (Some("broken"), -1, 0));

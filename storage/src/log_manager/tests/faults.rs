@@ -8,11 +8,13 @@ const METADATA: &str = "/a/orders-0/partition.metadata";
 
 /// Appends records and returns whether they became durable, possibly through the journal.
 fn try_durably(log: &Arc<Log>, records: usize) -> bool {
-    let appended =
-        log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::All, 0).unwrap();
+    let appended = log
+        .lead_alone(0)
+        .append_as_leader(&batch(records), LeaderEpoch(0), RequiredAcks::All, 0)
+        .unwrap();
     let (done, durable) = mpsc::channel();
     let done = move |result: Result<_, _>| done.send(result.is_ok()).unwrap();
-    log.when_committed(appended.last_offset + 1, 0, Box::new(done));
+    log.when_committed(appended.last_offset + 1, LeaderEpoch(0), Box::new(done));
     durable.recv().unwrap()
 }
 
@@ -26,8 +28,8 @@ fn assert_survives_power_failure(machine: &Machine, manager: Arc<LogManager>, en
     machine.crash(manager);
     let (manager, report) = machine.start();
     assert_eq!((report.failed.len(), report.offline.len()), (0, 0));
-    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), end);
-    assert_eq!(create(&manager, 0).log_end_offset(), end);
+    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(end));
+    assert_eq!(create(&manager, 0).log_end_offset(), Offset(end));
 }
 
 #[test]
@@ -37,7 +39,7 @@ fn next_append_completes_partly_created_directory() {
         let (manager, _) = machine.start();
         let log = create(&manager, 0);
         fail(&machine, op, METADATA, 0, 1, Fault::NoSpace);
-        assert!(log.append_as_leader(&batch(1), 0, RequiredAcks::All, 0).is_err());
+        assert!(log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::All, 0).is_err());
         assert!(manager.dirs[0].log_dir().is_full() && manager.dirs[0].is_online());
         for _ in 0..3 {
             assert!(try_durably(&log, 2), "{op:?}");
@@ -53,7 +55,7 @@ fn partly_created_directory_does_not_block_recreated_topic() {
     let (manager, _) = machine.start();
     fail(&machine, Op::Write, METADATA, 0, 1, Fault::NoSpace);
     let log = create(&manager, 0);
-    assert!(log.append_as_leader(&batch(1), 0, RequiredAcks::All, 0).is_err());
+    assert!(log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::All, 0).is_err());
     drop((log, manager));
     // The topic was deleted and recreated in the meantime.
     let (manager, report) = machine.start();
@@ -67,7 +69,7 @@ fn partly_created_directory_does_not_block_recreated_topic() {
     machine.crash(manager);
     let (manager, _) = machine.start();
     assert_eq!(manager.topic_id(&partition(0)), Some(topic_id(2)));
-    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), 4);
+    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(4));
 }
 
 /// The journal cannot be replayed into a directory without a topic ID.
@@ -111,7 +113,7 @@ fn fsync_without_descriptor_fails_only_the_log() {
     let log = create(&manager, 0);
     assert!(!try_durably(&log, 2));
     assert!(matches!(log.failure(), Some(Unwritable::LogFailed { .. })), "{:?}", log.failure());
-    assert_eq!((log.durable_end(), log.high_watermark()), (0, 0));
+    assert_eq!((log.durable_end(), log.high_watermark()), (Offset(0), Offset(0)));
     assert!(manager.dirs[0].is_online() && try_durably(&other, 1));
     // The directory is not marked clean, so the next startup recovers it.
     assert!(!manager.close(EPOCH));

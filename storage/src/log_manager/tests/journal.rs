@@ -17,18 +17,20 @@ fn machine() -> Machine {
 
 /// Appends with `acks=all` without running the queued fsync.
 fn append_acks_all(log: &Arc<Log>, records: usize) -> AckReceiver {
-    let appended =
-        log.lead_alone(0).append_as_leader(&batch(records), 0, RequiredAcks::All, 0).unwrap();
-    when_durable(log, appended.last_offset + 1)
+    let appended = log
+        .lead_alone(0)
+        .append_as_leader(&batch(records), LeaderEpoch(0), RequiredAcks::All, 0)
+        .unwrap();
+    when_durable(log, appended.last_offset.0 + 1)
 }
 
 fn when_durable(log: &Arc<Log>, end: i64) -> AckReceiver {
     let (sender, receiver) = mpsc::channel();
     let done = move |ack: Result<crate::Durable, _>| {
         // Some tests drop the receiver.
-        let _ = sender.send(ack.map(|durable| durable.end()));
+        let _ = sender.send(ack.map(|durable| durable.end().0));
     };
-    log.when_committed(end, 0, Box::new(done));
+    log.when_committed(Offset(end), LeaderEpoch(0), Box::new(done));
     receiver
 }
 
@@ -73,18 +75,18 @@ fn one_fsync_makes_twelve_logs_survive_power_failure() {
         assert!(acks.iter().all(|ack| ack.try_recv().unwrap().is_ok()));
         assert_eq!(syncs(&machine) - before, 1);
     }
-    assert_eq!((logs[3].durable_end(), logs[3].recovery_point()), (10, 1));
-    assert_eq!(logs[3].high_watermark(), 10);
+    assert_eq!((logs[3].durable_end(), logs[3].recovery_point()), (Offset(10), Offset(1)));
+    assert_eq!(logs[3].high_watermark(), Offset(10));
     machine.crash(manager);
 
     let (manager, report) = machine.start();
     assert_eq!((report.logs, report.failed.len()), (12, 0));
-    assert_eq!(log_of(&manager, 0).log_end_offset(), 8);
-    assert_eq!(log_of(&manager, 3).log_end_offset(), 10);
+    assert_eq!(log_of(&manager, 0).log_end_offset(), Offset(8));
+    assert_eq!(log_of(&manager, 3).log_end_offset(), Offset(10));
     // An `acks=1` append is not made durable.
     append(&log_of(&manager, 5), 4);
     machine.crash(manager);
-    assert_eq!(log_of(&machine.start().0, 5).log_end_offset(), 7);
+    assert_eq!(log_of(&machine.start().0, 5).log_end_offset(), Offset(7));
 }
 
 #[test]
@@ -95,15 +97,15 @@ fn reads_and_duplicates_wait_for_journal() {
     let mut builder = BatchBuilder::new().producer(7, 0, 0);
     builder.append(0, None, Some(b"once"), &[]).unwrap();
     let once = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
-    let append = || log.append_as_leader(&once, 0, RequiredAcks::All, 0).unwrap();
+    let append = || log.append_as_leader(&once, LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
     let first = append();
     let again = append();
     assert!(again.duplicate && again.last_offset == first.last_offset);
-    let ack = when_durable(log, again.last_offset + 1);
-    assert_eq!((log.high_watermark(), log.log_end_offset()), (1, 2));
+    let ack = when_durable(log, again.last_offset.0 + 1);
+    assert_eq!((log.high_watermark(), log.log_end_offset()), (Offset(1), Offset(2)));
     assert!(ack.try_recv().is_err());
     run(log);
-    assert_eq!((ack.try_recv(), log.high_watermark()), (Ok(Ok(2)), 2));
+    assert_eq!((ack.try_recv(), log.high_watermark()), (Ok(Ok(2)), Offset(2)));
 }
 
 #[test]
@@ -116,18 +118,18 @@ fn large_append_or_roll_bypasses_journal() {
     let small = append_acks_all(&logs[1], 1);
     run(&logs[0]);
     assert!(large.try_recv().unwrap().is_ok() && small.try_recv().unwrap().is_ok());
-    assert_eq!((logs[0].recovery_point(), logs[1].recovery_point()), (12_001, 1));
+    assert_eq!((logs[0].recovery_point(), logs[1].recovery_point()), (Offset(12_001), Offset(1)));
 
     let before_roll = append_acks_all(&logs[1], 1);
     logs[1].roll().unwrap();
     let after_roll = append_acks_all(&logs[1], 1);
     run(&logs[0]);
     assert!(before_roll.try_recv().unwrap().is_ok() && after_roll.try_recv().unwrap().is_ok());
-    assert_eq!(logs[1].recovery_point(), 4);
+    assert_eq!(logs[1].recovery_point(), Offset(4));
     machine.crash(manager);
     let (manager, _) = machine.start();
-    assert_eq!(log_of(&manager, 0).log_end_offset(), 12_001);
-    assert_eq!(log_of(&manager, 1).log_end_offset(), 4);
+    assert_eq!(log_of(&manager, 0).log_end_offset(), Offset(12_001));
+    assert_eq!(log_of(&manager, 1).log_end_offset(), Offset(4));
 }
 
 #[test]
@@ -140,14 +142,14 @@ fn small_journal_is_reused() {
         run(&logs[0]);
         assert!(acks.iter().all(|ack| ack.try_recv().unwrap().is_ok()), "{round}");
     }
-    assert!(logs[0].recovery_point() > 0, "dirty ranges must be flushed along the way");
+    assert!(logs[0].recovery_point() > Offset(0), "dirty ranges must be flushed along the way");
     let len = machine.mem.metadata(Path::new("/a/barnabas-journal")).unwrap().len;
     assert!(len <= (64 << 10) + 4096, "{len}");
-    let ends: Vec<i64> = logs.iter().map(|log| log.log_end_offset()).collect();
+    let ends: Vec<i64> = logs.iter().map(|log| log.log_end_offset().0).collect();
     machine.crash(manager);
     let (manager, _) = machine.start();
     for (number, end) in (0..).zip(ends) {
-        assert_eq!(log_of(&manager, number).log_end_offset(), end);
+        assert_eq!(log_of(&manager, number).log_end_offset(), Offset(end));
     }
 }
 
@@ -181,10 +183,10 @@ fn does_not_replay_truncated_or_deleted_logs() {
     machine.crash(manager);
     let (manager, report) = machine.start();
     assert_eq!(report.failed.len(), 0, "{:?}", report.failed);
-    assert_eq!(log_of(&manager, 0).log_end_offset(), 3);
+    assert_eq!(log_of(&manager, 0).log_end_offset(), Offset(3));
     let log = log_of(&manager, 1);
-    assert_eq!((log.log_start_offset(), log.log_end_offset()), (40, 42));
-    assert_eq!(manager.get(&partition(2)).unwrap().log_end_offset(), 2);
+    assert_eq!((log.log_start_offset(), log.log_end_offset()), (Offset(40), Offset(42)));
+    assert_eq!(manager.get(&partition(2)).unwrap().log_end_offset(), Offset(2));
     assert_eq!(manager.topic_id(&partition(2)), Some(topic_id(2)));
 }
 
@@ -213,7 +215,7 @@ fn does_not_truncate_corruption_below_durable_end() {
         let (manager, report) = machine.start();
         assert_eq!(report.failed.len(), usize::from(is_refused), "{:?}", report.failed);
         if !is_refused {
-            assert_eq!(log_of(&manager, 0).log_end_offset(), 5);
+            assert_eq!(log_of(&manager, 0).log_end_offset(), Offset(5));
         }
     }
 }
@@ -240,16 +242,16 @@ fn clean_shutdown_empties_journal_and_disabled_journal_is_replayed() {
     machine.config.journal_bytes_max = None;
     let (manager, _) = machine.start();
     let log = log_of(&manager, 1);
-    assert_eq!(log.log_end_offset(), 4);
+    assert_eq!(log.log_end_offset(), Offset(4));
     let before = syncs(&machine);
     drop(append_acks_all(&log, 1));
     run(&log);
     assert!(
-        syncs(&machine) > before && log.recovery_point() == 5,
+        syncs(&machine) > before && log.recovery_point() == Offset(5),
         "the segment file must be fsynced"
     );
     machine.crash(manager);
-    assert_eq!(log_of(&machine.start().0, 1).log_end_offset(), 5);
+    assert_eq!(log_of(&machine.start().0, 1).log_end_offset(), Offset(5));
 }
 
 #[test]
@@ -268,10 +270,10 @@ fn failed_journal_fsync_takes_only_its_directory_offline() {
     let lost = append_acks_all(&logs[a], 1);
     run(&logs[a]);
     assert!(matches!(lost.try_recv().unwrap(), Err(NotDurable::Unwritable(_))));
-    assert_eq!((logs[a].durable_end(), logs[a].high_watermark()), (1, 1));
+    assert_eq!((logs[a].durable_end(), logs[a].high_watermark()), (Offset(1), Offset(1)));
     assert!(logs[a].dir().offline_reason().unwrap().contains("barnabas-journal"));
     let before = syncs(&machine);
-    assert!(logs[a].append_as_leader(&batch(1), 0, RequiredAcks::All, 0).is_err());
+    assert!(logs[a].append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::All, 0).is_err());
     run(&logs[a]);
     logs[a].sync_queue().flush_all_dirty();
     assert_eq!(syncs(&machine), before, "a failed fsync must not be retried");
@@ -290,12 +292,12 @@ fn fsyncs_segments_when_journal_has_no_space() {
     machine.faulty.add(FaultRule { path_contains: "barnabas-journal".to_owned(), ..rule });
     let ack = append_acks_all(&log, 1);
     run(&log);
-    assert_eq!((ack.try_recv(), log.recovery_point()), (Ok(Ok(2)), 2));
+    assert_eq!((ack.try_recv(), log.recovery_point()), (Ok(Ok(2)), Offset(2)));
     assert!(!log.dir().is_offline() && !log.dir().is_full());
     machine.faulty.heal();
     let ack = append_acks_all(&log, 1);
     run(&log);
-    assert_eq!((ack.try_recv(), log.recovery_point()), (Ok(Ok(3)), 2));
+    assert_eq!((ack.try_recv(), log.recovery_point()), (Ok(Ok(3)), Offset(2)));
 }
 
 #[test]
@@ -327,7 +329,7 @@ fn repair_replays_journal_first() {
     let repair = crate::inspect::repair::Repair::plan(&fs, Path::new("/a")).unwrap();
     repair.apply(&mut |_, _| {}).unwrap();
     drop(repair);
-    assert_eq!(log_of(&machine.start().0, 0).log_end_offset(), 6);
+    assert_eq!(log_of(&machine.start().0, 0).log_end_offset(), Offset(6));
 }
 
 #[test]
@@ -336,18 +338,18 @@ fn flush_ms_timer_covers_acks_1() {
     let (manager, _) = machine.start();
     let log = journaled_logs(&manager, 1).remove(0);
     log.update_config(LogConfig { flush_ms: 50, ..LogConfig::default() });
-    log.append_as_leader(&batch(1), 0, RequiredAcks::Leader, 1000).unwrap();
+    log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 1000).unwrap();
     let fire = |now_ms| {
         manager.flush_timer.fire(now_ms);
         run(&log);
         log.durable_end()
     };
-    assert_eq!((fire(1049), fire(1050)), (1, 2));
+    assert_eq!((fire(1049), fire(1050)), (Offset(1), Offset(2)));
     // Records that were fsynced in the meantime do not trigger another fsync.
-    log.append_as_leader(&batch(1), 0, RequiredAcks::Leader, 2000).unwrap();
+    log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 2000).unwrap();
     log.flush().unwrap();
-    log.append_as_leader(&batch(1), 0, RequiredAcks::Leader, 2040).unwrap();
-    assert_eq!((fire(2050), fire(2089), fire(2090)), (3, 3, 4));
+    log.append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 2040).unwrap();
+    assert_eq!((fire(2050), fire(2089), fire(2090)), (Offset(3), Offset(3), Offset(4)));
 }
 
 #[test]
@@ -365,8 +367,9 @@ fn power_failure_at_any_write_or_fsync_loses_no_ack() {
             let mut acked = [0; 3];
             for round in 0..12 {
                 let try_append = |log: &Arc<Log>| {
-                    let appended = log.append_as_leader(&batch(30), 0, RequiredAcks::All, 0);
-                    appended.ok().map(|appended| when_durable(log, appended.last_offset + 1))
+                    let appended =
+                        log.append_as_leader(&batch(30), LeaderEpoch(0), RequiredAcks::All, 0);
+                    appended.ok().map(|appended| when_durable(log, appended.last_offset.0 + 1))
                 };
                 let acks: Vec<_> = logs.iter().map(try_append).collect();
                 run(&logs[0]);
@@ -386,7 +389,7 @@ fn power_failure_at_any_write_or_fsync_loses_no_ack() {
             let (manager, report) = machine.start();
             assert!(report.failed.is_empty(), "{op:?} {skip} {kind:?}: {:?}", report.failed);
             for (number, acked) in (0..).zip(acked) {
-                let end = manager.get(&partition(number)).map_or(0, |log| log.log_end_offset());
+                let end = manager.get(&partition(number)).map_or(0, |log| log.log_end_offset().0);
                 assert!(
                     end >= acked,
                     "{op:?} {skip} {kind:?}: {number} ends at {end}, not {acked}"

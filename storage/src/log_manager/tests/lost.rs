@@ -46,7 +46,7 @@ fn partition_with_missing_directory_stays_offline() {
     assert!(check(&manager, 0).is_err());
     // Deleting the topic clears the failure.
     assert!(manager.delete(&partition(0), 0).unwrap());
-    assert_eq!(create(&manager, 0).log_end_offset(), 0);
+    assert_eq!(create(&manager, 0).log_end_offset(), Offset(0));
     assert!(manager.close(EPOCH));
 }
 
@@ -57,7 +57,7 @@ fn new_or_reassigned_partition_is_not_lost() {
     let elsewhere = manager.check_not_lost(&partition(0), Placement::In(topic_id(9)));
     assert!(elsewhere.is_ok(), "{elsewhere:?}");
     // A topic with that name is created after startup.
-    assert_eq!(create(&manager, 0).log_end_offset(), 0);
+    assert_eq!(create(&manager, 0).log_end_offset(), Offset(0));
     assert_eq!(check(&manager, 0), Ok(()));
     assert!(manager.close(EPOCH));
     drop(manager);
@@ -70,7 +70,7 @@ fn new_or_reassigned_partition_is_not_lost() {
 fn deleted_partition_is_never_reported_lost() {
     for (tick, kill) in [(false, false), (false, true), (true, false), (true, true)] {
         let machine = Machine::new(&["/a"]);
-        let high_watermarks = [(partition(0), 5)].into();
+        let high_watermarks = [(partition(0), Offset(5))].into();
         let path = Path::new("/a");
         offsets::write(&machine.mem, path, REPLICATION_CHECKPOINT, &high_watermarks).unwrap();
         let (manager, _) = machine.start();
@@ -109,7 +109,7 @@ fn verify_reports_and_repair_drops_missing_directory() {
     let [planned] = &repair.partitions[..] else { panic!("{:?}", repair.partitions) };
     let log = Some(LogRepair::RemoveFromCheckpoints {
         checkpoint: "recovery-point-offset-checkpoint",
-        end: 5,
+        end: Offset(5),
     });
     assert_eq!((&planned.partition, &planned.log), (&partition(0), &log));
     repair.apply(&mut |_, _| {}).unwrap();
@@ -117,6 +117,6 @@ fn verify_reports_and_repair_drops_missing_directory() {
     assert!(Repair::plan(&fs, Path::new("/a")).unwrap().is_empty());
     let (manager, _) = machine.start();
     assert_eq!(check(&manager, 0), Ok(()));
-    assert_eq!(create(&manager, 0).log_end_offset(), 0);
-    assert_eq!(create(&manager, 1).log_end_offset(), 5);
+    assert_eq!(create(&manager, 0).log_end_offset(), Offset(0));
+    assert_eq!(create(&manager, 1).log_end_offset(), Offset(5));
 }

@@ -11,7 +11,7 @@ fn many(machine: &Machine) -> Arc<LogManager> {
     for number in 0..MANY {
         let log = create(&manager, number);
         log.lead_alone(number)
-            .append_as_leader(&batch(2), number, RequiredAcks::Leader, 0)
+            .append_as_leader(&batch(2), LeaderEpoch(number), RequiredAcks::Leader, 0)
             .unwrap();
     }
     manager
@@ -28,7 +28,11 @@ fn shutdown_syncs_many_logs_once_and_loses_nothing() {
     let before = syncs(&machine);
     let waiting = create(&manager, 0);
     let (done, durable) = mpsc::channel();
-    waiting.when_committed(2, 0, Box::new(move |result| done.send(result.is_ok()).unwrap()));
+    waiting.when_committed(
+        Offset(2),
+        LeaderEpoch(0),
+        Box::new(move |result| done.send(result.is_ok()).unwrap()),
+    );
     assert!(manager.close(EPOCH));
     assert!(durable.recv().unwrap());
     let after = syncs(&machine);
@@ -40,8 +44,8 @@ fn shutdown_syncs_many_logs_once_and_loses_nothing() {
     assert_eq!((report.logs, report.recovered_dirs.len()), (MANY as usize, 0));
     for number in 0..MANY {
         let log = manager.get(&partition(number)).unwrap();
-        assert_eq!((log.log_end_offset(), log.recovery_point()), (2, 2));
-        assert_eq!(log.latest_epoch().unwrap().epoch, number);
+        assert_eq!((log.log_end_offset(), log.recovery_point()), (Offset(2), Offset(2)));
+        assert_eq!(log.latest_epoch().unwrap().epoch, LeaderEpoch(number));
     }
 }
 
@@ -59,7 +63,7 @@ fn many_logs_are_recovered_with_one_sync() {
     machine.crash(manager);
     let (manager, _) = machine.start();
     for number in 0..MANY {
-        assert_eq!(manager.get(&partition(number)).unwrap().log_end_offset(), 2);
+        assert_eq!(manager.get(&partition(number)).unwrap().log_end_offset(), Offset(2));
         assert_eq!(manager.topic_id(&partition(number)), Some(topic_id(1)));
     }
 }
@@ -73,7 +77,7 @@ fn shutdown_after_recovery_creates_and_removes_no_files() {
     let (manager, _) = machine.start();
     for number in 0..MANY {
         // Each partition gets a new leader epoch after an unclean shutdown.
-        create(&manager, number).become_leader(MANY + number);
+        create(&manager, number).become_leader(LeaderEpoch(MANY + number));
     }
     let listings = || (0..MANY).map(|number| machine.names(&format!("/a/orders-{number}")));
     let before: Vec<_> = listings().collect();
@@ -90,9 +94,12 @@ fn shutdown_after_recovery_creates_and_removes_no_files() {
     for number in 0..MANY {
         let log = manager.get(&partition(number)).unwrap();
         // An epoch without records is not persisted, so it starts again.
-        assert_eq!((log.log_end_offset(), log.latest_epoch().unwrap().epoch), (4, number));
-        log.become_leader(MANY + number);
-        assert_eq!(log.latest_epoch().unwrap().start_offset, 4);
+        assert_eq!(
+            (log.log_end_offset(), log.latest_epoch().unwrap().epoch),
+            (Offset(4), LeaderEpoch(number))
+        );
+        log.become_leader(LeaderEpoch(MANY + number));
+        assert_eq!(log.latest_epoch().unwrap().start_offset, Offset(4));
     }
 }
 
@@ -115,7 +122,11 @@ fn failed_filesystem_sync_takes_directory_offline() {
     let (done, durable) = mpsc::channel();
     let flushing = Arc::clone(&log);
     assert!(!manager.close(EPOCH));
-    flushing.when_committed(1, 0, Box::new(move |result| done.send(result.is_ok()).unwrap()));
+    flushing.when_committed(
+        Offset(1),
+        LeaderEpoch(0),
+        Box::new(move |result| done.send(result.is_ok()).unwrap()),
+    );
     assert!(!durable.recv().unwrap());
     assert!(!machine.names("/a").contains(&".kafka_cleanshutdown".to_owned()));
     assert!(machine.names("/b").contains(&".kafka_cleanshutdown".to_owned()));

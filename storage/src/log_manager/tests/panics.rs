@@ -106,7 +106,7 @@ fn panic_during_compaction_marks_only_that_log_uncleanable() {
         let mut builder = BatchBuilder::new();
         builder.append(0, Some(b"key"), Some(b"value"), &[]).unwrap();
         let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
-        log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).unwrap();
+        log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
         log.roll().unwrap();
         log.flush().unwrap();
     }

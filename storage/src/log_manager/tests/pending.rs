@@ -18,12 +18,16 @@ fn crashed_machine() -> Machine {
     append_durably(&log, 4);
     for _ in 0..2 {
         let (done, durable) = mpsc::channel();
-        log.append_as_leader(&batch(4), 0, RequiredAcks::All, 0).unwrap();
+        log.append_as_leader(&batch(4), LeaderEpoch(0), RequiredAcks::All, 0).unwrap();
         let end = log.log_end_offset();
-        log.when_committed(end, 0, Box::new(move |result| done.send(result.is_ok()).unwrap()));
+        log.when_committed(
+            end,
+            LeaderEpoch(0),
+            Box::new(move |result| done.send(result.is_ok()).unwrap()),
+        );
         assert!(durable.recv().unwrap());
     }
-    assert_eq!((log.durable_end(), log.recovery_point()), (12, 4));
+    assert_eq!((log.durable_end(), log.recovery_point()), (Offset(12), Offset(4)));
     machine.crash(manager);
     machine
 }
@@ -64,13 +68,13 @@ fn tools_see_files_with_journal_applied() {
     );
     let fs: Arc<dyn Fs> = Arc::new(machine.mem.clone());
     let info = crate::inspect::info::describe(&fs, Path::new("/a")).unwrap();
-    assert_eq!(info.partitions[0].log_end_offset, Some(12));
+    assert_eq!(info.partitions[0].log_end_offset, Some(Offset(12)));
     assert!(Repair::plan(&fs, Path::new("/a")).unwrap().is_empty());
     assert_eq!(len(&machine), whole + 30, "the tools must not write");
 
     let (manager, report) = machine.start();
     assert_eq!((report.logs, report.failed.len()), (1, 0));
-    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), 12);
+    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(12));
 }
 
 /// A power failure can keep any subset of writes, such as only the second of two journaled batches.
@@ -129,7 +133,7 @@ fn detects_loss_below_journaled_durable_end() {
     assert_eq!(verify_dir(&machine).corruptions, []);
     let (manager, report) = machine.start();
     assert_eq!(report.failed.len(), 0);
-    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), 4);
+    assert_eq!(manager.get(&partition(0)).unwrap().log_end_offset(), Offset(4));
 }
 
 #[test]
@@ -164,7 +168,7 @@ fn lists_journal_entries() {
     assert!(list(&machine.mem, &path, &mut on_item).unwrap());
     assert!(frames >= 2, "{frames}");
     let bytes: Vec<_> = ends.iter().filter(|(kind, ..)| *kind == "bytes").collect();
-    assert_eq!(bytes, [&("bytes", 4, 8), &("bytes", 8, 12)]);
+    assert_eq!(bytes, [&("bytes", Offset(4), Offset(8)), &("bytes", Offset(8), Offset(12))]);
     assert!(
         !list(&machine.mem, Path::new("/a/nothing"), &mut |_| Ok::<(), JournalError>(())).unwrap()
     );

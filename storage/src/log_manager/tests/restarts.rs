@@ -17,7 +17,7 @@ fn clean_shutdown_keeps_everything_and_skips_recovery() {
         manager
             .get(&partition(0))
             .unwrap()
-            .append_as_leader(&batch(1), 0, RequiredAcks::Leader, 0)
+            .append_as_leader(&batch(1), LeaderEpoch(0), RequiredAcks::Leader, 0)
             .is_err()
     );
     machine.crash(manager);
@@ -26,7 +26,7 @@ fn clean_shutdown_keeps_everything_and_skips_recovery() {
     assert_eq!((report.logs, report.clean_broker_epoch), (5, Some(EPOCH)));
     assert_eq!(report.recovered_dirs, Vec::<std::path::PathBuf>::new());
     for number in 0..5 {
-        assert_eq!(manager.get(&partition(number)).unwrap().log_end_offset(), 3);
+        assert_eq!(manager.get(&partition(number)).unwrap().log_end_offset(), Offset(3));
         assert_eq!(manager.topic_id(&partition(number)), Some(topic_id(1)));
     }
     // The marker is valid for only one startup.
@@ -48,7 +48,7 @@ fn durable_records_survive_power_failure() {
     let (manager, report) = machine.start();
     assert_eq!(report.recovered_dirs, [Path::new("/a")]);
     let log = manager.get(&partition(0)).unwrap();
-    assert_eq!(log.log_end_offset(), 3);
+    assert_eq!(log.log_end_offset(), Offset(3));
     assert_eq!(manager.topic_id(&partition(0)), Some(topic_id(1)));
 }
 
@@ -143,7 +143,7 @@ fn restarts_on_real_file_system() {
         let config = DataDirsConfig {
             log_dirs: vec![disk.path().to_owned()],
             metadata_dir: None,
-            node_id: 1,
+            node_id: BrokerId(1),
             cluster_id: None,
         };
         let data_dirs = DataDirs::open(&config, &*fs).unwrap();
@@ -163,12 +163,12 @@ fn restarts_on_real_file_system() {
     drop(manager);
     let (manager, report) = start();
     assert_eq!((report.logs, report.clean_broker_epoch), (2, Some(EPOCH)));
-    assert_eq!(create(&manager, 1).log_end_offset(), 2);
+    assert_eq!(create(&manager, 1).log_end_offset(), Offset(2));
     drop(manager);
     // No clean shutdown, as after `kill -9`.
     let (manager, report) = start();
     assert_eq!((report.logs, report.recovered_dirs.len()), (2, 1));
-    assert_eq!(create(&manager, 1).log_end_offset(), 2);
+    assert_eq!(create(&manager, 1).log_end_offset(), Offset(2));
 }
 
 /// Each thread blocks until all other threads have opened a log too.

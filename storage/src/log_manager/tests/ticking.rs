@@ -45,15 +45,15 @@ fn runs_retention_and_checkpoints_on_schedule() {
     append_durably(&log, 5);
     manager.tick(0);
     assert!(!machine.names("/a").contains(&"recovery-point-offset-checkpoint".to_owned()));
-    assert_eq!(log.log_start_offset(), 0);
+    assert_eq!(log.log_start_offset(), Offset(0));
     manager.tick(60_000);
     assert!(machine.names("/a").contains(&"recovery-point-offset-checkpoint".to_owned()));
-    assert_eq!(log.log_start_offset(), 5);
+    assert_eq!(log.log_start_offset(), Offset(5));
     append_durably(&log, 5);
     manager.tick(300_000);
-    assert_eq!(log.log_start_offset(), 5);
+    assert_eq!(log.log_start_offset(), Offset(5));
     manager.tick(360_000);
-    assert_eq!(log.log_start_offset(), 10);
+    assert_eq!(log.log_start_offset(), Offset(10));
 }
 
 /// Expiration uses record timestamps. A producer of old records must still be known when it retries a batch, so the
@@ -67,10 +67,12 @@ fn keeps_producer_of_old_records_until_expiration_check() {
     let mut builder = BatchBuilder::new().producer(5, 0, 0);
     builder.append(7, None, Some(b"of long ago"), &[]).unwrap();
     let old = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
-    log.append_as_leader(&old, 0, RequiredAcks::Leader, TODAY).unwrap();
+    log.append_as_leader(&old, LeaderEpoch(0), RequiredAcks::Leader, TODAY).unwrap();
     manager.tick(TODAY);
     manager.tick(TODAY + 599_999);
-    assert!(log.append_as_leader(&old, 0, RequiredAcks::Leader, TODAY).unwrap().duplicate);
+    assert!(
+        log.append_as_leader(&old, LeaderEpoch(0), RequiredAcks::Leader, TODAY).unwrap().duplicate
+    );
     manager.tick(TODAY + 600_000);
     assert_eq!(log.active_producers().len(), 1, "the producer has written since the last check");
     manager.tick(TODAY + 1_200_000);
@@ -87,9 +89,13 @@ fn a_clock_jump_does_not_expire_an_active_producer() {
     let mut builder = BatchBuilder::new().producer(5, 0, 0);
     builder.append(DAY_MS, None, Some(b"value"), &[]).unwrap();
     let batch = ValidatedBatch::internal(&builder.build().unwrap()).unwrap();
-    log.append_as_leader(&batch, 0, RequiredAcks::Leader, DAY_MS).unwrap();
+    log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, DAY_MS).unwrap();
     manager.tick(2 * DAY_MS);
-    assert!(log.append_as_leader(&batch, 0, RequiredAcks::Leader, 2 * DAY_MS).unwrap().duplicate);
+    assert!(
+        log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 2 * DAY_MS)
+            .unwrap()
+            .duplicate
+    );
 }
 
 #[test]
@@ -105,7 +111,7 @@ fn retention_skips_unclaimed_logs() {
     let log = manager.get(&partition(0)).unwrap();
     manager.tick(0);
     manager.tick(300_000);
-    assert_eq!(log.log_start_offset(), 0);
+    assert_eq!(log.log_start_offset(), Offset(0));
     // The broker now claims the log.
     let config = machine.config.default_log_config.clone();
     manager
@@ -113,7 +119,7 @@ fn retention_skips_unclaimed_logs() {
         .unwrap()
         .lead_alone(0);
     manager.tick(600_000);
-    assert_eq!(log.log_start_offset(), 5);
+    assert_eq!(log.log_start_offset(), Offset(5));
 }
 
 #[test]
@@ -163,10 +169,10 @@ fn checkpoint_fsyncs_only_logs_that_are_slow_to_recover() {
     }
     manager.checkpoint_logs();
     // The small log is left to recovery.
-    assert_eq!((small.recovery_point(), large.recovery_point()), (0, 120_000));
+    assert_eq!((small.recovery_point(), large.recovery_point()), (Offset(0), Offset(120_000)));
     drop((small, large));
     machine.crash(manager);
     let (manager, report) = machine.start();
     assert!(report.failed.is_empty());
-    assert_eq!(manager.get(&partition(1)).unwrap().log_end_offset(), 120_000);
+    assert_eq!(manager.get(&partition(1)).unwrap().log_end_offset(), Offset(120_000));
 }

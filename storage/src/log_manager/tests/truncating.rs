@@ -16,8 +16,8 @@ fn followers(machine: &Machine) -> (Arc<LogManager>, Vec<Truncation>) {
     manager.checkpoint_recovery_points();
     let follow = |number| {
         let log = manager.get(&partition(number)).unwrap();
-        log.become_follower(1);
-        Truncation { log, offset: 2, leader_epoch: 1 }
+        log.become_follower(LeaderEpoch(1));
+        Truncation { log, offset: Offset(2), leader_epoch: LeaderEpoch(1) }
     };
     let truncations = (0..MANY).map(follow).collect();
     (manager, truncations)
@@ -31,14 +31,14 @@ fn logs_truncated_below_recovery_point_reopen() {
     assert_eq!(done.len(), MANY as usize);
     for (log, truncated) in done {
         assert!(truncated.unwrap());
-        assert_eq!((log.log_end_offset(), log.recovery_point() <= 2), (2, true));
+        assert_eq!((log.log_end_offset(), log.recovery_point() <= Offset(2)), (Offset(2), true));
     }
     machine.crash(manager);
     let (manager, report) = machine.start();
     assert!(report.failed.is_empty(), "{:?}", report.failed);
     for number in 0..MANY {
         let log = manager.get(&partition(number)).unwrap();
-        assert_eq!(log.log_end_offset(), 2);
+        assert_eq!(log.log_end_offset(), Offset(2));
         append(&log, 1);
     }
 }

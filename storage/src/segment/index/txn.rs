@@ -14,6 +14,8 @@
 //! Entries are in the order of their markers. A segment in which no transaction was aborted has no
 //! such file.
 
+use protocol_codec::{Offset, ProducerId};
+
 use super::IndexEntry;
 
 const VERSION: i16 = 0;
@@ -21,22 +23,22 @@ const VERSION: i16 = 0;
 /// An aborted transaction of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTxn {
-    pub producer_id: i64,
+    pub producer_id: ProducerId,
     /// Offset of the first record.
-    pub first_offset: i64,
+    pub first_offset: Offset,
     /// Offset of the abort marker.
-    pub last_offset: i64,
+    pub last_offset: Offset,
     /// The last stable offset right after the marker was written.
-    pub last_stable_offset: i64,
+    pub last_stable_offset: Offset,
 }
 
 impl AbortedTxn {
     /// Returns whether this entry is valid in a segment with `base_offset`, following an entry whose marker is at
     /// `before`.
-    pub(crate) fn is_plausible(&self, base_offset: i64, before: Option<i64>) -> bool {
-        self.producer_id >= 0
-            && (0..self.last_offset).contains(&self.first_offset)
-            && (0..=self.last_offset.saturating_add(1)).contains(&self.last_stable_offset)
+    pub(crate) fn is_plausible(&self, base_offset: Offset, before: Option<Offset>) -> bool {
+        self.producer_id.0 >= 0
+            && (Offset::ZERO..self.last_offset).contains(&self.first_offset)
+            && (0..=self.last_offset.0.saturating_add(1)).contains(&self.last_stable_offset.0)
             && self.last_offset >= base_offset
             && before.is_none_or(|before| before < self.last_offset)
     }
@@ -52,17 +54,17 @@ impl IndexEntry for AbortedTxn {
         };
         let version = bytes.first_chunk().map_or(-1, |b| i16::from_be_bytes(*b));
         Self {
-            producer_id: if version == VERSION { field(2) } else { -1 },
-            first_offset: field(10),
-            last_offset: field(18),
-            last_stable_offset: field(26),
+            producer_id: ProducerId(if version == VERSION { field(2) } else { -1 }),
+            first_offset: Offset(field(10)),
+            last_offset: Offset(field(18)),
+            last_stable_offset: Offset(field(26)),
         }
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&VERSION.to_be_bytes());
         for field in
-            [self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset]
+            [self.producer_id.0, self.first_offset.0, self.last_offset.0, self.last_stable_offset.0]
         {
             out.extend_from_slice(&field.to_be_bytes());
         }
@@ -74,10 +76,10 @@ mod tests {
     use super::*;
 
     const ENTRY: AbortedTxn = AbortedTxn {
-        producer_id: 0x0102_0304_0506_0708,
-        first_offset: 20,
-        last_offset: 40,
-        last_stable_offset: 30,
+        producer_id: ProducerId(0x0102_0304_0506_0708),
+        first_offset: Offset(20),
+        last_offset: Offset(40),
+        last_stable_offset: Offset(30),
     };
 
     #[test]
@@ -91,23 +93,25 @@ mod tests {
         assert_eq!(bytes, expected);
         assert_eq!(AbortedTxn::decode(&bytes), ENTRY);
         bytes[1] = 1;
-        assert!(!AbortedTxn::decode(&bytes).is_plausible(0, None), "unknown version");
+        assert!(!AbortedTxn::decode(&bytes).is_plausible(Offset(0), None), "unknown version");
     }
 
     #[test]
     fn detects_implausible_entries() {
-        assert!(ENTRY.is_plausible(40, Some(39)));
-        assert!(!ENTRY.is_plausible(41, None), "the marker lies before the segment");
-        assert!(!ENTRY.is_plausible(0, Some(40)), "marker offsets must ascend");
-        assert!(AbortedTxn { last_stable_offset: 41, ..ENTRY }.is_plausible(0, None));
+        assert!(ENTRY.is_plausible(Offset(40), Some(Offset(39))));
+        assert!(!ENTRY.is_plausible(Offset(41), None), "the marker lies before the segment");
+        assert!(!ENTRY.is_plausible(Offset(0), Some(Offset(40))), "marker offsets must ascend");
+        assert!(
+            AbortedTxn { last_stable_offset: Offset(41), ..ENTRY }.is_plausible(Offset(0), None)
+        );
         for wrong in [
-            AbortedTxn { first_offset: 40, ..ENTRY },
-            AbortedTxn { first_offset: -1, ..ENTRY },
-            AbortedTxn { last_stable_offset: 42, ..ENTRY },
-            AbortedTxn { last_offset: i64::MIN, ..ENTRY },
-            AbortedTxn { producer_id: -1, ..ENTRY },
+            AbortedTxn { first_offset: Offset(40), ..ENTRY },
+            AbortedTxn { first_offset: Offset(-1), ..ENTRY },
+            AbortedTxn { last_stable_offset: Offset(42), ..ENTRY },
+            AbortedTxn { last_offset: Offset(i64::MIN), ..ENTRY },
+            AbortedTxn { producer_id: ProducerId(-1), ..ENTRY },
         ] {
-            assert!(!wrong.is_plausible(0, None), "{wrong:?}");
+            assert!(!wrong.is_plausible(Offset(0), None), "{wrong:?}");
         }
     }
 }

@@ -187,8 +187,11 @@ fn lists_and_broker_names() {
     assert!(is_list(Scope::Topic, "cleanup.policy"));
     assert!(!is_list(Scope::Topic, "retention.ms"));
     assert_eq!(list_default(Scope::Broker, "log.cleanup.policy"), Some("delete"));
-    assert_eq!(check_is_local_broker("1", 1, WRONG_BROKER_FOR_CONFIGS), Ok(()));
+    assert_eq!(check_is_local_broker("1", BrokerId(1), WRONG_BROKER_FOR_CONFIGS), Ok(()));
     for other in ["", "7", "-1", "x"] {
-        assert!(check_is_local_broker(other, 1, WRONG_BROKER_FOR_CONFIGS).is_err(), "{other:?}");
+        assert!(
+            check_is_local_broker(other, BrokerId(1), WRONG_BROKER_FOR_CONFIGS).is_err(),
+            "{other:?}"
+        );
     }
 }

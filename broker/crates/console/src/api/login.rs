@@ -38,7 +38,7 @@ pub(super) async fn session(
     headers: HeaderMap,
 ) -> Json<SessionResponse> {
     Json(SessionResponse {
-        node_id: broker.node_id(),
+        node_id: broker.node_id().0,
         cluster_id: broker.identity().cluster_id().map(ToString::to_string),
         version: env!("CARGO_PKG_VERSION"),
         status: users.login_status(&headers, endpoints),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_common::internal_topics::OFFSETS_TOPIC;
 use controller::{MetadataDelta, MetadataImage};
-use protocol_codec::StrBytes;
+use protocol_codec::{BrokerId, StrBytes};
 
 use super::GroupCoordinator;
 use super::event::{DeletedTopic, Event};
@@ -12,7 +12,7 @@ use super::event::{DeletedTopic, Event};
 impl GroupCoordinator {
     /// Applies a metadata delta on broker `node_id`, without blocking. Call it for every delta, after the replicas have
     /// applied it.
-    pub fn apply(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
+    pub fn apply(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: BrokerId) {
         self.on_metadata_update(delta, image, node_id);
         let deleted =
             delta.topics_deleted.iter().filter(|(_, topic)| &*topic.name != OFFSETS_TOPIC);
@@ -37,8 +37,8 @@ mod tests {
     use crate::runtime::Now;
     use crate::runtime::log::memory::MemoryLog;
 
-    const HERE: i32 = 1;
-    const ELSEWHERE: i32 = 2;
+    const HERE: BrokerId = BrokerId(1);
+    const ELSEWHERE: BrokerId = BrokerId(2);
 
     struct Cluster {
         image: Arc<MetadataImage>,
@@ -62,8 +62,8 @@ mod tests {
         }
     }
 
-    fn registration(leader: i32) -> PartitionRegistration {
-        PartitionRegistration { leader, replicas: vec![leader], ..Default::default() }
+    fn registration(leader: BrokerId) -> PartitionRegistration {
+        PartitionRegistration { leader: Some(leader), replicas: vec![leader], ..Default::default() }
     }
 
     #[test]
@@ -92,7 +92,7 @@ mod tests {
         assert_eq!(cluster.submit_error(1), ErrorCode::NotCoordinator);
 
         let lead = |partition_id, leader| {
-            let leader = Some(leader);
+            let leader = Some(Some(leader));
             let change = PartitionChange { topic_id, partition_id, leader, ..Default::default() };
             MetadataRecord::PartitionChange(change)
         };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use controller::image::configs::ConfigResourceType;
 use controller::image::topics::TopicImage;
 use controller::{MetadataDelta, MetadataImage};
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use super::{CoordinatorRuntime, StateMachine};
 
@@ -18,7 +18,7 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         &self,
         delta: &MetadataDelta,
         image: &Arc<MetadataImage>,
-        node_id: i32,
+        node_id: BrokerId,
     ) {
         if affects_machines(delta, image) {
             self.update_metadata(image);
@@ -34,8 +34,8 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
         self.set_partition_count(topic.partition_count());
         for partition in delta.partitions_changed.get(&topic.id).into_iter().flatten() {
             match topic.partition(*partition) {
-                Some(state) if state.leader == node_id => {
-                    self.elected(*partition, state.leader_epoch);
+                Some(state) if state.leader == Some(node_id) => {
+                    self.elected(*partition, state.leader_epoch.0);
                 }
                 Some(_) | None => self.resigned(*partition),
             }

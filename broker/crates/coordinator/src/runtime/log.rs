@@ -171,7 +171,7 @@ pub mod memory {
             let batch = match write {
                 Write::Batch(batch) => batch,
                 Write::End(end) => {
-                    end.marker.to_batch(0, end.producer_id, end.producer_epoch).unwrap()
+                    end.marker.to_batch(0, end.producer_id.0, end.producer_epoch).unwrap()
                 }
             };
             let mut state = self.state.lock();

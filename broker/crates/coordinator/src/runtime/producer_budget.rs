@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use broker_common::principal::Principal;
 use controller::fair_share::{FairShare, ShareExceeded};
 use parking_lot::Mutex;
-use protocol_codec::Uuid;
+use protocol_codec::{ProducerId, Uuid};
 use storage::ProducerBatch;
 use storage::log::producer_state::verification::is_later;
 
@@ -76,7 +76,7 @@ impl ProducerBudget {
 #[derive(Debug, Default)]
 pub struct RejectedBatches {
     /// The epoch and base sequence of the oldest rejected batch, by topic ID, partition and producer ID.
-    oldest: BTreeMap<(Uuid, i32, i64), (i16, i32)>,
+    oldest: BTreeMap<(Uuid, i32, ProducerId), (i16, i32)>,
     /// A rejection did not fit in `oldest`, so only sequence 0 is known to have no predecessor.
     overflowed: bool,
 }

@@ -8,7 +8,7 @@ use broker_config::{BrokerConfig, Sources};
 use controller::image::brokers::BrokerRegistration;
 use controller::image::security::{DelegationToken, ScramCredential};
 use controller::{LogPosition, MetadataRecord, apply};
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 
 use super::scram_users::ITERATIONS;
 use super::*;
@@ -204,7 +204,7 @@ fn all_nodes_send_the_same_decoys() {
     assert_ne!(first, other, "the nodes share only their config so far");
     for node in &mut nodes {
         let log_dirs = vec![Uuid::from_bytes([7; 16])];
-        let broker = BrokerRegistration { id: 1, log_dirs, ..Default::default() };
+        let broker = BrokerRegistration { id: BrokerId(1), log_dirs, ..Default::default() };
         node.commit(MetadataRecord::RegisterBroker(broker));
         node.set_password_of("alice", "1", 8192);
         node.set_password_of("bob", "1", 4096);

@@ -5,6 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol_codec::BrokerId;
+
 /// The interval between two ticks.
 pub(crate) const TICK_MS: i64 = 500;
 
@@ -24,7 +26,7 @@ pub struct ConnectivityStatus {
     /// Heartbeats have had no response for so long that other brokers may have replaced this one.
     pub lost_controller: bool,
     /// The active brokers whose inter-broker listener does not respond.
-    pub unreachable: BTreeSet<i32>,
+    pub unreachable: BTreeSet<BrokerId>,
 }
 
 #[derive(Debug)]
@@ -32,7 +34,7 @@ pub(crate) struct FailureDetector {
     broker_timeout_ticks: i64,
     controller_timeout_ticks: i64,
     controller_silent_ticks: i64,
-    silent_ticks: BTreeMap<i32, i64>,
+    silent_ticks: BTreeMap<BrokerId, i64>,
 }
 
 impl FailureDetector {
@@ -47,14 +49,14 @@ impl FailureDetector {
     }
 
     /// Advances the time by one tick. `peers` are the other active brokers; returns those to probe.
-    pub(crate) fn tick(&mut self, peers: impl Iterator<Item = i32>) -> Vec<i32> {
+    pub(crate) fn tick(&mut self, peers: impl Iterator<Item = BrokerId>) -> Vec<BrokerId> {
         self.controller_silent_ticks += 1;
         let ticks = |id| self.silent_ticks.get(&id).map_or(1, |ticks| ticks + 1);
         self.silent_ticks = peers.map(|id| (id, ticks(id))).collect();
         self.silent_for(PROBE_AFTER_TICKS + 1).collect()
     }
 
-    pub(crate) fn broker_responded(&mut self, broker_id: i32) {
+    pub(crate) fn broker_responded(&mut self, broker_id: BrokerId) {
         self.silent_ticks.remove(&broker_id);
     }
 
@@ -72,7 +74,7 @@ impl FailureDetector {
     }
 
     /// Returns the unreachable brokers to report. The first heartbeat after an outage must not blame the peers.
-    pub(crate) fn reportable(&self) -> Vec<i32> {
+    pub(crate) fn reportable(&self) -> Vec<BrokerId> {
         if self.has_lost_controller() {
             return Vec::new();
         }
@@ -83,7 +85,7 @@ impl FailureDetector {
         self.controller_silent_ticks >= self.controller_timeout_ticks
     }
 
-    fn silent_for(&self, ticks: i64) -> impl Iterator<Item = i32> {
+    fn silent_for(&self, ticks: i64) -> impl Iterator<Item = BrokerId> {
         self.silent_ticks.iter().filter(move |(_, silent)| **silent >= ticks).map(|(id, _)| *id)
     }
 }
@@ -92,11 +94,13 @@ impl FailureDetector {
 mod tests {
     use super::*;
 
+    const PEERS: [BrokerId; 2] = [BrokerId(2), BrokerId(3)];
+
     /// Runs for `ms`, during which only the controller and broker 2 respond.
     fn run_without_broker_3(detector: &mut FailureDetector, ms: i64) {
         for _ in 0..ms / TICK_MS {
-            assert!(!detector.tick([2, 3].into_iter()).contains(&2));
-            detector.broker_responded(2);
+            assert!(!detector.tick(PEERS.into_iter()).contains(&BrokerId(2)));
+            detector.broker_responded(BrokerId(2));
             detector.controller_responded(false);
         }
     }
@@ -105,11 +109,11 @@ mod tests {
     fn unresponsive_broker_is_probed_and_then_reported() {
         let mut detector = FailureDetector::new(6_000, 1_000);
         run_without_broker_3(&mut detector, 3_000);
-        assert_eq!(detector.tick([2, 3].into_iter()), [3]);
+        assert_eq!(detector.tick(PEERS.into_iter()), [BrokerId(3)]);
         assert!(detector.reportable().is_empty());
         run_without_broker_3(&mut detector, 500);
-        assert_eq!(detector.reportable(), [3]);
-        detector.broker_responded(3);
+        assert_eq!(detector.reportable(), [BrokerId(3)]);
+        detector.broker_responded(BrokerId(3));
         assert_eq!(detector.status(), ConnectivityStatus::default());
     }
 
@@ -119,18 +123,18 @@ mod tests {
         run_without_broker_3(&mut detector, 57_500);
         assert!(detector.reportable().is_empty());
         run_without_broker_3(&mut detector, 500);
-        assert_eq!(detector.reportable(), [3]);
+        assert_eq!(detector.reportable(), [BrokerId(3)]);
     }
 
     #[test]
     fn a_broker_does_not_blame_its_peers_for_its_own_outage() {
         let mut detector = FailureDetector::new(6_000, 1_000);
         for _ in 0..8 {
-            detector.tick([2, 3].into_iter());
+            detector.tick(PEERS.into_iter());
         }
         assert_eq!(
             detector.status(),
-            ConnectivityStatus { lost_controller: true, unreachable: [2, 3].into() }
+            ConnectivityStatus { lost_controller: true, unreachable: PEERS.into() }
         );
         assert!(detector.reportable().is_empty());
         detector.controller_responded(false);

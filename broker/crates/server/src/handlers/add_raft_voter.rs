@@ -4,7 +4,7 @@ use broker_security::context::RequestContext;
 use controller::Voter;
 use controller::membership::VoterChange;
 use protocol_codec::messages::add_raft_voter::{Request, Response};
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
 use crate::broker::Broker;
 use crate::handlers::submit::{change_voters, code_and_message};
@@ -27,7 +27,8 @@ pub(crate) async fn handle(
     if request.listeners.is_empty() {
         return refused("Add voter request didn't include an endpoint");
     }
-    let voter = Voter { node_id: request.voter_id, directory_id: request.voter_directory_id };
+    let voter =
+        Voter { node_id: BrokerId(request.voter_id), directory_id: request.voter_directory_id };
     let changed =
         change_voters(broker, context, request.cluster_id.as_deref(), VoterChange::Add(voter))
             .await;

@@ -8,10 +8,10 @@ use controller::command::{
     AlterPartitionReassignments, PartitionRef, PartitionResult, Reassignment,
 };
 use controller::{ApiError, Command, CommandOutcome};
-use protocol_codec::StrBytes;
 use protocol_codec::messages::alter_partition_reassignments::{
     ReassignablePartitionResponse, ReassignableTopic, ReassignableTopicResponse, Request, Response,
 };
+use protocol_codec::{BrokerId, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, denied, submit, unexpected};
@@ -54,7 +54,7 @@ fn reassignments(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment
     let name: Arc<str> = Arc::from(&*topic.name);
     topic.partitions.iter().map(move |partition| Reassignment {
         partition: PartitionRef { topic: name.clone(), partition_id: partition.partition_index },
-        replicas: partition.replicas.clone(),
+        replicas: partition.replicas.as_deref().map(BrokerId::list_from_wire),
     })
 }
 

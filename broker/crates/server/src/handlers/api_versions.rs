@@ -44,7 +44,7 @@ pub(crate) async fn handle(
         .cluster_id
         .as_deref()
         .is_some_and(|id| image.cluster_id.as_deref().is_some_and(|own| own != id));
-    let is_other_node = request.node_id != ANY_NODE && request.node_id != broker.node_id();
+    let is_other_node = request.node_id != ANY_NODE && request.node_id != broker.node_id().0;
     if is_other_cluster || is_other_node {
         return error(ErrorCode::RebootstrapRequired);
     }

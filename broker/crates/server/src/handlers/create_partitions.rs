@@ -11,7 +11,7 @@ use protocol_codec::messages::create_partitions::{
     CreatePartitionsAssignment, CreatePartitionsTopic, CreatePartitionsTopicResult, Request,
     Response,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::submit::{code_and_message, submit_charged, unexpected};
@@ -59,7 +59,7 @@ pub(crate) async fn handle(
 
 fn new_partitions(topic: &CreatePartitionsTopic) -> NewPartitions {
     let brokers = |rows: &Vec<CreatePartitionsAssignment>| {
-        rows.iter().map(|row| row.broker_ids.clone()).collect()
+        rows.iter().map(|row| BrokerId::list_from_wire(&row.broker_ids)).collect()
     };
     NewPartitions {
         name: Arc::from(&*topic.name),

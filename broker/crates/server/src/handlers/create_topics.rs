@@ -13,7 +13,7 @@ use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, Request, Response,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::submit::{submit_charged, unexpected};
@@ -98,7 +98,7 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic {
         assignments: topic
             .assignments
             .iter()
-            .map(|assigned| (assigned.partition_index, assigned.broker_ids.clone()))
+            .map(|row| (row.partition_index, BrokerId::list_from_wire(&row.broker_ids)))
             .collect(),
         configs: topic
             .configs

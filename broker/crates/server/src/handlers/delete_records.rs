@@ -10,7 +10,7 @@ use protocol_codec::messages::delete_records::{
     DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult, Request,
     Response,
 };
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{ErrorCode, Offset, Uuid};
 
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
@@ -21,9 +21,6 @@ use crate::replication::deletion::{DelayedDeleteRecords, await_deletions};
 
 /// The offset that means "delete up to the high watermark".
 const HIGH_WATERMARK: i64 = -1;
-
-/// The low watermark in the response for a partition that failed.
-const NO_LOW_WATERMARK: i64 = -1;
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -64,10 +61,10 @@ pub(crate) async fn handle(
             DeleteRecordsTopicResult { name: (*name).clone(), partitions: Vec::new() }
         });
         let outcome = deleted.as_ref().map(DelayedDeleteRecords::outcome);
-        let (low_watermark, error) = outcome.unwrap_or_else(|error| (NO_LOW_WATERMARK, *error));
+        let (low_watermark, error) = outcome.unwrap_or_else(|error| (None, *error));
         response.partitions.push(DeleteRecordsPartitionResult {
             partition_index: *partition_index,
-            low_watermark,
+            low_watermark: Offset::to_wire(low_watermark),
             error_code: error.into(),
         });
     }
@@ -89,14 +86,14 @@ fn delete(
 }
 
 fn delete_up_to(partition: Arc<Partition>, offset: i64) -> Result<DelayedDeleteRecords, ErrorCode> {
-    let (log, _) = partition.leader_log(-1).map_err(|error| error.error_code())?;
+    let (log, _) = partition.leader_log(None).map_err(|error| error.error_code())?;
     if !log.config().cleanup_policy.delete {
         return Err(ErrorCode::PolicyViolation);
     }
-    let offset = if offset == HIGH_WATERMARK { Partition::high_watermark(log) } else { offset };
-    if offset < 0 {
-        return Err(ErrorCode::OffsetOutOfRange);
-    }
+    let offset = match offset {
+        HIGH_WATERMARK => Partition::high_watermark(log),
+        _ => Offset::from_wire(offset).ok_or(ErrorCode::OffsetOutOfRange)?,
+    };
     log.delete_records_before(offset).map_err(|error| error.error_code())?;
     Ok(DelayedDeleteRecords::new(partition, offset))
 }

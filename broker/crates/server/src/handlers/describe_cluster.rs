@@ -9,7 +9,7 @@ use controller::MetadataImage;
 use controller::image::brokers::BrokerRegistration;
 use protocol_codec::codes::endpoint;
 use protocol_codec::messages::describe_cluster::{DescribeClusterBroker, Request, Response};
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::authorized_operations;
@@ -29,9 +29,7 @@ pub(crate) async fn handle(
             let brokers = brokers(&image, context, request.include_fenced_brokers);
             (brokers, broker.controller_id(&image))
         }
-        ListenerKind::Controller => {
-            (controllers(broker, &image), broker.controller().leader().unwrap_or(-1))
-        }
+        ListenerKind::Controller => (controllers(broker, &image), broker.controller().leader()),
     };
     // `i32::MIN` means that authorized operations were not requested.
     let cluster_authorized_operations = if request.include_cluster_authorized_operations {
@@ -42,7 +40,7 @@ pub(crate) async fn handle(
     Response {
         endpoint_type: endpoint_type(kind),
         cluster_id: StrBytes::from(image.cluster_id.as_deref().unwrap_or_default()),
-        controller_id,
+        controller_id: BrokerId::to_wire(controller_id),
         brokers,
         cluster_authorized_operations,
         ..Default::default()
@@ -93,7 +91,7 @@ fn brokers(
 fn describe(broker: &BrokerRegistration, listener: &str) -> Option<DescribeClusterBroker> {
     let endpoint = broker.endpoint(listener)?;
     Some(DescribeClusterBroker {
-        broker_id: broker.id,
+        broker_id: broker.id.0,
         host: StrBytes::from(&*endpoint.host),
         port: i32::from(endpoint.port),
         rack: broker.rack.as_deref().map(StrBytes::from),
@@ -103,11 +101,11 @@ fn describe(broker: &BrokerRegistration, listener: &str) -> Option<DescribeClust
 
 /// Returns the advertised address of each quorum member.
 fn controllers(broker: &Broker, image: &MetadataImage) -> Vec<DescribeClusterBroker> {
-    let members: BTreeSet<i32> = image.voters.members().map(|member| member.node_id).collect();
+    let members: BTreeSet<BrokerId> = image.voters.members().map(|member| member.node_id).collect();
     let described = members.into_iter().filter_map(|node_id| {
         let Address { host, port } = broker.controller_address(image, node_id)?;
         Some(DescribeClusterBroker {
-            broker_id: node_id,
+            broker_id: node_id.0,
             host: StrBytes::from(&*host),
             port: i32::from(port),
             ..Default::default()

@@ -13,7 +13,7 @@ use protocol_codec::messages::describe_configs::{
     DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResult,
     DescribeConfigsSynonym, Request, Response,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::alter_configs::acl_resource;
@@ -157,8 +157,8 @@ fn check_not_empty(name: &str, label: &str) -> Result<(), ApiError> {
 }
 
 /// Checks that `name` is this broker's id. `alternative` completes Kafka's error message.
-fn check_local_broker(name: &str, node_id: i32, alternative: &str) -> Result<(), ApiError> {
-    let text = match name.parse::<i32>() {
+fn check_local_broker(name: &str, node_id: BrokerId, alternative: &str) -> Result<(), ApiError> {
+    let text = match name.parse::<BrokerId>() {
         Ok(id) if id == node_id => return Ok(()),
         Ok(_) => {
             format!("Unexpected broker id, expected {node_id}{alternative} but received {name}")

@@ -8,10 +8,10 @@ use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::state::topic_name;
 use controller::{ApiError, MetadataImage};
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::describe_producers::{
     PartitionResponse, ProducerState, Request, Response, TopicRequest, TopicResponse,
 };
+use protocol_codec::{ErrorCode, Offset};
 use storage::log::producer_state::ProducerStateEntry;
 
 use crate::broker::Broker;
@@ -71,7 +71,7 @@ fn describe(
             return failed(partition_index, ApiError::bare(error));
         }
     };
-    match partition.any_log(-1) {
+    match partition.any_log(None) {
         // Reading the producers would block on the hung disk.
         Ok((log, _)) if log.is_blocked() => {
             failed(partition_index, ApiError::bare(ErrorCode::NotLeaderOrFollower))
@@ -91,11 +91,11 @@ fn failed(partition_index: i32, error: ApiError) -> PartitionResponse {
 
 fn producer(entry: &ProducerStateEntry) -> ProducerState {
     ProducerState {
-        producer_id: entry.producer_id(),
+        producer_id: entry.producer_id().0,
         producer_epoch: i32::from(entry.producer_epoch()),
         last_sequence: entry.last_sequence(),
         last_timestamp: entry.last_timestamp(),
         coordinator_epoch: entry.coordinator_epoch(),
-        current_txn_start_offset: entry.current_txn_first_offset().unwrap_or(-1),
+        current_txn_start_offset: Offset::to_wire(entry.current_txn_first_offset()),
     }
 }

@@ -7,7 +7,7 @@ use protocol_codec::messages::describe_quorum::{
     Listener, Node, ReplicaState, Request, RequestTopicData, Response, ResponsePartitionData,
     ResponseTopicData,
 };
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes, Uuid};
 
 use crate::broker::Broker;
 use crate::error_mapping::NOT_HOSTED;
@@ -75,7 +75,7 @@ fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
         let last_fetch_ms = member.ms_since_contact.map_or(-1, |elapsed_ms| now_ms - elapsed_ms);
         let log_end_offset = member.log_end_offset.unwrap_or(-1);
         ReplicaState {
-            replica_id: member.node_id,
+            replica_id: member.node_id.0,
             replica_directory_id: member.directory_id,
             log_end_offset,
             last_fetch_timestamp: last_fetch_ms,
@@ -89,7 +89,7 @@ fn state(status: &QuorumStatus, now_ms: i64) -> ResponsePartitionData {
     };
     ResponsePartitionData {
         partition_index: PARTITION,
-        leader_id: status.leader.unwrap_or(-1),
+        leader_id: BrokerId::to_wire(status.leader),
         leader_epoch: status.leader_epoch,
         high_watermark: status.high_watermark,
         current_voters: status.voters.iter().map(replica).collect(),
@@ -113,7 +113,7 @@ fn nodes(broker: &Broker, status: &QuorumStatus, listener: &str) -> Vec<Node> {
         };
         let listeners =
             vec![Listener { name: StrBytes::from(name), host: StrBytes::from(&*host), port }];
-        Some(Node { node_id: voter.node_id, listeners })
+        Some(Node { node_id: voter.node_id.0, listeners })
     };
     status.voters.iter().filter_map(node).collect()
 }

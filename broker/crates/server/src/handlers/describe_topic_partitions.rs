@@ -8,7 +8,7 @@ use protocol_codec::messages::describe_topic_partitions::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
     Request, Response, TopicRequest,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::Broker;
 use crate::handlers::authorized_operations;
@@ -103,7 +103,7 @@ fn failed(name: StrBytes, code: ErrorCode) -> DescribeTopicPartitionsResponseTop
 /// This broker's local state for a partition, in addition to the metadata image.
 #[derive(Clone, Copy)]
 struct LocalState {
-    node_id: i32,
+    node_id: BrokerId,
     /// Whether this broker's replica is offline.
     is_offline: bool,
     /// See [`isolation::is_leader_stale`].
@@ -178,20 +178,20 @@ fn describe(
     partition: &PartitionRegistration,
     local: LocalState,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let is_offline = |replica: i32| replica == local.node_id && local.is_offline;
-    let offline = |replica: &&i32| !image.brokers.is_active(**replica) || is_offline(**replica);
-    let leader =
-        if is_offline(partition.leader) || local.is_leader_stale { -1 } else { partition.leader };
-    let error = if leader < 0 { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
+    let is_offline = |replica: BrokerId| replica == local.node_id && local.is_offline;
+    let offline =
+        |replica: &&BrokerId| !image.brokers.is_active(**replica) || is_offline(**replica);
+    let leader = partition.leader.filter(|leader| !is_offline(*leader) && !local.is_leader_stale);
+    let error = if leader.is_none() { ErrorCode::LeaderNotAvailable } else { ErrorCode::None };
     DescribeTopicPartitionsResponsePartition {
         error_code: error.into(),
         partition_index: index,
-        leader_id: leader,
-        leader_epoch: partition.leader_epoch,
-        replica_nodes: partition.replicas.clone(),
-        isr_nodes: partition.isr.clone(),
-        eligible_leader_replicas: Some(partition.eligible_leader_replicas.clone()),
-        last_known_elr: Some(partition.last_known_elr.clone()),
-        offline_replicas: partition.replicas.iter().filter(offline).copied().collect(),
+        leader_id: BrokerId::to_wire(leader),
+        leader_epoch: partition.leader_epoch.0,
+        replica_nodes: BrokerId::list_to_wire(&partition.replicas),
+        isr_nodes: BrokerId::list_to_wire(&partition.isr),
+        eligible_leader_replicas: Some(BrokerId::list_to_wire(&partition.eligible_leader_replicas)),
+        last_known_elr: Some(BrokerId::list_to_wire(&partition.last_known_elr)),
+        offline_replicas: partition.replicas.iter().filter(offline).map(|id| id.0).collect(),
     }
 }

@@ -14,7 +14,7 @@ use broker_security::{Operation, Resource};
 use controller::MetadataImage;
 use protocol_codec::codes::coordinator_type;
 use protocol_codec::messages::find_coordinator::{Coordinator, Request, Response};
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::broker::{Broker, NodeAddress, endpoint};
 use crate::isolation;
@@ -31,7 +31,7 @@ const KNOWN_KEY_TYPES: [i8; 3] =
     [coordinator_type::GROUP, coordinator_type::TRANSACTION, coordinator_type::SHARE];
 
 /// A broker's id and its advertised address.
-type Node = (i32, NodeAddress);
+type Node = (BrokerId, NodeAddress);
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -73,7 +73,7 @@ fn coordinator(key: &StrBytes, found: Result<Node, ErrorCode>) -> Coordinator {
     match found {
         Ok((node_id, address)) => Coordinator {
             key,
-            node_id,
+            node_id: node_id.0,
             host: address.host,
             port: address.port,
             ..Default::default()
@@ -120,7 +120,7 @@ fn find(
     let leader = topic
         .partition(partition)
         .filter(|state| !isolation::is_leader_stale(broker, &topic.id, partition, state))
-        .map(|state| state.leader);
+        .and_then(|state| state.leader);
     let node = leader
         .and_then(|leader| Some((leader, endpoint(image, leader, &context.connection.listener)?)));
     node.ok_or(ErrorCode::CoordinatorNotAvailable)

@@ -9,7 +9,7 @@ use protocol_codec::codes::replica;
 use protocol_codec::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopicResponse, Request, Response,
 };
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset, Uuid};
 
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
@@ -58,9 +58,9 @@ impl Requester {
 }
 
 /// The result for one partition: timestamp, offset and leader epoch.
-type TimestampAndOffset = (i64, i64, i32);
+type TimestampAndOffset = (i64, Option<Offset>, Option<LeaderEpoch>);
 
-const NOT_FOUND: TimestampAndOffset = (-1, -1, -1);
+const NOT_FOUND: TimestampAndOffset = (-1, None, None);
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -97,7 +97,7 @@ pub(crate) async fn handle(
             };
             let found = found.map(|(timestamp, offset, epoch)| {
                 let has_epoch = context.api_version >= LEADER_EPOCH_FROM;
-                (timestamp, offset, if has_epoch { epoch } else { -1 })
+                (timestamp, offset, epoch.filter(|_| has_epoch))
             });
             response.partitions.push(respond(partition, found));
         }
@@ -122,16 +122,14 @@ fn find(
             return Err(absent_by_name(&broker.image(), topic, requested.partition_index));
         }
     };
+    let current_epoch = LeaderEpoch::from_wire(requested.current_leader_epoch);
     let usable = match requester {
-        Requester::Replica { leader_only: false } => {
-            partition.any_log(requested.current_leader_epoch)
-        }
+        Requester::Replica { leader_only: false } => partition.any_log(current_epoch),
         Requester::Consumer { .. } | Requester::Replica { leader_only: true } => {
-            partition.leader_log(requested.current_leader_epoch)
+            partition.leader_log(current_epoch)
         }
     };
     let (log, leadership) = usable.map_err(|error| error.error_code())?;
-    let epoch_of = |offset| log.epoch_for_offset(offset).unwrap_or(-1);
     let storage_error = |error: storage::SegmentError| {
         tracing::error!(partition = %partition.topic_partition(), "ListOffsets failed: {error}");
         error.error_code()
@@ -150,23 +148,23 @@ fn find(
     };
     let found = match requested.timestamp {
         LATEST if is_behind => return Err(not_available),
-        LATEST => return Ok((-1, end, leadership.epoch)),
+        LATEST => return Ok((-1, Some(end), Some(leadership.epoch))),
         EARLIEST | EARLIEST_LOCAL => {
             let start = log.log_start_offset();
-            return Ok((-1, start, epoch_of(start)));
+            return Ok((-1, Some(start), log.epoch_for_offset(start)));
         }
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => None,
         MAX_TIMESTAMP => log
             .max_timestamp_offset()
             .map_err(storage_error)?
-            .map(|found| (found.timestamp, found.offset, found.leader_epoch)),
+            .map(|found| (found.timestamp, Some(found.offset), found.leader_epoch)),
         timestamp => log
             .offset_for_timestamp(timestamp)
             .map_err(storage_error)?
-            .map(|found| (found.timestamp, found.offset, found.leader_epoch)),
+            .map(|found| (found.timestamp, Some(found.offset), found.leader_epoch)),
     };
     // A timestamp lookup must not reveal offsets that the client cannot read yet.
-    match found.filter(|(_, offset, _)| *offset < end) {
+    match found.filter(|(_, offset, _)| *offset < Some(end)) {
         None if is_behind => Err(not_available),
         found => Ok(found.unwrap_or(NOT_FOUND)),
     }
@@ -193,7 +191,7 @@ fn respond(
         partition_index: requested.partition_index,
         error_code: error.into(),
         timestamp,
-        offset,
-        leader_epoch,
+        offset: Offset::to_wire(offset),
+        leader_epoch: LeaderEpoch::to_wire(leader_epoch),
     }
 }

@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 
 use broker_security::context::RequestContext;
 use controller::image::topics::{PartitionRegistration, TopicImage};
-use protocol_codec::StrBytes;
 use protocol_codec::messages::list_partition_reassignments::{
     OngoingPartitionReassignment, OngoingTopicReassignment, Request, Response,
 };
+use protocol_codec::{BrokerId, StrBytes};
 
 use crate::broker::Broker;
 
@@ -45,9 +45,9 @@ fn ongoing(
         .filter(|(index, partition)| is_requested(*index) && is_reassigning(partition))
         .map(|(index, partition)| OngoingPartitionReassignment {
             partition_index: index,
-            replicas: partition.replicas.clone(),
-            adding_replicas: partition.adding_replicas.clone(),
-            removing_replicas: partition.removing_replicas.clone(),
+            replicas: BrokerId::list_to_wire(&partition.replicas),
+            adding_replicas: BrokerId::list_to_wire(&partition.adding_replicas),
+            removing_replicas: BrokerId::list_to_wire(&partition.removing_replicas),
         })
         .collect();
     let name = StrBytes::from(&*topic.name);

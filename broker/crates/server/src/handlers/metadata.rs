@@ -12,7 +12,7 @@ use protocol_codec::messages::metadata::{
     MetadataRequestTopic, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
     Request, Response,
 };
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes, Uuid};
 use storage::topic_partition::is_legal_topic_name;
 use tokio::task::yield_now;
 
@@ -49,7 +49,7 @@ async fn respond(broker: &Broker, context: &RequestContext, request: Request) ->
     let mut response = Response {
         brokers: brokers(&image, listener),
         cluster_id: image.cluster_id.as_deref().map(StrBytes::from),
-        controller_id: broker.controller_id(&image),
+        controller_id: BrokerId::to_wire(broker.controller_id(&image)),
         ..Default::default()
     };
     let include_operations = request.include_topic_authorized_operations;
@@ -162,7 +162,7 @@ fn brokers(image: &MetadataImage, listener: &str) -> Vec<MetadataResponseBroker>
     let ids = image.brokers.unfenced().map(|broker| broker.id);
     let address = |node_id| {
         let NodeAddress { host, port, rack } = broker::endpoint(image, node_id, listener)?;
-        Some(MetadataResponseBroker { node_id, host, port, rack })
+        Some(MetadataResponseBroker { node_id: node_id.0, host, port, rack })
     };
     ids.filter_map(address).collect()
 }
@@ -173,7 +173,7 @@ struct MetadataView<'a> {
     context: &'a RequestContext,
     image: &'a MetadataImage,
     listener: &'a str,
-    node_id: i32,
+    node_id: BrokerId,
     replicas: &'a LocalTopics,
 }
 
@@ -299,30 +299,27 @@ impl MetadataView<'_> {
     ) -> MetadataResponsePartition {
         let brokers = &self.image.brokers;
         let is_offline_here = self.replicas.is_offline(topic, index);
-        let is_offline = |id: i32| id == self.node_id && is_offline_here;
-        let is_reachable = |id: i32| {
+        let is_offline = |id: BrokerId| id == self.node_id && is_offline_here;
+        let is_reachable = |id: BrokerId| {
             brokers.get(id).is_some_and(|b| !b.fenced && b.endpoint(self.listener).is_some())
                 && !is_offline(id)
         };
-        let leader = partition.leader;
         let is_stale = isolation::is_leader_stale(self.broker, topic, index, partition);
-        let error = if leader < 0 || !brokers.is_active(leader) || is_offline(leader) || is_stale {
-            ErrorCode::LeaderNotAvailable
-        } else if is_reachable(leader) {
-            ErrorCode::None
-        } else {
-            ErrorCode::ListenerNotFound
+        let is_available = |id: &BrokerId| brokers.is_active(*id) && !is_offline(*id) && !is_stale;
+        let (error, leader) = match partition.leader.filter(is_available) {
+            None => (ErrorCode::LeaderNotAvailable, None),
+            Some(leader) if is_reachable(leader) => (ErrorCode::None, Some(leader)),
+            Some(_) => (ErrorCode::ListenerNotFound, None),
         };
-        let leader_id = if error == ErrorCode::None { leader } else { -1 };
         let offline = partition.replicas.iter().copied().filter(|id| !is_reachable(*id));
         MetadataResponsePartition {
             error_code: error.into(),
             partition_index: index,
-            leader_id,
-            leader_epoch: partition.leader_epoch,
-            replica_nodes: partition.replicas.clone(),
-            isr_nodes: partition.isr.clone(),
-            offline_replicas: offline.collect(),
+            leader_id: BrokerId::to_wire(leader),
+            leader_epoch: partition.leader_epoch.0,
+            replica_nodes: BrokerId::list_to_wire(&partition.replicas),
+            isr_nodes: BrokerId::list_to_wire(&partition.isr),
+            offline_replicas: offline.map(|id| id.0).collect(),
         }
     }
 }

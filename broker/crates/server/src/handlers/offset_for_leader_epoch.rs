@@ -2,11 +2,11 @@
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::offset_for_leader_epoch::{
     EpochEndOffset, OffsetForLeaderPartition, OffsetForLeaderTopic, OffsetForLeaderTopicResult,
     Request, Response,
 };
+use protocol_codec::{ErrorCode, LeaderEpoch};
 
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
@@ -58,10 +58,14 @@ fn epoch_end_offset(
             return failed(partition, absent_by_name(&broker.image(), topic, partition));
         }
     };
-    match found.leader_log(requested.current_leader_epoch) {
+    match found.leader_log(LeaderEpoch::from_wire(requested.current_leader_epoch)) {
         Ok((log, _)) => {
-            let end = log.end_offset_for_epoch(requested.leader_epoch);
-            let (leader_epoch, end_offset) = (end.epoch, end.end_offset);
+            // As in Kafka, only -1 is undefined. Another negative epoch ends where the first known one starts.
+            let epoch =
+                (requested.leader_epoch != -1).then_some(LeaderEpoch(requested.leader_epoch));
+            let end = epoch.and_then(|epoch| log.end_offset_for_epoch(epoch));
+            let (leader_epoch, end_offset) =
+                end.map_or((-1, -1), |end| (end.epoch.0, end.end_offset.0));
             EpochEndOffset { partition, leader_epoch, end_offset, ..Default::default() }
         }
         Err(error) => failed(partition, error.error_code()),

@@ -25,7 +25,7 @@ use protocol_codec::messages::produce::{
 };
 use protocol_codec::records::{BatchHeader, CompressedCheck, RecordError, ValidatedBatch};
 use protocol_codec::wire::Records;
-use protocol_codec::{ApiKey, ErrorCode, StrBytes};
+use protocol_codec::{ApiKey, ErrorCode, LeaderEpoch, StrBytes};
 use storage::{
     Admission, AppendError, AppendInfo, Log, ProducerBatch, Verification, VerificationGuard,
     with_group_commit,
@@ -280,9 +280,9 @@ impl<'a> ProduceContext<'a> {
     ) {
         match appended {
             Ok(Some(appended)) => {
-                partition.base_offset = appended.base_offset;
+                partition.base_offset = appended.base_offset.0;
                 partition.log_append_time_ms = appended.log_append_time_ms;
-                partition.log_start_offset = appended.log_start_offset;
+                partition.log_start_offset = appended.log_start_offset.0;
             }
             Ok(None) => {}
             Err(refusal) => {
@@ -317,7 +317,7 @@ impl<'a> ProduceContext<'a> {
         }
         let absent = || absent_by_name(&self.broker.image(), &topic.name, data.index);
         let partition = topic.partition(data.index).ok_or_else(absent)?;
-        let (log, leadership) = partition.leader_log(-1)?;
+        let (log, leadership) = partition.leader_log(None)?;
         let Some(Records::Memory(records)) = &data.records else {
             return Err(RecordError::NoBatch.code().into());
         };
@@ -377,7 +377,7 @@ impl<'a> ProduceContext<'a> {
         &mut self,
         (partition, log): (&Arc<Partition>, &Arc<Log>),
         batch: &ValidatedBatch,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         verification: Verification,
         number: usize,
     ) -> Result<WriteOutcome, BatchRejection> {

@@ -1,8 +1,8 @@
 //! QuorumMessages: receives Raft messages from another voter.
 
 use broker_security::context::RequestContext;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::quorum_messages::{Request, Response};
+use protocol_codec::{BrokerId, ErrorCode};
 
 use crate::broker::Broker;
 
@@ -15,10 +15,10 @@ pub(crate) async fn handle(
     let is_same_cluster = identity.cluster_id().is_some_and(|id| **id == *request.cluster_id);
     let error = if !is_same_cluster {
         ErrorCode::InconsistentClusterId
-    } else if request.to_node != broker.node_id() {
+    } else if BrokerId(request.to_node) != broker.node_id() {
         ErrorCode::UnknownControllerId
     } else {
-        broker.controller().receive(request.from_node, request.messages);
+        broker.controller().receive(BrokerId(request.from_node), request.messages);
         ErrorCode::None
     };
     Response { error_code: error.into() }

@@ -4,7 +4,7 @@ use broker_security::context::RequestContext;
 use controller::Voter;
 use controller::membership::VoterChange;
 use protocol_codec::messages::remove_raft_voter::{Request, Response};
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
 use crate::broker::Broker;
 use crate::handlers::submit::{change_voters, code_and_message};
@@ -21,7 +21,8 @@ pub(crate) async fn handle(
             ..Default::default()
         };
     }
-    let voter = Voter { node_id: request.voter_id, directory_id: request.voter_directory_id };
+    let voter =
+        Voter { node_id: BrokerId(request.voter_id), directory_id: request.voter_directory_id };
     let changed =
         change_voters(broker, context, request.cluster_id.as_deref(), VoterChange::Remove(voter))
             .await;

@@ -2,10 +2,10 @@
 //! persisted.
 
 use broker_security::context::RequestContext;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::share_acknowledge::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionData, Request, Response, ShareAcknowledgeTopicResponse,
 };
+use protocol_codec::{BrokerId, ErrorCode};
 
 use super::share_partition::{ShareLookup, ack_batches, await_acks, member};
 use crate::broker::Broker;
@@ -57,9 +57,9 @@ async fn acknowledge(
         if error == ErrorCode::NotLeaderOrFollower
             && let Some(current) = lookup.leadership(key)
         {
-            data.current_leader =
-                LeaderIdAndEpoch { leader_id: current.leader, leader_epoch: current.epoch };
-            add_node_endpoint(&mut response, &lookup, current.leader);
+            let leader_id = BrokerId::to_wire(current.leader);
+            data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch: current.epoch.0 };
+            add_node_endpoint(&mut response, &lookup, leader_id);
         }
         let topics = &mut response.responses;
         match topics.iter_mut().find(|topic| topic.topic_id == key.0) {
@@ -80,7 +80,7 @@ fn add_node_endpoint(response: &mut Response, lookup: &ShareLookup<'_>, node_id:
         return;
     }
     let listener = &lookup.context.connection.listener;
-    if let Some(address) = lookup.broker.endpoint(node_id, listener) {
+    if let Some(address) = lookup.broker.endpoint(BrokerId(node_id), listener) {
         let node =
             NodeEndpoint { node_id, host: address.host, port: address.port, rack: address.rack };
         response.node_endpoints.push(node);

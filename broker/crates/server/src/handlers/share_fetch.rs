@@ -15,7 +15,7 @@ use protocol_codec::messages::share_fetch::{
     ShareFetchableTopicResponse,
 };
 use protocol_codec::wire::Records;
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes, Uuid};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -370,9 +370,9 @@ fn respond(
         };
         let is_elsewhere = [error, acknowledged].contains(&ErrorCode::NotLeaderOrFollower);
         if is_elsewhere && let Some(current) = lookup.leadership(key) {
-            data.current_leader =
-                LeaderIdAndEpoch { leader_id: current.leader, leader_epoch: current.epoch };
-            add_node_endpoint(&mut response, lookup, current.leader);
+            let leader_id = BrokerId::to_wire(current.leader);
+            data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch: current.epoch.0 };
+            add_node_endpoint(&mut response, lookup, leader_id);
         }
         topic_of(&mut response, key.0).partitions.push(data);
     }
@@ -394,7 +394,7 @@ fn add_node_endpoint(response: &mut Response, lookup: &ShareLookup<'_>, node_id:
         return;
     }
     let listener = &lookup.context.connection.listener;
-    if let Some(address) = lookup.broker.endpoint(node_id, listener) {
+    if let Some(address) = lookup.broker.endpoint(BrokerId(node_id), listener) {
         let node =
             NodeEndpoint { node_id, host: address.host, port: address.port, rack: address.rack };
         response.node_endpoints.push(node);

@@ -20,7 +20,7 @@ use protocol_codec::messages::txn_offset_commit::{
     Request, Response, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition,
     TxnOffsetCommitResponseTopic,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, ProducerId, StrBytes};
 use storage::Verification;
 
 use super::offset_commit::{Committer, commit};
@@ -160,6 +160,8 @@ fn fencing_error(
 ) -> Option<ErrorCode> {
     let index = broker.groups().partition_for(group_id);
     let partition = broker.replicas().partition(OFFSETS_TOPIC, index)?;
-    let (log, _) = partition.leader_log(-1).ok()?;
-    log.check_producer(producer.id, producer.epoch).err().map(|error| error.error_code())
+    let (log, _) = partition.leader_log(None).ok()?;
+    log.check_producer(ProducerId(producer.id), producer.epoch)
+        .err()
+        .map(|error| error.error_code())
 }

@@ -2,6 +2,7 @@
 
 use broker_security::context::RequestContext;
 use controller::{Command, CommandOutcome};
+use protocol_codec::BrokerId;
 use protocol_codec::messages::unregister_broker::{Request, Response};
 
 use crate::broker::Broker;
@@ -12,7 +13,7 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let command = Command::UnregisterBroker { broker_id: request.broker_id };
+    let command = Command::UnregisterBroker { broker_id: BrokerId(request.broker_id) };
     let result = match submit(broker, context, command).await {
         Ok(CommandOutcome::UnregisterBroker(result)) => result,
         Ok(other) => Err(unexpected(&other)),

@@ -3,12 +3,12 @@
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::write_txn_markers::{
     Request, Response, WritableTxnMarker, WritableTxnMarkerPartitionResult,
     WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::{ErrorCode, ProducerId};
 use storage::{EndTransaction, TransactionVersion};
 
 use crate::broker::Broker;
@@ -35,7 +35,7 @@ async fn write(
     is_allowed: bool,
 ) -> WritableTxnMarkerResult {
     let end = EndTransaction {
-        producer_id: marker.producer_id,
+        producer_id: ProducerId(marker.producer_id),
         producer_epoch: marker.producer_epoch,
         marker: EndTransactionMarker {
             committed: marker.transaction_result,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use storage::data_dirs::{KAFKA_METADATA_FOLDER, METADATA_FOLDER};
 use storage::files::clean_shutdown::{self, CLEAN_SHUTDOWN_FILE};
 use storage::files::dir_lock::{DirLock, LOCK_FILE, LockError};
@@ -17,7 +17,7 @@ const META_PROPERTIES: &str = storage::files::meta_properties::META_PROPERTIES_F
 #[derive(Debug)]
 pub(super) struct Directories {
     pub(super) cluster_id: String,
-    pub(super) node_id: i32,
+    pub(super) node_id: BrokerId,
     pub(super) log_dirs: Vec<LogDir>,
     pub(super) metadata_dir: PathBuf,
     locks: Vec<DirLock>,
@@ -152,7 +152,7 @@ fn no_directory_id(dir: &Path) -> ImportErrors {
 fn common_identity(
     source: &ImportSource,
     metas: &[(&PathBuf, MetaProperties)],
-) -> Result<(String, i32), ImportErrors> {
+) -> Result<(String, BrokerId), ImportErrors> {
     let mut cluster_id = source.cluster_id.clone();
     let mut node_id = source.node_id;
     let mut errors = ImportErrors(Vec::new());
@@ -170,5 +170,5 @@ fn common_identity(
         }
     }
     errors.check()?;
-    Ok((cluster_id.unwrap_or_default(), node_id.unwrap_or_default()))
+    Ok((cluster_id.unwrap_or_default(), node_id.unwrap_or(BrokerId(0))))
 }

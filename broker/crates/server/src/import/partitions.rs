@@ -7,7 +7,7 @@ use std::sync::Arc;
 use controller::image::record::{MetadataRecord, PartitionChange};
 use controller::image::topics::TopicImage;
 use controller::image::{LogPosition, MetadataImage, apply};
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use storage::TopicPartition;
 use storage::fs::Fs;
 use storage::inspect::survey::{SurveyedPartition, open_transactions, survey};
@@ -132,7 +132,7 @@ fn partition_directories(
 
 /// Returns the records that correct the directory assignments.
 fn directory_corrections(
-    node_id: i32,
+    node_id: BrokerId,
     image: &MetadataImage,
     locations: &HashMap<TopicPartition, Uuid>,
     errors: &mut ImportErrors,

@@ -7,6 +7,7 @@ use controller::image::MetadataImage;
 use controller::image::configs::ConfigResourceType;
 use controller::image::features::METADATA_VERSION;
 use controller::import::LoweredFeature;
+use protocol_codec::{BrokerId, Offset, ProducerId};
 
 use super::coordinators::CoordinatorCounts;
 
@@ -14,9 +15,9 @@ use super::coordinators::CoordinatorCounts;
 #[derive(Clone, Debug)]
 pub struct ImportReport {
     pub cluster_id: String,
-    pub node_id: i32,
+    pub node_id: BrokerId,
     /// The end offset of Kafka's metadata log.
-    pub end_offset: i64,
+    pub end_offset: Offset,
     /// Log directories with the number of their partitions.
     pub dirs: Vec<(PathBuf, usize)>,
     pub counts: MetadataCounts,
@@ -29,7 +30,7 @@ pub struct ImportReport {
 }
 
 /// The number of each kind of item in the metadata.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataCounts {
     metadata_version: i16,
     topics: usize,
@@ -37,7 +38,7 @@ pub struct MetadataCounts {
     topic_configs: usize,
     broker_configs: usize,
     other_configs: usize,
-    next_producer_id: i64,
+    next_producer_id: ProducerId,
     acls: usize,
     scram: usize,
     quotas: usize,

@@ -21,7 +21,7 @@ use protocol_codec::frame::{FrameDecoder, encode_response};
 use protocol_codec::header::RequestHeader;
 use protocol_codec::messages::{api_versions, quorum_hello};
 use protocol_codec::wire::Reader;
-use protocol_codec::{ApiKey, ErrorCode};
+use protocol_codec::{ApiKey, BrokerId, ErrorCode};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
@@ -78,7 +78,7 @@ async fn decide(mut node: BootstrapNode, peers: &QuorumPeers) -> BootstrapAction
     let mut last_error: Option<BootstrapError> = None;
     loop {
         // Use only the current responses, because a node that responded earlier may have stopped.
-        let responses: BTreeMap<i32, PeerInfo> =
+        let responses: BTreeMap<BrokerId, PeerInfo> =
             peers.handshake_all().await.into_iter().map(|g| (g.from.node_id, g)).collect();
         node.initial_voters = peers.configured_ids();
         match node.decide(&responses) {

@@ -10,9 +10,9 @@ use broker_config::{PeerConfig, SecurityProtocol};
 use bytes::Bytes;
 use controller::image::brokers::BrokerEndpoint;
 use controller::{ControllerHandle, MetadataImage};
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::api_versions::{Request, Response};
 use protocol_codec::wire::EncodeError;
+use protocol_codec::{BrokerId, ErrorCode};
 use tokio::task::JoinHandle;
 
 /// The first ApiVersions version that includes the target node ID (KIP-1242).
@@ -39,7 +39,7 @@ pub(crate) async fn watch(
              failed brokers only by their session timeout");
         return;
     }
-    let mut watched: BTreeMap<i32, BrokerWatcher> = BTreeMap::new();
+    let mut watched: BTreeMap<BrokerId, BrokerWatcher> = BTreeMap::new();
     let shared = ClientConfig::for_peer(&peers, inter_broker.security.clone());
     let mut seen = 0;
     while controller.wait_for_applied(seen + 1).await.is_ok() {
@@ -55,8 +55,11 @@ pub(crate) async fn watch(
 }
 
 /// Returns the addresses of the broker-only nodes that have a matching listener. Connections to others would fail.
-fn addresses(image: &MetadataImage, inter_broker: &InterBrokerListener) -> BTreeMap<i32, Address> {
-    let is_controller = |id: i32| image.voters.members().any(|member| member.node_id == id);
+fn addresses(
+    image: &MetadataImage,
+    inter_broker: &InterBrokerListener,
+) -> BTreeMap<BrokerId, Address> {
+    let is_controller = |id: BrokerId| image.voters.members().any(|member| member.node_id == id);
     let brokers = image.brokers.iter().filter(|broker| !is_controller(broker.id));
     let address = brokers.filter_map(|broker| {
         let endpoint = inter_broker.endpoint(&broker.endpoints)?;
@@ -86,7 +89,7 @@ impl BrokerWatcher {
     fn start(
         controller: &ControllerHandle,
         shared: &ClientConfig,
-        broker_id: i32,
+        broker_id: BrokerId,
         address: Address,
     ) -> Self {
         let handshake = Some(Arc::new(BrokerIdHandshake(broker_id)) as Arc<dyn Handshake>);
@@ -115,19 +118,19 @@ impl Drop for BrokerWatcher {
 
 /// A handshake that checks the broker's ID, because several brokers may advertise the same address.
 #[derive(Debug)]
-struct BrokerIdHandshake(i32);
+struct BrokerIdHandshake(BrokerId);
 
 /// The peer is not the expected broker.
 #[derive(Debug, thiserror::Error)]
 #[error("the node at this address is not broker {0}")]
-struct WrongBroker(i32);
+struct WrongBroker(BrokerId);
 
 impl Handshake for BrokerIdHandshake {
     fn request(&self, client_id: &str) -> Result<Bytes, EncodeError> {
         let request = Request {
             client_software_name: client_id.into(),
             client_software_version: env!("CARGO_PKG_VERSION").into(),
-            node_id: self.0,
+            node_id: self.0.0,
             ..Request::default()
         };
         broker_client::encode(API_VERSIONS_WITH_NODE_ID, 0, client_id, &request)

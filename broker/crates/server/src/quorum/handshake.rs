@@ -13,7 +13,7 @@ use protocol_codec::messages::quorum_hello::{
     QuorumController, QuorumNode, QuorumVoter, Request, Response,
 };
 use protocol_codec::wire::EncodeError;
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use super::QuorumIdentity;
 
@@ -21,7 +21,7 @@ use super::QuorumIdentity;
 const VERSIONS: RangeInclusive<i16> = 0..=0;
 
 /// The placeholder ID of a node that is configured only by address, until its handshake reveals the ID.
-pub(crate) const UNKNOWN_NODE: i32 = -1;
+pub(crate) const UNKNOWN_NODE: BrokerId = BrokerId(-1);
 
 /// The reason that a quorum handshake failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,7 +32,7 @@ pub(crate) enum QuorumHandshakeError {
     )]
     Version { min: i16, max: i16 },
     #[error("expected node {expected} at this address, but found node {found}")]
-    OtherNode { found: i32, expected: i32 },
+    OtherNode { found: BrokerId, expected: BrokerId },
     #[error("it belongs to another cluster, {theirs}; this node belongs to {ours}")]
     OtherCluster { theirs: Arc<str>, ours: Arc<str> },
     #[error(
@@ -44,8 +44,8 @@ pub(crate) enum QuorumHandshakeError {
 
 /// Builds this node's handshake message, including the known controller addresses.
 pub(crate) fn local_hello(identity: &QuorumIdentity) -> QuorumNode {
-    let controller = |(node_id, Address { host, port }): (i32, Address)| QuorumController {
-        node_id,
+    let controller = |(node_id, Address { host, port }): (BrokerId, Address)| QuorumController {
+        node_id: node_id.0,
         host: StrBytes::from(&*host),
         port,
     };
@@ -55,12 +55,12 @@ pub(crate) fn local_hello(identity: &QuorumIdentity) -> QuorumNode {
 
 fn encode(peer: &PeerInfo) -> QuorumNode {
     let voter =
-        |voter: &Voter| QuorumVoter { node_id: voter.node_id, directory_id: voter.directory_id };
+        |voter: &Voter| QuorumVoter { node_id: voter.node_id.0, directory_id: voter.directory_id };
     let membership = peer.membership.as_ref();
     QuorumNode {
         min_version: *VERSIONS.start(),
         max_version: *VERSIONS.end(),
-        node_id: peer.from.node_id,
+        node_id: peer.from.node_id.0,
         directory_id: peer.from.directory_id,
         cluster_id: peer.cluster_id.as_deref().map(StrBytes::from),
         voters: membership.map(|c| c.voters.iter().map(voter).collect()).unwrap_or_default(),
@@ -78,9 +78,11 @@ pub(crate) fn decode(hello: &QuorumNode) -> Result<PeerInfo, QuorumHandshakeErro
     if min > *VERSIONS.end() || max < *VERSIONS.start() {
         return Err(QuorumHandshakeError::Version { min, max });
     }
-    let voter =
-        |voter: &QuorumVoter| Voter { node_id: voter.node_id, directory_id: voter.directory_id };
-    let from = Voter { node_id: hello.node_id, directory_id: hello.directory_id };
+    let voter = |voter: &QuorumVoter| Voter {
+        node_id: BrokerId(voter.node_id),
+        directory_id: voter.directory_id,
+    };
+    let from = Voter { node_id: BrokerId(hello.node_id), directory_id: hello.directory_id };
     let reported_id: Option<Arc<str>> = hello.cluster_id.as_deref().map(Into::into);
     let voters: Vec<Voter> = hello.voters.iter().map(voter).collect();
     // A node that has metadata always reports voters.
@@ -119,9 +121,9 @@ pub(crate) fn check_cluster(
 /// Merges the controller addresses from the handshake of a node in this cluster.
 pub(crate) fn learn_addresses(hello: &QuorumNode, identity: &QuorumIdentity) {
     let at = |controller: &QuorumController| {
-        (controller.node_id, Address::new(&*controller.host, controller.port))
+        (BrokerId(controller.node_id), Address::new(&*controller.host, controller.port))
     };
-    let from = Voter { node_id: hello.node_id, directory_id: hello.directory_id };
+    let from = Voter { node_id: BrokerId(hello.node_id), directory_id: hello.directory_id };
     identity.merge_addresses(from, hello.controllers.iter().map(at));
 }
 
@@ -161,9 +163,9 @@ impl Handshake for QuorumHandshake {
         log_if_split_cluster(&peer, &self.identity);
         learn_addresses(&response.sender, &self.identity);
         let found = peer.from.node_id;
-        let expected = self.node_id.load(Ordering::Acquire);
+        let expected = BrokerId(self.node_id.load(Ordering::Acquire));
         if expected == UNKNOWN_NODE {
-            self.node_id.store(found, Ordering::Release);
+            self.node_id.store(found.0, Ordering::Release);
         } else if found != expected {
             return Err(QuorumHandshakeError::OtherNode { found, expected }.into());
         }
@@ -180,35 +182,43 @@ mod tests {
     /// A controller that is in no configuration can become leader, and the others must be able to reach it.
     #[test]
     fn peer_address_is_learned_from_its_handshake() {
-        let voter = |node_id| Voter { node_id, directory_id: Uuid::ONE };
+        let voter = |id| Voter { node_id: BrokerId(id), directory_id: Uuid::ONE };
         let identity = |node_id| QuorumIdentity::new(voter(node_id), None);
         let (unlisted, other) = (identity(4), identity(1));
         let here = |port| Address::new("h", port);
-        unlisted.merge_addresses(voter(4), [(4, here(2)), (5, here(9))]);
-        other.merge_addresses(voter(3), [(4, here(1)), (5, here(5))]);
+        unlisted.merge_addresses(voter(4), [(BrokerId(4), here(2)), (BrokerId(5), here(9))]);
+        other.merge_addresses(voter(3), [(BrokerId(4), here(1)), (BrokerId(5), here(5))]);
         learn_addresses(&local_hello(&unlisted), &other);
-        assert_eq!(other.address_of(4), Some(here(2)), "a node's own address takes precedence");
-        assert_eq!(other.address_of(5), Some(here(5)));
+        assert_eq!(
+            other.address_of(BrokerId(4)),
+            Some(here(2)),
+            "a node's own address takes precedence"
+        );
+        assert_eq!(other.address_of(BrokerId(5)), Some(here(5)));
     }
 
     #[test]
     fn learned_addresses_are_bounded() {
-        let local = Voter { node_id: 1, directory_id: Uuid::ONE };
+        let local = Voter { node_id: BrokerId(1), directory_id: Uuid::ONE };
         let identity = QuorumIdentity::new(local, None);
         let here = |port| Address::new("h", port);
-        identity.merge_addresses(local, (1..1000).map(|id| (id, here(1))));
-        for node_id in 1000..2000 {
+        identity.merge_addresses(local, (1..1000).map(|id| (BrokerId(id), here(1))));
+        for node_id in (1000..2000).map(BrokerId) {
             identity.merge_addresses(Voter { node_id, ..local }, [(node_id, here(1))]);
         }
         assert_eq!(local_hello(&identity).controllers.len(), 64);
-        identity.merge_addresses(local, [(1, here(2))]);
-        assert_eq!(identity.address_of(1), Some(here(2)), "a known node can change its address");
+        identity.merge_addresses(local, [(BrokerId(1), here(2))]);
+        assert_eq!(
+            identity.address_of(BrokerId(1)),
+            Some(here(2)),
+            "a known node can change its address"
+        );
     }
 
     /// The node has joined a cluster but has not replicated any metadata yet.
     #[test]
     fn node_without_metadata_reports_its_cluster_id() {
-        let local = Voter { node_id: 2, directory_id: Uuid::ONE };
+        let local = Voter { node_id: BrokerId(2), directory_id: Uuid::ONE };
         let identity = QuorumIdentity::new(local, Some("c".into()));
         let peer = decode(&encode(&identity.peer_info())).unwrap();
         assert_eq!(

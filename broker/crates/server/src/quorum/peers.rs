@@ -15,9 +15,9 @@ use bytes::Bytes;
 use controller::bootstrap::PeerInfo;
 use controller::{BoxFuture, ControllerHandle, ForwardError, Peers};
 use parking_lot::Mutex;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::quorum_messages::RaftMessage;
 use protocol_codec::messages::{quorum_command, quorum_fetch, quorum_hello, quorum_messages};
+use protocol_codec::{BrokerId, ErrorCode};
 use tokio::runtime::Handle;
 
 use super::QuorumIdentity;
@@ -28,11 +28,11 @@ use super::handshake::{self, QuorumHandshake, UNKNOWN_NODE};
 pub(crate) struct QuorumPeers {
     identity: Arc<QuorumIdentity>,
     /// This node's ID, if the configuration lists it by ID. There is no connection to it.
-    own: Option<i32>,
+    own: Option<BrokerId>,
     /// The peers in the configuration.
     peers: Vec<Arc<QuorumPeer>>,
     /// The peers that the configuration does not list, by node ID. They are connected on first use.
-    discovered: Mutex<BTreeMap<i32, Arc<QuorumPeer>>>,
+    discovered: Mutex<BTreeMap<BrokerId, Arc<QuorumPeer>>>,
     shared: ClientConfig,
     /// A node that does not respond to raft's messages for this long gets a new connection.
     message_timeout: Duration,
@@ -91,20 +91,20 @@ impl QuorumPeers {
             let is_lost = |link: &ConnectionState| matches!(link, ConnectionState::Lost(_));
             // Both waits end when the client is dropped at shutdown.
             while link.wait_for(is_lost).await.is_ok() {
-                controller.peer_lost(node_id.load(Ordering::Acquire));
+                controller.peer_lost(BrokerId(node_id.load(Ordering::Acquire)));
                 let connected = link.wait_for(|link| *link == ConnectionState::Connected).await;
                 if connected.is_err() {
                     return;
                 }
-                controller.peer_reconnected(node_id.load(Ordering::Acquire));
+                controller.peer_reconnected(BrokerId(node_id.load(Ordering::Acquire)));
             }
         });
     }
 
     /// Returns the node IDs of all configured nodes, with [`UNKNOWN_NODE`] for those whose ID is not known yet. If only
     /// addresses are configured, this node learns its own ID by connecting to itself.
-    pub(crate) fn configured_ids(&self) -> Vec<i32> {
-        let others = self.peers.iter().map(|peer| peer.node_id.load(Ordering::Acquire));
+    pub(crate) fn configured_ids(&self) -> Vec<BrokerId> {
+        let others = self.peers.iter().map(|peer| BrokerId(peer.node_id.load(Ordering::Acquire)));
         others.chain(self.own).collect()
     }
 
@@ -134,8 +134,8 @@ impl QuorumPeers {
     }
 
     /// Returns the connections to a node, at its configured address or else at its advertised one.
-    fn find(&self, node_id: i32) -> Option<Arc<QuorumPeer>> {
-        let matches = |peer: &&Arc<QuorumPeer>| peer.node_id.load(Ordering::Acquire) == node_id;
+    fn find(&self, node_id: BrokerId) -> Option<Arc<QuorumPeer>> {
+        let matches = |peer: &&Arc<QuorumPeer>| peer.node_id.load(Ordering::Acquire) == node_id.0;
         if let Some(listed) = self.peers.iter().find(matches) {
             return Some(listed.clone());
         }
@@ -172,7 +172,7 @@ impl QuorumPeer {
         shared: &ClientConfig,
         message_timeout: Duration,
     ) -> Self {
-        let node_id = Arc::new(AtomicI32::new(node.node_id.unwrap_or(UNKNOWN_NODE)));
+        let node_id = Arc::new(AtomicI32::new(node.node_id.unwrap_or(UNKNOWN_NODE).0));
         let hello = QuorumHandshake { identity: identity.clone(), node_id: node_id.clone() };
         let commands = ClientConfig { handshake: Some(Arc::new(hello)), ..shared.clone() };
         let messages = ClientConfig { request_timeout: message_timeout, ..commands.clone() };
@@ -194,25 +194,25 @@ impl QuorumPeer {
 }
 
 impl Peers for QuorumPeers {
-    fn send(&self, node_id: i32, messages: Vec<RaftMessage>) {
+    fn send(&self, node_id: BrokerId, messages: Vec<RaftMessage>) {
         let Some(peer) = self.find(node_id) else { return };
         let request = quorum_messages::Request {
             cluster_id: self.cluster_id(),
-            from_node: self.identity.local_voter().node_id,
-            to_node: node_id,
+            from_node: self.identity.local_voter().node_id.0,
+            to_node: node_id.0,
             messages,
         };
         // Raft retransmits, and the response is only an acknowledgement, so it is not awaited.
         if let Err(error) = peer.messages.try_send(0, &request) {
-            tracing::debug!(node_id, %error, "Dropped raft messages for a peer");
+            tracing::debug!(node_id = node_id.0, %error, "Dropped raft messages for a peer");
         }
     }
 
-    fn forward(&self, node_id: i32, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
+    fn forward(&self, node_id: BrokerId, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
         let clients = self.find(node_id).map(|peer| (peer.commands.clone(), peer.messages.link()));
         let request = quorum_command::Request {
             cluster_id: self.cluster_id(),
-            from_node: self.identity.local_voter().node_id,
+            from_node: self.identity.local_voter().node_id.0,
             command,
         };
         Box::pin(async move {
@@ -235,7 +235,7 @@ impl Peers for QuorumPeers {
 
     fn fetch(
         &self,
-        node_id: i32,
+        node_id: BrokerId,
         mut request: quorum_fetch::Request,
     ) -> BoxFuture<Result<quorum_fetch::Response, ForwardError>> {
         let client = self.find(node_id).map(|peer| peer.messages.clone());
@@ -272,9 +272,11 @@ mod tests {
     #[tokio::test]
     async fn a_command_for_a_lost_node_is_known_not_to_be_sent() {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let local_id = Voter { node_id: 1, directory_id: Uuid::ONE };
-        let lost =
-            ConfiguredController { node_id: Some(2), address: Address::new("127.0.0.1", port) };
+        let local_id = Voter { node_id: BrokerId(1), directory_id: Uuid::ONE };
+        let lost = ConfiguredController {
+            node_id: Some(BrokerId(2)),
+            address: Address::new("127.0.0.1", port),
+        };
         let peers = QuorumPeers::connect(
             &Arc::new(QuorumIdentity::new(local_id, None)),
             &[lost],
@@ -284,7 +286,7 @@ mod tests {
         let mut link = peers.peers[0].messages.link();
         link.wait_for(|link| matches!(link, ConnectionState::Lost(_))).await.unwrap();
         for _ in 0..20 {
-            assert_eq!(peers.forward(2, Bytes::new()).await, Err(ForwardError::NotSent));
+            assert_eq!(peers.forward(BrokerId(2), Bytes::new()).await, Err(ForwardError::NotSent));
         }
     }
 
@@ -292,7 +294,8 @@ mod tests {
     async fn unresponsive_peer() -> Address {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Address::new("127.0.0.1", listener.local_addr().unwrap().port());
-        let identity = QuorumIdentity::new(Voter { node_id: 2, directory_id: Uuid::ONE }, None);
+        let identity =
+            QuorumIdentity::new(Voter { node_id: BrokerId(2), directory_id: Uuid::ONE }, None);
         let response = quorum_hello::Response {
             sender: handshake::local_hello(&identity),
             ..Default::default()
@@ -315,9 +318,12 @@ mod tests {
             "controller.socket.timeout.ms=20",
             "controller.quorum.request.timeout.ms=1001",
         ]);
-        let identity =
-            Arc::new(QuorumIdentity::new(Voter { node_id: 1, directory_id: Uuid::ONE }, None));
-        let listed = ConfiguredController { node_id: Some(2), address: unresponsive_peer().await };
+        let identity = Arc::new(QuorumIdentity::new(
+            Voter { node_id: BrokerId(1), directory_id: Uuid::ONE },
+            None,
+        ));
+        let listed =
+            ConfiguredController { node_id: Some(BrokerId(2)), address: unresponsive_peer().await };
         let peers = QuorumPeers::connect(&identity, &[listed], &config, Security::default());
         let peer = &peers.peers[0];
         for (client, expected) in [(&peer.commands, " 20 ms"), (&peer.messages, " 1001 ms")] {

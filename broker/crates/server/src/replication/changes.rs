@@ -9,7 +9,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use controller::MetadataImage;
-use controller::image::topics::{LEADER_RECOVERING, NO_LEADER, PartitionRegistration};
+use controller::image::topics::{LEADER_RECOVERING, PartitionRegistration};
+use protocol_codec::{BrokerId, Offset};
 use tracing::Level;
 
 use self::grouping::{ChangeEntry, LoggedState};
@@ -32,12 +33,12 @@ enum BrokerEvent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LeaderChangeCause {
     /// An event on the previous leader.
-    PreviousLeader(i32, BrokerEvent),
+    PreviousLeader(BrokerId, BrokerEvent),
     /// The partition had no leader before.
     ReplicaAvailable,
     /// A preferred leader election. Holds the previous leader.
-    Preferred(i32),
-    Elected(i32),
+    Preferred(BrokerId),
+    Elected(BrokerId),
     /// The leader is unchanged, but the replica set has changed.
     Reassigned,
     NewEpoch,
@@ -53,7 +54,7 @@ pub(super) struct ImageTransition<'a> {
 impl ImageTransition<'_> {
     fn broker_event(
         self,
-        broker_id: i32,
+        broker_id: BrokerId,
         partition: &PartitionRegistration,
     ) -> Option<BrokerEvent> {
         let Some(now) = self.now.brokers.get(broker_id) else {
@@ -83,8 +84,7 @@ impl ImageTransition<'_> {
         before: &PartitionRegistration,
         now: &PartitionRegistration,
     ) -> LeaderChangeCause {
-        let previous_leader = before.leader;
-        if previous_leader == now.leader {
+        if before.leader == now.leader {
             let is_moved = before.replicas != now.replicas;
             return if is_moved {
                 LeaderChangeCause::Reassigned
@@ -92,12 +92,12 @@ impl ImageTransition<'_> {
                 LeaderChangeCause::NewEpoch
             };
         }
-        if previous_leader == NO_LEADER {
+        let Some(previous_leader) = before.leader else {
             return LeaderChangeCause::ReplicaAvailable;
-        }
+        };
         match self.broker_event(previous_leader, now) {
             Some(event) => LeaderChangeCause::PreviousLeader(previous_leader, event),
-            None if now.replicas.first() == Some(&now.leader) => {
+            None if now.leader.is_some_and(|id| now.replicas.first() == Some(&id)) => {
                 LeaderChangeCause::Preferred(previous_leader)
             }
             None => LeaderChangeCause::Elected(previous_leader),
@@ -108,7 +108,7 @@ impl ImageTransition<'_> {
     /// number of unclean elections that this broker won.
     pub(super) fn log_changes(
         self,
-        node_id: i32,
+        node_id: BrokerId,
         local: &[Arc<Partition>],
         isr: &[(Arc<Partition>, IsrChanged)],
     ) -> u64 {
@@ -122,7 +122,7 @@ impl ImageTransition<'_> {
 
     /// Returns the log entry for a new leader or epoch. New partitions, and single-replica partitions after a clean
     /// election, are not logged.
-    fn leadership(self, node_id: i32, partition: &Partition) -> Option<ChangeEntry> {
+    fn leadership(self, node_id: BrokerId, partition: &Partition) -> Option<ChangeEntry> {
         let registration = |image: &MetadataImage| {
             let topic = image.topics.by_id(&partition.topic_id())?;
             topic.partition(partition.topic_partition().partition).cloned()
@@ -134,12 +134,13 @@ impl ImageTransition<'_> {
         }
         let cause = self.cause(&before, &now);
         let (epoch, isr) = (now.leader_epoch, now.isr.clone());
-        let end = partition.log().map_or(-1, |log| log.log_end_offset());
+        let end = partition.log().map(|log| log.log_end_offset());
         let partition = partition.topic_partition();
-        let (level, summary) = if now.leader == NO_LEADER {
+        let (level, summary) = if now.leader.is_none() {
             (Level::WARN, format!("Partition has no leader: {cause}"))
-        } else if now.leader != node_id {
-            tracing::debug!(%partition, epoch, end, ?isr, "Broker {} is now the leader: {cause}", now.leader);
+        } else if let Some(leader) = now.leader.filter(|leader| *leader != node_id) {
+            let (epoch, end) = (epoch.0, Offset::to_wire(end));
+            tracing::debug!(%partition, epoch, end, ?isr, "Broker {leader} is now the leader: {cause}");
             return None;
         } else if is_unclean {
             let summary = "Unclean leader election: this broker is now the leader, but no available replica was \
@@ -194,7 +195,7 @@ impl ImageTransition<'_> {
 
 /// Returns whether the controller has just elected a leader that may lack committed records.
 fn is_unclean_election(before: &PartitionRegistration, now: &PartitionRegistration) -> bool {
-    let is_elected = now.leader != NO_LEADER && now.leader != before.leader;
+    let is_elected = now.leader.is_some() && now.leader != before.leader;
     is_elected && now.leader_recovery_state == LEADER_RECOVERING
 }
 

@@ -15,6 +15,7 @@ use protocol_codec::records::compression::compress;
 use protocol_codec::records::{
     BATCH_OVERHEAD, Compression, LOG_OVERHEAD, ValidatedBatch, split_batches,
 };
+use protocol_codec::{LeaderEpoch, Offset};
 use storage::log::Unwritable;
 use storage::{NotDurable, RequiredAcks};
 use tokio::runtime::Handle;
@@ -60,7 +61,7 @@ impl ReplicaLog {
     }
 
     /// Appends on the current thread. If the directory is hung, waits until it resumes or leadership moves.
-    fn append_blocking(&self, partition: i32, epoch: i32, write: &Write, done: AppendDone) {
+    fn append_blocking(&self, partition: i32, epoch: LeaderEpoch, write: &Write, done: AppendDone) {
         loop {
             match self.try_append(partition, epoch, write) {
                 Err(TryAppendError::Hung) => std::thread::sleep(HUNG_RETRY),
@@ -74,15 +75,15 @@ impl ReplicaLog {
     fn try_append(
         &self,
         partition: i32,
-        epoch: i32,
+        epoch: LeaderEpoch,
         write: &Write,
-    ) -> Result<Option<(Arc<storage::Log>, i64)>, TryAppendError> {
+    ) -> Result<Option<(Arc<storage::Log>, Offset)>, TryAppendError> {
         let partition = self.leader_partition(partition, epoch).ok_or(AppendError::NotLeader)?;
         // A suspension has closed the shard, so its append must not wait for the disk.
         if partition.is_hung() && !partition.is_suspended() {
             return Err(TryAppendError::Hung);
         }
-        let (log, leadership) = partition.leader_log(-1).map_err(|_| AppendError::NotLeader)?;
+        let (log, leadership) = partition.leader_log(None).map_err(|_| AppendError::NotLeader)?;
         if !partition.has_enough_in_sync(log.config().min_insync_replicas) {
             return Err(AppendError::NotReplicated.into());
         }
@@ -111,7 +112,7 @@ impl ReplicaLog {
     }
 
     /// Returns the partition if this broker leads it in this epoch.
-    fn leader_partition(&self, partition: i32, epoch: i32) -> Option<Arc<Partition>> {
+    fn leader_partition(&self, partition: i32, epoch: LeaderEpoch) -> Option<Arc<Partition>> {
         let partition = self.replicas.partition(self.topic, partition)?;
         let is_led = partition.is_leader() && partition.leadership().epoch == epoch;
         is_led.then_some(partition)
@@ -138,7 +139,7 @@ fn compressed(batch: &ValidatedBatch, codec: Compression) -> Option<ValidatedBat
     ValidatedBatch::internal(&Bytes::from(bytes)).ok()
 }
 
-fn when_committed(log: &Arc<storage::Log>, end: i64, epoch: i32, done: AppendDone) {
+fn when_committed(log: &Arc<storage::Log>, end: Offset, epoch: LeaderEpoch, done: AppendDone) {
     let done = move |result| {
         done(match result {
             Ok(_durable) => Ok(()),
@@ -154,11 +155,11 @@ impl CoordinatorLog for ReplicaLog {
         // The callers include the metadata publisher, the timer task of all shards, and threads that hold a
         // partition's lock. None of them may block on a hung disk. Each shard has at most one append in flight.
         let Some(runtime) = &self.runtime else {
-            return self.append_blocking(partition, epoch, &write, done);
+            return self.append_blocking(partition, LeaderEpoch(epoch), &write, done);
         };
         let log = self.clone();
         runtime.spawn_blocking(move || {
-            blocking::allow(|| log.append_blocking(partition, epoch, &write, done));
+            blocking::allow(|| log.append_blocking(partition, LeaderEpoch(epoch), &write, done));
         });
     }
 
@@ -167,11 +168,11 @@ impl CoordinatorLog for ReplicaLog {
         if watchdog::Task::current().is_none() {
             return self.append(partition, epoch, write, done);
         }
-        match self.try_append(partition, epoch, &write) {
+        match self.try_append(partition, LeaderEpoch(epoch), &write) {
             Err(TryAppendError::Hung) => self.append(partition, epoch, write, done),
             Err(TryAppendError::Failed(error)) => done(Err(error)),
             Ok(None) => done(Ok(())),
-            Ok(Some((log, end))) => when_committed(&log, end, epoch, done),
+            Ok(Some((log, end))) => when_committed(&log, end, LeaderEpoch(epoch), done),
         }
     }
 
@@ -185,6 +186,7 @@ impl CoordinatorLog for ReplicaLog {
     }
 
     fn when_committed(&self, partition: i32, epoch: i32, done: AppendDone) {
+        let epoch = LeaderEpoch(epoch);
         let Some(partition) = self.leader_partition(partition, epoch) else {
             return done(Err(AppendError::NotLeader));
         };
@@ -209,7 +211,8 @@ impl CoordinatorLog for ReplicaLog {
         sink: &mut dyn FnMut(Bytes) -> Result<(), ReplayError>,
     ) -> Result<(), ReplayError> {
         let storage = |error: &dyn std::fmt::Display| ReplayError::Storage(error.to_string());
-        let led = self.leader_partition(partition, epoch).ok_or(ReplayError::NotLeader)?;
+        let led =
+            self.leader_partition(partition, LeaderEpoch(epoch)).ok_or(ReplayError::NotLeader)?;
         let log = led.log().ok_or_else(|| ReplayError::Storage("the log is offline".into()))?;
         if led.is_hung() {
             return Err(ReplayError::Storage("the log directory is hung".into()));
@@ -240,13 +243,13 @@ impl CoordinatorLog for ReplicaLog {
 }
 
 /// Returns the length of the complete batches and the offset after them. A read may end within a batch.
-fn whole_batches(bytes: &Bytes) -> (usize, i64) {
-    let mut whole = (0, 0);
+fn whole_batches(bytes: &Bytes) -> (usize, Offset) {
+    let mut whole = (0, Offset::ZERO);
     for batch in split_batches(bytes.clone()) {
         let Ok(batch) = batch else { break };
         let header = batch.header();
         whole.0 += header.size();
-        whole.1 = header.base_offset + i64::from(header.last_offset_delta) + 1;
+        whole.1 = Offset(header.base_offset) + i64::from(header.last_offset_delta) + 1;
     }
     whole
 }
@@ -269,7 +272,7 @@ mod tests {
         broker.auto_topics().create([topic], None);
         let epoch = loop {
             match broker.replicas().partition(topic, 0).filter(|partition| partition.is_leader()) {
-                Some(partition) => break partition.leadership().epoch,
+                Some(partition) => break partition.leadership().epoch.0,
                 None => tokio::time::sleep(Duration::from_millis(5)).await,
             }
         };

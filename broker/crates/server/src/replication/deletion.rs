@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, Offset};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -15,12 +15,12 @@ use crate::error_mapping::ToErrorCode;
 #[derive(Debug)]
 pub(crate) struct DelayedDeleteRecords {
     partition: Arc<Partition>,
-    offset: i64,
+    offset: Offset,
 }
 
 impl DelayedDeleteRecords {
     /// Starts tracking the deletion of the records before `offset`.
-    pub(crate) fn new(partition: Arc<Partition>, offset: i64) -> Self {
+    pub(crate) fn new(partition: Arc<Partition>, offset: Offset) -> Self {
         // Wake delayed follower fetches, so that they see the new log start offset immediately.
         partition.wake_waiters();
         Self { partition, offset }
@@ -28,11 +28,11 @@ impl DelayedDeleteRecords {
 
     /// Returns the low watermark and the error code, which is `RequestTimedOut` until all in-sync replicas have
     /// deleted.
-    pub(crate) fn outcome(&self) -> (i64, ErrorCode) {
-        match self.partition.leader_log(-1) {
-            Err(error) => (-1, error.error_code()),
+    pub(crate) fn outcome(&self) -> (Option<Offset>, ErrorCode) {
+        match self.partition.leader_log(None) {
+            Err(error) => (None, error.error_code()),
             Ok((log, _)) => match self.partition.low_watermark(log) {
-                low if low >= self.offset => (low, ErrorCode::None),
+                low if low >= Some(self.offset) => (low, ErrorCode::None),
                 low => (low, ErrorCode::RequestTimedOut),
             },
         }

@@ -11,7 +11,7 @@ use controller::command::{Command, CommandOutcome, ReplicaDirectory};
 use controller::image::topics::UNASSIGNED_DIRECTORY;
 use controller::{ControllerError, ControllerHandle};
 use parking_lot::Mutex;
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use storage::LogManager;
 use tokio::sync::Notify;
 
@@ -52,7 +52,7 @@ impl DirectoryAssignments {
     }
 
     /// Submits queued assignments until the controller stops.
-    pub async fn run(&self, controller: ControllerHandle, broker_id: i32, epoch: BrokerEpoch) {
+    pub async fn run(&self, controller: ControllerHandle, broker_id: BrokerId, epoch: BrokerEpoch) {
         loop {
             let replicas = self.take();
             if replicas.is_empty() {

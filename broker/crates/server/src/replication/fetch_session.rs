@@ -15,7 +15,7 @@ use broker_common::principal::Principal;
 use broker_common::prometheus::exposition::Exposition;
 use broker_config::FetchConfig;
 use parking_lot::{Mutex, MutexGuard};
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
 use super::Partition;
 
@@ -101,7 +101,8 @@ pub struct CachedPartition {
     pub name: Option<Arc<str>>,
     /// The local replica, or the error for the response.
     pub partition: Result<Arc<Partition>, ErrorCode>,
-    pub sent: SentOffsets,
+    /// `None` forces the partition into the next response.
+    pub sent: Option<SentOffsets>,
     /// Whether a fetch of this session has found the partition in the cluster.
     pub has_existed: bool,
 }
@@ -109,24 +110,18 @@ pub struct CachedPartition {
 /// The client's fetch offset and parameters for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
-    pub fetch_offset: i64,
+    pub fetch_offset: Offset,
     pub max_bytes: i32,
-    pub current_leader_epoch: i32,
-    pub last_fetched_epoch: i32,
-    pub log_start_offset: i64,
+    pub current_leader_epoch: Option<LeaderEpoch>,
+    pub last_fetched_epoch: Option<LeaderEpoch>,
+    pub log_start_offset: Option<Offset>,
 }
 
 /// The offsets last sent to the client for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SentOffsets {
-    /// -1 forces the partition into the next response.
-    pub high_watermark: i64,
-    pub log_start_offset: i64,
-}
-
-impl SentOffsets {
-    /// Nothing has been sent yet.
-    pub const NONE: SentOffsets = SentOffsets { high_watermark: -1, log_start_offset: -1 };
+    pub high_watermark: Offset,
+    pub log_start_offset: Offset,
 }
 
 impl FetchSession {
@@ -149,14 +144,13 @@ impl FetchSession {
     /// Like [`FetchSession::set`], but without the index lookup. For a full request without duplicate partitions.
     pub fn push(&mut self, key: FetchKey, position: FetchPosition) {
         let partition = Err(ErrorCode::UnknownTopicOrPartition);
-        let sent = SentOffsets::NONE;
         self.name_bytes += key.topic.len();
         self.entries.push(CachedPartition {
             key,
             position,
             name: None,
             partition,
-            sent,
+            sent: None,
             has_existed: false,
         });
     }
@@ -379,11 +373,11 @@ mod tests {
 
     fn fetch_position(fetch_offset: i64) -> FetchPosition {
         FetchPosition {
-            fetch_offset,
+            fetch_offset: Offset(fetch_offset),
             max_bytes: 1,
-            current_leader_epoch: -1,
-            last_fetched_epoch: -1,
-            log_start_offset: -1,
+            current_leader_epoch: None,
+            last_fetched_epoch: None,
+            log_start_offset: None,
         }
     }
 
@@ -395,7 +389,7 @@ mod tests {
         session.remove(&key(9));
         session.rotate(0);
         let mut found: Vec<_> =
-            session.entries().map(|e| (e.key.partition, e.position.fetch_offset)).collect();
+            session.entries().map(|e| (e.key.partition, e.position.fetch_offset.0)).collect();
         assert_eq!(found.len(), 3);
         assert_eq!(found[0].0, 1, "the partition after the served one comes first");
         found.sort_unstable();

@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use broker_common::watchdog;
 use parking_lot::Mutex;
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, Uuid};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
@@ -56,7 +56,7 @@ pub struct ReplicaFetchers {
 /// Identifies a fetcher by its leader and lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct FetcherId {
-    leader: i32,
+    leader: BrokerId,
     lane: Lane,
 }
 
@@ -134,7 +134,7 @@ impl ReplicaFetchers {
     }
 
     /// Assigns a partition to the fetcher for `leader` and its current lane. Does not wait.
-    pub(super) fn follow(&self, leader: i32, partition: &Arc<Partition>) {
+    pub(super) fn follow(&self, leader: BrokerId, partition: &Arc<Partition>) {
         let mut inboxes = self.inboxes.lock();
         inboxes.entry(self.source(leader, partition)).or_insert_with(|| {
             self.new_source.notify_one();
@@ -147,12 +147,12 @@ impl ReplicaFetchers {
         }
     }
 
-    /// Returns the fetcher that is currently responsible for the partition.
-    fn source_of(&self, partition: &Partition) -> FetcherId {
-        self.source(partition.leadership().leader, partition)
+    /// Returns the fetcher that is currently responsible for the partition, or `None` if it has no leader.
+    fn source_of(&self, partition: &Partition) -> Option<FetcherId> {
+        Some(self.source(partition.leadership().leader?, partition))
     }
 
-    fn source(&self, leader: i32, partition: &Partition) -> FetcherId {
+    fn source(&self, leader: BrokerId, partition: &Partition) -> FetcherId {
         let is_in_sync = partition.replication().is_in_sync_here;
         let lane =
             Lane::for_partition(key(partition), is_in_sync, self.lanes.load(Ordering::Acquire));
@@ -227,7 +227,7 @@ mod tests {
     async fn panicked_fetcher_is_restarted() {
         let starts = Arc::new(AtomicUsize::new(0));
         let count = starts.clone();
-        let source = FetcherId { leader: 1, lane: Lane::InSync(0) };
+        let source = FetcherId { leader: BrokerId(1), lane: Lane::InSync(0) };
         supervise(source, move || {
             let number = count.fetch_add(1, Ordering::Relaxed);
             async move { assert!(number >= 2, "on purpose") }

@@ -5,7 +5,7 @@
 //! that epoch, it truncates to the end of its largest lower epoch and fetches again. Each round removes an epoch, so
 //! this terminates.
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::log::leader_epoch_cache::EpochEndOffset;
 
 /// One partition of a Fetch response, without the records.
@@ -14,27 +14,27 @@ pub(crate) struct LeaderResponse {
     pub error: ErrorCode,
     /// An epoch and its end offset in the leader's log, if the logs have diverged.
     pub diverging: Option<EpochEndOffset>,
-    pub log_start_offset: i64,
-    pub high_watermark: i64,
+    pub log_start_offset: Option<Offset>,
+    pub high_watermark: Option<Offset>,
 }
 
 /// The start and end offsets of the follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LocalOffsets {
-    pub start: i64,
-    pub end: i64,
+    pub start: Offset,
+    pub end: Offset,
 }
 
 /// The action to apply to the log before the next fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FollowerAction {
     /// Append the records, if any, and adopt the leader's offsets.
-    Append { high_watermark: i64, log_start_offset: i64 },
+    Append { high_watermark: Offset, log_start_offset: Option<Offset> },
     /// Remove all records from this offset on.
-    Truncate { to: i64 },
+    Truncate { to: Offset },
     /// Remove all records and restart at the leader's log start offset, because no local record is known to match the
     /// leader's log. The offset ranges of the two logs may overlap.
-    StartAt(i64),
+    StartAt(Offset),
     /// Back off and retry.
     Wait(WaitReason),
 }
@@ -53,7 +53,7 @@ pub(crate) enum WaitReason {
 pub(crate) fn next_action(
     response: &LeaderResponse,
     own: LocalOffsets,
-    own_end_of: impl FnOnce(i32) -> EpochEndOffset,
+    own_end_of: impl FnOnce(LeaderEpoch) -> Option<EpochEndOffset>,
 ) -> FollowerAction {
     match response.error {
         ErrorCode::None => {}
@@ -67,7 +67,7 @@ pub(crate) fn next_action(
         other => return FollowerAction::Wait(WaitReason::ForLeader(other)),
     }
     let Some(theirs) = response.diverging else {
-        let Some(high_watermark) = usable(response.high_watermark) else {
+        let Some(high_watermark) = response.high_watermark else {
             return FollowerAction::Wait(WaitReason::ForLeader(ErrorCode::UnknownServerError));
         };
         return FollowerAction::Append {
@@ -75,17 +75,14 @@ pub(crate) fn next_action(
             log_start_offset: response.log_start_offset,
         };
     };
-    let ours = own_end_of(theirs.epoch);
-    let to = if ours.end_offset < 0 {
+    let to = match own_end_of(theirs.epoch) {
         // The local log has no epoch that old, so the leader's end offset is the only bound.
-        theirs.end_offset
-    } else if ours.epoch == theirs.epoch {
-        ours.end_offset.min(theirs.end_offset)
-    } else {
-        ours.end_offset
+        None => theirs.end_offset,
+        Some(ours) if ours.epoch == theirs.epoch => ours.end_offset.min(theirs.end_offset),
+        Some(ours) => ours.end_offset,
     };
     if to < own.start {
-        return FollowerAction::StartAt(response.log_start_offset.max(0));
+        return FollowerAction::StartAt(response.log_start_offset.unwrap_or_default());
     }
     FollowerAction::Truncate { to: to.min(own.end) }
 }
@@ -93,14 +90,10 @@ pub(crate) fn next_action(
 /// Handles a fetch offset outside the leader's log: that log starts later, or ends earlier and has none of the
 /// follower's epochs. Without the leader's log start offset, the follower can only wait.
 fn out_of_range(response: &LeaderResponse, own: LocalOffsets) -> FollowerAction {
-    match usable(response.log_start_offset) {
+    match response.log_start_offset {
         Some(start) if start != own.end || own.start != own.end => FollowerAction::StartAt(start),
         _ => FollowerAction::Wait(WaitReason::ForLeader(ErrorCode::OffsetOutOfRange)),
     }
-}
-
-fn usable(offset: i64) -> Option<i64> {
-    (offset >= 0).then_some(offset)
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use broker_common::broker_epoch::BrokerEpoch;
 use controller::command::{Command, CommandOutcome, InSyncReplica, IsrChange};
 use controller::{ControllerError, ControllerHandle, MetadataImage};
 use parking_lot::Mutex;
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 use storage::catch_panic;
 use tokio::sync::Notify;
 
@@ -40,7 +40,7 @@ impl IsrChangeQueue {
     }
 
     /// Submits queued proposals until the controller stops.
-    pub async fn run(&self, controller: ControllerHandle, broker_id: i32, epoch: BrokerEpoch) {
+    pub async fn run(&self, controller: ControllerHandle, broker_id: BrokerId, epoch: BrokerEpoch) {
         loop {
             let proposed = self.take();
             if proposed.is_empty() {

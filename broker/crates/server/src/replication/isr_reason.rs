@@ -2,13 +2,15 @@
 
 use std::fmt;
 
+use protocol_codec::{BrokerId, Offset};
+
 /// The reason that one replica joins or leaves the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsrReason {
     /// The replica has all committed records.
-    CaughtUp { broker_id: i32, end: i64 },
-    /// The replica has not been caught up for `replica.lag.time.max.ms`.
-    Lags { broker_id: i32, end: i64, leader_end: i64, since_ms: i64 },
+    CaughtUp { broker_id: BrokerId, end: Offset },
+    /// The replica has not been caught up for `replica.lag.time.max.ms`. `end` is `None` if it has not fetched.
+    Lags { broker_id: BrokerId, end: Option<Offset>, leader_end: Offset, since_ms: i64 },
 }
 
 impl IsrReason {
@@ -16,7 +18,7 @@ impl IsrReason {
     pub fn cause(&self) -> String {
         match self {
             IsrReason::CaughtUp { broker_id, .. } => format!("broker {broker_id} has caught up"),
-            IsrReason::Lags { broker_id, end: -1, .. } => {
+            IsrReason::Lags { broker_id, end: None, .. } => {
                 format!("broker {broker_id} has not fetched")
             }
             IsrReason::Lags { broker_id, .. } => format!("broker {broker_id} lags"),
@@ -29,8 +31,8 @@ impl fmt::Display for IsrReason {
         f.write_str(&self.cause())?;
         match self {
             IsrReason::CaughtUp { end, .. } => write!(f, " at offset {end}"),
-            IsrReason::Lags { end: -1, since_ms, .. } => write!(f, " for {since_ms} ms"),
-            IsrReason::Lags { end, leader_end, since_ms, .. } => {
+            IsrReason::Lags { end: None, since_ms, .. } => write!(f, " for {since_ms} ms"),
+            IsrReason::Lags { end: Some(end), leader_end, since_ms, .. } => {
                 write!(f, " for {since_ms} ms, at offset {end} of {leader_end}")
             }
         }

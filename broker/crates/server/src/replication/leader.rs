@@ -20,6 +20,7 @@
 //! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`.
 
 use controller::command::InSyncReplica;
+use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 
 use super::isr_reason::IsrReason;
 
@@ -37,14 +38,14 @@ const RETRY_BACKOFF_MS: i64 = 500;
 /// The state of a partition that this broker leads, for one leader epoch.
 #[derive(Debug)]
 pub(crate) struct LeaderState {
-    node_id: i32,
+    node_id: BrokerId,
     lag_time_max_ms: i64,
-    epoch: i32,
+    epoch: LeaderEpoch,
     /// The start offset of this leader epoch. Followers must reach it before they can join the ISR.
-    epoch_start: i64,
+    epoch_start: Offset,
     partition_epoch: i32,
     /// The ISR in the metadata, including this broker.
-    isr: Vec<i32>,
+    isr: Vec<BrokerId>,
     /// Whether the ELR or the last known ELR has members.
     has_elr: bool,
     /// The fsync of [`LeaderState::flush_target`] has completed in this partition epoch.
@@ -72,29 +73,29 @@ enum PendingIsr {
 /// A follower's replication progress, as seen in its fetches.
 #[derive(Clone, Debug)]
 struct FollowerState {
-    id: i32,
+    id: BrokerId,
     /// -1 before its first fetch in this leader epoch.
     broker_epoch: i64,
-    /// The follower's log end offset, or -1 if unknown.
-    end: i64,
-    /// The follower's log start offset, or -1 if unknown.
-    log_start: i64,
+    /// The follower's log end offset, if known.
+    end: Option<Offset>,
+    /// The follower's log start offset, if known.
+    log_start: Option<Offset>,
     is_isr_eligible: bool,
     is_caught_up: bool,
     /// The last time at which the follower had all of the leader's records.
     caught_up_ms: i64,
     fetched_ms: i64,
     /// The leader's log end offset at the follower's last fetch.
-    leader_end: i64,
+    leader_end: Offset,
 }
 
 /// The partition's state in the metadata.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RegisteredState<'a> {
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
-    pub replicas: &'a [i32],
-    pub isr: &'a [i32],
+    pub replicas: &'a [BrokerId],
+    pub isr: &'a [BrokerId],
     /// The ELR or the last known ELR has members (KIP-966).
     pub has_elr: bool,
 }
@@ -102,11 +103,11 @@ pub(crate) struct RegisteredState<'a> {
 /// A fetch from a follower whose log matches the leader's up to `offset`.
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerFetch {
-    pub broker_id: i32,
+    pub broker_id: BrokerId,
     pub broker_epoch: i64,
-    pub offset: i64,
+    pub offset: Offset,
     /// The follower's log start offset.
-    pub log_start: i64,
+    pub log_start: Option<Offset>,
     /// Whether the broker is registered with this epoch and is neither fenced nor shutting down.
     pub is_isr_eligible: bool,
 }
@@ -114,24 +115,24 @@ pub struct FollowerFetch {
 /// The offsets of the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LeaderOffsets {
-    pub end: i64,
-    pub high_watermark: i64,
+    pub end: Offset,
+    pub high_watermark: Offset,
 }
 
 /// How far the log may advance its high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommitLimit {
-    /// No other replica is in sync, so locally durable records are committed up to `limit`. The limit is `i64::MAX`
+    /// No other replica is in sync, so locally durable records are committed up to `limit`. The limit is `Offset::MAX`
     /// unless a follower is about to join or the ISR is too small.
-    Alone { limit: i64 },
+    Alone { limit: Offset },
     /// Every in-sync replica has all records before this offset.
-    UpTo(i64),
+    UpTo(Offset),
 }
 
 /// An ISR change for the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IsrProposal {
-    pub leader_epoch: i32,
+    pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     /// The broker epoch is -1 for this broker and for members that have not fetched yet.
     pub isr: Vec<InSyncReplica>,
@@ -142,8 +143,8 @@ pub(crate) struct IsrProposal {
 /// An ISR change that has arrived with the metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChanged {
-    pub before: Vec<i32>,
-    pub now: Vec<i32>,
+    pub before: Vec<BrokerId>,
+    pub now: Vec<BrokerId>,
     /// The reasons that this leader proposed it, or empty if it did not.
     pub reasons: Vec<IsrReason>,
 }
@@ -172,21 +173,21 @@ pub enum FollowerFetchError {
 
 impl FollowerState {
     /// Lag is measured from the start of this leadership, not from the time under a previous leader.
-    fn new(id: i32, now_ms: i64) -> Self {
+    fn new(id: BrokerId, now_ms: i64) -> Self {
         Self {
             id,
             broker_epoch: -1,
-            end: -1,
-            log_start: -1,
+            end: None,
+            log_start: None,
             is_isr_eligible: false,
             is_caught_up: false,
             caught_up_ms: now_ms,
             fetched_ms: now_ms,
-            leader_end: i64::MAX,
+            leader_end: Offset::MAX,
         }
     }
 
-    fn fetched(&mut self, fetch: FollowerFetch, log_end: i64, now_ms: i64) {
+    fn fetched(&mut self, fetch: FollowerFetch, log_end: Offset, now_ms: i64) {
         let has_all = fetch.offset >= log_end;
         self.is_caught_up = has_all || fetch.offset >= self.leader_end;
         if has_all {
@@ -197,21 +198,21 @@ impl FollowerState {
         self.broker_epoch = fetch.broker_epoch;
         self.is_isr_eligible = fetch.is_isr_eligible;
         self.log_start = fetch.log_start;
-        (self.end, self.leader_end, self.fetched_ms) = (fetch.offset, log_end, now_ms);
+        (self.end, self.leader_end, self.fetched_ms) = (Some(fetch.offset), log_end, now_ms);
     }
 
-    fn is_about_to_join(&self, epoch_start: i64, now_ms: i64) -> bool {
+    fn is_about_to_join(&self, epoch_start: Offset, now_ms: i64) -> bool {
         let is_recent = now_ms - self.fetched_ms <= JOIN_WAIT_MS;
-        self.is_isr_eligible && self.is_caught_up && self.end >= epoch_start && is_recent
+        self.is_isr_eligible && self.is_caught_up && self.end >= Some(epoch_start) && is_recent
     }
 }
 
 impl LeaderState {
     /// Creates the state for a new leader epoch that starts at `log_end`.
     pub(crate) fn new(
-        node_id: i32,
+        node_id: BrokerId,
         lag_time_max_ms: i64,
-        log_end: i64,
+        log_end: Offset,
         registered: RegisteredState<'_>,
         now_ms: i64,
     ) -> Self {
@@ -271,13 +272,13 @@ impl LeaderState {
 
     /// Lowers the start of this epoch to `log_end`. A truncation that was blocked by a hung disk can complete
     /// after the election.
-    pub(crate) fn limit_epoch_start(&mut self, log_end: i64) {
+    pub(crate) fn limit_epoch_start(&mut self, log_end: Offset) {
         self.epoch_start = self.epoch_start.min(log_end);
     }
 
     /// Returns whether records from earlier epochs may still be uncommitted. Until they are committed, this leader
     /// cannot report the latest offset (KIP-207).
-    pub(crate) fn is_behind_epoch(&self, high_watermark: i64) -> bool {
+    pub(crate) fn is_behind_epoch(&self, high_watermark: Offset) -> bool {
         high_watermark < self.epoch_start
     }
 
@@ -288,7 +289,7 @@ impl LeaderState {
     pub(crate) fn fetched(
         &mut self,
         fetch: FollowerFetch,
-        log_end: i64,
+        log_end: Offset,
         now_ms: i64,
     ) -> Result<(), FollowerFetchError> {
         debug_assert!(fetch.offset <= log_end, "a follower cannot be ahead of its leader");
@@ -299,7 +300,7 @@ impl LeaderState {
         }
         if fetch.broker_epoch > follower.broker_epoch {
             // The follower has restarted and may have lost records.
-            follower.leader_end = i64::MAX;
+            follower.leader_end = Offset::MAX;
         }
         follower.fetched(fetch, log_end, now_ms);
         Ok(())
@@ -320,10 +321,10 @@ impl LeaderState {
             self.is_in_maximal_isr(follower.id)
                 || follower.is_about_to_join(self.epoch_start, now_ms)
         });
-        let slowest = awaited.map(|follower| follower.end).min();
+        let slowest = awaited.map(|follower| follower.end.unwrap_or_default()).min();
         let limit = slowest.map(|end| end.max(log.high_watermark));
         if is_alone {
-            return CommitLimit::Alone { limit: limit.unwrap_or(i64::MAX) };
+            return CommitLimit::Alone { limit: limit.unwrap_or(Offset::MAX) };
         }
         CommitLimit::UpTo(limit.unwrap_or(log.end).min(log.end))
     }
@@ -377,7 +378,7 @@ impl LeaderState {
 
     /// Returns the offset up to which the log must be fsynced before this leader may commit records alone, or
     /// `None` if no fsync is needed. Call [`LeaderState::flushed`] once the log is durable up to that offset.
-    pub(crate) fn flush_target(&self, log: LeaderOffsets, min_isr: usize) -> Option<i64> {
+    pub(crate) fn flush_target(&self, log: LeaderOffsets, min_isr: usize) -> Option<Offset> {
         let may_commit_alone = self.isr.len() == 1 && self.effective_min_isr(min_isr) <= 1;
         // An earlier leader may have committed everything before this epoch.
         let committed = log.high_watermark.max(self.epoch_start);
@@ -423,7 +424,7 @@ impl LeaderState {
     }
 
     /// Returns whether a follower is in the maximal ISR: the current one or a pending proposal.
-    fn is_in_maximal_isr(&self, id: i32) -> bool {
+    fn is_in_maximal_isr(&self, id: BrokerId) -> bool {
         let proposed = match &self.change {
             PendingIsr::None => &[][..],
             PendingIsr::InFlight(isr) | PendingIsr::Unknown(isr) | PendingIsr::Outdated(isr) => isr,
@@ -437,9 +438,10 @@ impl LeaderState {
         log: LeaderOffsets,
         now_ms: i64,
     ) -> Option<IsrReason> {
-        let has_committed = follower.end >= log.high_watermark;
+        let end = follower.end?;
+        let has_committed = end >= log.high_watermark;
         let joins = has_committed && follower.is_about_to_join(self.epoch_start, now_ms);
-        joins.then_some(IsrReason::CaughtUp { broker_id: follower.id, end: follower.end })
+        joins.then_some(IsrReason::CaughtUp { broker_id: follower.id, end })
     }
 
     fn lagging(
@@ -449,7 +451,7 @@ impl LeaderState {
         now_ms: i64,
     ) -> Option<IsrReason> {
         let since_ms = now_ms - follower.caught_up_ms;
-        let lags = follower.end != log.end && since_ms > self.lag_time_max_ms;
+        let lags = follower.end != Some(log.end) && since_ms > self.lag_time_max_ms;
         lags.then_some(IsrReason::Lags {
             broker_id: follower.id,
             end: follower.end,

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use broker_common::broker_epoch::BrokerEpoch;
 use controller::command::{Command, LogEnd, LogReport, LogState, ReportLogs};
-use controller::image::topics::NO_LEADER;
 use controller::{ControllerError, ControllerHandle};
+use protocol_codec::BrokerId;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
@@ -44,7 +44,7 @@ impl LogReporter {
         &self,
         replicas: &ReplicaManager,
         controller: &ControllerHandle,
-        broker_id: i32,
+        broker_id: BrokerId,
         epoch: BrokerEpoch,
     ) {
         loop {
@@ -83,7 +83,7 @@ impl ReplicaManager {
 
 impl Partition {
     fn needs_log_report(&self) -> bool {
-        self.leadership().leader == NO_LEADER || self.is_leader() && self.log().is_none()
+        self.leadership().leader.is_none() || self.is_leader() && self.log().is_none()
     }
 
     /// Returns the state of this replica's log, or `None` if the partition has a working leader.
@@ -99,7 +99,7 @@ impl Partition {
             // A hung log may have deferred its role change, and may still complete an append.
             Some(log) if log.failure().is_none() && !self.is_hung() => {
                 let end_offset = log.log_end_offset();
-                let last_epoch = log.epoch_for_offset(end_offset - 1).unwrap_or(-1);
+                let last_epoch = log.epoch_for_offset(end_offset - 1);
                 let high_watermark = log.high_watermark();
                 LogState::Present(LogEnd { last_epoch, end_offset, high_watermark })
             }

@@ -16,9 +16,8 @@ use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
 use broker_config::Durability;
 use controller::image::topics::PartitionRegistration;
-use protocol_codec::ErrorCode;
-use protocol_codec::Uuid;
 use protocol_codec::records::ValidatedBatch;
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 use storage::fs::watch::IoMutex;
 use storage::{
     AbortedTxn, Admission, AppendError, AppendInfo, CommittedRead, EndTransaction, Log, LogConfig,
@@ -38,7 +37,7 @@ const HUNG_CALLS_MAX: usize = 64;
 /// The state shared by all replicas of this broker.
 #[derive(Debug)]
 pub struct ReplicaContext {
-    pub node_id: i32,
+    pub node_id: BrokerId,
     pub epoch: BrokerEpoch,
     pub clock: Clock,
     /// `replica.lag.time.max.ms`.
@@ -89,9 +88,8 @@ pub struct Partition {
 /// A partition's leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
-    /// -1 if there is no leader.
-    pub leader: i32,
-    pub epoch: i32,
+    pub leader: Option<BrokerId>,
+    pub epoch: LeaderEpoch,
 }
 
 /// The records and offsets that a fetch reads from a partition.
@@ -100,9 +98,9 @@ pub struct PartitionData {
     pub slices: LogSlices,
     /// The aborted transactions that a `read_committed` consumer must skip.
     pub aborted: Vec<AbortedTxn>,
-    pub high_watermark: i64,
+    pub high_watermark: Offset,
     /// Never beyond the high watermark.
-    pub last_stable_offset: i64,
+    pub last_stable_offset: Offset,
 }
 
 impl PartitionData {
@@ -129,7 +127,7 @@ pub struct ReplicaSummary {
 }
 
 impl ReplicaSummary {
-    fn new(registration: &PartitionRegistration, node_id: i32) -> Self {
+    fn new(registration: &PartitionRegistration, node_id: BrokerId) -> Self {
         let adding = registration.adding_replicas.len();
         let replicas = registration.replicas.len().saturating_sub(adding);
         let isr = &registration.isr;
@@ -153,8 +151,9 @@ impl ReplicaSummary {
 /// The reason that a partition cannot serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionError {
+    /// A suspended replica does not know the current leadership.
     #[error("this broker is not the leader")]
-    NotLeader(Leadership),
+    NotLeader(Option<Leadership>),
     #[error("the leader epoch of the request is older than the broker's")]
     Fenced(Leadership),
     #[error("the leader epoch of the request is newer than the broker's")]
@@ -169,12 +168,13 @@ impl Leadership {
     }
 
     fn pack(self) -> u64 {
-        (u64::from(self.leader.cast_unsigned()) << 32) | u64::from(self.epoch.cast_unsigned())
+        let half = |value: i32| u64::from(value.cast_unsigned());
+        (half(BrokerId::to_wire(self.leader)) << 32) | half(self.epoch.0)
     }
 
     fn unpack(packed: u64) -> Self {
         let half = |bits: u64| (bits as u32).cast_signed();
-        Self { leader: half(packed >> 32), epoch: half(packed) }
+        Self { leader: BrokerId::from_wire(half(packed >> 32)), epoch: LeaderEpoch(half(packed)) }
     }
 }
 
@@ -261,19 +261,19 @@ impl Partition {
 
     /// Returns whether this broker is the leader.
     pub fn is_leader(&self) -> bool {
-        self.leadership().leader == self.shared.node_id
+        self.leadership().leader == Some(self.shared.node_id)
     }
 
     /// Returns how far this follower is behind the leader's last reported high watermark, or `None` on the leader.
     pub fn lag(&self) -> Option<i64> {
         let log = self.log().filter(|_| !self.is_leader())?;
-        let committed = self.leader_high_watermark.load(Ordering::Relaxed);
+        let committed = Offset(self.leader_high_watermark.load(Ordering::Relaxed));
         Some((committed - log.log_end_offset()).max(0))
     }
 
     /// Records the leader's high watermark, for [`Self::lag`].
-    pub(super) fn note_leader_high_watermark(&self, high_watermark: i64) {
-        self.leader_high_watermark.store(high_watermark, Ordering::Relaxed);
+    pub(super) fn note_leader_high_watermark(&self, high_watermark: Offset) {
+        self.leader_high_watermark.store(high_watermark.0, Ordering::Relaxed);
     }
 
     /// Applies new metadata. Returns the ISR change if this broker remains the leader.
@@ -312,7 +312,7 @@ impl Partition {
     fn take_role(&self, registration: &PartitionRegistration) {
         let Some(log) = &self.log else { return };
         let epoch = registration.leader_epoch;
-        if registration.leader == self.shared.node_id {
+        if registration.leader == Some(self.shared.node_id) {
             log.become_leader(epoch);
             self.init_leader_state(log, registration);
         } else {
@@ -328,13 +328,13 @@ impl Partition {
         }
     }
 
-    /// Returns the log if this broker leads in the request's epoch. An epoch of -1 skips the epoch check.
+    /// Returns the log if this broker leads in the request's epoch. An epoch of `None` skips the epoch check.
     ///
     /// # Errors
     /// This broker is not the leader or is suspended, the epoch differs, or the log is offline.
     pub fn leader_log(
         &self,
-        current_leader_epoch: i32,
+        current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         self.check_not_suspended()?;
         self.log_for_follower(current_leader_epoch)
@@ -346,10 +346,11 @@ impl Partition {
     /// This broker is not the leader, the epoch differs, or the log is offline.
     pub fn log_for_follower(
         &self,
-        current_leader_epoch: i32,
+        current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
-        if leadership.leader != self.shared.node_id || log.is_some_and(|log| log.is_blocked()) {
+        if leadership.leader != Some(self.shared.node_id) || log.is_some_and(|log| log.is_blocked())
+        {
             return Err(self.not_leader(leadership));
         }
         Ok((log.ok_or(PartitionError::Offline)?, leadership))
@@ -362,11 +363,11 @@ impl Partition {
     /// The replica is out of sync or suspended, the epoch differs, or the log is offline.
     pub fn consumer_log(
         &self,
-        current_leader_epoch: i32,
+        current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         self.check_not_suspended()?;
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
-        if leadership.leader != self.shared.node_id && !self.replication().is_in_sync_here {
+        if leadership.leader != Some(self.shared.node_id) && !self.replication().is_in_sync_here {
             return Err(self.not_leader(leadership));
         }
         Ok((log.ok_or(PartitionError::Offline)?, leadership))
@@ -374,10 +375,10 @@ impl Partition {
 
     /// A partition that has no leader because this broker's log is missing reports the storage error, as in Kafka.
     fn not_leader(&self, leadership: Leadership) -> PartitionError {
-        if leadership.leader < 0 && self.log.is_none() {
+        if leadership.leader.is_none() && self.log.is_none() {
             PartitionError::Offline
         } else {
-            PartitionError::NotLeader(leadership)
+            PartitionError::NotLeader(Some(leadership))
         }
     }
 
@@ -387,29 +388,29 @@ impl Partition {
     /// The epoch differs, or the log is offline or hung.
     pub fn any_log(
         &self,
-        current_leader_epoch: i32,
+        current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         let (log, leadership) = self.replica_log(current_leader_epoch)?;
         Ok((log.ok_or(PartitionError::Offline)?, leadership))
     }
 
-    /// Returns the log in any role, or `None` if it is offline. An epoch of -1 skips the epoch check.
+    /// Returns the log in any role, or `None` if it is offline. An epoch of `None` skips the epoch check.
     ///
     /// # Errors
     /// The epoch differs, or the log directory is hung.
     pub fn replica_log(
         &self,
-        current_leader_epoch: i32,
+        current_leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(Option<&Arc<Log>>, Leadership), PartitionError> {
         let leadership = self.leadership();
-        if current_leader_epoch >= 0 && current_leader_epoch < leadership.epoch {
+        if current_leader_epoch.is_some_and(|epoch| epoch < leadership.epoch) {
             return Err(PartitionError::Fenced(leadership));
         }
-        if current_leader_epoch > leadership.epoch {
+        if current_leader_epoch > Some(leadership.epoch) {
             return Err(PartitionError::UnknownEpoch(leadership));
         }
         if self.log.as_ref().is_some_and(|log| self.must_redirect(log)) {
-            return Err(PartitionError::NotLeader(leadership));
+            return Err(PartitionError::NotLeader(Some(leadership)));
         }
         Ok((self.log.as_ref(), leadership))
     }
@@ -453,7 +454,7 @@ impl Partition {
         log: &Arc<Log>,
         batch: &ValidatedBatch,
         admission: impl Into<Admission<'a>>,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -470,7 +471,7 @@ impl Partition {
         &self,
         log: &Arc<Log>,
         batch: &ValidatedBatch,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -487,7 +488,7 @@ impl Partition {
         &self,
         log: &Arc<Log>,
         end: &EndTransaction,
-        leader_epoch: i32,
+        leader_epoch: LeaderEpoch,
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
@@ -497,7 +498,7 @@ impl Partition {
     }
 
     /// Returns the offset up to which consumers may read.
-    pub fn high_watermark(log: &Log) -> i64 {
+    pub fn high_watermark(log: &Log) -> Offset {
         log.high_watermark()
     }
 
@@ -507,7 +508,7 @@ impl Partition {
     /// The offset is out of range, or the read failed.
     pub fn read(
         log: &Log,
-        offset: i64,
+        offset: Offset,
         max_bytes: usize,
         read_committed: bool,
         min_one_batch: bool,
@@ -530,11 +531,11 @@ impl Partition {
     /// The offset is out of range, or the read failed.
     pub fn read_as_follower(
         log: &Log,
-        offset: i64,
+        offset: Offset,
         max_bytes: usize,
         min_one_batch: bool,
     ) -> Result<PartitionData, ReadError> {
-        let slices = log.read(offset, max_bytes, i64::MAX, min_one_batch)?;
+        let slices = log.read(offset, max_bytes, Offset::MAX, min_one_batch)?;
         let high_watermark = Self::high_watermark(log);
         let last_stable_offset = log.last_stable_offset().min(high_watermark);
         Ok(PartitionData { slices, aborted: Vec::new(), high_watermark, last_stable_offset })

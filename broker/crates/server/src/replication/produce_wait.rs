@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker_common::callback::always_called;
 use parking_lot::Mutex;
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::{Durable, Log, NotDurable};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -63,7 +63,13 @@ pub(crate) enum NotCommitted {
 impl DelayedProduce {
     /// Adds a wait for the records before `end` in `log`, appended in `leader_epoch`. `number` identifies the batch in
     /// the result.
-    pub(crate) fn add(&mut self, log: &Arc<Log>, end: i64, leader_epoch: i32, number: usize) {
+    pub(crate) fn add(
+        &mut self,
+        log: &Arc<Log>,
+        end: Offset,
+        leader_epoch: LeaderEpoch,
+        number: usize,
+    ) {
         self.unreplicated += 1;
         let done = self.callback(number, |shared| {
             shared.unreplicated_finished.fetch_add(1, Ordering::AcqRel);
@@ -75,8 +81,8 @@ impl DelayedProduce {
     pub(crate) fn add_replicated(
         &mut self,
         (partition, log): (&Arc<Partition>, &Arc<Log>),
-        end: i64,
-        leader_epoch: i32,
+        end: Offset,
+        leader_epoch: LeaderEpoch,
         number: usize,
     ) {
         let min_insync_replicas = log.config().min_insync_replicas;

@@ -419,7 +419,7 @@ impl ReplicaManager {
         let is_recreated = self.is_recreated(registration, assigned);
         // Unclean recovery has elected this replica although its log directory is gone.
         let restarts_empty = assigned == UNASSIGNED_DIRECTORY
-            && registration.leader == self.shared.node_id
+            && registration.leader == Some(self.shared.node_id)
             && registration.leader_recovery_state == LEADER_RECOVERING;
         let is_moved = self.is_moved_to_online_directory(context, assigned);
         if let Some(partition) = slot
@@ -474,8 +474,10 @@ impl ReplicaManager {
 
     /// Starts fetching the partition if another broker leads it.
     fn follow(&self, partition: &Arc<Partition>) {
-        let leader = partition.leadership().leader;
-        if leader >= 0 && leader != self.shared.node_id && partition.log().is_some() {
+        if let Some(leader) = partition.leadership().leader
+            && leader != self.shared.node_id
+            && partition.log().is_some()
+        {
             self.fetchers.follow(leader, partition);
         }
     }

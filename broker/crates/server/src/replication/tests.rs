@@ -10,11 +10,11 @@ use controller::command::{
 use controller::image::configs::ConfigResource;
 use protocol_codec::messages::{delete_records, fetch, list_offsets, produce};
 use protocol_codec::records::BatchBuilder;
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
 use crate::run::testing::TestNode;
 
-const FOLLOWER: i32 = 7;
+const FOLLOWER: BrokerId = BrokerId(7);
 
 struct Fixture {
     node: TestNode,
@@ -74,7 +74,7 @@ impl Fixture {
         results[0].result.as_ref().unwrap();
     }
 
-    async fn reassign(&self, replicas: Vec<i32>) {
+    async fn reassign(&self, replicas: Vec<BrokerId>) {
         let partition = PartitionRef { topic: "t".into(), partition_id: 0 };
         let reassignment = Reassignment { partition, replicas: Some(replicas) };
         let command = Command::AlterPartitionReassignments(AlterPartitionReassignments {
@@ -149,7 +149,7 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread")]
 async fn acks_all_waits_for_the_follower() {
     let fixture = Fixture::new(&[]).await;
-    let follower = (FOLLOWER, fixture.follower_epoch);
+    let follower = (FOLLOWER.0, fixture.follower_epoch);
     let produced = tokio::spawn(Fixture::produce(fixture.client(), fixture.topic_id, 60_000));
     let mut fetched = fixture.fetch(follower, 0).await;
     while fetched.records.as_ref().is_none_or(|records| records.is_empty()) {
@@ -160,7 +160,7 @@ async fn acks_all_waits_for_the_follower() {
     assert_eq!(seen.records.map(|records| records.len()), Some(0));
     // A fetch with a wrong broker epoch cannot confirm it.
     for epoch in [fixture.follower_epoch - 1, i64::MAX] {
-        let forged = fixture.fetch((FOLLOWER, epoch), 1).await;
+        let forged = fixture.fetch((FOLLOWER.0, epoch), 1).await;
         assert_eq!(forged.error_code, ErrorCode::NotLeaderOrFollower.code());
     }
     assert_eq!(fixture.fetch(follower, 1).await.high_watermark, 1);
@@ -175,7 +175,7 @@ async fn reassigned_replica_is_removed() {
     let replicas = fixture.node.broker().replicas();
     let partition = replicas.partition("t", 0).unwrap();
     fixture.reassign(vec![FOLLOWER]).await;
-    assert_eq!(partition.leadership().leader, FOLLOWER);
+    assert_eq!(partition.leadership().leader, Some(FOLLOWER));
     assert!(replicas.partition("t", 0).is_none());
     assert!(replicas.logs().get(partition.topic_partition()).is_none());
     fixture.node.stop().await;
@@ -186,7 +186,7 @@ async fn reassigned_replica_is_removed() {
 async fn dead_adding_replica_does_not_block_producers() {
     let fixture = Fixture::new(&[]).await;
     let leader = fixture.node.broker().node_id();
-    let follower = (FOLLOWER, fixture.follower_epoch);
+    let follower = (FOLLOWER.0, fixture.follower_epoch);
     let produce = || Fixture::produce(fixture.client(), fixture.topic_id, 60_000);
     fixture.reassign(vec![leader]).await;
     assert_eq!(produce().await, (ErrorCode::None, 0));
@@ -223,7 +223,7 @@ async fn lagging_follower_is_not_awaited() {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleting_records_waits_for_the_follower() {
     let fixture = Fixture::new(&[]).await;
-    let follower = (FOLLOWER, fixture.follower_epoch);
+    let follower = (FOLLOWER.0, fixture.follower_epoch);
     let produced = tokio::spawn(Fixture::produce(fixture.client(), fixture.topic_id, 60_000));
     while fixture.fetch(follower, 0).await.records.is_none_or(|records| records.is_empty()) {}
     let _ = fixture.fetch(follower, 1).await;
@@ -258,7 +258,7 @@ async fn out_of_sync_replicas_are_throttled() {
     let broker = fixture.node.broker();
     let partition = broker.replicas().partition("t", 0).unwrap();
     let served = async || {
-        let fetched = fixture.fetch((FOLLOWER, fixture.follower_epoch), 0).await;
+        let fetched = fixture.fetch((FOLLOWER.0, fixture.follower_epoch), 0).await;
         fetched.records.is_some_and(|records| !records.is_empty())
     };
     let fetching = &broker.replicas().throttles().follower;
@@ -292,7 +292,7 @@ async fn new_leader_withholds_the_latest_offset_until_it_is_committed() {
     let broker = fixture.node.broker();
     let image = broker.image();
     let mut elected = (**image.topics.by_name("t").unwrap().partition(0).unwrap()).clone();
-    elected.leader_epoch += 1;
+    elected.leader_epoch = elected.leader_epoch.next();
     let _isr_change = broker.replicas().partition("t", 0).unwrap().update(&elected);
     let latest = async |version, isolation_level| {
         let partition = list_offsets::ListOffsetsPartition { timestamp: -1, ..Default::default() };
@@ -309,7 +309,7 @@ async fn new_leader_withholds_the_latest_offset_until_it_is_committed() {
         assert_eq!(latest(4, isolation_level).await, (ErrorCode::LeaderNotAvailable, -1));
         assert_eq!(latest(5, isolation_level).await, (ErrorCode::OffsetNotAvailable, -1));
     }
-    let _ = fixture.fetch((FOLLOWER, fixture.follower_epoch), 1).await;
+    let _ = fixture.fetch((FOLLOWER.0, fixture.follower_epoch), 1).await;
     for isolation_level in [0, 1] {
         assert_eq!(latest(5, isolation_level).await, (ErrorCode::None, 1));
     }

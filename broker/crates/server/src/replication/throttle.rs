@@ -10,6 +10,7 @@ use broker_config::ReplicationConfig;
 use controller::MetadataImage;
 use controller::image::configs::ConfigResource;
 use parking_lot::Mutex;
+use protocol_codec::BrokerId;
 
 use super::Partition;
 use crate::node::NodeContext;
@@ -76,7 +77,12 @@ impl ReplicationQuota {
         self.is_throttled(&node.image(), partition, node.node_id).then_some(rate)
     }
 
-    fn is_throttled(&self, image: &MetadataImage, partition: &Partition, broker_id: i32) -> bool {
+    fn is_throttled(
+        &self,
+        image: &MetadataImage,
+        partition: &Partition,
+        broker_id: BrokerId,
+    ) -> bool {
         let name = partition.topic_partition();
         let configs = image.configs.get(&ConfigResource::topic(name.topic.clone()));
         let replicas = configs.and_then(|configs| configs.get(self.replicas));
@@ -85,7 +91,7 @@ impl ReplicationQuota {
 }
 
 /// Returns whether `replicas`, which is `*` or `partition:broker,partition:broker`, includes this replica.
-fn lists_replica(replicas: &str, partition: i32, broker_id: i32) -> bool {
+fn lists_replica(replicas: &str, partition: i32, broker_id: BrokerId) -> bool {
     let own = format!("{partition}:{broker_id}");
     replicas.split(',').map(str::trim).any(|replica| replica == "*" || replica == own)
 }
@@ -147,7 +153,9 @@ mod tests {
 
     #[test]
     fn replicas_are_listed_by_partition_and_broker() {
-        assert!(lists_replica("*", 3, 1) && lists_replica("0:1,3:1", 3, 1));
-        assert!(!lists_replica("", 3, 1) && !lists_replica("3:2,1:3,33:1", 3, 1));
+        assert!(lists_replica("*", 3, BrokerId(1)) && lists_replica("0:1,3:1", 3, BrokerId(1)));
+        assert!(
+            !lists_replica("", 3, BrokerId(1)) && !lists_replica("3:2,1:3,33:1", 3, BrokerId(1))
+        );
     }
 }

@@ -3,9 +3,14 @@
 
 use controller::image::brokers::BrokerRegistration;
 use controller::{MetadataDelta, MetadataImage};
+use protocol_codec::BrokerId;
 
 /// Returns a warning for each unfenced broker that shares an address with this one, if either has just started serving.
-pub(super) fn conflicts(delta: &MetadataDelta, image: &MetadataImage, node_id: i32) -> Vec<String> {
+pub(super) fn conflicts(
+    delta: &MetadataDelta,
+    image: &MetadataImage,
+    node_id: BrokerId,
+) -> Vec<String> {
     let Some(own) = image.brokers.get(node_id).filter(|own| !own.fenced) else { return Vec::new() };
     let served = |now: &BrokerRegistration| {
         let before = delta.previous.brokers.get(now.id);
@@ -44,7 +49,7 @@ mod tests {
             let (name, host) = ("PLAINTEXT".into(), "localhost".into());
             let endpoint = BrokerEndpoint { name, host, port: *port, security_protocol: 0 };
             MetadataRecord::RegisterBroker(BrokerRegistration {
-                id: *id,
+                id: BrokerId(*id),
                 endpoints: vec![endpoint],
                 fenced: *fenced,
                 ..Default::default()
@@ -60,14 +65,14 @@ mod tests {
         let after = image(&[(1, 9092, false), (2, 9092, false), (3, 9093, false)]);
         let delta = MetadataDelta::between(&before, &after);
         for (node_id, other) in [(1, "Broker 2 "), (2, "Broker 1 ")] {
-            let warnings = conflicts(&delta, &after, node_id);
+            let warnings = conflicts(&delta, &after, BrokerId(node_id));
             assert!(
                 warnings.len() == 1 && warnings[0].starts_with(other),
                 "{node_id}: {warnings:?}"
             );
         }
-        assert!(conflicts(&delta, &after, 3).is_empty());
+        assert!(conflicts(&delta, &after, BrokerId(3)).is_empty());
         let nothing_new = MetadataDelta::between(&after, &after);
-        assert!(conflicts(&nothing_new, &after, 1).is_empty());
+        assert!(conflicts(&nothing_new, &after, BrokerId(1)).is_empty());
     }
 }

@@ -11,6 +11,7 @@ use broker_common::prometheus::exposition::Exposition;
 use broker_coordinator::transaction::view::StateCounts;
 use controller::MetadataImage;
 use controller::image::topics::{PartitionRegistration, TopicImage};
+use protocol_codec::BrokerId;
 use rustls_pki_types::UnixTime;
 use storage::{Log, TopicPartition};
 
@@ -68,7 +69,7 @@ impl Gauges for BrokerGauges {
         let quorum = broker.controller().quorum_status();
         controller(&image, quorum.leader == Some(broker.node_id())).collect(out);
         let raft = RaftGauges {
-            leader: quorum.leader.unwrap_or(-1),
+            leader: BrokerId::to_wire(quorum.leader),
             epoch: quorum.leader_epoch,
             high_watermark: quorum.high_watermark,
         };
@@ -76,7 +77,7 @@ impl Gauges for BrokerGauges {
         let addresses: Vec<(i32, String)> = image
             .brokers
             .unfenced()
-            .filter_map(|node| Some((node.id, node.endpoints.first()?)))
+            .filter_map(|node| Some((node.id.0, node.endpoints.first()?)))
             .map(|(id, endpoint)| (id, format!("{}:{}", endpoint.host, endpoint.port)))
             .collect();
         kafka::brokers(out, addresses.iter().map(|(id, address)| (*id, address.as_str())));
@@ -145,15 +146,15 @@ fn collect_partition(
     let gauges = PartitionGauges {
         topic: &topic.name,
         partition: partition.topic_partition().partition,
-        leader: registration.leader,
-        preferred_leader: registration.replicas.first().copied().unwrap_or(-1),
+        leader: BrokerId::to_wire(registration.leader),
+        preferred_leader: BrokerId::to_wire(registration.replicas.first().copied()),
         replicas,
         in_sync_replicas: in_sync,
         min_in_sync_replicas: min_isr,
         size: log.size(),
-        log_start_offset: log.log_start_offset(),
-        log_end_offset: log.log_end_offset(),
-        high_watermark: Partition::high_watermark(log),
+        log_start_offset: log.log_start_offset().0,
+        log_end_offset: log.log_end_offset().0,
+        high_watermark: Partition::high_watermark(log).0,
         segments: log.segment_count(),
     };
     gauges.collect(out);
@@ -189,8 +190,10 @@ fn controller(image: &MetadataImage, is_active: bool) -> ControllerGauges {
         topic_config_bytes: image.configs.topic_bytes(),
         group_config_bytes: image.configs.group_bytes(),
         delegation_token_bytes: image.delegation_tokens.bytes(),
-        offline_partitions: count(|item| item.leader < 0),
-        preferred_replica_imbalance: count(|item| item.replicas.first() != Some(&item.leader)),
+        offline_partitions: count(|item| item.leader.is_none()),
+        preferred_replica_imbalance: count(|item| {
+            item.leader.is_none_or(|id| item.replicas.first() != Some(&id))
+        }),
         active_brokers: active,
         fenced_brokers: image.brokers.len() - active,
         last_applied_offset: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),

@@ -9,7 +9,7 @@ use broker_common::broker_epoch::BrokerEpoch;
 use controller::command::{BrokerIntent, HeartbeatState};
 use controller::command::{Command, CommandOutcome, RegisterBroker};
 use controller::{ApiError, ControllerError, ControllerHandle, MetadataImage};
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 use storage::LogManager;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
@@ -61,7 +61,7 @@ pub(super) struct BrokerLifecycle {
     state: watch::Receiver<Option<HeartbeatState>>,
     heartbeat_task: JoinHandle<()>,
     controller: ControllerHandle,
-    broker_id: i32,
+    broker_id: BrokerId,
 }
 
 impl BrokerLifecycle {
@@ -138,7 +138,7 @@ impl BrokerLifecycle {
 }
 
 /// Waits until this broker's metadata shows it in controlled shutdown, or the controller stops.
-async fn leaders_moved(controller: &ControllerHandle, broker_id: i32) {
+async fn leaders_moved(controller: &ControllerHandle, broker_id: BrokerId) {
     loop {
         let image = controller.image();
         if image.brokers.get(broker_id).is_some_and(|own| own.in_controlled_shutdown)

@@ -13,6 +13,7 @@ use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
 use controller::image::configs::ConfigResourceType;
 use controller::{MetadataDelta, MetadataImage};
+use protocol_codec::BrokerId;
 use storage::catch_panic;
 
 use super::address_conflicts;
@@ -25,7 +26,7 @@ use crate::share::ShareManager;
 /// All components that react to metadata changes.
 #[derive(Debug)]
 pub(super) struct BrokerMetadataListener {
-    pub(super) node_id: i32,
+    pub(super) node_id: BrokerId,
     pub(super) config: Arc<LiveConfig>,
     pub(super) connectivity: Arc<Connectivity>,
     pub(super) replicas: Arc<ReplicaManager>,

@@ -108,6 +108,7 @@ pub(super) fn log_manager(config: &BrokerConfig) -> LogManagerConfig {
 
 #[cfg(test)]
 mod tests {
+    use protocol_codec::{LeaderEpoch, Offset};
     use std::sync::Arc;
 
     use protocol_codec::Uuid;
@@ -143,13 +144,13 @@ mod tests {
         let mut batch = BatchBuilder::new();
         batch.append(0, None, Some(b"value"), &[]).unwrap();
         let batch = validate_produce(&batch.build().unwrap(), &ProduceRules::default(), 0).unwrap();
-        log.become_leader(0);
+        log.become_leader(LeaderEpoch(0));
         log.set_committed(CommitLimit::SoleReplica);
-        log.append_as_leader(&batch, 0, RequiredAcks::Leader, 0).unwrap();
+        log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, 0).unwrap();
         log.flush().unwrap();
         // High watermarks are checkpointed only for replicated logs.
-        log.set_committed(CommitLimit::UpTo(1));
-        log.delete_records_before(1).unwrap();
+        log.set_committed(CommitLimit::UpTo(Offset(1)));
+        log.delete_records_before(Offset(1)).unwrap();
         let written = |now_ms| {
             manager.tick(now_ms);
             ["recovery-point", "replication", "log-start"]

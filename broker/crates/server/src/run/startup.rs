@@ -355,7 +355,7 @@ impl Node {
 /// Explains why a node that reaches all known peers has not caught up. `unknown` is the principal that nodes
 /// authenticate as, if this node does not authorize it.
 fn catch_up_delay_reason(quorum: &QuorumStatus, unknown: Option<&Principal>) -> String {
-    let voters: Vec<i32> = quorum.voters.iter().map(|voter| voter.node_id).collect();
+    let voters: Vec<_> = quorum.voters.iter().map(|voter| voter.node_id).collect();
     match (quorum.leader, unknown) {
         (Some(leader), _) => format!("still fetching from the quorum leader, node {leader}"),
         (None, _) if voters.is_empty() => {

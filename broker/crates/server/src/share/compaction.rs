@@ -45,7 +45,7 @@ fn led_and_not_compacted(context: &ShareContext) -> Option<usize> {
     let image = context.node.image();
     let topic = image.topics.by_name(SHARE_STATE_TOPIC)?;
     let policy = image.configs.value(&ConfigResource::topic(SHARE_STATE_TOPIC), POLICY)?;
-    let is_led = topic.partitions().all(|partition| partition.leader == context.node.node_id);
+    let is_led = topic.partitions().all(|partition| partition.leader == Some(context.node.node_id));
     (is_led && &**policy != "compact").then(|| topic.partitions().len())
 }
 

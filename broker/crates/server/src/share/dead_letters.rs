@@ -18,7 +18,7 @@ use controller::command::{Command, CreateTopics, NewTopic};
 use controller::image::configs::ConfigResource;
 use protocol_codec::messages::produce;
 use protocol_codec::wire::Records;
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
@@ -60,7 +60,7 @@ impl Default for CopyLimits {
 /// The partition of a dead-letter topic that receives the records of one source partition.
 struct Destination {
     index: i32,
-    leader: i32,
+    leader: Option<BrokerId>,
     is_compacted: bool,
     batch_bytes_max: u32,
 }
@@ -270,7 +270,7 @@ async fn destination(
         return Err(DlqError::NotEnabled(topic.to_owned()));
     }
     let index = from.key.partition % metadata.partition_count().max(1);
-    let leader = metadata.partition(index).map_or(-1, |partition| partition.leader);
+    let leader = metadata.partition(index).and_then(|partition| partition.leader);
     let log = context.node.config().topic_log_config(&image.configs, topic);
     let accepted = u32::try_from(log.max_message_bytes.min(log.segment_bytes)).unwrap_or(0);
     let batch_bytes_max = accepted.min(BATCH_BYTES_MAX);
@@ -284,6 +284,7 @@ async fn send(
     to: &Destination,
     batch: Bytes,
 ) -> Result<(), ErrorCode> {
+    let leader = to.leader.ok_or(ErrorCode::LeaderNotAvailable)?;
     let (name, index) = (StrBytes::from(topic), to.index);
     let records = Some(Records::Memory(batch));
     let partition_data = vec![produce::PartitionProduceData { index, records }];
@@ -294,8 +295,7 @@ async fn send(
     }];
     let timeout_ms = i32::try_from(RETRY_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
     let request = produce::Request { acks: -1, timeout_ms, topic_data, ..Default::default() };
-    let response =
-        produce_to_leader(&context.node, local, to.leader, (name, index), request).await?;
+    let response = produce_to_leader(&context.node, local, leader, (name, index), request).await?;
     let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let code = partitions.next().and_then(|partition| ErrorCode::from_code(partition.error_code));
     match code.unwrap_or(ErrorCode::UnknownServerError) {

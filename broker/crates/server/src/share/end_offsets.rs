@@ -20,10 +20,10 @@ pub(crate) async fn high_watermark(
     if let Some(local) =
         context.replicas.partition(topic, partition).filter(|replica| replica.is_leader())
     {
-        return local.log().map(|log| log.high_watermark());
+        return local.log().map(|log| log.high_watermark().0);
     }
     let image = context.node.image();
-    let leader = image.topics.by_name(topic)?.partition(partition)?.leader;
+    let leader = image.topics.by_name(topic)?.partition(partition)?.leader?;
     let query = (TopicPartition::new(&**topic, partition), LATEST);
     let request = list_offsets::request(&[query], Isolation::ReadUncommitted);
     let partitions = [(topic.clone(), partition)];

@@ -21,7 +21,7 @@ use broker_coordinator::share::partition::acknowledge::{Ack, AckError};
 use broker_coordinator::share::partition::{ArchivedRange, SharePartition};
 use broker_coordinator::share::state::{NO_OFFSET, PersistedState};
 use parking_lot::{Mutex, MutexGuard};
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes};
 use tokio::sync::{Notify, oneshot};
 
 pub(crate) use self::read::{FetchedRecords, PartitionFetch};
@@ -40,7 +40,7 @@ pub struct ShareLeader {
     pub key: ShareKey,
     pub partition: Arc<Partition>,
     /// The leader epoch in which this instance was created.
-    pub epoch: i32,
+    pub epoch: LeaderEpoch,
     pub group: ArcSwap<ShareGroupConfig>,
     /// Held by the one task of this partition that waits for memory for dead-letter records, or builds them.
     pub dead_letter_queue: tokio::sync::Mutex<()>,
@@ -107,7 +107,7 @@ impl ShareLeader {
     pub fn new(
         key: ShareKey,
         partition: Arc<Partition>,
-        epoch: i32,
+        epoch: LeaderEpoch,
         group: Arc<ShareGroupConfig>,
         before: Option<&Self>,
         charge: Charge<Principal>,
@@ -283,7 +283,7 @@ impl ShareLeader {
             return;
         }
         while let Some((state_epoch, state)) = self.next_write() {
-            let leader_epoch = self.epoch;
+            let leader_epoch = self.epoch.0;
             let write = StateRequest::Write { state_epoch, leader_epoch, state };
             let written = persister::change(context, &self.key, &write).await;
             if self.written(context.node.clock.monotonic_ms(), written) {
@@ -293,7 +293,7 @@ impl ShareLeader {
     }
 
     async fn load(&self, context: &ShareContext) -> Result<Serving, ErrorCode> {
-        let read = persister::read(context, &self.key, self.epoch).await;
+        let read = persister::read(context, &self.key, self.epoch.0).await;
         let (state_epoch, mut state) = read.map_err(|refusal| {
             tracing::warn!(share = %self.key, "Failed to load a share partition: {refusal}");
             client_error(refusal)
@@ -301,7 +301,7 @@ impl ShareLeader {
         let is_new = state.start_offset == NO_OFFSET;
         if is_new {
             state = PersistedState {
-                start_offset: self.first_offset(context)?,
+                start_offset: self.first_offset(context)?.0,
                 ..PersistedState::default()
             };
         }
@@ -314,8 +314,9 @@ impl ShareLeader {
     }
 
     /// Returns the initial start offset, according to `share.auto.offset.reset`.
-    fn first_offset(&self, context: &ShareContext) -> Result<i64, ErrorCode> {
-        let (log, _) = self.partition.leader_log(-1).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+    fn first_offset(&self, context: &ShareContext) -> Result<Offset, ErrorCode> {
+        let (log, _) =
+            self.partition.leader_log(None).map_err(|_| ErrorCode::NotLeaderOrFollower)?;
         let group = self.group.load();
         // As in Kafka, the isolation level makes no difference: the last stable offset may be far in the past.
         let end = log.high_watermark();

@@ -16,7 +16,7 @@ use broker_coordinator::share::partition::{ArchiveReason, ArchivedRange};
 use controller::image::configs::ConfigResourceType;
 use controller::{MetadataDelta, MetadataImage};
 use parking_lot::Mutex;
-use protocol_codec::ErrorCode;
+use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::Notify;
 
 use super::archive_metrics::ArchiveMetrics;
@@ -279,7 +279,7 @@ impl ShareManager {
     }
 
     /// Applies a metadata delta, without blocking.
-    pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: i32) {
+    pub fn follow(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>, node_id: BrokerId) {
         self.coordinator.on_metadata_update(delta, image, node_id);
         if !delta.partitions_changed.is_empty() || !delta.topics_deleted.is_empty() {
             let exists = |leader: &ShareLeader| image.topics.by_id(&leader.key.topic_id).is_some();

@@ -17,7 +17,7 @@ use protocol_codec::messages::{
     read_share_group_state as read, read_share_group_state_summary as summary,
     write_share_group_state as write,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 use tokio::time::Instant;
 
 use crate::inter_broker::{TopicPartitionKey, send_to_leader};
@@ -165,8 +165,8 @@ async fn send_once(
         context.auto_topics.create([SHARE_STATE_TOPIC], None);
         return Err(ErrorCode::CoordinatorNotAvailable.into());
     };
-    let leader = topic.partition(index).map(|partition| partition.leader);
-    match leader.filter(|leader| *leader >= 0) {
+    let leader = topic.partition(index).and_then(|partition| partition.leader);
+    match leader {
         None => Err(ErrorCode::CoordinatorNotAvailable.into()),
         Some(leader) if leader == context.node.node_id => match operation {
             StateRequest::Read { leader_epoch } => {
@@ -191,7 +191,7 @@ async fn send_once(
 /// Sends the request to another broker. All five APIs wrap a single partition in the same structure.
 async fn send_remote(
     context: &ShareContext,
-    leader: i32,
+    leader: BrokerId,
     targets: &[TopicPartitionKey],
     key: &ShareKey,
     operation: &StateRequest,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use broker_common::watchdog;
 use controller::BoxFuture;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::produce;
+use protocol_codec::{BrokerId, ErrorCode};
 
 use crate::inter_broker::{TopicPartitionKey, send_to_leader};
 use crate::node::NodeContext;
@@ -24,7 +24,7 @@ pub(crate) type LocalProducer =
 pub(crate) async fn produce_to_leader(
     node: &NodeContext,
     local: &LocalProducer,
-    leader: i32,
+    leader: BrokerId,
     partition: TopicPartitionKey,
     request: produce::Request,
 ) -> Result<produce::Response, ErrorCode> {

@@ -17,7 +17,7 @@ use protocol_codec::messages::{
 };
 use protocol_codec::records::{BatchBuilder, split_batches};
 use protocol_codec::wire::Records;
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{ErrorCode, Offset, Uuid};
 
 use super::persister;
 use crate::run::testing::TestNode;
@@ -251,8 +251,8 @@ async fn first_dlq_batch(node: &TestNode, topic: &str) -> Bytes {
     loop {
         let dlq = node.broker().replicas().partition(topic, 0);
         let dlq = dlq.and_then(|partition| partition.log().cloned());
-        if let Some(log) = dlq.filter(|log| log.high_watermark() > 0) {
-            return log.read(0, 1, i64::MAX, true).unwrap().to_bytes().unwrap();
+        if let Some(log) = dlq.filter(|log| log.high_watermark() > Offset::ZERO) {
+            return log.read(Offset::ZERO, 1, Offset::MAX, true).unwrap().to_bytes().unwrap();
         }
         assert!(Instant::now() < deadline, "no DLQ record was written");
         tokio::task::yield_now().await;

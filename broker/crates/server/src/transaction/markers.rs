@@ -28,7 +28,7 @@ use protocol_codec::messages::write_txn_markers::{
     BarnabasMarkerFence, Request, WritableTxnMarker, WritableTxnMarkerTopic,
 };
 use protocol_codec::records::control::EndTransactionMarker;
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, StrBytes};
 use storage::{
     EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, with_group_commit,
 };
@@ -103,7 +103,7 @@ async fn write_markers(context: Arc<TransactionContext>, scheduled: ShardTask<Ma
     let ShardTask { partition, epoch, shard, task } = scheduled;
     let committed = task.decision == Decision::Commit;
     let end = EndTransaction {
-        producer_id: task.producer.id,
+        producer_id: ProducerId(task.producer.id),
         producer_epoch: task.producer.epoch,
         marker: EndTransactionMarker { committed, coordinator_epoch: epoch },
         version: task.version,
@@ -147,7 +147,7 @@ async fn send_to_leaders(
     let image = context.node.image();
     let sequence = NEXT_SEQUENCE.fetch_add(1, Ordering::Relaxed);
     let attempt = MarkerAttempt { broker_epoch: context.node.epoch.get(), sequence };
-    let mut by_leader: BTreeMap<i32, Vec<Destination>> = BTreeMap::new();
+    let mut by_leader: BTreeMap<Option<BrokerId>, Vec<Destination>> = BTreeMap::new();
     for (name, index) in targets {
         let Some((leader, target)) = marker_target(&image, &name, index) else { continue };
         let destination = ((name, index), Some(MarkerFence { target, attempt }));
@@ -157,10 +157,12 @@ async fn send_to_leaders(
     for (leader, destinations) in by_leader {
         let context = context.clone();
         requests.spawn(async move {
-            let errors = if leader == context.node.node_id {
-                write_locally(context, end, destinations.clone()).await
-            } else {
-                send(&context, leader, &end, &destinations).await
+            let errors = match leader {
+                Some(leader) if leader == context.node.node_id => {
+                    write_locally(context, end, destinations.clone()).await
+                }
+                Some(leader) => send(&context, leader, &end, &destinations).await,
+                None => vec![ErrorCode::LeaderNotAvailable; destinations.len()],
             };
             let targets = destinations.into_iter().map(|(key, _)| key).zip(errors);
             targets.filter(|(_, error)| !needs_no_marker(*error)).map(|(key, _)| key).collect()
@@ -186,13 +188,14 @@ pub(crate) fn marker_target(
     image: &MetadataImage,
     topic: &str,
     index: i32,
-) -> Option<(i32, MarkerTarget)> {
+) -> Option<(Option<BrokerId>, MarkerTarget)> {
     let topic = image.topics.by_name(topic)?;
     let partition = topic.partition(index)?;
+    let leader = partition.leader.and_then(|leader| image.brokers.get(leader));
     let target = MarkerTarget {
         topic_id: topic.id,
         leader_epoch: partition.leader_epoch,
-        broker_epoch: image.brokers.get(partition.leader).map_or(-1, |leader| leader.epoch),
+        broker_epoch: leader.map_or(-1, |leader| leader.epoch),
     };
     Some((partition.leader, target))
 }
@@ -208,7 +211,7 @@ pub(crate) fn needs_no_marker(error: ErrorCode) -> bool {
 /// Sends WriteTxnMarkers to another broker and returns one error code per partition.
 async fn send(
     context: &TransactionContext,
-    leader: i32,
+    leader: BrokerId,
     end: &EndTransaction,
     destinations: &[Destination],
 ) -> Vec<ErrorCode> {
@@ -225,7 +228,7 @@ async fn send(
         }
     }
     let marker = WritableTxnMarker {
-        producer_id: end.producer_id,
+        producer_id: end.producer_id.0,
         producer_epoch: end.producer_epoch,
         transaction_result: end.marker.committed,
         topics,
@@ -258,7 +261,7 @@ async fn send(
 fn encode_fence(MarkerFence { target, attempt }: MarkerFence) -> BarnabasMarkerFence {
     BarnabasMarkerFence {
         topic_id: target.topic_id,
-        leader_epoch: target.leader_epoch,
+        leader_epoch: target.leader_epoch.0,
         leader_broker_epoch: target.broker_epoch,
         sender_broker_epoch: attempt.broker_epoch,
         sequence: attempt.sequence,
@@ -270,7 +273,7 @@ pub(crate) fn decode_fence(fence: &BarnabasMarkerFence) -> MarkerFence {
     MarkerFence {
         target: MarkerTarget {
             topic_id: fence.topic_id,
-            leader_epoch: fence.leader_epoch,
+            leader_epoch: LeaderEpoch(fence.leader_epoch),
             broker_epoch: fence.leader_broker_epoch,
         },
         attempt: MarkerAttempt {
@@ -327,7 +330,7 @@ pub(crate) fn log_for_marker<'a>(
     broker_epoch: i64,
     end: &EndTransaction,
 ) -> Result<(&'a Arc<Log>, Leadership), ErrorCode> {
-    let (log, leadership) = partition.leader_log(-1).map_err(|error| error.error_code())?;
+    let (log, leadership) = partition.leader_log(None).map_err(|error| error.error_code())?;
     let target = MarkerTarget {
         topic_id: partition.topic_id(),
         leader_epoch: leadership.epoch,
@@ -356,7 +359,7 @@ fn start_write(
     let HostedPartition::Local(partition) = topics.partition(topic, *index) else {
         return Err(ErrorCode::UnknownTopicOrPartition);
     };
-    if end.producer_id < 0 || end.producer_epoch < 0 {
+    if end.producer_id.0 < 0 || end.producer_epoch < 0 {
         // Kafka cannot build such a control batch, and it would end no transaction.
         return Err(ErrorCode::InvalidRequest);
     }

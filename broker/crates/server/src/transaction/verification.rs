@@ -19,7 +19,7 @@ use controller::image::features::TRANSACTION_VERSION;
 use protocol_codec::messages::add_partitions_to_txn::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction, Request, Response,
 };
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 use storage::Verification;
 use tokio::time::Instant;
 
@@ -137,8 +137,9 @@ async fn verify_once(
     let index = context.transactions.partition_for(&add.transactional_id);
     let image = context.node.image();
     let topic = image.topics.by_name(TRANSACTION_STATE_TOPIC);
-    let leader = topic.and_then(|topic| topic.partition(index)).map(|partition| partition.leader);
-    match leader.filter(|leader| *leader >= 0) {
+    let leader =
+        topic.and_then(|topic| topic.partition(index)).and_then(|partition| partition.leader);
+    match leader {
         None => Err(ErrorCode::CoordinatorNotAvailable),
         Some(leader) if leader == context.node.node_id => match mode {
             VerificationMode::Verify => context.transactions.missing(add).await,
@@ -160,7 +161,7 @@ async fn verify_once(
 }
 
 /// Returns whether a broker supports verification. It may not during a rolling upgrade.
-fn verifies(context: &TransactionContext, id: i32) -> bool {
+fn verifies(context: &TransactionContext, id: BrokerId) -> bool {
     let image = context.node.image();
     let registration = image.brokers.get(id);
     registration.is_none_or(|of| of.features.iter().any(|item| *item.name == *TRANSACTION_VERSION))

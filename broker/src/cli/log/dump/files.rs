@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
+use protocol_codec::Offset;
 use storage::files::checkpoint::offsets;
 use storage::files::clean_shutdown;
 use storage::files::meta_properties::MetaProperties;
@@ -24,7 +25,7 @@ pub(super) fn rows<W: Write>(
     fs: &dyn Fs,
     dump: &mut DumpWriter<'_, W>,
     kind: IndexKind,
-    base: i64,
+    base: Offset,
 ) -> Result<(), DumpError> {
     let mut rows = IndexFileReader::open(fs, dump.file, kind, base).map_err(DumpError::file)?;
     while let Some((position, row)) = rows.next_entry().map_err(DumpError::file)? {
@@ -94,7 +95,7 @@ pub(super) fn producers<W: Write>(
             ("currentTxnFirstOffset", Value::from(entry.current_txn_first_offset())),
             ("lastTimestamp", Value::from(entry.last_timestamp())),
             ("lastSequence", Value::from(entry.last_sequence())),
-            ("lastOffset", Value::from(entry.last_data_offset())),
+            ("lastOffset", Value::from(Offset::to_wire(entry.last_data_offset()))),
             ("offsetDelta", Value::from(entry.last_offset_delta())),
         ];
         dump.line("producer", &fields)?;

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use protocol_codec::LeaderEpoch;
 use storage::JournalError;
 use storage::fs::Fs;
 use storage::journal::listing::{JournalItem, list};
@@ -73,7 +74,7 @@ fn show<W: Write>(dump: &mut DumpWriter<'_, W>, listed: JournalItem<'_>) -> Resu
                 ("topic", Value::from(topic)),
                 ("partition", Value::from(partition)),
                 ("topicId", Value::from(topic_id)),
-                ("leaderEpoch", Value::from(leader_epoch)),
+                ("leaderEpoch", Value::from(LeaderEpoch::to_wire(leader_epoch))),
                 ("segment", Value::from(segment_base)),
                 ("position", Value::from(position)),
                 ("size", Value::from(bytes)),

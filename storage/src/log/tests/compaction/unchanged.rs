@@ -43,12 +43,12 @@ fn fully_retained_segment_is_not_reread_or_rewritten() {
     assert_eq!(same(&log, &segments), [true, false, true, true]);
     assert_eq!((done.records_read, done.records_kept), (6, 5));
     assert_eq!(done.bytes_written, log.segment_list()[1].size(), "only one segment is written");
-    let left: Vec<Record> = before.into_iter().filter(|record| record.0 != 2).collect();
+    let left: Vec<Record> = before.into_iter().filter(|record| record.0 != Offset(2)).collect();
     assert_eq!(committed(&log), left);
 
     // Further cleanings change nothing, whether or not the keys are mapped again.
     for first_dirty_offset in [0, 6] {
-        log.set_first_dirty_offset(first_dirty_offset);
+        log.set_first_dirty_offset(Offset(first_dirty_offset));
         let (segments, files) = (log.segment_list(), disk.names());
         disk.faulty.add(failing(".cleaned"));
         assert_eq!(clean(&log, 10_000).bytes_written, 0);
@@ -118,7 +118,8 @@ fn discarded_segment_keeps_only_producer_headers() {
     put(&log, BatchBuilder::new(), &[("y", Some("value"))]);
     log.flush().unwrap();
     let segments = log.segment_list();
-    let before: Vec<Record> = committed(&log).into_iter().filter(|record| record.0 > 1).collect();
+    let before: Vec<Record> =
+        committed(&log).into_iter().filter(|record| record.0 > Offset(1)).collect();
 
     disk.faulty.add(fails_when_read_again(&segments[0]));
     let done = clean(&log, 10_000);
@@ -126,7 +127,7 @@ fn discarded_segment_keeps_only_producer_headers() {
     assert_eq!((done.records_read, done.records_kept), (7, 4));
     assert_eq!(same(&log, &segments), [false, true, false, true, true]);
     assert_eq!(log.segment_list()[0].size(), 0);
-    let left: Vec<Record> = before.into_iter().filter(|record| record.0 != 5).collect();
+    let left: Vec<Record> = before.into_iter().filter(|record| record.0 != Offset(5)).collect();
     assert_eq!(committed(&log), left);
     // The producer's batch remains as a header.
     let batches: Vec<_> = split_batches(read(&log, 5)).map(Result::unwrap).collect();
@@ -199,7 +200,7 @@ fn retained_markers_and_aborted_transactions_stay_indexed() {
     end_transaction(&log, 6, true);
     log.flush().unwrap();
     let (before, segments) = (committed(&log), log.segment_list());
-    let aborted = log.aborted_transactions(0, 10).unwrap();
+    let aborted = log.aborted_transactions(Offset(0), Offset(10)).unwrap();
     assert_eq!(aborted.len(), 1);
 
     clean(&log, 10_000);
@@ -209,17 +210,20 @@ fn retained_markers_and_aborted_transactions_stay_indexed() {
         "the aborted record is dropped and its marker retained"
     );
     assert_eq!(
-        (committed(&log), log.aborted_transactions(0, 10).unwrap()),
+        (committed(&log), log.aborted_transactions(Offset(0), Offset(10)).unwrap()),
         (before.clone(), aborted)
     );
     let log = disk.restart(log);
     assert_eq!(committed(&log), before);
     // The transaction has no data left, so its marker gets a horizon and is then deleted.
-    log.set_first_dirty_offset(0);
+    log.set_first_dirty_offset(Offset(0));
     let segments = log.segment_list();
     clean(&log, 10_000);
     assert_eq!(same(&log, &segments), [true, false, true]);
-    log.set_first_dirty_offset(0);
+    log.set_first_dirty_offset(Offset(0));
     clean(&log, 20_000);
-    assert_eq!((committed(&log), log.aborted_transactions(0, 10).unwrap()), (before, Vec::new()));
+    assert_eq!(
+        (committed(&log), log.aborted_transactions(Offset(0), Offset(10)).unwrap()),
+        (before, Vec::new())
+    );
 }

@@ -1,7 +1,7 @@
 //! Offset commits, fetches and expiration, and the admin APIs for groups and offsets.
 
 use protocol_codec::messages::{offset_commit, offset_delete};
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, ProducerId, StrBytes};
 use storage::{EndTransaction, ProducerBatch};
 use tracing::info;
 
@@ -50,7 +50,7 @@ impl GroupMachine {
     ) -> Outcome {
         let mut out = Outcome::default();
         let TxnCommit { producer_id, producer_epoch, version, verification, request } = commit;
-        let batch = ProducerBatch::of_coordinator(*producer_id, *producer_epoch);
+        let batch = ProducerBatch::of_coordinator(ProducerId(*producer_id), *producer_epoch);
         let is_ongoing = self.offsets.has_transaction(*producer_id, *producer_epoch);
         if !is_ongoing && !self.verifications.admits(&batch, *verification) {
             out.reply(token, GroupResponse::Unverified(self.verifications.begin(&batch)));
@@ -75,14 +75,14 @@ impl GroupMachine {
                     let admitted = self.charges.admit(&request.group_id, pending);
                     admitted.map_err(|_| ErrorCode::InvalidCommitOffsetSize)
                 })
-                .and_then(|()| self.producers.admit_commit(*producer_id, *producer_epoch))
+                .and_then(|()| self.producers.admit_commit(batch.producer_id, *producer_epoch))
         };
         let response = self.write_offsets(now, &mut out, admitted, request);
         out.reply(token, GroupResponse::OffsetCommit(response));
         let (producer_id, producer_epoch) = (*producer_id, *producer_epoch);
         out.entry = EntryKind::InTransaction { producer_id, producer_epoch };
         if !out.records.is_empty() {
-            self.verifications.end(producer_id);
+            self.verifications.end(batch.producer_id);
         }
         for record in &out.records {
             self.replay_pending(producer_id, producer_epoch, record.clone());
@@ -110,7 +110,7 @@ impl GroupMachine {
         let admitted = self.producers.admit_end(&end);
         if admitted.is_ok() {
             self.verifications.end(end.producer_id);
-            self.replay_end(end.producer_id, end.marker.committed);
+            self.replay_end(end.producer_id.0, end.marker.committed);
             out.entry = EntryKind::End(end);
         }
         out.reply(token, GroupResponse::TransactionEnded(admitted));

@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use protocol_codec::messages::offset_commit;
 use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::{LeaderEpoch, ProducerId};
 use storage::{
     EndTransaction, MarkerAttempt, MarkerFence, MarkerTarget, TransactionVersion, Verification,
 };
@@ -98,7 +99,7 @@ fn a_late_commit_opens_no_transaction() {
     let commit = |machine: &mut GroupMachine, verification| commit(machine, 0, verification);
     let marker = EndTransactionMarker { committed: true, coordinator_epoch: 0 };
     let end = EndTransaction {
-        producer_id: 7,
+        producer_id: ProducerId(7),
         producer_epoch: 0,
         marker,
         version: TransactionVersion(0),
@@ -129,9 +130,9 @@ fn a_delayed_marker_does_not_commit_the_offsets_of_the_next_transaction() {
     let mut machine = GroupMachine::new(Arc::new(GroupConfig::default()));
     let is_written = |machine: &mut GroupMachine, sequence| {
         let topic_id = protocol_codec::Uuid::ONE;
-        let target = MarkerTarget { topic_id, leader_epoch: 0, broker_epoch: 0 };
+        let target = MarkerTarget { topic_id, leader_epoch: LeaderEpoch(0), broker_epoch: 0 };
         let end = EndTransaction {
-            producer_id: 7,
+            producer_id: ProducerId(7),
             producer_epoch: 0,
             marker: EndTransactionMarker { committed: true, coordinator_epoch: 0 },
             version: TransactionVersion(0),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use controller::MetadataImage;
 use controller::image::topics::TopicImage;
-use protocol_codec::{StrBytes, Uuid};
+use protocol_codec::{BrokerId, StrBytes, Uuid};
 
 use crate::group::assignor::TopicSpec;
 
@@ -61,7 +61,7 @@ pub(crate) fn for_assignor<'a>(
 
 /// Returns the racks of each partition's replicas.
 fn racks(image: &MetadataImage, topic: &TopicImage) -> Vec<BTreeSet<StrBytes>> {
-    let rack = |broker_id: &i32| {
+    let rack = |broker_id: &BrokerId| {
         let rack = image.brokers.get(*broker_id).and_then(|broker| broker.rack.as_deref());
         rack.map(StrBytes::from)
     };

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 
-use protocol_codec::ErrorCode;
+use protocol_codec::{ErrorCode, ProducerId};
 use storage::{EndTransaction, MarkerAttempt};
 
 /// The minimum number of cached producers, which exceeds the number that can have queued writes.
@@ -24,16 +24,16 @@ struct ProducerEpochs {
 
 #[derive(Debug, Default)]
 pub(crate) struct ProducerCache {
-    recent: HashMap<i64, ProducerEpochs>,
+    recent: HashMap<ProducerId, ProducerEpochs>,
     /// The previous generation of the cache, which is dropped when `recent` fills up.
-    older: HashMap<i64, ProducerEpochs>,
+    older: HashMap<ProducerId, ProducerEpochs>,
 }
 
 impl ProducerCache {
     /// Validates and records a transactional offset commit.
     pub(crate) fn admit_commit(
         &mut self,
-        producer_id: i64,
+        producer_id: ProducerId,
         producer_epoch: i16,
     ) -> Result<(), ErrorCode> {
         let cached = self.get(producer_id);
@@ -67,7 +67,7 @@ impl ProducerCache {
         self.admit(end.producer_id, epochs)
     }
 
-    fn admit(&mut self, producer_id: i64, epochs: ProducerEpochs) -> Result<(), ErrorCode> {
+    fn admit(&mut self, producer_id: ProducerId, epochs: ProducerEpochs) -> Result<(), ErrorCode> {
         if let Some(cached) = self.get(producer_id) {
             if epochs.producer < cached.producer {
                 return Err(ErrorCode::InvalidProducerEpoch);
@@ -83,7 +83,7 @@ impl ProducerCache {
         Ok(())
     }
 
-    fn get(&self, producer_id: i64) -> Option<ProducerEpochs> {
+    fn get(&self, producer_id: ProducerId) -> Option<ProducerEpochs> {
         self.recent.get(&producer_id).or_else(|| self.older.get(&producer_id)).copied()
     }
 }

@@ -1,7 +1,7 @@
 //! One read pass over all partitions of a fetch.
 
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::Request;
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 
 use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
@@ -49,13 +49,14 @@ pub(super) struct PartitionRead {
     /// The current leader, if the client should fetch from it instead.
     pub(super) leader: Option<Leadership>,
     /// The preferred read replica (KIP-392).
-    pub(super) preferred: Option<i32>,
-    pub(super) log_start_offset: i64,
+    pub(super) preferred: Option<BrokerId>,
+    pub(super) log_start_offset: Option<Offset>,
     /// The diverging epoch and its end offset, if the reader's log has diverged from this one.
-    pub(super) diverging: Option<(i32, i64)>,
+    pub(super) diverging: Option<(LeaderEpoch, Offset)>,
     /// Whether the partition exists on this broker.
     pub(super) was_found: bool,
     pub(super) read_committed: bool,
+    /// Its offsets are valid only if there is no error.
     pub(super) data: PartitionData,
 }
 
@@ -88,11 +89,12 @@ impl<'a> FetchParams<'a> {
 impl FetchParams<'_> {
     /// Returns whether a follower needs an immediate response even without records: the log start offset advanced
     /// (DeleteRecords waits for it), or the high watermark advanced and consumers fetch from followers.
-    fn has_update_for_follower(&self, cached: &SentOffsets, read: &PartitionRead) -> bool {
+    fn has_update_for_follower(&self, cached: Option<SentOffsets>, read: &PartitionRead) -> bool {
         matches!(self.reader, FetchReader::Follower(_))
-            && *cached != SentOffsets::NONE
-            && (read.log_start_offset > cached.log_start_offset
-                || self.fetch_from_follower && read.data.high_watermark > cached.high_watermark)
+            && cached.zip(read.offsets()).is_some_and(|(cached, now)| {
+                now.log_start_offset > cached.log_start_offset
+                    || self.fetch_from_follower && now.high_watermark > cached.high_watermark
+            })
     }
 }
 
@@ -134,7 +136,7 @@ pub(super) fn read_all(
         }
         let must_respond = read.diverging.is_some()
             || read.preferred.is_some()
-            || params.has_update_for_follower(&entry.sent, &read);
+            || params.has_update_for_follower(entry.sent, &read);
         enough |= read.error != ErrorCode::None || must_respond;
         reads.push(read);
     }
@@ -177,7 +179,7 @@ fn read_partition(
         error: ErrorCode::None,
         leader: None,
         preferred: None,
-        log_start_offset: log.log_start_offset(),
+        log_start_offset: Some(log.log_start_offset()),
         diverging: None,
         was_found: true,
         read_committed: params.read_committed,
@@ -211,12 +213,12 @@ fn read_partition(
             let code = error.error_code();
             if code == ErrorCode::KafkaStorageError {
                 tracing::error!(
-                    partition = %partition.topic_partition(), epoch = leadership.epoch,
+                    partition = %partition.topic_partition(), epoch = leadership.epoch.0,
                     "Fetch from offset {} failed: {error}", wanted.fetch_offset
                 );
             }
             // A follower restarts its log at this log start offset.
-            let log_start_offset = if is_follower { log.log_start_offset() } else { -1 };
+            let log_start_offset = is_follower.then(|| log.log_start_offset());
             return PartitionRead { log_start_offset, ..PartitionRead::error(code) };
         }
     }
@@ -230,22 +232,22 @@ fn read_partition(
 pub(crate) fn diverging_epoch(
     log: &Log,
     wanted: &FetchPosition,
-) -> Result<Option<(i32, i64)>, ErrorCode> {
-    if wanted.last_fetched_epoch < 0 {
-        return Ok(None);
-    }
-    let end = log.end_offset_for_epoch(wanted.last_fetched_epoch);
-    if end.epoch < 0 || end.end_offset < 0 {
-        return Err(ErrorCode::OffsetOutOfRange);
-    }
-    let has_diverged =
-        end.epoch < wanted.last_fetched_epoch || end.end_offset < wanted.fetch_offset;
+) -> Result<Option<(LeaderEpoch, Offset)>, ErrorCode> {
+    let Some(last_epoch) = wanted.last_fetched_epoch else { return Ok(None) };
+    let end = log.end_offset_for_epoch(last_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
+    let has_diverged = end.epoch < last_epoch || end.end_offset < wanted.fetch_offset;
     Ok(has_diverged.then_some((end.epoch, end.end_offset)))
 }
 
 impl PartitionRead {
+    /// Returns the offsets of the log, or `None` if the read failed.
+    pub(super) fn offsets(&self) -> Option<SentOffsets> {
+        let log_start_offset = self.log_start_offset.filter(|_| self.error == ErrorCode::None)?;
+        Some(SentOffsets { high_watermark: self.data.high_watermark, log_start_offset })
+    }
+
     /// Returns the last stable offset if the reader has reached it and an open transaction hides further records.
-    pub(super) fn blocked_at(&self, fetch_offset: i64) -> Option<i64> {
+    pub(super) fn blocked_at(&self, fetch_offset: Offset) -> Option<Offset> {
         let PartitionData { high_watermark, last_stable_offset, .. } = self.data;
         let is_held = last_stable_offset < high_watermark && fetch_offset >= last_stable_offset;
         (self.read_committed && is_held).then_some(last_stable_offset)
@@ -256,23 +258,18 @@ impl PartitionRead {
             error,
             leader: None,
             preferred: None,
-            log_start_offset: -1,
+            log_start_offset: None,
             diverging: None,
             was_found: true,
             read_committed: false,
-            data: PartitionData {
-                high_watermark: -1,
-                last_stable_offset: -1,
-                ..PartitionData::default()
-            },
+            data: PartitionData::default(),
         }
     }
 
     fn not_usable(error: PartitionError) -> Self {
         let leader = match error {
-            PartitionError::NotLeader(leadership) | PartitionError::Fenced(leadership) => {
-                Some(leadership)
-            }
+            PartitionError::NotLeader(leadership) => leadership,
+            PartitionError::Fenced(leadership) => Some(leadership),
             PartitionError::UnknownEpoch(_) | PartitionError::Offline => None,
         };
         Self { leader, ..Self::error(error.error_code()) }

@@ -9,6 +9,7 @@ use broker_security::context::RequestContext;
 use controller::MetadataImage;
 use protocol_codec::codes::replica::DEBUGGING_CONSUMER;
 use protocol_codec::messages::fetch::Request;
+use protocol_codec::{BrokerId, LeaderEpoch};
 use storage::Log;
 
 use super::read::{PartitionRead, diverging_epoch};
@@ -37,7 +38,7 @@ pub(super) enum FetchReader {
 /// A broker that replicates partitions from this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Follower {
-    broker_id: i32,
+    broker_id: BrokerId,
     broker_epoch: i64,
     is_isr_eligible: bool,
 }
@@ -50,15 +51,14 @@ impl FetchReader {
     ) -> Self {
         // Newer versions use `replica_state` and leave `replica_id` at its default.
         let replica_ids = [request.replica_id, request.replica_state.replica_id];
-        let broker_id = replica_ids[0].max(replica_ids[1]);
-        if broker_id < 0 {
+        let Some(broker_id) = BrokerId::from_wire(replica_ids[0].max(replica_ids[1])) else {
             let is_old = context.api_version < FOLLOWERS_READ_FROM;
             return match replica_ids.contains(&DEBUGGING_CONSUMER) {
                 _ if is_old => Self::LeaderOnlyConsumer,
                 true => Self::DebuggingConsumer,
                 false => Self::Consumer,
             };
-        }
+        };
         let broker_epoch = request.replica_state.replica_epoch;
         let is_inter_broker =
             *context.connection.listener == *broker.config().listeners.inter_broker;
@@ -77,7 +77,7 @@ impl FetchReader {
     pub(super) fn log_of(
         self,
         partition: &Partition,
-        leader_epoch: i32,
+        leader_epoch: Option<LeaderEpoch>,
     ) -> Result<(&Arc<Log>, Leadership), PartitionError> {
         match self {
             Self::Consumer => partition.consumer_log(leader_epoch),
@@ -94,7 +94,7 @@ impl Follower {
     /// Returns the follower if `image` has a registration of the broker with this epoch.
     pub(crate) fn registered(
         image: &MetadataImage,
-        broker_id: i32,
+        broker_id: BrokerId,
         broker_epoch: i64,
     ) -> Option<Self> {
         // If the metadata is behind, the follower retries. An unverified epoch must not be recorded,
@@ -156,7 +156,7 @@ impl Follower {
             FollowerFetch { broker_id, broker_epoch, offset, log_start, is_isr_eligible: may_join };
         if let Err(error) = partition.follower_fetched(log, fetch) {
             tracing::debug!(
-                partition = %partition.topic_partition(), broker_id,
+                partition = %partition.topic_partition(), broker_id = broker_id.0,
                 "Ignored a follower's fetch offset: {error}"
             );
         }

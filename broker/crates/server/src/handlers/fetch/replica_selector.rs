@@ -8,8 +8,8 @@ use std::cmp::Reverse;
 use broker_config::ReplicaSelector;
 use broker_coordinator::runtime::owned::owned_str;
 use broker_security::context::RequestContext;
-use protocol_codec::StrBytes;
 use protocol_codec::messages::fetch::Request;
+use protocol_codec::{BrokerId, Offset, StrBytes};
 
 use crate::broker::Broker;
 use crate::replication::Partition;
@@ -41,12 +41,12 @@ impl<'a> RackAwareSelector<'a> {
     }
 
     /// Returns the most caught-up follower in the consumer's rack that can serve `offset`.
-    pub(super) fn select(&self, partition: &Partition, offset: i64) -> Option<i32> {
+    pub(super) fn select(&self, partition: &Partition, offset: Offset) -> Option<BrokerId> {
         if !partition.is_leader() || !partition.has_followers() {
             return None;
         }
         let image = self.broker.image();
-        let is_in_rack = |id: i32| {
+        let is_in_rack = |id: BrokerId| {
             image.brokers.get(id).is_some_and(|broker| {
                 broker.is_active()
                     && broker.rack.as_deref() == Some(&*self.rack)

@@ -9,7 +9,7 @@ use protocol_codec::messages::fetch::{
     PartitionData, Response,
 };
 use protocol_codec::wire::{ExternalRecords, Records};
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
 use broker_security::context::RequestContext;
 use storage::LogSlices;
@@ -18,7 +18,7 @@ use super::FetchReply;
 use super::read::PartitionRead;
 use crate::broker::{Broker, NodeAddress};
 use crate::replication::Leadership;
-use crate::replication::fetch_session::{FetchKey, FetchSession, SentOffsets};
+use crate::replication::fetch_session::{FetchKey, FetchSession};
 
 /// The first versions whose responses include the current leader and its endpoint (KIP-951).
 const CURRENT_LEADER_FROM: i16 = 12;
@@ -40,16 +40,13 @@ pub(super) fn build(
     let mut reply = FetchReply::default();
     let mut last_served = None;
     for (at, (entry, read)) in session.entries_mut().zip(reads).enumerate() {
-        let current = SentOffsets {
-            high_watermark: read.data.high_watermark,
-            log_start_offset: read.log_start_offset,
-        };
+        let current = read.offsets();
         let changed = !read.data.slices.is_empty()
             || read.error != ErrorCode::None
             || read.diverging.is_some()
             || read.preferred.is_some()
             || current != entry.sent;
-        entry.sent = if read.error == ErrorCode::None { current } else { SentOffsets::NONE };
+        entry.sent = current;
         if incremental && !changed {
             continue;
         }
@@ -66,33 +63,38 @@ pub(super) fn build(
 
 impl FetchReply {
     fn add(&mut self, key: &FetchKey, read: PartitionRead, hints: &LeaderHints<'_>) {
+        let if_read =
+            |offset: Offset| Offset::to_wire((read.error == ErrorCode::None).then_some(offset));
         let mut data = PartitionData {
             partition_index: key.partition,
             error_code: read.error.into(),
-            high_watermark: read.data.high_watermark,
-            last_stable_offset: read.data.last_stable_offset,
-            log_start_offset: read.log_start_offset,
+            high_watermark: if_read(read.data.high_watermark),
+            last_stable_offset: if_read(read.data.last_stable_offset),
+            log_start_offset: Offset::to_wire(read.log_start_offset),
+            preferred_read_replica: BrokerId::to_wire(read.preferred),
             ..Default::default()
         };
         // As in Kafka, the list is empty instead of null if the partition was not found.
         if read.was_found {
             let aborted = read.data.aborted.iter().map(|txn| AbortedTransaction {
-                producer_id: txn.producer_id,
-                first_offset: txn.first_offset,
+                producer_id: txn.producer_id.0,
+                first_offset: txn.first_offset.0,
             });
             data.aborted_transactions = read.read_committed.then(|| aborted.collect());
         }
-        if let Some(broker_id) = read.preferred {
-            data.preferred_read_replica = broker_id;
-        }
-        if let Some((epoch, end_offset)) = read.diverging {
+        if let Some((LeaderEpoch(epoch), Offset(end_offset))) = read.diverging {
             data.diverging_epoch = EpochEndOffset { epoch, end_offset };
         }
         if let Some(Leadership { leader, epoch }) = read.leader {
             if hints.context.api_version >= CURRENT_LEADER_FROM {
-                data.current_leader = LeaderIdAndEpoch { leader_id: leader, leader_epoch: epoch };
+                data.current_leader = LeaderIdAndEpoch {
+                    leader_id: BrokerId::to_wire(leader),
+                    leader_epoch: epoch.0,
+                };
             }
-            if hints.context.api_version >= ENDPOINTS_FROM {
+            if hints.context.api_version >= ENDPOINTS_FROM
+                && let Some(leader) = leader
+            {
                 self.add_endpoint(leader, hints);
             }
         }
@@ -110,14 +112,14 @@ impl FetchReply {
         Records::External(ExternalRecords { len, slot })
     }
 
-    fn add_endpoint(&mut self, leader: i32, hints: &LeaderHints<'_>) {
-        if self.response.node_endpoints.iter().any(|node| node.node_id == leader) {
+    fn add_endpoint(&mut self, leader: BrokerId, hints: &LeaderHints<'_>) {
+        if self.response.node_endpoints.iter().any(|node| node.node_id == leader.0) {
             return;
         }
         let LeaderHints { broker, context } = hints;
         let address = broker.endpoint(leader, &context.connection.listener);
         let Some(NodeAddress { host, port, rack }) = address else { return };
-        self.response.node_endpoints.push(NodeEndpoint { node_id: leader, host, port, rack });
+        self.response.node_endpoints.push(NodeEndpoint { node_id: leader.0, host, port, rack });
     }
 }
 

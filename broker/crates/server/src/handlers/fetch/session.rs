@@ -2,7 +2,7 @@
 
 use broker_coordinator::runtime::owned::owned_str;
 use protocol_codec::messages::fetch::{FetchPartition, ForgottenTopic, Request};
-use protocol_codec::{ErrorCode, StrBytes, Uuid};
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
 use super::read::PartitionRead;
 use crate::broker::Broker;
@@ -225,10 +225,10 @@ fn key(topic: StrBytes, topic_id: Uuid, partition: i32) -> FetchKey {
 
 fn fetch_position(partition: &FetchPartition) -> FetchPosition {
     FetchPosition {
-        fetch_offset: partition.fetch_offset,
+        fetch_offset: Offset(partition.fetch_offset),
         max_bytes: partition.partition_max_bytes,
-        current_leader_epoch: partition.current_leader_epoch,
-        last_fetched_epoch: partition.last_fetched_epoch,
-        log_start_offset: partition.log_start_offset,
+        current_leader_epoch: LeaderEpoch::from_wire(partition.current_leader_epoch),
+        last_fetched_epoch: LeaderEpoch::from_wire(partition.last_fetched_epoch),
+        log_start_offset: Offset::from_wire(partition.log_start_offset),
     }
 }

@@ -4,7 +4,7 @@ use broker_security::context::RequestContext;
 use controller::MetadataImage;
 use controller::image::topics::TopicImage;
 use protocol_codec::messages::produce::{LeaderIdAndEpoch, NodeEndpoint, Response};
-use protocol_codec::{ErrorCode, Uuid};
+use protocol_codec::{BrokerId, ErrorCode, Uuid};
 
 use super::IDS_FROM;
 use crate::broker::{Broker, NodeAddress};
@@ -26,11 +26,17 @@ pub(super) fn add_leader_hints(broker: &Broker, context: &RequestContext, respon
             }
             let by_id = (context.api_version >= IDS_FROM).then_some(&topic.topic_id);
             let current = leadership(broker, by_id, &topic.name, partition.index);
-            if let Some(current) = current.filter(|current| current.leader != broker.node_id()) {
-                partition.current_leader =
-                    LeaderIdAndEpoch { leader_id: current.leader, leader_epoch: current.epoch };
-                let listener = &context.connection.listener;
-                add_endpoint(broker, listener, current.leader, &mut response.node_endpoints);
+            if let Some(Leadership { leader, epoch }) = current
+                && leader != Some(broker.node_id())
+            {
+                partition.current_leader = LeaderIdAndEpoch {
+                    leader_id: BrokerId::to_wire(leader),
+                    leader_epoch: epoch.0,
+                };
+                if let Some(leader) = leader {
+                    let listener = &context.connection.listener;
+                    add_endpoint(broker, listener, leader, &mut response.node_endpoints);
+                }
             }
         }
     }
@@ -62,10 +68,15 @@ pub(super) fn find_topic<'a>(
     found.map(|topic| &**topic)
 }
 
-fn add_endpoint(broker: &Broker, listener: &str, leader: i32, endpoints: &mut Vec<NodeEndpoint>) {
-    if endpoints.iter().any(|node| node.node_id == leader) {
+fn add_endpoint(
+    broker: &Broker,
+    listener: &str,
+    leader: BrokerId,
+    endpoints: &mut Vec<NodeEndpoint>,
+) {
+    if endpoints.iter().any(|node| node.node_id == leader.0) {
         return;
     }
     let Some(NodeAddress { host, port, rack }) = broker.endpoint(leader, listener) else { return };
-    endpoints.push(NodeEndpoint { node_id: leader, host, port, rack });
+    endpoints.push(NodeEndpoint { node_id: leader.0, host, port, rack });
 }

@@ -2,7 +2,7 @@
 
 use protocol_codec::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 use protocol_codec::records::{RecordError, RefusedRecord};
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, Offset, StrBytes};
 use storage::{AppendError, Log, TopicPartition};
 
 use crate::error_mapping::ToErrorCode;
@@ -14,8 +14,7 @@ pub(super) struct BatchRejection {
     pub(super) code: ErrorCode,
     message: Option<String>,
     record_errors: Vec<BatchIndexAndErrorMessage>,
-    /// -1 if it is not reported.
-    log_start_offset: i64,
+    log_start_offset: Option<Offset>,
 }
 
 impl BatchRejection {
@@ -45,8 +44,8 @@ impl BatchRejection {
             ErrorCode::MessageTooLarge
             | ErrorCode::RecordListTooLarge
             | ErrorCode::CorruptMessage
-            | ErrorCode::KafkaStorageError => -1,
-            _ => log.log_start_offset(),
+            | ErrorCode::KafkaStorageError => None,
+            _ => Some(log.log_start_offset()),
         };
         Self { log_start_offset, ..self }
     }
@@ -54,14 +53,14 @@ impl BatchRejection {
     pub(super) fn write_to(self, partition: &mut PartitionProduceResponse) {
         set_error(partition, self.code, self.message);
         partition.record_errors = self.record_errors;
-        partition.log_start_offset = self.log_start_offset;
+        partition.log_start_offset = Offset::to_wire(self.log_start_offset);
     }
 }
 
 impl From<ErrorCode> for BatchRejection {
     fn from(code: ErrorCode) -> Self {
         let record_errors = Vec::new();
-        Self { code, message: None, record_errors, log_start_offset: -1 }
+        Self { code, message: None, record_errors, log_start_offset: None }
     }
 }
 

@@ -9,7 +9,7 @@ use broker_coordinator::transaction::event::AddPartitions;
 use broker_coordinator::transaction::state::{Partitions, ProducerIdAndEpoch};
 use protocol_codec::messages::produce::Response;
 use protocol_codec::records::ValidatedBatch;
-use protocol_codec::{ErrorCode, StrBytes};
+use protocol_codec::{ErrorCode, LeaderEpoch, StrBytes};
 use storage::{AppendInfo, Verification, VerificationGuard, with_group_commit};
 
 use super::rejection::BatchRejection;
@@ -29,7 +29,7 @@ pub(super) struct UnverifiedBatch {
     /// The index of the batch in the request.
     pub(super) number: usize,
     pub(super) partition: Arc<Partition>,
-    pub(super) leader_epoch: i32,
+    pub(super) leader_epoch: LeaderEpoch,
     pub(super) batch: ValidatedBatch,
     pub(super) guard: VerificationGuard,
 }

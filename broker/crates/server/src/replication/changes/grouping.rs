@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 use storage::TopicPartition;
 use tracing::Level;
 use tracing::field::debug;
@@ -24,9 +25,9 @@ pub(super) struct ChangeEntry {
 /// The partition's new state, logged as fields if the message does not include it.
 #[derive(Clone, Debug)]
 pub(super) struct LoggedState {
-    pub(super) epoch: i32,
-    pub(super) end: i64,
-    pub(super) isr: Vec<i32>,
+    pub(super) epoch: LeaderEpoch,
+    pub(super) end: Option<Offset>,
+    pub(super) isr: Vec<BrokerId>,
 }
 
 /// Logs simultaneous changes, the most severe first.
@@ -51,7 +52,8 @@ impl ChangeEntry {
     fn log(&self) {
         let Self { detail, partition, state, .. } = self;
         let state = state.as_ref();
-        let (epoch, end) = (state.map(|state| state.epoch), state.map(|state| state.end));
+        let epoch = state.map(|state| state.epoch.0);
+        let end = state.map(|state| Offset::to_wire(state.end));
         let isr = state.map(|state| debug(&state.isr));
         match self.level {
             Level::ERROR => tracing::error!(%partition, epoch, end, isr, "{detail}"),

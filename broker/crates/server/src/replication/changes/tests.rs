@@ -11,17 +11,17 @@ const TOPIC: Uuid = Uuid::ONE;
 const DIRECTORY: Uuid = Uuid::from_bytes([7; 16]);
 
 fn broker(id: i32, epoch: i64) -> MetadataRecord {
-    let log_dirs = vec![DIRECTORY];
+    let (id, log_dirs) = (BrokerId(id), vec![DIRECTORY]);
     MetadataRecord::RegisterBroker(BrokerRegistration { id, epoch, log_dirs, ..Default::default() })
 }
 
 /// Returns an image in which broker 2 leads a partition without being its preferred leader.
 fn image() -> MetadataImage {
     let registration = PartitionRegistration {
-        replicas: vec![1, 2, 3],
+        replicas: BrokerId::list_from_wire(&[1, 2, 3]),
         directories: vec![DIRECTORY; 3],
-        isr: vec![1, 2, 3],
-        leader: 2,
+        isr: BrokerId::list_from_wire(&[1, 2, 3]),
+        leader: Some(BrokerId(2)),
         ..Default::default()
     };
     let records = [
@@ -34,20 +34,12 @@ fn image() -> MetadataImage {
     apply(&MetadataImage::default(), LogPosition::default(), &records).unwrap()
 }
 
-fn changed(change: BrokerRegistrationChange) -> MetadataRecord {
-    MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChange {
-        broker_id: 2,
-        broker_epoch: 2,
-        ..change
-    })
-}
-
 /// Returns the logged cause for `leader` becoming the leader after `records`.
 fn cause(leader: i32, mut records: Vec<MetadataRecord>) -> String {
     let before = image();
     records.push(MetadataRecord::PartitionChange(PartitionChange {
         topic_id: TOPIC,
-        leader: Some(leader),
+        leader: Some(Some(BrokerId(leader))),
         ..Default::default()
     }));
     let now = apply(&before, LogPosition::default(), &records).unwrap();
@@ -60,14 +52,15 @@ fn cause(leader: i32, mut records: Vec<MetadataRecord>) -> String {
 
 #[test]
 fn every_change_of_leader_has_a_reason() {
-    let change = BrokerRegistrationChange::default;
+    let changed = MetadataRecord::BrokerRegistrationChange;
+    let change = || BrokerRegistrationChange::new(BrokerId(2), 2);
     let fenced = changed(BrokerRegistrationChange { fenced: Some(true), ..change() });
     let stops = BrokerRegistrationChange { in_controlled_shutdown: Some(true), ..change() };
     let no_directory = BrokerRegistrationChange { log_dirs: Some(vec![]), ..change() };
     let replicas = |replicas: &[i32]| {
         MetadataRecord::PartitionChange(PartitionChange {
             topic_id: TOPIC,
-            replicas: Some(replicas.to_vec()),
+            replicas: Some(BrokerId::list_from_wire(replicas)),
             directories: Some(vec![DIRECTORY; replicas.len()]),
             ..Default::default()
         })
@@ -90,8 +83,16 @@ fn every_change_of_leader_has_a_reason() {
 
 #[test]
 fn leader_change_by_reassignment_is_not_unclean() {
-    let before = PartitionRegistration { isr: vec![1], leader: 1, ..Default::default() };
-    let mut now = PartitionRegistration { isr: vec![2], leader: 2, ..Default::default() };
+    let before = PartitionRegistration {
+        isr: vec![BrokerId(1)],
+        leader: Some(BrokerId(1)),
+        ..Default::default()
+    };
+    let mut now = PartitionRegistration {
+        isr: vec![BrokerId(2)],
+        leader: Some(BrokerId(2)),
+        ..Default::default()
+    };
     assert!(!is_unclean_election(&before, &now));
     now.leader_recovery_state = LEADER_RECOVERING;
     assert!(is_unclean_election(&before, &now));

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::PartitionData;
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::log::leader_epoch_cache::EpochEndOffset;
 use storage::{CommitLimit, Log};
 
@@ -28,7 +28,7 @@ pub(crate) enum Followup {
     Backoff(Duration),
     /// The log must be truncated to this offset first.
     Truncate {
-        to: i64,
+        to: Offset,
     },
 }
 
@@ -41,24 +41,22 @@ pub(crate) fn position(partition: &Partition) -> Option<FollowerPosition> {
     Some(FollowerPosition {
         leader_epoch,
         offset: end,
-        last_fetched_epoch: log.epoch_for_offset(end - 1).unwrap_or(-1),
+        last_fetched_epoch: log.epoch_for_offset(end - 1),
         log_start_offset: log.log_start_offset(),
     })
 }
 
 impl Partition {
     /// Applies a response from the leader of `epoch`.
-    pub(crate) fn follow(&self, epoch: i32, data: &PartitionData, now_ms: i64) -> Followup {
+    pub(crate) fn follow(&self, epoch: LeaderEpoch, data: &PartitionData, now_ms: i64) -> Followup {
         let Some(log) = self.log() else { return Followup::Backoff(WRITE_FAILURE_BACKOFF) };
         let diverging = &data.diverging_epoch;
         let response = LeaderResponse {
             error: ErrorCode::from_code(data.error_code).unwrap_or(ErrorCode::UnknownServerError),
-            diverging: (diverging.epoch >= 0).then_some(EpochEndOffset {
-                epoch: diverging.epoch,
-                end_offset: diverging.end_offset,
-            }),
-            log_start_offset: data.log_start_offset,
-            high_watermark: data.high_watermark,
+            diverging: LeaderEpoch::from_wire(diverging.epoch)
+                .map(|epoch| EpochEndOffset { epoch, end_offset: Offset(diverging.end_offset) }),
+            log_start_offset: Offset::from_wire(data.log_start_offset),
+            high_watermark: Offset::from_wire(data.high_watermark),
         };
         let own = LocalOffsets { start: log.log_start_offset(), end: log.log_end_offset() };
         match next_action(&response, own, |epoch| log.end_offset_for_epoch(epoch)) {
@@ -74,9 +72,9 @@ impl Partition {
                 followup
             }
             FollowerAction::Truncate { to } => {
-                let (end, committed) = (own.end, log.high_watermark());
+                let (end, committed) = (own.end.0, log.high_watermark().0);
                 tracing::info!(
-                    partition = %self.topic_partition(), epoch, end, committed,
+                    partition = %self.topic_partition(), epoch = epoch.0, end, committed,
                     "Truncating to offset {to}, where the log diverges from the leader's"
                 );
                 Followup::Truncate { to }
@@ -88,9 +86,9 @@ impl Partition {
         }
     }
 
-    fn start_at(&self, log: &Arc<Log>, offset: i64, epoch: i32) -> Followup {
+    fn start_at(&self, log: &Arc<Log>, offset: Offset, epoch: LeaderEpoch) -> Followup {
         tracing::warn!(
-            partition = %self.topic_partition(), epoch, end = log.log_end_offset(),
+            partition = %self.topic_partition(), epoch = epoch.0, end = log.log_end_offset().0,
             "Truncating the log fully and starting at offset {offset}: no local record is known to \
              match the leader's log"
         );
@@ -109,7 +107,7 @@ impl Partition {
     fn append_from_leader(
         &self,
         log: &Arc<Log>,
-        epoch: i32,
+        epoch: LeaderEpoch,
         records: &Bytes,
         now_ms: i64,
     ) -> Followup {
@@ -119,7 +117,7 @@ impl Partition {
         match log.append_as_follower(records, epoch, now_ms) {
             Ok(_) => Followup::Advanced,
             Err(error) => {
-                tracing::warn!(partition = %self.topic_partition(), epoch, "Failed to append records from the leader: {error}");
+                tracing::warn!(partition = %self.topic_partition(), epoch = epoch.0, "Failed to append records from the leader: {error}");
                 Followup::Backoff(WRITE_FAILURE_BACKOFF)
             }
         }
@@ -127,8 +125,9 @@ impl Partition {
 }
 
 /// Advances the log start offset to the leader's, once the local high watermark has reached it.
-fn follow_log_start(log: &Log, leader_log_start: i64) {
-    if leader_log_start > log.log_start_offset()
+fn follow_log_start(log: &Log, leader_log_start: Option<Offset>) {
+    if let Some(leader_log_start) = leader_log_start
+        && leader_log_start > log.log_start_offset()
         && leader_log_start <= log.high_watermark()
         && let Err(error) = log.delete_records_before(leader_log_start)
     {

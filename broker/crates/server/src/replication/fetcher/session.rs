@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use protocol_codec::Uuid;
 use protocol_codec::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic, Request};
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 
 use super::PartitionKey;
 use crate::replication::fetch_session::{INITIAL_EPOCH, next_epoch};
@@ -11,10 +11,10 @@ use crate::replication::fetch_session::{INITIAL_EPOCH, next_epoch};
 /// The position from which a follower fetches a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FollowerPosition {
-    pub(crate) leader_epoch: i32,
-    pub(crate) offset: i64,
-    pub(crate) last_fetched_epoch: i32,
-    pub(crate) log_start_offset: i64,
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) offset: Offset,
+    pub(crate) last_fetched_epoch: Option<LeaderEpoch>,
+    pub(crate) log_start_offset: Offset,
 }
 
 /// The session state as it was sent to the leader.
@@ -103,10 +103,10 @@ impl FollowerPosition {
     fn to_fetch_partition(self, partition: i32) -> FetchPartition {
         FetchPartition {
             partition,
-            current_leader_epoch: self.leader_epoch,
-            fetch_offset: self.offset,
-            last_fetched_epoch: self.last_fetched_epoch,
-            log_start_offset: self.log_start_offset,
+            current_leader_epoch: self.leader_epoch.0,
+            fetch_offset: self.offset.0,
+            last_fetched_epoch: LeaderEpoch::to_wire(self.last_fetched_epoch),
+            log_start_offset: self.log_start_offset.0,
             ..FetchPartition::default()
         }
     }
@@ -117,10 +117,10 @@ mod tests {
     use super::*;
 
     const POSITION: FollowerPosition = FollowerPosition {
-        leader_epoch: 1,
-        offset: 0,
-        last_fetched_epoch: -1,
-        log_start_offset: 0,
+        leader_epoch: LeaderEpoch(1),
+        offset: Offset::ZERO,
+        last_fetched_epoch: None,
+        log_start_offset: Offset::ZERO,
     };
 
     /// Otherwise the leader would keep responding immediately with an error for the removed partition.

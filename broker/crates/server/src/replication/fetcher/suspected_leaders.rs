@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::{ControllerHandle, MetadataImage};
+use protocol_codec::BrokerId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -18,7 +19,7 @@ const SUSPICION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The leaders whose connections have failed and that have not responded since.
 #[derive(Debug)]
-pub struct SuspectedLeaders(watch::Sender<BTreeMap<i32, Suspicion>>);
+pub struct SuspectedLeaders(watch::Sender<BTreeMap<BrokerId, Suspicion>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Suspicion {
@@ -35,7 +36,7 @@ impl Default for SuspectedLeaders {
 
 impl SuspectedLeaders {
     /// Records that the connection to a leader has failed.
-    pub(super) fn suspect(&self, leader: i32, image: &MetadataImage) {
+    pub(super) fn suspect(&self, leader: BrokerId, image: &MetadataImage) {
         let Some(broker) = image.brokers.get(leader) else { return };
         let suspicion =
             Suspicion { broker_epoch: broker.epoch, until: Instant::now() + SUSPICION_TIMEOUT };
@@ -50,7 +51,7 @@ impl SuspectedLeaders {
     }
 
     /// Records that a leader has responded.
-    pub(super) fn clear(&self, leader: i32) {
+    pub(super) fn clear(&self, leader: BrokerId) {
         self.0.send_if_modified(|suspects| suspects.remove(&leader).is_some());
     }
 
@@ -74,8 +75,11 @@ impl SuspectedLeaders {
 }
 
 /// Returns the latest deadline among the suspected brokers that are still unfenced.
-fn pending_deadline(suspects: &BTreeMap<i32, Suspicion>, image: &MetadataImage) -> Option<Instant> {
-    let is_pending = |(id, suspicion): &(&i32, &Suspicion)| {
+fn pending_deadline(
+    suspects: &BTreeMap<BrokerId, Suspicion>,
+    image: &MetadataImage,
+) -> Option<Instant> {
+    let is_pending = |(id, suspicion): &(&BrokerId, &Suspicion)| {
         let broker = image.brokers.get(**id);
         broker.is_some_and(|broker| !broker.fenced && broker.epoch == suspicion.broker_epoch)
     };

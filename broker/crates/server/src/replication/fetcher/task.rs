@@ -13,9 +13,9 @@ use broker_common::blocking;
 use broker_common::watchdog;
 use broker_common::watchdog::Task;
 use broker_config::{BrokerConfig, ReplicationConfig};
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::{PartitionData, Request, Response};
 use protocol_codec::wire::Records;
+use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use storage::{Truncation, catch_panic};
 use tokio::time::{Instant, timeout};
 
@@ -53,9 +53,9 @@ pub(super) struct ReplicaFetcher {
 struct PartitionFetchState {
     partition: Arc<Partition>,
     /// The leader epoch sent in the fetch. The response does not apply to any later epoch.
-    sent_epoch: i32,
+    sent_epoch: Option<LeaderEpoch>,
     /// The log start offset last sent to the leader, where DeleteRecords waits for it.
-    sent_log_start: i64,
+    sent_log_start: Option<Offset>,
     /// The partition is not fetched before this time, because of a leader error, a local error or throttling.
     paused_until: Option<Instant>,
 }
@@ -118,7 +118,8 @@ impl ReplicaFetcher {
                     // The leader may have lost the session, and may no longer lead these partitions.
                     self.client = None;
                     let (fetchers, source) = (self.replicas.fetchers(), self.source);
-                    self.followed.retain(|_, item| fetchers.source_of(&item.partition) == source);
+                    self.followed
+                        .retain(|_, item| fetchers.source_of(&item.partition) == Some(source));
                     self.session.reset(self.followed.keys().copied());
                     self.back_off().await;
                 }
@@ -136,12 +137,13 @@ impl ReplicaFetcher {
     /// Adds the partition if it belongs to this fetcher, and removes it otherwise.
     fn update_partition(&mut self, key: PartitionKey, partition: Arc<Partition>) {
         let replicas = &self.replicas;
-        if replicas.fetchers().source_of(&partition) == self.source && replicas.contains(&partition)
+        if replicas.fetchers().source_of(&partition) == Some(self.source)
+            && replicas.contains(&partition)
         {
             let new = PartitionFetchState {
                 partition,
-                sent_epoch: -1,
-                sent_log_start: -1,
+                sent_epoch: None,
+                sent_log_start: None,
                 paused_until: None,
             };
             self.followed.insert(key, new);
@@ -186,11 +188,11 @@ impl ReplicaFetcher {
                     return Some(response);
                 }
                 Ok(Err(error)) => {
-                    tracing::debug!(leader, %error, "Fetch failed");
+                    tracing::debug!(leader = leader.0, %error, "Fetch failed");
                     return None;
                 }
                 Err(_) if leaders_epoch() != initial_epoch => {
-                    tracing::debug!(leader, "The leader restarted during a fetch");
+                    tracing::debug!(leader = leader.0, "The leader restarted during a fetch");
                     return None;
                 }
                 // A new connection notices the end of the fault sooner than TCP's retransmissions do.
@@ -211,8 +213,8 @@ impl ReplicaFetcher {
         for topic in &request.topics {
             for sent in &topic.partitions {
                 if let Some(followed) = self.followed.get_mut(&(topic.topic_id, sent.partition)) {
-                    followed.sent_epoch = sent.current_leader_epoch;
-                    followed.sent_log_start = sent.log_start_offset;
+                    followed.sent_epoch = LeaderEpoch::from_wire(sent.current_leader_epoch);
+                    followed.sent_log_start = Offset::from_wire(sent.log_start_offset);
                 }
             }
         }
@@ -221,7 +223,7 @@ impl ReplicaFetcher {
             let ms = i32::try_from(delay.as_millis()).unwrap_or(i32::MAX);
             request.max_wait_ms = request.max_wait_ms.min(ms.saturating_add(1));
         }
-        request.replica_state.replica_id = self.node.node_id;
+        request.replica_state.replica_id = self.node.node_id.0;
         request.replica_state.replica_epoch = self.node.epoch.get();
         Some(request)
     }
@@ -288,7 +290,7 @@ impl ReplicaFetcher {
         let (replicas, partition) = (&self.replicas, &followed.partition);
         let leadership = partition.leadership();
         let may_be_gone = data.error_code != 0;
-        if replicas.fetchers().source_of(partition) != self.source
+        if replicas.fetchers().source_of(partition) != Some(self.source)
             || may_be_gone && !replicas.contains(partition)
         {
             self.followed.remove(&key);
@@ -298,7 +300,7 @@ impl ReplicaFetcher {
         if partition.is_hung() {
             return self.pause(key, WRITE_FAILURE_BACKOFF);
         }
-        if leadership.epoch != followed.sent_epoch {
+        if Some(leadership.epoch) != followed.sent_epoch {
             // Another broker may have led in between, so the log may no longer end at the offset that was sent.
             self.session.touch(key);
             return;
@@ -306,7 +308,7 @@ impl ReplicaFetcher {
         match partition.follow(leadership.epoch, data, self.node.clock.wall_ms()) {
             Followup::UpToDate => {
                 let log_start = partition.log().map(|log| log.log_start_offset());
-                if log_start != Some(followed.sent_log_start) {
+                if log_start != followed.sent_log_start {
                     self.session.touch(key);
                 }
             }
@@ -365,7 +367,13 @@ impl ReplicaFetcher {
 }
 
 impl PendingTruncations {
-    fn add(&mut self, key: PartitionKey, partition: &Partition, offset: i64, leader_epoch: i32) {
+    fn add(
+        &mut self,
+        key: PartitionKey,
+        partition: &Partition,
+        offset: Offset,
+        leader_epoch: LeaderEpoch,
+    ) {
         let Some(log) = partition.log().cloned() else { return };
         self.keys.insert(log.topic_partition().clone(), key);
         self.truncations.push(Truncation { log, offset, leader_epoch });

@@ -3,7 +3,7 @@
 use super::*;
 
 const LAG_MAX_MS: i64 = 10_000;
-const REPLICAS: [i32; 3] = [0, 1, 2];
+const REPLICAS: [BrokerId; 3] = [BrokerId(0), BrokerId(1), BrokerId(2)];
 
 /// A leader that was elected at time 0 with 10 records in its log.
 struct Scenario {
@@ -14,9 +14,14 @@ struct Scenario {
 
 impl Scenario {
     fn with_isr(isr: &[i32]) -> Self {
-        let registered = registered(1, isr, &[]);
-        let leader = LeaderState::new(0, LAG_MAX_MS, 10, registered, 0);
-        Self { leader, log: LeaderOffsets { end: 10, high_watermark: 10 }, min_isr: 1 }
+        let isr = BrokerId::list_from_wire(isr);
+        let leader =
+            LeaderState::new(BrokerId(0), LAG_MAX_MS, Offset(10), registered(1, &isr, &[]), 0);
+        Self {
+            leader,
+            log: LeaderOffsets { end: Offset(10), high_watermark: Offset(10) },
+            min_isr: 1,
+        }
     }
 
     fn fetch(&mut self, broker_id: i32, offset: i64, now_ms: i64) {
@@ -29,8 +34,10 @@ impl Scenario {
         offset: i64,
         now_ms: i64,
     ) -> Result<(), FollowerFetchError> {
+        let (broker_id, offset, log_start) =
+            (BrokerId(broker_id), Offset(offset), Some(Offset::ZERO));
         let fetch =
-            FollowerFetch { broker_id, broker_epoch, offset, log_start: 0, is_isr_eligible: true };
+            FollowerFetch { broker_id, broker_epoch, offset, log_start, is_isr_eligible: true };
         self.leader.fetched(fetch, self.log.end, now_ms)
     }
 
@@ -40,39 +47,50 @@ impl Scenario {
 
     fn proposed(&mut self, now_ms: i64) -> Option<Vec<i32>> {
         let proposal = self.leader.propose(self.log, now_ms)?;
-        Some(proposal.isr.iter().map(|member| member.broker_id).collect())
+        Some(proposal.isr.iter().map(|member| member.broker_id.0).collect())
     }
 
     fn confirm(&mut self, partition_epoch: i32, isr: &[i32], now_ms: i64) {
-        self.leader.apply_metadata(registered(partition_epoch, isr, &[]), now_ms);
+        let isr = BrokerId::list_from_wire(isr);
+        self.leader.apply_metadata(registered(partition_epoch, &isr, &[]), now_ms);
     }
 }
 
 fn registered<'a>(
     partition_epoch: i32,
-    isr: &'a [i32],
-    eligible: &'a [i32],
+    isr: &'a [BrokerId],
+    eligible: &[BrokerId],
 ) -> RegisteredState<'a> {
     let has_elr = !eligible.is_empty();
-    RegisteredState { leader_epoch: 3, partition_epoch, replicas: &REPLICAS, isr, has_elr }
+    RegisteredState {
+        leader_epoch: LeaderEpoch(3),
+        partition_epoch,
+        replicas: &REPLICAS,
+        isr,
+        has_elr,
+    }
 }
 
 #[test]
 fn the_high_watermark_is_what_all_in_sync_replicas_have() {
     let mut scenario = Scenario::with_isr(&[0, 1, 2]);
-    scenario.log = LeaderOffsets { end: 20, high_watermark: 10 };
+    scenario.log = LeaderOffsets { end: Offset(20), high_watermark: Offset(10) };
     scenario.fetch(1, 18, 1);
-    assert_eq!(scenario.committed(1), CommitLimit::UpTo(10), "2 has not fetched in this epoch");
+    assert_eq!(
+        scenario.committed(1),
+        CommitLimit::UpTo(Offset(10)),
+        "2 has not fetched in this epoch"
+    );
     scenario.fetch(2, 15, 2);
-    assert_eq!(scenario.committed(2), CommitLimit::UpTo(15));
+    assert_eq!(scenario.committed(2), CommitLimit::UpTo(Offset(15)));
     scenario.fetch(2, 20, 3);
-    assert_eq!(scenario.committed(3), CommitLimit::UpTo(18));
+    assert_eq!(scenario.committed(3), CommitLimit::UpTo(Offset(18)));
 }
 
 #[test]
 fn sole_isr_member_commits_locally() {
     let scenario = Scenario::with_isr(&[0]);
-    assert_eq!(scenario.committed(1), CommitLimit::Alone { limit: i64::MAX });
+    assert_eq!(scenario.committed(1), CommitLimit::Alone { limit: Offset::MAX });
 }
 
 /// KIP-966, last replica standing: records that only one of three replicas has are not committed.
@@ -80,15 +98,15 @@ fn sole_isr_member_commits_locally() {
 fn high_watermark_stops_below_min_isr() {
     let mut scenario = Scenario::with_isr(&[0]);
     scenario.min_isr = 2;
-    scenario.log.end = 30;
-    assert_eq!(scenario.committed(1), CommitLimit::Alone { limit: 10 });
+    scenario.log.end = Offset(30);
+    assert_eq!(scenario.committed(1), CommitLimit::Alone { limit: Offset(10) });
     scenario.min_isr = 9;
     scenario.confirm(2, &[0, 1, 2], 1);
     scenario.fetch(1, 30, 1);
     scenario.fetch(2, 30, 1);
     assert_eq!(
         scenario.committed(1),
-        CommitLimit::UpTo(30),
+        CommitLimit::UpTo(Offset(30)),
         "min ISR is capped at the number of replicas"
     );
 }
@@ -97,25 +115,29 @@ fn high_watermark_stops_below_min_isr() {
 #[test]
 fn high_watermark_stops_while_elr_is_not_empty() {
     let mut scenario = Scenario::with_isr(&[0, 1]);
-    scenario.log.end = 30;
-    scenario.leader.apply_metadata(registered(2, &[0], &[1]), 1);
-    assert_eq!(scenario.committed(1), CommitLimit::Alone { limit: 10 });
-    scenario.leader.apply_metadata(registered(3, &[0], &[]), 2);
-    assert_eq!(scenario.committed(2), CommitLimit::Alone { limit: i64::MAX });
+    scenario.log.end = Offset(30);
+    scenario.leader.apply_metadata(registered(2, &[BrokerId(0)], &[BrokerId(1)]), 1);
+    assert_eq!(scenario.committed(1), CommitLimit::Alone { limit: Offset(10) });
+    scenario.leader.apply_metadata(registered(3, &[BrokerId(0)], &[]), 2);
+    assert_eq!(scenario.committed(2), CommitLimit::Alone { limit: Offset::MAX });
 }
 
 #[test]
 fn sole_isr_member_fsyncs_before_clearing_the_elr() {
     let mut scenario = Scenario::with_isr(&[0, 1]);
-    scenario.log.high_watermark = 4;
+    scenario.log.high_watermark = Offset(4);
     assert_eq!(
         scenario.leader.flush_target(scenario.log, 1),
         None,
         "a follower has the second copy"
     );
-    scenario.leader.apply_metadata(registered(2, &[0], &[1]), 1);
+    scenario.leader.apply_metadata(registered(2, &[BrokerId(0)], &[BrokerId(1)]), 1);
     assert_eq!(scenario.leader.flush_target(scenario.log, 2), None, "it may not commit alone");
-    assert_eq!(scenario.leader.flush_target(scenario.log, 1), Some(10), "the start of its epoch");
+    assert_eq!(
+        scenario.leader.flush_target(scenario.log, 1),
+        Some(Offset(10)),
+        "the start of its epoch"
+    );
     assert_eq!(scenario.proposed(1), None);
     scenario.leader.flushed();
     assert!(scenario.leader.propose(scenario.log, 1).is_some_and(|proposal| proposal.flushed));
@@ -128,7 +150,7 @@ fn sole_isr_member_fsyncs_before_clearing_the_elr() {
 fn below_min_isr_a_follower_joins_at_the_end_only() {
     let mut scenario = Scenario::with_isr(&[0]);
     scenario.min_isr = 2;
-    scenario.log.end = 50;
+    scenario.log.end = Offset(50);
     scenario.fetch(1, 12, 1);
     assert_eq!(scenario.proposed(1), None);
     scenario.fetch(1, 50, 2);
@@ -140,24 +162,28 @@ fn below_min_isr_a_follower_joins_at_the_end_only() {
 fn follower_joins_a_busy_leader() {
     let mut scenario = Scenario::with_isr(&[0]);
     scenario.fetch(1, 5, 1);
-    scenario.log = LeaderOffsets { end: 14, high_watermark: 14 };
+    scenario.log = LeaderOffsets { end: Offset(14), high_watermark: Offset(14) };
     scenario.fetch(1, 10, 2);
-    assert_eq!(scenario.committed(2), CommitLimit::Alone { limit: 14 }, "broker 1 is caught up");
+    assert_eq!(
+        scenario.committed(2),
+        CommitLimit::Alone { limit: Offset(14) },
+        "broker 1 is caught up"
+    );
     assert_eq!(scenario.proposed(2), None, "broker 1 lacks committed records");
-    scenario.log.end = 18;
+    scenario.log.end = Offset(18);
     scenario.fetch(1, 14, 3);
     assert_eq!(scenario.proposed(3), Some(vec![0, 1]));
-    assert_eq!(scenario.committed(3), CommitLimit::Alone { limit: 14 });
+    assert_eq!(scenario.committed(3), CommitLimit::Alone { limit: Offset(14) });
 }
 
 #[test]
 fn stalled_joining_follower_does_not_block_the_partition() {
     let mut scenario = Scenario::with_isr(&[0]);
-    scenario.log.end = 12;
+    scenario.log.end = Offset(12);
     scenario.fetch(1, 12, 1);
-    scenario.log.end = 15;
-    assert_eq!(scenario.committed(2), CommitLimit::Alone { limit: 12 });
-    assert_eq!(scenario.committed(2 + JOIN_WAIT_MS), CommitLimit::Alone { limit: i64::MAX });
+    scenario.log.end = Offset(15);
+    assert_eq!(scenario.committed(2), CommitLimit::Alone { limit: Offset(12) });
+    assert_eq!(scenario.committed(2 + JOIN_WAIT_MS), CommitLimit::Alone { limit: Offset::MAX });
 }
 
 /// A killed broker was caught up just before it was fenced. That must not bring it back into the ISR.
@@ -167,11 +193,11 @@ fn follower_that_left_the_isr_is_not_awaited() {
     for follower in [1, 2] {
         scenario.fetch(follower, 10, 1);
     }
-    scenario.log.end = 15;
+    scenario.log.end = Offset(15);
     scenario.fetch(1, 15, 2);
-    assert_eq!(scenario.committed(2), CommitLimit::UpTo(10));
+    assert_eq!(scenario.committed(2), CommitLimit::UpTo(Offset(10)));
     scenario.confirm(2, &[0, 1], 3);
-    assert_eq!(scenario.committed(3), CommitLimit::UpTo(15));
+    assert_eq!(scenario.committed(3), CommitLimit::UpTo(Offset(15)));
     scenario.fetch(2, 15, 4);
     assert_eq!(scenario.proposed(4), Some(vec![0, 1, 2]), "its next fetch counts");
 }
@@ -180,7 +206,7 @@ fn follower_that_left_the_isr_is_not_awaited() {
 #[test]
 fn follower_does_not_join_before_the_epoch_start() {
     let mut scenario = Scenario::with_isr(&[0]);
-    scenario.log = LeaderOffsets { end: 10, high_watermark: 4 };
+    scenario.log = LeaderOffsets { end: Offset(10), high_watermark: Offset(4) };
     scenario.fetch(1, 5, 1);
     assert_eq!(scenario.proposed(1), None);
 }
@@ -191,16 +217,16 @@ fn lost_proposal_may_have_been_accepted() {
     scenario.fetch(1, 10, 1);
     assert_eq!(scenario.proposed(1), Some(vec![0, 1]));
     scenario.leader.on_proposal_result(1, ProposalResult::Lost, 2);
-    scenario.log.end = 20;
+    scenario.log.end = Offset(20);
     // Long after the follower's last fetch.
     let later = LAG_MAX_MS;
-    assert_eq!(scenario.committed(later), CommitLimit::Alone { limit: 10 });
+    assert_eq!(scenario.committed(later), CommitLimit::Alone { limit: Offset(10) });
     assert_eq!(scenario.proposed(later), Some(vec![0, 1]), "the same proposal is retried");
     // The controller has applied it, so only a metadata update ends the wait.
     scenario.leader.on_proposal_result(1, ProposalResult::Outdated, later);
-    assert_eq!(scenario.committed(later), CommitLimit::Alone { limit: 10 });
+    assert_eq!(scenario.committed(later), CommitLimit::Alone { limit: Offset(10) });
     scenario.confirm(2, &[0], later);
-    assert_eq!(scenario.committed(later), CommitLimit::Alone { limit: i64::MAX });
+    assert_eq!(scenario.committed(later), CommitLimit::Alone { limit: Offset::MAX });
 }
 
 #[test]
@@ -217,21 +243,21 @@ fn rejected_proposal_backs_off() {
 #[test]
 fn lagging_follower_leaves_the_isr() {
     let mut scenario = Scenario::with_isr(&[0, 1, 2]);
-    scenario.log.end = 20;
+    scenario.log.end = Offset(20);
     scenario.fetch(1, 20, 6_000);
     scenario.fetch(2, 12, 6_000);
     assert_eq!(scenario.proposed(LAG_MAX_MS), None);
     assert_eq!(scenario.proposed(LAG_MAX_MS + 1), Some(vec![0, 1]));
     // The high watermark waits for the follower until its removal is confirmed.
-    assert_eq!(scenario.committed(LAG_MAX_MS + 1), CommitLimit::UpTo(12));
+    assert_eq!(scenario.committed(LAG_MAX_MS + 1), CommitLimit::UpTo(Offset(12)));
 }
 
 /// apache/fluss#3698: a new leader must not count lag from before its election.
 #[test]
 fn lag_counts_from_the_election() {
     let registered = registered(1, &REPLICAS, &[]);
-    let mut leader = LeaderState::new(0, LAG_MAX_MS, 10, registered, 1_000_000);
-    let log = LeaderOffsets { end: 12, high_watermark: 9 };
+    let mut leader = LeaderState::new(BrokerId(0), LAG_MAX_MS, Offset(10), registered, 1_000_000);
+    let log = LeaderOffsets { end: Offset(12), high_watermark: Offset(9) };
     assert_eq!(leader.propose(log, 1_000_000 + LAG_MAX_MS), None);
     assert!(leader.propose(log, 1_000_001 + LAG_MAX_MS).is_some());
 }
@@ -253,7 +279,7 @@ fn only_an_electable_replica_without_fetches_is_a_lost_successor() {
     assert!(!scenario.leader.has_lost_successor(4_000));
     scenario.confirm(3, &[0], 5_000);
     assert!(!scenario.leader.has_lost_successor(9_000));
-    scenario.leader.apply_metadata(registered(4, &[0], &[1]), 5_000);
+    scenario.leader.apply_metadata(registered(4, &[BrokerId(0)], &[BrokerId(1)]), 5_000);
     assert!(scenario.leader.has_lost_successor(9_000));
 }
 
@@ -261,7 +287,7 @@ fn only_an_electable_replica_without_fetches_is_a_lost_successor() {
 #[test]
 fn fetch_with_stale_broker_epoch_is_ignored() {
     let mut scenario = Scenario::with_isr(&[0]);
-    scenario.log.end = 20;
+    scenario.log.end = Offset(20);
     scenario.fetch_as((1, 8), 3, 1).unwrap();
     assert_eq!(scenario.fetch_as((1, 7), 20, 2), Err(FollowerFetchError::StaleBrokerEpoch));
     assert_eq!(scenario.proposed(2), None);
@@ -275,7 +301,7 @@ fn preferred_read_replica_is_in_sync_and_has_the_offset() {
     scenario.fetch(1, 10, 1);
     scenario.fetch(2, 10, 1);
     let readable = |scenario: &Scenario, offset| {
-        scenario.leader.readable_from(offset).map(|replica| replica.broker_id).collect()
+        scenario.leader.readable_from(Offset(offset)).map(|replica| replica.broker_id.0).collect()
     };
     let found: [Vec<i32>; 3] = [0, 10, 11].map(|offset| readable(&scenario, offset));
     assert_eq!(found, [vec![1], vec![1], vec![]]);

@@ -1,12 +1,14 @@
 //! Read-only queries on the leader's state.
 
+use protocol_codec::{BrokerId, Offset};
+
 use super::{FollowerState, LeaderState};
 
 /// A follower that can serve a consumer's fetch offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadableReplica {
-    pub broker_id: i32,
-    pub end: i64,
+    pub broker_id: BrokerId,
+    pub end: Offset,
     /// The last time at which the follower was caught up.
     pub caught_up_ms: i64,
 }
@@ -21,26 +23,27 @@ impl LeaderState {
     }
 
     /// Returns whether a broker is in the ISR according to the metadata.
-    pub(crate) fn is_in_sync(&self, broker_id: i32) -> bool {
+    pub(crate) fn is_in_sync(&self, broker_id: BrokerId) -> bool {
         self.isr.contains(&broker_id)
     }
 
-    /// Returns the lowest log start offset of the in-sync followers: -1 if one is unknown, `None` if there are none.
-    pub(crate) fn low_watermark(&self) -> Option<i64> {
+    /// Returns the lowest log start offset of the in-sync followers: `None` if one is unknown, `Offset::MAX` if there
+    /// are none.
+    pub(crate) fn low_watermark(&self) -> Option<Offset> {
         let in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.id));
-        in_sync.map(|follower| follower.log_start).min()
+        in_sync.map(|follower| follower.log_start).min().unwrap_or(Some(Offset::MAX))
     }
 
     /// Returns the in-sync followers that can serve `offset`. A lagging replica would delay the consumer, which would
     /// be redirected to it repeatedly.
-    pub(crate) fn readable_from(&self, offset: i64) -> impl Iterator<Item = ReadableReplica> {
-        let has_offset =
-            move |follower: &&FollowerState| (follower.log_start..=follower.end).contains(&offset);
+    pub(crate) fn readable_from(&self, offset: Offset) -> impl Iterator<Item = ReadableReplica> {
+        let has_offset = move |follower: &&FollowerState| {
+            (follower.log_start..=follower.end).contains(&Some(offset))
+        };
         let in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.id));
-        in_sync.filter(has_offset).map(|follower| ReadableReplica {
-            broker_id: follower.id,
-            end: follower.end,
-            caught_up_ms: follower.caught_up_ms,
+        in_sync.filter(has_offset).filter_map(|follower| {
+            let FollowerState { id, end, caught_up_ms, .. } = *follower;
+            Some(ReadableReplica { broker_id: id, end: end?, caught_up_ms })
         })
     }
 }

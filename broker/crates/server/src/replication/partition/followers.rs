@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use controller::image::topics::PartitionRegistration;
+use protocol_codec::{BrokerId, Offset};
 use storage::{CommitLimit, Log};
 
 use super::Partition;
@@ -84,15 +85,16 @@ impl Partition {
     }
 
     /// Returns whether a follower of this leader is in the ISR.
-    pub fn is_in_sync(&self, broker_id: i32) -> bool {
+    pub fn is_in_sync(&self, broker_id: BrokerId) -> bool {
         self.followers.lock().as_ref().is_some_and(|state| state.is_in_sync(broker_id))
     }
 
     /// Returns the lowest log start offset in the ISR. Earlier records cannot reappear after a leader change. `log`
-    /// must be this partition's log.
-    pub fn low_watermark(&self, log: &Log) -> i64 {
-        let followers = self.followers.lock().as_ref().and_then(LeaderState::low_watermark);
-        followers.unwrap_or(i64::MAX).min(log.log_start_offset())
+    /// must be this partition's log. Returns `None` if an in-sync follower has not reported its log start offset.
+    pub fn low_watermark(&self, log: &Log) -> Option<Offset> {
+        let followers =
+            self.followers.lock().as_ref().map_or(Some(Offset::MAX), LeaderState::low_watermark)?;
+        Some(followers.min(log.log_start_offset()))
     }
 
     /// Advances the high watermark and proposes an ISR change if one is due. Call it after any change, and
@@ -111,7 +113,7 @@ impl Partition {
         let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
         let min_isr = min_isr.min(self.replication().replicas);
         log.set_committed(match state.committed(offsets(log), min_isr, now_ms) {
-            leader::CommitLimit::Alone { limit: i64::MAX } => CommitLimit::SoleReplica,
+            leader::CommitLimit::Alone { limit: Offset::MAX } => CommitLimit::SoleReplica,
             leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),
             leader::CommitLimit::UpTo(offset) => CommitLimit::UpTo(offset),
         });
@@ -148,7 +150,7 @@ impl Partition {
     }
 
     /// Returns the followers that can serve `offset` ([`LeaderState::readable_from`]). Empty unless this broker leads.
-    pub fn readable_from(&self, offset: i64) -> Vec<ReadableReplica> {
+    pub fn readable_from(&self, offset: Offset) -> Vec<ReadableReplica> {
         let followers = self.followers.lock();
         followers.as_ref().map_or_else(Vec::new, |state| state.readable_from(offset).collect())
     }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Leadership, Partition, PartitionError};
+use super::{Partition, PartitionError};
 
 impl Partition {
     /// Returns whether this replica rejects clients because another broker may have become the leader.
@@ -17,7 +17,7 @@ impl Partition {
     /// Returns an error without a leader hint if this replica is suspended.
     pub(super) fn check_not_suspended(&self) -> Result<(), PartitionError> {
         if self.is_suspended() {
-            return Err(PartitionError::NotLeader(Leadership { leader: -1, epoch: -1 }));
+            return Err(PartitionError::NotLeader(None));
         }
         Ok(())
     }

@@ -5,7 +5,8 @@ use super::*;
 #[test]
 fn leadership_survives_packing() {
     for (leader, epoch) in [(0, 0), (-1, 7), (i32::MAX, i32::MAX), (1, -1)] {
-        let leadership = Leadership { leader, epoch };
+        let leadership =
+            Leadership { leader: BrokerId::from_wire(leader), epoch: LeaderEpoch(epoch) };
         assert_eq!(Leadership::unpack(leadership.pack()), leadership);
     }
 }
@@ -13,9 +14,9 @@ fn leadership_survives_packing() {
 #[test]
 fn min_isr_is_capped_at_the_replica_count() {
     let is_enough = |replicas: &[i32], isr: &[i32], required| {
-        let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
+        let (replicas, isr) = (BrokerId::list_from_wire(replicas), BrokerId::list_from_wire(isr));
         let registration = PartitionRegistration { replicas, isr, ..Default::default() };
-        ReplicaSummary::new(&registration, 0).is_enough(required)
+        ReplicaSummary::new(&registration, BrokerId(0)).is_enough(required)
     };
     assert!(is_enough(&[0, 1, 2], &[0, 1], 2) && !is_enough(&[0, 1, 2], &[0], 2));
     assert!(is_enough(&[0], &[0], 2) && !is_enough(&[0], &[], 2));
@@ -25,12 +26,12 @@ fn min_isr_is_capped_at_the_replica_count() {
 #[test]
 fn nothing_is_committed_without_an_eligible_replica() {
     let registration = PartitionRegistration {
-        replicas: vec![0, 1, 2],
-        isr: vec![0, 1],
-        eligible_leader_replicas: vec![2],
+        replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+        isr: BrokerId::list_from_wire(&[0, 1]),
+        eligible_leader_replicas: BrokerId::list_from_wire(&[2]),
         ..Default::default()
     };
-    assert!(!ReplicaSummary::new(&registration, 0).is_enough(1));
+    assert!(!ReplicaSummary::new(&registration, BrokerId(0)).is_enough(1));
 }
 
 /// An adding replica can join the ISR and become the leader before this broker learns of it. So can the last
@@ -38,10 +39,11 @@ fn nothing_is_committed_without_an_eligible_replica() {
 #[test]
 fn has_other_replicas_throughout_a_reassignment() {
     let has_others = |replicas: &[i32], adding: &[i32]| {
-        let (replicas, adding_replicas) = (replicas.to_vec(), adding.to_vec());
+        let (replicas, adding_replicas) =
+            (BrokerId::list_from_wire(replicas), BrokerId::list_from_wire(adding));
         let registration =
             PartitionRegistration { replicas, adding_replicas, ..Default::default() };
-        ReplicaSummary::new(&registration, 0).has_others
+        ReplicaSummary::new(&registration, BrokerId(0)).has_others
     };
     assert!(!has_others(&[0], &[]));
     assert!(has_others(&[1, 0], &[1]) && has_others(&[1], &[]));

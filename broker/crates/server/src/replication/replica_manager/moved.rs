@@ -39,7 +39,7 @@ impl ReplicaManager {
         let is_elsewhere = |partition: &TopicPartition, id: Option<Uuid>| {
             let topic = id.and_then(|id| image.topics.by_id(&id));
             let now = topic.and_then(|topic| topic.partition(partition.partition));
-            now.is_some_and(|now| now.leader >= 0 && !now.has_replica(self.shared.node_id))
+            now.is_some_and(|now| now.leader.is_some() && !now.has_replica(self.shared.node_id))
         };
         for moved in self.logs.strays(|partition, id| !is_elsewhere(partition, id)) {
             let partition = &moved.partition;

@@ -12,7 +12,7 @@ use broker_coordinator::group::metrics::GroupGauges;
 use broker_coordinator::group::view::PROTOCOLS;
 use broker_coordinator::runtime::budget::{PoolUsage, StateBudget};
 use broker_coordinator::share::state::NO_OFFSET;
-use protocol_codec::{StrBytes, Uuid};
+use protocol_codec::{Offset, StrBytes, Uuid};
 
 use crate::broker::Broker;
 use crate::metrics::{kafka, shares};
@@ -113,7 +113,7 @@ fn lag(
         let (partition, committed_offset) = (*partition, *committed_offset);
         let replica = broker.replicas().partition(topic, partition);
         let log = replica.as_ref().and_then(|replica| replica.log());
-        let lag = log.map(|log| (log.consumer_lag(committed_offset) - done).max(0));
+        let lag = log.map(|log| (log.consumer_lag(Offset(committed_offset)) - done).max(0));
         let offset = kafka::GroupOffset { group, topic, partition, committed_offset, lag };
         offset.collect(out);
         lag_sum = lag_sum.saturating_add(lag.unwrap_or(0));

@@ -10,8 +10,8 @@ use broker_coordinator::transaction::api::ProducerOutcome;
 use broker_coordinator::transaction::event::{EndTxn, InitProducer};
 use broker_coordinator::transaction::state::{Decision, ProducerIdAndEpoch};
 use bytes::Bytes;
-use protocol_codec::ErrorCode;
 use protocol_codec::records::BatchBuilder;
+use protocol_codec::{ErrorCode, ProducerId};
 use storage::TransactionVersion;
 use tokio::task::{JoinHandle, spawn_local};
 use tokio::time::sleep;
@@ -74,7 +74,7 @@ async fn consume(world: Rc<World>) {
         let partition = DATA_PARTITIONS[world.below(DATA_PARTITIONS.len())];
         let broker = world.serving(world.below(world.scenario.nodes));
         let Some(replica) = broker.and_then(|broker| broker.partition(partition)) else { continue };
-        if let Ok((log, _)) = replica.consumer_log(-1) {
+        if let Ok((log, _)) = replica.consumer_log(None) {
             world.history.borrow_mut().reads.push((partition, read_committed(log)));
         }
     }
@@ -83,13 +83,13 @@ async fn consume(world: Rc<World>) {
 /// A client's connections and cached metadata.
 struct Client {
     world: Rc<World>,
-    leaders: [Leadership; PARTITIONS.len()],
+    leaders: [Option<Leadership>; PARTITIONS.len()],
     may_be_late: bool,
 }
 
 impl Client {
     fn new(world: &Rc<World>, may_be_late: bool) -> Self {
-        let leaders = [Leadership { leader: -1, epoch: -1 }; PARTITIONS.len()];
+        let leaders = [None; PARTITIONS.len()];
         let mut client = Self { world: world.clone(), leaders, may_be_late };
         (0..PARTITIONS.len()).for_each(|partition| client.refresh(partition));
         client
@@ -101,9 +101,9 @@ impl Client {
         let Some(image) = broker.map(|broker| broker.image()) else { return };
         let known = &mut self.leaders[partition];
         if let Some(state) = registration(&image, partition)
-            && state.leader_epoch > known.epoch
+            && known.is_none_or(|known| state.leader_epoch > known.epoch)
         {
-            *known = Leadership { leader: state.leader, epoch: state.leader_epoch };
+            *known = Some(Leadership { leader: state.leader, epoch: state.leader_epoch });
         }
     }
 
@@ -118,7 +118,7 @@ impl Client {
         partition: usize,
         handle: impl FnOnce(Rc<World>, Rc<Process>) -> F + Clone + 'static,
     ) -> Option<T> {
-        let leader = usize::try_from(self.leaders[partition].leader).ok()?;
+        let leader = self.leaders[partition]?.leader?.0 as usize;
         let route = Route::new(CLIENTS, leader, REQUEST_TIMEOUT_MS);
         self.world.call(Route { may_be_late: self.may_be_late, ..route }, handle).await
     }
@@ -152,7 +152,8 @@ impl Client {
         for result in results {
             let (offset, value) = (result?, queue.values.pop_front().unwrap());
             queue.sequence += 1;
-            let (producer_id, is_transactional) = (queue.producer.id, queue.is_transactional);
+            let (producer_id, is_transactional) =
+                (ProducerId(queue.producer.id), queue.is_transactional);
             let acknowledged =
                 Acknowledged { partition, offset, value, producer_id, is_transactional };
             self.world.history.borrow_mut().acknowledged.push(acknowledged);

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::fetch::{EpochEndOffset, PartitionData};
+use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
 use storage::Truncation;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -31,7 +31,7 @@ const BACKOFF_MAX_MS: usize = 500;
 #[derive(Clone, Copy, Debug)]
 struct Fetch {
     partition: usize,
-    broker_id: i32,
+    broker_id: BrokerId,
     broker_epoch: i64,
     wanted: FetchPosition,
 }
@@ -41,7 +41,9 @@ impl World {
     pub(super) async fn follow_leader(self: Rc<Self>, process: Rc<Process>, partition: usize) {
         loop {
             let replica = process.partition(partition).filter(|replica| {
-                replica.log().is_some() && replica.leadership().leader >= 0 && !replica.is_leader()
+                replica.log().is_some()
+                    && replica.leadership().leader.is_some()
+                    && !replica.is_leader()
             });
             let Some(replica) = replica else {
                 process.metadata_changed.notified().await;
@@ -72,7 +74,8 @@ impl World {
         replica: &Partition,
         leadership: Leadership,
     ) {
-        let route = Route::new(process.node, leadership.leader as usize, FETCH_TIMEOUT_MS);
+        let route =
+            Route::new(process.node, leadership.leader.unwrap().0 as usize, FETCH_TIMEOUT_MS);
         loop {
             let position = position(replica).expect("the log has failed");
             let ignores_epoch = self.has(Defect::IgnoresDivergence);
@@ -80,11 +83,11 @@ impl World {
                 fetch_offset: position.offset,
                 // A small limit lets a fault happen while the follower has only part of a leader epoch.
                 max_bytes: if self.one_in(4) { 200 } else { 1 << 20 },
-                current_leader_epoch: position.leader_epoch,
-                last_fetched_epoch: if ignores_epoch { -1 } else { position.last_fetched_epoch },
-                log_start_offset: position.log_start_offset,
+                current_leader_epoch: Some(position.leader_epoch),
+                last_fetched_epoch: position.last_fetched_epoch.filter(|_| !ignores_epoch),
+                log_start_offset: Some(position.log_start_offset),
             };
-            let (broker_id, broker_epoch) = (process.node as i32, process.epoch.get());
+            let (broker_id, broker_epoch) = (process.id(), process.epoch.get());
             let fetch = Fetch { partition, broker_id, broker_epoch, wanted: fetch_position };
             let response = self.call(route, move |world, leader| world.serve_fetch(leader, fetch));
             let followup = response.await.map(|mut data| {
@@ -129,7 +132,7 @@ impl World {
     }
 }
 
-fn truncate(process: &Process, replica: &Partition, offset: i64, leadership: Leadership) {
+fn truncate(process: &Process, replica: &Partition, offset: Offset, leadership: Leadership) {
     let log = replica.log().unwrap().clone();
     let truncation = Truncation { log, offset, leader_epoch: leadership.epoch };
     for (_, result) in process.logs.truncate_many(vec![truncation]) {
@@ -147,11 +150,11 @@ fn read(replica: &Partition, fetch_position: &FetchPosition) -> PartitionData {
         Ok((log, _)) => log,
         Err(error) => return failed(error.error_code(), -1),
     };
-    let (high_watermark, log_start_offset) = (log.high_watermark(), log.log_start_offset());
+    let (high_watermark, log_start_offset) = (log.high_watermark().0, log.log_start_offset().0);
     let data = PartitionData { high_watermark, log_start_offset, ..PartitionData::default() };
     match diverging_epoch(log, fetch_position) {
         Ok(None) => {}
-        Ok(Some((epoch, end_offset))) => {
+        Ok(Some((LeaderEpoch(epoch), Offset(end_offset)))) => {
             return PartitionData { diverging_epoch: EpochEndOffset { epoch, end_offset }, ..data };
         }
         Err(error) => return failed(error, -1),

@@ -12,6 +12,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use broker_coordinator::transaction::state::Decision;
+use protocol_codec::{Offset, ProducerId};
 use storage::Log;
 
 use super::ledger::{Batch, parse, read};
@@ -29,9 +30,9 @@ pub(super) struct History {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Acknowledged {
     pub(super) partition: usize,
-    pub(super) offset: i64,
+    pub(super) offset: Offset,
     pub(super) value: u64,
-    pub(super) producer_id: i64,
+    pub(super) producer_id: ProducerId,
     pub(super) is_transactional: bool,
 }
 
@@ -47,7 +48,7 @@ pub(super) struct Transaction {
 
 /// Returns the values that a `read_committed` consumer gets from `log`, from the start to the last stable offset.
 pub(super) fn read_committed(log: &Log) -> Vec<u64> {
-    let (mut values, mut offset) = (Vec::new(), 0);
+    let (mut values, mut offset) = (Vec::new(), Offset::ZERO);
     loop {
         let data = Partition::read(log, offset, 1 << 20, true, true).unwrap();
         let mut upcoming = data.aborted.iter().peekable();
@@ -153,9 +154,10 @@ impl World {
         let image = self.controller.image();
         let replicas = registration(&image, partition).unwrap().replicas.iter();
         let logs =
-            replicas.map(|node| self.serving(*node as usize).unwrap().log(partition).unwrap());
-        let mut views: Vec<_> =
-            logs.map(|log| (read(&log, 0, log.log_end_offset()), read_committed(&log))).collect();
+            replicas.map(|node| self.serving(node.0 as usize).unwrap().log(partition).unwrap());
+        let mut views: Vec<_> = logs
+            .map(|log| (read(&log, Offset::ZERO, log.log_end_offset()), read_committed(&log)))
+            .collect();
         let (batches, visible) = views.pop().unwrap();
         if views.iter().any(|other| other.0 != batches || other.1 != visible) {
             return Err("has replicas with different contents".to_owned());

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use controller::MetadataImage;
 use protocol_codec::records::split_batches;
+use protocol_codec::{BrokerId, LeaderEpoch, Offset, ProducerId};
 use storage::{Log, TopicPartition};
 
 use super::machine::Stop;
@@ -32,11 +33,11 @@ pub(super) type Contents = [Vec<Batch>; PARTITIONS.len()];
 /// Identifies a batch in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Batch {
-    pub(super) offset: i64,
-    pub(super) next_offset: i64,
-    leader_epoch: i32,
+    pub(super) offset: Offset,
+    pub(super) next_offset: Offset,
+    leader_epoch: LeaderEpoch,
     crc: u32,
-    pub(super) producer_id: i64,
+    pub(super) producer_id: ProducerId,
     pub(super) is_transactional: bool,
     /// The value that a client wrote. `None` for markers and for the coordinator's records.
     pub(super) value: Option<u64>,
@@ -86,11 +87,11 @@ pub(super) fn parse(bytes: Bytes) -> impl Iterator<Item = Batch> {
             u64::from_be_bytes(record.value.unwrap().try_into().unwrap())
         });
         Batch {
-            offset: header.base_offset,
-            next_offset: header.next_offset(),
-            leader_epoch: header.partition_leader_epoch,
+            offset: Offset(header.base_offset),
+            next_offset: Offset(header.next_offset()),
+            leader_epoch: LeaderEpoch(header.partition_leader_epoch),
             crc: header.crc,
-            producer_id: header.producer_id,
+            producer_id: ProducerId(header.producer_id),
             is_transactional: header.attributes.is_transactional(),
             value,
         }
@@ -98,7 +99,7 @@ pub(super) fn parse(bytes: Bytes) -> impl Iterator<Item = Batch> {
 }
 
 /// Returns the batches of `log` from offset `from` up to offset `to`.
-pub(super) fn read(log: &Log, mut from: i64, to: i64) -> Vec<Batch> {
+pub(super) fn read(log: &Log, mut from: Offset, to: Offset) -> Vec<Batch> {
     let mut batches: Vec<Batch> = Vec::new();
     while from < to {
         batches.extend(parse(log.read(from, 1 << 20, to, true).unwrap().to_bytes().unwrap()));
@@ -122,7 +123,7 @@ impl Loss {
 impl LostCopy {
     /// Returns whether the node has registered with the controller since the fault.
     fn is_noticed(self, node: usize, image: &MetadataImage) -> bool {
-        let broker = image.brokers.get(node as i32);
+        let broker = image.brokers.get(BrokerId(node as i32));
         broker.is_some_and(|broker| broker.incarnation_id >= incarnation_id(self.incarnation))
     }
 }
@@ -133,7 +134,7 @@ impl Ledger {
     }
 
     /// Returns whether the guarantee permits the loss of `value` at `offset`.
-    pub(super) fn may_lose(&self, offset: i64, value: u64) -> bool {
+    pub(super) fn may_lose(&self, offset: Offset, value: u64) -> bool {
         let is_match = |batch: &Batch| (batch.offset, batch.value) == (offset, Some(value));
         self.losses.iter().any(|(batch, loss)| is_match(batch) && loss.is_exempt())
     }
@@ -160,7 +161,7 @@ impl Ledger {
         if end >= last.next_offset && log.epoch_for_offset(last.offset) == Some(last.leader_epoch) {
             return Ok(());
         }
-        let batches = read(log, 0, end);
+        let batches = read(log, Offset::ZERO, end);
         let missing = self.committed.iter().position(|batch| !holds(&batches, batch));
         missing.map_or(Ok(()), |index| self.rewind(index))
     }
@@ -168,8 +169,9 @@ impl Ledger {
     /// Compares the log below its high watermark with the ledger, and appends newly committed batches.
     fn check_committed(&mut self, log: &Log, cursor: Cursor) -> Result<Cursor, String> {
         let high_watermark = log.high_watermark();
-        let end_of =
-            |count: usize| self.committed[..count].last().map_or(0, |last| last.next_offset);
+        let end_of = |count: usize| {
+            self.committed[..count].last().map_or(Offset::ZERO, |last| last.next_offset)
+        };
         let is_valid = cursor.rewinds == self.rewinds && end_of(cursor.matched) <= high_watermark;
         let mut matched = if is_valid { cursor.matched } else { 0 };
         for batch in read(log, end_of(matched), high_watermark) {
@@ -228,7 +230,7 @@ impl World {
         };
         let (topic, number) = PARTITIONS[partition];
         let log = process.logs.get(&TopicPartition::new(topic, number));
-        log.map_or_else(Vec::new, |log| read(&log, 0, log.log_end_offset()))
+        log.map_or_else(Vec::new, |log| read(&log, Offset::ZERO, log.log_end_offset()))
     }
 
     /// Records which batches a fault has removed from `node`. `before` is the node's contents before the fault.
@@ -266,7 +268,7 @@ impl World {
         let members = [&state.isr[..], &state.eligible_leader_replicas, &state.last_known_elr];
         if let [sole] = members.concat()[..] {
             // A request that the node sent before the fault can make it the only member afterwards.
-            let node = sole as usize;
+            let node = sole.0 as usize;
             for loss in ledger.losses.values_mut() {
                 let copy = loss.by_node.get(&node).filter(|copy| copy.is_irrecoverable);
                 loss.is_lost_with_sole_member |=
@@ -274,7 +276,7 @@ impl World {
             }
         }
         if state.isr.len() >= 2 {
-            let on = |node: &i32| self.batches_on(*node as usize, partition);
+            let on = |node: &BrokerId| self.batches_on(node.0 as usize, partition);
             let isr: Vec<Vec<Batch>> = state.isr.iter().map(on).collect();
             ledger.losses.retain(|batch, loss| {
                 let is_noticed =

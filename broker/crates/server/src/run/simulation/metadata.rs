@@ -17,13 +17,13 @@ use controller::command::{
 };
 use controller::forward::ForwardResponse;
 use controller::image::configs::ConfigResource;
-use controller::image::topics::NO_LEADER;
 use controller::sessions::BrokerSessions;
 use controller::{
     BoxFuture, Command, CommandOutcome, DecisionContext, ForwardError, LogPosition, LogReports,
     MetadataImage, Peers, apply, decide,
 };
 use protocol_codec::messages::quorum_messages::RaftMessage;
+use protocol_codec::{BrokerId, LeaderEpoch};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -63,9 +63,13 @@ impl Forwarder {
 }
 
 impl Peers for Forwarder {
-    fn send(&self, _node_id: i32, _messages: Vec<RaftMessage>) {}
+    fn send(&self, _node_id: BrokerId, _messages: Vec<RaftMessage>) {}
 
-    fn forward(&self, _node_id: i32, command: Bytes) -> BoxFuture<Result<Bytes, ForwardError>> {
+    fn forward(
+        &self,
+        _node_id: BrokerId,
+        command: Bytes,
+    ) -> BoxFuture<Result<Bytes, ForwardError>> {
         let (sender, response) = oneshot::channel();
         let _process_gone = self.0.try_send((command, sender));
         Box::pin(async { response.await.map_err(|_| ForwardError::NoResponse) })
@@ -113,7 +117,7 @@ impl World {
             rules: &*controller.rules,
             now_ms: self.wall_ms(),
             seed: u128::from(self.next_id()),
-            node_id: CONTROLLER as i32,
+            node_id: BrokerId(CONTROLLER as i32),
             budget: Default::default(),
             log_reports: &controller.log_reports.borrow(),
         };
@@ -138,7 +142,7 @@ impl World {
             tracing::info!(
                 "controller: {} has leader {}, epoch {}, ISR {:?}, ELR {:?}, last known ELR {:?}",
                 name(partition),
-                state.leader,
+                BrokerId::to_wire(state.leader),
                 state.leader_epoch,
                 state.isr,
                 state.eligible_leader_replicas,
@@ -156,14 +160,14 @@ impl World {
         }
         for log in request.logs.iter_mut().filter(|_| self.has(Defect::ElectsLastLeader)) {
             let leader_in = |image: &Arc<MetadataImage>| {
-                let leader = image.topics.by_id(&log.topic_id)?.partition(log.partition_id)?.leader;
-                (leader != NO_LEADER).then_some(leader)
+                image.topics.by_id(&log.topic_id)?.partition(log.partition_id)?.leader
             };
             let last_leader = self.controller.log.borrow().iter().rev().find_map(leader_in);
             if let LogState::Present(end) = log.state
                 && last_leader == Some(request.broker_id)
             {
-                log.state = LogState::Present(LogEnd { last_epoch: i32::MAX, ..end });
+                log.state =
+                    LogState::Present(LogEnd { last_epoch: Some(LeaderEpoch(i32::MAX)), ..end });
             }
         }
         request
@@ -182,7 +186,7 @@ impl World {
     }
 
     pub(super) fn fence(&self, node: usize) {
-        let broker_id = node as i32;
+        let broker_id = BrokerId(node as i32);
         let image = self.controller.image();
         let Some(broker) = image.brokers.get(broker_id).filter(|broker| !broker.fenced) else {
             return;
@@ -198,7 +202,7 @@ impl World {
             sleep(Duration::from_millis(400)).await;
             let (image, now_ms) = (self.controller.image(), self.now_ms());
             let expired = self.controller.sessions.borrow_mut().expired(&image.brokers, now_ms);
-            expired.iter().for_each(|broker| self.fence(broker.broker_id as usize));
+            expired.iter().for_each(|broker| self.fence(broker.broker_id.0 as usize));
         }
     }
 
@@ -209,7 +213,7 @@ impl World {
             let partitions = PARTITIONS.iter().filter(|(topic, _)| *topic == name);
             let assignments = partitions.map(|(_, number)| {
                 let first = self.below(nodes);
-                (*number, (first..first + 3).map(|node| (node % nodes) as i32).collect())
+                (*number, (first..first + 3).map(|node| BrokerId((node % nodes) as i32)).collect())
             });
             let unclean = ("unclean.leader.election.enable".into(), Some("true".into()));
             NewTopic {

@@ -17,7 +17,7 @@ use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator}
 use controller::command::RegisterBroker;
 use controller::manual::ManualPublisher;
 use controller::{ControllerHandle, MetadataDelta, MetadataImage};
-use protocol_codec::Uuid;
+use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 use storage::{
     LockedDirs, Log, LogConfig, LogManager, LogManagerConfig, MetadataLocation, RecoveryReport,
 };
@@ -104,8 +104,12 @@ impl Process {
         let (logs, epoch, clock) = (Arc::new(logs), BrokerEpoch::default(), Clock::new());
         let replicas = background::replica_manager(&config, &epoch, clock, &logs, &report);
         let (forwarder, commands) = Forwarder::new();
-        let (controller, publisher) =
-            ControllerHandle::manual(node as i32, CONTROLLER as i32, Arc::new(forwarder)).unwrap();
+        let (controller, publisher) = ControllerHandle::manual(
+            BrokerId(node as i32),
+            BrokerId(CONTROLLER as i32),
+            Arc::new(forwarder),
+        )
+        .unwrap();
         let process = Rc::new(Self {
             node,
             incarnation: world.next_id(),
@@ -137,6 +141,10 @@ impl Process {
             let span = tracing::info_span!(parent: None, "node", id = self.node);
             tasks.push(spawn_local(task.instrument(span)).abort_handle());
         }
+    }
+
+    pub(super) fn id(&self) -> BrokerId {
+        BrokerId(self.node as i32)
     }
 
     pub(super) fn image(&self) -> Arc<MetadataImage> {
@@ -171,7 +179,7 @@ impl Process {
     /// Breaks the reference cycles that the end of a real process would free.
     pub(super) fn release(&self) {
         for log in self.logs.logs() {
-            log.become_follower(i32::MAX);
+            log.become_follower(LeaderEpoch(i32::MAX));
             log.sync_queue().abandon();
         }
         self.replicas.isr_changes().abandon();
@@ -195,7 +203,7 @@ impl Process {
 
     fn heartbeater(&self) -> Heartbeater {
         let registration = RegisterBroker {
-            broker_id: self.node as i32,
+            broker_id: self.id(),
             incarnation_id: incarnation_id(self.incarnation),
             log_dirs: self.logs.online_directory_ids(),
             previous_broker_epoch: self.previous_epoch,
@@ -260,7 +268,7 @@ impl World {
         heartbeater.register_first(None).await.unwrap();
         let own = process.clone();
         process.spawn(async move {
-            let (reporter, node) = (own.replicas.log_reporter(), own.node as i32);
+            let (reporter, node) = (own.replicas.log_reporter(), own.id());
             reporter.run(&own.replicas, &own.controller, node, own.epoch.clone()).await;
         });
         let mut lifecycle = BrokerLifecycle::start(heartbeater).await.unwrap();
@@ -286,7 +294,7 @@ impl World {
             });
         }));
         process.spawn(self.clone().send_markers(process.clone()));
-        let (own, node) = (process.clone(), process.node as i32);
+        let (own, node) = (process.clone(), process.id());
         process.spawn(async move {
             own.replicas.assignments().run(own.controller.clone(), node, own.epoch.clone()).await;
         });
@@ -323,7 +331,7 @@ impl World {
         process
             .partitions
             .replace(PARTITIONS.map(|(topic, number)| process.replicas.partition(topic, number)));
-        process.transactions.on_metadata_update(&delta, &image, process.node as i32);
+        process.transactions.on_metadata_update(&delta, &image, process.id());
         process.publisher.publish(image);
         process.metadata_changed.notify_waiters();
         self.after_step(process);

@@ -11,7 +11,8 @@ use std::time::Duration;
 use broker_common::internal_topics::TRANSACTION_STATE_TOPIC;
 use broker_common::simulation::Random;
 use controller::MetadataImage;
-use controller::image::topics::{NO_LEADER, PartitionRegistration};
+use controller::image::topics::PartitionRegistration;
+use protocol_codec::BrokerId;
 use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{Instant, sleep, timeout};
@@ -298,14 +299,14 @@ impl World {
     fn unrecovered_partition(&self, partition: usize) -> Option<String> {
         let image = self.controller.image();
         let state = registration(&image, partition)?;
-        if state.leader == NO_LEADER || state.isr.len() < state.replicas.len() {
-            let PartitionRegistration { leader, isr, .. } = state;
+        if state.leader.is_none() || state.isr.len() < state.replicas.len() {
+            let (leader, isr) = (BrokerId::to_wire(state.leader), &state.isr);
             return Some(format!("has leader {leader} and ISR {isr:?}"));
         }
-        let log = |node: i32| self.serving(node as usize)?.log(partition);
-        let Some(leader) = log(state.leader) else { return Some("has no log".to_owned()) };
+        let log = |node: BrokerId| self.serving(node.0 as usize)?.log(partition);
+        let Some(leader) = state.leader.and_then(log) else { return Some("has no log".to_owned()) };
         let end = leader.log_end_offset();
-        let lags = |node: &&i32| log(**node).is_none_or(|log| log.high_watermark() != end);
+        let lags = |node: &&BrokerId| log(**node).is_none_or(|log| log.high_watermark() != end);
         if let Some(node) = state.replicas.iter().find(lags) {
             return Some(format!("has not committed its log on node {node}"));
         }
@@ -316,11 +317,10 @@ impl World {
 
     /// Returns whether a data partition is leaderless after the disks of all its replicas were wiped.
     pub(super) fn needs_operator(&self, partition: usize) -> bool {
-        let was_wiped = |node: &i32| self.machines[*node as usize].borrow().was_wiped;
+        let was_wiped = |node: &BrokerId| self.machines[node.0 as usize].borrow().was_wiped;
         partition != TRANSACTION_STATE
-            && registration(&self.controller.image(), partition).is_some_and(|state| {
-                state.leader == NO_LEADER && state.replicas.iter().all(was_wiped)
-            })
+            && registration(&self.controller.image(), partition)
+                .is_some_and(|state| state.leader.is_none() && state.replicas.iter().all(was_wiped))
     }
 
     /// Returns whether any partition has lost committed records in a way that the guarantee permits.

@@ -8,9 +8,9 @@ use broker_coordinator::runtime::ShardTask;
 use broker_coordinator::transaction::event::{AddPartitions, Event, MarkerTask};
 use broker_coordinator::transaction::state::{Decision, Partitions, ProducerIdAndEpoch};
 use bytes::Bytes;
-use protocol_codec::ErrorCode;
 use protocol_codec::records::ValidatedBatch;
 use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::{ErrorCode, Offset, ProducerId};
 use storage::{
     AppendError, CommitLimit, EndTransaction, MarkerAttempt, MarkerFence, RequiredAcks,
     Verification,
@@ -39,8 +39,8 @@ pub(super) fn add_request(producer: ProducerIdAndEpoch, partitions: &[usize]) ->
 
 /// Returns the route from `process` to the leader that its own metadata names.
 fn route_to_leader(process: &Process, partition: usize) -> Option<Route> {
-    let leader = registration(&process.image(), partition)?.leader;
-    Some(Route::new(process.node, usize::try_from(leader).ok()?, REQUEST_TIMEOUT_MS))
+    let leader = registration(&process.image(), partition)?.leader?;
+    Some(Route::new(process.node, leader.0 as usize, REQUEST_TIMEOUT_MS))
 }
 
 impl World {
@@ -50,7 +50,7 @@ impl World {
         process: Rc<Process>,
         partition: usize,
         batches: Vec<Bytes>,
-    ) -> Vec<Result<i64, ErrorCode>> {
+    ) -> Vec<Result<Offset, ErrorCode>> {
         let (mut results, mut wait) = (Vec::new(), DelayedProduce::default());
         for (number, batch) in batches.iter().enumerate() {
             let batch = ValidatedBatch::internal(batch).unwrap();
@@ -76,9 +76,9 @@ impl World {
         partition: usize,
         batch: &ValidatedBatch,
         (wait, number): (&mut DelayedProduce, usize),
-    ) -> Result<i64, ErrorCode> {
+    ) -> Result<Offset, ErrorCode> {
         let replica = process.partition(partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
-        let (log, leadership) = replica.leader_log(-1).map_err(|error| error.error_code())?;
+        let (log, leadership) = replica.leader_log(None).map_err(|error| error.error_code())?;
         if !replica.has_enough_in_sync(log.config().min_insync_replicas) {
             return Err(ErrorCode::NotEnoughReplicas);
         }
@@ -151,7 +151,7 @@ impl World {
         let ShardTask { partition: shard_partition, epoch, shard, task: markers } = ordered;
         let committed = markers.decision == Decision::Commit;
         let end = EndTransaction {
-            producer_id: markers.producer.id,
+            producer_id: ProducerId(markers.producer.id),
             producer_epoch: markers.producer.epoch,
             marker: EndTransactionMarker { committed, coordinator_epoch: epoch },
             version: markers.version,

@@ -15,6 +15,7 @@ use controller::raft::node::RaftNodeError;
 use controller::raft::sled_store::SledStore;
 use controller::raft::store::{RaftStore as _, StoreError};
 use controller::{ControllerConfig, ControllerHandle, ControllerNode, NoPeers, Peers, Voter};
+use protocol_codec::BrokerId;
 use storage::fs::{Fs, RealFs};
 use storage::{DataDirs, LockedDirs};
 
@@ -191,7 +192,7 @@ impl StartupQuorum {
 
     /// Returns the node IDs of the desired voters. If the configuration lists only addresses, the IDs of nodes that
     /// have not responded yet come from the metadata.
-    fn configured_voters(&self) -> Vec<i32> {
+    fn configured_voters(&self) -> Vec<BrokerId> {
         let mut listed =
             self.peers.as_ref().map(|peers| peers.configured_ids()).unwrap_or_default();
         let known = match &self.role {

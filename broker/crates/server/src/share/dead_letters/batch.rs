@@ -6,6 +6,7 @@
 
 use broker_coordinator::share::partition::{ArchiveReason, ArchivedRange};
 use bytes::Bytes;
+use protocol_codec::Offset;
 use protocol_codec::records::compression::DecompressError;
 use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BuildError, Header, RecordView,
@@ -223,7 +224,8 @@ impl Builder<'_> {
 /// Returns the first batch that ends at or after `offset`, or `None` if the log has no such batch.
 fn read_batch(leader: &ShareLeader, offset: i64) -> Result<Option<Batch>, Omission> {
     let log = leader.partition.log().ok_or(Omission::Unreadable)?;
-    let slices = match log.read(offset.max(log.log_start_offset()), 1, log.high_watermark(), true) {
+    let from = Offset(offset).max(log.log_start_offset());
+    let slices = match log.read(from, 1, log.high_watermark(), true) {
         Ok(slices) if !slices.is_empty() => slices,
         Ok(_) | Err(ReadError::OffsetOutOfRange { .. }) => return Ok(None),
         Err(_) => return Err(Omission::Unreadable),

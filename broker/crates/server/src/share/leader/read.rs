@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 
 use broker_coordinator::share::partition::acquire::{AcquireRequest, Acquired, LogBatch};
 use bytes::Bytes;
-use protocol_codec::ErrorCode;
 use protocol_codec::records::split_batches;
+use protocol_codec::{ErrorCode, Offset};
 use storage::{AbortedTxn, ReadError};
 
 use super::ShareLeader;
@@ -106,7 +106,7 @@ impl ShareLeader {
         let _reading = ReadGuard(self);
         for _ in 0..READS_MAX {
             let (log, leadership) =
-                self.partition.leader_log(-1).map_err(|error| error.error_code())?;
+                self.partition.leader_log(None).map_err(|error| error.error_code())?;
             if leadership.epoch != self.epoch {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
@@ -132,7 +132,7 @@ impl ShareLeader {
             }
             self.read_size.update(bytes.len(), &batches);
             let acquire = |serving: &mut super::Serving| {
-                Ok(serving.partition.acquire(now_ms, fetch.acquire, from, &batches))
+                Ok(serving.partition.acquire(now_ms, fetch.acquire, from.0, &batches))
             };
             let acquired = self.serving(acquire)?;
             if let (Some(first), Some(last)) = (acquired.first(), acquired.last()) {
@@ -154,7 +154,7 @@ impl ShareLeader {
     /// # Errors
     /// As for [`fetch`](Self::fetch).
     pub fn bytes_waiting(&self, now_ms: i64, max: usize) -> Result<Option<usize>, ErrorCode> {
-        let (log, _) = self.partition.leader_log(-1).map_err(|error| error.error_code())?;
+        let (log, _) = self.partition.leader_log(None).map_err(|error| error.error_code())?;
         let Some(from) = self.next_offset(now_ms, log.log_start_offset())? else { return Ok(None) };
         if from >= log.high_watermark() {
             return Ok(Some(0));
@@ -165,13 +165,13 @@ impl ShareLeader {
     }
 
     /// Returns the first acquirable offset, or `None` if there is none or the state is still loading.
-    fn next_offset(&self, now_ms: i64, log_start: i64) -> Result<Option<i64>, ErrorCode> {
+    fn next_offset(&self, now_ms: i64, log_start: Offset) -> Result<Option<Offset>, ErrorCode> {
         if matches!(*self.stage.lock(), super::LeaderStage::New | super::LeaderStage::Loading) {
             return Ok(None);
         }
         self.serving(|serving| {
-            serving.partition.log_starts_at(log_start);
-            Ok(serving.partition.next_offset(now_ms))
+            serving.partition.log_starts_at(log_start.0);
+            Ok(serving.partition.next_offset(now_ms).map(Offset))
         })
     }
 }
@@ -184,8 +184,8 @@ fn batches(bytes: &Bytes, data: &PartitionData) -> (Vec<LogBatch>, Vec<(usize, u
         let header = batch.header();
         let (first, last) = (header.base_offset, header.last_offset());
         let contains_batch = |txn: &AbortedTxn| {
-            txn.producer_id == header.producer_id
-                && (txn.first_offset..=txn.last_offset).contains(&first)
+            txn.producer_id.0 == header.producer_id
+                && (txn.first_offset..=txn.last_offset).contains(&Offset(first))
         };
         let is_aborted =
             header.attributes.is_transactional() && data.aborted.iter().any(contains_batch);

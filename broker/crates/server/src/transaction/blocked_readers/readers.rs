@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use broker_common::prometheus::exposition::Exposition;
 use broker_coordinator::runtime::owned::owned_str;
 use parking_lot::Mutex;
-use protocol_codec::StrBytes;
 use protocol_codec::messages::describe_transactions::TransactionState;
+use protocol_codec::{Offset, StrBytes};
 use storage::TopicPartition;
 
 use super::{Coordinators, coordinators, seconds_left, transaction_of};
@@ -41,7 +41,7 @@ struct State {
 #[derive(Debug)]
 struct BlockedAt {
     /// The last stable offset.
-    at: i64,
+    at: Offset,
     since: Instant,
     last_request: Instant,
     lookup: TransactionLookup,
@@ -67,7 +67,7 @@ pub struct BlockingTransaction {
 #[derive(Debug, PartialEq, Eq)]
 pub struct BlockedPartition {
     pub partition: TopicPartition,
-    pub last_stable_offset: i64,
+    pub last_stable_offset: Offset,
     pub transaction: BlockingTransaction,
     pub waited: Duration,
 }
@@ -75,7 +75,7 @@ pub struct BlockedPartition {
 impl BlockedPartitions {
     /// Records a fetch that was blocked at the last stable offset `at`. Returns whether to look up the transaction now,
     /// which happens once.
-    fn on_blocked(&self, partition: &TopicPartition, at: i64, now: Instant) -> bool {
+    fn on_blocked(&self, partition: &TopicPartition, at: Offset, now: Instant) -> bool {
         let blocked = &mut self.0.lock().blocked;
         let known = blocked.get_mut(partition);
         let is_same =
@@ -143,7 +143,7 @@ impl BlockedPartitions {
 pub(crate) fn report<'a>(
     context: &TransactionContext,
     client_id: Option<&StrBytes>,
-    blocked: impl Iterator<Item = (&'a Arc<Partition>, i64)>,
+    blocked: impl Iterator<Item = (&'a Arc<Partition>, Offset)>,
 ) {
     let (now, tracker) = (Instant::now(), context.held_back.readers());
     let mut by_producer: BTreeMap<i64, Vec<TopicPartition>> = BTreeMap::new();
@@ -152,7 +152,7 @@ pub(crate) fn report<'a>(
         if tracker.on_blocked(key, at, now)
             && let Some(producer_id) = partition.log().and_then(|log| log.blocking_producer(at))
         {
-            by_producer.entry(producer_id).or_default().push(key.clone());
+            by_producer.entry(producer_id.0).or_default().push(key.clone());
         }
     }
     if by_producer.is_empty() {
@@ -249,8 +249,13 @@ mod tests {
         let partition = TopicPartition::new("t", 0);
         let at = |seconds| start + Duration::from_secs(seconds);
         // A different transaction each time.
-        assert!((0..20).all(|second| !tracker.on_blocked(&partition, second as i64, at(second))));
-        let lookups = (20..60).filter(|second| tracker.on_blocked(&partition, 7, at(*second)));
+        assert!((0..20).all(|second| !tracker.on_blocked(
+            &partition,
+            Offset(second as i64),
+            at(second)
+        )));
+        let lookups =
+            (20..60).filter(|second| tracker.on_blocked(&partition, Offset(7), at(*second)));
         assert_eq!(lookups.collect::<Vec<_>>(), [25]);
         assert_eq!(tracker.held(at(59)), []);
 
@@ -258,7 +263,8 @@ mod tests {
             BlockingTransaction { producer_id: 3, transactional_id: Some("writer".into()) };
         tracker.set_transaction(&[partition.clone(), TopicPartition::new("gone", 0)], &transaction);
         let waited = Duration::from_secs(40);
-        let held = BlockedPartition { partition, last_stable_offset: 7, transaction, waited };
+        let held =
+            BlockedPartition { partition, last_stable_offset: Offset(7), transaction, waited };
         assert_eq!(tracker.held(at(60)), [held]);
         // The consumers have stopped fetching.
         assert_eq!(tracker.held(at(90)), []);

@@ -12,8 +12,8 @@ use controller::MetadataImage;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use protocol_codec::StrBytes;
 use protocol_codec::records::control::EndTransactionMarker;
+use protocol_codec::{ProducerId, StrBytes};
 use storage::{EndTransaction, TransactionVersion};
 
 use super::consumer::{Consumer, Protocol};
@@ -158,7 +158,7 @@ impl World {
         };
         self.handle(Event::TxnOffsetCommit(token, commit));
         let end = EndTransaction {
-            producer_id,
+            producer_id: ProducerId(producer_id),
             producer_epoch: 0,
             marker: EndTransactionMarker {
                 committed: index.is_multiple_of(2),

@@ -99,7 +99,7 @@ fn replay(machine: &mut GroupMachine, entry: EntryKind, record: Option<&GroupRec
         (EntryKind::InTransaction { producer_id, producer_epoch }, Some(record)) => {
             machine.replay_pending(producer_id, producer_epoch, record.clone());
         }
-        (EntryKind::End(end), _) => machine.replay_end(end.producer_id, end.marker.committed),
+        (EntryKind::End(end), _) => machine.replay_end(end.producer_id.0, end.marker.committed),
         (_, None) => {}
     }
 }

@@ -2,8 +2,8 @@
 
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
-use protocol_codec::Uuid;
 use protocol_codec::records::{BatchBuilder, ValidatedBatch};
+use protocol_codec::{LeaderEpoch, Uuid};
 use storage::fs::MemFs;
 use storage::{
     DataDirsConfig, LockedDirs, LogConfig, LogManager, LogManagerConfig, MetadataLocation,
@@ -13,11 +13,12 @@ use storage::{
 use super::*;
 use crate::replication::partition::ReplicaContext;
 
-const LEADER_EPOCH: i32 = 0;
+const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
 fn open_logs() -> LogManager {
     let (fs, log_dirs) = (MemFs::default(), vec!["/data".into()]);
-    let config = DataDirsConfig { log_dirs, metadata_dir: None, node_id: 0, cluster_id: None };
+    let config =
+        DataDirsConfig { log_dirs, metadata_dir: None, node_id: BrokerId(0), cluster_id: None };
     let locked = LockedDirs::lock(&config, MetadataLocation::Remote, &fs).unwrap();
     let dirs = locked.format(None, &fs).unwrap();
     let settings = LogManagerConfig { sync_threads_per_data_dir: 0, ..LogManagerConfig::default() };
@@ -29,7 +30,7 @@ fn lead(logs: &LogManager) -> Arc<Partition> {
     let (name, topic_id) = (TopicPartition::new("t", 0), Uuid::from_bytes([1; 16]));
     let log = logs.get_or_create(&name, topic_id, LogConfig::default(), Placement::Any).unwrap();
     let shared = ReplicaContext {
-        node_id: 0,
+        node_id: BrokerId(0),
         epoch: BrokerEpoch::default(),
         clock: Clock::new(),
         lag_time_max_ms: 30_000,
@@ -38,9 +39,9 @@ fn lead(logs: &LogManager) -> Arc<Partition> {
     };
     shared.epoch.set(1);
     let registration = PartitionRegistration {
-        replicas: vec![0, 1, 2],
-        isr: vec![0, 1],
-        leader: 0,
+        replicas: BrokerId::list_from_wire(&[0, 1, 2]),
+        isr: BrokerId::list_from_wire(&[0, 1]),
+        leader: Some(BrokerId(0)),
         leader_epoch: LEADER_EPOCH,
         ..PartitionRegistration::default()
     };
@@ -58,21 +59,21 @@ fn append_one_record(log: &Arc<Log>) {
 /// then lacks a committed record, and the controller could elect it if it joined the ISR.
 #[tokio::test(start_paused = true)]
 async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
-    for (high_watermark, is_proposed) in [(1, true), (2, false)] {
+    for (high_watermark, is_proposed) in [(Offset(1), true), (Offset(2), false)] {
         let logs = open_logs();
         let partition = lead(&logs);
         let log = partition.log().unwrap();
         append_one_record(log);
-        for broker_id in [1, 2] {
+        for broker_id in [1, 2].map(BrokerId) {
             let fetch = FollowerFetch {
                 broker_id,
                 broker_epoch: 1,
-                offset: 1,
-                log_start: 0,
+                offset: Offset(1),
+                log_start: Some(Offset::ZERO),
                 is_isr_eligible: true,
             };
             let now_ms = partition.shared.clock.monotonic_ms();
-            partition.followers.lock().as_mut().unwrap().fetched(fetch, 1, now_ms).unwrap();
+            partition.followers.lock().as_mut().unwrap().fetched(fetch, Offset(1), now_ms).unwrap();
         }
         append_one_record(log);
 
@@ -80,8 +81,12 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
         // the high watermark and before the proposal.
         let same_log = log.clone();
         let committed = CommitLimit::UpTo(high_watermark);
-        log.when_committed(1, LEADER_EPOCH, Box::new(move |_| same_log.set_committed(committed)));
-        assert_eq!(log.high_watermark(), 0);
+        log.when_committed(
+            Offset(1),
+            LEADER_EPOCH,
+            Box::new(move |_| same_log.set_committed(committed)),
+        );
+        assert_eq!(log.high_watermark(), Offset::ZERO);
         partition.update_hwm_and_isr();
 
         assert_eq!(log.high_watermark(), high_watermark);

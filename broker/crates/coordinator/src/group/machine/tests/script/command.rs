@@ -7,7 +7,7 @@ use protocol_codec::messages::{
     offset_fetch, sync_group,
 };
 use protocol_codec::records::control::EndTransactionMarker;
-use protocol_codec::{StrBytes, Uuid};
+use protocol_codec::{ProducerId, StrBytes, Uuid};
 use storage::{EndTransaction, TransactionVersion, Verification};
 
 use super::{Args, World, viewer};
@@ -73,7 +73,7 @@ fn end(world: &mut World, args: &Args) -> Event {
     let committed = args.word(1) == "commit";
     let (producer_id, producer_epoch) = producer(args.word(0));
     let end = EndTransaction {
-        producer_id,
+        producer_id: ProducerId(producer_id),
         producer_epoch,
         marker: EndTransactionMarker { committed, coordinator_epoch: 0 },
         version: TransactionVersion(args.number("version", 0)),
