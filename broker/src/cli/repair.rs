@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use broker_server::import::kafka_has_not_run_since;
+use broker_import::kafka_has_not_run_since;
 use clap::Args;
 use protocol_codec::Offset;
 use storage::fs::{Fs, RealFs};

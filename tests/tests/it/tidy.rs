@@ -14,7 +14,7 @@ use tests::environment::workspace;
 const FILE_LINES_MAX: usize = 600;
 
 /// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 13] = [
+const CRATES: [&str; 14] = [
     "protocol-codec",
     "storage",
     "controller",
@@ -24,6 +24,7 @@ const CRATES: [&str; 13] = [
     "broker/crates/transport",
     "broker/crates/client",
     "broker/crates/coordinator",
+    "broker/crates/import",
     "broker/crates/server",
     "broker/crates/console",
     "broker",

@@ -18,7 +18,6 @@ mod dispatch;
 mod error_mapping;
 mod group_tasks;
 mod handlers;
-pub mod import;
 mod inter_broker;
 mod isolation;
 mod metrics;

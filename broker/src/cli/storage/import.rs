@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use broker_server::import::Import;
+use broker_import::Import;
 use clap::Args;
 
 #[derive(Debug, Args)]

@@ -48,7 +48,6 @@ use crate::broker::{Broker, BrokerParts, RequestGuards};
 use crate::connection::acceptor::spawn_acceptors;
 use crate::connectivity::Connectivity;
 use crate::group_tasks;
-use crate::import;
 use crate::metrics::Metrics;
 use crate::net::listener::BindError;
 use crate::producer_ids::ProducerIdManager;
@@ -66,9 +65,9 @@ pub enum StartError {
     #[error(transparent)]
     DataDirs(#[from] DataDirsError),
     #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
-    Formatted(import::ImportError),
+    Formatted(broker_import::ImportError),
     #[error(transparent)]
-    KafkaHasRun(#[from] import::FingerprintError),
+    KafkaHasRun(#[from] broker_import::FingerprintError),
     #[error(transparent)]
     Logs(#[from] OpenError),
     #[error(transparent)]

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use broker_common::clock::Clock;
 use broker_config::BrokerConfig;
+use broker_import::ImportError;
 use storage::files::running_marker;
 use storage::fs::Fs;
 use storage::{DataDirs, LockedDirs, LogManager, MetadataLocation, RecoveryReport, TopicPartition};
@@ -12,7 +13,6 @@ use storage::{DataDirs, LockedDirs, LogManager, MetadataLocation, RecoveryReport
 use super::super::settings;
 use super::StartError;
 use crate::broker::Broker;
-use crate::import::{self, ImportError};
 
 /// The interval between progress messages during log recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
@@ -23,19 +23,20 @@ pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs
 }
 
 fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation, ImportError> {
-    let source = import::ImportSource::from_config(config);
+    let source = broker_import::ImportSource::from_config(config);
     if !config.roles.is_controller() {
         return Ok(MetadataLocation::Remote);
     }
     if config.controller.quorum.is_empty() {
-        import::import_formatted(fs, source)?;
+        broker_import::import_formatted(fs, source)?;
         return Ok(MetadataLocation::Local);
     }
     // Each node of a cluster was formatted separately. A node that imported its own formatted metadata would create a
     // separate cluster with the same ID.
-    let is_new = import::is_newly_formatted(fs, &source)?;
+    let is_new = broker_import::is_newly_formatted(fs, &source)?;
     // Other controllers replace missing metadata, but Kafka's metadata has to be imported.
-    let needs_import = !is_new && import::is_pending(fs, &config.controller.metadata_log_dir);
+    let needs_import =
+        !is_new && broker_import::is_pending(fs, &config.controller.metadata_log_dir);
     Ok(if needs_import { MetadataLocation::Local } else { MetadataLocation::Remote })
 }
 
@@ -46,7 +47,7 @@ pub(super) fn format_dirs(
     fs: &dyn Fs,
 ) -> Result<DataDirs, StartError> {
     let data_dirs = locked.format(cluster_id.map(str::to_owned), fs)?;
-    import::kafka_has_not_run_since(fs, &data_dirs.metadata_dir)?;
+    broker_import::kafka_has_not_run_since(fs, &data_dirs.metadata_dir)?;
     Ok(data_dirs)
 }
 

@@ -7,6 +7,7 @@ use broker_client::PeerSecurity;
 use broker_config::bootstrap_users::BootstrapUser;
 use broker_config::quorum::ConfiguredController;
 use broker_config::{BrokerConfig, LiveConfig};
+use broker_import::ImportSource;
 use broker_security::Authorizer;
 use controller::bootstrap::{self, BootstrapAction, BootstrapNode, ClusterMembership};
 use controller::image::controllers::ControllerEndpoint;
@@ -21,7 +22,6 @@ use storage::{DataDirs, LockedDirs};
 
 use super::StartError;
 use crate::broker::Broker;
-use crate::import::{self, ImportSource};
 use crate::net::listener::Listener;
 use crate::quorum::bootstrap::{find_cluster, respond_during};
 use crate::quorum::brokers::InterBrokerListener;
@@ -157,7 +157,7 @@ impl StartupQuorum {
         let given = settings.controller.metadata_log_max_record_bytes_between_snapshots;
         // The first leader creates these credentials. If a user is in both, the configured one takes precedence.
         let mut bootstrap_credentials =
-            import::formatted_credentials(&RealFs, &ImportSource::from_config(&settings))
+            broker_import::formatted_credentials(&RealFs, &ImportSource::from_config(&settings))
                 .map_err(StartError::Formatted)?;
         bootstrap_credentials
             .extend(settings.controller.bootstrap_users.iter().map(BootstrapUser::credential));

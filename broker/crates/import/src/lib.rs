@@ -13,6 +13,7 @@
 //! | [`fingerprint`] | at each later startup, that Kafka has not run since the import |
 //!
 //! [`controller::import`] validates the metadata itself.
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod coordinators;
 mod directories;
