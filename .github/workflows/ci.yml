@@ -42,6 +42,15 @@ jobs:
       - uses: actions/checkout@v6.0.2
       - run: ./test fuzz
 
+  # `./test` runs the short form of the randomized storage tests.
+  long-storage-tests:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v6.0.2
+      - run: BARNABAS_LONG=1 ./test storage
+
   # Runs `cargo deny check advisories`. It is scheduled because an advisory can appear without a commit.
   advisories:
     if: github.event_name == 'schedule'

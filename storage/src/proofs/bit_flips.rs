@@ -245,7 +245,7 @@ fn reads_with_good_checksums(log: &Log) -> bool {
 
 #[test]
 fn flipped_bit_never_returns_wrong_record() {
-    let cases = Cases { short: 10_000, long: 100_000 };
+    let cases = Cases { short: 2_500, long: 100_000 };
     let counts: Mutex<BTreeMap<(String, FlipOutcome), u32>> = Mutex::default();
     let strategy = || (0..IMAGES.len(), any::<prop::sample::Index>(), any::<u64>());
     prove("bit flips", cases, strategy, |(image, file, bit_index)| {

@@ -38,7 +38,7 @@ pub(super) fn power_cut() -> impl Strategy<Value = PowerFailure> {
 
 #[test]
 fn logs_match_model() {
-    let cases = Cases { short: 10_000, long: 100_000 };
+    let cases = Cases { short: 2_500, long: 100_000 };
     let phases = || history_phases(Weights { truncate: 1, ..Weights::EVEN }, 30);
     prove("histories", cases, phases, |phases| run_phases(&mut World::new(), phases));
 }
