@@ -376,7 +376,7 @@ fn report_invalid_checkpoint(log: &Log, range: &CleanableRange) {
     if !is_expected {
         tracing::warn!(
             log = %log.topic_partition(), checkpoint = ?log.first_dirty_offset(),
-            log_start_offset = %log.log_start_offset(), log_end_offset = %log.log_end_offset(),
+            log_start_offset = log.log_start_offset().0, log_end_offset = log.log_end_offset().0,
             "Resetting first dirty offset to log start offset since the checkpointed offset is invalid"
         );
     }

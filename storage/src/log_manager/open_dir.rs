@@ -249,7 +249,7 @@ impl DirLoader<'_> {
                     }
                     // Records appended below the checkpointed offset would be mistaken for compacted ones.
                     Some(clean_point) => tracing::warn!(
-                        %partition, %clean_point, log_end_offset = %log.log_end_offset(),
+                        %partition, first_dirty_offset = clean_point.0, log_end_offset = log.log_end_offset().0,
                         "The log ends before its first dirty offset, so compaction restarts from \
                          the log start offset"
                     ),

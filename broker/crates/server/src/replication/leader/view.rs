@@ -37,13 +37,11 @@ impl LeaderState {
     /// Returns the in-sync followers that can serve `offset`. A lagging replica would delay the consumer, which would
     /// be redirected to it repeatedly.
     pub(crate) fn readable_from(&self, offset: Offset) -> impl Iterator<Item = ReadableReplica> {
-        let has_offset = move |follower: &&FollowerState| {
-            (follower.log_start..=follower.end).contains(&Some(offset))
-        };
         let in_sync = self.followers.iter().filter(|follower| self.isr.contains(&follower.id));
-        in_sync.filter(has_offset).filter_map(|follower| {
-            let FollowerState { id, end, caught_up_ms, .. } = *follower;
-            Some(ReadableReplica { broker_id: id, end: end?, caught_up_ms })
+        in_sync.filter_map(move |follower| {
+            let FollowerState { id, log_start, end, caught_up_ms, .. } = *follower;
+            let replica = ReadableReplica { broker_id: id, end: end?, caught_up_ms };
+            (log_start.unwrap_or(Offset::ZERO)..=replica.end).contains(&offset).then_some(replica)
         })
     }
 }
