@@ -114,12 +114,12 @@ fn truncation_text(truncation: &PlannedTruncation) -> String {
     let PlannedTruncation { offset, segment, position, reason, later, bytes, lost } = truncation;
     let with = match later.len() {
         0 => String::new(),
-        1 => ", and the following segment".to_owned(),
-        count => format!(", and the {count} following segments"),
+        1 => " and the following segment".to_owned(),
+        count => format!(" and the {count} following segments"),
     };
     format!(
-        "truncate at offset {offset}: {} at position {position}{with} ({reason}); {bytes} bytes are \
-         kept as .cut- files; {}",
+        "truncate at offset {offset}: {} is corrupt at position {position} ({reason}). This removes \
+         the rest of that segment{with}, and saves the {bytes} removed bytes in *.log.cut-* files; {}",
         segment.display(),
         lost_text(lost)
     )

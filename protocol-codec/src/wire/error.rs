@@ -84,7 +84,7 @@ pub enum EncodeError {
         version: i16,
     },
     /// A value is too long for its length field: 32,767 bytes for strings and 2 GiB otherwise.
-    #[error("{0} bytes or elements do not fit the length field")]
+    #[error("length {0} exceeds the limit of 32767 for a string or 2147483647 for other values")]
     TooLong(usize),
     /// The whole message is longer than [`Writer::with_limit`](super::Writer::with_limit) allows.
     #[error("the message is longer than {0} bytes")]

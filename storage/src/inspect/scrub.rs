@@ -230,8 +230,8 @@ fn scrub_segment(
         let file = path(dir, base, suffix);
         let description = match checksum_file(fs, &file) {
             Ok(checksum) if checksum == expected => continue,
-            Ok(_) => "its contents have changed since it was sealed".to_owned(),
-            Err(error) => format!("it cannot be read: {error}"),
+            Ok(_) => "the size or checksum differs from the one in barnabas-sealed".to_owned(),
+            Err(error) => format!("the file cannot be read: {error}"),
         };
         mismatched.push((file, description));
     }

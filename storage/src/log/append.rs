@@ -83,7 +83,7 @@ pub enum AppendError {
          files"
     )]
     NoSpace { dir: String },
-    /// KAFKA_STORAGE_ERROR (56).
+    /// The log accepts no writes. NOT_LEADER_OR_FOLLOWER (6) if its directory is hung, otherwise KAFKA_STORAGE_ERROR (56).
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
     /// The write failed; the log directory is offline now. KAFKA_STORAGE_ERROR (56).

@@ -106,7 +106,7 @@ impl ManagedDir {
 
     fn check_disk_space(&self) {
         if let Err(error) = reserve::maintain(self.fs(), self.log_dir()) {
-            tracing::debug!(%error, "Failed to maintain the disk space reserve");
+            tracing::debug!(%error, "Failed to check or recreate barnabas-reserve, which reserves disk space");
         }
         let Ok(space) = self.fs().space(self.log_dir().path()) else {
             return;

@@ -38,7 +38,7 @@ impl Checkpoints {
             Ok(offsets) => offsets,
             Err(error) => {
                 let message = match error {
-                    ReadCheckpointError::Io(error) => format!("it cannot be read: {error}"),
+                    ReadCheckpointError::Io(error) => format!("the file cannot be read: {error}"),
                     ReadCheckpointError::Corrupt(error) => error.to_string(),
                 };
                 report.add_corruption(&dir.join(name), None, remedy, message);

@@ -94,7 +94,9 @@ impl IndexCheck {
                     check.corruption = Some((None, "it is missing".to_owned()));
                 }
             }
-            Err(error) => check.corruption = Some((None, format!("it cannot be read: {error}"))),
+            Err(error) => {
+                check.corruption = Some((None, format!("the file cannot be read: {error}")))
+            }
         }
         check
     }

@@ -163,7 +163,7 @@ fn read_epochs(fs: &dyn Fs, dir: &Path, report: &mut VerifyReport) -> LeaderEpoc
             Err(error) => error.to_string(),
         },
         Err(error) if is_not_found(&error) => return LeaderEpochCache::new(),
-        Err(error) => format!("it cannot be read: {error}"),
+        Err(error) => format!("the file cannot be read: {error}"),
     };
     report.add_corruption(&file, None, Remedy::DeleteEpochs, corruption);
     LeaderEpochCache::new()

@@ -74,7 +74,7 @@ impl LogVerifier<'_, '_> {
             // A running broker has deleted the segment since it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return,
             Err(error) => {
-                let description = format!("it cannot be read: {error}");
+                let description = format!("the file cannot be read: {error}");
                 self.report.add_corruption(&file, None, Remedy::RestoreFile, description);
                 self.next_offset = None;
                 return;
@@ -282,7 +282,7 @@ impl LogVerifier<'_, '_> {
                 return;
             }
             Ok(_) => CHANGED_SINCE_SEALED.to_owned(),
-            Err(error) => format!("it cannot be read: {error}"),
+            Err(error) => format!("the file cannot be read: {error}"),
         };
         self.report.add_corruption(file, None, Remedy::DeleteIndex, description);
     }
@@ -331,8 +331,8 @@ impl LogVerifier<'_, '_> {
     }
 }
 
-const CHANGED_SINCE_SEALED: &str = "its contents have changed since it was sealed (if Kafka has written here since, delete \
-     barnabas-sealed)";
+const CHANGED_SINCE_SEALED: &str = "the size or checksum differs from the one in barnabas-sealed (if Apache Kafka has \
+     written to this partition since, delete barnabas-sealed and verify again)";
 
 fn name_of(file: &Path) -> String {
     file.file_name().unwrap_or_default().to_string_lossy().into_owned()

@@ -84,7 +84,9 @@ impl TxnCheck {
                 check.read_next();
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => check.corruption = Some((None, format!("it cannot be read: {error}"))),
+            Err(error) => {
+                check.corruption = Some((None, format!("the file cannot be read: {error}")))
+            }
         }
         check
     }
@@ -148,7 +150,7 @@ impl TxnCheck {
             Ok(next) => self.next = next,
             Err(error) => {
                 self.next = None;
-                self.corruption = Some((None, format!("it cannot be read: {error}")));
+                self.corruption = Some((None, format!("the file cannot be read: {error}")));
             }
         }
     }

@@ -60,7 +60,7 @@ fn epoch_end_offset(
     };
     match found.leader_log(LeaderEpoch::from_wire(requested.current_leader_epoch)) {
         Ok((log, _)) => {
-            // As in Kafka, only -1 is undefined. Another negative epoch ends where the first known one starts.
+            // As in Kafka, only -1 means no epoch. Any other negative epoch ends at the start of the first known epoch.
             let epoch =
                 (requested.leader_epoch != -1).then_some(LeaderEpoch(requested.leader_epoch));
             let end = epoch.and_then(|epoch| log.end_offset_for_epoch(epoch));

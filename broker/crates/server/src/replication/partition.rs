@@ -88,6 +88,7 @@ pub struct Partition {
 /// A partition's leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
+    /// `None` if the partition has no leader.
     pub leader: Option<BrokerId>,
     pub epoch: LeaderEpoch,
 }
@@ -151,7 +152,7 @@ impl ReplicaSummary {
 /// The reason that a partition cannot serve a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PartitionError {
-    /// A suspended replica does not know the current leadership.
+    /// This broker is not the leader. Holds the current leadership, or `None` if the replica is suspended.
     #[error("this broker is not the leader")]
     NotLeader(Option<Leadership>),
     #[error("the leader epoch of the request is older than the broker's")]
