@@ -43,6 +43,9 @@ pub enum FollowerAppendError {
     /// The batch overlaps the end of this log or has invalid offsets.
     #[error("found a batch at offset {offset}, expected at least {expected}")]
     OutOfOrder { offset: Offset, expected: Offset },
+    /// The offset after the batch does not fit in 64 bits.
+    #[error("the batch at offset {offset} ends beyond the largest possible offset")]
+    OffsetOverflow { offset: Offset },
     /// Includes [`Unwritable::NotFollower`].
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
@@ -211,6 +214,10 @@ fn parse(
         let offset = info.base_offset;
         let corrupt = |source| FollowerAppendError::Corrupt { offset, source };
         view.verify_checksum().map_err(corrupt)?;
+        // The checksum does not cover the base offset.
+        if header.base_offset.checked_add(i64::from(header.last_offset_delta) + 1).is_none() {
+            return Err(FollowerAppendError::OffsetOverflow { offset });
+        }
         let is_marker = header.attributes.is_control() && header.records_count > 0;
         let marker = is_marker.then(|| EndTransactionMarker::from_batch(&view)).transpose();
         let marker = marker.map_err(|source| FollowerAppendError::Marker { offset, source })?;
@@ -223,7 +230,7 @@ fn check_order(batches: &[FetchedBatch], next_offset: Offset) -> Result<(), Foll
     let mut expected = next_offset;
     for FetchedBatch { header, info, .. } in batches {
         let offset = info.base_offset;
-        if offset < expected || header.last_offset_delta < 0 || info.last_offset == Offset::MAX {
+        if offset < expected || header.last_offset_delta < 0 {
             return Err(FollowerAppendError::OutOfOrder { offset, expected });
         }
         expected = info.last_offset + 1;

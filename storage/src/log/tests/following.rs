@@ -102,6 +102,19 @@ fn rejects_corrupt_and_out_of_order_batches() {
     assert_eq!(log.log_end_offset(), Offset(2));
 }
 
+#[test]
+fn rejects_batch_whose_last_offset_overflows() {
+    let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
+    let (leader, log) = (leader_disk.create(), follower(&disk));
+    append(&leader, &batch(3, 0));
+    let mut records = fetched(&leader, 0).to_vec();
+    // The CRC does not cover the base offset.
+    records[..8].copy_from_slice(&(i64::MAX - 1).to_be_bytes());
+    let rejected = log.append_as_follower(&records.into(), LeaderEpoch(0), 0);
+    assert!(matches!(rejected, Err(FollowerAppendError::OffsetOverflow { .. })), "{rejected:?}");
+    assert_eq!(log.log_end_offset(), Offset(0));
+}
+
 /// A compacted leader has gaps, even before its first record.
 #[test]
 fn offsets_may_leave_gaps() {
