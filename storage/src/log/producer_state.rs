@@ -65,7 +65,7 @@ impl ProducerBatch {
 
     /// Returns whether the batch has a producer ID.
     pub fn has_producer(&self) -> bool {
-        self.producer_id.0 != NO_PRODUCER_ID
+        self.producer_id.0 > NO_PRODUCER_ID
     }
 
     /// Returns the sequence of the last record, which wraps to 0 after `i32::MAX`.

@@ -56,6 +56,14 @@ fn ignores_batch_without_producer_id() {
     assert!(state.is_empty());
 }
 
+/// Log replay ignores such a batch, as Kafka does, so the state would otherwise change after a restart.
+#[test]
+fn any_negative_producer_id_means_no_producer() {
+    let mut state = ProducerStateManager::new();
+    state.update(&ProducerBatch { producer_id: ProducerId(-2), ..batch(0, 0, 1) }, Offset(0));
+    assert!(state.is_empty());
+}
+
 #[test]
 fn unknown_producer_may_start_at_any_sequence() {
     let state = ProducerStateManager::new();
