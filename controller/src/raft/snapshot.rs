@@ -100,7 +100,7 @@ pub fn check(bytes: &[u8]) -> Result<LogPosition, SnapshotError> {
 
 /// CRC-32C.
 pub(super) fn checksum(bytes: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(bytes)
+    crc32c::crc32c(bytes)
 }
 
 #[cfg(test)]

@@ -377,10 +377,7 @@ impl BatchHeader {
     #[must_use]
     pub fn checksum(&self, payload: &[u8]) -> u32 {
         let bytes = self.to_bytes();
-        let mut digest = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi);
-        digest.update(bytes.get(CRC_START..).unwrap_or_default());
-        digest.update(payload);
-        digest.finalize() as u32
+        crc32c::crc32c_append(crc32c(bytes.get(CRC_START..).unwrap_or_default()), payload)
     }
 }
 
@@ -393,7 +390,7 @@ pub fn increment_sequence(sequence: i32, increment: i32) -> i32 {
 /// Computes CRC-32C (Castagnoli), the checksum of record batches.
 #[must_use]
 pub fn crc32c(bytes: &[u8]) -> u32 {
-    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, bytes) as u32
+    crc32c::crc32c(bytes)
 }
 
 fn check_length(length: i32) -> Result<(), BatchError> {

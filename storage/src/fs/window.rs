@@ -98,20 +98,19 @@ impl WindowReader {
 
 /// An incremental CRC-32C.
 #[derive(Clone)]
-pub(crate) struct Crc(crc_fast::Digest);
+pub(crate) struct Crc(u32);
 
 impl Crc {
     pub(crate) fn new() -> Self {
-        Self(crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc32Iscsi))
+        Self(0)
     }
 
     pub(crate) fn update(&mut self, bytes: &[u8]) {
-        self.0.update(bytes);
+        self.0 = crc32c::crc32c_append(self.0, bytes);
     }
 
     pub(crate) fn value(&self) -> u32 {
-        // `crc_fast` returns the 32-bit value in a `u64`.
-        self.0.finalize() as u32
+        self.0
     }
 }
 

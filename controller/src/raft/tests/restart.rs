@@ -215,7 +215,7 @@ fn inspection_does_not_modify_the_store() {
         let durable = killed.path().join(METADATA_DIR).join("durable");
         let mut mark = 1000_u64.to_le_bytes().to_vec();
         mark.extend(1_u64.to_le_bytes());
-        let crc = crc_fast::crc32_iscsi(&mark);
+        let crc = crc32c::crc32c(&mark);
         mark.extend(crc.to_le_bytes());
         std::fs::write(durable, mark).unwrap();
         let message = read_image(killed.path()).unwrap_err().to_string();

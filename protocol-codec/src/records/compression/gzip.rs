@@ -6,8 +6,7 @@
 use std::io::Write;
 
 use bytes::Buf;
-use crc_fast::{CrcAlgorithm, Digest};
-use flate2::{Decompress, FlushDecompress, Status};
+use flate2::{Crc, Decompress, FlushDecompress, Status};
 
 use super::scratch::Scratch;
 use super::{CompressError, DecompressError, WINDOW};
@@ -22,7 +21,7 @@ const RESERVED: u8 = 0xe0;
 pub(super) struct Stream<'a> {
     input: &'a [u8],
     // The running checksum of the current member, or `None` between members.
-    member: Option<Digest>,
+    member: Option<Crc>,
     has_member: bool,
 }
 
@@ -49,7 +48,7 @@ impl<'a> Stream<'a> {
                 };
                 inflate.reset(false);
                 self.has_member = true;
-                self.member = Some(Digest::new(CrcAlgorithm::Crc32IsoHdlc));
+                self.member = Some(Crc::new());
                 continue;
             };
             let (read, written) = (inflate.total_in(), inflate.total_out());
@@ -61,7 +60,7 @@ impl<'a> Stream<'a> {
             self.input = self.input.get(read..).unwrap_or_default();
             checksum.update(window.get(..written).unwrap_or_default());
             if status == Status::StreamEnd {
-                let crc = checksum.finalize() as u32;
+                let crc = checksum.sum();
                 self.member = None;
                 check_trailer(&mut self.input, crc, inflate.total_out())?;
             } else if read == 0 && written == 0 {
@@ -104,9 +103,9 @@ fn after_header(member: &[u8]) -> Result<&[u8], DecompressError> {
         }
     }
     if flags & HEADER_CRC != 0 {
-        let mut checksum = Digest::new(CrcAlgorithm::Crc32IsoHdlc);
+        let mut checksum = Crc::new();
         checksum.update(member.get(..member.len() - input.len()).unwrap_or_default());
-        if input.try_get_u16_le().map_err(|_| early())? != checksum.finalize() as u16 {
+        if input.try_get_u16_le().map_err(|_| early())? != checksum.sum() as u16 {
             return Err(corrupt("header checksum mismatch"));
         }
     }
