@@ -3,9 +3,6 @@
 //! The server itself is in the crates below `broker/crates/`. ARCHITECTURE.md describes them.
 #![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
-#[cfg(not(target_os = "linux"))]
-compile_error!("Barnabas runs on Linux only: it relies on sendfile, pwritev and fcntl locks.");
-
 pub mod cli;
 #[cfg(test)]
 mod compatibility;

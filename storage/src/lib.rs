@@ -14,7 +14,7 @@
 //! | [`log_manager`] | all logs of a node, across its log directories |
 //! | [`inspect`] | inspection, verification and repair of files |
 //!
-//! All of them may use the utilities [`TopicPartition`], [`random_id`], `delay` and `isolate`.
+//! All of them may use the utilities [`TopicPartition`], [`platform`], [`random_id`], `delay` and `isolate`.
 //!
 //! Invariants of the crate:
 //!
@@ -35,6 +35,7 @@ mod isolate;
 pub mod journal;
 pub mod log;
 pub mod log_manager;
+pub mod platform;
 #[cfg(test)]
 mod proofs;
 pub mod random_id;

@@ -21,23 +21,12 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, CWD, StatxFlags, statfs, statx};
-
 use super::meta_properties::META_PROPERTIES_FILE;
 use super::names::LOG_SUFFIX;
-use crate::TopicPartition;
+use crate::{TopicPartition, platform};
 
 /// The name of the marker in each log directory.
 pub const RUNNING_MARKER_FILE: &str = "barnabas-running";
-
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-
-/// `STATX_MNT_ID_UNIQUE`. The ordinary mount ID is reused after an unmount and proves nothing.
-const MOUNT_ID_UNIQUE: StatxFlags = StatxFlags::from_bits_retain(0x4000);
-
-/// The `statfs` types of ext4, XFS, Btrfs, tmpfs and overlayfs.
-const SUPPORTED_FILE_SYSTEMS: [u32; 5] =
-    [0xEF53, 0x5846_5342, 0x9123_683E, 0x0102_1994, 0x794C_7630];
 
 /// The timestamps that one system call sets on a directory and on its entry differ by less than this.
 const TIMESTAMP_TOLERANCE_NS: i128 = 10_000_000;
@@ -82,17 +71,10 @@ fn take_one(dir: &Path) -> Option<i64> {
 }
 
 fn identity(dir: &Path) -> io::Result<String> {
-    let boot_id = fs::read_to_string(BOOT_ID)?;
-    let mount = statx(CWD, dir, AtFlags::empty(), MOUNT_ID_UNIQUE)?;
-    let is_supported = SUPPORTED_FILE_SYSTEMS.contains(&(statfs(dir)?.f_type as u32));
-    if !is_supported || mount.stx_mask & MOUNT_ID_UNIQUE.bits() == 0 {
-        return Err(io::ErrorKind::Unsupported.into());
-    }
+    let (boot_id, mount_id) = platform::boot_and_mount_id(dir)?;
     let anchor = fs::metadata(dir.join(META_PROPERTIES_FILE))?;
     Ok(format!(
-        "version=0\nboot.id={}\nmount.id={}\ninode={}\nctime={}\n",
-        boot_id.trim(),
-        mount.stx_mnt_id,
+        "version=0\nboot.id={boot_id}\nmount.id={mount_id}\ninode={}\nctime={}\n",
         anchor.ino(),
         changed(&anchor),
     ))

@@ -1,21 +1,36 @@
-//! The operating system's file system. Linux only.
+//! The operating system's file system.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice};
-use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
-use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
+use rustix::fs::{FallocateFlags, fallocate};
 
 use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
+use crate::platform;
 
 /// The real file system, accessed through `std::fs` and `rustix`.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct RealFs;
+
+static IS_FSYNC_DISABLED: AtomicBool = AtomicBool::new(false);
+
+impl RealFs {
+    /// Makes every fsync of this process succeed without doing anything, so that **no data is durable**. Only
+    /// `barnabas dev` calls this.
+    pub fn disable_fsync() {
+        IS_FSYNC_DISABLED.store(true, Ordering::Relaxed);
+    }
+}
+
+fn fsync_if_enabled(fsync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    if IS_FSYNC_DISABLED.load(Ordering::Relaxed) { Ok(()) } else { fsync() }
+}
 
 impl Fs for RealFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
@@ -82,26 +97,20 @@ impl Fs for RealFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        fs::File::open(path)?.sync_all()
+        fsync_if_enabled(|| fs::File::open(path)?.sync_all())
     }
 
     fn sync_ahead(&self, path: &Path) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
+        if platform::is_portable() { Ok(()) } else { self.sync_all(path) }
     }
 
-    /// `syncfs` reports errors only since Linux 5.8.
     fn can_sync_all(&self) -> bool {
         static CAN: OnceLock<bool> = OnceLock::new();
-        *CAN.get_or_init(|| {
-            let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-            let mut numbers = release.split(['.', '-']).map(|part| part.parse::<u32>());
-            let version = numbers.next().zip(numbers.next());
-            matches!(version, Some((Ok(major), Ok(minor))) if (major, minor) >= (5, 8))
-        })
+        *CAN.get_or_init(platform::sync_file_system_reports_errors)
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        Ok(rustix::fs::syncfs(fs::File::open(path)?)?)
+        fsync_if_enabled(|| platform::sync_file_system(path))
     }
 
     fn space(&self, path: &Path) -> io::Result<DiskSpace> {
@@ -130,13 +139,12 @@ impl File for RealFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        fsync_if_enabled(|| self.0.sync_data())
     }
 
     fn start_writeback(&self, position: u64, bytes: u64) {
-        // DONTNEED makes Linux start writeback of dirty pages without evicting them. Pages that were written back
-        // already are evicted, which happens only if this is called long after the write.
-        let _ = fadvise(&self.0, position, NonZeroU64::new(bytes), Advice::DontNeed);
+        // This is only a hint. The next fsync reports any write error.
+        let _ = platform::start_writeback(&self.0, position, bytes);
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

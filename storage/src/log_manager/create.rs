@@ -37,6 +37,11 @@ pub enum CreateLogError {
     /// The entries of an earlier log with this name could not be removed from the checkpoint files.
     #[error("The checkpoints in {} cannot be written", dir.display())]
     NotCheckpointed { dir: PathBuf },
+    /// The file system may be case-insensitive, so both partitions would share one directory.
+    #[error(
+        "{partition} and {other} differ only in case, which macOS cannot store; use another topic name"
+    )]
+    DiffersOnlyInCase { partition: TopicPartition, other: TopicPartition },
     #[error("The log manager is closed")]
     Closed,
 }
@@ -117,6 +122,14 @@ impl LogManager {
         }
         if let Some(failed) = logs.failed.get(partition) {
             return Err(failed.to_error(partition, topic_id));
+        }
+        if crate::platform::is_portable() {
+            let name = partition.dir_name();
+            let mut known = logs.by_partition.keys().chain(logs.failed.keys());
+            if let Some(other) = known.find(|other| other.dir_name().eq_ignore_ascii_case(&name)) {
+                let (partition, other) = (partition.clone(), other.clone());
+                return Err(CreateLogError::DiffersOnlyInCase { partition, other });
+            }
         }
         let dir = self.choose_dir(&logs, partition, placement)?;
         let (dir, index) = (self.dirs.get(dir).ok_or(CreateLogError::AllOffline)?, dir);

@@ -216,18 +216,14 @@ pub(super) fn units(bytes: usize) -> u32 {
 
 /// Returns the smaller of the machine's memory and the cgroup limit, in bytes.
 pub fn memory_limit() -> u64 {
-    let machine = read_machine_memory().unwrap_or(1 << 30);
+    let machine = storage::platform::machine_memory().unwrap_or_else(|| {
+        tracing::warn!("Failed to read the size of the memory; the default limits assume 1 GiB");
+        1 << 30
+    });
     let cgroup = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"]
         .iter()
         .find_map(|path| std::fs::read_to_string(path).ok()?.trim().parse::<u64>().ok());
     cgroup.map_or(machine, |limit| limit.min(machine))
-}
-
-fn read_machine_memory() -> Option<u64> {
-    let meminfo = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let line = meminfo.lines().find(|line| line.starts_with("MemTotal:"))?;
-    let kib: u64 = line.split_ascii_whitespace().nth(1)?.parse().ok()?;
-    Some(kib * 1024)
 }
 
 /// The size of a connection's read buffer, which holds several small requests.

@@ -6,10 +6,12 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd as _;
 
 use bytes::{Bytes, BytesMut};
 use storage::FileRegion;
 use storage::fs;
+use storage::platform;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
@@ -334,16 +336,16 @@ pub enum WriteStatus {
 }
 
 fn send_region(stream: &TcpStream, region: &FileRegion) -> io::Result<usize> {
-    let Some(file) = region.file.as_fd() else { return send_by_reading(stream, region) };
+    let Some(file) = region.file.as_fd().filter(|_| !platform::is_portable()) else {
+        return send_by_reading(stream, region);
+    };
     let len = region.len.min(SENDFILE_BYTES_MAX);
-    let mut position = region.position;
     let sent = stream.try_io(Interest::WRITABLE, || {
-        let mut send = || rustix::fs::sendfile(stream, file, Some(&mut position), len);
-        let sent = match region.file.watch() {
+        let send = || platform::send_file(stream.as_fd(), file, region.position, len);
+        match region.file.watch() {
             Some(watch) => watch.call(fs::watch::Latency::Short, send),
             None => send(),
-        };
-        sent.map_err(io::Error::from)
+        }
     })?;
     if sent == 0 {
         // The file is shorter than its index indicates, so the response cannot be completed.

@@ -39,11 +39,13 @@ impl StdoutWriter {
         Self { pipe: None, queue: RefCell::default() }
     }
 
-    /// Creates a writer for commands that handle signals. It still blocks unless stdout is a pipe. Needs a runtime.
+    /// Creates a writer for commands that handle signals. It still blocks unless stdout is a pipe, and always on
+    /// macOS. Needs a runtime.
     pub(in crate::cli) fn non_blocking() -> Self {
         // Reopen the pipe, because other processes may share the descriptor and expect it to block.
-        let pipe = pipe::OpenOptions::new().open_sender("/proc/self/fd/1");
-        Self { pipe: pipe.ok(), ..Self::blocking() }
+        let path = storage::platform::proc_path("self/fd/1");
+        let pipe = path.and_then(|path| pipe::OpenOptions::new().open_sender(path).ok());
+        Self { pipe, ..Self::blocking() }
     }
 
     /// Queues a record. `position` is its partition and the next offset.

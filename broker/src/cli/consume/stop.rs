@@ -1,15 +1,17 @@
 //! Conditions that stop consuming early: a closed stdout, an idle timeout, and SIGINT or SIGTERM for group members,
 //! which must leave the group before exiting.
 
+use std::fs::File;
 use std::io;
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::FileTypeExt as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::io::Errno;
 use tokio::io::Interest;
-use tokio::net::unix::pipe;
+use tokio::io::unix::AsyncFd;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
@@ -86,17 +88,20 @@ impl IdleTimer {
 
 /// Waits until the reader closes the pipe. Otherwise `consume --follow | head -1` would run until the next record.
 async fn stdout_closed() {
-    // Reopen the pipe, so that only this descriptor is non-blocking.
-    match pipe::OpenOptions::new().open_sender("/proc/self/fd/1") {
-        Ok(stdout) if stdout.ready(Interest::ERROR).await.is_ok() => {}
-        Err(error) if error.raw_os_error() == Some(Errno::NXIO.raw_os_error()) && is_pipe() => {}
-        // Stdout is not a pipe.
-        _ => std::future::pending().await,
+    if let Some(stdout) = stdout_pipe() {
+        while let Ok(mut event) = stdout.writable().await {
+            if event.ready().is_write_closed() {
+                return;
+            }
+            event.clear_ready();
+        }
     }
+    std::future::pending().await
 }
 
-/// Distinguishes a closed pipe from a socket, which cannot be reopened either.
-fn is_pipe() -> bool {
-    use std::os::unix::fs::FileTypeExt as _;
-    std::fs::metadata("/proc/self/fd/1").is_ok_and(|stdout| stdout.file_type().is_fifo())
+/// Registers stdout for readiness events if it is a pipe. Writes to it still block.
+fn stdout_pipe() -> Option<AsyncFd<File>> {
+    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned().ok()?);
+    let is_pipe = stdout.metadata().ok()?.file_type().is_fifo();
+    is_pipe.then(|| AsyncFd::with_interest(stdout, Interest::WRITABLE).ok())?
 }

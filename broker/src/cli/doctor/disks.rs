@@ -1,13 +1,11 @@
 //! Checks for disks that are nearly full, offline, hung or slow to fsync.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use broker_client::admin::disks::Disk;
-use rustix::fs::{Mode, OFlags};
 
 use super::finding::{Check, Finding};
 use crate::cli::output::size;
@@ -65,8 +63,7 @@ pub(super) fn check_local(path: &Path) -> Result<Option<Finding>, String> {
 fn sync_time(path: &Path) -> io::Result<Duration> {
     const PAGE: [u8; 4096] = [0; 4096];
     // An unnamed temporary file is invisible in the directory and leaves nothing behind.
-    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-    let mut file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR)?);
+    let mut file = storage::platform::unnamed_file(path)?;
     let mut times = [Duration::ZERO; SYNCS];
     for time in &mut times {
         let started = Instant::now();

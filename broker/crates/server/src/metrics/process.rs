@@ -1,21 +1,34 @@
-//! The standard Prometheus process metrics, from `/proc/self`.
-
-use std::fs;
+//! The standard Prometheus process metrics.
 
 use broker_common::prometheus::exposition::Exposition;
+use rustix::time::{ClockId, clock_gettime};
+use storage::platform;
 
 pub(super) fn collect(out: &mut Exposition) {
-    if let Some(seconds) = cpu_seconds() {
-        let help = "User and system CPU time.";
-        out.float_counter("process_cpu_seconds_total", help, &[], seconds);
+    let cpu = clock_gettime(ClockId::ProcessCPUTime);
+    let seconds = cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9;
+    out.float_counter("process_cpu_seconds_total", "User and system CPU time.", &[], seconds);
+    if let Some(bytes) = platform::resident_memory() {
+        out.gauge("process_resident_memory_bytes", "Resident memory in bytes.", &[], bytes as f64);
     }
-    if let Some(bytes) = resident_bytes() {
-        let help = "Resident memory in bytes.";
-        out.gauge("process_resident_memory_bytes", help, &[], bytes);
+    if let Some(open) = platform::open_descriptors() {
+        out.gauge("process_open_fds", "Open file descriptors.", &[], open as f64);
     }
-    if let Ok(entries) = fs::read_dir("/proc/self/fd") {
-        let open = entries.count() as f64;
-        out.gauge("process_open_fds", "Open file descriptors.", &[], open);
+    for (name, help, key) in [
+        (
+            "kafka_server_kafkaserver_linux_disk_read_bytes",
+            "Bytes that this process read from storage devices.",
+            "read_bytes:",
+        ),
+        (
+            "kafka_server_kafkaserver_linux_disk_write_bytes",
+            "Bytes that this process wrote to storage devices.",
+            "write_bytes:",
+        ),
+    ] {
+        if let Some(bytes) = disk_bytes(key) {
+            out.counter(name, help, &[], bytes);
+        }
     }
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
     let limit = limit.map_or(f64::INFINITY, |limit| limit as f64);
@@ -28,20 +41,8 @@ pub(super) fn collect(out: &mut Exposition) {
     );
 }
 
-fn cpu_seconds() -> Option<f64> {
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The process name can contain any character, so parse only after the last parenthesis.
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_ascii_whitespace().skip(11);
-    let user: f64 = fields.next()?.parse().ok()?;
-    let system: f64 = fields.next()?.parse().ok()?;
-    Some((user + system) / rustix::param::clock_ticks_per_second() as f64)
-}
-
-fn resident_bytes() -> Option<f64> {
-    let statm = fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: f64 = statm.split_ascii_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as f64)
+fn disk_bytes(key: &str) -> Option<u64> {
+    platform::proc_field("self/io", key)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -50,11 +51,11 @@ mod tests {
 
     #[test]
     fn this_process_has_values() {
-        assert!(cpu_seconds().is_some_and(|seconds| seconds >= 0.0));
-        assert!(resident_bytes().is_some_and(|bytes| bytes > 1e6));
+        assert!(platform::resident_memory().is_some_and(|bytes| bytes > 1_000_000));
         let mut out = Exposition::default();
         collect(&mut out);
         let text = out.finish();
+        assert!(text.contains("process_cpu_seconds_total"));
         assert!(text.contains("process_open_fds") && text.contains("process_max_fds"));
     }
 }

@@ -21,9 +21,10 @@ const SEGMENT_FILES_MAX: u64 = 8192;
 /// unlimited. A failure is logged and leaves the limit unchanged.
 pub(crate) fn raise_open_files() -> Option<u64> {
     let mut limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
+    let highest = storage::platform::open_files_max(limit.maximum);
+    if limit.current.is_some_and(|current| highest.is_none_or(|highest| current < highest)) {
         let before = limit.current;
-        limit.current = limit.maximum;
+        limit.current = highest;
         if let Err(error) = setrlimit(Resource::Nofile, limit) {
             tracing::warn!(limit = before, %error, "Failed to raise the open file limit");
             return before;

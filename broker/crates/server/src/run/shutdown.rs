@@ -93,11 +93,10 @@ impl Signals {
 }
 
 /// Returns the bit mask of signals that were ignored at process start. They stay ignored, as in a JVM, because `nohup`
-/// and background jobs rely on that.
+/// and background jobs rely on that. macOS does not report them.
 fn ignored_signals() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0)
+    let mask = storage::platform::proc_field("self/status", "SigIgn:");
+    mask.and_then(|mask| u64::from_str_radix(&mask, 16).ok()).unwrap_or(0)
 }
 
 /// Waits for a shutdown signal, or returns a fatal error.

@@ -1,0 +1,186 @@
+//! The differences between Linux and macOS. macOS is supported for development only.
+//!
+//! Each function has a Linux path and a portable path. The tests run the portable paths on Linux by setting
+//! `TEST_BARNABAS_PORTABLE`. This module is in `storage` because that is the lowest crate that performs I/O.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::BorrowedFd;
+use std::path::{Path, PathBuf};
+use std::process::{self, Command};
+use std::sync::LazyLock;
+
+/// macOS rejects a soft limit above `OPEN_MAX`, even if the hard limit is unlimited (`man 2 setrlimit`).
+const PORTABLE_OPEN_FILES_MAX: u64 = 10_240;
+
+/// Returns whether the portable paths are in use. File names may then be case-insensitive, as on APFS.
+#[must_use]
+pub fn is_portable() -> bool {
+    static FORCED: LazyLock<bool> =
+        LazyLock::new(|| std::env::var_os("TEST_BARNABAS_PORTABLE").is_some());
+    !cfg!(target_os = "linux") || *FORCED
+}
+
+/// Evaluates to the first expression on Linux, and otherwise to the second. Only Linux compiles the first one.
+macro_rules! linux_or {
+    ($linux:expr, $portable:expr) => {{
+        #[cfg(target_os = "linux")]
+        let result = if is_portable() { $portable } else { $linux };
+        #[cfg(not(target_os = "linux"))]
+        let result = $portable;
+        result
+    }};
+}
+
+/// Returns the path of `name` below `/proc`, or `None` if the platform has no `/proc`.
+#[must_use]
+pub fn proc_path(name: &str) -> Option<PathBuf> {
+    (!is_portable()).then(|| Path::new("/proc").join(name))
+}
+
+/// Returns the text after `key` on the first line of the `/proc` file `name` that starts with it.
+#[must_use]
+pub fn proc_field(name: &str, key: &str) -> Option<String> {
+    let text = fs::read_to_string(proc_path(name)?).ok()?;
+    text.lines().find_map(|line| Some(line.strip_prefix(key)?.trim().to_owned()))
+}
+
+/// Returns the machine's physical memory in bytes, or `None` if it is unknown.
+#[must_use]
+pub fn machine_memory() -> Option<u64> {
+    if is_portable() {
+        return number_printed_by("/usr/sbin/sysctl", &["-n", "hw.memsize"]);
+    }
+    proc_bytes("meminfo", "MemTotal:")
+}
+
+/// Returns the resident memory of this process in bytes, or `None` if it is unknown.
+#[must_use]
+pub fn resident_memory() -> Option<u64> {
+    if is_portable() {
+        return Some(
+            number_printed_by("ps", &["-o", "rss=", "-p", &process::id().to_string()])? << 10,
+        );
+    }
+    proc_bytes("self/status", "VmRSS:")
+}
+
+/// Returns the number of file descriptors that this process has open, or `None` if it is unknown.
+#[must_use]
+pub fn open_descriptors() -> Option<usize> {
+    Some(fs::read_dir(proc_path("self/fd").unwrap_or_else(|| "/dev/fd".into())).ok()?.count())
+}
+
+/// Returns the highest soft limit of open files that `hard_limit` allows. `None` means unlimited.
+#[must_use]
+pub fn open_files_max(hard_limit: Option<u64>) -> Option<u64> {
+    if is_portable() {
+        return Some(hard_limit.unwrap_or(u64::MAX).min(PORTABLE_OPEN_FILES_MAX));
+    }
+    hard_limit
+}
+
+/// Creates a writable file without a name in `dir`.
+///
+/// # Errors
+/// The directory is not writable.
+pub fn unnamed_file(dir: &Path) -> io::Result<File> {
+    let create_and_unlink = || {
+        let path = dir.join(format!(".barnabas-probe-{}", process::id()));
+        let file = File::create_new(&path)?;
+        fs::remove_file(path).map(|()| file)
+    };
+    linux_or!(linux::unnamed_file(dir), create_and_unlink())
+}
+
+/// Sends up to `len` bytes of `file` from `position` to `socket` without copying them, and returns their number.
+///
+/// # Errors
+/// The error of `sendfile`, or `Unsupported` if [`is_portable`].
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub fn send_file(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    position: u64,
+    len: usize,
+) -> io::Result<usize> {
+    linux_or!(Ok(rustix::fs::sendfile(socket, file, Some(&mut { position }), len)?), unsupported())
+}
+
+/// Returns whether [`sync_file_system`] reports write errors, which `syncfs` does since Linux 5.8.
+pub(crate) fn sync_file_system_reports_errors() -> bool {
+    let release = proc_field("sys/kernel/osrelease", "").unwrap_or_default();
+    let mut numbers = release.split(['.', '-']).map(str::parse::<u32>);
+    let version = numbers.next().zip(numbers.next());
+    matches!(version, Some((Ok(major), Ok(minor))) if (major, minor) >= (5, 8))
+}
+
+/// Fsyncs the whole file system that contains `path`. Fails with `Unsupported` if [`is_portable`].
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(crate) fn sync_file_system(path: &Path) -> io::Result<()> {
+    linux_or!(Ok(rustix::fs::syncfs(File::open(path)?)?), unsupported())
+}
+
+/// Starts writing a range of `file` to disk. Fails with `Unsupported` if [`is_portable`].
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(crate) fn start_writeback(file: &File, position: u64, bytes: u64) -> io::Result<()> {
+    linux_or!(linux::start_writeback(file, position, bytes), unsupported())
+}
+
+/// Returns the boot ID, and an ID that changes whenever the file system of `dir` is mounted again. Fails with
+/// `Unsupported` if there are no such IDs, or if the file system can be rolled back in place.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(crate) fn boot_and_mount_id(dir: &Path) -> io::Result<(String, u64)> {
+    linux_or!(linux::boot_and_mount_id(dir), unsupported())
+}
+
+fn unsupported<T>() -> io::Result<T> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+fn proc_bytes(name: &str, key: &str) -> Option<u64> {
+    Some(proc_field(name, key)?.strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
+}
+
+fn number_printed_by(program: &str, arguments: &[&str]) -> Option<u64> {
+    let output = Command::new(program).args(arguments).output().ok()?;
+    str::from_utf8(&output.stdout).ok()?.trim().parse().ok()
+}
+
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::fs::{self, File};
+    use std::io;
+    use std::num::NonZeroU64;
+    use std::path::Path;
+
+    use rustix::fs::{Advice, AtFlags, CWD, Mode, OFlags, StatxFlags, fadvise, statfs, statx};
+
+    /// `STATX_MNT_ID_UNIQUE`. The ordinary mount ID is reused after an unmount and proves nothing.
+    const MOUNT_ID_UNIQUE: StatxFlags = StatxFlags::from_bits_retain(0x4000);
+
+    /// The `statfs` types of ext4, XFS, Btrfs, tmpfs and overlayfs.
+    const SUPPORTED_FILE_SYSTEMS: [u32; 5] =
+        [0xEF53, 0x5846_5342, 0x9123_683E, 0x0102_1994, 0x794C_7630];
+
+    pub(super) fn unnamed_file(dir: &Path) -> io::Result<File> {
+        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+        Ok(rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR)?.into())
+    }
+
+    pub(super) fn start_writeback(file: &File, position: u64, bytes: u64) -> io::Result<()> {
+        // DONTNEED makes Linux start writeback of dirty pages without evicting them. Pages that were written back
+        // already are evicted, which happens only if this is called long after the write.
+        Ok(fadvise(file, position, NonZeroU64::new(bytes), Advice::DontNeed)?)
+    }
+
+    pub(super) fn boot_and_mount_id(dir: &Path) -> io::Result<(String, u64)> {
+        let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+        let mount = statx(CWD, dir, AtFlags::empty(), MOUNT_ID_UNIQUE)?;
+        let is_supported = SUPPORTED_FILE_SYSTEMS.contains(&(statfs(dir)?.f_type as u32));
+        if !is_supported || mount.stx_mask & MOUNT_ID_UNIQUE.bits() == 0 {
+            return super::unsupported();
+        }
+        Ok((boot_id.trim().to_owned(), mount.stx_mnt_id))
+    }
+}
