@@ -1,4 +1,4 @@
-# All checks are defined in `./test`. This file only selects where and when they run.
+# The checks are defined in `./test` and `tests/`. This file only selects where and when they run.
 name: CI
 on:
   push:
@@ -21,7 +21,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
         suite: [default, ecosystem]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 120
+    timeout-minutes: 180
     # The job runs as root on Debian so that `./test` can install its dependencies. The container is
     # privileged because the tests mount disks to simulate power failures and start a Docker engine.
     container:
@@ -32,7 +32,33 @@ jobs:
     steps:
       - uses: actions/checkout@v6.0.2
       - run: rustup component add rustfmt clippy
+      # The tests of the release artifacts install tools from conda-forge and npm, and cross-compile.
+      - if: matrix.suite == 'ecosystem'
+        uses: mamba-org/setup-micromamba@v2.0.4
+        with:
+          init-shell: none
+          generate-run-shell: false
+      - if: matrix.suite == 'ecosystem'
+        uses: actions/setup-go@v6.0.0
+        with:
+          go-version: '1.26'
+          cache: false
+      - if: matrix.suite == 'ecosystem'
+        uses: actions/setup-node@v6.0.0
+        with:
+          node-version: 24
       - run: ./test ${{ matrix.suite }}
+
+  # macOS is supported only for development, so this job is a smoke test.
+  macos:
+    if: github.event_name != 'schedule'
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6.0.2
+      - run: rustup default 1.95.0
+      - run: cargo build --locked
+      - run: tests/release/quick-start README.md "$PWD/target/debug/barnabas"
 
   fuzz:
     if: github.event_name == 'schedule'
