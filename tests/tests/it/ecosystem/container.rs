@@ -1,15 +1,16 @@
-//! Builds and runs the container image and the Compose file with a real container engine.
+//! Builds and runs the container image and the Compose files with a real container engine.
 
 use std::process::Command;
-use tests::environment::workspace;
+use tests::environment::{barnabas_binary, workspace};
 
 /// The exit code of `tests/container/engine` if no engine is available.
 const NO_ENGINE: i32 = 77;
 
-#[test]
-fn compose_cluster_serves_clients_and_survives_node_loss() {
+/// Runs a script with a Docker engine and asserts that it succeeds. The script's path is relative to the workspace, and
+/// `BARNABAS_BIN` names the binary under test. Without an engine, the test is skipped unless `CI` is `true`.
+pub(super) fn run_with_engine(script: &str, arguments: &[&str]) {
     let mut command = Command::new(workspace().join("tests/container/engine"));
-    command.arg(workspace().join("tests/container/scenario"));
+    command.arg(workspace().join(script)).args(arguments).env("BARNABAS_BIN", barnabas_binary());
     let output = command.output().expect("bash is installed");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let log = text(&output.stdout) + &text(&output.stderr);
@@ -19,4 +20,51 @@ fn compose_cluster_serves_clients_and_survives_node_loss() {
         return;
     }
     assert!(output.status.success(), "{log}");
+}
+
+#[test]
+fn compose_cluster_serves_clients_and_survives_node_loss() {
+    run_with_engine("tests/container/scenario", &[]);
+}
+
+#[test]
+fn image_builds_from_source() {
+    run_with_engine("tests/container/from-source", &[]);
+}
+
+#[test]
+fn image_runs_commands_and_restricted_users() {
+    run_with_engine("tests/container/image", &[]);
+}
+
+#[test]
+fn compose_files_for_kafka_images_work() {
+    run_with_engine("tests/container/compose", &[]);
+}
+
+#[test]
+fn testcontainers_for_java_starts_the_image() {
+    run_with_engine("tests/container/testcontainers/run", &["java"]);
+}
+
+#[test]
+fn testcontainers_for_python_starts_the_image() {
+    run_with_engine("tests/container/testcontainers/run", &["python"]);
+}
+
+#[test]
+fn testcontainers_for_node_starts_the_image() {
+    run_with_engine("tests/container/testcontainers/run", &["node"]);
+}
+
+#[test]
+fn start_scripts_of_testcontainers_for_go_rust_and_dotnet_work() {
+    run_with_engine("tests/container/testcontainers/replay", &[]);
+}
+
+#[test]
+fn documented_github_workflow_passes_actionlint() {
+    let output = Command::new(workspace().join("tests/container/workflow")).output();
+    let output = output.expect("bash is installed");
+    assert!(output.status.success(), "{output:?}");
 }
