@@ -5,7 +5,7 @@
 
 use std::fmt;
 use std::num::NonZeroU32;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use aws_lc_rs::hmac;
 use broker_common::principal::Principal;
@@ -103,13 +103,14 @@ pub(super) struct SaltParameters {
 /// Generates salts and iteration counts for unknown users.
 #[derive(Debug)]
 pub(super) struct Decoys {
-    /// A random key, used until the metadata contains a broker.
-    local_key: hmac::Key,
+    /// A random key, used until the metadata contains a broker. It is generated on first use, because AWS-LC seeds its
+    /// random number generator from CPU jitter, which would be the slowest step of startup.
+    local_key: LazyLock<hmac::Key>,
 }
 
 impl Default for Decoys {
     fn default() -> Self {
-        Self { local_key: key(salt::random().as_bytes()) }
+        Self { local_key: LazyLock::new(|| key(salt::random().as_bytes())) }
     }
 }
 
