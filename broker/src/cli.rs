@@ -5,7 +5,7 @@
 //! of a stopped node.
 //!
 //! Data goes to stdout and everything else to stderr. The exit code is 0 for success, 1 for failure, 2 for invalid
-//! usage and 3 if a check found a problem.
+//! usage, 3 if a check found a problem and 78 if a node has an invalid configuration.
 
 mod access;
 mod acl;
@@ -17,6 +17,7 @@ mod cluster;
 mod config;
 mod confirm;
 mod consume;
+mod dev;
 mod doctor;
 mod failure;
 mod group;
@@ -52,6 +53,7 @@ use self::certificate::CertificateArgs;
 use self::cluster::ClusterCommand;
 use self::config::ConfigCommand;
 use self::consume::ConsumeArgs;
+use self::dev::DevArgs;
 use self::doctor::DoctorArgs;
 use self::group::GroupCommand;
 use self::health::HealthArgs;
@@ -79,7 +81,7 @@ const EXAMPLES: &str = "Examples:\n  barnabas\n      Run a single node on localh
      barnabas produce greetings; barnabas consume greetings\n      Produce a record to the local \
      node and consume it.\n  kafka-topics.sh --bootstrap-server localhost:9092 --list\n      Use \
      the standard Kafka tools.\n\nExit codes: 0 success, 1 failure, 2 invalid usage, 3 barnabas \
-     doctor found a problem.";
+     doctor found a problem, 78 a node has an invalid configuration.";
 
 /// A Kafka-compatible message broker in one small binary.
 ///
@@ -99,6 +101,11 @@ enum Command {
     /// The config keys are the same as Kafka's. The order of precedence is --override, KAFKA_* variables, the file, and
     /// then the defaults.
     Server(ServerArgs),
+    /// Run a temporary broker for the tests of an application.
+    ///
+    /// The broker listens on free ports and prints its addresses to stdout as one line of JSON when it is ready. It
+    /// never fsyncs, and it exits and deletes its data when its parent process exits. KAFKA_* variables are ignored.
+    Dev(DevArgs),
     /// Check whether a running node is alive or ready for clients.
     ///
     /// Intended for container and service health checks: the exit code is the result. A node is alive if it responds,

@@ -23,6 +23,7 @@ impl CliCommand {
             Command::Health(check) => {
                 print_result(check.run().map(|()| String::new()).map_err(|error| error.to_string()))
             }
+            Command::Dev(command) => failure::exit(command.run()),
             Command::Topic(command) => failure::exit(command.run()),
             Command::Group(command) => failure::exit(command.run()),
             Command::Config(command) => failure::exit(command.run(environment)),

@@ -13,6 +13,7 @@ mod truncate;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
@@ -127,10 +128,20 @@ pub fn log_fatal_json(message: &str) {
     tracing::subscriber::with_default(registry, || tracing::error!("{message}"));
 }
 
+static ARE_ANNOUNCEMENTS_DISABLED: AtomicBool = AtomicBool::new(false);
+
+/// Makes [`announce`] print nothing, for a process whose stdout is parsed.
+pub fn disable_announcements() {
+    ARE_ANNOUNCEMENTS_DISABLED.store(true, Ordering::Relaxed);
+}
+
 /// Prints a line to stdout, where containers and test harnesses wait for it.
 #[allow(clippy::print_stdout, reason = "scripts wait for the readiness lines on stdout")]
 pub fn announce(line: &str) {
     use std::io::Write as _;
+    if ARE_ANNOUNCEMENTS_DISABLED.load(Ordering::Relaxed) {
+        return;
+    }
     let mut stdout = io::stdout().lock();
     // A closed stdout is no reason to stop.
     let _ = writeln!(stdout, "{line}").and_then(|()| stdout.flush());

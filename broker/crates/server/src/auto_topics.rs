@@ -152,7 +152,7 @@ async fn submit(controller: ControllerHandle, command: Command, pending: Pending
 
 /// Builds the request for one topic. An internal topic's replication factor is capped at the current number of brokers,
 /// and grows when more join.
-fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -> NewTopic {
+pub(crate) fn new_topic(name: Arc<str>, config: &BrokerConfig, brokers: usize) -> NewTopic {
     let (offsets, transactions, share) = (&config.offsets, &config.transactions, &config.share);
     let mut configs = vec![("cleanup.policy", "compact".to_owned())];
     let (num_partitions, replication_factor) = match &*name {

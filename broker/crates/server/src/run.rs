@@ -9,6 +9,7 @@
 //! A node that is still waiting for its cluster shuts down in the same way.
 
 mod address_conflicts;
+mod dev;
 mod disk_monitor;
 mod gauges;
 mod lifecycle;
@@ -30,7 +31,9 @@ use controller::BoxFuture;
 
 use crate::broker::Broker;
 use crate::broker::RequestGuards;
+use crate::systemd;
 
+pub use dev::{DevOptions, DevTopic};
 pub use startup::StartError;
 
 /// Starts the HTTP listeners of a broker and returns their URLs. The web console is above this crate, so the caller
@@ -47,25 +50,54 @@ pub fn run(
     started: Instant,
     http: HttpServer,
 ) -> Result<(), StartError> {
+    run_with(config, log_levels, started, http, None)
+}
+
+/// Runs a node like [`run`], optionally with the additional startup steps of `barnabas dev`.
+///
+/// # Errors
+/// The same as for [`run`], or one of the additional steps failed.
+pub fn run_with(
+    config: BrokerConfig,
+    log_levels: LogLevels,
+    started: Instant,
+    http: HttpServer,
+    dev: Option<DevOptions>,
+) -> Result<(), StartError> {
+    if storage::platform::is_portable() {
+        tracing::warn!("This platform is supported for development only. Use Linux in production");
+    }
     crate::net::rlimit::raise_open_files();
     broker_security::core_dumps::disable();
     let runtime = broker_common::blocking::runtime().map_err(StartError::Runtime)?;
     let guards = RequestGuards::from_config(&config);
     let result = runtime.block_on(async {
         let signals = shutdown::Signals::new().map_err(StartError::Signals)?;
+        let starting = systemd::Starting::begin();
         let mut node = tokio::select! {
             biased;
             result = startup::start(config, log_levels, guards, http) => result?,
             // The node is still finding its cluster or recovering its logs, which the next startup repeats.
             () = signals.stop() => return Ok(()),
         };
+        let join = async {
+            node.join(started).await?;
+            match dev {
+                Some(dev) => dev.finish_startup(&node.broker, &node.console_urls).await,
+                None => Ok(()),
+            }
+        };
         let ended = tokio::select! {
-            joined = node.join(started) => match joined {
-                Ok(()) => shutdown::wait(&node, &signals).await,
+            joined = join => match joined {
+                Ok(()) => {
+                    starting.ready().await;
+                    shutdown::wait(&node, &signals).await
+                }
                 Err(error) => Err(error),
             },
             () = signals.stop() => Ok(()),
         };
+        systemd::stopping();
         shutdown::stop(node).await;
         ended
     });

@@ -11,6 +11,7 @@ use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
 use super::snapshot;
+use super::temporary::{sync_all, sync_data};
 use crate::image::LogPosition;
 use crate::raft::store::{SnapshotWriter, StoreError};
 
@@ -105,7 +106,7 @@ impl SnapshotWriter for SnapshotFiles {
         temporary.push(TEMPORARY_SUFFIX);
         let temporary = PathBuf::from(temporary);
         let written = File::create(&temporary)
-            .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()));
+            .and_then(|mut file| file.write_all(bytes).and_then(|()| sync_all(&file)));
         if written.is_err() {
             // On a full disk the partial file would use the remaining space. If this fails, the next startup removes
             // it.
@@ -164,7 +165,7 @@ impl DurableMark {
     /// Writes and fsyncs the initial mark.
     pub(super) fn create(&mut self) -> Result<(), StoreError> {
         self.set(LogPosition::default())?;
-        self.file.sync_all().map_err(io("sync", &self.path))
+        sync_all(&self.file).map_err(io("sync", &self.path))
     }
 
     /// Lowers the mark before the log is truncated to `end`. It is fsynced so that the old mark cannot outlive the
@@ -174,7 +175,7 @@ impl DurableMark {
             return Ok(());
         }
         self.set(end)?;
-        self.file.sync_data().map_err(io("sync", &self.path))
+        sync_data(&self.file).map_err(io("sync", &self.path))
     }
 
     /// Updates the mark after the log was fsynced up to `end`.
@@ -207,7 +208,7 @@ fn position_of(name: &str) -> Option<LogPosition> {
 
 /// Fsyncs a directory to make its entries durable.
 pub(crate) fn sync_dir(dir: &Path) -> Result<(), StoreError> {
-    File::open(dir).and_then(|file| file.sync_all()).map_err(io("sync", dir))
+    File::open(dir).and_then(|file| sync_all(&file)).map_err(io("sync", dir))
 }
 
 /// Returns whether a startup reads this file of the store.

@@ -1,0 +1,204 @@
+//! `barnabas dev`: its output, its options, and the cleanup after each kind of exit.
+
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::net::TcpStream;
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use serde_json::Value;
+use tempfile::{TempDir, tempdir};
+use tests::environment::barnabas_binary;
+use tests::process::{Process, TEST_TIMEOUT};
+use tests::tool::{kcat, output_of};
+
+const READY: &str = "\"bootstrap_servers\"";
+
+fn dev(tmp: &TempDir, arguments: &str) -> Command {
+    let mut command = Command::new(barnabas_binary());
+    command.arg("dev").args(arguments.split_whitespace()).env("TMPDIR", tmp.path());
+    command
+}
+
+/// Waits for the JSON line of one of the brokers that share the output of `process`.
+fn ready(process: &Process, index: usize) -> Value {
+    serde_json::from_str(&process.wait_for_nth_line(READY, index, TEST_TIMEOUT)).unwrap()
+}
+
+fn text<'a>(ready: &'a Value, field: &str) -> &'a str {
+    ready[field].as_str().unwrap()
+}
+
+fn pid(number: impl ToString) -> Pid {
+    Pid::from_raw(number.to_string().trim().parse().unwrap()).unwrap()
+}
+
+fn entries(tmp: &TempDir) -> usize {
+    std::fs::read_dir(tmp.path()).unwrap().count()
+}
+
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let deadline = Instant::now() + TEST_TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Starts a shell that runs `count` brokers, in a new process group.
+fn start_parent(tmp: &TempDir, count: usize) -> (Process, Vec<Value>) {
+    let broker = "\"$0\" dev --override barnabas.log.level=warn & ";
+    let mut shell = Command::new("sh");
+    shell.arg("-c").arg(broker.repeat(count) + "wait").arg(barnabas_binary());
+    let parent = Process::start("sh", shell.env("TMPDIR", tmp.path()).process_group(0));
+    let brokers = (0..count).map(|index| ready(&parent, index)).collect();
+    assert_eq!(entries(tmp), count);
+    (parent, brokers)
+}
+
+#[test]
+fn prints_one_json_line_and_serves_a_group() {
+    let tmp = tempdir().unwrap();
+    let mut command = dev(&tmp, "--topic orders:3 --topic payments --override num.partitions=2");
+    // The environment of the application under test must not configure the broker.
+    command.env("KAFKA_NUM_PARTITIONS", "7").env("KAFKA_AUTO_CREATE_TOPICS_ENABLE", "invalid");
+    let mut broker = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut stdout = BufReader::new(broker.stdout.take().unwrap());
+    let mut line = String::new();
+    stdout.read_line(&mut line).unwrap();
+    let ready: Value = serde_json::from_str(&line).unwrap();
+    let bootstrap = text(&ready, "bootstrap_servers");
+    assert_eq!(ready["listeners"]["PLAINTEXT"], bootstrap);
+    assert_eq!(ready["pid"], broker.id());
+    let meta = Path::new(text(&ready, "data_dir")).join("meta.properties");
+    assert!(meta.starts_with(tmp.path()));
+    assert!(std::fs::read_to_string(meta).unwrap().contains(text(&ready, "cluster_id")));
+    TcpStream::connect(text(&ready, "http_url").strip_prefix("http://").unwrap()).unwrap();
+
+    let topics = kcat(bootstrap, "-L", "");
+    for topic in ["\"orders\" with 3", "\"payments\" with 2", "\"__consumer_offsets\" with 1"] {
+        assert!(topics.contains(topic), "{topic} is not in: {topics}");
+    }
+    let _ = kcat(bootstrap, "-P -t orders", "hello\n");
+    assert_eq!(kcat(bootstrap, "-G g -X auto.offset.reset=earliest -c 1 orders", ""), "hello\n");
+
+    kill_process(pid(broker.id()), Signal::TERM).unwrap();
+    assert!(broker.wait().unwrap().success());
+    assert_eq!(entries(&tmp), 0);
+    let mut rest = String::new();
+    stdout.read_to_string(&mut rest).unwrap();
+    assert_eq!(rest, "");
+}
+
+#[test]
+fn never_fsyncs() {
+    let tmp = tempdir().unwrap();
+    let mut strace = Command::new("strace");
+    strace.args([
+        "-f",
+        "--seccomp-bpf",
+        "-e",
+        "trace=fsync,fdatasync,syncfs,sync_file_range,flock",
+    ]);
+    strace.arg(barnabas_binary()).args(["dev", "--topic", "t"]).env("TMPDIR", tmp.path());
+    // Only strace writes to stderr, so that its lines stay whole.
+    let mut process =
+        Process::start("strace", strace.args(["--override", "barnabas.log.level=off"]));
+    let ready = ready(&process, 0);
+    let _ = kcat(text(&ready, "bootstrap_servers"), "-P -t t -X acks=all", "hello\n");
+    kill_process(pid(&ready["pid"]), Signal::TERM).unwrap();
+    assert!(process.wait_for_end().success());
+    let calls = process.output();
+    assert!(calls.contains("flock("), "strace traced nothing: {calls}");
+    let is_fsync = |line: &&str| line.contains("sync") && !line.contains(READY);
+    assert_eq!(calls.lines().find(is_fsync), None);
+}
+
+#[test]
+fn fifty_brokers_exit_and_clean_up_when_their_parent_is_killed() {
+    let tmp = tempdir().unwrap();
+    let (mut parent, brokers) = start_parent(&tmp, 50);
+    for broker in &brokers {
+        TcpStream::connect(text(broker, "bootstrap_servers")).unwrap();
+    }
+    parent.signal(Signal::KILL);
+    // The brokers inherited the parent's output, so this waits for all of them.
+    let _ = parent.wait_for_end();
+    wait_until("the directories are removed", || entries(&tmp) == 0);
+}
+
+#[test]
+fn cleans_up_when_the_process_group_is_killed() {
+    let tmp = tempdir().unwrap();
+    let (mut parent, _) = start_parent(&tmp, 1);
+    kill_process_group(pid(parent.pid()), Signal::KILL).unwrap();
+    let _ = parent.wait_for_end();
+    wait_until("the directory is removed", || entries(&tmp) == 0);
+}
+
+#[test]
+fn outlives_the_thread_that_started_it() {
+    let tmp = tempdir().unwrap();
+    let mut command = dev(&tmp, "--topic t");
+    let start = move || {
+        let broker = Process::start("dev", &mut command);
+        (ready(&broker, 0), broker)
+    };
+    let (ready, mut broker) = std::thread::spawn(start).join().unwrap();
+    // The empty fetch takes 500 ms, in which the broker checks its parent several times.
+    assert_eq!(kcat(text(&ready, "bootstrap_servers"), "-C -t t -e", ""), "");
+    assert!(broker.is_running());
+}
+
+#[test]
+fn removes_only_abandoned_directories_at_startup() {
+    let tmp = tempdir().unwrap();
+    let start = || Process::start("dev", &mut dev(&tmp, ""));
+    let (running, mut killed) = (start(), start());
+    let (running_ready, killed_ready) = (ready(&running, 0), ready(&killed, 0));
+    let children = format!("/proc/{0}/task/{0}/children", killed.pid());
+    kill_process(pid(std::fs::read_to_string(children).unwrap()), Signal::KILL).unwrap();
+    killed.kill();
+    let unrelated = tmp.path().join("barnabas-dev-notes/data");
+    std::fs::create_dir_all(&unrelated).unwrap();
+    let abandoned = Path::new(text(&killed_ready, "data_dir"));
+    assert!(abandoned.exists());
+
+    let next = start();
+    let _ = ready(&next, 0);
+    assert!(!abandoned.parent().unwrap().exists());
+    assert!(Path::new(text(&running_ready, "data_dir")).exists() && unrelated.exists());
+}
+
+#[test]
+fn exits_if_stdout_is_closed() {
+    let tmp = tempdir().unwrap();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let output = dev(&tmp, "").stdout(writer).output().unwrap();
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write to stdout"));
+    assert_eq!(entries(&tmp), 0);
+}
+
+#[test]
+fn rejects_bad_input_and_leaves_nothing() {
+    let tmp = tempdir().unwrap();
+    for (arguments, expected) in [
+        ("--topic orders:0", "positive integer"),
+        ("--topic a/b", "cannot create topic 'a/b'"),
+        ("--override num.partitions", "KEY=VALUE"),
+        ("--override num.partitions=many", "num.partitions=many"),
+        ("--override log.dirs=/srv/kafka", "set TMPDIR"),
+    ] {
+        let output = output_of(&mut dev(&tmp, arguments), "");
+        assert_eq!(output.stdout, "");
+        let message = output.failed();
+        assert!(message.contains(expected), "{expected} is not in: {message}");
+        assert_eq!(entries(&tmp), 0);
+    }
+    let missing = output_of(dev(&tmp, "").env("TMPDIR", tmp.path().join("missing")), "").failed();
+    assert!(missing.contains("set TMPDIR to a writable directory"), "{missing}");
+}
