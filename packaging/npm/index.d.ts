@@ -1,0 +1,38 @@
+/// <reference lib="esnext.disposable" />
+
+export interface BrokerOptions {
+  /** The topics to create, as names or as an object from name to partition count. */
+  topics?: readonly string[] | Readonly<Record<string, number>>;
+  /** Broker configs, such as `{ "auto.create.topics.enable": false }`. */
+  config?: Readonly<Record<string, string | number | boolean>>;
+  /** The startup timeout in milliseconds. The default is 60,000. */
+  timeoutMs?: number;
+}
+
+/** A running broker. It runs until it is stopped or this process exits, and does not keep the event loop alive. */
+export interface Broker extends AsyncDisposable {
+  /** The bootstrap address for clients, as `host:port`. */
+  readonly bootstrapServers: string;
+  /** The address of each listener, by listener name. */
+  readonly listeners: Readonly<Record<string, string>>;
+  /** The URL of the web console and `/metrics`, or null if HTTP is disabled. */
+  readonly httpUrl: string | null;
+  readonly clusterId: string;
+  /** The log directory. It is deleted when the broker stops. */
+  readonly dataDir: string;
+  readonly pid: number;
+  /** Returns the broker's log so far. It remains available after `stop()`. */
+  logs(): string;
+  /** Shuts the broker down and deletes its data. Further calls have no effect. */
+  stop(): Promise<void>;
+}
+
+/**
+ * Starts a broker with free ports and temporary data, and resolves when it serves clients.
+ *
+ * Rejects if a topic or config is invalid, or if the startup times out. The error message includes the broker's log.
+ */
+export function startBroker(options?: BrokerOptions): Promise<Broker>;
+
+/** The path of the bundled `barnabas` executable. */
+export const binaryPath: string;

@@ -1,0 +1,96 @@
+// Runs Barnabas, a Kafka-compatible broker, for the tests of an application. index.d.ts documents the API.
+"use strict";
+
+const { spawn } = require("node:child_process");
+const { randomUUID } = require("node:crypto");
+const fs = require("node:fs");
+const { tmpdir } = require("node:os");
+const path = require("node:path");
+// Unlike the global functions, these are not replaced by the fake timers of Jest.
+const { clearTimeout, setTimeout } = require("node:timers");
+
+const binaryPath = path.join(__dirname, "bin", "barnabas");
+const STOP_TIMEOUT_MS = 10_000;
+
+async function startBroker({ topics = [], config = {}, timeoutMs = 60_000, ...unknown } = {}) {
+  const [unknownOption] = Object.keys(unknown);
+  if (unknownOption) throw new TypeError(`Unknown option '${unknownOption}'; use topics, config or timeoutMs`);
+  const args = commandLine(topics, config);
+  const log = openLog();
+  const child = spawn(binaryPath, args, { stdio: ["ignore", "pipe", log.descriptor] });
+  const closed = new Promise((resolve) => child.once("close", resolve)).then(log.close);
+
+  async function stop() {
+    child.ref();
+    child.kill("SIGTERM");
+    const timer = setTimeout(() => child.kill("SIGKILL"), STOP_TIMEOUT_MS);
+    await closed;
+    clearTimeout(timer);
+  }
+
+  let ready;
+  try {
+    ready = JSON.parse(await readReadyLine(child, timeoutMs));
+  } catch (error) {
+    await stop();
+    throw new Error(`${error.message}:\n${log.read()}`, { cause: error });
+  }
+  child.stdout.destroy();
+  child.unref();
+  return {
+    bootstrapServers: ready.bootstrap_servers,
+    listeners: ready.listeners,
+    httpUrl: ready.http_url,
+    clusterId: ready.cluster_id,
+    dataDir: ready.data_dir,
+    pid: ready.pid,
+    logs: log.read,
+    stop,
+    [Symbol.asyncDispose]: stop,
+  };
+}
+
+function commandLine(topics, config) {
+  if (typeof topics === "string") {
+    throw new TypeError(`topics must be an array or an object, not a string; use topics: ["${topics}"]`);
+  }
+  const specs = Array.isArray(topics) ? topics : Object.entries(topics).map(([name, count]) => `${name}:${count}`);
+  const overrides = Object.entries(config).map(([key, value]) => `--override=${key}=${value}`);
+  return ["dev", ...specs.map((spec) => `--topic=${spec}`), ...overrides];
+}
+
+// Opens an unlinked file for the broker's log. A pipe would block the broker while the event loop is busy.
+function openLog() {
+  const file = path.join(tmpdir(), `barnabas-log-${randomUUID()}`);
+  const descriptor = fs.openSync(file, "ax+", 0o600);
+  fs.unlinkSync(file);
+  let finalText;
+  function read() {
+    if (finalText !== undefined) return finalText;
+    const buffer = Buffer.alloc(fs.fstatSync(descriptor).size);
+    return buffer.toString("utf8", 0, fs.readSync(descriptor, buffer, 0, buffer.length, 0));
+  }
+  function close() {
+    finalText = read();
+    fs.closeSync(descriptor);
+  }
+  return { descriptor, read, close };
+}
+
+function readReadyLine(child, timeoutMs) {
+  let timer;
+  return new Promise((resolve, reject) => {
+    timer = setTimeout(() => reject(new Error(`Barnabas was not ready within timeoutMs=${timeoutMs}`)), timeoutMs);
+    child.once("error", reject);
+    child.once("close", (code, signal) => {
+      reject(new Error(`Barnabas exited with status ${code ?? signal} during startup`));
+    });
+    let output = "";
+    child.stdout.setEncoding("utf8").on("data", (chunk) => {
+      output += chunk;
+      if (output.includes("\n")) resolve(output);
+    });
+  }).finally(() => clearTimeout(timer));
+}
+
+module.exports = { binaryPath, startBroker };

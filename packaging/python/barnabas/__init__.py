@@ -1,0 +1,115 @@
+"""Runs Barnabas, a Kafka-compatible broker, for the tests of an application."""
+
+from __future__ import annotations
+
+import json
+import os
+import selectors
+import subprocess
+import tempfile
+import weakref
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+__all__ = ["BINARY", "Broker", "StartupError"]
+
+#: The path of the bundled `barnabas` executable.
+BINARY = Path(__file__).parent / "bin" / "barnabas"
+
+_STOP_TIMEOUT_SECONDS = 10
+
+
+class StartupError(RuntimeError):
+    """The broker exited or timed out before it was ready. The message includes its log."""
+
+
+class Broker:
+    """A running broker with free ports and temporary data.
+
+    The constructor returns when the broker serves clients. The broker runs until `stop()` is called, its `with` block
+    ends or this process exits.
+
+    Args:
+        topics: The topics to create, as names or as a mapping from name to partition count.
+        config: Broker configs, such as `{"auto.create.topics.enable": False}`.
+        timeout: The startup timeout in seconds.
+
+    Raises:
+        StartupError: A topic or config is invalid, or the startup timed out.
+    """
+
+    #: The value for a client's `bootstrap.servers`, as `host:port`.
+    bootstrap_servers: str
+    #: The address of each listener, by listener name.
+    listeners: dict[str, str]
+    #: The URL of the web console and `/metrics`, or None if HTTP is disabled.
+    http_url: str | None
+    cluster_id: str
+    #: The log directory. It is deleted when the broker stops.
+    data_dir: Path
+    pid: int
+
+    def __init__(
+        self,
+        topics: Iterable[str] | Mapping[str, int] = (),
+        config: Mapping[str, str | int | float | bool] | None = None,
+        timeout: float = 60,
+    ) -> None:
+        command = [str(BINARY), "dev", *_arguments(topics, config or {})]
+        # A pipe would block the broker once it is full.
+        self._log = tempfile.TemporaryFile()
+        weakref.finalize(self, self._log.close)
+        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=self._log)
+        try:
+            ready = json.loads(self._read_ready_line(timeout))
+        except BaseException:
+            self.stop()
+            raise
+        self.bootstrap_servers = ready["bootstrap_servers"]
+        self.listeners = ready["listeners"]
+        self.http_url = ready["http_url"]
+        self.cluster_id = ready["cluster_id"]
+        self.data_dir = Path(ready["data_dir"])
+        self.pid = ready["pid"]
+
+    def logs(self) -> str:
+        """Returns the broker's log so far. It remains available after `stop()`."""
+        descriptor = self._log.fileno()
+        return os.pread(descriptor, os.fstat(descriptor).st_size, 0).decode(errors="replace")
+
+    def stop(self) -> None:
+        """Shuts the broker down and deletes its data. Further calls have no effect."""
+        self._process.terminate()
+        try:
+            self._process.wait(_STOP_TIMEOUT_SECONDS)
+        except subprocess.TimeoutExpired:
+            self._process.kill()
+            self._process.wait()
+
+    def __enter__(self) -> Broker:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.stop()
+
+    def _read_ready_line(self, timeout: float) -> bytes:
+        stdout = self._process.stdout
+        assert stdout is not None
+        with stdout, selectors.DefaultSelector() as selector:
+            selector.register(stdout, selectors.EVENT_READ)
+            if not selector.select(timeout):
+                raise StartupError(f"Barnabas was not ready within timeout={timeout} seconds:\n{self.logs()}")
+            line = stdout.readline()
+        if not line:
+            status = self._process.wait()
+            raise StartupError(f"Barnabas exited with status {status} during startup:\n{self.logs()}")
+        return line
+
+
+def _arguments(topics: Iterable[str] | Mapping[str, int], config: Mapping[str, object]) -> list[str]:
+    if isinstance(topics, str):
+        raise TypeError(f"topics must be a list or a mapping, not a string; use topics=[{topics!r}]")
+    if isinstance(topics, Mapping):
+        topics = [f"{name}:{partitions}" for name, partitions in topics.items()]
+    values = {key: str(value).lower() if isinstance(value, bool) else value for key, value in config.items()}
+    return [f"--topic={topic}" for topic in topics] + [f"--override={key}={value}" for key, value in values.items()]

@@ -1,0 +1,71 @@
+// Tests of the installed npm package and its types, with KafkaJS as the client.
+
+import assert from "node:assert/strict";
+import { execFileSync, spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { dirname } from "node:path";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { binaryPath, startBroker } from "barnabas";
+import kafkajs from "kafkajs";
+
+test("a group consumes a record", async () => {
+  await using broker = await startBroker({ topics: { orders: 3 } });
+  const kafka = new kafkajs.Kafka({ brokers: [broker.bootstrapServers], logLevel: kafkajs.logLevel.ERROR });
+  const producer = kafka.producer();
+  await producer.connect();
+  await producer.send({ topic: "orders", messages: [{ value: "one book", partition: 2 }] });
+  await producer.disconnect();
+
+  const consumer = kafka.consumer({ groupId: "billing", maxWaitTimeInMs: 100 });
+  await consumer.connect();
+  await consumer.subscribe({ topic: "orders", fromBeginning: true });
+  const received = await new Promise((resolve, reject) => {
+    consumer.run({ eachMessage: async ({ partition, message }) => resolve(`${partition} ${message.value}`) }).catch(reject);
+  });
+  await consumer.disconnect();
+  assert.equal(received, "2 one book");
+});
+
+test("the config applies, and the command and the HTTP listener work", async () => {
+  await using broker = await startBroker({ topics: ["orders"], config: { "num.partitions": 4 } });
+  const list = ["topic", "list", "--json", "-b", broker.bootstrapServers];
+  for (const command of ["node_modules/.bin/barnabas", binaryPath]) {
+    assert.match(execFileSync(command, list, { encoding: "utf8" }), /"name": "orders",\s+"partitions": 4/);
+  }
+  assert.equal((await fetch(`${broker.httpUrl}/readyz`)).status, 200);
+  assert.match(broker.logs(), /Ready in/);
+});
+
+test("stop removes the process and the data", async () => {
+  const broker = await startBroker();
+  assert.ok(existsSync(broker.dataDir));
+  await broker.stop();
+  assert.ok(!existsSync(dirname(broker.dataDir)));
+  assert.throws(() => process.kill(broker.pid, 0), { code: "ESRCH" });
+  assert.match(broker.logs(), /Shut down/);
+  await broker.stop();
+});
+
+test("bad options are rejected with errors that name them", async () => {
+  await assert.rejects(startBroker({ config: { "num.partitions": "many" } }), /num.partitions=many/);
+  await assert.rejects(startBroker({ topics: ["a/b"] }), /cannot create topic 'a\/b'/);
+  // @ts-expect-error: the types reject a string too.
+  await assert.rejects(startBroker({ topics: "orders" }), /not a string/);
+  // @ts-expect-error: the types reject an unknown option too.
+  await assert.rejects(startBroker({ topic: ["orders"] }), /Unknown option 'topic'/);
+});
+
+for (const [name, ending, signal] of [
+  ["exits without stopping the broker", "", null],
+  ["is killed", "process.kill(process.pid, 9)", "SIGKILL"],
+] as const) {
+  test(`the data is removed when a CommonJS program ${name}`, async () => {
+    const program = `require("barnabas").startBroker().then((broker) => { console.log(broker.dataDir); ${ending} })`;
+    const result = spawnSync(process.execPath, ["-e", program], { encoding: "utf8" });
+    assert.equal(result.signal, signal);
+    assert.match(result.stdout, /barnabas-dev-/);
+    while (existsSync(dirname(result.stdout.trim()))) await sleep(10);
+  });
+}
