@@ -14,6 +14,7 @@ mod reassignment;
 mod stop_check;
 mod text;
 mod throttling;
+mod unregister;
 pub(super) mod view;
 
 use std::io::{self, IsTerminal as _, Write as _};
@@ -28,6 +29,7 @@ use self::elect::ElectArgs;
 use self::quorum::QuorumArgs;
 use self::reassign::ReassignArgs;
 use self::stop_check::StopCheck;
+use self::unregister::UnregisterArgs;
 use self::view::ClusterView;
 use super::failure;
 use super::output::{exit, print_stderr};
@@ -56,6 +58,9 @@ pub(super) enum ClusterCommand {
     /// Move all replicas off a broker and report when it can be decommissioned.
     #[command(after_help = "Example:\n  barnabas cluster drain 3")]
     Drain(DrainArgs),
+    /// Remove a drained and stopped broker from the cluster metadata.
+    #[command(after_help = "Example:\n  barnabas cluster unregister 3")]
+    Unregister(UnregisterArgs),
     /// Run a preferred or unclean leader election.
     ///
     /// Restarts leave leadership unbalanced. A preferred election moves each partition's leadership back to its first
@@ -104,6 +109,7 @@ impl ClusterCommand {
             Self::Quorum(args) => failure::exit(args.run()),
             Self::Reassign(args) => failure::exit(args.run()),
             Self::Drain(args) => failure::exit(args.run()),
+            Self::Unregister(args) => failure::exit(args.run()),
             Self::Elect(args) => failure::exit(args.run()),
         }
     }
