@@ -1,0 +1,12 @@
+{{- if .Values.podDisruptionBudget.enabled -}}
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "barnabas.name" . }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "barnabas.labels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- include "barnabas.selector" . | nindent 6 }}
+{{- end }}

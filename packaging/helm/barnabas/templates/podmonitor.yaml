@@ -1,0 +1,23 @@
+{{- if .Values.podMonitor.enabled -}}
+{{- if not (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1/PodMonitor") -}}
+  {{- fail "podMonitor.enabled needs the PodMonitor resource of the Prometheus Operator. Install the operator, or set podMonitor.enabled=false. With helm template, add --api-versions monitoring.coreos.com/v1/PodMonitor." -}}
+{{- end -}}
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ include "barnabas.name" . }}
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "barnabas.labels" . | nindent 4 }}
+    {{- with .Values.podMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}
+spec:
+  selector:
+    matchLabels: {{- include "barnabas.selector" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: http
+      path: /metrics
+      interval: {{ .Values.podMonitor.interval }}
+      relabelings:
+        # The default is the pod's IP address, which changes with every restart.
+        - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+{{- end }}

@@ -1,0 +1,147 @@
+{{- include "barnabas.validate" . -}}
+{{- include "barnabas.validateUpgrade" . -}}
+{{- $name := include "barnabas.name" . -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  namespace: {{ .Release.Namespace }}
+  labels: {{- include "barnabas.labels" . | nindent 4 }}
+  annotations:
+    barnabas/security-protocol: {{ include "barnabas.protocol" . }}
+    barnabas/volume-size: {{ .Values.persistence.size }}
+    barnabas/storage-class: {{ quote .Values.persistence.storageClass }}
+spec:
+  replicas: {{ int .Values.replicas }}
+  serviceName: {{ $name }}-nodes
+  # Pod 0 cannot become ready until the other voters run. Updates still replace one pod at a time.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{- include "barnabas.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "barnabas.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations:
+        {{- /* The checksum omits the other nodes' files, so that adding a pod does not restart the existing ones. */}}
+        checksum/config: {{ list (include "barnabas.properties" (list . 0)) .Values.racks .Values.external.host | toJson | sha256sum }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      automountServiceAccountToken: false
+      # A Service named kafka or barnabas would otherwise add variables that look like broker configs.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- range $key := list "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" }}
+      {{- with get $.Values $key }}
+      {{ $key }}: {{ toJson . }}
+      {{- end }}
+      {{- end }}
+      {{- with .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - name: {{ quote . }}
+        {{- end }}
+      {{- end }}
+      affinity:
+        {{- with .Values.nodeAffinity }}
+        nodeAffinity: {{- toYaml . | nindent 10 }}
+        {{- end }}
+        podAntiAffinity:
+          {{- if eq .Values.spread.nodes "required" }}
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- include "barnabas.selector" . | nindent 18 }}
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{- include "barnabas.selector" . | nindent 20 }}
+          {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ eq .Values.spread.zones "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          labelSelector:
+            matchLabels: {{- include "barnabas.selector" . | nindent 14 }}
+      containers:
+        - name: barnabas
+          image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          args: [server, /etc/barnabas/config/node-$(POD_INDEX).properties]
+          env:
+            - name: POD_INDEX
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - name: NODE_IP
+              valueFrom: {fieldRef: {fieldPath: status.hostIP}}
+            - name: POD_IP
+              valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            - name: CLUSTER_ID
+              valueFrom: {secretKeyRef: {name: {{ $name }}-cluster, key: cluster-id}}
+            {{- if .Values.sasl.enabled }}
+            - name: ADMIN_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "barnabas.saslSecret" . | quote }}, key: admin-password}}
+            - name: NODE_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "barnabas.saslSecret" . | quote }}, key: node-password}}
+            {{- end }}
+            {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - {name: client, containerPort: 9092}
+            - {name: controller, containerPort: 9093}
+            - {name: broker, containerPort: 9094}
+            - {name: http, containerPort: 9644}
+          # The HTTP port opens after the node has found its cluster and recovered its logs. A restart would speed up
+          # neither, so this probe allows one day.
+          startupProbe:
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 2
+            failureThreshold: 43200
+          livenessProbe:
+            httpGet: {path: /healthz, port: http}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          # A restarted node is ready when it has rejoined its ISRs, so the next pod can then stop safely.
+          readinessProbe:
+            httpGet: {path: /readyz, port: http}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 3
+          # `kubectl describe pod` then shows the reason for a failed startup.
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/barnabas}
+            - {name: config, mountPath: /etc/barnabas/config, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- if .Values.tls.enabled }}
+            - {name: tls, mountPath: /etc/barnabas/tls, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+      volumes:
+        - {name: config, configMap: {name: {{ $name }}}}
+        - {name: tmp, emptyDir: {}}
+        {{- if .Values.tls.enabled }}
+        - {name: tls, secret: {secretName: {{ quote .Values.tls.existingSecret }}}}
+        {{- end }}
+        {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.persistence.storageClass }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.persistence.size }}

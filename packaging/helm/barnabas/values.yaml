@@ -1,0 +1,124 @@
+# The guide for these values is docs/KUBERNETES.md in the Barnabas repository.
+
+# The number of pods. Pod N is the broker with node.id=N.
+replicas: 3
+# The number of pods, starting with pod 0, that are also voters of the metadata quorum. It cannot change later.
+controllers: 3
+# The brokers that have no replicas left. Lowering `replicas` is rejected unless every removed broker is listed.
+drainedBrokers: []
+
+image:
+  # Prefix the name with the registry that you pushed the image to.
+  repository: barnabas
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # The names of Secrets with registry credentials.
+  pullSecrets: []
+
+# Broker configs for all nodes, such as `log.retention.hours: 72`. A change restarts the pods one at a time.
+config: {}
+
+# The default is a random ID, which is kept in a Secret. Set it if you deploy with `helm template` or Argo CD.
+clusterId: ""
+
+# Each pod's volume. An upgrade alone cannot change these values.
+persistence:
+  size: 20Gi
+  # The default is the default storage class of the Kubernetes cluster.
+  storageClass: ""
+
+tls:
+  # Encrypts all Kafka listeners, including those between the nodes.
+  enabled: false
+  # The Secret with the certificate. It is required for TLS.
+  existingSecret: ""
+  # The Secret's entry with the private key and the certificate chain. The nodes reload it when it is renewed.
+  # If this value is empty, the nodes read tls.key and tls.crt instead, but only at startup.
+  keystoreKey: tls-combined.pem
+  # The Secret's entry with the CA certificate.
+  caKey: ca.crt
+
+sasl:
+  # Requires SCRAM-SHA-512 authentication on all Kafka listeners, enables ACLs and creates the super user admin.
+  enabled: false
+  # A Secret with the entries admin-password and node-password. By default, the chart generates one.
+  existingSecret: ""
+  # Additional super users, such as User:alice.
+  superUsers: []
+
+# A listener for clients outside the Kubernetes cluster.
+external:
+  enabled: false
+  # The advertised host: a pattern, or a list with one host per pod. A pattern can contain {id} for the node ID,
+  # {nodeIP} for the address of the pod's Kubernetes node, and {podIP} for the address of the pod.
+  host: "{nodeIP}"
+  # Broker N listens on basePort + N and advertises that port. It is also the port and node port of its Service.
+  basePort: 31090
+  service:
+    # The type of each pod's Service: NodePort, LoadBalancer, ClusterIP, or None to create no Service.
+    type: NodePort
+    # {id} in a value is replaced with the node ID.
+    annotations: {}
+    loadBalancerSourceRanges: []
+
+# The broker.rack of each pod, in order. By default, it is the zone of the pod's Kubernetes node, which needs
+# Kubernetes 1.35 or the feature gate PodTopologyLabelsAdmission.
+racks: []
+
+# Whether pods are spread across Kubernetes nodes and zones if possible (preferred), or stay pending otherwise (required).
+spread:
+  nodes: preferred
+  zones: preferred
+
+podDisruptionBudget:
+  # Allows the eviction of only one pod at a time.
+  enabled: true
+
+podMonitor:
+  # Creates a PodMonitor for the Prometheus Operator.
+  enabled: false
+  interval: 30s
+  # The labels that the podMonitorSelector of your Prometheus requires.
+  labels: {}
+
+resources:
+  requests:
+    cpu: 250m
+    memory: 1Gi
+
+# A controlled shutdown takes a few seconds. The rest is for the fsync of the logs on a slow volume.
+terminationGracePeriodSeconds: 120
+
+# On OpenShift, set runAsUser, runAsGroup and fsGroup to null, because the platform assigns them.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  # Otherwise the kubelet changes the owner of every segment file at each startup.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities:
+    drop: [ALL]
+
+# The name of the StatefulSet and the prefix of all other names. The default is derived from the release name.
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# These values are copied into the pod template.
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+nodeAffinity: {}
+tolerations: []
+priorityClassName: ""
+serviceAccountName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

@@ -1,0 +1,339 @@
+"""The scenarios for the Helm chart. Start one with tests/kubernetes/run."""
+
+import json
+import re
+import subprocess
+import sys
+import traceback
+from pathlib import Path
+
+import control_plane
+from clients import PARTITIONS, TOPIC, Load, advertised, metadata, rejection
+from control_plane import NAMESPACE, NODES, api, failures, items, namespaced, run, wait_for
+from kubelet import Kubelet, read_data
+
+BINARY, SCRATCH = Path(sys.argv[1]), Path(sys.argv[2])
+CHART = "packaging/helm/barnabas"
+DOMAIN = f"{NAMESPACE}.svc.cluster.local"
+INTERNAL = {"bootstrap.servers": f"barnabas.{DOMAIN}:9092"}
+
+
+def flags(values):
+    return [f"--set={value}" for value in values]
+
+
+def assert_contains(text, *parts):
+    for part in parts:
+        assert part in text, f"Expected {part!r} in:\n{text}"
+
+
+def advised_command(error):
+    return re.search(r"run: (kubectl .*?)\. ", error)[1].split()
+
+
+class Release:
+    """The release `barnabas`, in a namespace that enforces the restricted pod security profile."""
+
+    def __init__(self):
+        control_plane.start(SCRATCH)
+        self.kubelet = Kubelet(BINARY, SCRATCH)
+
+    def apply(self, *values):
+        """Installs or upgrades the release without waiting for its pods."""
+        print("helm upgrade --install", *values)
+        command = ["helm", "upgrade", "--install", "barnabas", CHART, "--reset-values", *flags(values)]
+        result = subprocess.run(command, capture_output=True, text=True)
+        # The API server returns pod security violations and unknown fields as warnings.
+        assert result.returncode == 0 and not result.stderr, result.stderr
+
+    def deploy(self, *values):
+        self.apply(*values)
+        wait_for("the rollout", self.is_rolled_out)
+
+    def rejected(self, *values):
+        return run("helm", "upgrade", "--install", "barnabas", CHART, "--reset-values", *flags(values), fails=True)
+
+    def is_rolled_out(self):
+        crashed = [pod.name for pod in list(self.kubelet.pods.values()) if pod.has_crashed and not pod.is_deleted()]
+        assert not crashed, f"{crashed} exited"
+        [stateful_set] = items("statefulsets", "apis/apps/v1")
+        status = stateful_set["status"]
+        counts = {status.get(count) for count in ["replicas", "updatedReplicas", "readyReplicas"]}
+        is_current = status.get("observedGeneration") == stateful_set["metadata"]["generation"]
+        return is_current and counts == {stateful_set["spec"]["replicas"]}
+
+    def uninstall(self):
+        run("helm", "uninstall", "barnabas")
+        wait_for("the pods to stop", lambda: not items("pods"))
+
+    def cli(self, command, **options):
+        return self.kubelet.pod("barnabas-0").exec(f"barnabas {command}", **options)
+
+    def create_topic(self):
+        self.cli(f"topic create {TOPIC} --partitions {PARTITIONS}")
+
+    def status(self):
+        return json.loads(self.cli("cluster status --json"))
+
+    def uids(self):
+        return [pod["metadata"]["uid"] for pod in items("pods")]
+
+
+def invalid_values():
+    external = "external.enabled=true"
+    for values, *message in [
+        ("replicaCount=3", "'replicaCount' not allowed"),
+        ("tls.enable=true", "/tls", "'enable' not allowed"),
+        ("replicas=three", "/replicas", "want integer"),
+        ("replicas=1", "replicas is 1", "set controllers=1"),
+        ("controllers=2", "/controllers", "1, 3, 5, 7"),
+        ("drainedBrokers={2}", "drainedBrokers contains 2"),
+        ("racks={a,b}", "racks has 2 entries"),
+        ("clusterId=production", "clusterId", "random-uuid"),
+        ("persistence.size=20GB", "persistence.size", "100Gi"),
+        ("terminationGracePeriodSeconds=1", "/terminationGracePeriodSeconds", "30"),
+        ("tls.enabled=true", "needs tls.existingSecret", "*.barnabas-nodes."),
+        ("sasl.existingSecret=passwords", "Set sasl.enabled=true"),
+        ("config.listeners=PLAINTEXT://:9092", "config.listeners cannot be set"),
+        ("config.log.retention.hours=1", "config.log is a map", "escape its dots"),
+        ("podMonitor.enabled=true", "Prometheus Operator"),
+        ("external.service.type=Ingress", "/external/service/type", "'LoadBalancer'"),
+        (f"{external},external.host=kafka:9092", "without a port"),
+        (f"{external},external.host=kafka-{{index}}", "its only placeholders"),
+        (f"{external},external.host={{a,b}}", "external.host has 2 entries"),
+        (f"{external},external.service.type=LoadBalancer", "contains {nodeIP}"),
+        (f"{external},external.basePort=9090", "already use 9092"),
+        (f"{external},external.basePort=65535", "Lower external.basePort"),
+    ]:
+        assert_contains(run("helm", "template", "barnabas", CHART, f"--set={values}", fails=True), *message)
+
+    def template(values, **options):
+        arguments = ["--values=-", "--api-versions=monitoring.coreos.com/v1/PodMonitor"]
+        return run("helm", "template", "barnabas", CHART, *arguments, stdin=json.dumps(values), **options)
+
+    assert_contains(template({"config": {"log.retention.ms": 2**63 - 1}}, fails=True), "in quotes")
+    config = {"log.retention.ms": 604800000, "auto.create.topics.enable": False, "a": ["b", "c"], "d": "\\w"}
+    lines = ["log.retention.ms=604800000\n", "auto.create.topics.enable=false\n", " a=b,c\n", " d=\\\\w\n"]
+    assert_contains(template({"config": config}), *lines)
+    assert_contains(template({"podMonitor": {"enabled": True}}), "kind: PodMonitor", "- port: http")
+    assert "runAsUser" not in template({"podSecurityContext": {"runAsUser": None}})
+    run("helm", "lint", "--strict", CHART)
+    [version] = re.findall(r'^version = "(.*)"$', Path("Cargo.toml").read_text(), re.MULTILINE)
+    assert_contains(run("helm", "show", "chart", CHART), f"\nversion: {version}\n", f"appVersion: {version}\n")
+
+
+def rolling_update():
+    release = Release()
+    release.deploy()
+    release.create_topic()
+    assert advertised(INTERNAL) == [f"barnabas-{id}.barnabas-nodes.{DOMAIN}:9092" for id in range(3)]
+    assert sorted(broker["rack"] for broker in release.status()["brokers"]) == ["zone-a", "zone-b", "zone-c"]
+    assert metadata(INTERNAL).cluster_id == read_data("secrets", "barnabas-cluster")["cluster-id"]
+    assert_contains(release.kubelet.pod("barnabas-0").get("http", "/metrics", 30)[1], "kafka_server_")
+    load = Load(INTERNAL)
+
+    def fall_behind(pod):
+        """The first restarted pod misses 30 MB and copies them at 3 MB/s, which takes several probe periods."""
+        release.kubelet.before_start = lambda pod: None
+        load.record_bytes = 50_000
+        load.wait_for_records(600)
+        load.record_bytes = 100
+        run("tc", "qdisc", "add", "dev", pod.link, "root", "tbf", "rate", "24mbit", "burst", "128kb", "latency", "50ms")
+
+    release.kubelet.before_start = fall_behind
+    release.kubelet.dns_cache_seconds = 15
+    before, retention = release.uids(), r"config.log\.retention\.hours=72"
+    release.deploy(retention)
+    release.kubelet.dns_cache_seconds = 0
+    assert not set(before) & set(release.uids())
+    assert_contains(release.cli("config get --broker 0"), "log.retention.hours", "72")
+
+    print("An invalid config stops one pod, and the disruption budget protects the others")
+    release.apply(r"config.log\.retention\.hours=forever")
+    wait_for("the pod to exit", lambda: release.kubelet.pod("barnabas-2").has_crashed)
+    assert_contains(release.kubelet.pod("barnabas-2").log.read_text(), "log.retention.hours", "forever")
+
+    def allows_disruptions(count):
+        return items("poddisruptionbudgets", "apis/policy/v1")[0]["status"]["disruptionsAllowed"] == count
+
+    def evict(name):
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
+        return api("POST", namespaced(f"pods/{name}/eviction"), eviction)["code"]
+
+    wait_for("the disruption budget", lambda: allows_disruptions(0))
+    assert evict("barnabas-0") == 429
+    release.apply(retention)
+    wait_for("the corrected pod", lambda: not release.kubelet.pod("barnabas-2").has_crashed)
+    wait_for("the disruption budget", lambda: release.is_rolled_out() and allows_disruptions(1))
+    evicted = release.kubelet.pod("barnabas-0")
+    assert (evict("barnabas-0"), evict("barnabas-1")) == (201, 429)
+    wait_for("the replacement", lambda: release.kubelet.pod("barnabas-0") != evicted and release.is_rolled_out())
+    load.verify()
+
+
+def scaling():
+    release = Release()
+    release.deploy()
+    release.create_topic()
+    load, original = Load(INTERNAL), release.uids()
+
+    def brokers_with_replicas():
+        return {id for partition in metadata(INTERNAL).topics[TOPIC].partitions.values() for id in partition.replicas}
+
+    release.deploy("replicas=5")
+    release.cli("cluster reassign --brokers all --wait --yes")
+    assert brokers_with_replicas() == {0, 1, 2, 3, 4}
+    assert [voter["id"] for voter in release.status()["voters"]] == [0, 1, 2]
+    assert_contains(release.rejected("replicas=5", "controllers=5"), "created with 3")
+    assert_contains(release.rejected("replicas=3", "drainedBrokers={4}"), "would stop broker 3")
+    assert_contains(release.cli("cluster unregister 4", fails=True), "broker 4 is online")
+
+    advice = re.search(r"-- barnabas (.*)\. Then .* --set '(.*)'", release.rejected("replicas=3"))
+    release.cli(advice[1])
+    release.deploy("replicas=3", advice[2])
+    wait_for("the pods to stop", lambda: release.uids() == original)
+    assert brokers_with_replicas() == {0, 1, 2}
+    release.cli("topic create late --partitions 1 --replicas 5")
+    assert_contains(release.cli("cluster unregister 4", fails=True), "late-0", "cluster drain 4")
+    release.cli("topic delete late --yes")
+    for id in [3, 4]:
+        release.cli(f"cluster unregister {id}")
+    assert [broker["id"] for broker in release.status()["brokers"]] == [0, 1, 2]
+    assert_contains(release.cli("cluster unregister 4", fails=True), "not currently registered")
+    load.verify()
+
+
+def external_access():
+    release = Release()
+    pod = lambda id: release.kubelet.pod(f"barnabas-{id}")
+
+    def check(host_of, base_port, *values):
+        release.deploy("external.enabled=true", f"external.basePort={base_port}", *values)
+        expected = [f"{host_of(id)}:{base_port + id}" for id in range(3)]
+        config = {"bootstrap.servers": expected[0]}
+        wait_for(f"the addresses {expected}", lambda: advertised(config) == expected)
+        if TOPIC not in metadata(config).topics:
+            release.create_topic()
+
+        def every_broker_leads():
+            release.cli("cluster elect")
+            return {partition.leader for partition in metadata(config).topics[TOPIC].partitions.values()} == {0, 1, 2}
+
+        wait_for("a leader on every broker", every_broker_leads)
+        Load(config).verify()
+
+    check(lambda id: NODES[pod(id).spec["nodeName"]], 31090)
+    hostname = r"external.service.annotations.external-dns\.alpha\.kubernetes\.io/hostname=kafka-{id}.example.com"
+    pattern = "external.host=kafka-{id}.example.com"
+    check(lambda id: f"kafka-{id}.example.com", 19090, "external.service.type=LoadBalancer", pattern, hostname)
+    hosts = [f"barnabas-external-{id}.{DOMAIN}" for id in range(3)]
+    check(lambda id: hosts[id], 19090, "external.service.type=ClusterIP", f"external.host={{{','.join(hosts)}}}")
+    check(lambda id: pod(id).address, 19090, "external.service.type=None", r"external.host=\{podIP\}")
+    assert [service["metadata"]["name"] for service in items("services")] == ["barnabas", "barnabas-nodes"]
+
+
+def store_certificate(days):
+    """Creates or renews the Secret `certificate`, with the entries that cert-manager writes."""
+    hosts = [f"barnabas.{DOMAIN}", f"*.barnabas-nodes.{DOMAIN}", "kafka.example.com"]
+    combined = SCRATCH / "node.pem"
+    run(BINARY, "certificate", combined, *hosts, f"--days={days}")
+    data = {"tls-combined.pem": combined.read_text(), "ca.crt": (SCRATCH / "ca.pem").read_text()}
+    data |= {"tls.key": run("openssl", "pkey", "-in", combined), "tls.crt": run("openssl", "x509", "-in", combined)}
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "certificate"}, "stringData": data}
+    run("kubectl", "apply", "--filename=-", stdin=json.dumps(secret))
+
+
+def security():
+    release = Release()
+    release.kubelet.external_names["kafka.example.com"] = NODES["node-b"]
+    store_certificate(days=30)
+    tls = ["tls.enabled=true", "tls.existingSecret=certificate", "external.enabled=true", "external.host=kafka.example.com"]
+    # OpenShift assigns an arbitrary user ID with group 0.
+    tls += ["podSecurityContext.runAsUser=123456", "podSecurityContext.runAsGroup=0", "racks={r0,r1,r2}"]
+    values = [*tls, "sasl.enabled=true"]
+    assert_contains(release.rejected(*values, "tls.caKey=ca.pem"), "has no entry ca.pem")
+    assert_contains(release.rejected(*values, "sasl.existingSecret=certificate"), "has no entry admin-password")
+    release.deploy(*values)
+    release.create_topic()
+    assert [broker["rack"] for broker in release.status()["brokers"]] == ["r0", "r1", "r2"]
+    secrets = lambda: read_data("secrets", "barnabas-sasl") | read_data("secrets", "barnabas-cluster")
+    original = secrets()
+    trust = {"security.protocol": "SSL", "ssl.ca.location": str(SCRATCH / "ca.pem")}
+    admin = trust | {"security.protocol": "SASL_SSL", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": "admin"}
+    admin["sasl.password"] = original["admin-password"]
+    external = {"bootstrap.servers": "kafka.example.com:31090"}
+    Load(admin | INTERNAL).verify()
+    assert advertised(admin | external) == [f"kafka.example.com:{31090 + id}" for id in range(3)]
+    for port in [9092, 9093, 9094, 31090]:
+        address = {"bootstrap.servers": f"barnabas-0.barnabas-nodes.{DOMAIN}:{port}"}
+        assert_contains(rejection(admin | address | {"sasl.password": "wrong"}), "_AUTHENTICATION")
+    release.cli("user add alice", stdin="surveyor\n")
+    alice = admin | external | {"sasl.username": "alice", "sasl.password": "surveyor"}
+    wait_for("the new user", lambda: "alice" in release.cli("user list"))
+    assert not metadata(alice).topics
+    release.cli(f"acl add --user alice --produce --topic {TOPIC}")
+    wait_for("the ACL", lambda: TOPIC in metadata(alice).topics)
+
+    print("The nodes reload a renewed certificate")
+    load, pod = Load(admin | external), release.kubelet.pod("barnabas-0")
+    store_certificate(days=300)
+    pod.update_volume(next(volume for volume in pod.spec["volumes"] if volume["name"] == "tls"))
+    renewed = r"(?m)^barnabas_certificate_days_left\S* (299|300)"
+    wait_for("the new certificate", lambda: re.search(renewed, pod.get("http", "/metrics", 30)[1]))
+
+    release.deploy(*values, "tls.keystoreKey=")
+    load.verify()
+    assert_contains(release.rejected(*tls), "from SASL_SSL to SSL")
+    assert_contains(release.rejected(*values, "clusterId=" + "A" * 22), original["cluster-id"])
+    release.uninstall()
+    release.deploy(*values)
+    assert secrets() == original
+    Load(admin | external).verify()
+
+    print("The protocol changes with the procedure in the error message")
+    run(*advised_command(release.rejected(*tls)))
+    release.deploy(*tls)
+    Load(trust | external).verify()
+
+
+def single_node():
+    release = Release()
+    passwords = ["--from-literal=admin-password=a $b&=c", "--from-literal=node-password=d;e=f"]
+    run("kubectl", "create", "secret", "generic", "passwords", *passwords)
+    cluster_id = run(BINARY, "kafka-storage", "random-uuid").strip()
+    values = ["controllers=1", f"clusterId={cluster_id}", "sasl.enabled=true", "sasl.existingSecret=passwords"]
+    values += ["spread.nodes=required", "spread.zones=required", "podLabels.team=castle", "image.pullSecrets={registry}"]
+    values += ["extraEnv[0].name=CODEC", "extraEnv[0].value=zstd", r"config.compression\.type=$\{env:CODEC\}"]
+    release.deploy("replicas=1", *values)
+    release.create_topic()
+    admin = INTERNAL | {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512"}
+    admin |= {"sasl.username": "admin", "sasl.password": "a $b&=c"}
+    assert metadata(admin).cluster_id == cluster_id
+    assert_contains(release.cli("config get --broker 0"), "zstd")
+    Load(admin).verify()
+    release.deploy("replicas=2", *values)
+    assert len(advertised(admin)) == 2
+    Load(admin).verify()
+
+    assert_contains(release.rejected("replicas=2", *values, "persistence.storageClass=fast"), "create a new cluster")
+    original, larger = release.uids(), ["replicas=2", *values, "persistence.size=40Gi"]
+    run(*advised_command(release.rejected(*larger)))
+    release.deploy(*larger)
+    assert release.uids() == original
+
+
+def main():
+    try:
+        {scenario.__name__: scenario for scenario in SCENARIOS}[sys.argv[3]]()
+        assert not failures, failures
+    except Exception:
+        for log in sorted(SCRATCH.glob("*.log")):
+            lines = log.read_text().splitlines()[-(25 if log.name.startswith("barnabas") else 3) :]
+            print(f"--- {log.name}", *(line[:300] for line in lines), sep="\n")
+        traceback.print_exc()
+        return 1
+    return 0
+
+
+SCENARIOS = [invalid_values, rolling_update, scaling, external_access, security, single_node]
+sys.exit(main())

@@ -1,0 +1,50 @@
+//! Installs the Helm chart on a real Kubernetes control plane and runs its pods. The scenarios are in
+//! `tests/kubernetes/scenarios.py`.
+
+use std::process::Command;
+use tests::environment::{barnabas_binary, workspace};
+
+/// The exit code of `tests/kubernetes/run` if it cannot create namespaces.
+const NOT_ROOT: i32 = 77;
+
+fn run(scenario: &str) {
+    let mut command = Command::new(workspace().join("tests/kubernetes/run"));
+    let output = command.arg(barnabas_binary()).arg(scenario).output().expect("bash is installed");
+    let log = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    let must_run = std::env::var("CI").is_ok_and(|ci| ci == "true");
+    if output.status.code() == Some(NOT_ROOT) && !must_run {
+        println!("SKIPPED, the chart was not tested: {log}");
+        return;
+    }
+    assert!(output.status.success(), "{log}");
+}
+
+#[test]
+fn invalid_values_are_rejected() {
+    run("invalid_values");
+}
+
+#[test]
+fn rolling_update_loses_no_write() {
+    run("rolling_update");
+}
+
+#[test]
+fn scales_from_three_to_five_to_three() {
+    run("scaling");
+}
+
+#[test]
+fn clients_connect_through_each_external_address() {
+    run("external_access");
+}
+
+#[test]
+fn tls_and_sasl_survive_upgrades() {
+    run("security");
+}
+
+#[test]
+fn single_node_uses_an_existing_secret() {
+    run("single_node");
+}
