@@ -2,7 +2,8 @@
 //!
 //! A node is alive if it responds to ApiVersions, even without a quorum. Otherwise an ordered startup (node 2 once node
 //! 1 is healthy) would deadlock. A node is ready if it knows an active controller and is unfenced or, on the controller
-//! listener, is a member of the quorum.
+//! listener, is a member of the quorum. It must also pass the checks of `/readyz`, whose result it reports in a tagged
+//! field of ApiVersions.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,9 +20,13 @@ use super::access::{BootstrapTarget, ClientAccess};
 use super::local_node;
 use super::session::{CLIENT_ID, client_config};
 
+/// The node ID in an ApiVersions request that any node accepts.
+const ANY_NODE: i32 = -1;
+
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {
-    /// Check readiness: the node has caught up with its cluster, knows an active controller and is not fenced.
+    /// Check readiness: the node has caught up with its cluster, knows an active controller, is not fenced and has
+    /// rejoined the ISR of its partitions since startup.
     #[arg(long)]
     ready: bool,
     /// The node to check [default: the one on this machine or in this container]. While a node waits for its cluster,
@@ -57,15 +62,18 @@ pub(super) enum HealthError {
     NoController { address: String },
     #[error("the node at {address} is fenced or has not joined the quorum")]
     Fenced { address: String },
+    #[error("the node at {address} is not ready: {reason}")]
+    NotReady { address: String, reason: String },
 }
 
 /// The result of a probe that reached the node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum ProbeResult {
     Healthy,
     NoBroker,
     NoController,
     Fenced,
+    NotReady(String),
 }
 
 impl HealthArgs {
@@ -94,6 +102,7 @@ impl HealthArgs {
             Ok(Ok(ProbeResult::Healthy)) => Ok(()),
             Ok(Ok(ProbeResult::NoController)) => Err(HealthError::NoController { address }),
             Ok(Ok(ProbeResult::Fenced)) => Err(HealthError::Fenced { address }),
+            Ok(Ok(ProbeResult::NotReady(reason))) => Err(HealthError::NotReady { address, reason }),
             // The connection or the authentication failed.
             Ok(Err(ClientError::Unreachable { reason, .. })) => {
                 Err(HealthError::NoResponse { address, reason: reason.to_string() })
@@ -114,13 +123,20 @@ impl HealthProbe {
         access: ClientAccess,
         timeout_after: Duration,
     ) -> Result<ProbeResult, ClientError> {
-        // Liveness needs no authentication. Without credentials it also implies readiness, because a broker opens its
-        // client listeners only once it serves clients.
+        // Liveness needs no authentication. Without credentials, readiness relies on ApiVersions alone, which a
+        // node accepts before authentication.
         let needs_login = self == Self::Ready && !access.lacks_credentials;
         let access = if needs_login { access } else { access.without_login() };
         let config = ClientConfig { security: access.security(), ..client_config(timeout_after) };
         let node = Client::connect(target, config);
-        if needs_login { is_ready(&node).await } else { is_alive(&node).await }
+        match self {
+            Self::Alive => is_alive(&node).await,
+            Self::Ready if needs_login => is_ready(&node).await,
+            Self::Ready => {
+                let result = reported_readiness(&node, ANY_NODE).await?;
+                Ok(result.unwrap_or(ProbeResult::NoBroker))
+            }
+        }
     }
 }
 
@@ -146,17 +162,31 @@ async fn is_ready(node: &Client) -> Result<ProbeResult, ClientError> {
     // The response lists the unfenced brokers or the quorum members, but not which of them sent it. A node rejects an
     // ApiVersions request that names another node ID (KIP-1242), so try each ID.
     for broker in cluster.brokers {
-        let request = api_versions::Request {
-            client_software_name: CLIENT_ID.into(),
-            client_software_version: env!("CARGO_PKG_VERSION").into(),
-            node_id: broker.broker_id,
-            ..Default::default()
-        };
-        if node.call(5, &request).await?.error_code == ErrorCode::None.code() {
-            return Ok(ProbeResult::Healthy);
+        if let Some(result) = reported_readiness(node, broker.broker_id).await? {
+            return Ok(result);
         }
     }
     Ok(ProbeResult::Fenced)
+}
+
+/// Returns the readiness that the node reports, or `None` if it rejects the request because it has another ID.
+async fn reported_readiness(
+    node: &Client,
+    node_id: i32,
+) -> Result<Option<ProbeResult>, ClientError> {
+    let request = api_versions::Request {
+        client_software_name: CLIENT_ID.into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        node_id,
+        barnabas_check_ready: true,
+        ..Default::default()
+    };
+    let response = node.call(5, &request).await?;
+    let result = match response.barnabas_not_ready {
+        Some(reason) => ProbeResult::NotReady(reason.to_string()),
+        None => ProbeResult::Healthy,
+    };
+    Ok((response.error_code == ErrorCode::None.code()).then_some(result))
 }
 
 #[cfg(test)]

@@ -19,17 +19,10 @@ pub(super) async fn health() -> &'static str {
     "alive\n"
 }
 
-/// The readiness probe. A broker is ready when it serves clients, and a controller when its quorum has a leader.
-pub(super) async fn readiness(State(broker): State<Arc<Broker>>) -> (StatusCode, &'static str) {
-    let is_inactive = || match broker.image().brokers.get(broker.node_id()) {
-        Some(registered) => !registered.is_active(),
-        None => broker.config().roles.is_broker(),
-    };
-    if broker.controller().leader().is_none() {
-        (StatusCode::SERVICE_UNAVAILABLE, "this node knows no active controller\n")
-    } else if is_inactive() {
-        (StatusCode::SERVICE_UNAVAILABLE, "this node is fenced or shutting down\n")
-    } else {
-        (StatusCode::OK, "ready\n")
+/// The readiness probe. The body of a 503 response states the reason. See [`Broker::check_ready`].
+pub(super) async fn readiness(State(broker): State<Arc<Broker>>) -> (StatusCode, String) {
+    match broker.check_ready() {
+        Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
 }

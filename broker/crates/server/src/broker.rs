@@ -31,6 +31,7 @@ use crate::node::NodeContext;
 use crate::producer_ids::ProducerIdManager;
 use crate::quorum::QuorumIdentity;
 use crate::quota::{Quota, Quotas};
+use crate::readiness::{NotReady, Readiness};
 use crate::replication::ReplicaManager;
 use crate::replication::fetch_session::FetchSessionCache;
 use crate::share::ShareManager;
@@ -48,6 +49,7 @@ pub struct Broker {
     share_context: Arc<ShareContext>,
     transaction_context: Arc<TransactionContext>,
     telemetry: Telemetry,
+    readiness: Arc<Readiness>,
 }
 
 /// The components of a [`Broker`], which [`crate::run`] creates at startup.
@@ -141,7 +143,28 @@ impl Broker {
             held_back: BlockedReaders::default(),
         });
         let telemetry = Telemetry::default();
-        Self { parts, fetch_sessions, node, share_context, transaction_context, telemetry }
+        Self {
+            parts,
+            fetch_sessions,
+            node,
+            share_context,
+            transaction_context,
+            telemetry,
+            readiness: Arc::default(),
+        }
+    }
+
+    /// Checks whether this node is ready, so that a rolling restart can stop the next one.
+    ///
+    /// # Errors
+    /// The first condition that the node does not meet.
+    pub fn check_ready(&self) -> Result<(), NotReady> {
+        self.readiness.check(&self.node)
+    }
+
+    /// Returns the progress of this broker in rejoining its ISRs.
+    pub(crate) fn readiness(&self) -> &Arc<Readiness> {
+        &self.readiness
     }
 
     /// Returns the components that read the metadata and reach other brokers.

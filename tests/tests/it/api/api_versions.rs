@@ -60,6 +60,7 @@ fn wrong_cluster_or_node_requires_rebootstrap() {
         client_software_version: "1".into(),
         cluster_id: cluster.map(Into::into),
         node_id,
+        ..Default::default()
     };
     let cases = [
         (None, -1, ErrorCode::None),

@@ -54,7 +54,9 @@ pub(crate) async fn handle(
     let may_name = |feature: &&features::SupportedFeature| {
         feature.min > 0 || context.api_version >= VERSION_FEATURES_FROM_0
     };
+    let not_ready = request.barnabas_check_ready.then(|| broker.check_ready().err()).flatten();
     Response {
+        barnabas_not_ready: not_ready.map(|reason| StrBytes::from(reason.to_string())),
         api_keys: api_keys(&context.connection),
         supported_features: features::SUPPORTED.iter().filter(may_name).map(supported).collect(),
         finalized_features_epoch: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),

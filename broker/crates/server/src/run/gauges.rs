@@ -11,14 +11,16 @@ use broker_common::prometheus::exposition::Exposition;
 use broker_coordinator::transaction::view::StateCounts;
 use controller::MetadataImage;
 use controller::image::topics::{PartitionRegistration, TopicImage};
-use protocol_codec::BrokerId;
 use rustls_pki_types::UnixTime;
 use storage::{Log, TopicPartition};
 
 use crate::broker::Broker;
-use crate::metrics::controller::{ControllerGauges, RaftGauges};
+use crate::metrics::controller::{ControllerGauges, local_state};
 use crate::metrics::kafka::{self, ListenerGauges, PartitionGauges, ReplicaManagerGauges};
+use crate::metrics::quorum::QuorumGauges;
+use crate::metrics::runtime::WorkerIdleness;
 use crate::metrics::{Gauges, cleaner};
+use crate::quorum::peers::QuorumPeers;
 use crate::quota::metrics;
 use crate::replication::Partition;
 use crate::replication::partition::ReplicaSummary;
@@ -27,11 +29,20 @@ use crate::replication::partition::ReplicaSummary;
 #[derive(Debug)]
 pub(super) struct BrokerGauges {
     broker: Weak<Broker>,
+    quorum: QuorumGauges,
+    workers: WorkerIdleness,
 }
 
 impl BrokerGauges {
-    pub(super) fn new(broker: &Arc<Broker>) -> Self {
-        Self { broker: Arc::downgrade(broker) }
+    /// `peers` is `None` on a standalone node.
+    pub(super) fn new(broker: &Arc<Broker>, peers: Option<&QuorumPeers>) -> Self {
+        let now = Instant::now();
+        let traffic = peers.and_then(QuorumPeers::traffic).unwrap_or_default();
+        Self {
+            broker: Arc::downgrade(broker),
+            quorum: QuorumGauges::new(now, traffic),
+            workers: WorkerIdleness::new(now),
+        }
     }
 }
 
@@ -40,11 +51,18 @@ impl Gauges for BrokerGauges {
         let Some(broker) = self.broker.upgrade() else { return };
         let image = broker.image();
         let mut totals = ReplicaManagerGauges::default();
+        let is_isolated = broker.connectivity().is_isolated();
         for topic in image.topics.iter() {
-            kafka::topic_partitions(out, &topic.name, topic.partitions().len());
             for (index, registration) in topic.numbered_partitions() {
                 if let Some(partition) = broker.replicas().partition(&topic.name, index) {
-                    collect_partition(out, topic, registration, &partition, &mut totals);
+                    collect_partition(
+                        out,
+                        topic,
+                        registration,
+                        &partition,
+                        is_isolated,
+                        &mut totals,
+                    );
                     totals.late_transactions +=
                         usize::from(has_late_transaction(&broker, &partition));
                 }
@@ -53,9 +71,10 @@ impl Gauges for BrokerGauges {
         for topic in broker.replicas().topics().iter() {
             topic.counters.collect_topic(&topic.name, out);
         }
-        let dirs = broker.log_manager().describe_dirs();
-        totals.offline_log_directories = dirs.iter().filter(|d| d.offline_reason.is_some()).count();
-        totals.hung_log_directories = dirs.iter().filter(|dir| dir.is_hung).count();
+        let dirs = || broker.log_manager().log_dirs();
+        totals.offline_log_directories = dirs().filter(|dir| dir.is_offline()).count();
+        totals.hung_log_directories = dirs().filter(|dir| dir.is_hung()).count();
+        totals.producer_ids = broker.log_manager().producer_count();
         totals.corrupt_files = broker.log_manager().corrupt_files();
         totals.collect(out);
         kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
@@ -64,23 +83,23 @@ impl Gauges for BrokerGauges {
         kafka::isr_changes(out, count(&isr.shrinks), count(&isr.expands));
         kafka::unclean_elections(out, count(&isr.unclean_elections));
         connectivity(&broker, out);
+        readiness(&broker, out);
         let now_ms = broker.clock().wall_ms();
         cleaner::collect(&broker.log_manager().cleaner_status(now_ms), out);
         let quorum = broker.controller().quorum_status();
-        controller(&image, quorum.leader == Some(broker.node_id())).collect(out);
-        let raft = RaftGauges {
-            leader: BrokerId::to_wire(quorum.leader),
-            epoch: quorum.leader_epoch,
-            high_watermark: quorum.high_watermark,
-        };
-        raft.collect(out);
-        let addresses: Vec<(i32, String)> = image
-            .brokers
-            .unfenced()
-            .filter_map(|node| Some((node.id.0, node.endpoints.first()?)))
-            .map(|(id, endpoint)| (id, format!("{}:{}", endpoint.host, endpoint.port)))
-            .collect();
-        kafka::brokers(out, addresses.iter().map(|(id, address)| (*id, address.as_str())));
+        let is_active_controller = quorum.leader == Some(broker.node_id());
+        local_state(out, is_active_controller, image.last_applied.index);
+        if is_active_controller {
+            cluster_metadata(&image, out);
+        }
+        self.quorum.collect(&quorum, &broker.controller().raft_metrics(), Instant::now(), out);
+        self.workers.collect(Instant::now(), out);
+        if broker.config().roles.is_broker() {
+            broker_state(&broker, &image, out);
+            for (dir, space) in broker.log_manager().last_known_space() {
+                kafka::disk_space(out, dir, space);
+            }
+        }
         metrics::collect(broker.quotas(), out);
         broker.authorizer().collect(Instant::now(), out);
         groups::collect(&broker, out);
@@ -99,6 +118,48 @@ impl Gauges for BrokerGauges {
             ListenerGauges { listener: &listener, connections }.collect(out);
         }
     }
+}
+
+fn readiness(broker: &Broker, out: &mut Exposition) {
+    let is_ready = f64::from(u8::from(broker.check_ready().is_ok()));
+    out.gauge(
+        "barnabas_node_ready",
+        "1 while this node passes its readiness probe.",
+        &[],
+        is_ready,
+    );
+    let help = "Partitions whose ISR this broker must rejoin after startup before it is ready.";
+    let remaining = broker.readiness().remaining() as f64;
+    out.gauge("barnabas_readiness_remaining_partitions", help, &[], remaining);
+}
+
+/// Writes the cluster-wide series. They include partitions whose replicas are all offline.
+fn cluster_metadata(image: &MetadataImage, out: &mut Exposition) {
+    controller(image).collect(out);
+    for topic in image.topics.iter() {
+        kafka::topic_metadata(out, topic);
+    }
+    let addresses: Vec<(i32, String)> = image
+        .brokers
+        .unfenced()
+        .filter_map(|node| Some((node.id.0, node.endpoints.first()?)))
+        .map(|(id, endpoint)| (id, format!("{}:{}", endpoint.host, endpoint.port)))
+        .collect();
+    kafka::brokers(out, addresses.iter().map(|(id, address)| (*id, address.as_str())));
+}
+
+/// Writes the broker's state with the numbers of Kafka's `BrokerState`.
+fn broker_state(broker: &Broker, image: &MetadataImage, out: &mut Exposition) {
+    let registration = image.brokers.get(broker.node_id());
+    let state = match registration.filter(|own| own.epoch == broker.epoch()) {
+        _ if broker.net().is_draining() => 7.0,
+        None => 1.0,
+        Some(own) if own.in_controlled_shutdown => 6.0,
+        Some(own) if own.fenced => 2.0,
+        Some(_) => 3.0,
+    };
+    let help = "1 starting, 2 fenced, 3 running, 6 in controlled shutdown, 7 shutting down.";
+    out.gauge("kafka_server_kafkaserver_brokerstate", help, &[], state);
 }
 
 fn connectivity(broker: &Broker, out: &mut Exposition) {
@@ -120,6 +181,7 @@ fn collect_partition(
     topic: &TopicImage,
     registration: &PartitionRegistration,
     partition: &Partition,
+    is_isolated: bool,
     totals: &mut ReplicaManagerGauges,
 ) {
     totals.partitions += 1;
@@ -140,14 +202,11 @@ fn collect_partition(
         totals.reassigning += usize::from(moves.iter().any(|replicas| !replicas.is_empty()));
     }
     totals.max_lag = totals.max_lag.max(partition.lag().unwrap_or(0));
-    if !log.is_blocked() {
-        totals.producer_ids += log.active_producers().len();
-    }
     let gauges = PartitionGauges {
         topic: &topic.name,
         partition: partition.topic_partition().partition,
-        leader: BrokerId::to_wire(registration.leader),
-        preferred_leader: BrokerId::to_wire(registration.replicas.first().copied()),
+        // The other nodes replace an isolated leader, and the new leader then exports the same series.
+        is_leader: partition.is_leader() && !is_isolated,
         replicas,
         in_sync_replicas: in_sync,
         min_in_sync_replicas: min_isr,
@@ -167,24 +226,23 @@ const LATE_AFTER_MS: i64 = 5 * 60 * 1000;
 /// consumers (see `barnabas txn open`).
 fn has_late_transaction(broker: &Broker, partition: &Partition) -> bool {
     let Some(log) = partition.log().filter(|_| partition.is_leader()) else { return false };
-    if log.is_blocked() || log.last_stable_offset() == Partition::high_watermark(log) {
+    if log.last_stable_offset() == Partition::high_watermark(log) {
         return false;
     }
     let timeout_ms = i64::from(broker.config().transactions.transaction_max_timeout_ms);
     let since_ms = broker.clock().wall_ms().saturating_sub(timeout_ms + LATE_AFTER_MS);
-    let producers = log.active_producers();
+    let Some(producers) = log.active_producers_unless_hung() else { return false };
     let open = producers.iter().filter(|item| item.current_txn_first_offset().is_some());
     open.map(|producer| producer.last_timestamp()).any(|last_ms| last_ms < since_ms)
 }
 
-fn controller(image: &MetadataImage, is_active: bool) -> ControllerGauges {
+fn controller(image: &MetadataImage) -> ControllerGauges {
     let count = |is: fn(&PartitionRegistration) -> bool| {
         let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
         partitions.filter(|partition| is(partition)).count()
     };
     let active = image.brokers.unfenced().count();
     ControllerGauges {
-        is_active,
         topics: image.topics.len(),
         partitions: image.topics.partition_count(),
         topic_config_bytes: image.configs.topic_bytes(),
@@ -196,7 +254,6 @@ fn controller(image: &MetadataImage, is_active: bool) -> ControllerGauges {
         }),
         active_brokers: active,
         fenced_brokers: image.brokers.len() - active,
-        last_applied_offset: i64::try_from(image.last_applied.index).unwrap_or(i64::MAX),
     }
 }
 

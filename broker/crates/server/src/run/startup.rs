@@ -4,10 +4,12 @@
 //! indefinitely.
 
 pub(super) mod background;
+mod initial_topics;
 mod joining;
 mod listeners;
 mod logs;
 mod quorum;
+mod unwritable;
 
 use std::io;
 use std::sync::Arc;
@@ -64,10 +66,20 @@ pub enum StartError {
     Runtime(io::Error),
     #[error(transparent)]
     DataDirs(#[from] DataDirsError),
+    #[error(
+        "{0}. systemd allows this service to write only to its state directory. To use another directory in \
+         log.dirs or metadata.log.dir, run `systemctl edit barnabas` and add it to ReadWritePaths= under [Service]"
+    )]
+    Sandboxed(DataDirsError),
+    /// This user cannot write to a data directory. The message includes the fix.
+    #[error("{0}")]
+    Unwritable(String),
     #[error("the log directories were formatted by Apache Kafka's tool, and {0}")]
     Formatted(broker_import::ImportError),
     #[error(transparent)]
     KafkaHasRun(#[from] broker_import::FingerprintError),
+    #[error(transparent)]
+    Format(controller::raft::store::StoreError),
     #[error(transparent)]
     Logs(#[from] OpenError),
     #[error(transparent)]
@@ -99,6 +111,13 @@ pub enum StartError {
     Failed(String),
 }
 
+impl StartError {
+    /// Returns whether the error is in the configuration, so that a restart would fail in the same way.
+    pub fn is_invalid_config(&self) -> bool {
+        matches!(self, Self::Tls(_) | Self::Sandboxed(_))
+    }
+}
+
 /// A node whose local components have all started.
 #[derive(Debug)]
 pub(super) struct Node {
@@ -112,7 +131,7 @@ pub(super) struct Node {
     pub(super) stopped_epoch: Option<i64>,
     sockets: StartupListeners,
     /// The URLs of the web console.
-    console_urls: Vec<String>,
+    pub(super) console_urls: Vec<String>,
     pub(super) accepting: Vec<tokio::task::JoinHandle<()>>,
     /// Set once the broker has registered.
     pub(super) lifecycle: Option<BrokerLifecycle>,
@@ -135,7 +154,8 @@ pub(super) async fn start(
     let to_peers = PeerSecurity::new(&config.listeners, &tls, &config.sasl);
     let clock = Clock::new();
     let fs: Arc<dyn Fs> = Arc::new(RealFs);
-    let locked = logs::lock_dirs(&config, &*fs)?;
+    let locked =
+        logs::lock_dirs(&config, &*fs).map_err(|error| unwritable::explain(error, &config))?;
     let mut sockets = StartupListeners::bind(&config, &tls, &authenticator, &metrics.logins)?;
     let (responders, authorizer) = (sockets.startup_responders(), &guards.authorizer);
     let discovered =
@@ -202,7 +222,7 @@ pub(super) async fn start(
         guards,
     }));
     background::watch_certificates(&broker);
-    broker.metrics().register(Arc::new(BrokerGauges::new(&broker)));
+    broker.metrics().register(Arc::new(BrokerGauges::new(&broker, quorum.peers().as_deref())));
     let console_urls = http(broker.clone()).await?;
     quorum.watch(&broker);
     Ok(Node {
@@ -236,6 +256,13 @@ impl Node {
             self.start_broker(deadline).await?;
         } else {
             background::watch_dynamic_configs(&self.broker, &self.logs);
+        }
+        if self.broker.config().has_zookeeper_connect() {
+            // Kafka prints this line in ZooKeeper mode, and Testcontainers modules wait for it.
+            let node_id = self.broker.node_id();
+            logging::announce(&format!(
+                "[KafkaServer id={node_id}] started (kafka.server.KafkaServer)"
+            ));
         }
         logging::announce_ready(self.broker.node_id());
         listeners::log_ready(&self.broker, &self.recovery, &self.console_urls, started);
@@ -290,6 +317,8 @@ impl Node {
         background::report_directories(&self.broker, self.epoch.clone());
         background::reserve_producer_ids(&self.broker);
         background::start_replication(&self.broker, &self.epoch);
+        initial_topics::start(&self.broker).await?;
+        self.broker.readiness().track(self.broker.node(), self.broker.replicas());
         tokio::spawn(connectivity_monitor::run(self.broker.node().clone()));
         tokio::spawn(isolation::run(self.broker.clone()));
         tokio::spawn(background::expire_delegation_tokens(self.broker.clone()));
@@ -320,6 +349,7 @@ impl Node {
                 catch_up_delay_reason(&controller.quorum_status(), unknown.as_ref())
             });
             tracing::info!("The metadata is not up to date yet: {reason}");
+            crate::systemd::status(&format!("The metadata is not up to date yet: {reason}"));
         }
     }
 
