@@ -86,7 +86,8 @@ pub enum JournalError {
     )]
     Corrupt { path: PathBuf, position: u64 },
     #[error(
-        "{} has the format version {version}, which only a newer release of this broker can read",
+        "{} has format {version}, written by a newer release. Start the newer release again, and do \
+         not delete the file: it may hold the only copy of acknowledged records",
         path.display()
     )]
     UnsupportedVersion { path: PathBuf, version: u32 },

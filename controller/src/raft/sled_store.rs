@@ -38,6 +38,7 @@ use crate::image::LogPosition;
 
 pub(crate) mod files;
 mod origin;
+pub mod temporary;
 mod values;
 
 use self::files::{DurableMark, SnapshotFiles, sync_dir};
@@ -96,12 +97,21 @@ impl SledStore {
         Self::open_dir(metadata_log_dir, METADATA_DIR)
     }
 
+    /// Checks the format of the store in a metadata log directory, if there is one, without changing any file.
+    ///
+    /// # Errors
+    /// [`StoreError::NewerFormat`] if a newer release has converted the store.
+    pub fn check_format(metadata_log_dir: &Path) -> Result<(), StoreError> {
+        origin::check_format(&metadata_log_dir.join(METADATA_DIR))
+    }
+
     /// Like [`SledStore::open`], with a different directory name.
     pub(crate) fn open_dir(
         metadata_log_dir: &Path,
         dir_name: &str,
     ) -> Result<SledStore, StoreError> {
         let path = metadata_log_dir.join(dir_name);
+        origin::check_format(&path)?;
         files::create_private(&path).map_err(files::io("create", &path))?;
         files::release_reserve_if_low(&path, SPARE_BYTES);
         let durable = DurableMark::open(&path)?;
@@ -158,7 +168,9 @@ impl SledStore {
         }
         let sled_dir = self.path.join(SLED_DIR);
         let conf = sled_dir.join("conf");
-        File::open(&conf).and_then(|file| file.sync_all()).map_err(files::io("sync", &conf))?;
+        File::open(&conf)
+            .and_then(|file| temporary::sync_all(&file))
+            .map_err(files::io("sync", &conf))?;
         for dir in [&sled_dir, &self.path, metadata_log_dir] {
             sync_dir(dir)?;
         }
@@ -295,7 +307,7 @@ impl SledStore {
             .apply_batch(batch)
             .and_then(|()| self.tree.flush())
             .map_err(|source| self.sled_error(source))?;
-        self.db_file.sync_data().map_err(files::io("sync", &self.path))
+        temporary::sync_data(&self.db_file).map_err(files::io("sync", &self.path))
     }
 
     /// Returns the position of an entry in `terms` and `pieces`.
@@ -504,6 +516,7 @@ fn try_open_sled(sled_dir: &Path) -> sled::Result<sled::Db> {
     loop {
         let config =
             sled::Config::new().path(sled_dir).cache_capacity(CACHE_BYTES).flush_every_ms(None);
+        let config = config.temporary(temporary::is_enabled());
         let opened = catch_unwind(AssertUnwindSafe(|| config.open())).unwrap_or_else(|_| {
             Err(sled::Error::ReportableBug("sled panicked while opening the database".to_owned()))
         });

@@ -30,7 +30,7 @@ pub enum StoreError {
     Corrupt { path: PathBuf, reason: String },
     #[error(
         "the metadata in {} has format {found}, written by a newer release; this one reads up to \
-         format {known}", path.display()
+         format {known}. Start the newer release again", path.display()
     )]
     NewerFormat { path: PathBuf, found: u32, known: u32 },
 }

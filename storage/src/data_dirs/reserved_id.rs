@@ -1,8 +1,8 @@
 //! The file `barnabas-directory-id`: the ID that a directory will get when it is formatted.
 //!
 //! During cluster bootstrap, nodes exchange the IDs of their metadata directories. A node that crashes before
-//! formatting must return with the same ID, or the others would wait for a voter that no longer exists. The file uses
-//! the ID format of `meta.properties` and is ignored once that file has a directory ID.
+//! formatting must return with the same ID, or the others would wait for a voter that no longer exists. The file has
+//! a line with its version and a line with the ID. It is ignored once `meta.properties` has a directory ID.
 
 use std::io;
 use std::path::Path;
@@ -17,15 +17,32 @@ pub(super) const RESERVED_ID_FILE: &str = "barnabas-directory-id";
 /// The temporary file that an interrupted write leaves behind.
 pub(super) const RESERVED_ID_TEMPORARY: &str = "barnabas-directory-id.tmp";
 
-/// An ID has 22 characters.
-const FILE_BYTES_MAX: u64 = 64;
+const HEADER_PREFIX: &str = "barnabas-directory-id ";
+const VERSION: u32 = 1;
 
-/// Returns the ID reserved for `dir`. An invalid file is ignored, because its ID was never sent to a peer.
+/// Leaves space for the fields of later versions.
+const FILE_BYTES_MAX: u64 = 4096;
+
+/// Returns the ID reserved for `dir`. An invalid file is ignored, because its ID was never sent to a peer. A newer
+/// version is an error.
 pub(super) fn read(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Uuid>> {
     match read_file(fs, &dir.join(RESERVED_ID_FILE), FILE_BYTES_MAX) {
-        Ok(bytes) => Ok(std::str::from_utf8(&bytes).ok().and_then(|text| text.trim().parse().ok())),
+        Ok(bytes) => decode(&String::from_utf8_lossy(&bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
+    }
+}
+
+fn decode(text: &str) -> io::Result<Option<Uuid>> {
+    let mut lines = text.lines();
+    let version = lines.next().and_then(|line| line.strip_prefix(HEADER_PREFIX)?.parse().ok());
+    match version {
+        Some(VERSION) => Ok(lines.next().and_then(|id| id.parse().ok())),
+        Some(version) if version > VERSION => Err(io::Error::other(format!(
+            "{RESERVED_ID_FILE} has format {version}, written by a newer release; this one reads up \
+             to format {VERSION}. Start the newer release again"
+        ))),
+        Some(_) | None => Ok(None),
     }
 }
 
@@ -35,7 +52,8 @@ pub(super) fn get_or_reserve(fs: &dyn Fs, dir: &Path) -> io::Result<Uuid> {
         return Ok(id);
     }
     let id = random_uuid()?;
-    replace_file(fs, &dir.join(RESERVED_ID_FILE), format!("{id}\n").as_bytes())?;
+    let content = format!("{HEADER_PREFIX}{VERSION}\n{id}\n");
+    replace_file(fs, &dir.join(RESERVED_ID_FILE), content.as_bytes())?;
     Ok(id)
 }
 

@@ -3,6 +3,9 @@
 //! It holds the creation time of the file `durable`, or its inode number on file systems that keep no
 //! creation time. No backup tool can restore either. A snapshot of a whole volume keeps both and is not
 //! detected here.
+//!
+//! Its first byte is the format of the whole folder, including `durable`, which has no version of its own. It can be
+//! checked without opening sled, which always writes.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -11,6 +14,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use super::files::{DURABLE_MARK, io};
+use super::temporary::sync_data;
 use crate::raft::store::StoreError;
 
 const ORIGIN: &str = "origin";
@@ -18,6 +22,18 @@ const FORMAT: u8 = 1;
 
 /// Matches no file, so the store counts as restored until `origin` is written again.
 const RESTORED: u128 = u128::MAX;
+
+/// Rejects a store in `dir` whose format is newer than this release. Changes nothing, and accepts a missing store.
+pub(super) fn check_format(dir: &Path) -> Result<(), StoreError> {
+    let path = dir.join(ORIGIN);
+    // `is_restored` reports an unreadable file when the store is opened.
+    match fs::read(&path).ok().and_then(|stored| stored.first().copied()) {
+        Some(found) if found > FORMAT => {
+            Err(StoreError::NewerFormat { path, found: found.into(), known: FORMAT.into() })
+        }
+        Some(_) | None => Ok(()),
+    }
+}
 
 /// Returns whether the store in `dir` is a copy or was marked as restored. Creates a missing file.
 pub(super) fn is_restored(dir: &Path) -> Result<bool, StoreError> {
@@ -35,7 +51,7 @@ pub(super) fn set_restored(dir: &Path, is_restored: bool) -> Result<(), StoreErr
     let path = dir.join(ORIGIN);
     let content = content(if is_restored { RESTORED } else { identity(dir)? });
     let file = File::options().write(true).create(true).truncate(false).open(&path);
-    file.and_then(|file| file.write_all_at(&content, 0).and_then(|()| file.sync_data()))
+    file.and_then(|file| file.write_all_at(&content, 0).and_then(|()| sync_data(&file)))
         .map_err(io("write", &path))
 }
 

@@ -332,7 +332,7 @@ fn rejects_newer_format() {
         error,
         format!(
             "the metadata in {} has format 2, written by a newer release; this one reads up to \
-             format 1",
+             format 1. Start the newer release again",
             path.display()
         )
     );

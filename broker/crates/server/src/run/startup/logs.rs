@@ -1,25 +1,40 @@
 //! Locks, formats and recovers the log directories of a starting node.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_common::clock::Clock;
 use broker_config::BrokerConfig;
 use broker_import::ImportError;
+use controller::raft::sled_store::SledStore;
 use storage::files::running_marker;
 use storage::fs::Fs;
-use storage::{DataDirs, LockedDirs, LogManager, MetadataLocation, RecoveryReport, TopicPartition};
+use storage::{
+    DataDirs, DataDirsError, LockedDirs, LogManager, MetadataLocation, RecoveryReport,
+    TopicPartition,
+};
 
 use super::super::settings;
 use super::StartError;
 use crate::broker::Broker;
+use crate::systemd;
 
 /// The interval between progress messages during log recovery.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) fn lock_dirs(config: &BrokerConfig, fs: &dyn Fs) -> Result<LockedDirs, StartError> {
+    // Log recovery runs before the metadata is opened, and must not change the data of a newer release.
+    SledStore::check_format(&config.controller.metadata_log_dir).map_err(StartError::Format)?;
     let home = metadata_home(config, fs).map_err(StartError::Formatted)?;
-    Ok(LockedDirs::lock(&settings::data_dirs(config), home, fs)?)
+    LockedDirs::lock(&settings::data_dirs(config), home, fs).map_err(|error| match &error {
+        DataDirsError::Unusable { source, .. }
+            if source.kind() == ErrorKind::ReadOnlyFilesystem && systemd::is_supervised() =>
+        {
+            StartError::Sandboxed(error)
+        }
+        _ => error.into(),
+    })
 }
 
 fn metadata_home(config: &BrokerConfig, fs: &dyn Fs) -> Result<MetadataLocation, ImportError> {
@@ -70,6 +85,7 @@ pub(super) fn open_logs(
                     partition = %progress.partition, dir = %progress.dir.display(),
                     "Recovered log {} of {}", progress.done, progress.total
                 );
+                systemd::status(&format!("Recovered log {} of {}", progress.done, progress.total));
             }
         });
     let (logs, report) = opened?;
