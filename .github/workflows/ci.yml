@@ -31,6 +31,9 @@ jobs:
       CI: true
     steps:
       - uses: actions/checkout@v6.0.2
+        with:
+          fetch-depth: 0 # The upgrade test builds the previous release.
+      - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add rustfmt clippy
       # The tests of the release artifacts install tools from conda-forge and npm, and cross-compile.
       - if: matrix.suite == 'ecosystem'

@@ -5,10 +5,16 @@
 
 mod connect;
 mod container;
+mod dev;
 mod flink;
 mod golden;
+mod helm;
+mod monitoring;
 mod network_faults;
 mod old_clients;
+mod release;
 mod secured_kafka;
 mod streams;
+mod systemd;
 mod tools;
+mod upgrade;

@@ -1,0 +1,97 @@
+//! Checks that a node serves everything that `write.rs` stored in a fixture.
+//!
+//! These checks also run on the fixtures of earlier releases. A check of data that they lack must depend on the release.
+
+use protocol_codec::messages::describe_configs::{self, DescribeConfigsResource};
+use protocol_codec::messages::{consumer_group_describe, offset_fetch};
+use protocol_codec::records::BatchBuilder;
+use tests::client::Client;
+use tests::cluster::wait_until;
+use tests::configs::{BROKER, TOPIC};
+use tests::coordinator::{is_transient, retry_transient};
+use tests::share_member::{Acknowledge, ShareMember};
+use tests::transactions::{Producer, describe, produce_request};
+
+use super::{CHECKED_AT, COMPACTED, FixtureNode, SCRAM_PASSWORD, SCRAM_USER};
+
+/// Starts the node, checks its contents and writes to it.
+pub(super) fn check(fixture: &FixtureNode) {
+    let mut broker = fixture.node.start();
+    let log = broker.process().output();
+    assert!(log.contains("Replayed the journal") && !log.contains("ERROR"), "{log}");
+    let client = &mut fixture.admin();
+    let journaled = fixture.read("journaled", "%p:%s");
+    let mut journaled: Vec<&str> = journaled.split_whitespace().collect();
+    journaled.sort_unstable();
+    assert_eq!(journaled, ["0:fsynced", "0:replayed", "1:fsynced", "1:replayed"]);
+    assert_eq!(fixture.read("compacted", "%o:%k=%s"), COMPACTED);
+    assert_eq!(config(client, (TOPIC, "compacted"), "cleanup.policy"), "compact");
+    assert_eq!(config(client, (BROKER, "1"), "message.max.bytes"), "2000000");
+    check_access_rules(fixture);
+    check_groups(client);
+    check_share_group(fixture, client);
+    check_transactions(fixture, client);
+
+    let records = [(CHECKED_AT * 1000, b"four".to_vec())];
+    let response =
+        client.call(9, &produce_request(BatchBuilder::new(), ("events", &[0]), &records));
+    let result = &response.responses[0].partition_responses[0];
+    assert_eq!((result.error_code, result.base_offset), (0, 3));
+    broker.stop();
+}
+
+fn config(client: &mut Client, (resource_type, name): (i8, &str), key: &str) -> String {
+    let resources = vec![DescribeConfigsResource {
+        resource_type,
+        resource_name: name.into(),
+        configuration_keys: Some(vec![key.into()]),
+    }];
+    let response = client.call(4, &describe_configs::Request { resources, ..Default::default() });
+    response.results[0].configs[0].value.as_ref().unwrap().to_string()
+}
+
+fn check_access_rules(fixture: &FixtureNode) {
+    let user = fixture.secured.access(SCRAM_USER);
+    let user = user.with_mechanism("SCRAM-SHA-256").with_password(SCRAM_PASSWORD);
+    assert_eq!(fixture.read_as(&user, "events", "%s").ok(), "one two three ");
+    let denied = fixture.read_as(&user, "compacted", "%s").failed();
+    assert!(denied.contains("Topic authorization failed"), "{denied}");
+}
+
+fn check_groups(client: &mut Client) {
+    let request =
+        offset_fetch::Request { group_id: "classic".into(), topics: None, ..Default::default() };
+    let offsets = wait_until("the group coordinator has loaded", || {
+        Some(client.call(7, &request)).filter(|response| !is_transient(response.error_code))
+    });
+    assert_eq!(&*offsets.topics[0].name, "events");
+    assert_eq!(offsets.topics[0].partitions[0].committed_offset, 2);
+    let group_ids = vec!["consumer".into()];
+    let request = consumer_group_describe::Request { group_ids, ..Default::default() };
+    let member = client.call(0, &request).groups.remove(0).members.remove(0);
+    assert_eq!(&*member.member_id, "fixture-member");
+    assert_eq!(member.assignment.topic_partitions[0].partitions, [0]);
+}
+
+/// The group has accepted the first three of five records.
+fn check_share_group(fixture: &FixtureNode, client: &mut Client) {
+    let response = ShareMember::join(client, fixture.admin(), "jobs", 1).get(Acknowledge::Accept);
+    let acquired = response.responses[0].partitions[0].acquired_records.iter();
+    let ranges: Vec<_> = acquired.map(|range| (range.first_offset, range.last_offset)).collect();
+    assert_eq!(ranges, [(3, 4)]);
+}
+
+fn check_transactions(fixture: &FixtureNode, client: &mut Client) {
+    assert_eq!(&*describe(client, "committed").transaction_state, "CompleteCommit");
+    assert_eq!(&*describe(client, "aborted").transaction_state, "CompleteAbort");
+    assert_eq!(fixture.read("payments", "%s"), "committed ");
+    // The producer of the open transaction continues with its next sequence number.
+    let open = describe(client, "open");
+    let (id, epoch) = (open.producer_id, open.producer_epoch);
+    let mut producer = Producer { transactional_id: "open".to_owned(), id, epoch, sequence: 1 };
+    let records = [(CHECKED_AT * 1000, b"continued".to_vec())];
+    assert_eq!(retry_transient(|| producer.append(client, 9, "payments", &records)), 0);
+    assert_eq!(retry_transient(|| producer.end(client, 3, true)), 0);
+    assert_eq!(&*describe(client, "open").transaction_state, "CompleteCommit");
+    assert_eq!(fixture.read("payments", "%s"), "committed open continued ");
+}
