@@ -19,6 +19,7 @@ use crate::config::ControllerConfig;
 use crate::error::ControllerError;
 use crate::image::MetadataImage;
 use crate::image::voters::Voter;
+use crate::metrics::RaftMetrics;
 use crate::peers::Peers;
 use crate::raft::driver;
 use crate::raft::driver::{QueuePermit, RaftEvent};
@@ -83,6 +84,7 @@ impl ControllerHandle {
             image: ArcSwap::from_pointee(MetadataImage::default()),
             applied: watch::Sender::new(0),
             quorum: Mutex::default(),
+            metrics: Mutex::default(),
             leader: watch::Sender::new(None),
             observers: Mutex::default(),
             state: state_sender,
@@ -265,6 +267,11 @@ impl ControllerHandle {
     /// Returns the local view of the quorum, for DescribeQuorum.
     pub fn quorum_status(&self) -> QuorumStatus {
         self.shared.quorum.lock().clone()
+    }
+
+    /// Returns this node's role in the quorum and the activity of its metadata log.
+    pub fn raft_metrics(&self) -> RaftMetrics {
+        self.shared.metrics.lock().metrics
     }
 
     /// Transfers quorum leadership to another voter, if this node is the leader. The wait is short, because the other

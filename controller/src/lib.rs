@@ -22,6 +22,7 @@ pub mod import;
 pub mod log_reports;
 pub mod manual;
 pub mod membership;
+pub mod metrics;
 pub mod mutation_quota;
 pub mod observer;
 pub mod peers;

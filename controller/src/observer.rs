@@ -8,7 +8,7 @@ pub(crate) mod fallback;
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use protocol_codec::messages::quorum_fetch::{QuorumEntry, Request, Response};
 use protocol_codec::{BrokerId, ErrorCode};
@@ -19,6 +19,7 @@ use crate::error::ControllerError;
 use crate::handle::observers::{FETCH_MAX_BYTES, FETCH_MAX_WAIT};
 use crate::handle::{ControllerHandle, ControllerNode, StartError};
 use crate::image::{LogPosition, MetadataImage};
+use crate::metrics::RaftPosition;
 use crate::peers::Peers;
 use crate::publisher::{MetadataListener, Publication, PublicationSender, Publisher};
 use crate::raft::driver::FetchedMetadata;
@@ -185,6 +186,10 @@ impl Observer {
             && features::is_bootstrapped(&self.image);
         self.is_current |= becomes_current;
         self.shared.set_quorum(self.status(response.leader_id, response.leader_epoch, applied + 1));
+        let (end, now) = (applied + 1, Instant::now());
+        let position =
+            RaftPosition { role: RaftPosition::OBSERVER, vote: None, log_end_offset: end };
+        self.shared.metrics.lock().record(position, end, now, now);
         // Never publish an image that is older than the state of the cluster at startup.
         if self.is_current && self.published != self.image.last_applied {
             self.published = self.image.last_applied;

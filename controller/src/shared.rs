@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use self::observers::Observers;
 use crate::image::MetadataImage;
+use crate::metrics::RaftMetricsRecorder;
 use crate::status::{ControllerState, QuorumStatus};
 
 /// The state that the raft thread shares with the handles.
@@ -21,6 +22,7 @@ pub(crate) struct SharedState {
     /// The index of the last entry in the image.
     pub(crate) applied: watch::Sender<u64>,
     pub(crate) quorum: Mutex<QuorumStatus>,
+    pub(crate) metrics: Mutex<RaftMetricsRecorder>,
     pub(crate) leader: watch::Sender<Option<BrokerId>>,
     /// The observers that fetch from this node.
     pub(crate) observers: Mutex<Observers>,

@@ -358,6 +358,12 @@ impl Log {
         self.writer.lock().producers.active_producers().cloned().collect()
     }
 
+    /// Like [`Log::active_producers`], but returns `None` if the directory is hung, or hangs during the wait.
+    pub fn active_producers_unless_hung(&self) -> Option<Vec<ProducerStateEntry>> {
+        let writer = self.writer.lock_unless_hung(self.dir().io())?;
+        Some(writer.producers.active_producers().cloned().collect())
+    }
+
     /// Returns a copy of one producer's state, if there is any.
     pub fn producer(&self, producer_id: ProducerId) -> Option<ProducerStateEntry> {
         self.writer.lock().producers.entry(producer_id).cloned()

@@ -55,7 +55,7 @@ use protocol_codec::{Offset, Uuid};
 use crate::TopicPartition;
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::dir_lock::DirLock;
-use crate::fs::Fs;
+use crate::fs::{DiskSpace, Fs};
 use crate::journal::PartitionKey;
 use crate::log::config::LogConfig;
 use crate::log::flush_timer::{FlushTimer, FlushTimerThread};
@@ -155,6 +155,8 @@ struct ManagedDir {
     sync_threads: Mutex<Option<SyncThreads>>,
     removals: Mutex<Vec<PendingRemoval>>,
     low_space: AtomicBool,
+    /// The result of the last periodic disk space check.
+    last_space: Mutex<Option<DiskSpace>>,
     offline_reported: AtomicBool,
     /// The durable end offsets that the journal recorded at the end of the previous run.
     durable_ends: HashMap<PartitionKey, Offset>,

@@ -198,10 +198,13 @@ impl RaftDriver {
     }
 
     fn round(&mut self) -> Result<(), RaftNodeError> {
+        let started = Instant::now();
         self.node.process(now_ms())?;
         self.shared.count_round();
         self.send();
-        self.shared.set_quorum(self.node.quorum_status());
+        let (status, position) = (self.node.quorum_status(), self.node.position());
+        self.shared.metrics.lock().record(position, status.high_watermark, started, Instant::now());
+        self.shared.set_quorum(status);
         self.shared.was_restored.store(self.node.was_restored(), Ordering::Release);
         self.publisher.publish(self.node.take_publication());
         self.snapshot_if_due()

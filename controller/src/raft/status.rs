@@ -1,4 +1,4 @@
-//! Reports the state of the quorum, for DescribeQuorum.
+//! Reports the state of the quorum, for DescribeQuorum and the metrics.
 
 use raft::StateRole;
 
@@ -6,6 +6,7 @@ use super::node::RaftNode;
 use crate::command::CommandOutcome;
 use crate::error::ControllerError;
 use crate::image::voters::Voter;
+use crate::metrics::RaftPosition;
 use crate::publisher::Reply;
 use crate::status::{QuorumStatus, VoterStatus};
 
@@ -26,6 +27,23 @@ impl RaftNode {
             high_watermark: end_offset(raft.raft_log.committed),
             voters: members.voters.iter().map(status).collect(),
             observers: members.learners.iter().map(status).collect(),
+        }
+    }
+
+    pub(super) fn position(&self) -> RaftPosition {
+        let raft = &self.raw.raft;
+        let role = match raft.state {
+            StateRole::Leader => RaftPosition::LEADER,
+            StateRole::Candidate => "candidate",
+            StateRole::PreCandidate => "prospective",
+            StateRole::Follower if !raft.promotable() => RaftPosition::OBSERVER,
+            StateRole::Follower if raft.leader_id == raft::INVALID_ID => "unattached",
+            StateRole::Follower => "follower",
+        };
+        RaftPosition {
+            role,
+            vote: self.contacts.node_id(raft.vote, &self.image.voters),
+            log_end_offset: end_offset(raft.raft_log.last_index()),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Describes log directories for DescribeLogDirs, and monitors their free space.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -67,6 +67,13 @@ impl LogManager {
         described
     }
 
+    /// Returns the disk space of each log directory as of the last periodic check, without accessing a disk. Offline
+    /// and hung directories are omitted.
+    pub fn last_known_space(&self) -> impl Iterator<Item = (&Path, DiskSpace)> {
+        let working = self.dirs.iter().filter(|dir| dir.is_online() && !dir.log_dir().is_hung());
+        working.filter_map(|dir| Some((dir.log_dir().path(), (*dir.last_space.lock())?)))
+    }
+
     /// Writes and fsyncs one byte in `log_dir`, and returns when the disk has responded, even with an error.
     pub fn probe(&self, log_dir: &Arc<LogDir>) {
         let dir = self.dirs.iter().find(|dir| Arc::ptr_eq(dir.log_dir(), log_dir));
@@ -108,9 +115,9 @@ impl ManagedDir {
         if let Err(error) = reserve::maintain(self.fs(), self.log_dir()) {
             tracing::debug!(%error, "Failed to check or recreate barnabas-reserve, which reserves disk space");
         }
-        let Ok(space) = self.fs().space(self.log_dir().path()) else {
-            return;
-        };
+        let space = self.fs().space(self.log_dir().path()).ok();
+        *self.last_space.lock() = space;
+        let Some(space) = space else { return };
         let low = is_low(space);
         if low && !self.low_space.swap(low, Ordering::Relaxed) {
             tracing::warn!(

@@ -152,6 +152,7 @@ impl ManagedDir {
             sync_threads: Mutex::new(Some(threads)),
             removals: Mutex::default(),
             low_space: AtomicBool::new(false),
+            last_space: Mutex::default(),
             offline_reported: AtomicBool::new(false),
             durable_ends: started.durable_ends,
         })

@@ -7,6 +7,7 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::sasl::SaslError;
-use super::{Call, ClientConfig, ClientError};
+use super::{Call, ClientConfig, ClientError, TrafficCounters};
 
 /// The maximum number of in-flight requests per connection.
 const IN_FLIGHT_MAX: usize = 64;
@@ -71,6 +72,7 @@ pub(super) struct Connection {
     client_id: Arc<str>,
     /// The time of the next re-authentication.
     reauth_at: Option<Instant>,
+    traffic: Option<Arc<TrafficCounters>>,
 }
 
 /// A request that is waiting for its response.
@@ -94,6 +96,7 @@ impl Connection {
             identity: config.security.sasl.clone(),
             client_id: config.client_id.clone(),
             reauth_at: None,
+            traffic: config.traffic.clone(),
         }
     }
 
@@ -208,6 +211,10 @@ impl Connection {
     }
 
     fn enqueue(&mut self, call: Call) {
+        if let Some(traffic) = &self.traffic {
+            traffic.requests.fetch_add(1, Relaxed);
+            traffic.bytes_sent.fetch_add(call.frame.len() as u64, Relaxed);
+        }
         self.output.push(call.frame);
         if !call.expects_response {
             let _gone = call.response.send(Ok(Bytes::new()));
@@ -241,6 +248,11 @@ impl Connection {
         let oldest = self.in_flight.pop_front_if(|r| Some(r.correlation_id) == correlation_id);
         let request = oldest.ok_or(CloseReason::OutOfOrder)?;
         self.has_responded = true;
+        if let Some(traffic) = &self.traffic {
+            traffic.responses.fetch_add(1, Relaxed);
+            // The frame's length prefix has been removed.
+            traffic.bytes_received.fetch_add((size_of::<i32>() + response.len()) as u64, Relaxed);
+        }
         let _gone = request.reply.send(Ok(response));
         Ok(())
     }

@@ -20,7 +20,7 @@ pub mod topic;
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -69,6 +69,17 @@ pub struct ClientConfig {
     pub security: Security,
     /// The first request on each new connection.
     pub handshake: Option<Arc<dyn Handshake>>,
+    /// Counts the traffic, if set.
+    pub traffic: Option<Arc<TrafficCounters>>,
+}
+
+/// The requests and responses of a set of clients. Handshakes, authentication and TLS overhead are not counted.
+#[derive(Debug, Default)]
+pub struct TrafficCounters {
+    pub requests: AtomicU64,
+    pub responses: AtomicU64,
+    pub bytes_sent: AtomicU64,
+    pub bytes_received: AtomicU64,
 }
 
 /// The TLS and SASL settings for a listener. The default is neither, as for PLAINTEXT.
@@ -371,6 +382,7 @@ impl Default for ClientConfig {
             pool: Arc::default(),
             security: Security::default(),
             handshake: None,
+            traffic: None,
         }
     }
 }

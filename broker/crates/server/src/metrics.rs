@@ -4,12 +4,17 @@
 //! such as log sizes, lag and connections are not stored here: their owners implement [`Gauges`]. Names follow Kafka's
 //! metrics under the common JMX exporter rules, so that existing dashboards work. Offsets and lag use the names of
 //! `kafka_exporter`.
+//!
+//! Dashboards sum series over all nodes, so only one node exports a cluster-wide value: the active controller exports
+//! the metadata, a partition's leader its offsets, and a group's coordinator its committed offsets.
 
 pub(crate) mod cleaner;
 pub(crate) mod controller;
 pub(crate) mod kafka;
 mod process;
+pub(crate) mod quorum;
 mod requests;
+pub(crate) mod runtime;
 pub(crate) mod shares;
 mod topics;
 pub(crate) mod transactions;

@@ -1,5 +1,6 @@
 //! A disk hangs: leadership moves away from it, the node keeps working, and the directory returns by itself.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
@@ -56,6 +57,13 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
     loads.iter_mut().for_each(produce_some);
     assert!(hung_dir.join("hung-0").exists() && hung_dir.join("hung-sole-0").exists());
     let hung_dirs = || value(&scrape(&http), "barnabas_log_hung_directories");
+    let space = |kind: &str, dir: &Path| {
+        let labels = format!("{{logDirectory=\"{}\"}}", dir.display());
+        value(&scrape(&http), &format!("barnabas_log_directory_{kind}_bytes{labels}"))
+    };
+    let [free, total] = ["free", "total"].map(|kind| space(kind, &hung_dir).expect("a sample"));
+    assert!(0.0 < free && free < total && total <= f64::from(512 << 20), "{free} of {total}");
+    let healthy_dir = healthy.path();
 
     let frozen = disk.freeze();
     let start = Instant::now();
@@ -80,6 +88,7 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
     hung_sole.check(&cluster.bootstrap());
     recreate_topic(&cluster, "hung-stuck");
     assert_eq!(hung_dirs(), Some(1.0));
+    assert!(space("free", &hung_dir).is_none() && space("free", healthy_dir).is_some());
     let mut doctor = Command::new(barnabas_binary());
     let findings = output_of(doctor.args(["doctor", "--bootstrap", &cluster.bootstrap()]), "");
     assert!(format!("{findings:?}").contains("on broker 1 is hung"), "{findings:?}");

@@ -42,6 +42,11 @@ impl RateCounter {
         self.count.fetch_add(times, Relaxed);
     }
 
+    /// Raises the count to `total`, for events that another component counts.
+    pub fn advance_to(&self, total: u64) {
+        self.count.fetch_max(total, Relaxed);
+    }
+
     /// Returns the number of events since the counter was created.
     pub fn count(&self) -> u64 {
         self.count.load(Relaxed)

@@ -1,11 +1,10 @@
-//! Controller and metadata quorum gauges, under Kafka's names.
+//! Controller gauges, under Kafka's names.
 
 use broker_common::prometheus::exposition::Exposition;
 
-/// Cluster-wide gauges from the metadata image.
+/// Cluster-wide gauges from the metadata image, which only the active controller exports.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ControllerGauges {
-    pub is_active: bool,
     pub topics: usize,
     pub partitions: usize,
     pub offline_partitions: usize,
@@ -16,27 +15,20 @@ pub(crate) struct ControllerGauges {
     pub preferred_replica_imbalance: usize,
     pub active_brokers: usize,
     pub fenced_brokers: usize,
-    pub last_applied_offset: i64,
 }
 
-/// This node's view of the metadata quorum.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct RaftGauges {
-    /// -1 if there is no leader.
-    pub leader: i32,
-    pub epoch: i32,
-    pub high_watermark: i64,
+/// Writes the gauges that every node exports.
+pub(crate) fn local_state(out: &mut Exposition, is_active: bool, last_applied_offset: u64) {
+    let name = "kafka_controller_kafkacontroller_activecontrollercount";
+    out.gauge(name, "1 on the active controller.", &[], u8::from(is_active).into());
+    let name = "kafka_controller_kafkacontroller_lastappliedrecordoffset";
+    out.gauge(name, "Offset of the last applied metadata record.", &[], last_applied_offset as f64);
 }
 
 impl ControllerGauges {
     /// Writes the controller gauges.
     pub(crate) fn collect(&self, out: &mut Exposition) {
         for (name, help, value) in [
-            (
-                "kafka_controller_kafkacontroller_activecontrollercount",
-                "1 on the active controller.",
-                if self.is_active { 1.0 } else { 0.0 },
-            ),
             ("kafka_controller_kafkacontroller_globaltopiccount", "Topics.", self.topics as f64),
             (
                 "kafka_controller_kafkacontroller_globalpartitioncount",
@@ -63,11 +55,6 @@ impl ControllerGauges {
                 "Fenced brokers.",
                 self.fenced_brokers as f64,
             ),
-            (
-                "kafka_controller_kafkacontroller_lastappliedrecordoffset",
-                "Offset of the last applied metadata record.",
-                self.last_applied_offset as f64,
-            ),
         ] {
             out.gauge(name, help, &[], value);
         }
@@ -79,31 +66,6 @@ impl ControllerGauges {
             let help =
                 "The size of the metadata that counts against barnabas.metadata.max.*.bytes.";
             out.gauge("barnabas_metadata_bytes", help, &[("kind", kind)], bytes as f64);
-        }
-    }
-}
-
-impl RaftGauges {
-    /// Writes the quorum gauges.
-    pub(crate) fn collect(&self, out: &mut Exposition) {
-        for (name, help, value) in [
-            (
-                "kafka_server_raftmetrics_current_leader",
-                "Node id of the active controller, or -1.",
-                f64::from(self.leader),
-            ),
-            (
-                "kafka_server_raftmetrics_current_epoch",
-                "The epoch of the active controller.",
-                f64::from(self.epoch),
-            ),
-            (
-                "kafka_server_raftmetrics_high_watermark",
-                "High watermark of the metadata log.",
-                self.high_watermark as f64,
-            ),
-        ] {
-            out.gauge(name, help, &[], value);
         }
     }
 }

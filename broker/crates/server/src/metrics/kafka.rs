@@ -1,17 +1,20 @@
 //! Gauges of Kafka's subsystems under their usual names. The owners of the values fill in these structs, so that all
 //! names are defined in one module.
 
+use std::path::Path;
+
 use broker_common::prometheus::exposition::Exposition;
+use controller::image::topics::TopicImage;
+use protocol_codec::BrokerId;
+use storage::fs::DiskSpace;
 
 /// One partition that this broker hosts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PartitionGauges<'a> {
     pub topic: &'a str,
     pub partition: i32,
-    /// -1 if there is no leader.
-    pub leader: i32,
-    /// The first replica in the assignment.
-    pub preferred_leader: i32,
+    /// Whether this broker is the leader and is not isolated.
+    pub is_leader: bool,
     pub replicas: usize,
     pub in_sync_replicas: usize,
     pub min_in_sync_replicas: usize,
@@ -69,71 +72,104 @@ pub(crate) fn certificate(out: &mut Exposition, listener: &str, days_left: i64) 
     out.gauge("barnabas_certificate_days_left", help, &[("listener", listener)], days_left as f64);
 }
 
+/// Writes the size and the free space of a log directory's file system. Kafka has no such metrics.
+pub(crate) fn disk_space(out: &mut Exposition, dir: &Path, space: DiskSpace) {
+    let labels = [("logDirectory", &*dir.to_string_lossy())];
+    let help = "Bytes that are available to the broker on the file system of a log directory.";
+    out.gauge("barnabas_log_directory_free_bytes", help, &labels, space.usable as f64);
+    let help = "Size of the file system of a log directory in bytes.";
+    out.gauge("barnabas_log_directory_total_bytes", help, &labels, space.total as f64);
+}
+
 impl PartitionGauges<'_> {
     /// Writes the partition's gauges under Kafka's names and those of kafka_exporter.
     pub(crate) fn collect(&self, out: &mut Exposition) {
         let number = self.partition.to_string();
         let labels = [("topic", self.topic), ("partition", number.as_str())];
-        let flag = |set: bool| if set { 1.0 } else { 0.0 };
-        let under_replicated = flag(self.in_sync_replicas < self.replicas);
-        let (start, end) = (self.log_start_offset as f64, self.high_watermark as f64);
-        let replicas = self.replicas as f64;
-        let in_sync = self.in_sync_replicas as f64;
+        let (start, end) = (self.log_start_offset as f64, self.log_end_offset as f64);
         for (name, help, value) in [
             ("kafka_log_log_size", "Bytes of the log.", self.size as f64),
             ("kafka_log_log_logstartoffset", "First offset of the log.", start),
-            (
-                "kafka_log_log_logendoffset",
-                "Offset of the next record.",
-                self.log_end_offset as f64,
-            ),
+            ("kafka_log_log_logendoffset", "Offset of the next record.", end),
             ("kafka_log_log_numlogsegments", "Segments of the log.", self.segments as f64),
+        ] {
+            out.gauge(name, help, &labels, value);
+        }
+        let in_sync = self.in_sync_replicas;
+        for (name, help, value) in [
             (
                 "kafka_cluster_partition_underreplicated",
                 "1 if a replica is not in sync.",
-                under_replicated,
+                usize::from(in_sync < self.replicas),
             ),
             (
                 "kafka_cluster_partition_underminisr",
                 "1 if too few replicas are in sync for acks=all.",
-                flag(self.in_sync_replicas < self.min_in_sync_replicas),
+                usize::from(in_sync < self.min_in_sync_replicas),
             ),
             (
                 "kafka_cluster_partition_atminisr",
                 "1 if just enough replicas are in sync for acks=all.",
-                flag(self.in_sync_replicas == self.min_in_sync_replicas),
+                usize::from(in_sync == self.min_in_sync_replicas),
             ),
             ("kafka_cluster_partition_insyncreplicascount", "Replicas in sync.", in_sync),
-            ("kafka_cluster_partition_replicascount", "Replicas.", replicas),
-            ("kafka_topic_partition_current_offset", "High watermark.", end),
-            ("kafka_topic_partition_oldest_offset", "First offset that can be read.", start),
-            ("kafka_topic_partition_in_sync_replica", "Replicas in sync.", in_sync),
-            ("kafka_topic_partition_replicas", "Replicas.", replicas),
+            ("kafka_cluster_partition_replicascount", "Replicas.", self.replicas),
+        ] {
+            // As in Kafka, followers report 0.
+            out.gauge(name, help, &labels, if self.is_leader { value as f64 } else { 0.0 });
+        }
+        if self.is_leader {
+            let committed = self.high_watermark as f64;
+            out.gauge(
+                "kafka_topic_partition_current_offset",
+                "High watermark.",
+                &labels,
+                committed,
+            );
+            let help = "First offset that can be read.";
+            out.gauge("kafka_topic_partition_oldest_offset", help, &labels, start);
+        }
+    }
+}
+
+/// Writes a topic's partition count, and the leader and replica counts of each partition.
+pub(crate) fn topic_metadata(out: &mut Exposition, topic: &TopicImage) {
+    let count = topic.partitions().len() as f64;
+    out.gauge(
+        "kafka_topic_partitions",
+        "Partitions of the topic.",
+        &[("topic", &*topic.name)],
+        count,
+    );
+    let flag = |is_set: bool| f64::from(u8::from(is_set));
+    for (index, partition) in topic.numbered_partitions() {
+        let number = index.to_string();
+        let labels = [("topic", &*topic.name), ("partition", number.as_str())];
+        // Replicas that a reassignment is adding do not count as under-replicated.
+        let replicas = partition.replicas.len().saturating_sub(partition.adding_replicas.len());
+        let (in_sync, leader) = (partition.isr.len(), partition.leader);
+        for (name, help, value) in [
+            ("kafka_topic_partition_in_sync_replica", "Replicas in sync.", in_sync as f64),
+            ("kafka_topic_partition_replicas", "Replicas.", replicas as f64),
             (
                 "kafka_topic_partition_leader",
                 "Broker id of the leader, or -1.",
-                f64::from(self.leader),
+                f64::from(BrokerId::to_wire(leader)),
             ),
             (
                 "kafka_topic_partition_leader_is_preferred",
                 "1 if the preferred replica is the leader.",
-                flag(self.leader == self.preferred_leader),
+                flag(leader.is_some_and(|id| partition.replicas.first() == Some(&id))),
             ),
             (
                 "kafka_topic_partition_under_replicated_partition",
                 "1 if a replica is not in sync.",
-                under_replicated,
+                flag(in_sync < replicas),
             ),
         ] {
             out.gauge(name, help, &labels, value);
         }
     }
-}
-
-/// Writes a topic's partition count.
-pub(crate) fn topic_partitions(out: &mut Exposition, topic: &str, partitions: usize) {
-    let help = "Partitions of the topic.";
-    out.gauge("kafka_topic_partitions", help, &[("topic", topic)], partitions as f64);
 }
 
 /// Writes the brokers, given as id and `host:port`.
@@ -298,8 +334,7 @@ mod tests {
         let partition = PartitionGauges {
             topic: "t",
             partition: 3,
-            leader: 1,
-            preferred_leader: 1,
+            is_leader: true,
             replicas: 1,
             in_sync_replicas: 1,
             min_in_sync_replicas: 1,
@@ -322,7 +357,7 @@ mod tests {
         for line in [
             "kafka_log_log_size{topic=\"t\",partition=\"3\"} 99",
             "kafka_topic_partition_current_offset{topic=\"t\",partition=\"3\"} 18",
-            "kafka_topic_partition_leader_is_preferred{topic=\"t\",partition=\"3\"} 1",
+            "kafka_cluster_partition_atminisr{topic=\"t\",partition=\"3\"} 1",
             "kafka_cluster_partition_underminisr{topic=\"t\",partition=\"3\"} 0",
             "kafka_consumergroup_lag{consumergroup=\"g\",topic=\"t\",partition=\"3\"} 7",
         ] {

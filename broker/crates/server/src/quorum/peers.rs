@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use broker_client::{Client, ClientConfig, ClientError, ConnectionState, Security};
+use broker_client::{
+    Client, ClientConfig, ClientError, ConnectionState, Security, TrafficCounters,
+};
 use broker_config::PeerConfig;
 use broker_config::quorum::ConfiguredController;
 use bytes::Bytes;
@@ -59,7 +61,9 @@ impl QuorumPeers {
     ) -> Self {
         let local_id = identity.local_voter().node_id;
         let request_timeout = config.controller_request_timeout;
-        let shared = ClientConfig { request_timeout, ..ClientConfig::for_peer(config, security) };
+        let traffic = Some(Arc::default());
+        let shared =
+            ClientConfig { request_timeout, traffic, ..ClientConfig::for_peer(config, security) };
         let message_timeout = config.quorum_request_timeout;
         let others = listed.iter().filter(|node| node.node_id != Some(local_id));
         let own = listed.iter().any(|node| node.node_id == Some(local_id)).then_some(local_id);
@@ -75,6 +79,11 @@ impl QuorumPeers {
             runtime: Handle::current(),
             controller: OnceLock::new(),
         }
+    }
+
+    /// Returns the traffic counters of all connections.
+    pub(crate) fn traffic(&self) -> Option<Arc<TrafficCounters>> {
+        self.shared.traffic.clone()
     }
 
     /// Starts notifying the controller when a connection is lost or restored.

@@ -112,7 +112,9 @@ fn lag(
     for PartitionProgress { partition, committed_offset, done } in partitions {
         let (partition, committed_offset) = (*partition, *committed_offset);
         let replica = broker.replicas().partition(topic, partition);
-        let log = replica.as_ref().and_then(|replica| replica.log());
+        // Computing the lag may read the log, which would block on a hung disk.
+        let log =
+            replica.as_ref().filter(|replica| !replica.is_hung()).and_then(|replica| replica.log());
         let lag = log.map(|log| (log.consumer_lag(Offset(committed_offset)) - done).max(0));
         let offset = kafka::GroupOffset { group, topic, partition, committed_offset, lag };
         offset.collect(out);
