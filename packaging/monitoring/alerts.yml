@@ -1,0 +1,251 @@
+# Prometheus alert rules for Barnabas. See docs/MONITORING.md.
+#
+# The labels `namespace` (optional) and `job` identify a cluster. The annotation `runbook` is a path in the repository.
+#
+# Rules for rare events compare a counter with its earlier value. increase() would miss an event that precedes the
+# first sample of a series, such as an unclean election immediately after startup.
+groups:
+  - name: barnabas-availability
+    rules:
+      - alert: BarnabasNodeDown
+        expr: up == 0 and on (namespace, job, instance) last_over_time(barnabas_build_info[1d])
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus cannot scrape the node.
+          runbook: docs/OPERATIONS.md#a-node-is-down
+
+      - alert: BarnabasBrokerOffline
+        expr: kafka_controller_kafkacontroller_fencedbrokercount > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The controller has fenced a broker. Run barnabas cluster status.
+          runbook: docs/OPERATIONS.md#a-node-is-down
+
+      - alert: BarnabasNoActiveController
+        expr: sum by (namespace, job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster does not have exactly one active controller.
+          runbook: docs/OPERATIONS.md#the-controller-quorum-is-lost
+
+      - alert: BarnabasOfflinePartitions
+        expr: kafka_controller_kafkacontroller_offlinepartitionscount > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Partitions have no leader and cannot be read or written.
+          runbook: docs/OPERATIONS.md#a-partition-has-no-leader
+
+      - alert: BarnabasUnderMinIsr
+        expr: kafka_server_replicamanager_underminisrpartitioncount > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Partitions are below min.insync.replicas and reject acks=all writes.
+          runbook: docs/OPERATIONS.md#a-node-is-down
+
+      - alert: BarnabasUnderReplicated
+        expr: kafka_server_replicamanager_underreplicatedpartitions > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Partitions are under-replicated because a broker is offline or too slow.
+          runbook: docs/OPERATIONS.md#a-node-is-down
+
+      - alert: BarnabasBrokerIsolated
+        expr: barnabas_broker_isolated == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The broker has lost contact with the controller and other brokers.
+          runbook: docs/OPERATIONS.md#network-partitions
+
+      - alert: BarnabasBrokerUnreachable
+        expr: barnabas_unreachable_brokers > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The broker cannot reach the inter-broker listener of another active broker.
+          runbook: docs/OPERATIONS.md#network-partitions
+
+  - name: barnabas-storage
+    rules:
+      - alert: BarnabasUncleanElection
+        expr: |-
+          kafka_controller_controllerstats_uncleanleaderelections_total > 0
+          unless kafka_controller_controllerstats_uncleanleaderelections_total
+            == last_over_time(kafka_controller_controllerstats_uncleanleaderelections_total[1h] offset 15m)
+        labels: {severity: critical}
+        annotations:
+          summary: An unclean leader election may have lost acknowledged records.
+          runbook: docs/OPERATIONS.md#a-partition-has-no-leader
+
+      - alert: BarnabasCommittedRecordsTruncated
+        expr: |-
+          barnabas_log_truncations_below_high_watermark_total > 0
+          unless barnabas_log_truncations_below_high_watermark_total
+            == last_over_time(barnabas_log_truncations_below_high_watermark_total[1h] offset 15m)
+        labels: {severity: critical}
+        annotations:
+          summary: A replica has truncated committed records and kept a copy.
+          runbook: docs/OPERATIONS.md#a-replica-truncated-committed-records
+
+      - alert: BarnabasDiskSpaceLow
+        expr: barnabas_log_directory_free_bytes / barnabas_log_directory_total_bytes < 0.15
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A log directory has less than 15% free space.
+          runbook: docs/OPERATIONS.md#the-disk-is-full
+
+      - alert: BarnabasDiskFillingUp
+        expr: |-
+          predict_linear(barnabas_log_directory_free_bytes[1h], 4 * 3600) < 0
+          and barnabas_log_directory_free_bytes / barnabas_log_directory_total_bytes < 0.15
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A log directory will be full within four hours at the current rate.
+          runbook: docs/OPERATIONS.md#the-disk-is-full
+
+      - alert: BarnabasLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A log directory has failed.
+          runbook: docs/OPERATIONS.md#a-log-directory-fails
+
+      - alert: BarnabasDiskHung
+        expr: barnabas_log_hung_directories > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of a log directory does not respond.
+          runbook: docs/OPERATIONS.md#a-disk-hangs
+
+      - alert: BarnabasCorruptFiles
+        expr: barnabas_log_corrupt_files > 0
+        labels: {severity: critical}
+        annotations:
+          summary: A sealed segment is corrupt. Run barnabas log verify to identify it.
+          runbook: docs/OPERATIONS.md#scrubbing
+
+      - alert: BarnabasCompactionFailing
+        expr: kafka_log_logcleanermanager_uncleanable_partitions_count > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Compaction fails for a partition, so it keeps growing. The broker's log has the reason.
+          runbook: docs/OPERATIONS.md#inspecting-log-files
+
+  - name: barnabas-limits
+    rules:
+      - alert: BarnabasStateNearLimit
+        expr: barnabas_state_bytes / barnabas_state_max_bytes > 0.5
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Coordinator or producer state is close to its limit.
+          runbook: docs/OPERATIONS.md#coordinator-state-reaches-its-limit
+
+      - alert: BarnabasCacheFull
+        expr: rate(barnabas_cache_rejections_total[5m]) + rate(barnabas_cache_evictions_total[5m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A session cache or the telemetry cache is full.
+          runbook: docs/OPERATIONS.md#a-session-cache-is-full
+
+      - alert: BarnabasSharePartitionsRejected
+        expr: increase(barnabas_share_partitions_rejections_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The broker has no capacity to load share partitions.
+          runbook: docs/OPERATIONS.md#a-session-cache-is-full
+
+      - alert: BarnabasConsoleRequestsRejected
+        expr: increase(barnabas_http_requests_rejected_total[15m]) > 0
+        labels: {severity: info}
+        annotations:
+          summary: A web console user exceeds a resource limit.
+          runbook: SECURITY.md#resource-limits
+
+      - alert: BarnabasFileDescriptorsLow
+        expr: process_open_fds / process_max_fds > 0.9 and on (namespace, job, instance) barnabas_build_info
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The node uses more than 90% of its file descriptors.
+          runbook: docs/OPERATIONS.md#resource-limits
+
+      - alert: BarnabasCertificateExpiring
+        expr: barnabas_certificate_days_left < 14
+        labels: {severity: warning}
+        annotations:
+          summary: The TLS certificate of a listener expires in less than 14 days.
+          runbook: docs/SECURITY.md#renewing-certificates
+
+  - name: barnabas-clients
+    rules:
+      # A coordinator exports no lag for a partition without a local replica, so the leader's offset is used instead.
+      - record: barnabas:consumergroup_lag:sum
+        expr: |-
+          sum by (namespace, job, consumergroup, topic) (
+            max by (namespace, job, consumergroup, topic, partition) (kafka_consumergroup_lag)
+            or clamp_min(
+              max by (namespace, job, topic, partition) (kafka_topic_partition_current_offset)
+                - on (namespace, job, topic, partition) group_right ()
+              max by (namespace, job, consumergroup, topic, partition) (kafka_consumergroup_current_offset),
+              0
+            )
+          )
+
+      - alert: BarnabasConsumerLagGrowing
+        expr: |-
+          min_over_time(barnabas:consumergroup_lag:sum[10m])
+            > max_over_time(barnabas:consumergroup_lag:sum[10m] offset 15m)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A group consumes more slowly than producers write.
+          runbook: docs/MONITORING.md#consumer-lag
+
+      - alert: BarnabasConstantRebalances
+        expr: |-
+          kafka_server_group_coordinator_metrics_group_completed_rebalance_rate
+            + kafka_server_group_coordinator_metrics_consumer_group_rebalance_rate > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Group members keep joining and leaving, which causes constant rebalances.
+          runbook: docs/CONSUMER-GROUPS.md
+
+      - alert: BarnabasConsumersBlocked
+        expr: barnabas_blocked_readers_seconds > 60
+        labels: {severity: warning}
+        annotations:
+          summary: An open transaction has blocked read_committed consumers for more than a minute.
+          runbook: docs/TRANSACTIONS.md#blocked-consumers
+
+      - alert: BarnabasShareRecordsArchived
+        expr: |-
+          barnabas_share_records_archived_total > 0
+          unless barnabas_share_records_archived_total
+            == last_over_time(barnabas_share_records_archived_total[1h] offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: A share group archives records that its members fail to process.
+          runbook: docs/SHARE-GROUPS.md
+
+      - alert: BarnabasDlqCopiesOmitted
+        expr: |-
+          barnabas_share_dead_letter_copies_omitted_total > 0
+          unless barnabas_share_dead_letter_copies_omitted_total
+            == last_over_time(barnabas_share_dead_letter_copies_omitted_total[1h] offset 15m)
+        labels: {severity: warning}
+        annotations:
+          summary: DLQ records contain no copy of the source record, because it is too large or unreadable.
+          runbook: docs/SHARE-GROUPS.md#dead-letter-queues

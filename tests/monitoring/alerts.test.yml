@@ -1,0 +1,374 @@
+# Tests of the alert rules: promtool test rules tests/monitoring/alerts.test.yml
+#
+# In each test, the cluster `bad` must fire the alert after an hour, and the cluster `good` must not.
+rule_files:
+  - ../../packaging/monitoring/alerts.yml
+
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="good"}', values: 1x60}
+      - {series: 'barnabas_build_info{job="good"}', values: 1x60}
+      - {series: 'up{job="bad"}', values: 1x9 0x50}
+      - {series: 'barnabas_build_info{job="bad"}', values: 1x9 stale}
+      - {series: 'up{job="not-barnabas"}', values: 0x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasNodeDown
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: Prometheus cannot scrape the node.
+              runbook: docs/OPERATIONS.md#a-node-is-down
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="good"}', values: 0x60}
+      - {series: 'kafka_controller_kafkacontroller_fencedbrokercount{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasBrokerOffline
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: The controller has fenced a broker. Run barnabas cluster status.
+              runbook: docs/OPERATIONS.md#a-node-is-down
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="good"}', values: 1x60}
+      - {series: 'kafka_controller_kafkacontroller_activecontrollercount{job="bad"}', values: 0x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasNoActiveController
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: The cluster does not have exactly one active controller.
+              runbook: docs/OPERATIONS.md#the-controller-quorum-is-lost
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="good"}', values: 0x60}
+      - {series: 'kafka_controller_kafkacontroller_offlinepartitionscount{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasOfflinePartitions
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: Partitions have no leader and cannot be read or written.
+              runbook: docs/OPERATIONS.md#a-partition-has-no-leader
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="good"}', values: 0x60}
+      - {series: 'kafka_server_replicamanager_underminisrpartitioncount{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasUnderMinIsr
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: Partitions are below min.insync.replicas and reject acks=all writes.
+              runbook: docs/OPERATIONS.md#a-node-is-down
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="good"}', values: 0x54 1x5}
+      - {series: 'kafka_server_replicamanager_underreplicatedpartitions{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasUnderReplicated
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: Partitions are under-replicated because a broker is offline or too slow.
+              runbook: docs/OPERATIONS.md#a-node-is-down
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_broker_isolated{job="good"}', values: 0x60}
+      - {series: 'barnabas_broker_isolated{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasBrokerIsolated
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: The broker has lost contact with the controller and other brokers.
+              runbook: docs/OPERATIONS.md#network-partitions
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_unreachable_brokers{job="good"}', values: 0x60}
+      - {series: 'barnabas_unreachable_brokers{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasBrokerUnreachable
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: The broker cannot reach the inter-broker listener of another active broker.
+              runbook: docs/OPERATIONS.md#network-partitions
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="good"}', values: 0x9 1x50}
+      - {series: 'kafka_controller_controllerstats_uncleanleaderelections_total{job="bad"}', values: _x55 1x5}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasUncleanElection
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: An unclean leader election may have lost acknowledged records.
+              runbook: docs/OPERATIONS.md#a-partition-has-no-leader
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_log_truncations_below_high_watermark_total{job="good"}', values: 0x9 1x50}
+      - {series: 'barnabas_log_truncations_below_high_watermark_total{job="bad"}', values: 0x54 1x5}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasCommittedRecordsTruncated
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: A replica has truncated committed records and kept a copy.
+              runbook: docs/OPERATIONS.md#a-replica-truncated-committed-records
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_log_directory_free_bytes{job="good"}', values: 16x60}
+      - {series: 'barnabas_log_directory_total_bytes{job="good"}', values: 100x60}
+      - {series: 'barnabas_log_directory_free_bytes{job="bad"}', values: 14x60}
+      - {series: 'barnabas_log_directory_total_bytes{job="bad"}', values: 100x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasDiskSpaceLow
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A log directory has less than 15% free space.
+              runbook: docs/OPERATIONS.md#the-disk-is-full
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_log_directory_free_bytes{job="good"}', values: 1000-1x60}
+      - {series: 'barnabas_log_directory_total_bytes{job="good"}', values: 10000x60}
+      - {series: 'barnabas_log_directory_free_bytes{job="bad"}', values: 1000-10x60}
+      - {series: 'barnabas_log_directory_total_bytes{job="bad"}', values: 10000x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasDiskFillingUp
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: A log directory will be full within four hours at the current rate.
+              runbook: docs/OPERATIONS.md#the-disk-is-full
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{job="good"}', values: 0x60}
+      - {series: 'kafka_log_logmanager_offlinelogdirectorycount{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasLogDirectoryOffline
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: A log directory has failed.
+              runbook: docs/OPERATIONS.md#a-log-directory-fails
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_log_hung_directories{job="good"}', values: 0x60}
+      - {series: 'barnabas_log_hung_directories{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasDiskHung
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: The disk of a log directory does not respond.
+              runbook: docs/OPERATIONS.md#a-disk-hangs
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_log_corrupt_files{job="good"}', values: 0x60}
+      - {series: 'barnabas_log_corrupt_files{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasCorruptFiles
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: A sealed segment is corrupt. Run barnabas log verify to identify it.
+              runbook: docs/OPERATIONS.md#scrubbing
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_log_logcleanermanager_uncleanable_partitions_count{job="good"}', values: 0x60}
+      - {series: 'kafka_log_logcleanermanager_uncleanable_partitions_count{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasCompactionFailing
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: Compaction fails for a partition, so it keeps growing. The broker's log has the reason.
+              runbook: docs/OPERATIONS.md#inspecting-log-files
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_state_bytes{job="good"}', values: 49x60}
+      - {series: 'barnabas_state_max_bytes{job="good"}', values: 100x60}
+      - {series: 'barnabas_state_bytes{job="bad"}', values: 51x60}
+      - {series: 'barnabas_state_max_bytes{job="bad"}', values: 100x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasStateNearLimit
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: Coordinator or producer state is close to its limit.
+              runbook: docs/OPERATIONS.md#coordinator-state-reaches-its-limit
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_cache_rejections_total{job="good"}', values: 3x60}
+      - {series: 'barnabas_cache_evictions_total{job="good"}', values: 0x54 1x5}
+      - {series: 'barnabas_cache_rejections_total{job="bad"}', values: 3x60}
+      - {series: 'barnabas_cache_evictions_total{job="bad"}', values: 0+1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasCacheFull
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A session cache or the telemetry cache is full.
+              runbook: docs/OPERATIONS.md#a-session-cache-is-full
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_share_partitions_rejections_total{job="good"}', values: 3x60}
+      - {series: 'barnabas_share_partitions_rejections_total{job="bad"}', values: 0x54 1x5}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasSharePartitionsRejected
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: The broker has no capacity to load share partitions.
+              runbook: docs/OPERATIONS.md#a-session-cache-is-full
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_http_requests_rejected_total{job="good"}', values: 3x60}
+      - {series: 'barnabas_http_requests_rejected_total{job="bad"}', values: 0x54 1x5}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasConsoleRequestsRejected
+        exp_alerts:
+          - exp_labels: {job: bad, severity: info}
+            exp_annotations:
+              summary: A web console user exceeds a resource limit.
+              runbook: SECURITY.md#resource-limits
+
+  - interval: 1m
+    input_series:
+      - {series: 'process_open_fds{job="good"}', values: 89x60}
+      - {series: 'process_max_fds{job="good"}', values: 100x60}
+      - {series: 'barnabas_build_info{job="good"}', values: 1x60}
+      - {series: 'process_open_fds{job="bad"}', values: 91x60}
+      - {series: 'process_max_fds{job="bad"}', values: 100x60}
+      - {series: 'barnabas_build_info{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasFileDescriptorsLow
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: The node uses more than 90% of its file descriptors.
+              runbook: docs/OPERATIONS.md#resource-limits
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_certificate_days_left{job="good"}', values: 14x60}
+      - {series: 'barnabas_certificate_days_left{job="bad"}', values: 13x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasCertificateExpiring
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: The TLS certificate of a listener expires in less than 14 days.
+              runbook: docs/SECURITY.md#renewing-certificates
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_consumergroup_lag{job="good"}', values: 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4 0+100x4}
+      - {series: 'kafka_consumergroup_lag{job="bad"}', values: 0+100x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasConsumerLagGrowing
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A group consumes more slowly than producers write.
+              runbook: docs/MONITORING.md#consumer-lag
+
+  - interval: 1m
+    input_series:
+      - {series: 'kafka_server_group_coordinator_metrics_group_completed_rebalance_rate{job="good"}', values: 0x60}
+      - {series: 'kafka_server_group_coordinator_metrics_consumer_group_rebalance_rate{job="good"}', values: 0x54 1x5}
+      - {series: 'kafka_server_group_coordinator_metrics_group_completed_rebalance_rate{job="bad"}', values: 0x60}
+      - {series: 'kafka_server_group_coordinator_metrics_consumer_group_rebalance_rate{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasConstantRebalances
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: Group members keep joining and leaving, which causes constant rebalances.
+              runbook: docs/CONSUMER-GROUPS.md
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_blocked_readers_seconds{job="good"}', values: 59x60}
+      - {series: 'barnabas_blocked_readers_seconds{job="bad"}', values: 61x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasConsumersBlocked
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: An open transaction has blocked read_committed consumers for more than a minute.
+              runbook: docs/TRANSACTIONS.md#blocked-consumers
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_share_records_archived_total{job="good"}', values: 0x9 1x50}
+      - {series: 'barnabas_share_records_archived_total{job="bad"}', values: _x55 1x5}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasShareRecordsArchived
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: A share group archives records that its members fail to process.
+              runbook: docs/SHARE-GROUPS.md
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_share_dead_letter_copies_omitted_total{job="good"}', values: 0x9 1x50}
+      - {series: 'barnabas_share_dead_letter_copies_omitted_total{job="bad"}', values: 0x54 1x5}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasDlqCopiesOmitted
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: DLQ records contain no copy of the source record, because it is too large or unreadable.
+              runbook: docs/SHARE-GROUPS.md#dead-letter-queues
