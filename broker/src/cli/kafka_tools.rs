@@ -14,6 +14,7 @@ mod config_changes;
 mod configs;
 mod console_consumer;
 mod console_producer;
+mod cub;
 mod get_offsets;
 mod group_reset;
 mod group_tables;
@@ -46,6 +47,7 @@ struct Tool {
 }
 
 const TOOLS: &[Tool] = &[
+    Tool { name: "cub", native: "health", run: parse_and_run::<cub::Cub> },
     Tool { name: "kafka-acls", native: "acl", run: parse_and_run::<acls::Acls> },
     Tool {
         name: "kafka-broker-api-versions",
@@ -227,6 +229,7 @@ mod tests {
         configs::Configs::command().debug_assert();
         console_consumer::ConsoleConsumer::command().debug_assert();
         console_producer::ConsoleProducer::command().debug_assert();
+        cub::Cub::command().debug_assert();
         get_offsets::GetOffsets::command().debug_assert();
         groups::Groups::command().debug_assert();
         storage::Storage::command().debug_assert();

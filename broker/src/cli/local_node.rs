@@ -63,6 +63,10 @@ pub(super) fn address(proc: &Path, probe: HealthProbe) -> Result<(String, Client
     }
     let controller = node.config.listeners.controller.first();
     let target = match probe {
+        // The client listeners respond only once the topics exist, and no other node can delay that.
+        HealthProbe::Alive if node.config.creates_initial_topics_alone() => {
+            node.inter_broker_listener()
+        }
         // While a controller waits for its quorum, only its controller listener responds.
         HealthProbe::Alive => controller.or(node.inter_broker_listener()),
         // A controller-only node has no other listener.

@@ -87,6 +87,9 @@ fn ignore_reason(name: &str) -> Option<&'static str> {
         | "leader.imbalance.per.broker.percentage"
         | "group.coordinator.new.enable"
         | "sasl.mechanism.inter.broker.protocol.default" => Some(DROPPED),
+        "advertised.host.name" | "advertised.port" | "host.name" | "port" => {
+            Some("listeners and advertised.listeners replace it")
+        }
         "ssl.keystore.filename"
         | "ssl.keystore.credentials"
         | "ssl.key.credentials"

@@ -6,6 +6,7 @@
 
 use std::path::PathBuf;
 
+use super::initial_topics;
 use super::quorum::VOTERS;
 use super::reader::ADD_SCRAM;
 use super::settings::{Origin, Setting, Settings};
@@ -55,6 +56,12 @@ const JVM_ONLY: [&str; 12] = [
 /// The variable with the arguments for `kafka-storage.sh format`, which Kafka's image runs on first startup.
 const FORMAT: &str = "STORAGE_FORMAT_ARGS";
 
+/// The topics to create at startup, as in the `wurstmeister/kafka` image.
+const CREATE_TOPICS: &str = "KAFKA_CREATE_TOPICS";
+
+/// Each character of this variable separates entries of [`CREATE_TOPICS`].
+const TOPIC_SEPARATORS: &str = "KAFKA_CREATE_TOPICS_SEPARATOR";
+
 /// Variables that give the cluster id, in order of precedence.
 const CLUSTER_ID: [&str; 2] = ["CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
@@ -78,6 +85,10 @@ pub fn read(variables: impl IntoIterator<Item = (String, String)>) -> Environmen
             jvm_only.push(name.as_str());
         } else if name == FORMAT {
             parsed.add_format_args(value);
+        } else if name == CREATE_TOPICS {
+            let separators = variables.iter().find(|(name, _)| name == TOPIC_SEPARATORS);
+            let separators = separators.map_or("", |(_, separators)| separators);
+            parsed.set(initial_topics::KEY, &value.replace(|c| separators.contains(c), ","), name);
         } else if name == "KAFKA_LOG4J_ROOT_LOGLEVEL" {
             match log_level(value) {
                 Some(level) => parsed.set("barnabas.log.level", level, name),
@@ -106,7 +117,7 @@ fn jaas_file<'a>(variable: &str, value: &'a str) -> Option<&'a str> {
 
 /// Returns the config key that a variable sets, if any.
 fn key_of(variable: &str) -> Option<String> {
-    if CLI_VARIABLES.contains(&variable) {
+    if CLI_VARIABLES.contains(&variable) || variable == TOPIC_SEPARATORS {
         return None;
     }
     let (prefix, rest) = if let Some(rest) = variable.strip_prefix("KAFKA_CFG_") {

@@ -15,6 +15,7 @@ pub mod env;
 mod error;
 mod group_protocols;
 pub mod hint;
+mod initial_topics;
 mod jaas;
 mod listener_keys;
 pub mod listeners;
@@ -36,6 +37,7 @@ pub mod share_group;
 pub mod table;
 pub mod tls;
 pub mod value;
+mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -59,6 +61,7 @@ use self::bootstrap_users::BootstrapUser;
 use self::quorum::ConfiguredController;
 use self::quota::Windows;
 use broker_common::logging::LogFormat;
+use controller::command::NewTopic;
 use controller::config_rules::{LeaderBalance, MetadataLimits};
 use protocol_codec::BrokerId;
 use reader::Reader;
@@ -84,6 +87,8 @@ pub struct BrokerConfig {
     pub replication: ReplicationConfig,
     pub storage: StorageConfig,
     pub topics: TopicDefaults,
+    /// The topics to create at startup (`barnabas.create.topics`).
+    pub initial_topics: Vec<NewTopic>,
     pub metadata_limits: MetadataLimits,
     /// The log config of a topic without overrides. See [`BrokerConfig::log_config`].
     pub log: storage::LogConfig,
@@ -391,6 +396,8 @@ impl BrokerConfig {
         }
         let mut config = Self::from_layers(layers, &mut warnings)?;
         config.cluster_id = cluster_id;
+        warnings.extend(zookeeper::check(&config)?);
+        warnings.extend(initial_topics::warnings(&config));
         warnings.extend(advice::advice(&config));
         Ok(LoadedConfig { config, notes, warnings })
     }
@@ -461,6 +468,7 @@ impl BrokerConfig {
             fetch: read.fetch(),
             replication: read.replication(warnings),
             topics: read.topics(warnings),
+            initial_topics: initial_topics::read(&layers)?,
             metadata_limits: read.metadata_limits(),
             log: log_config::defaults(&layers),
             groups: read.groups(warnings),

@@ -13,6 +13,7 @@ use super::properties;
 use super::providers;
 use super::secrets;
 use super::settings::{Origin, Setting, Settings};
+use super::zookeeper;
 
 /// The sources of the static configuration.
 #[derive(Debug, Clone, Default)]
@@ -60,6 +61,14 @@ const CLUSTER_KEYS: [&str; 3] = [
     "controller.listener.names",
     "controller.quorum.voters",
     "controller.quorum.bootstrap.servers",
+];
+
+/// The lists that scripts build by appending to a string, which can leave a comma at the end.
+const LISTENER_LISTS: [&str; 4] = [
+    "listeners",
+    "advertised.listeners",
+    "listener.security.protocol.map",
+    "controller.listener.names",
 ];
 
 /// Defaults in the Docker image, so that the broker is reachable through a published port and stores its data in the
@@ -117,6 +126,8 @@ impl Sources {
         for given in &self.overrides {
             result = result.and(merged.add_override(given));
         }
+        merged.remove_trailing_commas();
+        result = result.and(zookeeper::translate(&mut merged.settings));
         merged.add_built_in(NODE);
         merged.add_heartbeat_timing();
         if file.is_none() {
@@ -190,6 +201,16 @@ impl Merged {
             Setting { value: java_text::trim(value).to_owned(), origin: Origin::Override };
         self.settings.insert(key.trim().to_owned(), setting);
         Ok(())
+    }
+
+    fn remove_trailing_commas(&mut self) {
+        for key in LISTENER_LISTS {
+            if let Some(setting) = self.settings.get_mut(key)
+                && let Some(list) = setting.value.trim_end().strip_suffix(',')
+            {
+                setting.value = list.to_owned();
+            }
+        }
     }
 
     /// Adds [`HEARTBEATS`] unless the node runs alone or configures its own timing.

@@ -12,7 +12,7 @@ use super::settings::Layers;
 use super::value::split_list;
 
 pub(super) const VOTERS: &str = "controller.quorum.voters";
-const SERVERS: &str = "controller.quorum.bootstrap.servers";
+pub(super) const SERVERS: &str = "controller.quorum.bootstrap.servers";
 
 /// Reads `process.roles`.
 ///

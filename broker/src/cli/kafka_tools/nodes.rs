@@ -19,7 +19,7 @@ use crate::cli::session::client_config;
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The backoff between connection attempts.
-const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Args)]
 pub(super) struct ConnectionArgs {
@@ -153,7 +153,7 @@ impl ClientProperties {
         self.get(key).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    fn access(&self) -> Result<ClientAccess, Failure> {
+    pub(super) fn access(&self) -> Result<ClientAccess, Failure> {
         ClientAccess::from_properties(&self.0).map_err(Failure::new)
     }
 }

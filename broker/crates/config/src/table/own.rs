@@ -8,6 +8,10 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "SCRAM users to create when this controller starts, as a comma-separated list of \
          SCRAM-SHA-512=[name=admin,password=secret]. Users that already exist or were deleted are \
          not changed."),
+    string("barnabas.create.topics").implemented(
+        "Topics that this broker creates at startup if they do not exist, as a comma-separated list of \
+         name:partitions:replicas or name:partitions:replicas:cleanup.policy. The broker is not ready \
+         until they exist. KAFKA_CREATE_TOPICS also sets it."),
     string("barnabas.durability").default("power-loss").one_of(&["power-loss", "kafka"]).implemented(
         "The guarantee of an acks=all response. power-loss: with a single in-sync replica, the \
          records are fsynced first. kafka: the records are in the page cache, as in Kafka."),

@@ -313,6 +313,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "tests/tests/it/security/metadata_limits.rs", "partitions_and_configs_are_limited"),
     ("barnabas.metadata.max.delegation.token.bytes",
      "tests/tests/it/security/delegation_tokens/limits.rs", "tokens_are_limited_in_size_and_per_requester"),
+    ("barnabas.create.topics",
+     "tests/tests/it/compose_files.rs", "initial_topics_exist_for_the_first_client_and_survive_a_restart"),
     ("barnabas.add.scram",
      "tests/tests/it/security/users.rs", "creates_the_configured_bootstrap_users"),
     ("barnabas.scrub.bytes.per.second",

@@ -1,0 +1,114 @@
+//! Creates the topics of `barnabas.create.topics` that do not exist. Existing topics are never changed.
+//!
+//! A node that needs no other node does so before it serves clients. In a cluster, the broker serves clients while it
+//! waits for the other brokers, because their startup may depend on its health check. It is not ready in the meantime.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use controller::ControllerError;
+use controller::command::{Command, CommandOutcome, CreateTopics, NewTopic};
+use protocol_codec::ErrorCode;
+use tokio::time::{Instant, sleep};
+
+use super::StartError;
+use crate::broker::Broker;
+use crate::quorum::bootstrap::WAIT_LOG_INTERVAL;
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// How long after startup a topic waits for known brokers that it does not strictly need. Otherwise the first broker of
+/// a new cluster would get all partitions.
+const PLACEMENT_DELAY: Duration = Duration::from_secs(3);
+
+/// Creates the topics, or starts a task for them if they need other nodes.
+pub(super) async fn start(broker: &Arc<Broker>) -> Result<(), StartError> {
+    if broker.config().initial_topics.is_empty() || broker.config().creates_initial_topics_alone() {
+        return create_all(broker).await;
+    }
+    let broker = broker.clone();
+    tokio::spawn(async move {
+        match create_all(&broker).await {
+            Ok(()) | Err(StartError::Command(ControllerError::Stopped(_))) => {}
+            Err(error) => tracing::error!("This broker will not become ready: {error}"),
+        }
+    });
+    Ok(())
+}
+
+async fn create_all(broker: &Broker) -> Result<(), StartError> {
+    let config = Arc::clone(&broker.config());
+    let resolve = |topic: &NewTopic| NewTopic {
+        replication_factor: config.initial_replication_factor(topic),
+        ..topic.clone()
+    };
+    let mut topics: Vec<NewTopic> = config.initial_topics.iter().map(resolve).collect();
+    // A topic that waits for more brokers must not delay the others.
+    topics.sort_by_key(|topic| topic.replication_factor);
+    let voters = if config.roles.is_controller() { config.controller.quorum.len() } else { 0 };
+    let placement_deadline = Instant::now() + PLACEMENT_DELAY;
+    for topic in &topics {
+        let needed = usize::try_from(topic.replication_factor).unwrap_or(1);
+        let mut next_log = Instant::now() + WAIT_LOG_INTERVAL;
+        while broker.image().topics.by_name(&topic.name).is_none() {
+            let (active, known) = broker_counts(broker);
+            let is_placeable = active >= known.max(voters)
+                || config.creates_initial_topics_alone()
+                || Instant::now() >= placement_deadline;
+            if active >= needed && is_placeable && create(broker, topic).await? {
+                break;
+            }
+            if active < needed && Instant::now() >= next_log {
+                next_log += WAIT_LOG_INTERVAL;
+                tracing::warn!(
+                    "barnabas.create.topics: the topic {} needs {needed} brokers, but the cluster has \
+                     {active}. Start more brokers, or lower the number of replicas",
+                    topic.name
+                );
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+    broker.readiness().set_initial_topics_created();
+    Ok(())
+}
+
+/// Returns the numbers of active and of registered brokers.
+fn broker_counts(broker: &Broker) -> (usize, usize) {
+    let brokers = &broker.image().brokers;
+    (brokers.iter().filter(|registered| registered.is_active()).count(), brokers.len())
+}
+
+/// Submits one topic and returns whether it was created. `false` means that the caller should check again.
+async fn create(broker: &Broker, topic: &NewTopic) -> Result<bool, StartError> {
+    let command = CreateTopics {
+        topics: vec![topic.clone()],
+        default_num_partitions: broker.config().topics.num_partitions,
+        ..CreateTopics::default()
+    };
+    let result = match broker.controller().submit(Command::CreateTopics(command)).await {
+        Ok(CommandOutcome::CreateTopics(mut results)) => results.pop().map(|topic| topic.result),
+        Err(ControllerError::NotController { .. } | ControllerError::OutcomeUnknown) => {
+            return Ok(false);
+        }
+        Err(error) => return Err(error.into()),
+        Ok(_) => None,
+    };
+    let failed = |reason: &dyn std::fmt::Display| {
+        let name = &topic.name;
+        StartError::Failed(format!(
+            "barnabas.create.topics: cannot create the topic {name}: {reason}"
+        ))
+    };
+    match result.ok_or_else(|| failed(&"the controller returned no result"))? {
+        Ok(created) => {
+            let partitions = created.num_partitions;
+            tracing::info!(topic = %topic.name, partitions, "Created a topic of barnabas.create.topics");
+            Ok(true)
+        }
+        // Another broker was faster, or a broker has just been fenced.
+        Err(error) if error.code == ErrorCode::TopicAlreadyExists => Ok(false),
+        Err(error) if error.code == ErrorCode::InvalidReplicationFactor => Ok(false),
+        Err(error) => Err(failed(&error)),
+    }
+}
