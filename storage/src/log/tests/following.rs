@@ -103,7 +103,7 @@ fn rejects_corrupt_and_out_of_order_batches() {
 }
 
 #[test]
-fn rejects_batch_whose_last_offset_overflows() {
+fn rejects_batch_with_overflowing_offsets() {
     let (leader_disk, disk) = (TestDisk::new(), TestDisk::new());
     let (leader, log) = (leader_disk.create(), follower(&disk));
     append(&leader, &batch(3, 0));
