@@ -5,12 +5,28 @@ use std::time::Instant;
 
 use broker::cli::{self, Invocation};
 use broker_common::logging;
-use broker_common::logging::LogFormat;
+use broker_common::logging::{LogFormat, LoggingError};
 use broker_config::{BrokerConfig, LoadedConfig};
 use broker_server::run;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// The exit code for an invalid configuration: `EX_CONFIG` of `sysexits.h`. The systemd unit does not restart after it.
+const INVALID_CONFIG: u8 = 78;
+
+/// The reason that a node failed to start or had to stop.
+struct Fatal {
+    message: String,
+    exit_code: ExitCode,
+}
+
+impl Fatal {
+    fn new(error: &impl ToString, is_invalid_config: bool) -> Self {
+        let exit_code = if is_invalid_config { INVALID_CONFIG.into() } else { ExitCode::FAILURE };
+        Self { message: error.to_string(), exit_code }
+    }
+}
 
 fn main() -> ExitCode {
     let started = Instant::now();
@@ -20,29 +36,30 @@ fn main() -> ExitCode {
     };
     match serve(&sources, started) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(message) => {
+        Err(Fatal { message, exit_code }) => {
             match sources.log_format() {
                 LogFormat::Json => logging::log_fatal_json(&message),
                 _ => print_error(&message),
             }
-            ExitCode::FAILURE
+            exit_code
         }
     }
 }
 
-fn serve(sources: &broker_config::Sources, started: Instant) -> Result<(), String> {
+fn serve(sources: &broker_config::Sources, started: Instant) -> Result<(), Fatal> {
     let LoadedConfig { config, notes, warnings } =
-        BrokerConfig::load(sources).map_err(|error| error.to_string())?;
+        BrokerConfig::load(sources).map_err(|error| Fatal::new(&error, true))?;
     let observe = &config.observability;
-    let levels =
-        logging::init(&observe.log_level, observe.log_format).map_err(|error| error.to_string())?;
+    let levels = logging::init(&observe.log_level, observe.log_format)
+        .map_err(|error| Fatal::new(&error, matches!(error, LoggingError::Level { .. })))?;
     for note in notes {
         tracing::info!("{note}");
     }
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    run::run(config, levels, started, broker_console::start).map_err(|error| error.to_string())
+    run::run(config, levels, started, broker_console::start)
+        .map_err(|error| Fatal::new(&error, error.is_invalid_config()))
 }
 
 #[allow(clippy::print_stderr, reason = "prints the fatal error")]

@@ -12,12 +12,23 @@ use tests::ports::free_port;
 use tests::tool::output_of;
 use tests::topics::create_topic;
 
-/// Asserts that startup fails with exit code 1 and a short message that contains all `expected` texts.
+/// The exit code for an invalid configuration.
+const INVALID_CONFIG: i32 = 78;
+
 fn assert_startup_fails(node: &Node, expected: &[&str]) {
+    assert_exits(node, 1, expected);
+}
+
+fn assert_config_is_rejected(node: &Node, expected: &[&str]) {
+    assert_exits(node, INVALID_CONFIG, expected);
+}
+
+/// Asserts that startup fails with `exit_code` and a short message that contains all `expected` texts.
+fn assert_exits(node: &Node, exit_code: i32, expected: &[&str]) {
     let mut broker = node.launch();
     let status = broker.process().wait_for_end();
     let output = broker.process().output();
-    assert_eq!(status.code(), Some(1), "{output}");
+    assert_eq!(status.code(), Some(exit_code), "{output}");
     for part in expected {
         assert!(output.contains(part), "{part:?} is not in: {output}");
     }
@@ -42,12 +53,12 @@ fn logs_the_lines_that_scripts_wait_for() {
 #[test]
 fn a_bad_value_names_file_line_key_and_value() {
     let node = Node::new().with("log.retention.ms", "soon");
-    assert_startup_fails(&node, &["server.properties:", "log.retention.ms", "soon"]);
+    assert_config_is_rejected(&node, &["server.properties:", "log.retention.ms", "soon"]);
 }
 
 #[test]
 fn out_of_range_value_names_the_valid_range() {
-    assert_startup_fails(
+    assert_config_is_rejected(
         &Node::new().with("num.partitions", "0"),
         &["server.properties:", "num.partitions=0", "from 1 to"],
     );
@@ -56,7 +67,16 @@ fn out_of_range_value_names_the_valid_range() {
 #[test]
 fn unsupported_policy_config_prevents_startup() {
     let policy = "create.topic.policy.class.name";
-    assert_startup_fails(&Node::new().with(policy, "com.example.Policy"), &[policy]);
+    assert_config_is_rejected(&Node::new().with(policy, "com.example.Policy"), &[policy]);
+}
+
+#[test]
+fn a_missing_keystore_is_a_config_error() {
+    let node = Node::new()
+        .with("listener.security.protocol.map", "PLAINTEXT:SSL")
+        .with("ssl.keystore.location", "missing.p12")
+        .with("ssl.keystore.password", "secret");
+    assert_config_is_rejected(&node, &["missing.p12"]);
 }
 
 #[test]
@@ -83,9 +103,11 @@ fn startup_errors_use_the_json_log_format() {
     let occupied = json();
     let _occupant = TcpListener::bind(occupied.bootstrap()).expect("the port is free");
     let silent = json().with("barnabas.log.level", "off").with("num.partitions", "0");
-    for (node, part) in [(silent, "num.partitions=0"), (occupied, "in use")] {
+    for (node, code, part) in
+        [(silent, INVALID_CONFIG, "num.partitions=0"), (occupied, 1, "in use")]
+    {
         let mut broker = node.launch();
-        assert_eq!(broker.process().wait_for_end().code(), Some(1));
+        assert_eq!(broker.process().wait_for_end().code(), Some(code));
         let output = broker.process().output();
         assert!(output.trim().lines().all(|line| line.starts_with("{\"timestamp\":")), "{output}");
         let last = output.trim().lines().last().expect("an error line");
