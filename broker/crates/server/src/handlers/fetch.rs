@@ -110,6 +110,7 @@ pub(crate) async fn handle(
         return throttled;
     }
     report_blocked_readers(broker, context, opened.session(), &reads);
+    record_metrics(broker, opened.session(), &reads, is_for_broker);
     let reply = respond(broker, context, opened, reads);
     FetchReply { is_for_broker, ..reply }
 }
@@ -213,14 +214,24 @@ fn register(session: &FetchSession, waiter: &Arc<Notify>) {
 }
 
 /// Records the per-topic fetch metrics.
-fn record_metrics(broker: &Broker, session: &FetchSession, reads: &[PartitionRead]) {
+fn record_metrics(
+    broker: &Broker,
+    session: &FetchSession,
+    reads: &[PartitionRead],
+    is_follower: bool,
+) {
     let metrics = broker.metrics();
     for (entry, read) in session.entries().zip(reads) {
         if read.error != ErrorCode::None {
             metrics.topics.fetch_failed(None);
             metrics.requests.record_errors(ApiKey::Fetch, read.error, 1);
         } else if let Ok(partition) = &entry.partition {
-            metrics.topics.fetched(partition.counters(), read.data.slices.len() as u64);
+            let bytes = read.data.slices.len() as u64;
+            if is_follower {
+                metrics.topics.replicated(partition.counters(), bytes);
+            } else {
+                metrics.topics.fetched(partition.counters(), bytes);
+            }
         }
     }
 }
@@ -232,7 +243,6 @@ fn respond(
     reads: Vec<PartitionRead>,
 ) -> FetchReply {
     let incremental = matches!(opened.kind, FetchKind::Incremental);
-    record_metrics(broker, opened.session(), &reads);
     let hints = LeaderHints { broker, context };
     let mut reply = response::build(opened.session(), reads, incremental, &hints);
     reply.response.session_id = opened.close();

@@ -24,6 +24,7 @@ pub struct TopicCounters {
 #[derive(Debug, Default)]
 pub struct TopicMetrics {
     all: TopicCounters,
+    replication_bytes_out: AtomicU64,
 }
 
 impl TopicMetrics {
@@ -45,12 +46,20 @@ impl TopicMetrics {
         }
     }
 
-    /// Counts `bytes` bytes of a topic's records in a fetch response.
+    /// Counts `bytes` bytes of a topic's records in a consumer's fetch response.
     pub fn fetched(&self, topic: &TopicCounters, bytes: u64) {
         for counters in [&self.all, topic] {
             counters.fetch_requests.fetch_add(1, Relaxed);
             counters.bytes_out.fetch_add(bytes, Relaxed);
         }
+    }
+
+    /// Counts `bytes` bytes in a follower's fetch response. As in Kafka, they are not part of the bytes out.
+    pub fn replicated(&self, topic: &TopicCounters, bytes: u64) {
+        for counters in [&self.all, topic] {
+            counters.fetch_requests.fetch_add(1, Relaxed);
+        }
+        self.replication_bytes_out.fetch_add(bytes, Relaxed);
     }
 
     /// Counts a failed fetch.
@@ -69,6 +78,9 @@ impl TopicMetrics {
 
     pub(super) fn collect(&self, out: &mut Exposition) {
         self.all.collect(out, &[]);
+        let name = "kafka_server_brokertopicmetrics_replicationbytesout_total";
+        let help = "Bytes of records that followers fetched.";
+        out.counter(name, help, &[], self.replication_bytes_out.load(Relaxed));
     }
 }
 
@@ -94,7 +106,7 @@ impl TopicCounters {
             ),
             (
                 "kafka_server_brokertopicmetrics_bytesout_total",
-                "Bytes of records fetched.",
+                "Bytes of records that consumers fetched.",
                 &self.bytes_out,
             ),
             (
