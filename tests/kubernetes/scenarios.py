@@ -93,6 +93,10 @@ def invalid_values():
         ("persistence.size=20GB", "persistence.size", "100Gi"),
         ("terminationGracePeriodSeconds=1", "/terminationGracePeriodSeconds", "30"),
         ("tls.enabled=true", "needs tls.existingSecret", "*.barnabas-nodes."),
+        ("tls.caKey=a: b", "/tls/caKey"),
+        ("tls.keystoreKey=../key.pem", "/tls/keystoreKey"),
+        ("clusterDomain=cluster.local: x", "/clusterDomain"),
+        ("fullnameOverride=My Kafka", "/fullnameOverride"),
         ("sasl.existingSecret=passwords", "Set sasl.enabled=true"),
         ("config.listeners=PLAINTEXT://:9092", "config.listeners cannot be set"),
         ("config.log.retention.hours=1", "config.log is a map", "escape its dots"),
@@ -115,6 +119,12 @@ def invalid_values():
     config = {"log.retention.ms": 604800000, "auto.create.topics.enable": False, "a": ["b", "c"], "d": "\\w"}
     lines = ["log.retention.ms=604800000\n", "auto.create.topics.enable=false\n", " a=b,c\n", " d=\\\\w\n"]
     assert_contains(template({"config": config}), *lines)
+    for key in ["a\nsuper.users", "super.users ", "super.users=User:x"]:
+        assert_contains(template({"config": {key: "x"}}, fails=True), "a key can contain only")
+    assert_contains(template({"config": {"a": "\x01"}}, fails=True), "The config a contains a control character")
+    values = {"config": {"a": '"b\\"\r\nc"', "d": [1000000, 2]}, "sasl": {"enabled": True, "superUsers": ["User:é"]}}
+    assert_contains(template(values), r' a="b\\"\r\nc"' + "\n", " d=1000000,2\n", ";User:\\u00e9\n")
+    assert "namespace: 123" not in run("helm", "template", "barnabas", CHART, "--namespace=123")
     assert_contains(template({"podMonitor": {"enabled": True}}), "kind: PodMonitor", "- port: http")
     assert "runAsUser" not in template({"podSecurityContext": {"runAsUser": None}})
     run("helm", "lint", "--strict", CHART)
@@ -304,6 +314,9 @@ def single_node():
     values = ["controllers=1", f"clusterId={cluster_id}", "sasl.enabled=true", "sasl.existingSecret=passwords"]
     values += ["spread.nodes=required", "spread.zones=required", "podLabels.team=castle", "image.pullSecrets={registry}"]
     values += ["extraEnv[0].name=CODEC", "extraEnv[0].value=zstd", r"config.compression\.type=$\{env:CODEC\}"]
+    run("kubectl", "create", "secret", "generic", "from-file", passwords[0] + "\n", passwords[1])
+    error = release.rejected("replicas=1", *values, "sasl.existingSecret=from-file")
+    assert_contains(error, "admin-password", "contains a line break")
     release.deploy("replicas=1", *values)
     release.create_topic()
     admin = INTERNAL | {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512"}

@@ -3,6 +3,8 @@
 {{- $root := first . -}}
 {{- $values := $root.Values -}}
 {{- $managed := include "barnabas.managedConfig" . | fromYaml -}}
+{{- /* fromYaml returns an error as an entry. The node would then start without its listeners and its security. */ -}}
+{{- with $managed.Error }}{{ fail (printf "The values give an invalid broker config: %s" .) }}{{ end -}}
 
 {{- $factor := min 3 $values.replicas -}}
 {{- $minIsr := eq $factor 3 | ternary 2 1 -}}
@@ -18,12 +20,16 @@
 {{- if $values.sasl.enabled }}{{ $_ := set $config "sasl.enabled.mechanisms" "SCRAM-SHA-512" }}{{ end -}}
 
 {{- range $key, $value := $values.config -}}
-  {{- if or (hasKey $managed $key) (has $key (list "broker.id" "log.dir" "controller.quorum.bootstrap.servers")) -}}
+  {{- if not (regexMatch "^[A-Za-z0-9._-]+$" $key) -}}
+    {{- fail (printf "config has the key %q, but a key can contain only letters, digits, dots, underscores and hyphens. Write each config as \"key: value\"." $key) -}}
+  {{- else if or (hasKey $managed $key) (has $key (list "broker.id" "log.dir" "controller.quorum.bootstrap.servers")) -}}
     {{- fail (printf "config.%s cannot be set, because the chart derives it. Remove it, and use the values controllers, external, persistence, racks, sasl or tls instead." $key) -}}
   {{- else if kindIs "map" $value -}}
     {{- fail (printf "config.%s is a map, but a config needs a single value. Write the whole key on one line, such as \"log.retention.hours: 72\". With --set, escape its dots: --set 'config.log\\.retention\\.hours=72'." $key) -}}
   {{- else if kindIs "slice" $value -}}
-    {{- $value = join "," $value -}}
+    {{- $items := list -}}
+    {{- range $value }}{{ $items = append $items (kindIs "float64" . | ternary (toJson .) .) }}{{ end -}}
+    {{- $value = join "," $items -}}
   {{- else if kindIs "float64" $value -}}
     {{- /* Helm reads every number of a values file as a float, and would print 1000000 as 1e+06. */ -}}
     {{- if gt $value 9007199254740992.0 -}}
@@ -35,7 +41,11 @@
 {{- end -}}
 
 {{- range $key, $value := mergeOverwrite $config $managed }}
-{{ $key }}={{ toString $value | replace "\\" "\\\\" | replace "\n" "\\n" }}
+{{- if regexMatch `[\x00-\x08\x0B\x0E-\x1F\x7F\x{10000}-\x{10FFFF}]` (toString $value) }}
+  {{- fail (printf "The config %s contains a control character or a character above U+FFFF. Remove it, or pass the value from extraEnv as ${env:NAME}." $key) }}
+{{- end }}
+{{- /* A properties file is read as ISO-8859-1. For the remaining characters, Go's escapes are the same as Java's. */}}
+{{ $key }}={{ toString $value | printf "%+q" | trimPrefix `"` | trimSuffix `"` | replace `\"` `"` }}
 {{- end }}
 {{- end }}
 

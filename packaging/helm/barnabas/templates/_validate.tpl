@@ -90,6 +90,13 @@
 {{- end -}}
 {{- if .Values.sasl.existingSecret -}}
   {{- include "barnabas.requireKeys" (list $ "sasl" (list "admin-password" "node-password") "Add it.") -}}
+  {{- /* The broker inserts the passwords into barnabas.add.scram and sasl.jaas.config without escaping them. */ -}}
+  {{- $passwords := lookup "v1" "Secret" $namespace .Values.sasl.existingSecret | dig "data" dict -}}
+  {{- range list "admin-password" "node-password" -}}
+    {{- if get $passwords . | b64dec | regexMatch `[,"\\\r\n]` -}}
+      {{- fail (printf "The entry %s of the Secret %s (sasl.existingSecret) contains a line break, a comma, a double quote or a backslash. Use a password without them. kubectl --from-file keeps the line break at the end of a file." . $.Values.sasl.existingSecret) -}}
+    {{- end -}}
+  {{- end -}}
 {{- end -}}
 {{- end }}
 

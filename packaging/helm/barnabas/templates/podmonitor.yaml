@@ -6,7 +6,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ include "barnabas.name" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels:
     {{- include "barnabas.labels" . | nindent 4 }}
     {{- with .Values.podMonitor.labels }}{{ toYaml . | nindent 4 }}{{ end }}

@@ -19,7 +19,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "barnabas.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep
@@ -34,7 +34,7 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ include "barnabas.saslSecret" . }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "barnabas.labels" . | nindent 4 }}
   annotations:
     helm.sh/resource-policy: keep

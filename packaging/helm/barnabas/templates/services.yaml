@@ -4,7 +4,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "barnabas.labels" . | nindent 4 }}
 spec:
   selector: {{- include "barnabas.selector" . | nindent 4 }}
@@ -16,7 +16,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-nodes
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "barnabas.labels" . | nindent 4 }}
 spec:
   clusterIP: None
@@ -36,7 +36,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-external-{{ $id }}
-  namespace: {{ $.Release.Namespace }}
+  namespace: {{ quote $.Release.Namespace }}
   labels: {{- include "barnabas.labels" $ | nindent 4 }}
   {{- with $service.annotations }}
   annotations:

@@ -5,7 +5,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
-  namespace: {{ .Release.Namespace }}
+  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "barnabas.labels" . | nindent 4 }}
   annotations:
     barnabas/security-protocol: {{ include "barnabas.protocol" . }}
