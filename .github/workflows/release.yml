@@ -109,6 +109,11 @@ jobs:
         with:
           path: artifacts
           merge-multiple: true
+      # GitHub replaces the tilde in the package names of a pre-release with a dot, and SHA256SUMS must match.
+      - name: Use the file names of the release assets
+        run: |
+          shopt -s nullglob
+          for file in artifacts/*~*; do mv "$file" "${file//\~/.}"; done
       - run: packaging/release --image "$REGISTRY/barnabas" --out artifacts chart checksums
       - name: Push the image and the chart
         env:
