@@ -36,7 +36,7 @@ fn serves_and_recovers_without_linux_system_calls() {
     let records = format!("{}\n", "x".repeat(500_000)).repeat(4);
 
     let broker = node.start();
-    kcat(&broker.bootstrap(), "-P -t large -X acks=all", &records);
+    let _ = kcat(&broker.bootstrap(), "-P -t large -X acks=all", &records);
     broker.kill();
     let broker = node.start();
     assert!(kcat(&broker.bootstrap(), "-C -t large -o beginning -e -q", "") == records);
@@ -57,16 +57,16 @@ fn serves_and_recovers_without_linux_system_calls() {
 #[test]
 fn topics_that_differ_only_in_case_never_share_a_directory() {
     let mut broker = Node::new().run_by(&["env", PORTABLE]).start();
-    kcat(&broker.bootstrap(), "-P -t orders", "kept\n");
+    let _ = kcat(&broker.bootstrap(), "-P -t orders", "kept\n");
     let _ = create_topic(&mut Client::connect(&broker.bootstrap()), "Orders", 1, &[]);
-    broker.process().wait_for_line("Orders-0 and orders-0 differ only in case");
+    let _ = broker.process().wait_for_line("Orders-0 and orders-0 differ only in case");
     assert_eq!(kcat(&broker.bootstrap(), "-C -t orders -o beginning -e -q", ""), "kept\n");
 }
 
 #[test]
 fn consume_exits_when_its_reader_closes_the_pipe() {
     let broker = Node::new().start();
-    kcat(&broker.bootstrap(), "-P -t lines", "first\n");
+    let _ = kcat(&broker.bootstrap(), "-P -t lines", "first\n");
     let script =
         format!("{PORTABLE} \"$0\" consume lines -b \"$1\" --group readers --follow | head -1");
     let mut command = Command::new("sh");

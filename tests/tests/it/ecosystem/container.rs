@@ -8,6 +8,7 @@ const NO_ENGINE: i32 = 77;
 
 /// Runs a script with a Docker engine and asserts that it succeeds. The script's path is relative to the workspace, and
 /// `BARNABAS_BIN` names the binary under test. Without an engine, the test is skipped unless `CI` is `true`.
+#[expect(clippy::print_stdout, reason = "it reports a skipped test")]
 pub(super) fn run_with_engine(script: &str, arguments: &[&str]) {
     let mut command = Command::new(workspace().join("tests/container/engine"));
     command.arg(workspace().join(script)).args(arguments).env("BARNABAS_BIN", barnabas_binary());

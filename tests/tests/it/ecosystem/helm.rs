@@ -7,6 +7,7 @@ use tests::environment::{barnabas_binary, workspace};
 /// The exit code of `tests/kubernetes/run` if it cannot create namespaces.
 const NOT_ROOT: i32 = 77;
 
+#[expect(clippy::print_stdout, reason = "it reports a skipped test")]
 fn run(scenario: &str) {
     let mut command = Command::new(workspace().join("tests/kubernetes/run"));
     let output = command.arg(barnabas_binary()).arg(scenario).output().expect("bash is installed");
