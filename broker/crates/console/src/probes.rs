@@ -23,6 +23,6 @@ pub(super) async fn health() -> &'static str {
 pub(super) async fn readiness(State(broker): State<Arc<Broker>>) -> (StatusCode, String) {
     match broker.check_ready() {
         Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
-        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", reason.with_example())),
     }
 }

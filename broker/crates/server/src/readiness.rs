@@ -22,7 +22,8 @@ use crate::replication::{Partition, ReplicaManager};
 /// The interval between checks of the partitions that this broker has not rejoined yet.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The reason why a node is not ready.
+/// The reason why a node is not ready. Its `Display` text is sent to unauthenticated Kafka connections, so it must not
+/// contain the name of a topic or any other resource.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotReady {
     #[error("this node knows no active controller")]
@@ -38,10 +39,20 @@ pub enum NotReady {
     #[error("the topics of barnabas.create.topics do not exist yet; see the log of this broker")]
     CreatingTopics,
     #[error(
-        "this broker has not rejoined the ISR of all its partitions since startup: {remaining} remaining, such as \
-         {example}"
+        "this broker has not rejoined the ISR of all its partitions since startup: {remaining} remaining"
     )]
     CatchingUp { remaining: usize, example: TopicPartition },
+}
+
+impl NotReady {
+    /// Returns the reason with the name of a remaining partition, if there is one. It is meant for the log and for the
+    /// HTTP listener, whose `/metrics` already lists all partitions.
+    pub fn with_example(&self) -> String {
+        match self {
+            Self::CatchingUp { example, .. } => format!("{self}, such as {example}"),
+            _ => self.to_string(),
+        }
+    }
 }
 
 /// The progress of a broker in rejoining its ISRs.
@@ -125,7 +136,7 @@ impl Readiness {
             return;
         }
         if let Err(reason) = &*self.rejoined.lock() {
-            tracing::info!("The readiness probe fails for now, because {reason}");
+            tracing::info!("The readiness probe fails for now, because {}", reason.with_example());
         }
         let (readiness, node, replicas) = (self.clone(), node.clone(), replicas.clone());
         tokio::spawn(async move {

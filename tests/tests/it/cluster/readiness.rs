@@ -101,7 +101,8 @@ fn broker_is_ready_only_after_it_has_rejoined_its_isrs() {
         response.contains(reason).then_some(())
     });
     let error = health(&cluster.bootstrap_of(RESTARTED)).failed();
-    assert!(error.contains(reason), "{error}");
+    assert!(error.contains("since startup: 2 remaining"), "{error}");
+    assert!(!error.contains("behind"), "ApiVersions reveals a topic name: {error}");
     assert!(cluster.is_alive(RESTARTED));
     let gauges = || {
         let text = scrape(&http);
