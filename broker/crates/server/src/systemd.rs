@@ -1,18 +1,18 @@
 //! Reports the state of the node to systemd, with the datagram protocol of `sd_notify(3)`.
 //!
-//! systemd passes the address of its socket in `NOTIFY_SOCKET`. Without that variable, every function does nothing.
+//! systemd passes the address of its socket in `NOTIFY_SOCKET`. Without that variable, or before [`enable`], every
+//! function does nothing.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::task::JoinSet;
 
-static NOTIFY_SOCKET: LazyLock<Option<OsString>> =
-    LazyLock::new(|| std::env::var_os("NOTIFY_SOCKET").filter(|address| !address.is_empty()));
+static NOTIFY_SOCKET: OnceLock<OsString> = OnceLock::new();
 
 /// The interval between extensions of the startup timeout.
 const EXTENSION_INTERVAL: Duration = Duration::from_secs(2);
@@ -40,8 +40,10 @@ impl Starting {
         if is_supervised() {
             status("Starting");
             extender.spawn(async {
+                let message = format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros());
                 loop {
-                    notify(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));
+                    // This runs on a worker thread. The next extension replaces one that was dropped.
+                    notify_with(&message, IfFull::Drop);
                     tokio::time::sleep(EXTENSION_INTERVAL).await;
                 }
             });
@@ -56,9 +58,16 @@ impl Starting {
     }
 }
 
+/// Enables the notifications if `NOTIFY_SOCKET` is set.
+pub(crate) fn enable() {
+    if let Some(address) = std::env::var_os("NOTIFY_SOCKET").filter(|address| !address.is_empty()) {
+        NOTIFY_SOCKET.get_or_init(|| address);
+    }
+}
+
 /// Returns whether a service manager expects notifications from this process.
 pub(crate) fn is_supervised() -> bool {
-    NOTIFY_SOCKET.is_some()
+    NOTIFY_SOCKET.get().is_some()
 }
 
 /// Sets the text that `systemctl status` shows.
@@ -73,9 +82,23 @@ pub(crate) fn stopping() {
     notify("STOPPING=1\nSTATUS=Shutting down");
 }
 
+/// The action to take if the socket's queue is full, which can happen during a boot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfFull {
+    /// Blocks the thread for up to [`SEND_TIMEOUT`].
+    Wait,
+    Drop,
+}
+
 fn notify(message: &str) {
-    let Some(address) = NOTIFY_SOCKET.as_deref() else { return };
-    if let Err(error) = send(address, message) {
+    notify_with(message, IfFull::Wait);
+}
+
+fn notify_with(message: &str, if_full: IfFull) {
+    let Some(address) = NOTIFY_SOCKET.get() else { return };
+    if let Err(error) = send(address, message, if_full)
+        && (if_full == IfFull::Wait || error.kind() != io::ErrorKind::WouldBlock)
+    {
         tracing::warn!(
             "Failed to notify systemd at NOTIFY_SOCKET={}: {error}. Unset the variable if this process is not a \
              Type=notify service",
@@ -84,7 +107,7 @@ fn notify(message: &str) {
     }
 }
 
-fn send(address: &OsStr, message: &str) -> io::Result<()> {
+fn send(address: &OsStr, message: &str, if_full: IfFull) -> io::Result<()> {
     let mut path = address.as_bytes().to_vec();
     // `@` stands for the zero byte that begins an address in Linux's abstract namespace.
     if let Some(first @ b'@') = path.first_mut() {
@@ -92,5 +115,6 @@ fn send(address: &OsStr, message: &str) -> io::Result<()> {
     }
     let socket = Socket::new(Domain::UNIX, Type::DGRAM, None)?;
     socket.set_write_timeout(Some(SEND_TIMEOUT))?;
+    socket.set_nonblocking(if_full == IfFull::Drop)?;
     socket.send_to(message.as_bytes(), &SockAddr::unix(OsStr::from_bytes(&path))?).map(drop)
 }
