@@ -55,16 +55,20 @@ async fn create_all(broker: &Broker) -> Result<(), StartError> {
             let is_placeable = active >= known.max(voters)
                 || config.creates_initial_topics_alone()
                 || Instant::now() >= placement_deadline;
-            if active >= needed && is_placeable && create(broker, topic).await? {
-                break;
-            }
-            if active < needed && Instant::now() >= next_log {
-                next_log += WAIT_LOG_INTERVAL;
-                tracing::warn!(
-                    "barnabas.create.topics: the topic {} needs {needed} brokers, but the cluster has \
-                     {active}. Start more brokers, or lower the number of replicas",
-                    topic.name
-                );
+            let obstacle = if active < needed {
+                Some(format!(
+                    "needs {needed} brokers, but the cluster has {active}. Start more brokers, or \
+                     lower the number of replicas"
+                ))
+            } else if is_placeable {
+                let Attempt::Retry(reason) = create(broker, topic).await? else { break };
+                Some(format!("has not been created yet: {reason}"))
+            } else {
+                None
+            };
+            if let Some(obstacle) = obstacle.filter(|_| Instant::now() >= next_log) {
+                next_log = Instant::now() + WAIT_LOG_INTERVAL;
+                tracing::warn!("barnabas.create.topics: the topic {} {obstacle}", topic.name);
             }
             sleep(RETRY_BACKOFF).await;
         }
@@ -79,8 +83,14 @@ fn broker_counts(broker: &Broker) -> (usize, usize) {
     (brokers.iter().filter(|registered| registered.is_active()).count(), brokers.len())
 }
 
-/// Submits one topic and returns whether it was created. `false` means that the caller should check again.
-async fn create(broker: &Broker, topic: &NewTopic) -> Result<bool, StartError> {
+/// The result of submitting a topic to the controller.
+enum Attempt {
+    Created,
+    /// The attempt failed for this reason, which may be temporary.
+    Retry(String),
+}
+
+async fn create(broker: &Broker, topic: &NewTopic) -> Result<Attempt, StartError> {
     let command = CreateTopics {
         topics: vec![topic.clone()],
         default_num_partitions: broker.config().topics.num_partitions,
@@ -88,8 +98,8 @@ async fn create(broker: &Broker, topic: &NewTopic) -> Result<bool, StartError> {
     };
     let result = match broker.controller().submit(Command::CreateTopics(command)).await {
         Ok(CommandOutcome::CreateTopics(mut results)) => results.pop().map(|topic| topic.result),
-        Err(ControllerError::NotController { .. } | ControllerError::OutcomeUnknown) => {
-            return Ok(false);
+        Err(error @ (ControllerError::NotController { .. } | ControllerError::OutcomeUnknown)) => {
+            return Ok(Attempt::Retry(error.to_string()));
         }
         Err(error) => return Err(error.into()),
         Ok(_) => None,
@@ -104,11 +114,15 @@ async fn create(broker: &Broker, topic: &NewTopic) -> Result<bool, StartError> {
         Ok(created) => {
             let partitions = created.num_partitions;
             tracing::info!(topic = %topic.name, partitions, "Created a topic of barnabas.create.topics");
-            Ok(true)
+            Ok(Attempt::Created)
         }
         // Another broker was faster, or a broker has just been fenced.
-        Err(error) if error.code == ErrorCode::TopicAlreadyExists => Ok(false),
-        Err(error) if error.code == ErrorCode::InvalidReplicationFactor => Ok(false),
+        Err(error)
+            if error.code == ErrorCode::TopicAlreadyExists
+                || error.code == ErrorCode::InvalidReplicationFactor =>
+        {
+            Ok(Attempt::Retry(error.to_string()))
+        }
         Err(error) => Err(failed(&error)),
     }
 }
