@@ -1,7 +1,8 @@
 //! `barnabas dev`: its output, its options, and the cleanup after each kind of exit.
 
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _};
 use std::net::TcpStream;
+use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -165,11 +166,28 @@ fn removes_only_abandoned_directories_at_startup() {
     std::fs::create_dir_all(&unrelated).unwrap();
     let abandoned = Path::new(text(&killed_ready, "data_dir"));
     assert!(abandoned.exists());
+    let copy =
+        abandoned.parent().unwrap().with_extension("bak").join(abandoned.file_name().unwrap());
+    std::fs::create_dir_all(&copy).unwrap();
+    let link = tmp.path().join("barnabas-dev-2GmZbbL8SFyirYxfGSduMg");
+    std::os::unix::fs::symlink(copy.parent().unwrap(), &link).unwrap();
 
     let next = start();
     let _ = ready(&next, 0);
     assert!(!abandoned.parent().unwrap().exists());
     assert!(Path::new(text(&running_ready, "data_dir")).exists() && unrelated.exists());
+    assert!(copy.exists() && link.exists());
+}
+
+#[test]
+fn does_not_notify_the_service_manager_of_its_parent() {
+    let tmp = tempdir().unwrap();
+    let path = tmp.path().join("notify");
+    let socket = UnixDatagram::bind(&path).unwrap();
+    let broker = Process::start("dev", dev(&tmp, "").env("NOTIFY_SOCKET", &path));
+    let _ = ready(&broker, 0);
+    socket.set_nonblocking(true).unwrap();
+    assert_eq!(socket.recv(&mut [0; 64]).unwrap_err().kind(), ErrorKind::WouldBlock);
 }
 
 #[test]

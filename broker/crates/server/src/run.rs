@@ -67,6 +67,10 @@ pub fn run_with(
     if storage::platform::is_portable() {
         tracing::warn!("This platform is supported for development only. Use Linux in production");
     }
+    // The `NOTIFY_SOCKET` that `barnabas dev` inherits belongs to the service that runs the tests.
+    if dev.is_none() {
+        systemd::enable();
+    }
     crate::net::rlimit::raise_open_files();
     broker_security::core_dumps::disable();
     let runtime = broker_common::blocking::runtime().map_err(StartError::Runtime)?;

@@ -11,6 +11,8 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use protocol_codec::Uuid;
+
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
 
@@ -95,8 +97,11 @@ fn remove_abandoned(root: &Path) {
     let user = rustix::process::geteuid().as_raw();
     for entry in fs::read_dir(root).into_iter().flatten().flatten() {
         let path = entry.path();
+        // A copy that the user has kept under another name, such as `barnabas-dev-ID.bak`, is not abandoned.
+        let name = entry.file_name();
+        let id = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
         // `DirEntry::metadata` does not follow symbolic links.
-        let is_candidate = entry.file_name().to_string_lossy().starts_with(PREFIX)
+        let is_candidate = id.is_some_and(|id| id.parse::<Uuid>().is_ok())
             && entry.metadata().is_ok_and(|found| found.is_dir() && found.uid() == user)
             && path.join(DATA).is_dir();
         if is_candidate && File::open(&path).is_ok_and(|lock| lock.try_lock().is_ok()) {
