@@ -250,6 +250,7 @@ fn a_malformed_topic_list_or_port_prevents_startup() {
         ("orders:x:1", "number of partitions is \"x\""),
         ("orders:1:0", "number of replicas is \"0\""),
         ("orders:1:1:shrink", "cleanup policy is \"shrink\""),
+        ("__consumer_offsets:1:1", "creates this internal topic itself"),
         ("a b:1:1", "\"a b:1:1\""),
         ("a.b:1:1,a_b:1:1", "conflicts with the entry for a.b"),
     ] {

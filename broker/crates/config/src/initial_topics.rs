@@ -1,5 +1,6 @@
 //! The topics that a broker creates at startup: `barnabas.create.topics`, or `KAFKA_CREATE_TOPICS`.
 
+use broker_common::internal_topics::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 use controller::command::NewTopic;
 use controller::state::topic_name;
 
@@ -60,6 +61,10 @@ fn parse(entry: &str) -> Result<NewTopic, String> {
     let name = fields.next().unwrap_or_default();
     if let Some(reason) = topic_name::invalid_reason(name) {
         return Err(reason);
+    }
+    // With the default configs of an ordinary topic, retention would delete the state of the coordinators.
+    if [OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_STATE_TOPIC].contains(&name) {
+        return Err("the broker creates this internal topic itself, so remove the entry".to_owned());
     }
     let mut count = |label: &str| match fields.next() {
         None => Ok(-1),
