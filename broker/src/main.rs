@@ -9,6 +9,7 @@ use broker_common::logging::{LogFormat, LoggingError};
 use broker_config::{BrokerConfig, LoadedConfig};
 use broker_server::run;
 
+#[cfg(target_os = "linux")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -80,7 +80,8 @@ impl DirLock {
             return Ok(Self { file_id: None });
         };
         let stat = fstat(fd).map_err(io::Error::from)?;
-        let file_id = (stat.st_dev, stat.st_ino);
+        #[allow(clippy::unnecessary_cast, reason = "st_dev is an i32 on macOS")]
+        let file_id = (stat.st_dev as u64, stat.st_ino);
         if let Some(descriptors) = locked.get_mut(&file_id) {
             descriptors.push(Arc::clone(&file));
             return Err(LockError::Held { dir: dir.to_owned() });

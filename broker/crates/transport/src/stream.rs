@@ -43,8 +43,16 @@ impl Transport {
     /// # Errors
     /// The socket fails.
     pub async fn closed(&self) -> io::Result<()> {
-        // This interest also matches TCP urgent data, which Kafka clients never send.
-        self.socket().ready(Interest::PRIORITY).await.map(drop)
+        #[cfg(target_os = "linux")]
+        if !storage::platform::is_portable() {
+            // This interest also matches TCP urgent data, which Kafka clients never send.
+            return self.socket().ready(Interest::PRIORITY).await.map(drop);
+        }
+        // Unread data keeps the socket readable, so the portable path has to poll.
+        while !self.socket().ready(Interest::READABLE).await?.is_read_closed() {
+            Box::pin(tokio::time::sleep(std::time::Duration::from_millis(100))).await;
+        }
+        Ok(())
     }
 
     /// Waits until the socket is writable.

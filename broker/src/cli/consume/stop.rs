@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
@@ -89,19 +89,20 @@ impl IdleTimer {
 /// Waits until the reader closes the pipe. Otherwise `consume --follow | head -1` would run until the next record.
 async fn stdout_closed() {
     if let Some(stdout) = stdout_pipe() {
-        while let Ok(mut event) = stdout.writable().await {
-            if event.ready().is_write_closed() {
+        while let Ok(ready) = stdout.ready(Interest::WRITABLE).await {
+            if ready.is_write_closed() {
                 return;
             }
-            event.clear_ready();
+            // This clears the readiness, so that the loop waits for the next event.
+            let _ = stdout.try_io(|| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
         }
     }
     std::future::pending().await
 }
 
 /// Registers stdout for readiness events if it is a pipe. Writes to it still block.
-fn stdout_pipe() -> Option<AsyncFd<File>> {
+fn stdout_pipe() -> Option<pipe::Sender> {
     let stdout = File::from(io::stdout().as_fd().try_clone_to_owned().ok()?);
     let is_pipe = stdout.metadata().ok()?.file_type().is_fifo();
-    is_pipe.then(|| AsyncFd::with_interest(stdout, Interest::WRITABLE).ok())?
+    is_pipe.then(|| pipe::Sender::from_file_unchecked(stdout).ok())?
 }
