@@ -72,7 +72,6 @@ pub enum CompressError {
     },
 }
 
-#[expect(clippy::large_enum_variant, reason = "one at a time, on the stack; a box would allocate")]
 enum CodecStream<'a> {
     Plain(&'a [u8]),
     Gzip(gzip::Stream<'a>),
