@@ -99,7 +99,8 @@ pub enum DataDirsError {
     )]
     ForeignCluster { file: PathBuf, expected: String, found: String },
     #[error(
-        "Stored node id {found} doesn't match node.id {expected} in {}: the directory belongs to another node",
+        "Stored node id {found} doesn't match node.id {expected} in {}: the directory belongs to another node. \
+         Set node.id={found}, or use another directory",
         file.display()
     )]
     ForeignNode { file: PathBuf, expected: BrokerId, found: BrokerId },

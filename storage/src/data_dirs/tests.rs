@@ -135,7 +135,7 @@ fn a_directory_of_another_node_or_cluster_is_refused() {
     assert_eq!(
         message(DataDirs::open(&other_node, &fs)),
         "Stored node id 1 doesn't match node.id 2 in /a/meta.properties: \
-         the directory belongs to another node"
+         the directory belongs to another node. Set node.id=1, or use another directory"
     );
     make_dir(&fs, B);
     let meta =

@@ -114,7 +114,10 @@ pub enum StartError {
 impl StartError {
     /// Returns whether the error is in the configuration, so that a restart would fail in the same way.
     pub fn is_invalid_config(&self) -> bool {
-        matches!(self, Self::Tls(_) | Self::Sandboxed(_))
+        matches!(
+            self,
+            Self::Tls(_) | Self::Sandboxed(_) | Self::DataDirs(DataDirsError::ForeignNode { .. })
+        )
     }
 }
 
