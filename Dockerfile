@@ -32,5 +32,5 @@ LABEL org.opencontainers.image.title=Barnabas \
       org.springframework.boot.service-connection=kafka
 ENTRYPOINT ["/usr/local/bin/entrypoint"]
 CMD ["server"]
-COPY LICENSE /usr/share/doc/barnabas/
+COPY *LICENSE* /usr/share/doc/barnabas/
 COPY --from=build /out/barnabas /usr/local/bin/barnabas
