@@ -35,17 +35,12 @@ jobs:
           fetch-depth: 0 # The upgrade test builds the previous release.
       - run: git config --global --add safe.directory "$PWD"
       - run: rustup component add rustfmt clippy
-      # The tests of the release artifacts install tools from conda-forge and npm, and cross-compile.
+      # The tests of the release artifacts need micromamba and npm. `tests/clients/run` installs its own Go.
       - if: matrix.suite == 'ecosystem'
         uses: mamba-org/setup-micromamba@v2.0.4
         with:
           init-shell: none
           generate-run-shell: false
-      - if: matrix.suite == 'ecosystem'
-        uses: actions/setup-go@v6.0.0
-        with:
-          go-version: '1.26'
-          cache: false
       - if: matrix.suite == 'ecosystem'
         uses: actions/setup-node@v6.0.0
         with:
