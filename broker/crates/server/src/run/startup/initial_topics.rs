@@ -55,7 +55,7 @@ async fn create_all(broker: &Broker) -> Result<(), StartError> {
             let is_placeable = active >= known.max(voters)
                 || config.creates_initial_topics_alone()
                 || Instant::now() >= placement_deadline;
-            let obstacle = if active < needed {
+            let problem = if active < needed {
                 Some(format!(
                     "needs {needed} brokers, but the cluster has {active}. Start more brokers, or \
                      lower the number of replicas"
@@ -66,9 +66,9 @@ async fn create_all(broker: &Broker) -> Result<(), StartError> {
             } else {
                 None
             };
-            if let Some(obstacle) = obstacle.filter(|_| Instant::now() >= next_log) {
+            if let Some(problem) = problem.filter(|_| Instant::now() >= next_log) {
                 next_log = Instant::now() + WAIT_LOG_INTERVAL;
-                tracing::warn!("barnabas.create.topics: the topic {} {obstacle}", topic.name);
+                tracing::warn!("barnabas.create.topics: the topic {} {problem}", topic.name);
             }
             sleep(RETRY_BACKOFF).await;
         }
