@@ -248,3 +248,19 @@ fn serves_metrics_when_configured() {
     assert!(!get("/metrics").contains("fleeting"));
     broker.stop();
 }
+
+/// The node keeps its own quorum, so it would otherwise look like a healthy member of the larger cluster.
+#[test]
+fn voter_added_only_to_the_config_is_reported() {
+    let own = format!("127.0.0.1:{}", free_port());
+    let node = Node::new();
+    let listeners = format!("PLAINTEXT://{},CONTROLLER://{own}", node.bootstrap());
+    let mut node = node
+        .with("process.roles", "broker,controller")
+        .with("controller.listener.names", "CONTROLLER")
+        .with("listeners", &listeners)
+        .with("controller.quorum.voters", &format!("1@{own}"));
+    node.start().stop();
+    node.set("controller.quorum.voters", &format!("1@{own},2@127.0.0.1:{}", free_port()));
+    let _ = node.start().process().wait_for_line("lists node 2, but it is not a voter");
+}

@@ -272,11 +272,19 @@ impl Node {
         Ok(())
     }
 
-    /// Logs the warnings that depend on the metadata: about security settings and internal topics.
+    /// Logs the warnings that depend on the metadata: about security configs, voters and internal topics.
     fn log_config_warnings(&self) {
         let (config, image) = (self.broker.config(), self.broker.image());
         for line in advice::advice(&config, self.broker.tls(), &image.scram) {
             tracing::warn!("{line}");
+        }
+        for id in config.controller.quorum.iter().filter_map(|listed| listed.node_id) {
+            if !image.voters.voters.iter().any(|voter| voter.node_id == id) {
+                tracing::warn!(
+                    "controller.quorum.voters lists node {id}, but it is not a voter of this cluster. \
+                     That config forms only a new cluster; see \"Adding nodes\" in docs/OPERATIONS.md"
+                );
+            }
         }
         let replicas = |topic: &str| {
             image.topics.by_name(topic)?.partitions().map(|item| item.replicas.len()).min()
