@@ -130,7 +130,7 @@ fn rejects_another_nodes_directory() {
     let node = Node::new();
     node.start().stop();
     let data = node.data().display().to_string();
-    assert_startup_fails(
+    assert_config_is_rejected(
         &Node::new().with("log.dirs", &data).with("node.id", "7"),
         &["node.id", "7", "1"],
     );
