@@ -223,7 +223,7 @@ fn a_newer_format_is_refused() {
     fixture.commit(&mut [&mut a]).unwrap();
     fixture.flip_to(19, 2);
     let text = fixture.try_start(false).unwrap_err().to_string();
-    assert!(text.contains("format version 2"), "{text}");
+    assert!(text.contains("has format 2, written by a newer release"), "{text}");
 }
 
 #[test]
