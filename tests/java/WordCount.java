@@ -41,7 +41,11 @@ public final class WordCount {
 
         KafkaStreams streams = new KafkaStreams(builder.build(), config);
         streams.setStateListener((state, before) -> System.out.println("state " + state));
-        Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+            streams.close();
+            // close() can return, and the JVM exit, before another thread has called the state listener.
+            System.out.println("state " + streams.state());
+        }));
         streams.start();
     }
 }
