@@ -14,13 +14,14 @@ use tests::environment::workspace;
 const FILE_LINES_MAX: usize = 600;
 
 /// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 14] = [
+const CRATES: [&str; 15] = [
     "protocol-codec",
     "storage",
     "controller",
     "broker/crates/common",
     "broker/crates/config",
     "broker/crates/security",
+    "broker/crates/quota",
     "broker/crates/transport",
     "broker/crates/client",
     "broker/crates/coordinator",

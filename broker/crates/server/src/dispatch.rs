@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use broker_coordinator::runtime::owned::owned_str;
+use broker_quota::Usage;
 use broker_security::context::{ConnectionInfo, RequestContext};
 use broker_security::sasl::FrameKind;
 use broker_security::{Operation, Resource};
@@ -26,7 +27,6 @@ use crate::api::api_table;
 use crate::api::{Api, Serves, Waits, find};
 use crate::broker::Broker;
 use crate::handlers;
-use crate::quota::Usage;
 use crate::response::CompletedRequest;
 use crate::response::Fault;
 use crate::response::IntoReply;

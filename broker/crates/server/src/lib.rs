@@ -1,4 +1,4 @@
-//! The Kafka server: listeners, request handlers, replication, quotas, startup and shutdown.
+//! The Kafka server: listeners, request handlers, replication, startup and shutdown.
 //!
 //! A request passes through [`connection`], [`dispatch`] and one of the [`handlers`]. [`api`] is the table of served APIs.
 //! [`broker`] holds the components that handlers use, and [`run`] starts and stops them.
@@ -25,7 +25,6 @@ mod net;
 mod node;
 mod producer_ids;
 mod quorum;
-mod quota;
 pub mod readiness;
 mod replication;
 mod response;

@@ -62,7 +62,7 @@ pub(crate) trait IntoReply {
         true
     }
 
-    /// See [`crate::quota::Usage::acquired_bytes`].
+    /// See [`broker_quota::Usage::acquired_bytes`].
     fn acquired_bytes(&self) -> usize {
         0
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_config::SecurityProtocol;
+use broker_quota::{RateDecision, cpu_time};
 use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};
 use broker_transport::auth_deadline::AuthDeadline;
 use storage::catch_panic;
@@ -19,7 +20,6 @@ use crate::net::listener::{Listener, prepare};
 use crate::net::open_connections::ConnectionPermit;
 use crate::net::rlimit::FdHeadroom;
 use crate::net::{TooManyConnections, rlimit};
-use crate::quota::{RateDecision, cpu_time};
 
 /// The backoff after `accept` fails for lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);

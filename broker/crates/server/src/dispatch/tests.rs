@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use broker_quota::{Quota, Usage};
 use broker_security::{Authorizer, Decision, Purpose, ResourceType};
 use bytes::{Bytes, BytesMut};
 use parking_lot::Mutex;
@@ -22,7 +23,6 @@ use tokio::net::TcpStream;
 use super::*;
 use crate::api::APIS;
 use crate::broker::RequestGuards;
-use crate::quota::{Quota, Usage};
 use crate::run::testing::TestNode;
 
 #[test]

@@ -9,6 +9,7 @@ use broker_common::clock::Clock;
 use broker_config::LiveConfig;
 use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
+use broker_quota::Quotas;
 use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
 use controller::image::configs::ConfigResourceType;
@@ -19,7 +20,6 @@ use storage::catch_panic;
 use super::address_conflicts;
 use crate::connectivity::Connectivity;
 use crate::quorum::QuorumIdentity;
-use crate::quota::Quotas;
 use crate::replication::ReplicaManager;
 use crate::share::ShareManager;
 

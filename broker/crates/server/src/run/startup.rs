@@ -23,6 +23,7 @@ use broker_common::logging;
 use broker_common::logging::LogLevels;
 use broker_common::principal::Principal;
 use broker_config::{BrokerConfig, LiveConfig};
+use broker_quota::Quotas;
 use broker_security::advice;
 use broker_security::authenticator::Authenticator;
 use broker_security::tls::{NodeTls, TlsError};
@@ -55,7 +56,6 @@ use crate::net::listener::BindError;
 use crate::producer_ids::ProducerIdManager;
 use crate::quorum::bootstrap::{WAIT_LOG_INTERVAL, respond_during};
 use crate::quorum::peers::QuorumPeers;
-use crate::quota::Quotas;
 use crate::share::{self, ShareManager};
 use crate::{connectivity_monitor, isolation};
 

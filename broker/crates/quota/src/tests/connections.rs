@@ -9,7 +9,7 @@ use broker_config::{BrokerConfig, Sources};
 use controller::image::client_quotas::{IP, QuotaKey};
 
 use super::{WINDOWS, image};
-use crate::quota::{ConnectionRates, RateDecision};
+use crate::{ConnectionRates, RateDecision};
 
 const BUSY: &str = "10.0.0.1";
 const OTHER: &str = "10.0.0.2";

@@ -46,11 +46,7 @@ impl CpuTime {
 }
 
 /// Runs a connection's future, and measures its CPU time while a request quota is set.
-pub(crate) async fn measured(
-    quota: &dyn Quota,
-    info: &ConnectionInfo,
-    serving: impl Future<Output = ()>,
-) {
+pub async fn measured(quota: &dyn Quota, info: &ConnectionInfo, serving: impl Future<Output = ()>) {
     let mut serving = pin!(serving);
     poll_fn(|cx| {
         if !quota.wants_cpu_time() {

@@ -2,24 +2,25 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `quota/rate.rs` | windowed rates, computed as in Kafka |
-//! | `quota/meters.rs` | the usage of each quota entity |
-//! | `quota/clients.rs` | produce, fetch and request quotas, and throttle times |
-//! | `quota/connections.rs` | connection creation rates |
-//! | `quota/addresses.rs` | per-IP limits and hostname resolution |
-//! | `quota/cpu_time.rs` | the CPU time of a connection |
+//! | `rate.rs` | windowed rates, computed as in Kafka |
+//! | `meters.rs` | the usage of each quota entity |
+//! | `clients.rs` | produce, fetch and request quotas, and throttle times |
+//! | `connections.rs` | connection creation rates |
+//! | `addresses.rs` | per-IP limits and hostname resolution |
+//! | `cpu_time.rs` | the CPU time of a connection |
 //!
-//! The dispatcher ([`crate::dispatch`]) reports every request to the [`Quota`]. If that returns a throttle time, the
+//! `broker_server::dispatch` reports every request to the [`Quota`]. If that returns a throttle time, the
 //! response carries it as `throttle_time_ms` and the connection is muted for that long (KIP-219). The configured quotas
 //! are in the metadata ([`controller::image::client_quotas`]).
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
 
 mod addresses;
-pub(crate) mod clients;
-pub(crate) mod connections;
-pub(crate) mod cpu_time;
-pub(crate) mod meters;
-pub(crate) mod metrics;
-pub(crate) mod rate;
+mod clients;
+mod connections;
+pub mod cpu_time;
+mod meters;
+pub mod metrics;
+mod rate;
 #[cfg(test)]
 mod tests;
 
@@ -32,8 +33,10 @@ use broker_security::context::ConnectionInfo;
 use controller::image::client_quotas::ClientQuotasImage;
 use protocol_codec::ApiKey;
 
-pub(crate) use clients::{ClientQuotas, ConnectionQuotaState};
-pub(crate) use connections::{ConnectionRates, RateDecision};
+pub use clients::ClientQuotas;
+use clients::ConnectionQuotaState;
+pub use connections::{ConnectionRates, RateDecision};
+pub use meters::MeterSnapshot;
 
 /// The client and connection quotas of this broker.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use broker_common::prometheus::exposition::Exposition;
 use controller::image::client_quotas::QuotaKey;
 
-use crate::quota::Quotas;
+use crate::Quotas;
 
 /// The name and help text of a usage rate and of its throttle time.
 type Names = [(&'static str, &'static str); 2];
@@ -26,7 +26,7 @@ const REQUESTS: Names = [
 ];
 
 /// Writes the usage of every client, listener and address that is metered.
-pub(crate) fn collect(quotas: &Quotas, out: &mut Exposition) {
+pub fn collect(quotas: &Quotas, out: &mut Exposition) {
     for (key, shares) in quotas.clients.metered() {
         let [rate, throttled] = match key {
             QuotaKey::ProducerByteRate => PRODUCED,
@@ -60,7 +60,7 @@ mod tests {
     use protocol_codec::ApiKey;
 
     use super::*;
-    use crate::quota::{Quota, Usage};
+    use crate::{Quota, Usage};
     use broker_common::clock::Clock;
     use broker_config::{BrokerConfig, SecurityProtocol, Sources};
     use broker_security::context::{ConnectionInfo, ListenerInfo, ListenerKind};

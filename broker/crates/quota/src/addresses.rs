@@ -145,7 +145,7 @@ fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quota::tests::image;
+    use crate::tests::image;
 
     #[test]
     fn resolves_changed_hosts_and_keeps_addresses_on_failure() {
