@@ -1,7 +1,7 @@
 //! Streams over the records of a compressed or uncompressed batch without keeping them.
 //!
-//! A record within one output window is read as a slice. A record that spans windows is read field by field, skipping
-//! its key, value and headers. Both paths apply the same checks.
+//! A valid record within one output window is read as a slice. Any other record is read field by field, skipping its
+//! key, value and headers. Both paths apply the same checks, but only the second one builds an error.
 
 use std::ops::ControlFlow;
 
@@ -9,9 +9,10 @@ use thiserror::Error;
 
 use super::compression::{DecompressError, Decompressor};
 use super::header::Compression;
-use super::record::{MalformedRecord, RecordView};
+use super::record::MalformedRecord;
 use super::varint::{
-    MAX_VARINT_LEN, MAX_VARLONG_LEN, VarintError, read_groups, read_varint, unzigzag32, unzigzag64,
+    MAX_VARINT_LEN, MAX_VARLONG_LEN, VarintError, read_groups, read_varint, read_varlong,
+    unzigzag32, unzigzag64,
 };
 
 /// An error while reading the records of a batch.
@@ -69,14 +70,25 @@ pub(super) fn walk<E: From<ReadError>>(
 ) -> Result<PayloadSizes, E> {
     let mut input =
         Decompressor::new(kind, payload, limits.total).map_err(ReadError::Decompress)?;
-    for _ in 0..count {
-        let meta = match whole_record(&mut input, limits.record)? {
-            Some(meta) => meta,
-            None => straddling_record(&mut input, limits.record)?,
-        };
-        if each(meta)?.is_break() {
-            return Ok(PayloadSizes { decompressed_bytes: input.produced(), trailing_bytes: 0 });
+    let mut left = count;
+    let mut flow = ControlFlow::Continue(());
+    while left > 0 && flow.is_continue() {
+        let window = input.window().map_err(ReadError::Decompress)?;
+        let mut unread = window;
+        while left > 0 && flow.is_continue() {
+            let mut rest = unread;
+            let is_allowed = |rest: &[u8]| unread.len() - rest.len() <= limits.record;
+            let Some(meta) = skim(&mut rest).filter(|_| is_allowed(rest)) else { break };
+            (unread, left, flow) = (rest, left - 1, each(meta)?);
         }
+        match window.len() - unread.len() {
+            // The window starts with a record that spans windows or may be invalid.
+            0 => (left, flow) = (left - 1, each(read_by_field(&mut input, limits.record)?)?),
+            used => input.consume(used),
+        }
+    }
+    if flow.is_break() {
+        return Ok(PayloadSizes { decompressed_bytes: input.produced(), trailing_bytes: 0 });
     }
     let remaining = input.window().map_err(ReadError::Decompress)?.len();
     if remaining > 0 {
@@ -88,42 +100,55 @@ pub(super) fn walk<E: From<ReadError>>(
     })
 }
 
-/// Reads the next record if all of it is in the window.
-#[inline]
-fn whole_record(input: &mut Decompressor<'_>, max: usize) -> Result<Option<RecordMeta>, ReadError> {
-    let window = input.window()?;
-    let mut rest = window;
-    let size = match read_varint(&mut rest) {
-        Ok(length) => body_size(length, rest.len(), max)?,
-        Err(VarintError::Truncated) => return Ok(None),
-        Err(error) => return Err(MalformedRecord::from(error).into()),
-    };
-    if size > rest.len() {
-        return Ok(None);
+/// Checks one record like `RecordView::read`, but returns only the fields that validation needs.
+///
+/// Returns `None` if the record is malformed or incomplete. The position of `input` is then unspecified.
+#[inline(always)]
+pub(super) fn skim(input: &mut &[u8]) -> Option<RecordMeta> {
+    let length = read_varint(input).ok()?;
+    let (body, rest) = input.split_at_checked(usize::try_from(length).ok()?)?;
+    *input = rest;
+    let (_attributes, mut body) = body.split_first()?;
+    let timestamp_delta = read_varlong(&mut body).ok()?;
+    let offset_delta = read_varint(&mut body).ok()?;
+    let has_key = skip_nullable(&mut body)?;
+    skip_nullable(&mut body)?;
+    let headers = read_varint(&mut body).ok()?;
+    if headers != 0 {
+        skip_headers(&mut body, usize::try_from(headers).ok()?)?;
     }
-    let mut rest = window;
-    let record = RecordView::read(&mut rest)?;
-    let meta = RecordMeta {
-        timestamp_delta: record.timestamp_delta,
-        offset_delta: record.offset_delta,
-        has_key: record.key.is_some(),
-    };
-    let used = window.len() - rest.len();
-    input.consume(used);
-    Ok(Some(meta))
+    body.is_empty().then_some(RecordMeta { timestamp_delta, offset_delta, has_key })
 }
 
-fn body_size(length: i32, remaining: usize, max: usize) -> Result<usize, ReadError> {
-    let size =
-        usize::try_from(length).map_err(|_| MalformedRecord::Length { length, remaining })?;
-    if size > max { Err(ReadError::RecordTooLarge { size, max }) } else { Ok(size) }
+#[inline(always)]
+fn skip_nullable(body: &mut &[u8]) -> Option<bool> {
+    let length = read_varint(body).ok()?;
+    match usize::try_from(length) {
+        Ok(length) => *body = body.get(length..)?,
+        Err(_) => return Some(false),
+    }
+    Some(true)
 }
 
+#[inline(always)]
+fn skip_headers(body: &mut &[u8], count: usize) -> Option<()> {
+    for _ in 0..count {
+        let has_key = skip_nullable(body)?;
+        skip_nullable(body).filter(|_| has_key)?;
+    }
+    Some(())
+}
+
+/// Reads a record that spans windows, or returns the reason why it is invalid.
 #[cold]
-fn straddling_record(input: &mut Decompressor<'_>, max: usize) -> Result<RecordMeta, ReadError> {
+fn read_by_field(input: &mut Decompressor<'_>, max: usize) -> Result<RecordMeta, ReadError> {
     let mut prefix = RecordBody { input, left: MAX_VARINT_LEN };
     let length = prefix.varint()?;
-    let left = body_size(length, 0, max)?;
+    let left =
+        usize::try_from(length).map_err(|_| MalformedRecord::Length { length, remaining: 0 })?;
+    if left > max {
+        return Err(ReadError::RecordTooLarge { size: left, max });
+    }
     let mut body = RecordBody { input, left };
     body.byte()?;
     let timestamp_delta = body.varlong()?;

@@ -7,8 +7,7 @@ use super::RecordError;
 use super::check::RecordCheck;
 use crate::records::batch::BatchView;
 use crate::records::record::{MalformedRecord, RecordView};
-use crate::records::stream::{ReadError, RecordMeta};
-use crate::records::varint::{read_varint, read_varlong};
+use crate::records::stream::{ReadError, skim};
 
 /// Aggregates over all records of a batch.
 pub(super) struct RecordsSummary {
@@ -56,40 +55,4 @@ fn summarize(view: &BatchView<'_>) -> Option<RecordsSummary> {
         sum.all_have_keys &= record.has_key;
     }
     input.is_empty().then_some(sum)
-}
-
-/// Checks one record like [`RecordView::read`], but returns only the fields that `summarize` needs.
-#[inline(always)]
-fn skim(input: &mut &[u8]) -> Option<RecordMeta> {
-    let length = read_varint(input).ok()?;
-    let (body, rest) = input.split_at_checked(usize::try_from(length).ok()?)?;
-    *input = rest;
-    let (_attributes, mut body) = body.split_first()?;
-    let timestamp_delta = read_varlong(&mut body).ok()?;
-    let offset_delta = read_varint(&mut body).ok()?;
-    let has_key = skip_nullable(&mut body)?;
-    skip_nullable(&mut body)?;
-    let headers = read_varint(&mut body).ok()?;
-    if headers != 0 {
-        skip_headers(&mut body, usize::try_from(headers).ok()?)?;
-    }
-    body.is_empty().then_some(RecordMeta { timestamp_delta, offset_delta, has_key })
-}
-
-#[inline(always)]
-fn skip_nullable(body: &mut &[u8]) -> Option<bool> {
-    let length = read_varint(body).ok()?;
-    match usize::try_from(length) {
-        Ok(length) => *body = body.get(length..)?,
-        Err(_) => return Some(false),
-    }
-    Some(true)
-}
-
-fn skip_headers(body: &mut &[u8], count: usize) -> Option<()> {
-    for _ in 0..count {
-        let has_key = skip_nullable(body)?;
-        skip_nullable(body).filter(|_| has_key)?;
-    }
-    Some(())
 }

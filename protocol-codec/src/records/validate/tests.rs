@@ -371,6 +371,22 @@ fn budgets_of_compressed_batches() {
 }
 
 #[test]
+fn record_size_limit_excludes_the_length_field() {
+    let mut builder = BatchBuilder::new().compression(Compression::Lz4, None);
+    for _ in 0..3 {
+        // The other fields of the record take six bytes.
+        builder.append(NOW, None, Some(&[0; 20]), &[]).unwrap();
+    }
+    let bytes = builder.build().unwrap();
+    let validate = |max_record_bytes| {
+        let rules = ProduceRules { max_record_bytes, ..ProduceRules::default() };
+        validate_produce(&bytes, &rules, NOW).map(|_| ())
+    };
+    assert_eq!(validate(26), Ok(()));
+    assert_eq!(validate(25), Err(ReadError::RecordTooLarge { size: 26, max: 25 }.into()));
+}
+
+#[test]
 fn recompresses_with_topic_codec() {
     for from in Compression::ALL {
         for to in Compression::ALL {
