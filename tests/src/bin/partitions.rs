@@ -1,43 +1,38 @@
-//! Measures the cost of many partitions on one node: creation, idle load, writing to all of them, shutdown, and startup
-//! after a clean shutdown and after `kill -9`.
+//! Measures the cost of many partitions on one node: creation, writing to all of them, shutdown, and startup after a
+//! clean shutdown and after `kill -9`. `compare` measures the cost of idle partitions.
 //!
-//!     cargo run --release -p tests --bin partitions [COUNT [SECONDS IDLE]]
+//!     cargo run --release -p tests --bin partitions [COUNT]
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints its results")]
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tests::barnabas::{Barnabas, Node};
 use tests::load::measure::{cpu_seconds, cpu_seconds_of_children, resident_mb};
 use tests::load::produce::{self, Load};
 use tests::load::topic;
 
-/// Default time for which the idle node is measured.
-const IDLE_SECONDS: usize = 20;
-
 const TOPIC: &str = "many";
 
 fn main() {
-    let mut numbers = std::env::args().skip(1).map(|arg| arg.parse().expect("a number"));
-    let count: usize = numbers.next().unwrap_or(10_000);
-    let idle = Duration::from_secs(numbers.next().unwrap_or(IDLE_SECONDS) as u64);
+    let count: usize = std::env::args().nth(1).map_or(10_000, |arg| arg.parse().expect("a number"));
     let node = Node::new();
     let mut broker = node.start();
-    report("empty", &mut broker, &node, idle);
+    report("empty", &mut broker, &node);
 
     let started = Instant::now();
     topic::create(&node.bootstrap(), TOPIC, i32::try_from(count).expect("the count fits in i32"));
     println!("{count} partitions created and online: {:.2} s", started.elapsed().as_secs_f64());
-    report("never written", &mut broker, &node, idle);
+    report("never written", &mut broker, &node);
 
     for (name, acks) in [("acks=1", 1), ("acks=all", -1)] {
         write_all(name, acks, count, &node);
-        report(name, &mut broker, &node, idle);
+        report(name, &mut broker, &node);
     }
     stop(broker);
     let mut broker = start("start", &node);
-    report("started again", &mut broker, &node, idle);
+    report("started again", &mut broker, &node);
     write_all("acks=1", 1, count, &node);
     broker.kill();
     stop(start("start after kill -9", &node));
@@ -75,17 +70,13 @@ fn start(label: &str, node: &Node) -> Barnabas {
     broker
 }
 
-/// Prints the idle node's CPU usage, memory and file descriptors.
-fn report(state: &str, broker: &mut Barnabas, node: &Node, idle: Duration) {
+/// Prints the node's memory and file descriptors.
+fn report(state: &str, broker: &mut Barnabas, node: &Node) {
     let pid = broker.process().pid();
-    let before = cpu_seconds(pid);
-    std::thread::sleep(idle);
-    let used = (cpu_seconds(pid) - before) / idle.as_secs_f64();
     let descriptors =
         fs::read_dir(format!("/proc/{pid}/fd")).expect("the broker is running").count();
     println!(
-        "{state}: {:.2} % of a core idle, RSS {:.0} MB, {descriptors} descriptors, {} directories",
-        used * 100.0,
+        "{state}: RSS {:.0} MB, {descriptors} descriptors, {} directories",
         resident_mb(pid),
         fs::read_dir(node.data()).expect("the data directory exists").count()
     );

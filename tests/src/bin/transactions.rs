@@ -9,7 +9,6 @@
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 
-use std::sync::Barrier;
 use std::time::{Duration, Instant};
 
 use tests::barnabas::Node;
@@ -17,7 +16,7 @@ use tests::kafka::Kafka;
 use tests::load::figures::{Figures, print_table};
 use tests::load::measure::{child_of, cpu_seconds, median};
 use tests::load::topic;
-use tests::load::transactions::{Producer, TxnProtocol, TxnSize};
+use tests::load::transactions::{Producers, TxnProtocol};
 
 /// The scenarios: a label, the number of concurrent producers and the transaction protocol.
 const LOADS: [(&str, usize, TxnProtocol); 4] = [
@@ -30,47 +29,17 @@ const LOADS: [(&str, usize, TxnProtocol); 4] = [
 /// Duration of each scenario.
 const DURATION: Duration = Duration::from_secs(5);
 
-const PARTITIONS: usize = 12;
-const SIZE: TxnSize = TxnSize { records: 5, record_bytes: 100 };
-
-/// Returns the duration in seconds of each of a producer's transactions, from its start to the commit response.
-fn produce(mut producer: Producer, topic: &str, number: usize, start: &Barrier) -> Vec<f64> {
-    let partitions = [number, number + 1].map(|index| (index % PARTITIONS) as i32);
-    // The first transaction is a warm-up.
-    producer.transaction(topic, &partitions, SIZE);
-    start.wait();
-    let (started, mut latencies) = (Instant::now(), Vec::new());
-    while started.elapsed() < DURATION {
-        let transaction = Instant::now();
-        producer.transaction(topic, &partitions, SIZE);
-        latencies.push(transaction.elapsed().as_secs_f64());
-    }
-    latencies
-}
-
 fn measure(bootstrap: &str, pid: u32, round: usize, figures: &mut Figures) {
     for (name, producers, protocol) in LOADS {
         let legal = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
         let topic = format!("{}-{round}", name.chars().map(legal).collect::<String>());
-        topic::create(bootstrap, &topic, PARTITIONS as i32);
-        let start = Barrier::new(producers + 1);
-        let (latencies, wall, cpu) = std::thread::scope(|scope| {
-            let (topic, start) = (&topic, &start);
-            let run = |number| {
-                let producer = Producer::new(bootstrap, &format!("{topic}-{number}"), protocol);
-                scope.spawn(move || produce(producer, topic, number, start))
-            };
-            let running: Vec<_> = (0..producers).map(run).collect();
-            start.wait();
-            let cpu = || [pid, std::process::id()].map(cpu_seconds);
-            let (started, before) = (Instant::now(), cpu());
-            let done =
-                running.into_iter().map(|thread| thread.join().expect("a producer panicked"));
-            let latencies: Vec<f64> = done.flatten().collect();
-            let [broker, clients] = cpu();
-            let cpu = [broker - before[0], clients - before[1]];
-            (latencies, started.elapsed().as_secs_f64(), cpu)
-        });
+        topic::create(bootstrap, &topic, Producers::PARTITIONS as i32);
+        let mut producers = Producers::start(bootstrap, &topic, producers, protocol);
+        let cpu = || [pid, std::process::id()].map(cpu_seconds);
+        let (started, before) = (Instant::now(), cpu());
+        let latencies = producers.run(DURATION);
+        let (wall, [broker, clients]) = (started.elapsed().as_secs_f64(), cpu());
+        let cpu = [broker - before[0], clients - before[1]];
         topic::delete(bootstrap, &topic);
         let count = latencies.len() as f64;
         figures.add(name, "transactions/s", count / wall);

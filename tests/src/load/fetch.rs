@@ -1,17 +1,33 @@
 //! Catch-up fetch: each connection reads one partition from its start to its end.
 
+use std::time::{Duration, Instant};
+
+use crate::load::session::next_offset;
 use crate::load::wire::{Connection, FrameWriter};
-use protocol_codec::records::BatchHeader;
 
 /// Reads partitions `0..partitions` with one connection each, and returns the total size of the batches.
 #[must_use]
 pub fn run(bootstrap: &str, topic: &str, partitions: usize, partition_max_bytes: i32) -> usize {
+    read_all(partitions, |partition| read(bootstrap, topic, partition, partition_max_bytes, None))
+}
+
+/// Like [`run`], but reads for `duration`. A connection that reaches the end of its partition starts again.
+#[must_use]
+pub fn run_for(
+    bootstrap: &str,
+    topic: &str,
+    partitions: usize,
+    partition_max_bytes: i32,
+    duration: Duration,
+) -> usize {
+    let deadline = Some(Instant::now() + duration);
+    read_all(partitions, |index| read(bootstrap, topic, index, partition_max_bytes, deadline))
+}
+
+fn read_all(partitions: usize, read: impl Fn(usize) -> usize + Copy + Send) -> usize {
     std::thread::scope(|scope| {
-        let readers: Vec<_> = (0..partitions)
-            .map(|partition| {
-                scope.spawn(move || read(bootstrap, topic, partition, partition_max_bytes))
-            })
-            .collect();
+        let readers: Vec<_> =
+            (0..partitions).map(|partition| scope.spawn(move || read(partition))).collect();
         readers.into_iter().map(|reader| reader.join().expect("a reader panicked")).sum()
     })
 }
@@ -32,7 +48,13 @@ fn frame(topic: &str, partition: usize, offset: i64, max_bytes: i32) -> Vec<u8> 
     out.frame()
 }
 
-fn read(bootstrap: &str, topic: &str, partition: usize, max_bytes: i32) -> usize {
+fn read(
+    bootstrap: &str,
+    topic: &str,
+    partition: usize,
+    max_bytes: i32,
+    deadline: Option<Instant>,
+) -> usize {
     let mut connection = Connection::open(bootstrap);
     let (mut offset, mut total) = (0, 0);
     loop {
@@ -42,23 +64,18 @@ fn read(bootstrap: &str, topic: &str, partition: usize, max_bytes: i32) -> usize
         let high_watermark = response.i64();
         let _last_stable = response.i64();
         assert!(response.i32() <= 0, "no transactions were aborted");
-        let length = usize::try_from(response.i32()).unwrap_or(0);
-        let mut records = response.take(length);
-        total += length;
-        while let Ok(header) = BatchHeader::read(records) {
-            if header.size() > records.len() {
-                break;
-            }
-            assert_eq!(header.base_offset, offset, "offsets must be contiguous");
-            offset = header.next_offset();
-            records = &records[header.size()..];
-        }
-        if offset >= high_watermark {
-            return total;
-        }
+        let records = response.bytes();
         assert!(
-            length > 0,
+            !records.is_empty() || offset >= high_watermark,
             "empty response at {offset}, below the high watermark {high_watermark}"
         );
+        total += records.len();
+        offset = next_offset(records, offset);
+        if deadline.map_or(offset >= high_watermark, |deadline| Instant::now() >= deadline) {
+            return total;
+        }
+        if offset >= high_watermark {
+            offset = 0;
+        }
     }
 }

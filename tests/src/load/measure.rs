@@ -43,6 +43,14 @@ fn memory_mb(pid: u32, name: &str) -> f64 {
     kib * 1024.0 / 1e6
 }
 
+/// Returns the MB that the process has read from disks. Reads from the page cache do not count.
+#[must_use]
+pub fn disk_read_mb(pid: u32) -> f64 {
+    let counters = std::fs::read_to_string(format!("/proc/{pid}/io")).expect("the process runs");
+    let bytes = counters.lines().find_map(|line| line.strip_prefix("read_bytes: "));
+    bytes.expect("the kernel accounts I/O").parse::<f64>().expect("a number") / 1e6
+}
+
 /// Returns the ID of a wrapper shell's child process.
 #[must_use]
 pub fn child_of(pid: u32) -> u32 {
@@ -54,7 +62,13 @@ pub fn child_of(pid: u32) -> u32 {
 /// Returns the median. For an even count it is the upper of the two middle values.
 #[must_use]
 pub fn median(values: &[f64]) -> f64 {
+    quantile(values, 0.5)
+}
+
+/// Returns the value that has `fraction` of the values below it, for example the 99th percentile for 0.99.
+#[must_use]
+pub fn quantile(values: &[f64], fraction: f64) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
-    sorted[sorted.len() / 2]
+    sorted[((sorted.len() as f64 * fraction) as usize).min(sorted.len() - 1)]
 }

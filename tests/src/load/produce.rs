@@ -1,7 +1,9 @@
 //! Produce load: each connection keeps a number of requests in flight, to all partitions in turn.
 
-use crate::load::wire::{Connection, FrameWriter};
-use protocol_codec::records::BatchBuilder;
+use std::time::{Duration, Instant};
+
+use crate::load::batches;
+use crate::load::wire::{Connection, FrameReader, FrameWriter};
 
 /// The parameters of a produce load.
 #[derive(Clone, Copy, Debug)]
@@ -29,44 +31,39 @@ pub struct LoadTotals {
 /// Runs the load. Every response must succeed and have an increasing offset.
 #[must_use]
 pub fn run(bootstrap: &str, topic: &str, load: Load) -> LoadTotals {
-    run_on(&[bootstrap.to_owned()], topic, load)
+    let batch = batches::plain(load.records, load.record_size);
+    run_for(&[bootstrap.to_owned()], topic, load, &batch, Duration::MAX)
 }
 
-/// Like [`run`], for partitions that are led round-robin by `leaders`, starting with partition 0. Each connection goes
-/// to one leader.
+/// Like [`run`], but sends `batch` and stops early after `duration`. The partitions are led round-robin by `leaders`,
+/// starting with partition 0. Each connection goes to one leader.
 #[must_use]
-pub fn run_on(leaders: &[String], topic: &str, load: Load) -> LoadTotals {
-    let batch = batch(load);
+pub fn run_for(
+    leaders: &[String],
+    topic: &str,
+    load: Load,
+    batch: &[u8],
+    duration: Duration,
+) -> LoadTotals {
     let frames: Vec<_> =
-        (0..load.partitions).map(|partition| frame(topic, partition, load.acks, &batch)).collect();
-    std::thread::scope(|scope| {
-        for number in 0..load.connections {
+        (0..load.partitions).map(|partition| frame(topic, partition, load.acks, batch)).collect();
+    let deadline = Instant::now().checked_add(duration);
+    let requests = std::thread::scope(|scope| {
+        let start = |number: usize| {
             let leader = number % leaders.len();
             let led: Vec<&[u8]> =
                 frames.iter().skip(leader).step_by(leaders.len()).map(Vec::as_slice).collect();
-            scope.spawn(move || drive(&leaders[leader], &led, number, load));
-        }
+            scope.spawn(move || drive(&leaders[leader], &led, number, load, deadline))
+        };
+        let producers: Vec<_> = (0..load.connections).map(start).collect();
+        producers.into_iter().map(|thread| thread.join().expect("a producer panicked")).sum()
     });
-    let requests = load.requests * load.connections;
     LoadTotals { requests, bytes: requests * batch.len() }
 }
 
-fn batch(load: Load) -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
-    let now =
-        std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970");
-    let now = i64::try_from(now.as_millis()).expect("before the year 292278994");
-    for number in 0..load.records {
-        let value: Vec<u8> = (0..load.record_size)
-            .map(|at| b'a' + u8::try_from((at * 7 + number) % 26).expect("small"))
-            .collect();
-        builder.append(now, None, Some(&value), &[]).expect("a small batch");
-    }
-    builder.build().expect("a small batch").to_vec()
-}
-
-fn frame(topic: &str, partition: usize, acks: i16, batch: &[u8]) -> Vec<u8> {
-    let mut out = FrameWriter::request(0, 3);
+/// Returns a Produce request in the first version that allows zstd.
+pub(super) fn frame(topic: &str, partition: usize, acks: i16, batch: &[u8]) -> Vec<u8> {
+    let mut out = FrameWriter::request(0, 7);
     out.i16(-1);
     out.i16(acks);
     out.i32(30_000);
@@ -78,25 +75,39 @@ fn frame(topic: &str, partition: usize, acks: i16, batch: &[u8]) -> Vec<u8> {
     out.frame()
 }
 
-fn drive(bootstrap: &str, frames: &[&[u8]], first_frame: usize, load: Load) {
+/// Returns the base offset in the response to a [`frame`], which must have succeeded.
+pub(super) fn base_offset(mut response: FrameReader<'_>) -> i64 {
+    let _ = (response.i32(), response.string(), response.i32(), response.i32());
+    assert_eq!(response.i16(), 0, "Produce");
+    response.i64()
+}
+
+/// Runs one connection and returns the number of its requests.
+fn drive(
+    bootstrap: &str,
+    frames: &[&[u8]],
+    first_frame: usize,
+    load: Load,
+    deadline: Option<Instant>,
+) -> usize {
     let mut connection = Connection::open(bootstrap);
     let frame = |number: usize| frames[(first_frame + number) % frames.len()];
-    let ahead = load.in_flight.min(load.requests);
-    for number in 0..ahead {
+    let mut sent = load.in_flight.min(load.requests);
+    for number in 0..sent {
         connection.send(frame(number));
     }
     let mut newest = vec![-1; frames.len()];
-    for completed in 0..load.requests {
-        let mut response = connection.receive();
-        let _ = (response.i32(), response.string(), response.i32(), response.i32());
-        let error = response.i16();
-        let offset = response.i64();
-        assert_eq!(error, 0, "Produce");
+    let mut completed = 0;
+    while completed < sent {
+        let offset = base_offset(connection.receive());
         let newest = &mut newest[(first_frame + completed) % frames.len()];
         assert!(offset > *newest, "offset {offset} after {newest}");
         *newest = offset;
-        if completed + ahead < load.requests {
-            connection.send(frame(completed + ahead));
+        completed += 1;
+        if sent < load.requests && deadline.is_none_or(|deadline| Instant::now() < deadline) {
+            connection.send(frame(sent));
+            sent += 1;
         }
     }
+    completed
 }

@@ -1,5 +1,6 @@
 //! Creates and deletes the topics of a load.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use crate::load::wire::{Connection, FrameWriter};
@@ -27,7 +28,7 @@ pub fn create_replicated(nodes: &[(i32, String)], topic: &str, partitions: usize
     };
     let assignments: Vec<Vec<i32>> = (0..partitions).map(replicas).collect();
     send_create_topics(&nodes[0].1, topic, (-1, -1), &assignments, &[]);
-    for (at, (_, address)) in nodes.iter().enumerate() {
+    for (at, (_, address)) in nodes.iter().enumerate().take(partitions) {
         let led = (at..partitions).step_by(nodes.len());
         let led: Vec<i32> =
             led.map(|partition| i32::try_from(partition).expect("not that many")).collect();
@@ -83,6 +84,15 @@ fn wait_until_served(address: &str, topic: &str, partitions: &[i32]) {
 /// Returns whether the node leads all of these partitions, according to ListOffsets.
 #[must_use]
 pub fn all_serve(connection: &mut Connection, topic: &str, partitions: &[i32]) -> bool {
+    end_offsets(connection, topic, partitions).is_some()
+}
+
+/// Returns the end offset of each of these partitions, or `None` if the node does not lead all of them.
+pub(super) fn end_offsets(
+    connection: &mut Connection,
+    topic: &str,
+    partitions: &[i32],
+) -> Option<Vec<i64>> {
     let mut out = FrameWriter::request(2, 1);
     out.i32(-1);
     out.i32(1);
@@ -95,11 +105,16 @@ pub fn all_serve(connection: &mut Connection, topic: &str, partitions: &[i32]) -
     let mut response = connection.call(&out.frame());
     let (_count, _name, count) = (response.i32(), response.string(), response.i32());
     assert_eq!(usize::try_from(count), Ok(partitions.len()), "ListOffsets {topic}");
-    partitions.iter().all(|_| {
-        let (_partition, error) = (response.i32(), response.i16());
-        let (_timestamp, _offset) = (response.i64(), response.i64());
-        error == 0
-    })
+    let mut offsets = BTreeMap::new();
+    for _ in partitions {
+        let (partition, error) = (response.i32(), response.i16());
+        let (_timestamp, offset) = (response.i64(), response.i64());
+        if error != 0 {
+            return None;
+        }
+        offsets.insert(partition, offset);
+    }
+    Some(partitions.iter().map(|partition| offsets[partition]).collect())
 }
 
 /// Deletes a topic, so that one round's data does not affect the next.

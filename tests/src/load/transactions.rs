@@ -58,6 +58,55 @@ impl Producer {
     }
 }
 
+/// Producers that each write five 100-byte records to each of two partitions per transaction.
+#[derive(Debug)]
+pub struct Producers {
+    topic: String,
+    producers: Vec<Producer>,
+}
+
+impl Producers {
+    /// The number of partitions that the topic must have.
+    pub const PARTITIONS: usize = 12;
+
+    const SIZE: TxnSize = TxnSize { records: 5, record_bytes: 100 };
+
+    /// Connects `count` producers, and commits one transaction with each as a warm-up.
+    #[must_use]
+    pub fn start(bootstrap: &str, topic: &str, count: usize, protocol: TxnProtocol) -> Self {
+        let connect = |number| Producer::new(bootstrap, &format!("{topic}-{number}"), protocol);
+        let mut all =
+            Self { topic: topic.to_owned(), producers: (0..count).map(connect).collect() };
+        let _ = all.run(Duration::ZERO);
+        all
+    }
+
+    /// Runs all producers concurrently for `duration`, and for at least one transaction each. Returns the seconds from
+    /// the start of each transaction to its commit response.
+    #[must_use]
+    pub fn run(&mut self, duration: Duration) -> Vec<f64> {
+        let (topic, deadline) = (self.topic.as_str(), Instant::now() + duration);
+        let run = move |number: usize, producer: &mut Producer| {
+            let partitions = [number, number + 1].map(|index| (index % Self::PARTITIONS) as i32);
+            let mut latencies = Vec::new();
+            while latencies.is_empty() || Instant::now() < deadline {
+                let started = Instant::now();
+                producer.transaction(topic, &partitions, Self::SIZE);
+                latencies.push(started.elapsed().as_secs_f64());
+            }
+            latencies
+        };
+        std::thread::scope(|scope| {
+            let running: Vec<_> = (self.producers.iter_mut().enumerate())
+                .map(|(number, producer)| scope.spawn(move || run(number, producer)))
+                .collect();
+            let done =
+                running.into_iter().map(|thread| thread.join().expect("a producer panicked"));
+            done.flatten().collect()
+        })
+    }
+}
+
 /// Retries `attempt` while its error code is transient.
 fn until_done(mut attempt: impl FnMut() -> i16) {
     let started = Instant::now();

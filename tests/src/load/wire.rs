@@ -1,11 +1,15 @@
 //! Hand-encoded frames. Requests are built as bytes, and responses are read field by field.
 
-use std::io::{BufReader, Read, Write};
+use std::io::{Read, Write};
+use std::ops::Range;
 
 use crate::load::stream::Stream;
 
 /// Size of the send buffer. Larger frames are written directly.
 const SEND_BUFFER_BYTES: usize = 16 * 1024;
+
+/// Initial size of the receive buffer. It grows to the size of the largest response.
+const RECEIVE_BUFFER_BYTES: usize = 4096;
 
 /// Writes the protocol's primitive types.
 #[derive(Debug, Default)]
@@ -73,9 +77,11 @@ impl FrameWriter {
 /// available responses are consumed. Otherwise the client's system calls would dominate the load.
 #[derive(Debug)]
 pub struct Connection {
-    reader: BufReader<Stream>,
+    stream: Stream,
     to_send: Vec<u8>,
-    payload: Vec<u8>,
+    received: Vec<u8>,
+    /// The part of `received` that has been read from the socket but not returned yet.
+    unread: Range<usize>,
 }
 
 impl Connection {
@@ -85,8 +91,12 @@ impl Connection {
     /// If the connection fails.
     #[must_use]
     pub fn open(bootstrap: &str) -> Self {
-        let reader = BufReader::with_capacity(256 * 1024, Stream::open(bootstrap));
-        Self { reader, to_send: Vec::with_capacity(SEND_BUFFER_BYTES), payload: Vec::new() }
+        Self {
+            stream: Stream::open(bootstrap),
+            to_send: Vec::new(),
+            received: vec![0; RECEIVE_BUFFER_BYTES],
+            unread: 0..0,
+        }
     }
 
     /// Queues a frame. It is sent no later than the next wait for a response.
@@ -95,7 +105,7 @@ impl Connection {
             self.flush();
         }
         if frame.len() >= SEND_BUFFER_BYTES {
-            self.reader.get_mut().write_all(frame).expect("the broker reads");
+            self.stream.write_all(frame).expect("the broker reads");
         } else {
             self.to_send.extend(frame);
         }
@@ -103,22 +113,37 @@ impl Connection {
 
     fn flush(&mut self) {
         if !self.to_send.is_empty() {
-            self.reader.get_mut().write_all(&self.to_send).expect("the broker reads");
+            self.stream.write_all(&self.to_send).expect("the broker reads");
             self.to_send.clear();
         }
     }
 
     /// Reads one response and returns the bytes after the correlation ID.
     pub fn receive(&mut self) -> FrameReader<'_> {
-        if self.reader.buffer().is_empty() {
+        let length = usize::try_from(FrameReader(self.read(4)).i32()).expect("a length");
+        FrameReader(&self.read(length)[4..])
+    }
+
+    /// Returns the next `count` bytes of the stream, without copying them.
+    fn read(&mut self, count: usize) -> &[u8] {
+        if self.unread.len() < count {
             self.flush();
+            self.received.copy_within(self.unread.clone(), 0);
+            self.unread = 0..self.unread.len();
+            if self.received.len() < count {
+                self.received.resize(count, 0);
+            }
         }
-        let mut length = [0; 4];
-        self.reader.read_exact(&mut length).expect("failed to read a response");
-        let length = usize::try_from(i32::from_be_bytes(length)).expect("a length");
-        self.payload.resize(length, 0);
-        self.reader.read_exact(&mut self.payload).expect("the response is truncated");
-        FrameReader(&self.payload[4..])
+        while self.unread.len() < count {
+            // A length is read with little of its response, so that the copy above stays small.
+            let end = count.max(RECEIVE_BUFFER_BYTES);
+            let read = self.stream.read(&mut self.received[self.unread.end..end]);
+            let read = read.expect("failed to read a response");
+            assert!(read > 0, "the broker closed the connection");
+            self.unread.end += read;
+        }
+        self.unread.start += count;
+        &self.received[self.unread.start - count..self.unread.start]
     }
 
     /// Sends a frame and reads its response.
@@ -149,6 +174,11 @@ impl<'a> FrameReader<'a> {
 
     pub fn i64(&mut self) -> i64 {
         i64::from_be_bytes(self.take(8).try_into().expect("eight bytes"))
+    }
+
+    pub fn bytes(&mut self) -> &'a [u8] {
+        let length = usize::try_from(self.i32()).unwrap_or(0);
+        self.take(length)
     }
 
     pub fn string(&mut self) -> &'a [u8] {

@@ -1,0 +1,146 @@
+//! Formats the results as Markdown, and writes them into the marked sections of the documents.
+//!
+//! A section starts with the line `<!-- compare: NAME -->` and ends with `<!-- end compare -->`. `NAME` is a group,
+//! `targets`, or the file name of a chart.
+
+use std::borrow::Borrow;
+use std::fs;
+
+use crate::chart::CHARTS;
+use crate::results::{Contestant, Results, Row, Table};
+use crate::workload::SOAK;
+use crate::{targets, timeline};
+
+pub(crate) const PERFORMANCE: &str = "docs/PERFORMANCE.md";
+
+/// Each document, and its relative path to the charts.
+const DOCUMENTS: [(&str, &str); 2] = [(PERFORMANCE, "pictures"), ("README.md", "docs/pictures")];
+
+const START: &str = "<!-- compare: ";
+const END: &str = "<!-- end compare -->";
+
+/// The width at which the documents wrap their text.
+const LINE_WIDTH: usize = 120;
+
+/// Regenerates the charts and the marked sections.
+pub(crate) fn render(results: &Results) {
+    for chart in CHARTS {
+        let path = format!("docs/pictures/{}", chart.file);
+        fs::write(path, chart.svg(results)).expect("the chart is writable");
+    }
+    let points = results.0.get(SOAK).map_or(&[][..], |table| &table.timeline);
+    let path = format!("docs/pictures/{}", timeline::FILE);
+    fs::write(path, timeline::svg(points)).expect("the chart is writable");
+    for (path, pictures) in DOCUMENTS {
+        let section = |name: &str| {
+            if let Some(chart) = CHARTS.iter().find(|chart| chart.file == name) {
+                format!("![{}]({pictures}/{name})\n", chart.description(results))
+            } else if name == timeline::FILE {
+                format!("![{}]({pictures}/{name})\n", timeline::DESCRIPTION)
+            } else if name == "targets" {
+                targets::table(results)
+            } else {
+                results.0.get(name).map_or("This group has no saved results.\n".to_owned(), table)
+            }
+        };
+        let text = fs::read_to_string(path).expect("the document is readable");
+        fs::write(path, replace_sections(&text, section)).expect("the document is writable");
+    }
+}
+
+fn replace_sections(mut rest: &str, section: impl Fn(&str) -> String) -> String {
+    let mut text = String::new();
+    while let Some((before, marked)) = rest.split_once(START) {
+        let (name, content) = marked.split_once(" -->").expect("the start marker is complete");
+        text += &format!("{before}{START}{name} -->\n\n{}\n{END}", section(name));
+        rest = content.split_once(END).expect("the section has an end marker").1;
+    }
+    text + rest
+}
+
+/// Returns the Markdown table of a group, followed by its notes. Contestants without samples have no column.
+pub(crate) fn table(table: &Table) -> String {
+    let has_samples = |c: &Contestant| table.rows.iter().any(|row| row.median(*c).is_some());
+    let contestants: Vec<Contestant> = Contestant::ALL.into_iter().filter(has_samples).collect();
+    let divisors = match contestants.split_first() {
+        Some((Contestant::Barnabas, others)) => others,
+        _ => &[],
+    };
+    let mut header = vec!["Measurement".to_owned(), "Unit".to_owned()];
+    header.extend(contestants.iter().map(|contestant| contestant.title().to_owned()));
+    header.extend(divisors.iter().map(|divisor| format!("Ratio to {}", divisor.title())));
+    let mut text = markdown_row(&header) + &markdown_row(&vec!["---"; header.len()]);
+    let mut previous = "";
+    for row in &table.rows {
+        let name = if row.name == previous { String::new() } else { row.name.clone() };
+        let mut cells = vec![name, row.unit.clone()];
+        cells.extend(contestants.iter().map(|contestant| spread(row, *contestant)));
+        let ratios = divisors.iter().map(|divisor| row.ratio(Contestant::Barnabas, *divisor));
+        cells.extend(ratios.map(|ratio| ratio.map(number).unwrap_or_default()));
+        text += &markdown_row(&cells);
+        previous = &row.name;
+    }
+    let notes = format!("Measured on {}. {}", table.origin, table.notes.join(" "));
+    format!("{text}\n{}\n", wrap(&notes, LINE_WIDTH).join("\n"))
+}
+
+pub(crate) fn markdown_row(cells: &[impl Borrow<str>]) -> String {
+    format!("| {} |\n", cells.join(" | "))
+}
+
+/// Breaks text into lines of at most `width` bytes.
+pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut().filter(|line| line.len() + word.len() < width) {
+            Some(line) => *line += &format!(" {word}"),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
+/// Formats the samples as `median (lowest-highest)`, or a single sample as itself.
+fn spread(row: &Row, contestant: Contestant) -> String {
+    let (samples, Some(median)) = (row.samples(contestant), row.median(contestant)) else {
+        return String::new();
+    };
+    if samples.len() == 1 {
+        return number(median);
+    }
+    let [low, high] = [f64::min, f64::max].map(|pick| samples.iter().copied().fold(median, pick));
+    format!("{} ({}-{})", number(median), number(low), number(high))
+}
+
+/// Formats a number with three significant digits, or as an integer with thousands separators.
+pub(crate) fn number(value: f64) -> String {
+    if value < 100.0 && value.fract() != 0.0 {
+        let decimals = (2.0 - value.log10().floor()).min(4.0) as usize;
+        return format!("{value:.decimals$}");
+    }
+    let mut digits = format!("{value:.0}");
+    for at in (1..digits.len()).rev().skip(2).step_by(3) {
+        digits.insert(at, ',');
+    }
+    digits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{number, replace_sections};
+
+    #[test]
+    fn only_marked_sections_are_replaced() {
+        let old = "a\n<!-- compare: x -->\nold\n<!-- end compare -->\nb\n";
+        let new = "a\n<!-- compare: x -->\n\nX\n\n<!-- end compare -->\nb\n";
+        let section = |name: &str| name.to_uppercase() + "\n";
+        assert_eq!(replace_sections(old, section), new);
+        assert_eq!(replace_sections(new, section), new);
+    }
+
+    #[test]
+    fn numbers_have_three_significant_digits_or_separators() {
+        let numbers = [0.0, 0.01234, 1.5, 16.0, 123.4, 1234.0, 1_234_567.0].map(number);
+        assert_eq!(numbers, ["0", "0.0123", "1.50", "16", "123", "1,234", "1,234,567"]);
+    }
+}
