@@ -44,6 +44,8 @@ pub(super) struct ReplicaFetcher {
     inbox: Arc<Inbox>,
     session: FetchSessionHandler,
     followed: HashMap<PartitionKey, PartitionFetchState>,
+    /// The partitions that are not fetched before some time, because of a leader error, a local error or throttling.
+    paused: HashMap<PartitionKey, Instant>,
     client: Option<Client>,
     /// The number of consecutive failures.
     failures: u32,
@@ -56,8 +58,6 @@ struct PartitionFetchState {
     sent_epoch: Option<LeaderEpoch>,
     /// The log start offset last sent to the leader, where DeleteRecords waits for it.
     sent_log_start: Option<Offset>,
-    /// The partition is not fetched before this time, because of a leader error, a local error or throttling.
-    paused_until: Option<Instant>,
 }
 
 /// Truncations that are applied together after a whole response has been processed.
@@ -76,8 +76,17 @@ impl ReplicaFetcher {
         inbox: Arc<Inbox>,
     ) -> Self {
         let (session, followed) = (FetchSessionHandler::default(), HashMap::new());
-        let mut fetcher =
-            Self { node, replicas, source, inbox, session, followed, client: None, failures: 0 };
+        let mut fetcher = Self {
+            node,
+            replicas,
+            source,
+            inbox,
+            session,
+            followed,
+            paused: HashMap::new(),
+            client: None,
+            failures: 0,
+        };
         let topics = fetcher.replicas.topics().clone();
         for partition in topics.partitions().filter(|item| item.log().is_some()) {
             fetcher.update_partition(key(partition), partition.clone());
@@ -140,13 +149,9 @@ impl ReplicaFetcher {
         if replicas.fetchers().source_of(&partition) == Some(self.source)
             && replicas.contains(&partition)
         {
-            let new = PartitionFetchState {
-                partition,
-                sent_epoch: None,
-                sent_log_start: None,
-                paused_until: None,
-            };
+            let new = PartitionFetchState { partition, sent_epoch: None, sent_log_start: None };
             self.followed.insert(key, new);
+            self.paused.remove(&key);
             self.session.touch(key);
         } else if self.followed.remove(&key).is_some() {
             self.session.touch(key);
@@ -205,9 +210,9 @@ impl ReplicaFetcher {
     fn request(&mut self) -> Option<Request> {
         let config = self.node.config().replication.clone();
         let delay = self.end_pauses(Instant::now());
-        let followed = &self.followed;
+        let (followed, paused) = (&self.followed, &self.paused);
         let mut request = self.session.next_request(|key| {
-            let followed = followed.get(key).filter(|item| item.paused_until.is_none())?;
+            let followed = followed.get(key).filter(|_| !paused.contains_key(key))?;
             position(&followed.partition)
         })?;
         for topic in &request.topics {
@@ -230,28 +235,29 @@ impl ReplicaFetcher {
 
     /// Resumes the partitions whose backoff has ended. Returns the time until the next one ends.
     fn end_pauses(&mut self, now: Instant) -> Option<Duration> {
-        let mut next: Option<Duration> = None;
-        for (key, followed) in &mut self.followed {
-            // The leader waits for a follower that keeps fetching, so do not fetch records that cannot be written.
-            if followed.partition.log().is_some_and(|log| log.dir().refuses_appends()) {
-                followed.paused_until = Some(now + WRITE_FAILURE_BACKOFF);
-                self.session.touch(*key);
-            }
-            let Some(until) = followed.paused_until else { continue };
-            let mut left = until.saturating_duration_since(now);
-            if left.is_zero() {
-                left =
-                    self.source.lane.throttle_time(&self.node, &self.replicas, &followed.partition);
-                followed.paused_until = Some(now + left);
-            }
-            if left.is_zero() {
-                followed.paused_until = None;
-                self.session.touch(*key);
-            } else {
-                next = Some(next.map_or(left, |next| next.min(left)));
+        // The leader waits for a follower that keeps fetching, so do not fetch records that cannot be written.
+        if self.replicas.logs().log_dirs().any(|dir| dir.refuses_appends()) {
+            for (key, followed) in &self.followed {
+                if followed.partition.log().is_some_and(|log| log.dir().refuses_appends()) {
+                    self.paused.insert(*key, now + WRITE_FAILURE_BACKOFF);
+                    self.session.touch(*key);
+                }
             }
         }
-        next
+        self.paused.retain(|key, until| {
+            let Some(followed) = self.followed.get(key) else { return false };
+            if *until <= now {
+                let lane = self.source.lane;
+                *until = now + lane.throttle_time(&self.node, &self.replicas, &followed.partition);
+            }
+            if *until <= now {
+                self.session.touch(*key);
+            }
+            *until > now
+        });
+        // Iteration takes time in proportion to the capacity, which a leader change can make large.
+        self.paused.shrink_to(2 * self.paused.len());
+        self.paused.values().min().map(|until| *until - now)
     }
 
     fn process_response(&mut self, response: Response) {
@@ -359,8 +365,8 @@ impl ReplicaFetcher {
     }
 
     fn pause(&mut self, key: PartitionKey, time: Duration) {
-        if let Some(followed) = self.followed.get_mut(&key) {
-            followed.paused_until = Some(Instant::now() + time);
+        if self.followed.contains_key(&key) {
+            self.paused.insert(key, Instant::now() + time);
             self.session.touch(key);
         }
     }
