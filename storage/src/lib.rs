@@ -14,7 +14,8 @@
 //! | [`log_manager`] | all logs of a node, across its log directories |
 //! | [`inspect`] | inspection, verification and repair of files |
 //!
-//! All of them may use the utilities [`TopicPartition`], [`platform`], [`random_id`], `delay` and `isolate`.
+//! All of them may use the utilities [`TopicPartition`], [`platform`], [`random_id`], `delay`, `isolate` and
+//! `lazy_box`.
 //!
 //! Invariants of the crate:
 //!
@@ -33,6 +34,7 @@ pub mod fs;
 pub mod inspect;
 mod isolate;
 pub mod journal;
+mod lazy_box;
 pub mod log;
 pub mod log_manager;
 pub mod platform;
@@ -51,8 +53,9 @@ pub use journal::JournalError;
 pub use log::Log;
 pub use log::append::{AppendError, AppendInfo, RequiredAcks};
 pub use log::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+pub use log::deferred_wakes::{wake_or_defer, with_deferred_wakes};
 pub use log::group_commit::with_group_commit;
-pub use log::high_watermark::{CommitLimit, Durable, NotDurable};
+pub use log::high_watermark::{AdvancedOffset, CommitLimit, Durable, NotDurable};
 pub use log::producer_state::admission::Admission;
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};
 pub use log::producer_state::{

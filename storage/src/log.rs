@@ -27,8 +27,10 @@
 //! | `durable.rs` | durability by fsyncing the log's own files |
 //! | `commit.rs` | durability of many logs with one journal write |
 //! | `group_commit.rs` | sharing one fsync between the appends of a request |
+//! | `deferred_wakes.rs` | waking each waiting task after the whole commit |
 //! | `flush.rs` | flushing data that is durable only in the journal |
 //! | `flush_timer.rs` | `flush.ms` |
+//! | `tick.rs` | periodic work, and tracking whether a log needs it |
 //! | `sync_queue.rs` | the queue of logs that need an fsync, and its threads |
 //! | `recover.rs`, `leftovers.rs`, `producers.rs` | loading and recovery |
 //! | `truncate.rs` | truncation |
@@ -49,6 +51,7 @@ pub(crate) mod cleaning;
 pub(crate) mod close;
 mod commit;
 pub mod config;
+pub(crate) mod deferred_wakes;
 pub(crate) mod durable;
 mod flush;
 pub mod flush_timer;
@@ -73,6 +76,7 @@ mod sealed;
 #[cfg(test)]
 mod sole_replica;
 pub mod sync_queue;
+mod tick;
 pub mod timestamps;
 pub mod transactions;
 pub mod truncate;
@@ -87,7 +91,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use parking_lot::{Mutex, RwLock};
 use protocol_codec::{LeaderEpoch, Offset, ProducerId, Uuid};
 
@@ -96,13 +100,14 @@ use crate::fs::Fs;
 use crate::fs::watch::IoMutex;
 use crate::isolate::isolated;
 use crate::journal::{Journal, PartitionKey};
+use crate::lazy_box::LazyBox;
 use crate::segment::lazy_files::SegmentDir;
 use crate::segment::{Segment, SegmentError};
 use crate::topic_partition::TopicPartition;
 use atomic_offset::AtomicOffset;
 use checkpoint::CheckpointState;
 use config::LogConfig;
-use high_watermark::{CommitWaiters, OnHighWatermark};
+use high_watermark::{CommitWaiters, OffsetListener};
 use leader_epoch_cache::{EpochEndOffset, EpochEntry};
 use log_end::{AtomicLogEnd, LogEnd};
 use producer_state::ProducerStateEntry;
@@ -141,7 +146,7 @@ pub struct Log {
     segment_dir: Arc<SegmentDir>,
     /// Used for `partition.metadata` and the journal. Some old Kafka logs have none.
     topic_id: OnceLock<Uuid>,
-    context: LogContext,
+    context: Arc<LogContext>,
     config: ArcSwap<LogConfig>,
     segments: ArcSwap<Vec<Arc<Segment>>>,
     end: AtomicLogEnd,
@@ -156,6 +161,8 @@ pub struct Log {
     first_dirty_offset: AtomicI64,
     /// See [`Log::set_replicas_in_sync`].
     replicas_in_sync: AtomicBool,
+    /// The log is in its directory's list of changed logs.
+    is_changed: AtomicBool,
     /// Held during an fsync and by operations that must not overlap one. Taken before `writer`.
     sync_lock: Mutex<()>,
     /// Held while segment files are fsynced, because the kernel reports an error to only one caller. Taken after
@@ -165,21 +172,22 @@ pub struct Log {
     waiters: Mutex<CommitWaiters>,
     queue_state: QueueState,
     /// The reason why this log rejects appends, independently of its directory.
-    failed: OnceLock<String>,
-    deleted_files: Mutex<Vec<DeletedFiles>>,
-    checkpointed: Mutex<CheckpointState>,
-    on_high_watermark: RwLock<Option<OnHighWatermark>>,
+    failed: OnceLock<Box<str>>,
+    deleted_files: Mutex<LazyBox<Vec<DeletedFiles>>>,
+    checkpointed: Mutex<LazyBox<CheckpointState>>,
+    offset_listener: RwLock<Option<OffsetListener>>,
 }
 
 impl Log {
     /// Creates an empty log in memory. The first append creates its directory, `partition.metadata` and segment.
     pub fn create(
-        context: LogContext,
+        context: impl Into<Arc<LogContext>>,
         topic_partition: TopicPartition,
         topic_id: Uuid,
         path: &Path,
-        config: LogConfig,
+        config: impl Into<Arc<LogConfig>>,
     ) -> Arc<Self> {
+        let (context, config): (Arc<LogContext>, Arc<LogConfig>) = (context.into(), config.into());
         let path: Arc<Path> = Arc::from(path);
         let segment_dir = context.segment_dir(&path);
         let active = Arc::new(Segment::new(Arc::clone(&segment_dir), Offset::ZERO));
@@ -219,17 +227,19 @@ impl Log {
 
     /// Builds a log from its parts. All its records are considered durable.
     fn assemble(
-        context: LogContext,
+        context: Arc<LogContext>,
         topic_partition: TopicPartition,
         segment_dir: Arc<SegmentDir>,
-        config: LogConfig,
+        config: Arc<LogConfig>,
         segments: Vec<Arc<Segment>>,
         mut writer: Writer,
     ) -> Self {
         let active = &writer.active;
         let end = LogEnd::of_segment(writer.next_offset, active.base_offset(), active.size());
         let start = segments.first().map_or(Offset::ZERO, |segment| segment.base_offset());
-        writer.producers.on_high_watermark(writer.high_watermark);
+        if let Some(producers) = writer.producers.allocated_mut() {
+            producers.on_high_watermark(writer.high_watermark);
+        }
         writer.counted_producers =
             CountedProducers::new(&context.producer_count, writer.producers.len());
         let first_unstable = writer.first_unstable();
@@ -239,7 +249,7 @@ impl Log {
             segment_dir,
             topic_id: OnceLock::new(),
             context,
-            config: ArcSwap::from_pointee(config),
+            config: ArcSwap::new(config),
             segments: ArcSwap::from_pointee(segments),
             end: AtomicLogEnd::new(end),
             log_start_offset: AtomicOffset::new(start),
@@ -249,6 +259,7 @@ impl Log {
             recovery_point: AtomicOffset::new(end.offset),
             first_dirty_offset: AtomicI64::new(-1),
             replicas_in_sync: AtomicBool::new(true),
+            is_changed: AtomicBool::new(false),
             sync_lock: Mutex::new(()),
             file_lock: Mutex::new(()),
             writer: IoMutex::new(writer),
@@ -257,7 +268,7 @@ impl Log {
             failed: OnceLock::new(),
             deleted_files: Mutex::default(),
             checkpointed: Mutex::default(),
-            on_high_watermark: RwLock::new(None),
+            offset_listener: RwLock::new(None),
         }
     }
 
@@ -281,14 +292,15 @@ impl Log {
         &self.context.sync_queue
     }
 
-    /// Returns the current config.
-    pub fn config(&self) -> Arc<LogConfig> {
-        self.config.load_full()
+    /// Returns the current config. The guard avoids writing to the reference count, which all logs of a topic share.
+    pub fn config(&self) -> Guard<Arc<LogConfig>> {
+        self.config.load()
     }
 
     /// Replaces the config. It takes effect with the next append or tick.
-    pub fn update_config(&self, config: LogConfig) {
-        self.config.store(Arc::new(config));
+    pub fn update_config(&self, config: impl Into<Arc<LogConfig>>) {
+        self.config.store(config.into());
+        self.mark_changed();
     }
 
     /// Returns the first readable offset.
@@ -390,22 +402,17 @@ impl Log {
         writer.active.has_file() || self.segment_count() > 1
     }
 
-    /// Runs periodic work: applies a newly set `flush.ms`, and deletes files whose delay has elapsed (immediately on a
-    /// full disk). Retention and producer expiry have their own methods.
-    pub fn tick(self: &Arc<Self>, now_ms: i64) {
-        self.flush_if_due(now_ms);
-        self.remove_deleted_files(now_ms);
-    }
-
     /// Removes idle producers whose last record is `expiration_ms` old, by its timestamp. A producer is idle if all
     /// its records were committed at the previous call.
     pub fn remove_expired_producers(&self, now_ms: i64, expiration_ms: i64) {
-        self.lock_writer().producers.remove_expired(now_ms, expiration_ms, self.high_watermark());
+        if let Some(producers) = self.lock_writer().producers.allocated_mut() {
+            producers.remove_expired(now_ms, expiration_ms, self.high_watermark());
+        }
     }
 
     /// Rejects all further appends. Reads continue.
     fn fail(&self, reason: &str) {
-        if self.failed.set(reason.to_owned()).is_ok() {
+        if self.failed.set(reason.into()).is_ok() {
             tracing::error!(log = %self.topic_partition, reason, "Log has failed");
         }
     }

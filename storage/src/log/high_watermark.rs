@@ -19,7 +19,6 @@ use super::role::ReplicaRole;
 use super::writer::{Writer, WriterGuard};
 use super::{Log, Unwritable};
 use crate::isolate::catch_panic;
-use crate::topic_partition::TopicPartition;
 
 /// The limit for the high watermark, as reported by the replication layer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,8 +72,17 @@ pub enum NotDurable {
 /// A callback that runs once: on a sync thread, in [`Log::set_committed`], or immediately in the caller.
 pub type DurableCallback = Box<dyn FnOnce(Result<Durable, NotDurable>) + Send>;
 
-/// A callback that runs after an fsync or [`Log::set_committed`] has advanced the high watermark.
-pub type OnHighWatermark = Arc<dyn Fn(&TopicPartition) + Send + Sync>;
+/// The offset that an [`OffsetListener`] is called for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AdvancedOffset {
+    /// An fsync or [`Log::set_committed`] has advanced the high watermark.
+    HighWatermark,
+    /// The log start offset has advanced. The log is locked during this call.
+    LogStart,
+}
+
+/// A callback that runs after an offset has advanced.
+pub type OffsetListener = Arc<dyn Fn(AdvancedOffset) + Send + Sync>;
 
 /// The callbacks that wait for an offset. Their number is bounded by the broker's requests in flight.
 #[derive(Default)]
@@ -94,7 +102,7 @@ pub(super) struct CommitWaiters {
 pub(super) struct Notifications {
     due: Vec<DurableCallback>,
     result: Result<Offset, NotDurable>,
-    on_high_watermark: Option<OnHighWatermark>,
+    offset_listener: Option<OffsetListener>,
     after_sync: Option<Box<dyn FnOnce() + Send>>,
 }
 
@@ -111,8 +119,9 @@ impl Notifications {
             // A panicking callback must not fail the log or the other waiters.
             catch_panic("a commit callback", || callback(result));
         }
-        if let Some(hook) = self.on_high_watermark {
-            catch_panic("the high watermark callback", || hook(log.topic_partition()));
+        if let Some(hook) = self.offset_listener {
+            let activity = format_args!("the offset listener of {}", log.topic_partition());
+            catch_panic(activity, || hook(AdvancedOffset::HighWatermark));
         }
         if let Some(after_sync) = self.after_sync {
             catch_panic("the callback of a requested fsync", after_sync);
@@ -143,7 +152,7 @@ impl CommitWaiters {
         error: &NotDurable,
     ) -> Notifications {
         let result = Err(error.clone());
-        Notifications { due: self.take(is_lost), result, on_high_watermark: None, after_sync: None }
+        Notifications { due: self.take(is_lost), result, offset_listener: None, after_sync: None }
     }
 
     fn take(&mut self, is_due: impl Fn(Offset) -> bool) -> Vec<DurableCallback> {
@@ -189,10 +198,10 @@ impl Log {
         notifications.call(self);
     }
 
-    /// Sets the callback for when an fsync or [`Log::set_committed`] advances the high watermark. It is not called when
-    /// an append does, because the caller sees that itself.
-    pub fn set_on_high_watermark(&self, hook: OnHighWatermark) {
-        *self.on_high_watermark.write() = Some(hook);
+    /// Sets the callback for the changes in [`AdvancedOffset`]. It is not called when an append advances the high
+    /// watermark, because the caller sees that itself.
+    pub fn set_offset_listener(&self, hook: OffsetListener) {
+        *self.offset_listener.write() = Some(hook);
     }
 
     /// Runs `callback` once the records below `end`, appended in `leader_epoch`, are committed and survive a power
@@ -277,9 +286,8 @@ impl Log {
         let end = self.safe_end(waiters.is_sole_replica);
         let due = waiters.take(|offset| offset <= end);
         drop(waiters);
-        let on_high_watermark =
-            if has_moved { self.on_high_watermark.read().clone() } else { None };
-        Notifications { due, result: Ok(end), on_high_watermark, after_sync: None }
+        let offset_listener = if has_moved { self.offset_listener.read().clone() } else { None };
+        Notifications { due, result: Ok(end), offset_listener, after_sync: None }
     }
 
     /// Fails all waiters because the log or its directory has failed.
@@ -307,7 +315,9 @@ impl Log {
                 || matches!(writer.role, ReplicaRole::Follower { .. }),
             "a leader's high watermark must not decrease"
         );
-        writer.producers.on_high_watermark(high_watermark);
+        if let Some(producers) = writer.producers.allocated_mut() {
+            producers.on_high_watermark(high_watermark);
+        }
         self.first_unstable.store(writer.first_unstable(), Ordering::Release);
         self.high_watermark.store(high_watermark, Ordering::Release);
     }

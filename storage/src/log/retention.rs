@@ -20,6 +20,7 @@ use super::{Log, Unwritable, producers};
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::delay::Delay;
 use crate::files::names::SEGMENT_SUFFIXES;
+use crate::lazy_box::shared_default;
 use crate::log::config::LogConfig;
 use crate::segment::{Segment, SegmentError};
 
@@ -29,6 +30,8 @@ pub(super) struct DeletedFiles {
     delay: Delay,
     paths: Vec<PathBuf>,
 }
+
+shared_default!(Vec<DeletedFiles>);
 
 /// The segments that retention has selected, and the log end offset at that time.
 #[derive(Debug)]
@@ -85,6 +88,9 @@ impl Log {
         self.log_start_offset.store(offset, Ordering::Release);
         if writer.epochs.truncate_from_start(offset) {
             writer.epochs_unwritten = true;
+        }
+        if let Some(listener) = self.offset_listener.read().clone() {
+            listener(super::high_watermark::AdvancedOffset::LogStart);
         }
     }
 
@@ -288,6 +294,7 @@ impl Log {
 
     pub(super) fn delete_after(&self, delay: Delay, paths: Vec<PathBuf>) {
         self.deleted_files.lock().push(DeletedFiles { delay, paths });
+        self.mark_changed();
     }
 
     /// Removes the files whose delay has elapsed. A failure is logged, and the next startup removes the file.
@@ -295,7 +302,10 @@ impl Log {
         // On a full disk, free space matters more than slow readers.
         let is_full = self.dir().is_full();
         let is_due = |files: &mut DeletedFiles| files.delay.has_elapsed(now_ms) || is_full;
-        let due: Vec<DeletedFiles> = self.deleted_files.lock().extract_if(.., is_due).collect();
+        let due: Vec<DeletedFiles> = match self.deleted_files.lock().allocated_mut() {
+            Some(deleted) => deleted.extract_if(.., is_due).collect(),
+            None => return,
+        };
         for path in due.into_iter().flat_map(|files| files.paths) {
             // Repeated compaction of a segment reuses these names, so the file may be gone already.
             if let Err(error) = self.fs().remove_file(&path)

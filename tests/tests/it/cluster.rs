@@ -13,6 +13,7 @@ mod foreign_nodes;
 mod full_disk;
 mod group;
 mod hung_disk;
+mod idle_partitions;
 mod internal_topics;
 mod leader_hints;
 mod list_offsets;

@@ -8,6 +8,7 @@
 //! | [`isr_reason`] | the reasons for ISR changes, for the log |
 //! | `changes` | logs leader and ISR changes with their causes |
 //! | [`isr_changes`] | sends ISR changes to the controller |
+//! | [`isr_checks`] | the periodic check for lagging followers |
 //! | [`log_reports`] | reports the logs of leaderless partitions for unclean recovery |
 //! | [`fetcher`] | the replica fetchers |
 //! | [`controlled_shutdown`] | moves leadership to other replicas during controlled shutdown |
@@ -31,6 +32,7 @@ pub(crate) mod fetch_session;
 pub(crate) mod fetcher;
 pub(crate) mod follower;
 pub(crate) mod isr_changes;
+pub(crate) mod isr_checks;
 pub(crate) mod isr_reason;
 pub(crate) mod leader;
 pub(crate) mod log_reports;

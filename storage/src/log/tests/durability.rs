@@ -36,16 +36,14 @@ fn readers_see_an_acks_all_batch_after_its_sync() {
 
     let notified = Arc::new(Mutex::new(Vec::new()));
     let recorder = Arc::clone(&notified);
-    log.set_on_high_watermark(Arc::new(move |partition| {
-        recorder.lock().push(partition.to_string())
-    }));
+    log.set_offset_listener(Arc::new(move |advanced| recorder.lock().push(advanced)));
     let first = wait_for(&log, 4);
     let second = wait_for(&log, 8);
     assert!(first.try_recv().is_err());
     log.context.sync_queue.run_pending();
     assert_eq!((first.try_recv(), second.try_recv()), (Ok(Ok(8)), Ok(Ok(8))));
     assert_eq!((log.high_watermark(), log.durable_end()), (Offset(8), Offset(8)));
-    assert_eq!(*notified.lock(), ["topic-0"]);
+    assert_eq!(*notified.lock(), [crate::AdvancedOffset::HighWatermark]);
     // A wait for durable records completes immediately.
     assert_eq!(wait_for(&log, 8).try_recv(), Ok(Ok(8)));
 }

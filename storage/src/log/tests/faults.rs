@@ -163,7 +163,7 @@ fn a_panic_under_the_lock_fails_the_log() {
 fn panicking_callback_affects_neither_other_waiters_nor_log() {
     let log = TestDisk::new().create();
     append_all(&log, &batch(2, 0));
-    log.set_on_high_watermark(Arc::new(|_| panic!("on purpose")));
+    log.set_offset_listener(Arc::new(|_| panic!("on purpose")));
     let receivers: Vec<_> = [1, 2]
         .into_iter()
         .map(|end| {

@@ -52,9 +52,7 @@ fn appends_fetched_batches_unchanged_in_one_write() {
     log.set_committed(CommitLimit::UpTo(Offset(11)));
     let notified = Arc::new(Mutex::new(Vec::new()));
     let recorder = Arc::clone(&notified);
-    log.set_on_high_watermark(Arc::new(move |partition| {
-        recorder.lock().push(partition.to_string())
-    }));
+    log.set_offset_listener(Arc::new(move |advanced| recorder.lock().push(advanced)));
     assert_eq!(fetched(&log, 0), records);
     assert_eq!(log.active_producers(), leader.active_producers());
 
@@ -69,7 +67,7 @@ fn appends_fetched_batches_unchanged_in_one_write() {
     );
     assert_eq!(
         (log.high_watermark(), &notified.lock()[..]),
-        (Offset(11), &["topic-0".to_owned()][..])
+        (Offset(11), &[crate::AdvancedOffset::HighWatermark][..])
     );
     assert_eq!(
         log.append_as_follower(&records, LeaderEpoch(0), 0).unwrap().log_end_offset,

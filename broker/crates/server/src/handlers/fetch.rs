@@ -5,11 +5,11 @@
 //! | `fetch/session.rs` | resolves a request and its fetch session to partitions (KIP-227) |
 //! | `fetch/reader.rs` | distinguishes consumers from followers |
 //! | `fetch/replica_selector.rs` | selects a replica in the consumer's rack (KIP-392) |
-//! | `fetch/read.rs` | one read pass over all partitions |
+//! | `fetch/read.rs` | one read pass over the active partitions |
 //! | `fetch/response.rs` | builds the response |
 //!
-//! A delayed fetch registers with its partitions and reads again whenever one of them has new data, until `min_bytes`
-//! are available or `max_wait_ms` expires. Each request uses one timer.
+//! A delayed fetch watches its partitions and reads again whenever one of them has new data, until `min_bytes` are
+//! available or `max_wait_ms` expires. Each request uses one timer. The idle partitions of a session are not read.
 
 pub(crate) mod read;
 pub(crate) mod reader;
@@ -34,7 +34,7 @@ use crate::replication::fetch_session::{FetchSession, SessionOwner};
 use crate::response::{Fault, IntoReply, Reply};
 use crate::transaction::blocked_readers;
 use read::{FetchParams, MayRead, PartitionRead, read_all};
-use reader::FetchReader;
+use reader::{FetchReader, Follower};
 use response::LeaderHints;
 use session::{FetchContext, FetchKind};
 
@@ -88,14 +88,16 @@ pub(crate) async fn handle(
             return FetchReply { response, ..FetchReply::default() };
         }
     };
-    if let FetchReader::Follower(follower) = limits.reader
-        && is_broker
-    {
-        session::resolve(broker, opened.session());
-        follower.record_fetch(opened.session());
+    let keeps_session = opened.kind != FetchKind::Sessionless;
+    let mut fetch =
+        Fetch { broker, session: opened.session(), limits: &limits, may_read: &may_read };
+    let (mut reads, enough) =
+        fetch.read(keeps_session, limits.reader.follower().filter(|_| is_broker));
+    if !enough && !max_wait.is_zero() && !fetch.session.is_empty() {
+        // Reads keep files open, so drop them while waiting.
+        drop(reads);
+        reads = fetch.wait_for_enough(context, max_wait, keeps_session).await;
     }
-    let mut reads =
-        read_until_enough(broker, context, opened.session(), &limits, &may_read, max_wait).await;
     // Each read authorizes a consumer's topics again. A follower needs only this one check after the wait.
     if is_broker && !may_replicate() {
         reads = read_all(opened.session(), &limits, &|_| false).0;
@@ -122,7 +124,7 @@ fn report_blocked_readers(
     session: &FetchSession,
     reads: &[PartitionRead],
 ) {
-    let stopped = session.entries().zip(reads).filter_map(|(entry, read)| {
+    let stopped = session.active().zip(reads).filter_map(|(entry, read)| {
         let at = read.blocked_at(entry.position.fetch_offset)?;
         Some((entry.partition.as_ref().ok()?, at))
     });
@@ -159,57 +161,67 @@ fn throttled_response(
     Some(FetchReply { response, ..FetchReply::default() })
 }
 
-async fn read_until_enough(
-    broker: &Broker,
-    context: &RequestContext,
-    session: &mut FetchSession,
-    limits: &FetchParams<'_>,
-    may_read: &MayRead<'_>,
-    max_wait: Duration,
-) -> Vec<PartitionRead> {
-    let read_once = |session: &mut FetchSession| {
-        blocking::allow_if(session.len() > PARTITIONS_INLINE_MAX, || {
-            session::resolve(broker, session);
-            read_all(session, limits, may_read)
-        })
-    };
-    let (reads, enough) = read_once(session);
-    if enough || max_wait.is_zero() || session.is_empty() {
-        return reads;
-    }
-    // Reads keep files open, so drop them while waiting.
-    drop(reads);
-    let waiter = Arc::new(Notify::new());
-    let is_follower = matches!(limits.reader, FetchReader::Follower(_));
-    let max_wait =
-        if is_follower { broker.replicas().register_follower(&waiter, max_wait) } else { max_wait };
-    let deadline = Instant::now() + max_wait;
-    let initial_generation = session.generation;
-    let mut registered_generation = None;
-    loop {
-        // The set of partitions may have changed. Register before reading, so that no wakeup is missed.
-        if registered_generation != session.generation {
-            register(session, &waiter);
-            registered_generation = session.generation;
-        }
-        let (reads, enough) = read_once(session);
-        // After a metadata change, a follower may have more partitions to fetch.
-        if enough || is_follower && session.generation != initial_generation {
-            return reads;
-        }
-        if registered_generation != session.generation {
-            continue;
-        }
-        drop(reads);
-        if broker.net().processing.long_poll(context, deadline, waiter.notified()).await.is_none() {
-            return read_once(session).0;
-        }
-    }
+/// A fetch in progress.
+struct Fetch<'a> {
+    broker: &'a Broker,
+    session: &'a mut FetchSession,
+    limits: &'a FetchParams<'a>,
+    may_read: &'a MayRead<'a>,
 }
 
-fn register(session: &FetchSession, waiter: &Arc<Notify>) {
-    for partition in session.entries().filter_map(|entry| entry.partition.as_ref().ok()) {
-        partition.register(waiter);
+impl Fetch<'_> {
+    /// Reads the partitions that may have changed, and returns the result of [`read_all`]. Before that, it optionally
+    /// watches them and records the fetch offsets of a `follower`.
+    fn read(&mut self, watches: bool, follower: Option<Follower>) -> (Vec<PartitionRead>, bool) {
+        self.session.refresh(self.limits.view());
+        blocking::allow_if(self.session.active_count() > PARTITIONS_INLINE_MAX, || {
+            session::resolve(self.broker, self.session);
+            if watches {
+                self.session.watch();
+            }
+            if let Some(follower) = follower {
+                let now_ms = self.broker.clock().monotonic_ms();
+                storage::with_deferred_wakes(|| follower.record_fetch(self.session, now_ms));
+            }
+            read_all(self.session, self.limits, self.may_read)
+        })
+    }
+
+    /// Reads after each change, until there is enough to respond or `max_wait` has passed. `is_watching` is whether the
+    /// previous read watched the partitions.
+    async fn wait_for_enough(
+        &mut self,
+        context: &RequestContext,
+        mut max_wait: Duration,
+        is_watching: bool,
+    ) -> Vec<PartitionRead> {
+        let (replicas, view) = (self.broker.replicas(), self.session.view());
+        let replicas_changed = Arc::new(Notify::new());
+        if view.follower.is_some() {
+            max_wait = replicas.register_follower(&replicas_changed, max_wait);
+        }
+        let deadline = Instant::now() + max_wait;
+        let mut must_wait = is_watching && replicas.generation() == view.generation;
+        loop {
+            let has_expired = must_wait && {
+                let changed = async {
+                    tokio::select! {
+                        biased;
+                        () = self.session.changed() => {}
+                        () = replicas_changed.notified() => {}
+                    }
+                };
+                self.broker.net().processing.long_poll(context, deadline, changed).await.is_none()
+            };
+            must_wait = true;
+            let (reads, enough) = self.read(true, None);
+            // After a metadata change, a follower may have more partitions to fetch.
+            let is_outdated =
+                view.follower.is_some() && self.session.view().generation != view.generation;
+            if enough || has_expired || is_outdated {
+                return reads;
+            }
+        }
     }
 }
 
@@ -221,7 +233,7 @@ fn record_metrics(
     is_follower: bool,
 ) {
     let metrics = broker.metrics();
-    for (entry, read) in session.entries().zip(reads) {
+    for (entry, read) in session.active().zip(reads) {
         if read.error != ErrorCode::None {
             metrics.topics.fetch_failed(None);
             metrics.requests.record_errors(ApiKey::Fetch, read.error, 1);

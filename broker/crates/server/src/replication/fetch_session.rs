@@ -7,8 +7,7 @@
 //! A session belongs to the principal that created it. Followers have a cache of their own, so consumers can neither
 //! evict their sessions nor keep them from getting one.
 
-use std::collections::HashMap;
-use std::sync::Arc;
+mod session;
 
 use broker_common::fair_cache::{CacheLimits, FairCache};
 use broker_common::principal::Principal;
@@ -17,13 +16,10 @@ use broker_config::FetchConfig;
 use parking_lot::{Mutex, MutexGuard};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset, StrBytes, Uuid};
 
-use super::Partition;
+pub(crate) use session::{CachedPartition, FetchSession, SessionView};
 
 /// The idle time after which a session can be evicted for a new one, as in Kafka.
 const EVICTION_MS: i64 = 120_000;
-
-/// The memory of one partition without its topic name. The index is a hash table that is at least about half full.
-const PARTITION_BYTES: usize = size_of::<CachedPartition>() + 2 * size_of::<(FetchKey, usize)>();
 
 /// Followers need one session per fetcher thread and about 300 bytes per replica, so no cluster reaches these limits.
 const FOLLOWER_LIMITS: CacheLimits = CacheLimits {
@@ -65,24 +61,6 @@ struct Slot {
     session: Option<FetchSession>,
 }
 
-/// The partitions that one client fetches.
-#[derive(Debug, Default)]
-pub struct FetchSession {
-    /// 0 if the request has no session.
-    pub id: i32,
-    /// The epoch that the next request must have.
-    pub epoch: i32,
-    pub uses_topic_ids: bool,
-    entries: Vec<CachedPartition>,
-    index: HashMap<FetchKey, usize>,
-    /// The sum of the lengths of the topic names in `entries`.
-    name_bytes: usize,
-    /// The index at which the next fetch starts, so that all partitions are served in turn.
-    start: usize,
-    /// The replica manager generation at which the partitions were last looked up.
-    pub generation: Option<u64>,
-}
-
 /// Identifies a partition as the client does, by topic name or topic id. The name is copied because a session outlives
 /// its request buffer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -90,21 +68,6 @@ pub struct FetchKey {
     pub topic: StrBytes,
     pub topic_id: Uuid,
     pub partition: i32,
-}
-
-/// One partition of a fetch session.
-#[derive(Debug)]
-pub struct CachedPartition {
-    pub key: FetchKey,
-    pub position: FetchPosition,
-    /// The name of a topic that was resolved by id. It is kept after the topic is deleted.
-    pub name: Option<Arc<str>>,
-    /// The local replica, or the error for the response.
-    pub partition: Result<Arc<Partition>, ErrorCode>,
-    /// `None` forces the partition into the next response.
-    pub sent: Option<SentOffsets>,
-    /// Whether a fetch of this session has found the partition in the cluster.
-    pub has_existed: bool,
 }
 
 /// The client's fetch offset and parameters for a partition.
@@ -122,90 +85,6 @@ pub struct FetchPosition {
 pub struct SentOffsets {
     pub high_watermark: Offset,
     pub log_start_offset: Offset,
-}
-
-impl FetchSession {
-    /// Creates an empty session.
-    pub fn new(uses_topic_ids: bool) -> Self {
-        Self { uses_topic_ids, ..Self::default() }
-    }
-
-    /// Adds or updates a partition.
-    pub fn set(&mut self, key: FetchKey, position: FetchPosition) {
-        if let Some(entry) = self.index.get(&key).and_then(|index| self.entries.get_mut(*index)) {
-            entry.position = position;
-            return;
-        }
-        self.index.insert(key.clone(), self.entries.len());
-        self.push(key, position);
-        self.generation = None;
-    }
-
-    /// Like [`FetchSession::set`], but without the index lookup. For a full request without duplicate partitions.
-    pub fn push(&mut self, key: FetchKey, position: FetchPosition) {
-        let partition = Err(ErrorCode::UnknownTopicOrPartition);
-        self.name_bytes += key.topic.len();
-        self.entries.push(CachedPartition {
-            key,
-            position,
-            name: None,
-            partition,
-            sent: None,
-            has_existed: false,
-        });
-    }
-
-    /// Removes a partition.
-    pub fn remove(&mut self, key: &FetchKey) {
-        let Some(index) = self.index.remove(key) else { return };
-        self.name_bytes -= self.entries.swap_remove(index).key.topic.len();
-        if let Some(moved) = self.entries.get(index) {
-            self.index.insert(moved.key.clone(), index);
-        }
-    }
-
-    /// Returns the number of partitions.
-    pub fn len(&self) -> usize {
-        self.entries.len()
-    }
-
-    /// Returns whether the session has no partitions.
-    pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
-    }
-
-    /// Returns all partitions in the order in which they are served.
-    pub fn entries(&self) -> impl Iterator<Item = &CachedPartition> {
-        let (head, tail) = self.entries.split_at(self.start.min(self.entries.len()));
-        tail.iter().chain(head)
-    }
-
-    /// The mutable version of [`FetchSession::entries`].
-    pub fn entries_mut(&mut self) -> impl Iterator<Item = &mut CachedPartition> {
-        let start = self.start.min(self.entries.len());
-        let (head, tail) = self.entries.split_at_mut(start);
-        tail.iter_mut().chain(head)
-    }
-
-    /// Makes the next fetch start after the partition at position `served` in the current order.
-    pub fn rotate(&mut self, served: usize) {
-        if !self.entries.is_empty() {
-            self.start = (self.start + served + 1) % self.entries.len();
-        }
-    }
-
-    /// Returns an estimate of the session's memory. It includes unused capacity, which removing partitions leaves behind.
-    fn heap_bytes(&self) -> usize {
-        self.entries.capacity() * PARTITION_BYTES + self.name_bytes
-    }
-
-    /// Rebuilds the index.
-    fn rebuild_index(&mut self) {
-        self.index.clear();
-        for (at, entry) in self.entries.iter().enumerate() {
-            self.index.insert(entry.key.clone(), at);
-        }
-    }
 }
 
 impl FetchSessionCache {
@@ -281,7 +160,7 @@ impl FetchSessionCache {
     /// Stores `session` under a new ID and returns the ID. Returns 0 if the cache is full; the client then continues
     /// without a session.
     pub fn create(&self, owner: SessionOwner<'_>, mut session: FetchSession, now_ms: i64) -> i32 {
-        session.entries.shrink_to_fit();
+        session.shrink_to_fit();
         let bytes = session.heap_bytes();
         let mut sessions = self.lock(owner);
         if owner.is_follower {
@@ -343,6 +222,7 @@ fn random_u32() -> u32 {
 mod tests {
     use std::sync::LazyLock;
 
+    use super::session::PARTITION_BYTES;
     use super::*;
 
     static ALICE: LazyLock<Principal> = LazyLock::new(|| Principal::user("alice"));
@@ -385,13 +265,13 @@ mod tests {
     fn partitions_are_added_updated_and_removed() {
         let mut session = session(4);
         session.set(key(1), fetch_position(77));
-        session.remove(&key(0));
-        session.remove(&key(9));
-        session.rotate(0);
+        session.remove_all([key(0), key(9)]);
+        session.start_after(1);
+        session.refresh(SessionView::default());
         let mut found: Vec<_> =
-            session.entries().map(|e| (e.key.partition, e.position.fetch_offset.0)).collect();
+            session.active().map(|e| (e.key.partition, e.position.fetch_offset.0)).collect();
         assert_eq!(found.len(), 3);
-        assert_eq!(found[0].0, 1, "the partition after the served one comes first");
+        assert_eq!(found[0].0, 2, "the partition after the served one comes first");
         found.sort_unstable();
         assert_eq!(found, [(1, 77), (2, 2), (3, 3)]);
     }
@@ -409,7 +289,7 @@ mod tests {
         assert_eq!(error(id, 1, false), Some(ErrorCode::InvalidFetchSessionEpoch));
         taken.epoch = next_epoch(taken.epoch);
         cache.put_back(consumer(), taken, 5);
-        assert_eq!(cache.take(consumer(), (id, 2), false, 0).unwrap().len(), 2);
+        assert_eq!(cache.take(consumer(), (id, 2), false, 0).unwrap().active_count(), 2);
         assert_eq!(next_epoch(i32::MAX), 1);
     }
 

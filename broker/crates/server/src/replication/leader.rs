@@ -19,13 +19,17 @@
 //! A follower is caught up if it has all records that the leader had at the follower's previous fetch. It joins the ISR
 //! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`.
 
+use std::sync::Arc;
+
 use controller::command::InSyncReplica;
 use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 
 use super::isr_reason::IsrReason;
 
+mod idle_fetch;
 mod view;
 
+pub(crate) use idle_fetch::{IdleFetch, LastFetch};
 pub(crate) use view::ReadableReplica;
 
 /// How long the high watermark waits for a follower that is about to join. Without this wait, a follower that trails a
@@ -51,6 +55,8 @@ pub(crate) struct LeaderState {
     /// The fsync of [`LeaderState::flush_target`] has completed in this partition epoch.
     is_flushed: bool,
     followers: Vec<FollowerState>,
+    /// A follower has two entries while it moves the partition to another fetch session.
+    idle_fetches: Vec<Arc<idle_fetch::Link>>,
     change: PendingIsr,
     /// The reasons for the last proposal.
     proposal_reasons: Vec<IsrReason>,
@@ -226,6 +232,7 @@ impl LeaderState {
             has_elr: false,
             is_flushed: false,
             followers: Vec::new(),
+            idle_fetches: Vec::new(),
             change: PendingIsr::None,
             proposal_reasons: Vec::new(),
             backoff_until_ms: now_ms,

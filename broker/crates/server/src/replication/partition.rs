@@ -4,6 +4,7 @@
 //! it.
 
 mod followers;
+mod replica_summary;
 mod suspension;
 #[cfg(test)]
 mod tests;
@@ -11,7 +12,6 @@ mod tests;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
-use arc_swap::ArcSwap;
 use broker_common::broker_epoch::BrokerEpoch;
 use broker_common::clock::Clock;
 use broker_config::Durability;
@@ -20,16 +20,19 @@ use protocol_codec::records::ValidatedBatch;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid};
 use storage::fs::watch::IoMutex;
 use storage::{
-    AbortedTxn, Admission, AppendError, AppendInfo, CommittedRead, EndTransaction, Log, LogConfig,
-    LogSlices, ReadError, RequiredAcks, TopicPartition,
+    AbortedTxn, Admission, AdvancedOffset, AppendError, AppendInfo, CommittedRead, EndTransaction,
+    Log, LogConfig, LogSlices, ReadError, RequiredAcks, TopicPartition,
 };
 use tokio::sync::Notify;
 
 use super::isr_changes::IsrChangeQueue;
+use super::isr_checks::IsrChecks;
 use super::leader::{IsrChanged, LeaderState};
-use super::purgatory::Purgatory;
+use super::purgatory::{Offsets, Purgatory};
 use crate::error_mapping::ToErrorCode;
 use crate::metrics::TopicCounters;
+
+pub use replica_summary::ReplicaSummary;
 
 /// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
 const HUNG_CALLS_MAX: usize = 64;
@@ -43,6 +46,7 @@ pub struct ReplicaContext {
     /// `replica.lag.time.max.ms`.
     pub lag_time_max_ms: i64,
     pub isr_changes: IsrChangeQueue,
+    pub isr_checks: IsrChecks,
     pub isr_counters: IsrCounters,
 }
 
@@ -72,14 +76,17 @@ pub struct Partition {
     log: Option<Arc<Log>>,
     /// Leader and leader epoch, see [`Leadership::pack`].
     leadership: AtomicU64,
-    /// The replica and ISR counts that are needed to admit writes.
-    replication: ArcSwap<ReplicaSummary>,
+    /// The replica and ISR counts that are needed to admit writes, see [`ReplicaSummary::pack`].
+    replication: AtomicU64,
     /// Set while this broker leads and there are other replicas. Lock it before any lock of the log.
-    followers: IoMutex<Option<LeaderState>>,
+    followers: IoMutex<Option<Box<LeaderState>>>,
     /// The last high watermark received from the leader.
     leader_high_watermark: AtomicI64,
     /// See [`Partition::is_suspended`].
     is_suspended: AtomicBool,
+    /// Whether this partition is in [`ReplicaContext::isr_checks`].
+    is_isr_check_scheduled: AtomicBool,
+    this: Weak<Self>,
     waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
     counters: Arc<TopicCounters>,
@@ -110,42 +117,6 @@ impl PartitionData {
         let high_watermark = log.high_watermark();
         let last_stable_offset = log.last_stable_offset().min(high_watermark);
         Self { high_watermark, last_stable_offset, ..Self::default() }
-    }
-}
-
-/// A summary of a partition's replicas and ISR in the metadata.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicaSummary {
-    /// The number of replicas, excluding those that a reassignment is adding. They do not count until they are in sync.
-    pub replicas: usize,
-    /// Whether another broker has or is adding a replica, and so could become the leader at any time.
-    has_others: bool,
-    /// Whether the ELR or the last known ELR has members, which blocks commits.
-    has_elr: bool,
-    pub in_sync: usize,
-    /// Whether this broker's replica is in the ISR.
-    pub is_in_sync_here: bool,
-}
-
-impl ReplicaSummary {
-    fn new(registration: &PartitionRegistration, node_id: BrokerId) -> Self {
-        let adding = registration.adding_replicas.len();
-        let replicas = registration.replicas.len().saturating_sub(adding);
-        let isr = &registration.isr;
-        Self {
-            replicas,
-            has_others: registration.replicas.iter().any(|id| *id != node_id),
-            has_elr: registration.has_elr(),
-            in_sync: isr.len(),
-            is_in_sync_here: isr.contains(&node_id),
-        }
-    }
-
-    fn is_enough(self, min_insync_replicas: i32) -> bool {
-        let required = usize::try_from(min_insync_replicas).unwrap_or(1).min(self.replicas);
-        // A leader that may commit alone clears the ELR with one fsync, so writes wait instead of failing.
-        let clears_elr = self.in_sync == 1 && required <= 1;
-        self.in_sync >= required && (!self.has_elr || clears_elr)
     }
 }
 
@@ -191,24 +162,29 @@ impl Partition {
     ) -> Arc<Self> {
         let leadership = Leadership::from_registration(registration);
         let replication = ReplicaSummary::new(registration, shared.node_id);
-        let partition = Arc::new(Self {
+        let partition = Arc::new_cyclic(|this| Self {
             topic_partition,
             topic_id,
             shared,
             log,
             leadership: AtomicU64::new(leadership.pack()),
-            replication: ArcSwap::from_pointee(replication),
+            replication: AtomicU64::new(replication.pack()),
             followers: IoMutex::new(None),
             leader_high_watermark: AtomicI64::new(0),
             is_suspended: AtomicBool::new(false),
+            is_isr_check_scheduled: AtomicBool::new(false),
+            this: this.clone(),
             waiters: Purgatory::default(),
             counters,
         });
         if let Some(log) = &partition.log {
             let weak = Arc::downgrade(&partition);
-            log.set_on_high_watermark(Arc::new(move |_| {
+            log.set_offset_listener(Arc::new(move |advanced| {
                 if let Some(partition) = Weak::upgrade(&weak) {
-                    partition.waiters.wake_all();
+                    partition.waiters.wake(match advanced {
+                        AdvancedOffset::HighWatermark => Offsets::HighWatermark,
+                        AdvancedOffset::LogStart => Offsets::All,
+                    });
                 }
             }));
         }
@@ -235,7 +211,7 @@ impl Partition {
 
     /// Returns the current replica and ISR counts.
     pub fn replication(&self) -> ReplicaSummary {
-        **self.replication.load()
+        ReplicaSummary::unpack(self.replication.load(Ordering::SeqCst))
     }
 
     /// Returns the log, regardless of the replica's role.
@@ -285,7 +261,7 @@ impl Partition {
             "leader epochs must increase and have one leader each: {before:?}, then {leadership:?}"
         );
         let replication = ReplicaSummary::new(registration, self.shared.node_id);
-        self.replication.store(Arc::new(replication));
+        self.replication.store(replication.pack(), Ordering::SeqCst);
         self.note_replicas(registration);
         let isr_changed = if before == leadership {
             self.update_leader_state(registration)
@@ -293,9 +269,9 @@ impl Partition {
             self.take_role(registration);
             self.leadership.store(leadership.pack(), Ordering::Release);
             self.is_suspended.store(false, Ordering::Release);
-            self.waiters.wake_all();
             None
         };
+        self.waiters.wake_all();
         self.update_hwm_and_isr();
         isr_changed
     }
@@ -323,9 +299,10 @@ impl Partition {
     }
 
     /// Applies a changed log config.
-    pub fn update_config(&self, config: LogConfig) {
+    pub fn update_config(&self, config: Arc<LogConfig>) {
         if let Some(log) = &self.log {
             log.update_config(config);
+            self.schedule_isr_check();
         }
     }
 
@@ -459,9 +436,9 @@ impl Partition {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
-        let appended = log.append_verified(batch, admission, leader_epoch, acks, now_ms)?;
-        self.waiters.wake_all();
-        Ok(appended)
+        self.append_and_wake(log, || {
+            log.append_verified(batch, admission, leader_epoch, acks, now_ms)
+        })
     }
 
     /// Like [`Partition::append`], but for a local coordinator, which may use the reserved space of a full disk.
@@ -476,9 +453,7 @@ impl Partition {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
-        let appended = log.append_as_coordinator(batch, leader_epoch, acks, now_ms)?;
-        self.waiters.wake_all();
-        Ok(appended)
+        self.append_and_wake(log, || log.append_as_coordinator(batch, leader_epoch, acks, now_ms))
     }
 
     /// Appends the marker that ends a producer's transaction in this partition.
@@ -493,8 +468,20 @@ impl Partition {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
-        let appended = log.append_end_transaction(end, leader_epoch, acks, now_ms)?;
-        self.waiters.wake_all();
+        self.append_and_wake(log, || log.append_end_transaction(end, leader_epoch, acks, now_ms))
+    }
+
+    /// Wakes consumers only if the append has also advanced the high watermark.
+    fn append_and_wake(
+        &self,
+        log: &Log,
+        append: impl FnOnce() -> Result<AppendInfo, AppendError>,
+    ) -> Result<AppendInfo, AppendError> {
+        let before = log.high_watermark();
+        let appended = append()?;
+        let is_committed = log.high_watermark() != before;
+        self.waiters.wake(if is_committed { Offsets::All } else { Offsets::LogEnd });
+        self.schedule_isr_check();
         Ok(appended)
     }
 
@@ -550,6 +537,11 @@ impl Partition {
     /// Registers `waiter` to be woken when there is more to read or the leader changes.
     pub fn register(&self, waiter: &Arc<Notify>) {
         self.waiters.register(waiter);
+    }
+
+    /// Returns the waiters, for a fetch session that watches this partition.
+    pub(super) fn purgatory(&self) -> &Purgatory {
+        &self.waiters
     }
 
     /// Wakes all delayed requests, for example because the partition is being removed.

@@ -1,4 +1,4 @@
-//! The delayed requests that wait for new data on one partition, like Kafka's purgatory.
+//! The delayed requests and fetch sessions that wait for a change of one partition, like Kafka's purgatory.
 //!
 //! Invariant: a request that registers and then reads the partition either sees an append or is woken by it. The fences
 //! on both sides ensure this: an append publishes the log end offset and then checks for waiters, and a fetch registers
@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// Finished waiters are purged whenever the list has doubled, but not below this size.
-const PURGE_MIN: usize = 16;
+const PURGE_MIN: usize = 4;
 
-/// The delayed requests of one partition.
+/// The waiters of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct Purgatory {
     count: AtomicUsize,
@@ -22,40 +22,126 @@ pub(crate) struct Purgatory {
 
 #[derive(Debug, Default)]
 struct WaiterList {
-    waiters: Vec<Weak<Notify>>,
+    waiters: Vec<Waiter>,
     purge_at: usize,
+}
+
+/// The references are weak, so a completed request or a dropped session is invalid in every list at once.
+#[derive(Debug)]
+enum Waiter {
+    Request(Weak<Notify>),
+    Session { changes: Weak<ChangedPartitions>, slot: u32, offsets: Offsets },
+}
+
+/// The offsets that have advanced, or that a fetch session waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Offsets {
+    LogEnd,
+    HighWatermark,
+    /// Both offsets. It also stands for any other change, such as a new leader.
+    #[default]
+    All,
+}
+
+/// The slots of a fetch session whose partitions have changed.
+#[derive(Debug, Default)]
+pub(crate) struct ChangedPartitions {
+    slots: Mutex<Vec<u32>>,
+    pushed: Notify,
+}
+
+impl ChangedPartitions {
+    /// Removes and returns the changed slots.
+    pub(crate) fn take(&self) -> Vec<u32> {
+        std::mem::take(&mut *self.slots.lock())
+    }
+
+    /// Waits until at least one slot has changed.
+    pub(crate) async fn wait(&self) {
+        while self.slots.lock().is_empty() {
+            self.pushed.notified().await;
+        }
+    }
 }
 
 impl Purgatory {
     /// Registers `waiter` to be woken by every change until its last strong reference is dropped.
     pub(crate) fn register(&self, waiter: &Arc<Notify>) {
+        self.add(Waiter::Request(Arc::downgrade(waiter)));
+    }
+
+    /// Adds `slot` to `changes` at the next change of `offsets`. The watch then ends, so an abandoned session adds no
+    /// cost to later appends.
+    pub(crate) fn watch(&self, changes: &Arc<ChangedPartitions>, slot: u32, offsets: Offsets) {
+        self.add(Waiter::Session { changes: Arc::downgrade(changes), slot, offsets });
+    }
+
+    /// Cancels the watch of a session.
+    pub(crate) fn unwatch(&self, session: &Arc<ChangedPartitions>) {
+        self.retain(|waiter| match waiter {
+            Waiter::Request(_) => true,
+            Waiter::Session { changes, .. } => changes.as_ptr() != Arc::as_ptr(session),
+        });
+    }
+
+    /// Wakes all waiters. Call it after the change is visible.
+    pub(crate) fn wake_all(&self) {
+        self.wake(Offsets::All);
+    }
+
+    /// Wakes all requests, and the sessions that wait for the `advanced` offsets. Call it after the change is visible.
+    pub(crate) fn wake(&self, advanced: Offsets) {
+        fence(Ordering::SeqCst);
+        if self.count.load(Ordering::Relaxed) > 0 {
+            self.retain(|waiter| waiter.wake(advanced));
+        }
+    }
+
+    fn add(&self, waiter: Waiter) {
         let mut list = self.list.lock();
         if list.waiters.len() >= list.purge_at.max(PURGE_MIN) {
-            list.waiters.retain(is_waiting);
+            list.waiters.retain(Waiter::is_waiting);
             list.purge_at = 2 * list.waiters.len();
         }
-        list.waiters.push(Arc::downgrade(waiter));
+        list.waiters.push(waiter);
         self.count.store(list.waiters.len(), Ordering::Relaxed);
         drop(list);
         fence(Ordering::SeqCst);
     }
 
-    /// Wakes all waiters. Call it after the change is visible.
-    pub(crate) fn wake_all(&self) {
-        fence(Ordering::SeqCst);
-        if self.count.load(Ordering::Relaxed) == 0 {
-            return;
-        }
+    fn retain(&self, keep: impl FnMut(&Waiter) -> bool) {
         let mut list = self.list.lock();
-        list.waiters
-            .retain(|waiter| waiter.upgrade().inspect(|waiter| waiter.notify_one()).is_some());
+        list.waiters.retain(keep);
         self.count.store(list.waiters.len(), Ordering::Relaxed);
     }
 }
 
-/// A completed request drops its waiter, which invalidates the weak reference in every list.
-fn is_waiting(waiter: &Weak<Notify>) -> bool {
-    waiter.strong_count() > 0
+impl Waiter {
+    fn is_waiting(&self) -> bool {
+        match self {
+            Self::Request(request) => request.strong_count() > 0,
+            Self::Session { changes, .. } => changes.strong_count() > 0,
+        }
+    }
+
+    /// Returns whether the waiter stays registered.
+    fn wake(&self, advanced: Offsets) -> bool {
+        match self {
+            Self::Request(request) => {
+                request.upgrade().inspect(|request| request.notify_one()).is_some()
+            }
+            Self::Session { changes, slot, offsets } => {
+                if *offsets != advanced && *offsets != Offsets::All && advanced != Offsets::All {
+                    return self.is_waiting();
+                }
+                if let Some(changes) = changes.upgrade() {
+                    changes.slots.lock().push(*slot);
+                    changes.pushed.notify_one();
+                }
+                false
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -86,7 +172,22 @@ mod tests {
         }
         let list = waiters.list.lock();
         assert!(list.waiters.len() <= PURGE_MIN + 1, "{}", list.waiters.len());
-        assert!(list.waiters[0].ptr_eq(&Arc::downgrade(&alive)));
+        assert!(list.waiters[0].is_waiting());
+    }
+
+    #[test]
+    fn watch_reports_one_change_of_its_offsets() {
+        let (waiters, changes) = (Purgatory::default(), Arc::default());
+        waiters.watch(&changes, 7, Offsets::HighWatermark);
+        waiters.wake(Offsets::LogEnd);
+        assert!(changes.take().is_empty());
+        waiters.wake(Offsets::HighWatermark);
+        waiters.wake_all();
+        assert_eq!(changes.take(), [7]);
+
+        waiters.watch(&changes, 8, Offsets::LogEnd);
+        waiters.unwatch(&changes);
+        assert_eq!(waiters.count.load(Ordering::Relaxed), 0);
     }
 
     #[test]

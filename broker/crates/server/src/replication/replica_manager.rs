@@ -27,6 +27,7 @@ use super::controlled_shutdown::LeadershipTransfer;
 use super::directory_assignments::DirectoryAssignments;
 use super::fetcher::ReplicaFetchers;
 use super::isr_changes::IsrChangeQueue;
+use super::isr_checks::IsrChecks;
 use super::leader::IsrChanged;
 use super::log_reports::LogReporter;
 use super::partition::{IsrCounters, Partition, ReplicaContext};
@@ -39,9 +40,6 @@ const PROPAGATION_MS: i64 = 2_000;
 
 /// The maximum wait of follower fetches during that time.
 const PROPAGATION_FETCH_WAIT: Duration = Duration::from_millis(20);
-
-/// How often leaders check for lagging followers.
-const ISR_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Returns the log config of a topic.
 pub(crate) type TopicLogConfig<'a> = dyn Fn(&MetadataImage, &str) -> LogConfig + 'a;
@@ -274,16 +272,9 @@ impl ReplicaManager {
         if since_ms < PROPAGATION_MS { max_wait.min(PROPAGATION_FETCH_WAIT) } else { max_wait }
     }
 
-    /// Periodically checks the ISR of all partitions that this broker leads, until the process ends.
-    pub async fn run_isr_checks(&self) {
-        loop {
-            tokio::time::sleep(ISR_CHECK_INTERVAL).await;
-            let topics = self.topics.load_full();
-            for partition in topics.partitions().filter(|replica| replica.has_followers()) {
-                let activity = format_args!("checking the ISR of {}", partition.topic_partition());
-                catch_panic(activity, || partition.update_hwm_and_isr());
-            }
-        }
+    /// Returns the periodic ISR checks of the partitions that this broker leads.
+    pub fn isr_checks(&self) -> &IsrChecks {
+        &self.shared.isr_checks
     }
 
     /// Returns a snapshot of all topics. Keep it for at most one request.
@@ -344,7 +335,7 @@ impl ReplicaManager {
                 || TopicReplicas::new(topic.name.clone(), *id),
                 |replicas| TopicReplicas::clone(replicas),
             );
-            let config = log_config(image, &topic.name);
+            let config = Arc::new(log_config(image, &topic.name));
             for partition_id in partitions {
                 let before =
                     delta.previous.topics.by_id(id).and_then(|old| old.partition(*partition_id));
@@ -388,6 +379,7 @@ impl ReplicaManager {
     pub fn update_config(&self, topic: &str, config: &LogConfig) {
         let topics = self.topics();
         let Some(topic) = topics.by_name(topic) else { return };
+        let config = Arc::new(config.clone());
         for partition in topic.partitions.iter().flatten() {
             partition.update_config(config.clone());
         }
@@ -398,7 +390,7 @@ impl ReplicaManager {
         replicas: &mut TopicReplicas,
         topic: &TopicImage,
         partition_id: i32,
-        config: &LogConfig,
+        config: &Arc<LogConfig>,
         context: PlacementContext,
         changes: &mut LocalChanges,
     ) {
@@ -527,11 +519,11 @@ impl ReplicaManager {
         partition: &TopicPartition,
         topic_id: Uuid,
         placement: Placement,
-        config: &LogConfig,
+        config: &Arc<LogConfig>,
     ) -> Result<Arc<Log>, CreateLogError> {
         let create =
             || self.logs.get_or_create_unless_hung(partition, topic_id, config.clone(), placement);
-        let created = match create() {
+        match create() {
             Err(CreateLogError::InconsistentTopicId { found, .. }) => {
                 // The metadata records no deletion of the old topic, so its records are kept.
                 match self.logs.mark_stray(partition) {
@@ -546,11 +538,7 @@ impl ReplicaManager {
                 create()
             }
             other => other,
-        };
-        if let Ok(log) = &created {
-            log.update_config(config.clone());
         }
-        created
     }
 
     fn delete_log(&self, partition: &TopicPartition, now_ms: i64) {

@@ -1,4 +1,4 @@
-//! One read pass over all partitions of a fetch.
+//! One read pass over the active partitions of a fetch.
 
 use protocol_codec::messages::fetch::Request;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, Offset};
@@ -7,14 +7,15 @@ use broker_config::ReplicaSelector;
 use broker_security::context::RequestContext;
 use storage::Log;
 
-use super::reader::FetchReader;
+use super::reader::{FetchReader, Follower};
 use super::replica_selector::RackAwareSelector;
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
 use crate::replication::fetch_session::{
-    CachedPartition, FetchPosition, FetchSession, SentOffsets,
+    CachedPartition, FetchPosition, FetchSession, SentOffsets, SessionView,
 };
 use crate::replication::partition::{PartitionData, PartitionError};
+use crate::replication::purgatory::Offsets;
 use crate::replication::{Leadership, Partition};
 
 /// The `isolation_level` that hides records of open transactions.
@@ -87,6 +88,22 @@ impl<'a> FetchParams<'a> {
 }
 
 impl FetchParams<'_> {
+    /// Returns the current state that the reads of this fetch depend on.
+    pub(super) fn view(&self) -> SessionView {
+        let follower = self.reader.follower().map(Follower::broker_id);
+        SessionView {
+            generation: self.broker.replicas().generation(),
+            metadata_index: self.broker.image().last_applied.index,
+            follower,
+            read_committed: self.read_committed,
+            awaited: match follower {
+                None => Offsets::HighWatermark,
+                Some(_) if self.fetch_from_follower => Offsets::All,
+                Some(_) => Offsets::LogEnd,
+            },
+        }
+    }
+
     /// Returns whether a follower needs an immediate response even without records: the log start offset advanced
     /// (DeleteRecords waits for it), or the high watermark advanced and consumers fetch from followers.
     fn has_update_for_follower(&self, cached: Option<SentOffsets>, read: &PartitionRead) -> bool {
@@ -98,19 +115,19 @@ impl FetchParams<'_> {
     }
 }
 
-/// Reads every partition of the session. Also returns whether to respond now, because there are enough bytes or there
+/// Reads the active partitions of the session. Also returns whether to respond now, because there are enough bytes or there
 /// is an error or update for the client.
 pub(super) fn read_all(
     session: &FetchSession,
     params: &FetchParams<'_>,
     may_read: &MayRead<'_>,
 ) -> (Vec<PartitionRead>, bool) {
-    let mut reads = Vec::with_capacity(session.len());
+    let mut reads = Vec::with_capacity(session.active_count());
     let mut remaining = params.max_bytes;
     let (mut bytes, mut regions) = (0, 0);
     let mut enough = params.min_bytes == 0;
     let mut last_authorized = None;
-    for entry in session.entries() {
+    for entry in session.active() {
         // The first batch is returned even if it exceeds all limits, so that the reader makes progress.
         let name = name_of(entry);
         let may_read = match last_authorized {

@@ -15,7 +15,7 @@ use storage::Log;
 use super::read::{PartitionRead, diverging_epoch};
 use crate::broker::Broker;
 use crate::replication::fetch_session::{FetchPosition, FetchSession};
-use crate::replication::leader::FollowerFetch;
+use crate::replication::leader::{FollowerFetch, IdleFetch, LastFetch};
 use crate::replication::partition::PartitionError;
 use crate::replication::{Leadership, Partition};
 
@@ -68,6 +68,11 @@ impl FetchReader {
 }
 
 impl FetchReader {
+    /// Returns the follower, if the client is one.
+    pub(super) fn follower(self) -> Option<Follower> {
+        if let Self::Follower(follower) = self { Some(follower) } else { None }
+    }
+
     /// Returns whether the client claims to be a broker, which requires different permissions than a consumer.
     pub(super) fn claims_to_be_broker(self) -> bool {
         matches!(self, Self::Follower(_) | Self::UnverifiedFollower)
@@ -106,6 +111,10 @@ impl Follower {
         Some(Self { broker_id, broker_epoch, is_isr_eligible: registration.is_active() })
     }
 
+    pub(super) fn broker_id(self) -> BrokerId {
+        self.broker_id
+    }
+
     /// Returns whether the replication throttle currently withholds records from this follower.
     pub(super) fn is_throttled(self, broker: &Broker, partition: &Partition) -> bool {
         let throttle = &broker.replicas().throttles().leader;
@@ -122,7 +131,7 @@ impl Follower {
         if broker.config().replication.leader_throttled_rate.is_none() {
             return;
         }
-        for (entry, read) in session.entries().zip(reads) {
+        for (entry, read) in session.active().zip(reads) {
             let (Ok(partition), bytes) = (&entry.partition, read.data.slices.len()) else {
                 continue;
             };
@@ -132,33 +141,41 @@ impl Follower {
         }
     }
 
-    /// Records the follower's fetch offset for each partition of its session.
-    pub(super) fn record_fetch(self, session: &FetchSession) {
-        for entry in session.entries() {
-            if let Ok(partition) = &entry.partition {
-                self.record_partition_fetch(partition, &entry.position);
-            }
-        }
+    /// Records the follower's fetch offset for each active partition, and the time for the idle ones.
+    pub(super) fn record_fetch(self, session: &mut FetchSession, now_ms: i64) {
+        let last_fetch = session.last_fetch();
+        session.update_active(|entry| {
+            entry.idle_fetch = entry.partition.as_ref().ok().and_then(|partition| {
+                self.record_partition_fetch(partition, &entry.position, &last_fetch)
+            });
+        });
+        last_fetch.set(now_ms);
     }
 
-    /// Records the follower's fetch offset, if this broker leads and the follower's log has not diverged.
-    pub(crate) fn record_partition_fetch(self, partition: &Arc<Partition>, wanted: &FetchPosition) {
-        let Self { broker_id, broker_epoch, is_isr_eligible: may_join } = self;
-        let Ok((log, _)) = partition.log_for_follower(wanted.current_leader_epoch) else { return };
+    /// Records the follower's fetch offset, if this broker leads and the follower's log has not diverged. The result is
+    /// that of [`Partition::follower_fetched`].
+    pub(crate) fn record_partition_fetch(
+        self,
+        partition: &Arc<Partition>,
+        wanted: &FetchPosition,
+        session: &LastFetch,
+    ) -> Option<IdleFetch> {
+        let Self { broker_id, broker_epoch, is_isr_eligible } = self;
+        let (log, _) = partition.log_for_follower(wanted.current_leader_epoch).ok()?;
         let offset = wanted.fetch_offset;
         let is_prefix = diverging_epoch(log, wanted) == Ok(None)
             && (log.log_start_offset()..=log.log_end_offset()).contains(&offset);
         if !is_prefix {
-            return;
+            return None;
         }
         let log_start = wanted.log_start_offset;
-        let fetch =
-            FollowerFetch { broker_id, broker_epoch, offset, log_start, is_isr_eligible: may_join };
-        if let Err(error) = partition.follower_fetched(log, fetch) {
+        let fetch = FollowerFetch { broker_id, broker_epoch, offset, log_start, is_isr_eligible };
+        partition.follower_fetched(log, fetch, session).unwrap_or_else(|error| {
             tracing::debug!(
                 partition = %partition.topic_partition(), broker_id = broker_id.0,
                 "Ignored a follower's fetch offset: {error}"
             );
-        }
+            None
+        })
     }
 }

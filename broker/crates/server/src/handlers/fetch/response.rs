@@ -18,7 +18,7 @@ use super::FetchReply;
 use super::read::PartitionRead;
 use crate::broker::{Broker, NodeAddress};
 use crate::replication::Leadership;
-use crate::replication::fetch_session::{FetchKey, FetchSession};
+use crate::replication::fetch_session::{CachedPartition, FetchKey, FetchSession};
 
 /// The first versions whose responses include the current leader and its endpoint (KIP-951).
 const CURRENT_LEADER_FROM: i16 = 12;
@@ -30,7 +30,8 @@ pub(super) struct LeaderHints<'a> {
     pub(super) context: &'a RequestContext,
 }
 
-/// Builds the response from one read per session partition, in session order.
+/// Builds the response from one read per active partition, in session order. Partitions that the client has
+/// read completely become idle.
 pub(super) fn build(
     session: &mut FetchSession,
     reads: Vec<PartitionRead>,
@@ -38,27 +39,41 @@ pub(super) fn build(
     hints: &LeaderHints<'_>,
 ) -> FetchReply {
     let mut reply = FetchReply::default();
-    let mut last_served = None;
-    for (at, (entry, read)) in session.entries_mut().zip(reads).enumerate() {
+    let (mut reads, mut last_served) = (reads.into_iter(), None);
+    let is_follower = session.view().follower.is_some();
+    session.retain_active(|entry| {
+        let Some(read) = reads.next() else { return true };
         let current = read.offsets();
-        let changed = !read.data.slices.is_empty()
+        let has_news = !read.data.slices.is_empty()
             || read.error != ErrorCode::None
             || read.diverging.is_some()
-            || read.preferred.is_some()
-            || current != entry.sent;
-        entry.sent = current;
-        if incremental && !changed {
-            continue;
-        }
+            || read.preferred.is_some();
+        let must_read_again = has_news || !is_up_to_date(entry, &read, is_follower);
         if !read.data.slices.is_empty() {
-            last_served = Some(at);
+            last_served = Some(entry.slot());
         }
-        reply.add(&entry.key, read, hints);
-    }
+        if !incremental || has_news || current != entry.sent {
+            reply.add(&entry.key, read, hints);
+        }
+        entry.sent = current;
+        must_read_again
+    });
     if let Some(served) = last_served {
-        session.rotate(served);
+        session.start_after(served);
     }
     reply
+}
+
+/// Returns whether the client has all records and offsets. An empty read does not show this, because size limits and
+/// throttles can withhold records.
+fn is_up_to_date(entry: &CachedPartition, read: &PartitionRead, is_follower: bool) -> bool {
+    let (offset, high_watermark) = (entry.position.fetch_offset, read.data.high_watermark);
+    if is_follower {
+        // An advance of the high watermark does not activate a follower's partition.
+        entry.idle_fetch.is_some() && high_watermark >= offset
+    } else {
+        offset >= high_watermark && read.blocked_at(offset).is_none()
+    }
 }
 
 impl FetchReply {

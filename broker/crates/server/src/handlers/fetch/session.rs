@@ -60,7 +60,7 @@ pub(super) fn open<'a>(
         if has_duplicate_partitions(&request) {
             for_each_partition(request, |key, wanted| session.set(key, wanted));
         } else {
-            for_each_partition(request, |key, wanted| session.push(key, wanted));
+            for_each_partition(request, |key, wanted| _ = session.push(key, wanted));
         }
         let kind = if wants_none { FetchKind::Sessionless } else { FetchKind::Full };
         return Ok(FetchContext { broker, owner, kind, session });
@@ -68,11 +68,11 @@ pub(super) fn open<'a>(
     let (position, now_ms) =
         ((request.session_id, request.session_epoch), broker.clock().monotonic_ms());
     let mut session = sessions.take(owner, position, by_id, now_ms)?;
-    for ForgottenTopic { topic, topic_id, partitions } in &request.forgotten_topics_data {
-        for partition in partitions {
-            session.remove(&key(topic.clone(), *topic_id, *partition));
-        }
-    }
+    session.remove_all(request.forgotten_topics_data.iter().flat_map(|forgotten| {
+        let ForgottenTopic { topic, topic_id, partitions } = forgotten;
+        partitions.iter().map(move |partition| key(topic.clone(), *topic_id, *partition))
+    }));
+    session.sweep(now_ms);
     for_each_partition(request, |key, wanted| session.set(key, wanted));
     session.epoch = next_epoch(session.epoch);
     if session.is_empty() {
@@ -84,16 +84,17 @@ pub(super) fn open<'a>(
     Ok(FetchContext { broker, owner, kind: FetchKind::Incremental, session })
 }
 
-/// Looks up the session's partitions, unless the local replicas are unchanged since the last lookup.
+/// Looks up the active partitions that are new, or whose lookup may be stale.
 pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
-    let replicas = broker.replicas();
-    let generation = replicas.generation();
-    if session.generation == Some(generation) {
+    if session.active().all(|entry| entry.is_resolved) {
         return;
     }
-    let (topics, image) = (replicas.topics(), broker.image());
+    let (topics, image) = (broker.replicas().topics(), broker.image());
     let by_id = session.uses_topic_ids;
-    for entry in session.entries_mut() {
+    session.update_active(|entry| {
+        if std::mem::replace(&mut entry.is_resolved, true) {
+            return;
+        }
         let FetchKey { topic, topic_id, partition } = &entry.key;
         let found = if by_id { topics.by_id(topic_id) } else { topics.by_name(topic) };
         let metadata = || {
@@ -123,8 +124,7 @@ pub(super) fn resolve(broker: &Broker, session: &mut FetchSession) {
             },
             (None, _) => Err(absent(metadata(), *partition)),
         };
-    }
-    session.generation = Some(generation);
+    });
 }
 
 impl FetchContext<'_> {
@@ -140,12 +140,14 @@ impl FetchContext<'_> {
         if self.owner.is_follower || self.kind == FetchKind::Sessionless {
             return;
         }
-        let is_valid = self.session.entries_mut().zip(reads).all(|(entry, read)| {
+        let (mut reads, mut is_valid) = (reads.iter(), true);
+        self.session.update_active(|entry| {
+            let Some(read) = reads.next() else { return };
             entry.has_existed |= !matches!(
                 read.error,
                 ErrorCode::UnknownTopicId | ErrorCode::UnknownTopicOrPartition
             );
-            entry.has_existed && read.error != ErrorCode::TopicAuthorizationFailed
+            is_valid &= entry.has_existed && read.error != ErrorCode::TopicAuthorizationFailed;
         });
         if is_valid {
             return;

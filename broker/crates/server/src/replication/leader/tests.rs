@@ -306,3 +306,44 @@ fn preferred_read_replica_is_in_sync_and_has_the_offset() {
     let found: [Vec<i32>; 3] = [0, 10, 11].map(|offset| readable(&scenario, offset));
     assert_eq!(found, [vec![1], vec![1], vec![]]);
 }
+
+#[test]
+fn idle_follower_lags_only_from_the_last_request_of_its_session() {
+    let mut scenario = Scenario::with_isr(&[0, 1, 2]);
+    let sessions = [LastFetch::default(), LastFetch::default()];
+    let _idle = [1, 2].map(|id| {
+        scenario.fetch(id, 10, 0);
+        scenario.leader.start_idle_fetch(BrokerId(id), Offset(10), &sessions[id as usize - 1])
+    });
+    assert!(scenario.leader.is_settled(scenario.log, 0));
+    sessions[0].set(60_000);
+    sessions[1].set(5_000);
+    scenario.log.end = Offset(11);
+    scenario.leader.apply_idle_fetches();
+    assert!(!scenario.leader.is_settled(scenario.log, 60_100));
+    assert_eq!(scenario.proposed(60_100), Some(vec![0, 1]));
+}
+
+/// A follower removes a partition from its session when it becomes the leader, or when its disk is full.
+#[test]
+fn requests_after_the_end_of_an_idle_fetch_do_not_count() {
+    let (mut scenario, session) = (Scenario::with_isr(&[0, 1]), LastFetch::default());
+    scenario.fetch(1, 10, 0);
+    let idle = scenario.leader.start_idle_fetch(BrokerId(1), Offset(10), &session);
+    session.set(4_000);
+    drop(idle);
+    session.set(9_000);
+    scenario.leader.apply_idle_fetches();
+    assert!(!scenario.leader.has_lost_successor(4_000));
+    assert!(scenario.leader.has_lost_successor(4_001));
+    assert!(scenario.leader.idle_fetches.is_empty());
+}
+
+#[test]
+fn follower_that_is_behind_or_out_of_sync_is_not_idle() {
+    let (mut scenario, session) = (Scenario::with_isr(&[0, 1]), LastFetch::default());
+    for (id, offset) in [(1, 9), (2, 10)] {
+        scenario.fetch(id, offset, 0);
+        assert!(scenario.leader.start_idle_fetch(BrokerId(id), Offset(10), &session).is_none());
+    }
+}

@@ -2,7 +2,7 @@
 
 use protocol_codec::{BrokerId, Offset};
 
-use super::{FollowerState, LeaderState};
+use super::{FollowerState, LeaderOffsets, LeaderState, PendingIsr};
 
 /// A follower that can serve a consumer's fetch offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +20,21 @@ impl LeaderState {
         let is_electable =
             |follower: &&FollowerState| self.has_elr || self.is_in_maximal_isr(follower.id);
         self.followers.iter().filter(is_electable).any(|follower| follower.fetched_ms < since_ms)
+    }
+
+    /// Returns whether the ISR and the commit limit cannot change until the next append, fetch or metadata update.
+    pub(crate) fn is_settled(&self, log: LeaderOffsets, now_ms: i64) -> bool {
+        let is_follower_settled = |follower: &FollowerState| {
+            if self.isr.contains(&follower.id) {
+                follower.end == Some(log.end)
+            } else {
+                !follower.is_about_to_join(self.epoch_start, now_ms)
+            }
+        };
+        self.change == PendingIsr::None
+            && !self.has_elr
+            && log.high_watermark == log.end
+            && self.followers.iter().all(is_follower_settled)
     }
 
     /// Returns whether a broker is in the ISR according to the metadata.

@@ -2,15 +2,16 @@
 //! The decision logic is in [`crate::replication::leader`].
 
 use std::sync::Arc;
+use std::sync::atomic::{Ordering, fence};
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{BrokerId, Offset};
-use storage::{CommitLimit, Log};
+use storage::{CommitLimit, Log, catch_panic};
 
 use super::Partition;
 use crate::replication::leader::{
-    self, FollowerFetch, FollowerFetchError, IsrChanged, LeaderOffsets, LeaderState,
-    ProposalResult, ReadableReplica, RegisteredState,
+    self, FollowerFetch, FollowerFetchError, IdleFetch, IsrChanged, LastFetch, LeaderOffsets,
+    LeaderState, ProposalResult, ReadableReplica, RegisteredState,
 };
 
 impl Partition {
@@ -26,13 +27,13 @@ impl Partition {
             }
             return;
         }
-        *followers = Some(LeaderState::new(
+        *followers = Some(Box::new(LeaderState::new(
             self.shared.node_id,
             self.shared.lag_time_max_ms,
             log.log_end_offset(),
             registered(registration),
             self.shared.clock.monotonic_ms(),
-        ));
+        )));
     }
 
     /// Applies a replica or ISR change within the same leader epoch.
@@ -47,7 +48,6 @@ impl Partition {
                 let now_ms = self.shared.clock.monotonic_ms();
                 let changed = state.apply_metadata(registered(registration), now_ms)?;
                 self.shared.isr_counters.count(changed.before.len(), changed.now.len());
-                self.waiters.wake_all();
                 Some(changed)
             }
             None if registration.replicas.len() <= 1 => None,
@@ -59,7 +59,8 @@ impl Partition {
         }
     }
 
-    /// Records a fetch from a follower whose log matches this one up to the fetch offset.
+    /// Records a fetch from a follower whose log matches this one up to the fetch offset. If the follower is in sync and
+    /// has all records, the result makes later requests of its `session` count as the same fetch.
     ///
     /// # Errors
     /// The broker is not a replica, or its epoch is stale.
@@ -67,21 +68,24 @@ impl Partition {
         self: &Arc<Self>,
         log: &Log,
         fetch: FollowerFetch,
-    ) -> Result<(), FollowerFetchError> {
+        session: &LastFetch,
+    ) -> Result<Option<IdleFetch>, FollowerFetchError> {
         let now_ms = self.shared.clock.monotonic_ms();
-        let has_deleted = match &mut *self.followers.lock() {
+        let (has_deleted, idle) = match &mut *self.followers.lock() {
             None => return Err(FollowerFetchError::NotAReplica),
             Some(state) => {
-                let before = state.low_watermark();
-                state.fetched(fetch, log.log_end_offset(), now_ms)?;
-                state.low_watermark() != before
+                let (before, log_end) = (state.low_watermark(), log.log_end_offset());
+                state.apply_idle_fetches();
+                state.fetched(fetch, log_end, now_ms)?;
+                let idle = state.start_idle_fetch(fetch.broker_id, log_end, session);
+                (state.low_watermark() != before, idle)
             }
         };
         if has_deleted {
             self.waiters.wake_all();
         }
         self.update_hwm_and_isr();
-        Ok(())
+        Ok(idle)
     }
 
     /// Returns whether a follower of this leader is in the ISR.
@@ -92,23 +96,56 @@ impl Partition {
     /// Returns the lowest log start offset in the ISR. Earlier records cannot reappear after a leader change. `log`
     /// must be this partition's log. Returns `None` if an in-sync follower has not reported its log start offset.
     pub fn low_watermark(&self, log: &Log) -> Option<Offset> {
-        let followers =
-            self.followers.lock().as_ref().map_or(Some(Offset::MAX), LeaderState::low_watermark)?;
+        let followers = self
+            .followers
+            .lock()
+            .as_deref()
+            .map_or(Some(Offset::MAX), LeaderState::low_watermark)?;
         Some(followers.min(log.log_start_offset()))
     }
 
-    /// Advances the high watermark and proposes an ISR change if one is due. Call it after any change, and
-    /// periodically.
+    /// Advances the high watermark and proposes an ISR change if one is due. Call it after any change.
     pub fn update_hwm_and_isr(self: &Arc<Self>) {
+        if !self.try_to_settle() {
+            self.schedule_isr_check();
+        }
+    }
+
+    /// Schedules a call of [`Partition::check_isr`], if this broker leads and there are followers.
+    pub(super) fn schedule_isr_check(&self) {
+        // With the fence in `check_isr`, either the check sees the caller's change or the flag is false here.
+        fence(Ordering::SeqCst);
+        if !self.is_isr_check_scheduled.load(Ordering::Relaxed)
+            && self.is_leader()
+            && self.has_followers()
+            && !self.is_isr_check_scheduled.swap(true, Ordering::Relaxed)
+        {
+            self.shared.isr_checks.push(self.this.clone());
+        }
+    }
+
+    /// Runs a scheduled check.
+    pub(crate) fn check_isr(self: &Arc<Self>) {
+        self.is_isr_check_scheduled.store(false, Ordering::Relaxed);
+        fence(Ordering::SeqCst);
+        let activity = format_args!("checking the ISR of {}", self.topic_partition());
+        if catch_panic(activity, || self.try_to_settle()) != Some(true) {
+            self.schedule_isr_check();
+        }
+    }
+
+    /// Does the work of [`Partition::update_hwm_and_isr`]. Returns false if it must be repeated after some time.
+    fn try_to_settle(self: &Arc<Self>) -> bool {
         // Until this process has registered, the metadata may name it as the leader that its predecessor was. An
         // ISR change of that predecessor may still be in flight, so the known ISR must not commit anything.
         if self.shared.epoch.get() < 0 {
-            return;
+            return false;
         }
-        let Some(log) = self.log.as_ref().filter(|_| !self.is_hung()) else { return };
+        let Some(log) = self.log.as_ref().filter(|_| !self.is_hung()) else { return false };
         let mut followers = self.followers.lock();
-        let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return };
+        let Some(state) = followers.as_mut().filter(|_| !self.is_suspended()) else { return false };
         let now_ms = self.shared.clock.monotonic_ms();
+        state.apply_idle_fetches();
         state.limit_epoch_start(log.log_end_offset());
         let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
         let min_isr = min_isr.min(self.replication().replicas);
@@ -130,12 +167,15 @@ impl Partition {
         }
         if self.is_hung() {
             // The log may have deferred the change. A hung leader must also not remove its successors from the ISR.
-            return;
+            return false;
         }
         // Read the offsets again: the high watermark may have passed a joining follower before the limit was set.
-        let Some(proposal) = state.propose(offsets(log), now_ms) else { return };
+        let Some(proposal) = state.propose(offsets(log), now_ms) else {
+            return state.is_settled(offsets(log), now_ms);
+        };
         drop(followers);
         self.shared.isr_changes.push(self.clone(), proposal);
+        false
     }
 
     /// Returns whether this leader cannot determine the latest committed offset yet (KIP-207).
@@ -151,8 +191,10 @@ impl Partition {
 
     /// Returns the followers that can serve `offset` ([`LeaderState::readable_from`]). Empty unless this broker leads.
     pub fn readable_from(&self, offset: Offset) -> Vec<ReadableReplica> {
-        let followers = self.followers.lock();
-        followers.as_ref().map_or_else(Vec::new, |state| state.readable_from(offset).collect())
+        self.followers.lock().as_mut().map_or_else(Vec::new, |state| {
+            state.apply_idle_fetches();
+            state.readable_from(offset).collect()
+        })
     }
 
     /// Handles the controller's response to an ISR proposal.

@@ -25,7 +25,10 @@ impl Partition {
     /// Returns whether this broker leads, and a replica that could replace it has not fetched for `timeout_ms`.
     pub fn has_lost_successor(&self, timeout_ms: i64) -> bool {
         let since_ms = self.shared.clock.monotonic_ms() - timeout_ms;
-        self.followers.lock().as_ref().is_some_and(|state| state.has_lost_successor(since_ms))
+        self.followers.lock().as_mut().is_some_and(|state| {
+            state.apply_idle_fetches();
+            state.has_lost_successor(since_ms)
+        })
     }
 
     /// Suspends or resumes this replica. Suspending fails all pending produces and fetches. This must not run

@@ -12,6 +12,19 @@ fn leadership_survives_packing() {
 }
 
 #[test]
+fn replica_summary_survives_packing() {
+    for (replicas, in_sync, node_id) in [(1, 1, 0), (3, 2, 2), (300, 299, 1)] {
+        let (replicas, isr) =
+            ((0..replicas).map(BrokerId).collect(), (0..in_sync).map(BrokerId).collect());
+        let last_known_elr = (0..node_id / 2).map(BrokerId).collect();
+        let registration =
+            PartitionRegistration { replicas, isr, last_known_elr, ..Default::default() };
+        let summary = ReplicaSummary::new(&registration, BrokerId(node_id));
+        assert_eq!(ReplicaSummary::unpack(summary.pack()), summary);
+    }
+}
+
+#[test]
 fn min_isr_is_capped_at_the_replica_count() {
     let is_enough = |replicas: &[i32], isr: &[i32], required| {
         let (replicas, isr) = (BrokerId::list_from_wire(replicas), BrokerId::list_from_wire(isr));

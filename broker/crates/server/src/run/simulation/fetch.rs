@@ -116,7 +116,7 @@ impl World {
         let Some((follower, replica)) = follower.zip(leader.partition(fetch.partition)) else {
             return failed(ErrorCode::NotLeaderOrFollower, -1);
         };
-        follower.record_partition_fetch(&replica, &fetch.wanted);
+        follower.record_partition_fetch(&replica, &fetch.wanted, &Default::default());
         self.after_step(&leader);
         let (waiter, deadline) = (Arc::new(Notify::new()), Instant::now() + FETCH_WAIT);
         replica.register(&waiter);

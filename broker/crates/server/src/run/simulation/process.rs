@@ -363,7 +363,7 @@ impl World {
         }
     }
 
-    /// Does the periodic work. `ReplicaManager::run_isr_checks` would visit the partitions in a random order.
+    /// Does the periodic work. `IsrChecks::run` would visit the partitions in a random order.
     async fn tick(self: Rc<Self>, process: Rc<Process>) {
         loop {
             sleep(TICK_INTERVAL).await;
@@ -371,9 +371,11 @@ impl World {
             if self.one_in(30) {
                 process.logs.checkpoint_logs();
             }
-            for partition in (0..PARTITIONS.len()).filter_map(|index| process.partition(index)) {
-                partition.update_hwm_and_isr();
-            }
+            let scheduled = process.replicas.isr_checks().take();
+            let mut scheduled: Vec<_> =
+                scheduled.iter().filter_map(|weak| weak.upgrade()).collect();
+            scheduled.sort_by_key(|partition| partition.topic_partition().clone());
+            scheduled.iter().for_each(|partition| partition.check_isr());
             self.after_step(&process);
         }
     }

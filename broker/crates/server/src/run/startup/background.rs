@@ -26,6 +26,7 @@ use crate::handlers::produce::handle_internal;
 use crate::replication::ReplicaManager;
 use crate::replication::coordinator_log::ReplicaLog;
 use crate::replication::isr_changes::IsrChangeQueue;
+use crate::replication::isr_checks::IsrChecks;
 use crate::replication::partition::{IsrCounters, ReplicaContext};
 use crate::share::ShareManager;
 use crate::share::produce::LocalProducer;
@@ -44,6 +45,7 @@ pub(in crate::run) fn replica_manager(
         clock,
         lag_time_max_ms: config.replication.replica_lag_time_max_ms,
         isr_changes: IsrChangeQueue::default(),
+        isr_checks: IsrChecks::default(),
         isr_counters: IsrCounters::default(),
     };
     Arc::new(ReplicaManager::new(shared, logs.clone(), recovery.may_miss_logs))
@@ -101,7 +103,7 @@ pub(super) fn start_replication(broker: &Arc<Broker>, epoch: &BrokerEpoch) {
         isr_broker.replicas().isr_changes().run(controller, isr_broker.node_id(), own).await;
     });
     let lag_broker = broker.clone();
-    tokio::spawn(async move { lag_broker.replicas().run_isr_checks().await });
+    tokio::spawn(async move { lag_broker.replicas().isr_checks().run().await });
     let (node, replicas) = (broker.node().clone(), broker.replicas().clone());
     tokio::spawn(async move { replicas.fetchers().run(node, replicas.clone()).await });
 }

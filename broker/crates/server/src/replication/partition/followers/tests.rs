@@ -35,6 +35,7 @@ fn lead(logs: &LogManager) -> Arc<Partition> {
         clock: Clock::new(),
         lag_time_max_ms: 30_000,
         isr_changes: Default::default(),
+        isr_checks: Default::default(),
         isr_counters: Default::default(),
     };
     shared.epoch.set(1);

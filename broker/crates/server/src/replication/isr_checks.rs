@@ -1,0 +1,39 @@
+//! The periodic check for lagging followers.
+//!
+//! A follower that has all records is never removed from the ISR, so idle partitions need no check. A partition is
+//! scheduled by an append or by an update that leaves work to do, and schedules itself again until it has settled.
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use super::Partition;
+
+/// How often leaders check for lagging followers.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// The partitions to check next, with at most one entry each.
+#[derive(Debug, Default)]
+pub struct IsrChecks {
+    scheduled: Mutex<Vec<Weak<Partition>>>,
+}
+
+impl IsrChecks {
+    pub(super) fn push(&self, partition: Weak<Partition>) {
+        self.scheduled.lock().push(partition);
+    }
+
+    /// Checks the scheduled partitions periodically, until the process ends.
+    pub async fn run(&self) {
+        loop {
+            tokio::time::sleep(INTERVAL).await;
+            self.take().iter().filter_map(Weak::upgrade).for_each(|replica| replica.check_isr());
+        }
+    }
+
+    /// Removes and returns the scheduled partitions. The caller must call [`Partition::check_isr`] on each.
+    pub(crate) fn take(&self) -> Vec<Weak<Partition>> {
+        std::mem::take(&mut *self.scheduled.lock())
+    }
+}
