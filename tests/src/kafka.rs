@@ -93,6 +93,12 @@ impl Kafka {
         self.directory.path()
     }
 
+    /// Returns its default log directory.
+    #[must_use]
+    pub fn data(&self) -> PathBuf {
+        self.directory().join("data")
+    }
+
     /// Stops the broker with SIGTERM.
     ///
     /// # Panics
