@@ -16,12 +16,12 @@ use super::{CATCH_UP, sleep_until};
 use crate::process::TEST_TIMEOUT;
 
 /// Records per second that the consumer reads. The rate is fixed, so that all reads put the same load on the cores.
-const READ_RATE: u32 = 50_000;
+const READ_RATE: u32 = 25_000;
 
 const RECORDS: u32 = READ_RATE * CATCH_UP.as_secs() as u32;
 
 /// The consumer sleeps after this many records, if it is ahead of its schedule.
-const RECORDS_PER_STEP: u32 = 500;
+const RECORDS_PER_STEP: u32 = 100;
 
 /// Writes the backlog and fsyncs it, because only clean pages can be evicted.
 pub(super) fn fill(bootstrap: &str, log_dirs: &[PathBuf]) {
@@ -64,25 +64,14 @@ fn for_each_segment(log_dirs: &[PathBuf], action: impl Fn(&File)) {
 
 /// Reads the backlog from its beginning, for [`CATCH_UP`] after `start`. Returns the size of the values in MB.
 pub(super) fn catch_up(bootstrap: &str, start: Instant) -> f64 {
-    std::thread::scope(|scope| {
-        let consumer = scope.spawn(|| {
-            // A real consumer runs on another machine and takes no CPU time from the brokers. The priority applies to
-            // this thread and to the threads that it starts.
-            rustix::process::nice(19).expect("a thread may lower its priority");
-            consume(bootstrap, start)
-        });
-        consumer.join().expect("the backlog is readable")
-    })
-}
-
-fn consume(bootstrap: &str, start: Instant) -> f64 {
     sleep_until(start);
     let consumer: BaseConsumer = ClientConfig::new()
         .set("bootstrap.servers", bootstrap)
         .set("group.id", "catch-up")
         .set("enable.auto.commit", "false")
-        // By default, the consumer fetches 64 MB at once and then stops fetching for a second.
-        .set("queued.max.messages.kbytes", "16384")
+        // By default, the consumer fetches 64 MB at once, which occupies the cores, and then stops for a second.
+        .set("fetch.max.bytes", "1048576")
+        .set("queued.max.messages.kbytes", "4096")
         .set("fetch.queue.backoff.ms", "10")
         .create()
         .expect("the consumer's configuration is valid");

@@ -38,7 +38,7 @@ pub(super) const BACKLOG: Topic = Topic {
     name: "backlog",
     partitions: 12,
     replicas: 1,
-    configs: &[("segment.bytes", "8388608")],
+    configs: &[("segment.bytes", "4194304")],
 };
 
 /// Creates both topics and waits until they are in the metadata of all brokers.
