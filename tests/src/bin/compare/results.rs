@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use ::tests::load::measure::median;
 use serde_json::{Value, json};
-use tests::load::measure::median;
 
 use crate::timeline::Point;
 

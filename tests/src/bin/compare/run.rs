@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use tests::environment::barnabas_binary;
+use ::tests::environment::barnabas_binary;
 
 use crate::options::Options;
 use crate::results::{Contestant, Table};
