@@ -281,6 +281,10 @@ impl RaftNode {
     /// Submits a command. `reply` is called after a later [`RaftNode::process`], or immediately if this node cannot
     /// execute the command. `seed` must be freshly random.
     pub fn submit(&mut self, now_ms: i64, seed: u128, command: Command, reply: Reply) {
+        // A new single node serves no client until the heartbeat that follows its registration has unfenced it.
+        if !matches!(command, Command::RegisterBroker(_)) {
+            self.raw.mut_store().store.defer_fsync(false);
+        }
         if let Some(outcome) = self.record_heartbeat(&command) {
             self.replies.push((reply, outcome));
         } else if let Command::ChangeVoters(change) = command {
@@ -531,7 +535,9 @@ impl RaftNode {
     pub fn snapshot_due(&mut self) -> Option<(MetadataImage, Arc<dyn SnapshotWriter>)> {
         let grown =
             self.bytes_since_snapshot >= self.config.snapshot_bytes.max(self.snapshot_bytes);
-        if !grown && !self.raw.store().needs_newer_snapshot() {
+        let is_due = grown || self.raw.store().needs_newer_snapshot();
+        // Only the initial snapshot may exist before the first fsync of the log.
+        if !is_due || self.raw.store().store.has_deferred_writes() {
             return None;
         }
         self.bytes_since_snapshot = 0;

@@ -23,6 +23,10 @@
 //! sled 0.34 does not fsync on Linux, and writes values over about 128 KiB to separate files that it never fsyncs. The
 //! store therefore fsyncs sled's `db` file after every flush and the directories after creation, and splits entries
 //! into pieces far below that size.
+//!
+//! A new store is fsynced by its first durable write, which then writes the mark `durable`. Without that mark, the
+//! database may be incomplete. `raft/conf`, `origin` and the mark are not fsynced at creation, because a startup
+//! rewrites them if a power failure has lost them.
 
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -33,7 +37,7 @@ use std::time::Duration;
 use raft::eraftpb::{Entry, HardState};
 
 use super::store::{RaftStore, SnapshotWriter, StoreError};
-use super::{snapshot, store};
+use super::{snapshot, start, store};
 use crate::image::LogPosition;
 
 pub(crate) mod files;
@@ -84,6 +88,11 @@ pub struct SledStore {
     durable: DurableMark,
     has_reserve: bool,
     is_restored: bool,
+    /// The directories of a new store that its first durable write must fsync.
+    unsynced_dirs: Vec<PathBuf>,
+    /// See [`RaftStore::defer_fsync`].
+    defers_fsync: bool,
+    has_deferred_writes: bool,
 }
 
 impl SledStore {
@@ -116,7 +125,8 @@ impl SledStore {
         files::release_reserve_if_low(&path, SPARE_BYTES);
         let durable = DurableMark::open(&path)?;
         let snapshots = Arc::new(SnapshotFiles::open(&path)?);
-        let unfinished = !durable.exists() && snapshots.newest().is_none();
+        let snapshot = snapshots.newest();
+        let unfinished = !durable.exists() && snapshot.is_none_or(|at| at == start::FIRST);
         let tree = match open_sled(&path) {
             Err(StoreError::Corrupt { .. } | StoreError::Sled { .. }) if unfinished => {
                 files::set_aside(&path, SLED_DIR)?;
@@ -130,6 +140,11 @@ impl SledStore {
             .write(true)
             .open(&db_path)
             .map_err(files::io("open", &db_path))?;
+        let unsynced_dirs = if durable.exists() {
+            Vec::new()
+        } else {
+            vec![path.join(SLED_DIR), path.clone(), metadata_log_dir.to_owned()]
+        };
         let mut store = SledStore {
             tree,
             db_file,
@@ -142,39 +157,25 @@ impl SledStore {
             durable,
             has_reserve: false,
             is_restored: false,
+            unsynced_dirs,
+            defers_fsync: false,
+            has_deferred_writes: false,
         };
-        let is_empty = store.durable.at().index == 0
-            && store.snapshots.newest().is_none()
-            && store.tree.is_empty();
-        if is_empty {
-            store.format(metadata_log_dir)?;
-        } else {
-            store.load()?;
+        let was_never_written = store.durable.at().index == 0 && snapshot.is_none();
+        if (unfinished || was_never_written) && store.tree.is_empty() {
+            store.format()?;
         }
+        store.load()?;
         store.is_restored = origin::is_restored(&store.path)?;
         store.has_reserve = files::fill_reserve(&store.path);
         Ok(store)
     }
 
-    /// Initializes an empty store. The durable mark is created last: if a startup does not find it, nothing has been
-    /// acknowledged and the store may be incomplete.
-    fn format(&mut self, metadata_log_dir: &Path) -> Result<(), StoreError> {
+    /// Initializes an empty database. The first durable write fsyncs it.
+    fn format(&self) -> Result<(), StoreError> {
         let mut batch = sled::Batch::default();
         values::put(&mut batch, &StoreKey::Format, &FORMAT.to_le_bytes());
-        // This is fsynced with the first entry.
-        self.tree.apply_batch(batch).map_err(|source| self.sled_error(source))?;
-        if self.durable.exists() {
-            return Ok(());
-        }
-        let sled_dir = self.path.join(SLED_DIR);
-        let conf = sled_dir.join("conf");
-        File::open(&conf)
-            .and_then(|file| temporary::sync_all(&file))
-            .map_err(files::io("sync", &conf))?;
-        for dir in [&sled_dir, &self.path, metadata_log_dir] {
-            sync_dir(dir)?;
-        }
-        self.durable.create()
+        self.tree.apply_batch(batch).map_err(|source| self.sled_error(source))
     }
 
     /// Loads and validates the whole store.
@@ -272,7 +273,7 @@ impl SledStore {
         self.truncated = snapshot;
         self.terms.clear();
         self.pieces.clear();
-        self.durable.set(snapshot)
+        self.mark_durable()
     }
 
     /// Removes the entries up to and including `index`. This is not fsynced: after a crash the entries reappear, and a
@@ -301,13 +302,25 @@ impl SledStore {
         Ok(Some(value.to_vec()))
     }
 
-    /// Applies a batch and fsyncs it.
-    fn write(&self, batch: sled::Batch) -> Result<(), StoreError> {
+    /// Applies a batch and fsyncs it with all earlier ones, unless fsyncs are deferred.
+    fn write(&mut self, batch: sled::Batch) -> Result<(), StoreError> {
+        self.has_deferred_writes = self.defers_fsync;
+        if self.defers_fsync {
+            return self.tree.apply_batch(batch).map_err(|source| self.sled_error(source));
+        }
+        for dir in self.unsynced_dirs.drain(..) {
+            sync_dir(&dir)?;
+        }
         self.tree
             .apply_batch(batch)
             .and_then(|()| self.tree.flush())
             .map_err(|source| self.sled_error(source))?;
         temporary::sync_data(&self.db_file).map_err(files::io("sync", &self.path))
+    }
+
+    /// Records the end of the log after a [`SledStore::write`], if that write was fsynced.
+    fn mark_durable(&mut self) -> Result<(), StoreError> {
+        if self.has_deferred_writes { Ok(()) } else { self.durable.set(self.last()) }
     }
 
     /// Returns the position of an entry in `terms` and `pieces`.
@@ -432,7 +445,15 @@ impl RaftStore for SledStore {
         if let Some(hard_state) = hard_state {
             self.hard_state = hard_state.clone();
         }
-        self.durable.set(self.last())
+        self.mark_durable()
+    }
+
+    fn defer_fsync(&mut self, is_deferred: bool) {
+        self.defers_fsync = is_deferred && !self.durable.exists();
+    }
+
+    fn has_deferred_writes(&self) -> bool {
+        self.has_deferred_writes
     }
 
     fn read_snapshot(&self) -> Result<Option<(LogPosition, Vec<u8>)>, StoreError> {
@@ -456,7 +477,13 @@ impl RaftStore for SledStore {
     }
 
     fn install_snapshot(&mut self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError> {
+        // A startup accepts an incomplete database only next to the initial snapshot.
+        if !self.durable.exists() && at != start::FIRST {
+            self.write(sled::Batch::default())?;
+        }
         self.snapshots.write(at, bytes)?;
+        // Writing the snapshot has fsynced its directory.
+        self.unsynced_dirs.retain(|dir| *dir != self.path);
         self.reset_log_to(at)?;
         self.snapshots.remove_older()
     }
@@ -495,6 +522,7 @@ impl RaftStore for SledStore {
 /// optimization, so an unreadable one is removed and the open is retried.
 fn open_sled(path: &Path) -> Result<sled::Db, StoreError> {
     let sled_dir = path.join(SLED_DIR);
+    files::remove_torn_sled_config(&sled_dir);
     let first = match try_open_sled(&sled_dir) {
         Ok(tree) => return Ok(tree),
         Err(error @ sled::Error::Io(_)) => return Err(sled_error(path, error)),

@@ -14,7 +14,7 @@ use crate::image::voters::VoterSet;
 use crate::image::{LogPosition, MetadataImage};
 
 /// The position of a new cluster's initial snapshot. It must not be 0, which is the log end of an empty node.
-const FIRST: LogPosition = LogPosition { index: 1, term: 1 };
+pub(super) const FIRST: LogPosition = LogPosition { index: 1, term: 1 };
 
 /// Returns the image to start from and the size of its snapshot.
 pub(super) fn start_image(
@@ -36,6 +36,8 @@ pub(super) fn start_image(
                 voters: Arc::new(VoterSet::new(config.voters.clone())),
                 ..MetadataImage::default()
             };
+            // No other node can reach this one, so its first entries can share one fsync. See `RaftNode::submit`.
+            store.defer_fsync(config.voters == [config.local] && config.endpoint.is_none());
             return install(store, image, FIRST);
         }
         None => MetadataImage::default(),

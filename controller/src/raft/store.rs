@@ -1,8 +1,8 @@
 //! The [`RaftStore`] trait for the durable state of a raft node, and its adapter for the raft crate.
 //!
 //! A store holds the hard state (term and vote), the entries after a truncation point, and the newest snapshot. Raft's
-//! guarantees require that `append` is durable when it returns. A store must not be used after an error, because its
-//! contents are then unknown.
+//! guarantees require that `append` is durable when it returns. The only exception is [`RaftStore::defer_fsync`]. A
+//! store must not be used after an error, because its contents are then unknown.
 
 use std::cell::Cell;
 use std::io;
@@ -73,6 +73,16 @@ pub trait RaftStore: Send + std::fmt::Debug {
         entries: &[Entry],
         hard_state: Option<&HardState>,
     ) -> Result<(), StoreError>;
+
+    /// Lets a new store skip the fsyncs of its log until this is called with `false`. The next append then makes all
+    /// entries durable. A power failure before that may remove entries from the end of the log, so no client and no
+    /// other node may have seen them.
+    fn defer_fsync(&mut self, _is_deferred: bool) {}
+
+    /// Returns whether the log has changes that are not durable because of [`RaftStore::defer_fsync`].
+    fn has_deferred_writes(&self) -> bool {
+        false
+    }
 
     /// Returns the position and bytes of the newest snapshot.
     fn read_snapshot(&self) -> Result<Option<(LogPosition, Vec<u8>)>, StoreError>;

@@ -4,6 +4,7 @@ use protocol_codec::messages::{delete_topics, fetch, metadata};
 use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::path::Path;
 use std::process::Command;
 use tests::barnabas::Node;
 use tests::client::Client;
@@ -48,6 +49,38 @@ fn logs_the_lines_that_scripts_wait_for() {
         "the last line must contain the listener address: {ready}"
     );
     broker.stop();
+}
+
+/// Checks the order too, because each file and its name must be durable before the next step depends on them.
+#[test]
+fn first_startup_needs_eight_fsyncs() {
+    let node = Node::new();
+    let trace = node.scratch().join("trace").display().to_string();
+    // With -D, the broker remains the direct child, so that the test stops it instead of strace.
+    let traced = "trace=fsync,fdatasync,syncfs,write";
+    let node = node.run_by(&["strace", "-D", "-f", "-y", "-s", "200", "-e", traced, "-o", &trace]);
+    node.start().stop();
+    let calls = std::fs::read_to_string(trace).expect("strace writes the file");
+    let (startup, _) = calls.split_once("Kafka Server started").expect("the trace has this line");
+    let scratch = node.scratch().canonicalize().expect("the directory exists");
+    let synced_path = |line: &str| {
+        let path = line.split_once('(')?.1.split_once('<')?.1.split_once('>')?.0;
+        let path = Path::new(path).strip_prefix(&scratch).expect("a path of this node");
+        Some(path.display().to_string())
+    };
+    let fsyncs = startup.lines().filter(|line| !line.contains("write("));
+    let paths: Vec<_> = fsyncs.filter_map(synced_path).collect();
+    let expected = [
+        "data/meta.properties.tmp",
+        "data",
+        "",
+        "data/__cluster_metadata-1/00000000000000000001-0000000001.checkpoint.tmp",
+        "data/__cluster_metadata-1",
+        "data/__cluster_metadata-1/raft",
+        "data",
+        "data/__cluster_metadata-1/raft/db",
+    ];
+    assert_eq!(paths, expected);
 }
 
 #[test]

@@ -153,19 +153,13 @@ impl DurableMark {
         Ok(DurableMark { file, path, at })
     }
 
-    /// Returns whether the mark was ever written, which is the last step of creating a store.
+    /// Returns whether the mark was ever written, which follows the first fsync of the log.
     pub(super) fn exists(&self) -> bool {
         self.at.is_some()
     }
 
     pub(super) fn at(&self) -> LogPosition {
         self.at.unwrap_or_default()
-    }
-
-    /// Writes and fsyncs the initial mark.
-    pub(super) fn create(&mut self) -> Result<(), StoreError> {
-        self.set(LogPosition::default())?;
-        sync_all(&self.file).map_err(io("sync", &self.path))
     }
 
     /// Lowers the mark before the log is truncated to `end`. It is fsynced so that the old mark cannot outlive the
@@ -295,6 +289,18 @@ pub(super) fn set_aside(dir: &Path, name: &str) -> Result<(), StoreError> {
         fs::remove_dir_all(&to).map_err(io("remove", &to))?;
     }
     fs::rename(&from, &to).map_err(io("rename", &from))
+}
+
+/// Removes sled's `conf` file if a power failure has left it incomplete, so that sled writes it again. A complete file
+/// has lines of text, followed by a checksum of four bytes.
+pub(super) fn remove_torn_sled_config(sled_dir: &Path) {
+    let path = sled_dir.join("conf");
+    let Ok(bytes) = fs::read(&path) else { return };
+    let text = bytes.split_last_chunk::<4>().map_or(&[][..], |(text, _checksum)| text);
+    if !text.starts_with(b"segment_size: ") || !text.ends_with(b"\n") {
+        // If this fails, sled reports the invalid file.
+        let _ = fs::remove_file(&path);
+    }
 }
 
 /// Removes sled's own snapshots, which are optional, and returns how many were removed.

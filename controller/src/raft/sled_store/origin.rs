@@ -35,13 +35,17 @@ pub(super) fn check_format(dir: &Path) -> Result<(), StoreError> {
     }
 }
 
-/// Returns whether the store in `dir` is a copy or was marked as restored. Creates a missing file.
+/// Returns whether the store in `dir` is a copy or was marked as restored. If the file is missing or a power
+/// failure has lost its content, the store counts as the original. The file is therefore created without an fsync.
 pub(super) fn is_restored(dir: &Path) -> Result<bool, StoreError> {
     let path = dir.join(ORIGIN);
     match fs::read(&path) {
-        Ok(stored) if !stored.is_empty() => Ok(stored != content(identity(dir)?)),
+        Ok(stored) if stored.iter().any(|byte| *byte != 0) => Ok(stored != content(identity(dir)?)),
         Err(error) if error.kind() != ErrorKind::NotFound => Err(io("read", &path)(error)),
-        Ok(_) | Err(_) => set_restored(dir, false).map(|()| false),
+        Ok(_) | Err(_) => {
+            fs::write(&path, content(identity(dir)?)).map_err(io("write", &path))?;
+            Ok(false)
+        }
     }
 }
 

@@ -203,6 +203,64 @@ fn power_failure_during_creation_is_recoverable() {
     drop(store);
 }
 
+/// Returns a new store with its initial snapshot and two entries whose fsync is deferred.
+fn store_with_deferred_entries(dir: &Path) -> (SledStore, Vec<Entry>) {
+    let mut store = SledStore::open(dir).unwrap();
+    store.defer_fsync(true);
+    let (at, bytes) = image_at(1, 1);
+    store.install_snapshot(at, &bytes).unwrap();
+    let entries = vec![entry(2, 1, 0), entry(3, 1, 10_000)];
+    for entry in &entries {
+        store.append(std::slice::from_ref(entry), Some(&vote(1))).unwrap();
+    }
+    (store, entries)
+}
+
+#[test]
+fn power_failure_before_the_first_fsync_keeps_a_prefix_of_the_log() {
+    let seed = *b"a fixed seed for deferred fsyncs";
+    let mut random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
+    let dir = tempfile::tempdir().unwrap();
+    let (store, entries) = store_with_deferred_entries(dir.path());
+    assert!(store.has_deferred_writes() && !store.durable.exists());
+    store.tree.flush().unwrap();
+    let written = files_of(dir.path());
+    let mut synced = written.clone();
+    synced.retain(|name, _| name.extension().is_some_and(|extension| extension == "checkpoint"));
+    for _ in 0..rounds(40, 600) {
+        let crashed = tempfile::tempdir().unwrap();
+        let mut kept = written.clone();
+        kept.retain(|name, _| synced.contains_key(name) || rand_below(&mut random, 4) > 0);
+        write_mixture(crashed.path(), &synced, &kept, &mut |n| rand_below(&mut random, n));
+        let reopened = SledStore::open(crashed.path()).unwrap();
+        assert_eq!(reopened.truncated(), start::FIRST);
+        assert!(entries.starts_with(&all_entries(&reopened)));
+    }
+}
+
+#[test]
+fn files_without_an_fsync_may_be_lost_after_the_first_durable_write() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut store, mut entries) = store_with_deferred_entries(dir.path());
+    store.defer_fsync(false);
+    entries.push(entry(4, 1, 5));
+    store.append(&entries[2..], None).unwrap();
+    assert!(!store.has_deferred_writes() && store.unsynced_dirs.is_empty());
+    assert_eq!(store.durable.at(), store.last());
+    for is_zeroed in [false, true] {
+        let crashed = tempfile::tempdir().unwrap();
+        copy_dir(dir.path(), crashed.path());
+        for name in ["raft/conf", "origin", "durable"] {
+            let path = crashed.path().join(METADATA_DIR).join(name);
+            let length = if is_zeroed { fs::read(&path).unwrap().len() } else { 0 };
+            fs::write(path, vec![0; length]).unwrap();
+        }
+        let reopened = SledStore::open(crashed.path()).unwrap();
+        assert_eq!(all_entries(&reopened), entries);
+        assert!(!reopened.is_restored());
+    }
+}
+
 #[test]
 fn store_without_durable_mark_is_readable() {
     let dir = tempfile::tempdir().unwrap();
@@ -321,7 +379,7 @@ fn flipped_bit_never_silently_loses_entries() {
 #[test]
 fn rejects_newer_format() {
     let dir = tempfile::tempdir().unwrap();
-    let store = SledStore::open(dir.path()).unwrap();
+    let mut store = SledStore::open(dir.path()).unwrap();
     let mut batch = sled::Batch::default();
     values::put(&mut batch, &StoreKey::Format, &2_u32.to_le_bytes());
     store.write(batch).unwrap();

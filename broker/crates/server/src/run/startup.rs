@@ -269,6 +269,10 @@ impl Node {
         }
         logging::announce_ready(self.broker.node_id());
         listeners::log_ready(&self.broker, &self.recovery, &self.console_urls, started);
+        if self.broker.config().roles.is_broker() {
+            // This fsyncs the metadata log, so it starts only now, when it cannot delay the startup.
+            background::reserve_producer_ids(&self.broker);
+        }
         Ok(())
     }
 
@@ -326,7 +330,6 @@ impl Node {
         tokio::spawn(ShareManager::run(shares.clone(), background::local_producer(&self.broker)));
         tokio::spawn(share::compaction::enable(shares.clone()));
         background::report_directories(&self.broker, self.epoch.clone());
-        background::reserve_producer_ids(&self.broker);
         background::start_replication(&self.broker, &self.epoch);
         initial_topics::start(&self.broker).await?;
         self.broker.readiness().track(self.broker.node(), self.broker.replicas());
