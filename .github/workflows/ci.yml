@@ -47,6 +47,20 @@ jobs:
           node-version: 24
       - run: ./test ${{ matrix.suite }}
 
+  # The counts in `tests/instructions.txt` are for this architecture and this compiler.
+  instructions:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: rust:1.95.0-bookworm
+      options: --cap-add SYS_PTRACE # `vgdb` uses ptrace to control an idle broker.
+    env:
+      CI: true
+    steps:
+      - uses: actions/checkout@v6.0.2
+      - run: ./test instructions
+
   # macOS is supported only for development, so this job is a smoke test.
   macos:
     if: github.event_name != 'schedule'
