@@ -20,7 +20,7 @@ The progress output shows the keys. Run the command in the root of the repositor
   --seconds S        The duration of a measurement. The default is 1.5.
   --warm-up S        The longest warm-up of Kafka on one node. The default is 75.
                      Three nodes get twice as long, and the log cleaner a third.
-  --rate N           The records per second in `workload` and `soak`. The default is 500.
+  --rate N           The records per second in `workload` and `soak`. The default is 300.
   --soak S           The duration of `soak`, which measures only Barnabas. The default is 900.
   --note TEXT        A sentence for the documents, for example about the build profile.
   --render           Only regenerate the documents from the saved results.
@@ -56,7 +56,7 @@ impl Options {
             rounds: 3,
             duration: Duration::from_millis(1500),
             warm_up: Duration::from_secs(75),
-            rate: 500,
+            rate: 300,
             soak: Duration::from_secs(900),
             note: None,
             only_render: false,
