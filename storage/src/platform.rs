@@ -4,7 +4,7 @@
 //! `TEST_BARNABAS_PORTABLE`. This module is in `storage` because that is the lowest crate that performs I/O.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
@@ -107,6 +107,32 @@ pub fn send_file(
     linux_or!(Ok(rustix::fs::sendfile(socket, file, Some(&mut { position }), len)?), unsupported())
 }
 
+/// Writes to `socket`, which holds back a partial TCP segment until the next write (`MSG_MORE`). Returns the number of
+/// bytes written.
+///
+/// # Errors
+/// The error of the write.
+pub fn send_more(socket: BorrowedFd<'_>, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+    linux_or!(linux::send_more(socket, parts), Ok(rustix::io::writev(socket, parts)?))
+}
+
+/// Reads from the page cache only (`RWF_NOWAIT`). Fails with `WouldBlock` if the first byte is not cached, and with
+/// another error if the platform or the file system does not support such reads.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub(crate) fn read_cached(file: &File, buf: &mut [u8], position: u64) -> io::Result<usize> {
+    linux_or!(linux::read_cached(file, buf, position), unsupported())
+}
+
+/// Sets the largest receive window that `socket` may advertise (`TCP_WINDOW_CLAMP`). Linux does not raise this limit
+/// when the receive buffer of a connected socket is enlarged. Does nothing if [`is_portable`].
+///
+/// # Errors
+/// The error of `setsockopt`.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+pub fn set_receive_window_max(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()> {
+    linux_or!(linux::set_receive_window_max(socket, bytes), Ok(()))
+}
+
 /// Returns whether [`sync_file_system`] reports write errors, which `syncfs` does since Linux 5.8.
 pub(crate) fn sync_file_system_reports_errors() -> bool {
     let release = proc_field("sys/kernel/osrelease", "").unwrap_or_default();
@@ -149,12 +175,16 @@ fn number_printed_by(program: &str, arguments: &[&str]) -> Option<u64> {
 
 #[cfg(target_os = "linux")]
 mod linux {
+    use std::ffi::{c_int, c_void};
     use std::fs::{self, File};
-    use std::io;
+    use std::io::{self, IoSlice, IoSliceMut};
     use std::num::NonZeroU64;
+    use std::os::fd::{AsRawFd, BorrowedFd};
     use std::path::Path;
 
     use rustix::fs::{Advice, AtFlags, CWD, Mode, OFlags, StatxFlags, fadvise, statfs, statx};
+    use rustix::io::{ReadWriteFlags, preadv2};
+    use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
     /// `STATX_MNT_ID_UNIQUE`. The ordinary mount ID is reused after an unmount and proves nothing.
     const MOUNT_ID_UNIQUE: StatxFlags = StatxFlags::from_bits_retain(0x4000);
@@ -166,6 +196,36 @@ mod linux {
     pub(super) fn unnamed_file(dir: &Path) -> io::Result<File> {
         let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
         Ok(rustix::fs::open(dir, flags, Mode::RUSR | Mode::WUSR)?.into())
+    }
+
+    pub(super) fn send_more(socket: BorrowedFd<'_>, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        let flags = SendFlags::MORE | SendFlags::NOSIGNAL;
+        Ok(sendmsg(socket, parts, &mut SendAncillaryBuffer::default(), flags)?)
+    }
+
+    pub(super) fn read_cached(file: &File, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        Ok(preadv2(file, &mut [IoSliceMut::new(buf)], position, ReadWriteFlags::NOWAIT)?)
+    }
+
+    #[expect(unsafe_code, reason = "neither rustix nor socket2 supports this socket option")]
+    pub(super) fn set_receive_window_max(socket: BorrowedFd<'_>, bytes: usize) -> io::Result<()> {
+        // These values are the same on all architectures (`linux/in.h` and `linux/tcp.h`).
+        const IPPROTO_TCP: c_int = 6;
+        const TCP_WINDOW_CLAMP: c_int = 10;
+        unsafe extern "C" {
+            fn setsockopt(
+                socket: c_int,
+                level: c_int,
+                name: c_int,
+                value: *const c_void,
+                len: u32,
+            ) -> c_int;
+        }
+        let bytes = c_int::try_from(bytes).unwrap_or(c_int::MAX);
+        let (socket, value, len) = (socket.as_raw_fd(), (&raw const bytes).cast(), c_int::BITS / 8);
+        // SAFETY: The socket is open, and `value` points to `len` bytes that the call only reads.
+        let result = unsafe { setsockopt(socket, IPPROTO_TCP, TCP_WINDOW_CLAMP, value, len) };
+        if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
     pub(super) fn start_writeback(file: &File, position: u64, bytes: u64) -> io::Result<()> {

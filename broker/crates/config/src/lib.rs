@@ -135,6 +135,8 @@ pub struct NetworkConfig {
     /// `None` uses the OS default, like -1 in Kafka.
     pub socket_send_buffer_bytes: Option<usize>,
     pub socket_receive_buffer_bytes: Option<usize>,
+    /// Whether busy connections may get larger buffers, which is the case if neither size is set explicitly.
+    pub socket_buffers_may_grow: bool,
     /// The maximum request size. A larger request closes its connection.
     pub socket_request_max_bytes: usize,
     pub socket_listen_backlog_size: i32,

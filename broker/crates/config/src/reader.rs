@@ -132,6 +132,8 @@ impl<'a> Reader<'a> {
         NetworkConfig {
             socket_send_buffer_bytes: buffer("socket.send.buffer.bytes"),
             socket_receive_buffer_bytes: buffer("socket.receive.buffer.bytes"),
+            socket_buffers_may_grow: self.explicit("socket.send.buffer.bytes").is_none()
+                && self.explicit("socket.receive.buffer.bytes").is_none(),
             socket_request_max_bytes: self.size("socket.request.max.bytes"),
             socket_listen_backlog_size: self.int("socket.listen.backlog.size"),
             queued_max_request_bytes: u64::try_from(self.number("queued.max.request.bytes"))

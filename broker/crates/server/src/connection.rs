@@ -323,6 +323,7 @@ impl Connection<'_> {
         let started = Instant::now();
         let mut stalled_since = started;
         let mut unsent = self.output.bytes();
+        self.net.socket_buffers.grow_if_busy(self.info, self.transport.socket(), unsent);
         loop {
             match self.output.try_write(&mut self.transport)? {
                 WriteStatus::All => {
@@ -480,6 +481,7 @@ impl Connection<'_> {
                 Ok(())
             }
             Ok(bytes) => {
+                self.net.socket_buffers.grow_if_busy(self.info, self.transport.socket(), bytes);
                 let now = Instant::now();
                 self.last_activity = if was_within_frame {
                     min_read_rate::on_time_until(self.last_activity, bytes, now)

@@ -19,10 +19,12 @@ pub(crate) mod accept;
 pub(crate) mod listener;
 pub(crate) mod open_connections;
 pub(crate) mod rlimit;
+mod socket_buffers;
 #[cfg(test)]
 mod tests;
 
 use self::open_connections::OpenConnections;
+use self::socket_buffers::SocketBuffers;
 
 /// The connection configs. A change applies only to new connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,6 +39,8 @@ pub struct NetSettings {
     pub send_buffer_bytes: Option<usize>,
     /// `socket.receive.buffer.bytes`; `None` leaves it to the kernel.
     pub receive_buffer_bytes: Option<usize>,
+    /// Whether busy connections may get larger socket buffers. Only the value at startup applies.
+    pub buffers_may_grow: bool,
 }
 
 /// The state shared by all connections.
@@ -50,6 +54,7 @@ pub struct NetContext {
     pub response_budget: MemoryBudget,
     /// The budget for decoding and processing requests. Its capacity equals that for large requests.
     pub processing: ProcessingBudget,
+    pub(crate) socket_buffers: SocketBuffers,
     pub open_connections: Arc<OpenConnections>,
     pub rejections: RejectionLog,
     /// The number of started requests that are waiting to complete.
@@ -87,6 +92,9 @@ pub struct RejectionLog {
 /// Unauthenticated connections get an additional budget of this fraction of the request memory.
 const UNAUTH_BUDGET_DIVISOR: u64 = 8;
 
+/// Enlarged socket buffers may take this fraction of the request memory, in addition to it.
+const SOCKET_BUFFERS_DIVISOR: usize = 16;
+
 /// One in this many rejections is logged.
 const REJECTIONS_PER_LOG_LINE: u64 = 1000;
 
@@ -98,6 +106,7 @@ impl Default for NetSettings {
             idle_max: Duration::from_secs(600),
             send_buffer_bytes: None,
             receive_buffer_bytes: None,
+            buffers_may_grow: false,
         }
     }
 }
@@ -109,6 +118,8 @@ impl NetContext {
         budget: MemoryBudget,
         open_connections: Arc<OpenConnections>,
     ) -> Self {
+        let socket_bytes = 2 * budget.capacity_bytes() / SOCKET_BUFFERS_DIVISOR;
+        let socket_bytes = if settings.buffers_may_grow { socket_bytes } else { 0 };
         Self {
             pool: Arc::default(),
             unauth_budget: MemoryBudget::new(
@@ -116,6 +127,7 @@ impl NetContext {
             ),
             response_budget: MemoryBudget::new(2 * budget.capacity_bytes() as u64),
             processing: ProcessingBudget::new(budget.capacity_bytes()),
+            socket_buffers: SocketBuffers::new(socket_bytes),
             budget,
             open_connections,
             rejections: RejectionLog::default(),

@@ -59,9 +59,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
     int("socket.listen.backlog.size").default("50").min(1).implemented(
         "The maximum number of connections that wait to be accepted."),
     int("socket.receive.buffer.bytes").default("102400").implemented(
-        "The receive buffer size of client sockets. -1 uses the OS default."),
+        "The receive buffer size of client sockets. -1 uses the OS default. Busy connections get \
+         512 KiB unless this key or socket.send.buffer.bytes is set."),
     int("socket.request.max.bytes").default("104857600").min(1).implemented(
         "The maximum size of a request. A larger request closes the connection."),
     int("socket.send.buffer.bytes").default("102400").implemented(
-        "The send buffer size of client sockets. -1 uses the OS default."),
+        "The send buffer size of client sockets. -1 uses the OS default. Busy connections get \
+         512 KiB unless this key or socket.receive.buffer.bytes is set."),
 ];

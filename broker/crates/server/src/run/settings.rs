@@ -22,6 +22,7 @@ pub(super) fn net(config: &BrokerConfig) -> NetSettings {
         idle_max: idle.map_or(FOREVER, Duration::from_millis).min(FOREVER),
         send_buffer_bytes: config.network.socket_send_buffer_bytes,
         receive_buffer_bytes: config.network.socket_receive_buffer_bytes,
+        buffers_may_grow: config.network.socket_buffers_may_grow,
     }
 }
 
@@ -168,6 +169,13 @@ mod tests {
         let budget = budget(&config(&["queued.max.request.bytes=200000000"]));
         assert!(budget.try_reserve(100_001_000).is_none());
         assert!(budget.try_reserve(99_999_000).is_some());
+    }
+
+    #[test]
+    fn socket_buffers_grow_only_if_neither_size_is_configured() {
+        assert!(net(&config(&[])).buffers_may_grow);
+        assert!(!net(&config(&["socket.send.buffer.bytes=102400"])).buffers_may_grow);
+        assert!(!net(&config(&["socket.receive.buffer.bytes=-1"])).buffers_may_grow);
     }
 
     #[tokio::test]
