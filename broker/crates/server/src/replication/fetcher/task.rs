@@ -29,8 +29,9 @@ use crate::replication::ReplicaManager;
 /// The Fetch version used between brokers.
 const FETCH_VERSION: i16 = 17;
 
-/// A response with more record bytes than this is appended in a blocking context.
-const APPEND_INLINE_MAX: usize = 256 << 10;
+/// A response with more record bytes than this is appended in a blocking context. Smaller ones take less than
+/// about a millisecond, which does not justify moving the worker's tasks to another thread.
+const APPEND_INLINE_MAX: usize = 1 << 20;
 
 /// How often a pending fetch checks whether the leader has restarted.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
