@@ -179,13 +179,14 @@ impl<M: StateMachine> CoordinatorRuntime<M> {
     /// The tasks of a closed shard are dropped. The next load of the partition schedules them again.
     pub async fn next_tasks(&self) -> Vec<ShardTask<M::Task>> {
         while !self.shared.is_stopped.load(Ordering::Acquire) {
-            let shards = self.shared.active_shards();
-            let take_tasks = |shard: &Arc<Shard<M>>| {
+            let partitions = std::mem::take(&mut *self.shared.with_tasks.lock());
+            let shards = partitions.into_iter().filter_map(|index| self.shared.shard(index).ok());
+            let take_tasks = |shard: Arc<Shard<M>>| {
                 let (partition, epoch) = (shard.partition(), shard.epoch());
                 let (shard, tasks) = (shard.number(), shard.take_tasks().into_iter());
                 tasks.map(move |task| ShardTask { partition, epoch, shard, task })
             };
-            let tasks: Vec<_> = shards.iter().flat_map(take_tasks).collect();
+            let tasks: Vec<_> = shards.flat_map(take_tasks).collect();
             if !tasks.is_empty() {
                 return tasks;
             }

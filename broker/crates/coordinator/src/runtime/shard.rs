@@ -39,8 +39,8 @@ pub(super) trait ShardOwner: Send + Sync {
     fn deadline_moved(&self, at_ms: i64);
     /// The shard failed and must be reloaded.
     fn shard_failed(&self, partition: i32, epoch: i32);
-    /// The shard has new background tasks.
-    fn tasks_ready(&self);
+    /// The shard of `partition` has new background tasks.
+    fn tasks_ready(&self, partition: i32);
 }
 
 /// Distinguishes a shard from earlier shards of the same partition, even in the same leader epoch.
@@ -238,7 +238,7 @@ impl<M: StateMachine> Shard<M> {
             self.owner.deadline_moved(deadline_ms);
         }
         if has_tasks {
-            self.owner.tasks_ready();
+            self.owner.tasks_ready(self.info.partition);
         }
         self.append(next, request);
     }
@@ -278,7 +278,7 @@ impl<M: StateMachine> Shard<M> {
         let has_tasks = !inner.tasks.is_empty();
         drop(inner);
         if has_tasks {
-            self.owner.tasks_ready();
+            self.owner.tasks_ready(self.info.partition);
         }
         self.append(next, None);
     }

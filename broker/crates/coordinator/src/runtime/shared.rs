@@ -1,6 +1,6 @@
 //! The state that a coordinator's handles share: the shards of the partitions it leads, and the timer task's wake-up.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 
@@ -26,6 +26,8 @@ pub(super) struct RuntimeState<M: StateMachine> {
     pub(super) slots: RwLock<HashMap<i32, ShardSlot<M>>>,
     pub(super) loads: Mutex<Loads>,
     pub(super) wake: TimerWaker,
+    /// The partitions whose shards may have background tasks.
+    pub(super) with_tasks: Mutex<BTreeSet<i32>>,
     pub(super) has_tasks: Notify,
     /// The number of shards started so far.
     pub(super) shards_started: AtomicU64,
@@ -77,6 +79,7 @@ impl<M: StateMachine> RuntimeState<M> {
             slots: RwLock::new(HashMap::new()),
             loads: Mutex::new(Loads::default()),
             wake,
+            with_tasks: Mutex::default(),
             has_tasks: Notify::new(),
             shards_started: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
@@ -152,7 +155,7 @@ impl<M: StateMachine> RuntimeState<M> {
         if slots.get(&partition).is_some_and(|slot| slot.is_loading(epoch)) {
             slots.insert(partition, ShardSlot::Active(Arc::clone(&shard)));
             // The shard may have scheduled tasks before it was in `slots`.
-            self.has_tasks.notify_one();
+            self.tasks_ready(partition);
         } else {
             shard.close(ErrorCode::NotCoordinator);
         }
@@ -167,7 +170,8 @@ impl<M: StateMachine> RuntimeState<M> {
 }
 
 impl<M: StateMachine> ShardOwner for RuntimeState<M> {
-    fn tasks_ready(&self) {
+    fn tasks_ready(&self, partition: i32) {
+        self.with_tasks.lock().insert(partition);
         self.has_tasks.notify_one();
     }
 
