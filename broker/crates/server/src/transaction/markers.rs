@@ -10,8 +10,11 @@
 mod queue;
 
 use std::collections::{BTreeMap, HashMap};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use broker_common::backoff::Backoff;
@@ -30,7 +33,8 @@ use protocol_codec::messages::write_txn_markers::{
 use protocol_codec::records::control::EndTransactionMarker;
 use protocol_codec::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, StrBytes};
 use storage::{
-    EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, with_group_commit,
+    EndTransaction, Log, MarkerAttempt, MarkerFence, MarkerTarget, RequiredAcks, catch_panic,
+    with_group_commit,
 };
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -84,23 +88,28 @@ async fn run_sequentially(
     let mut next = Some(first);
     while let Some(scheduled) = next {
         let is_wanted = || context.transactions.is_active(scheduled.partition, scheduled.shard);
-        until_done(|| write_markers(context.clone(), scheduled.clone()), is_wanted).await;
+        until_done(|| write_markers(&context, &scheduled), is_wanted).await;
         next = queue.lock().next(&id);
     }
 }
 
 /// Repeats a task until it finishes without a panic or becomes obsolete.
-async fn until_done<F>(task: impl Fn() -> F, is_wanted: impl Fn() -> bool)
-where
-    F: Future<Output = ()> + Send + 'static,
-{
-    while tokio::spawn(task()).await.is_err() && is_wanted() {
+async fn until_done<F: Future<Output = ()>>(task: impl Fn() -> F, is_wanted: impl Fn() -> bool) {
+    loop {
+        let mut running = pin!(task());
+        let has_finished = poll_fn(|cx| {
+            let polled = catch_panic("a transaction marker task", || running.as_mut().poll(cx));
+            polled.map_or(Poll::Ready(false), |polled| polled.map(|()| true))
+        });
+        if has_finished.await || !is_wanted() {
+            return;
+        }
         tokio::time::sleep(PANIC_BACKOFF).await;
     }
 }
 
-async fn write_markers(context: Arc<TransactionContext>, scheduled: ShardTask<MarkerTask>) {
-    let ShardTask { partition, epoch, shard, task } = scheduled;
+async fn write_markers(context: &Arc<TransactionContext>, scheduled: &ShardTask<MarkerTask>) {
+    let ShardTask { partition, epoch, shard, ref task } = *scheduled;
     let committed = task.decision == Decision::Commit;
     let end = EndTransaction {
         producer_id: ProducerId(task.producer.id),
@@ -119,7 +128,7 @@ async fn write_markers(context: Arc<TransactionContext>, scheduled: ShardTask<Ma
     let mut left: Vec<TopicPartitionKey> = task.partitions.iter().flat_map(of_topic).collect();
     let mut backoff = RETRY_BACKOFF;
     loop {
-        left = send_to_leaders(&context, end, left).await;
+        left = send_to_leaders(context, end, left).await;
         if left.is_empty() {
             break;
         }
@@ -130,7 +139,7 @@ async fn write_markers(context: Arc<TransactionContext>, scheduled: ShardTask<Ma
         backoff.wait().await;
     }
     context.metrics.transactions.ended(committed);
-    let MarkerTask { transactional_id, producer, .. } = task;
+    let (transactional_id, producer) = (task.transactional_id.clone(), task.producer);
     context.transactions.notify(
         partition,
         shard,
@@ -153,23 +162,31 @@ async fn send_to_leaders(
         let destination = ((name, index), Some(MarkerFence { target, attempt }));
         by_leader.entry(leader).or_default().push(destination);
     }
+    let local = by_leader.remove(&Some(context.node.node_id));
     let mut requests = JoinSet::new();
     for (leader, destinations) in by_leader {
         let context = context.clone();
         requests.spawn(async move {
             let errors = match leader {
-                Some(leader) if leader == context.node.node_id => {
-                    write_locally(context, end, destinations.clone()).await
-                }
                 Some(leader) => send(&context, leader, &end, &destinations).await,
                 None => vec![ErrorCode::LeaderNotAvailable; destinations.len()],
             };
-            let targets = destinations.into_iter().map(|(key, _)| key).zip(errors);
-            targets.filter(|(_, error)| !needs_no_marker(*error)).map(|(key, _)| key).collect()
+            still_needed(destinations, errors)
         });
     }
-    let left: Vec<Vec<TopicPartitionKey>> = requests.join_all().await;
-    left.into_iter().flatten().collect()
+    let mut left = Vec::new();
+    if let Some(destinations) = local {
+        let errors = write_locally(context.clone(), end, destinations.clone()).await;
+        left = still_needed(destinations, errors);
+    }
+    left.extend(requests.join_all().await.into_iter().flatten());
+    left
+}
+
+/// Returns the partitions that need another attempt, given the result for each of them.
+fn still_needed(destinations: Vec<Destination>, errors: Vec<ErrorCode>) -> Vec<TopicPartitionKey> {
+    let results = destinations.into_iter().zip(errors);
+    results.filter(|(_, error)| !needs_no_marker(*error)).map(|((key, _), _)| key).collect()
 }
 
 /// Runs [`write()`] on its own task, so that the markers can be retried if a hung disk blocks it.
