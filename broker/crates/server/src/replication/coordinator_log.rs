@@ -60,6 +60,34 @@ impl ReplicaLog {
         Self { topic, replicas, config, clock, runtime: blocking::threaded_runtime() }
     }
 
+    /// Appends on the current thread, or on the blocking pool if the directory is hung.
+    fn append_on_worker(&self, partition: i32, epoch: LeaderEpoch, write: Write, done: AppendDone) {
+        match self.try_append(partition, epoch, &write) {
+            Err(TryAppendError::Hung) => {
+                self.append_on_blocking_pool(partition, epoch, write, done)
+            }
+            Err(TryAppendError::Failed(error)) => done(Err(error)),
+            Ok(None) => done(Ok(())),
+            Ok(Some((log, end))) => when_committed(&log, end, epoch, done),
+        }
+    }
+
+    fn append_on_blocking_pool(
+        &self,
+        partition: i32,
+        epoch: LeaderEpoch,
+        write: Write,
+        done: AppendDone,
+    ) {
+        let Some(runtime) = &self.runtime else {
+            return self.append_blocking(partition, epoch, &write, done);
+        };
+        let log = self.clone();
+        runtime.spawn_blocking(move || {
+            blocking::allow(|| log.append_blocking(partition, epoch, &write, done));
+        });
+    }
+
     /// Appends on the current thread. If the directory is hung, waits until it resumes or leadership moves.
     fn append_blocking(&self, partition: i32, epoch: LeaderEpoch, write: &Write, done: AppendDone) {
         loop {
@@ -154,13 +182,16 @@ impl CoordinatorLog for ReplicaLog {
     fn append(&self, partition: i32, epoch: i32, write: Write, done: AppendDone) {
         // The callers include the metadata publisher, the timer task of all shards, and threads that hold a
         // partition's lock. None of them may block on a hung disk. Each shard has at most one append in flight.
-        let Some(runtime) = &self.runtime else {
-            return self.append_blocking(partition, LeaderEpoch(epoch), &write, done);
-        };
-        let log = self.clone();
-        runtime.spawn_blocking(move || {
-            blocking::allow(|| log.append_blocking(partition, LeaderEpoch(epoch), &write, done));
-        });
+        let epoch = LeaderEpoch(epoch);
+        match &self.runtime {
+            // The commit thread starts most appends of a busy shard, and a task is cheaper than waking a thread. A
+            // worker must not spawn one, because it would be stuck in the LIFO slot if the worker blocked on a disk.
+            Some(runtime) if Handle::try_current().is_err() => {
+                let log = self.clone();
+                runtime.spawn(async move { log.append_on_worker(partition, epoch, write, done) });
+            }
+            _ => self.append_on_blocking_pool(partition, epoch, write, done),
+        }
     }
 
     fn append_for_request(&self, partition: i32, epoch: i32, write: Write, done: AppendDone) {
@@ -168,12 +199,7 @@ impl CoordinatorLog for ReplicaLog {
         if watchdog::Task::current().is_none() {
             return self.append(partition, epoch, write, done);
         }
-        match self.try_append(partition, LeaderEpoch(epoch), &write) {
-            Err(TryAppendError::Hung) => self.append(partition, epoch, write, done),
-            Err(TryAppendError::Failed(error)) => done(Err(error)),
-            Ok(None) => done(Ok(())),
-            Ok(Some((log, end))) => when_committed(&log, end, LeaderEpoch(epoch), done),
-        }
+        self.append_on_worker(partition, LeaderEpoch(epoch), write, done);
     }
 
     fn has_enough_in_sync(&self, partition: i32) -> bool {
