@@ -14,6 +14,7 @@ use parking_lot::MutexGuard;
 use protocol_codec::{LeaderEpoch, Offset};
 
 use super::Log;
+use super::deferred_wakes::with_deferred_wakes;
 use super::high_watermark::Notifications;
 use crate::fs::read_exact_at;
 use crate::journal::{CommitError, DirtyRange, Frame, Journal, PartitionKey};
@@ -116,9 +117,7 @@ pub(super) fn commit(
     }
     // Publish everything first, so that all locks are released before the first callback runs.
     let published: Vec<_> = parts.into_iter().map(|(_, part)| part.publish()).collect();
-    for (log, published) in published {
-        published.call(log);
-    }
+    with_deferred_wakes(|| published.into_iter().for_each(|(log, published)| published.call(log)));
     Ok(GroupCommit { outcomes, is_full: false })
 }
 

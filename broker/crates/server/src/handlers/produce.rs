@@ -261,6 +261,9 @@ impl<'a> ProduceContext<'a> {
         }
         let Some(wait) = self.wait.take() else { return };
         let failed = wait.wait(timeout).await;
+        if failed.is_empty() {
+            return;
+        }
         let partitions =
             response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses);
         let mut partitions: Vec<_> = partitions.collect();

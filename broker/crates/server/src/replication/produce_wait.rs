@@ -5,16 +5,15 @@
 //! The request's `timeout_ms` limits only the wait for followers, as in Kafka, where it starts after the local write.
 //! It does not apply to the local disk: the records stay in the log, so a timeout would make the client duplicate them.
 
+use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use broker_common::callback::always_called;
 use parking_lot::Mutex;
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
-use storage::{Durable, Log, NotDurable};
-use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use storage::{Durable, Log, NotDurable, wake_or_defer};
 
 use super::Partition;
 use crate::error_mapping::ToErrorCode;
@@ -22,19 +21,26 @@ use crate::error_mapping::ToErrorCode;
 /// The batches of one request that are not committed yet.
 #[derive(Debug, Default)]
 pub(crate) struct DelayedProduce {
-    shared: Arc<Progress>,
-    /// The number of batches for partitions without other replicas.
-    unreplicated: usize,
+    progress: Arc<Mutex<Progress>>,
     replicated: Vec<ReplicatedBatch>,
 }
 
 #[derive(Debug, Default)]
 struct Progress {
-    unreplicated_finished: AtomicUsize,
+    /// The number of unfinished batches for partitions without other replicas.
+    unreplicated_left: usize,
+    /// The number of unfinished batches for the other partitions.
+    replicated_left: usize,
     /// The indexes of the replicated batches that have been committed or have failed.
-    replicated_finished: Mutex<Vec<usize>>,
-    wake: Notify,
-    failed: Mutex<Vec<(usize, NotCommitted)>>,
+    replicated_finished: Vec<usize>,
+    failed: Vec<(usize, NotCommitted)>,
+    waker: Option<Waker>,
+}
+
+impl Progress {
+    fn left(&mut self, is_replicated: bool) -> &mut usize {
+        if is_replicated { &mut self.replicated_left } else { &mut self.unreplicated_left }
+    }
 }
 
 /// A batch that waits for followers.
@@ -70,11 +76,7 @@ impl DelayedProduce {
         leader_epoch: LeaderEpoch,
         number: usize,
     ) {
-        self.unreplicated += 1;
-        let done = self.callback(number, |shared| {
-            shared.unreplicated_finished.fetch_add(1, Ordering::AcqRel);
-        });
-        log.when_committed(end, leader_epoch, Box::new(done));
+        log.when_committed(end, leader_epoch, Box::new(self.callback(number, false)));
     }
 
     /// Like [`DelayedProduce::add`], for a partition with other replicas.
@@ -91,29 +93,34 @@ impl DelayedProduce {
             partition: partition.clone(),
             min_insync_replicas,
         });
-        let done =
-            self.callback(number, move |shared| shared.replicated_finished.lock().push(number));
-        log.when_committed(end, leader_epoch, Box::new(done));
+        log.when_committed(end, leader_epoch, Box::new(self.callback(number, true)));
     }
 
-    /// Returns the callback that records a batch's result and marks it as finished.
-    fn callback<F: FnOnce(&Progress) + Send>(
+    /// Counts a batch as unfinished, and returns the callback that records its result.
+    fn callback(
         &self,
         number: usize,
-        finish: F,
-    ) -> impl FnOnce(Result<Durable, NotDurable>) + Send + use<F> {
-        let shared = self.shared.clone();
+        is_replicated: bool,
+    ) -> impl FnOnce(Result<Durable, NotDurable>) + Send + use<> {
+        *self.progress.lock().left(is_replicated) += 1;
+        let progress = self.progress.clone();
         always_called(move |result: Option<Result<Durable, NotDurable>>| {
-            let error = match result {
-                Some(Ok(_durable)) => None,
-                Some(Err(error)) => Some(error.into()),
-                None => Some(NotCommitted::Unknown),
-            };
-            if let Some(error) = error {
-                shared.failed.lock().push((number, error));
+            let mut progress = progress.lock();
+            match result {
+                Some(Ok(_durable)) => {}
+                Some(Err(error)) => progress.failed.push((number, error.into())),
+                None => progress.failed.push((number, NotCommitted::Unknown)),
             }
-            finish(&shared);
-            shared.wake.notify_one();
+            if is_replicated {
+                progress.replicated_finished.push(number);
+            }
+            *progress.left(is_replicated) -= 1;
+            if *progress.left(is_replicated) == 0
+                && let Some(waker) = progress.waker.take()
+            {
+                drop(progress);
+                wake_or_defer(waker);
+            }
         })
     }
 
@@ -121,34 +128,39 @@ impl DelayedProduce {
     /// of each failed batch.
     pub(crate) async fn wait(self, timeout: Duration) -> Vec<(usize, NotCommitted)> {
         if !self.replicated.is_empty() {
-            self.await_followers(timeout).await;
+            let _timed_out = tokio::time::timeout(timeout, self.all_finished(true)).await;
+            self.check_replicated();
         }
-        while self.shared.unreplicated_finished.load(Ordering::Acquire) < self.unreplicated {
-            self.shared.wake.notified().await;
-        }
-        std::mem::take(&mut *self.shared.failed.lock())
+        self.all_finished(false).await;
+        std::mem::take(&mut self.progress.lock().failed)
     }
 
-    async fn await_followers(&self, timeout: Duration) {
-        let deadline = Instant::now() + timeout;
-        while self.shared.replicated_finished.lock().len() < self.replicated.len() {
-            if timeout_at(deadline, self.shared.wake.notified()).await.is_err() {
-                break;
+    /// Waits until all replicated batches, or all unreplicated ones, are committed or have failed.
+    fn all_finished(&self, is_replicated: bool) -> impl Future<Output = ()> {
+        poll_fn(move |cx| {
+            let mut progress = self.progress.lock();
+            if *progress.left(is_replicated) == 0 {
+                return Poll::Ready(());
             }
-        }
-        // Restore a permit that may have been meant for the unreplicated batches.
-        self.shared.wake.notify_one();
-        let finished = self.shared.replicated_finished.lock().clone();
-        let mut failed = self.shared.failed.lock();
-        for batch in &self.replicated {
-            let has_enough = batch.partition.has_enough_in_sync(batch.min_insync_replicas);
-            if failed.iter().any(|(number, _)| *number == batch.number) {
+            if !progress.waker.as_ref().is_some_and(|waker| waker.will_wake(cx.waker())) {
+                progress.waker = Some(cx.waker().clone());
+            }
+            Poll::Pending
+        })
+    }
+
+    /// Fails the replicated batches that are unfinished, or whose ISR has become too small.
+    fn check_replicated(&self) {
+        let progress = &mut *self.progress.lock();
+        for ReplicatedBatch { number, partition, min_insync_replicas } in &self.replicated {
+            if progress.failed.iter().any(|(failed, _)| failed == number) {
                 continue;
             }
-            if !has_enough {
-                failed.push((batch.number, NotCommitted::TooFewInSync));
-            } else if !finished.contains(&batch.number) {
-                failed.push((batch.number, NotCommitted::TimedOut));
+            if !partition.has_enough_in_sync(*min_insync_replicas) {
+                progress.failed.push((*number, NotCommitted::TooFewInSync));
+            } else if progress.replicated_left > 0 && !progress.replicated_finished.contains(number)
+            {
+                progress.failed.push((*number, NotCommitted::TimedOut));
             }
         }
     }
@@ -167,16 +179,41 @@ impl ToErrorCode for NotCommitted {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::{Context, Wake};
+
     use super::*;
+
+    #[derive(Default)]
+    struct WakeCounter(AtomicUsize);
+
+    impl Wake for WakeCounter {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn only_the_last_batch_wakes_the_request() {
+        let (wait, counter) = (DelayedProduce::default(), Arc::new(WakeCounter::default()));
+        let callbacks = [0, 1, 2].map(|number| wait.callback(number, false));
+        let (waker, mut waiting) = (Waker::from(counter.clone()), pin!(wait.wait(Duration::ZERO)));
+        let mut cx = Context::from_waker(&waker);
+        for callback in callbacks {
+            assert!(waiting.as_mut().poll(&mut cx).is_pending());
+            assert_eq!(counter.0.load(Ordering::Relaxed), 0);
+            callback(Err(NotDurable::NotLeader));
+        }
+        assert_eq!(counter.0.load(Ordering::Relaxed), 1);
+        assert!(waiting.as_mut().poll(&mut cx).is_ready());
+    }
 
     #[tokio::test]
     async fn dropped_callback_fails_the_batch() {
-        let wait = DelayedProduce { unreplicated: 2, ..Default::default() };
-        let finish = |shared: &Progress| {
-            shared.unreplicated_finished.fetch_add(1, Ordering::AcqRel);
-        };
-        drop(wait.callback(3, finish));
-        wait.callback(4, finish)(Err(NotDurable::NotLeader));
+        let wait = DelayedProduce::default();
+        drop(wait.callback(3, false));
+        wait.callback(4, false)(Err(NotDurable::NotLeader));
         let expected = [(3, NotCommitted::Unknown), (4, NotDurable::NotLeader.into())];
         assert_eq!(wait.wait(Duration::ZERO).await, expected);
     }
