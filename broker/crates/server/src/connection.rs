@@ -6,6 +6,7 @@
 //! the client does not read its responses or is throttled (KIP-219).
 
 pub(crate) mod acceptor;
+mod close_log;
 pub(crate) mod pending;
 
 use std::future::poll_fn;
@@ -17,9 +18,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use broker_common::logging::repeats;
-use broker_common::logging::repeats::Client;
-use broker_common::principal::Principal;
 use broker_common::watchdog;
 use broker_common::watchdog::Registration;
 use broker_security::context::ConnectionInfo;
@@ -33,7 +31,6 @@ use broker_transport::protocol_sniff::WrongProtocol;
 use broker_transport::stream::Transport;
 use bytes::Bytes;
 use tokio::time::{Instant, Sleep};
-use tracing::field::display;
 
 use self::pending::InFlightRequests;
 use crate::broker::Broker;
@@ -143,7 +140,7 @@ pub async fn serve(
     };
     let task = connection.watched.task();
     let reason = task.run(pin!(connection.run())).await.unwrap_or(CloseReason::HungDisk);
-    connection.log_close(&reason);
+    close_log::log_close(&info, &reason);
     if let CloseReason::WrongProtocol(WrongProtocol::Http) = reason {
         connection.output.push(Bytes::from_static(protocol_sniff::HTTP_RESPONSE));
         let _ = connection.output.try_write(&mut connection.transport);
@@ -550,47 +547,6 @@ impl Connection<'_> {
         } else {
             CloseReason::Idle
         })
-    }
-
-    fn log_close(&self, reason: &CloseReason) {
-        let peer = self.info.peer;
-        match reason {
-            CloseReason::ByClient
-            | CloseReason::Shutdown
-            | CloseReason::Idle
-            | CloseReason::HungDisk => {
-                tracing::debug!(%peer, "Connection closed: {reason}");
-            }
-            CloseReason::Io(error) if is_disconnect(error) => {
-                tracing::debug!(%peer, "Connection closed: {reason}");
-            }
-            // The rejection has already been logged.
-            CloseReason::Request(Fault::Refused(_)) => {
-                tracing::debug!(%peer, "Connection closed: {reason}");
-            }
-            CloseReason::Request(Fault::UnackedProduceFailed) => {
-                let client = Client { principal: self.info.principal().clone(), host: peer.ip() };
-                repeats::for_client(client, || {
-                    tracing::info!(%peer, "Closing connection to signal an error of a request with acks=0");
-                });
-            }
-            CloseReason::Io(_)
-            | CloseReason::SlowRequest(_)
-            | CloseReason::SlowReader
-            | CloseReason::BlocksOthers
-            | CloseReason::AuthTimeout
-            | CloseReason::NoMemory { .. }
-            | CloseReason::WrongProtocol(_)
-            | CloseReason::Frame(_)
-            | CloseReason::Request(_) => {
-                let principal = self.info.principal();
-                let user = (*principal != Principal::anonymous()).then(|| display(principal));
-                let client = Client { principal: principal.clone(), host: peer.ip() };
-                repeats::for_client(client, || {
-                    tracing::warn!(%peer, user, "Closing connection: {reason}");
-                });
-            }
-        }
     }
 }
 
