@@ -46,6 +46,10 @@ const LARGE: Load = Load { records: 149, ..SMALL };
 /// The output of Callgrind, in the working directory of a node.
 const COUNTS_FILE: &str = "callgrind.out";
 
+/// Keeps `memset` and `memcpy` from using `rep` instructions, which Callgrind counts once per byte.
+const NO_REP_INSTRUCTIONS: &str = "GLIBC_TUNABLES=glibc.cpu.x86_rep_stosb_threshold=1000000000:\
+                                   glibc.cpu.x86_rep_movsb_threshold=1000000000";
+
 /// A broker that runs under Callgrind.
 struct CountedBroker {
     process: Barnabas,
@@ -58,6 +62,8 @@ impl CountedBroker {
         let node = member(id, "broker", controller);
         let pipes = pipe_option(&node);
         let node = node.run_by(&[
+            "env",
+            NO_REP_INSTRUCTIONS,
             "valgrind",
             "--tool=callgrind",
             "--quiet",
