@@ -121,6 +121,11 @@ pub trait File: Debug + Send + Sync + 'static {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
     /// One `pread`: may read less than `buf` holds; 0 at the end of the file.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
+    /// Like [`File::read_at`], but fails with `WouldBlock` if the first byte is not in the page cache. A file that
+    /// cannot detect this performs an ordinary read.
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.read_at(buf, position)
+    }
     /// `fdatasync`.
     fn sync_data(&self) -> io::Result<()>;
     /// Hints that writeback of this range should start, to speed up a later fsync.

@@ -31,7 +31,9 @@ use protocol_codec::records::BatchHeader;
 use thiserror::Error;
 
 use crate::files::names::LOG_SUFFIX;
+use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{File, Fs, OpenMode, ensure_len, write_all_at};
+use crate::lazy_box::LazyBox;
 use aborted::TxnIndexState;
 use indexes::Indexes;
 use lazy_files::{SegmentDir, SegmentFiles};
@@ -92,7 +94,7 @@ pub(crate) struct Segment {
     size: AtomicU64,
     /// When this process first checked whether to roll the segment.
     created_ms: OnceLock<i64>,
-    indexes: RwLock<Indexes>,
+    indexes: RwLock<LazyBox<Indexes>>,
     aborted: RwLock<TxnIndexState>,
 }
 
@@ -106,6 +108,10 @@ pub(crate) fn relative(base_offset: Offset, offset: Offset) -> Option<u32> {
 impl Segment {
     /// Creates a segment in memory. The first append creates its file.
     pub(crate) fn new(dir: Arc<SegmentDir>, base_offset: Offset) -> Self {
+        let indexes = match base_offset {
+            Offset::ZERO => LazyBox::default(),
+            _ => LazyBox::from(Indexes::empty(base_offset, true)),
+        };
         Self {
             base_offset,
             files: SegmentFiles::new(dir, base_offset),
@@ -114,7 +120,7 @@ impl Segment {
             has_file: AtomicBool::new(false),
             size: AtomicU64::new(0),
             created_ms: OnceLock::new(),
-            indexes: RwLock::new(Indexes::empty(base_offset, true)),
+            indexes: RwLock::new(indexes),
             aborted: RwLock::new(TxnIndexState::NONE),
         }
     }
@@ -129,7 +135,7 @@ impl Segment {
         let metadata = fs.metadata(&segment.path(LOG_SUFFIX))?;
         segment.size = AtomicU64::new(metadata.len);
         segment.has_file = AtomicBool::new(true);
-        segment.indexes = RwLock::new(Indexes::empty(base_offset, false));
+        segment.set_indexes(Indexes::empty(base_offset, false));
         segment.aborted = RwLock::new(TxnIndexState::OnDisk);
         Ok(segment)
     }
@@ -149,10 +155,14 @@ impl Segment {
 
     /// Returns the `.log` file, opening it if necessary. The handle stays valid even if the segment is deleted.
     pub(crate) fn file(&self, fs: &dyn Fs) -> Result<Arc<dyn File>, SegmentError> {
-        self.open(fs).map_err(|error| self.io_error(error))
+        if let Some(file) = self.log.get() {
+            return Ok(file);
+        }
+        // The inode of an old segment may have to be read from the disk.
+        run_blocking(Latency::Long, || self.open(fs)).map_err(|error| self.io_error(error))
     }
 
-    /// Like [`Segment::file`], but returns a plain I/O error.
+    /// Like [`Segment::file`], for writers. It returns a plain I/O error, and expects that the inode is cached.
     pub(crate) fn open(&self, fs: &dyn Fs) -> io::Result<Arc<dyn File>> {
         if let Some(file) = self.log.get() {
             return Ok(file);

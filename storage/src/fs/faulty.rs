@@ -19,6 +19,8 @@ pub enum Op {
     Open,
     Write,
     Read,
+    /// The page cache lookup of [`File::read_cached_at`]. A `Read` follows unless it fails.
+    CacheLookup,
     SyncData,
     SyncDir,
     SyncAll,
@@ -36,6 +38,8 @@ pub enum Fault {
     NoSpace,
     /// Fails with EMFILE.
     NoDescriptor,
+    /// Fails with EAGAIN.
+    NotCached,
     /// A write succeeds for only this many bytes.
     ShortWrite(usize),
     /// A write succeeds for only this many bytes, and the next one fails with ENOSPC.
@@ -152,6 +156,7 @@ impl FaultRules {
 fn error_of(fault: Fault) -> io::Error {
     match fault {
         Fault::Io | Fault::ShortWrite(_) => rustix::io::Errno::IO.into(),
+        Fault::NotCached => rustix::io::Errno::AGAIN.into(),
         Fault::NoDescriptor => rustix::io::Errno::MFILE.into(),
         Fault::NoSpace | Fault::ShortWriteThenNoSpace(_) => rustix::io::Errno::NOSPC.into(),
     }
@@ -257,6 +262,11 @@ impl File for FaultyFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.fs.check(Op::Read, &self.path)?;
         self.inner.read_at(buf, position)
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.fs.check(Op::CacheLookup, &self.path)?;
+        self.read_at(buf, position)
     }
 
     fn sync_data(&self) -> io::Result<()> {

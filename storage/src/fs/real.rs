@@ -138,6 +138,15 @@ impl File for RealFile {
         self.0.read_at(buf, position)
     }
 
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        match platform::read_cached(&self.0, buf, position) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
+            // Linux 5.9 and 5.10 may return 0 before the end of the file (`man 2 preadv2`).
+            Ok(0) | Err(_) => self.read_at(buf, position),
+            Ok(read) => Ok(read),
+        }
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         fsync_if_enabled(|| self.0.sync_data())
     }

@@ -19,6 +19,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 pub use mutex::IoMutex;
+pub(crate) use mutex::lock_shared;
 
 /// How often a thread that waits for a directory checks whether the directory has been marked as hung.
 const HUNG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -28,7 +29,7 @@ const HUNG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 pub enum Latency {
     /// Microseconds, because the page cache usually serves the call.
     Short,
-    /// Milliseconds or more, such as an fsync.
+    /// Milliseconds or more, such as an fsync or a read that misses the page cache.
     Long,
 }
 
@@ -45,7 +46,8 @@ pub fn set_blocking_hook(hook: Option<BlockingHook>) -> Option<BlockingHook> {
     HOOK.replace(hook)
 }
 
-fn run_blocking<T>(latency: Latency, work: impl FnOnce() -> T) -> T {
+/// Runs `work` through the current thread's hook.
+pub(crate) fn run_blocking<T>(latency: Latency, work: impl FnOnce() -> T) -> T {
     let Some(hook) = HOOK.get() else { return work() };
     let (mut work, mut result) = (Some(work), None);
     hook(latency, &mut || result = work.take().map(|work| work()));

@@ -1,4 +1,6 @@
 //! A file system that reports every call to the [`IoWatch`] of a log directory.
+//!
+//! A read tries the page cache first, and becomes a long call if it has to wait for the disk.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
@@ -96,7 +98,16 @@ impl File for WatchedFile {
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.watch.call(Short, || self.inner.read_at(buf, position))
+        match self.read_cached_at(buf, position) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                self.watch.call(Long, || self.inner.read_at(buf, position))
+            }
+            cached => cached,
+        }
+    }
+
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.watch.call(Short, || self.inner.read_cached_at(buf, position))
     }
 
     fn sync_data(&self) -> io::Result<()> {

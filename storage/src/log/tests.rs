@@ -2,6 +2,7 @@
 
 mod basics;
 mod checkpoints;
+mod cold_reads;
 mod compaction;
 mod durability;
 mod faults;
@@ -89,7 +90,7 @@ impl TestDisk {
         OpenLogParams {
             topic_partition: TopicPartition::new("topic", 0),
             path: Self::path().to_owned(),
-            config: self.config.clone(),
+            config: Arc::new(self.config.clone()),
             log_start_offset: self.log_start_offset,
             recovery_point: self.recovery_point,
             durable_end: self.durable_end,

@@ -12,6 +12,7 @@ use protocol_codec::Offset;
 
 use super::{Segment, SegmentError};
 use crate::files::names::{OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
+use crate::fs::watch::{Latency, lock_shared, run_blocking};
 use crate::fs::{File, Fs};
 use crate::segment::index::Index;
 use crate::segment::index::txn::AbortedTxn;
@@ -53,20 +54,22 @@ impl Segment {
         fs: &dyn Fs,
         rebuild: impl FnOnce() -> Result<Vec<AbortedTxn>, SegmentError>,
     ) -> Result<(), SegmentError> {
-        if matches!(*self.aborted.read(), TxnIndexState::Loaded(_)) {
+        if matches!(*lock_shared(&self.aborted), TxnIndexState::Loaded(_)) {
             return Ok(());
         }
-        let mut aborted = self.aborted.write();
-        let found = match *aborted {
-            TxnIndexState::Loaded(_) => return Ok(()),
-            TxnIndexState::Stale => None,
-            TxnIndexState::OnDisk => self.read_aborted(fs)?,
-        };
-        *aborted = TxnIndexState::Loaded(match found {
-            Some(found) => found,
-            None => Index::Memory(rebuild()?),
-        });
-        Ok(())
+        run_blocking(Latency::Long, || {
+            let mut aborted = self.aborted.write();
+            let found = match *aborted {
+                TxnIndexState::Loaded(_) => return Ok(()),
+                TxnIndexState::Stale => None,
+                TxnIndexState::OnDisk => self.read_aborted(fs)?,
+            };
+            *aborted = TxnIndexState::Loaded(match found {
+                Some(found) => found,
+                None => Index::Memory(rebuild()?),
+            });
+            Ok(())
+        })
     }
 
     /// Reads the index file. Returns `None` if it cannot be trusted.
@@ -155,7 +158,7 @@ impl Segment {
             return Ok(AbortedTxnSearch::default());
         };
         let mut collected = AbortedTxnSearch::default();
-        for at in index.partition_point(|txn| txn.last_offset < from)?..index.len() {
+        for at in index.search(|txn| txn.last_offset < from)?.count..index.len() {
             let Some(txn) = index.get(at)? else { break };
             if txn.first_offset < to {
                 collected.aborted.push(txn);
@@ -211,10 +214,10 @@ impl Segment {
         let indexes = self.indexes(fs)?;
         let failed = |error| self.io_error(error);
         let offsets = &indexes.offsets;
-        let at = offsets.partition_point(|entry| u64::from(entry.position) < position);
-        let at = at.map_err(failed)?;
-        let mut found = offsets.get(at).map_err(failed)?;
-        if at == 0 && found.is_some_and(|entry| u64::from(entry.position) == position) {
+        let boundary = offsets.search(|entry| u64::from(entry.position) < position);
+        let boundary = boundary.map_err(failed)?;
+        let mut found = boundary.after;
+        if boundary.count == 0 && found.is_some_and(|entry| u64::from(entry.position) == position) {
             found = offsets.get(1).map_err(failed)?;
         }
         Ok(found.map(|entry| self.base_offset + i64::from(entry.relative_offset)))

@@ -12,6 +12,7 @@ pub(crate) mod txn;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::fs::{File, Fs, OpenMode, read_exact_at, write_whole};
 
@@ -27,13 +28,32 @@ pub(crate) trait IndexEntry: Copy {
 /// Size of the largest entry, for stack buffers.
 const ENTRY_BYTES_MAX: usize = 34;
 
+/// The read size for searching an index on disk.
+const BLOCK_BYTES: usize = 4096;
+
+/// The place in an index where a predicate stops being true.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Boundary<E> {
+    /// The number of leading entries that satisfy the predicate.
+    pub(crate) count: usize,
+    /// The last of these entries.
+    pub(crate) before: Option<E>,
+    /// The first entry that does not satisfy the predicate.
+    pub(crate) after: Option<E>,
+}
+
 /// The entries of one index.
 #[derive(Debug)]
 pub(crate) enum Index<E> {
     /// The index of the active segment.
     Memory(Vec<E>),
     /// The index of a sealed segment.
-    Disk { file: Arc<dyn File>, entries: usize },
+    Disk {
+        file: Arc<dyn File>,
+        entries: usize,
+        /// The entry at which the last search ended. A consumer's next search usually ends in the block from there.
+        hint: AtomicUsize,
+    },
 }
 
 impl<E: IndexEntry> Index<E> {
@@ -52,14 +72,14 @@ impl<E: IndexEntry> Index<E> {
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         let entries = usize::try_from(len / E::BYTES as u64).unwrap_or(usize::MAX);
-        Ok(Self::Disk { file, entries })
+        Ok(Self::Disk { file, entries, hint: AtomicUsize::new(0) })
     }
 
     /// Returns an in-memory copy, for a segment that becomes active.
     pub(crate) fn to_memory(&self) -> io::Result<Self> {
         match self {
             Self::Memory(entries) => Ok(Self::Memory(entries.clone())),
-            Self::Disk { file, entries } => {
+            Self::Disk { file, entries, .. } => {
                 let mut bytes = vec![0; entries * E::BYTES];
                 read_exact_at(&**file, &mut bytes, 0)?;
                 Ok(Self::Memory(bytes.chunks_exact(E::BYTES).map(E::decode).collect()))
@@ -84,7 +104,7 @@ impl<E: IndexEntry> Index<E> {
     pub(crate) fn seal(&mut self, file: Arc<dyn File>) {
         if let Self::Memory(entries) = self {
             let entries = entries.len();
-            *self = Self::Disk { file, entries };
+            *self = Self::Disk { file, entries, hint: AtomicUsize::new(0) };
         }
     }
 
@@ -123,29 +143,31 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// Returns the number of leading entries that satisfy `predicate`. As with `slice::partition_point`, no later entry
+    /// Finds the end of the leading entries that satisfy `predicate`. As with `slice::partition_point`, no later entry
     /// may satisfy it.
-    pub(crate) fn partition_point(&self, predicate: impl Fn(&E) -> bool) -> io::Result<usize> {
-        if let Self::Memory(entries) = self {
-            return Ok(entries.partition_point(predicate));
-        }
-        let (mut low, mut high) = (0, self.len());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.get(middle)? {
-                Some(entry) if predicate(&entry) => low = middle + 1,
-                _ => high = middle,
+    pub(crate) fn search(&self, predicate: impl Fn(&E) -> bool) -> io::Result<Boundary<E>> {
+        match self {
+            Self::Memory(entries) => {
+                let count = entries.partition_point(predicate);
+                let (before, after) = entries.split_at(count);
+                Ok(Boundary {
+                    count,
+                    before: before.last().copied(),
+                    after: after.first().copied(),
+                })
+            }
+            Self::Disk { file, entries, hint } => {
+                let found =
+                    search_file(&**file, *entries, hint.load(Ordering::Relaxed), predicate)?;
+                hint.store(found.count.saturating_sub(1), Ordering::Relaxed);
+                Ok(found)
             }
         }
-        Ok(low)
     }
 
-    /// Returns the last entry that satisfies `predicate`, with the precondition of [`Index::partition_point`].
+    /// Returns the last entry that satisfies `predicate`, with the precondition of [`Index::search`].
     pub(crate) fn last_where(&self, predicate: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
-        match self.partition_point(predicate)?.checked_sub(1) {
-            Some(at) => self.get(at),
-            None => Ok(None),
-        }
+        Ok(self.search(predicate)?.before)
     }
 
     /// Keeps the leading entries that satisfy `predicate`. The index must be in memory.
@@ -156,4 +178,31 @@ impl<E: IndexEntry> Index<E> {
             entries.truncate(kept);
         }
     }
+}
+
+/// Performs a binary search that reads one block per step, beginning with the block at entry `start`.
+fn search_file<E: IndexEntry>(
+    file: &dyn File,
+    entries: usize,
+    mut start: usize,
+    predicate: impl Fn(&E) -> bool,
+) -> io::Result<Boundary<E>> {
+    let mut block = [0; BLOCK_BYTES];
+    let mut found = Boundary { count: 0, before: None, after: None };
+    let mut end = entries;
+    while found.count < end {
+        let len = (BLOCK_BYTES / E::BYTES).min(end - found.count);
+        start = start.clamp(found.count, end - len);
+        let bytes = &mut block[..len * E::BYTES];
+        read_exact_at(file, bytes, (start * E::BYTES) as u64)?;
+        for (at, entry) in (start..).zip(bytes.chunks_exact(E::BYTES).map(E::decode)) {
+            if !predicate(&entry) {
+                (end, found.after) = (at, Some(entry));
+                break;
+            }
+            (found.count, found.before) = (at + 1, Some(entry));
+        }
+        start = found.count.midpoint(end).saturating_sub(len / 2);
+    }
+    Ok(found)
 }

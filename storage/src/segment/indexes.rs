@@ -13,7 +13,9 @@ use super::index::{Index, IndexEntry};
 use super::lazy_files::LazyFile;
 use super::{BatchInfo, NO_TIMESTAMP, Segment, SegmentError, TimestampOffset, relative};
 use crate::files::names::{LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX};
+use crate::fs::watch::{Latency, lock_shared, run_blocking};
 use crate::fs::{File, Fs, OpenMode, remove_if_exists};
+use crate::lazy_box::{LazyBox, shared_default};
 
 /// If more trailing bytes of a segment are unindexed, its index is considered incomplete.
 const UNINDEXED_BYTES_MAX: u64 = 4 << 20;
@@ -47,6 +49,15 @@ pub(crate) struct Indexes {
     /// Largest timestamp of the first batch, from which time-based rolling is measured.
     pub(super) first_timestamp: Option<i64>,
 }
+
+impl Default for Indexes {
+    /// Returns the indexes of a log without records.
+    fn default() -> Self {
+        Self::empty(Offset::ZERO, true)
+    }
+}
+
+shared_default!(Indexes);
 
 impl Indexes {
     pub(super) fn empty(base_offset: Offset, loaded: bool) -> Self {
@@ -145,17 +156,19 @@ impl Segment {
     pub(crate) fn indexes(
         &self,
         fs: &dyn Fs,
-    ) -> Result<RwLockReadGuard<'_, Indexes>, SegmentError> {
-        let indexes = self.indexes.read();
+    ) -> Result<RwLockReadGuard<'_, LazyBox<Indexes>>, SegmentError> {
+        let indexes = lock_shared(&self.indexes);
         if indexes.loaded {
             return Ok(indexes);
         }
         drop(indexes);
-        let mut indexes = self.indexes.write();
-        if !indexes.loaded {
-            *indexes = self.load_indexes(fs)?;
-        }
-        Ok(RwLockWriteGuard::downgrade(indexes))
+        run_blocking(Latency::Long, || {
+            let mut indexes = self.indexes.write();
+            if !indexes.loaded {
+                **indexes = self.load_indexes(fs)?;
+            }
+            Ok(RwLockWriteGuard::downgrade(indexes))
+        })
     }
 
     fn load_indexes(&self, fs: &dyn Fs) -> Result<Indexes, SegmentError> {
@@ -221,7 +234,7 @@ impl Segment {
 
     /// Replaces the indexes, before the segment is shared or with the log's lock held.
     pub(crate) fn set_indexes(&self, indexes: Indexes) {
-        *self.indexes.write() = indexes;
+        **self.indexes.write() = indexes;
     }
 
     /// Writes the indexes after the segment's last append, and reads them from disk from then on.

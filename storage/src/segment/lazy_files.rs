@@ -15,6 +15,7 @@ use protocol_codec::Offset;
 use super::open_files::{Handle, OpenFile, OpenFiles};
 use crate::data_dirs::log_dir::LogDir;
 use crate::files::names;
+use crate::fs::watch::{Latency, run_blocking};
 use crate::fs::{File, Fs, OpenMode};
 
 /// State shared by the segments of a log.
@@ -103,7 +104,8 @@ impl LazyFile {
 
     fn open(&self) -> io::Result<Arc<OpenFile>> {
         self.files.open(&self.handle, &|| {
-            self.files.dir.fs.open(&self.files.path(self.suffix), OpenMode::Read)
+            let path = self.files.path(self.suffix);
+            run_blocking(Latency::Long, || self.files.dir.fs.open(&path, OpenMode::Read))
         })
     }
 }

@@ -348,6 +348,10 @@ impl File for OpenFile {
         self.file.read_at(buf, position)
     }
 
+    fn read_cached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.file.read_cached_at(buf, position)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         let written = self.slot.written.load(Ordering::Acquire);
         self.file.sync_data()?;

@@ -11,8 +11,9 @@ use super::{Segment, SegmentError, relative};
 use crate::files::names::LOG_SUFFIX;
 use crate::fs::{File, Fs, read_at_most, read_exact_at};
 
-/// Read size for finding one batch. It is small, because only the headers are needed.
-const WINDOW_BYTES: usize = 2048;
+/// Read size for finding one batch. With the default `index.interval.bytes`, one read covers the headers between two
+/// index entries.
+pub(super) const WINDOW_BYTES: usize = 4096 + 512;
 /// Read size for scanning a whole segment.
 const BULK_WINDOW_BYTES: usize = 64 << 10;
 
@@ -52,6 +53,16 @@ impl Segment {
         end: u64,
     ) -> Result<HeaderScan<'_>, SegmentError> {
         self.scan_with(fs, position, end, [0; WINDOW_BYTES])
+    }
+
+    /// Reads the header of the batch at `position`, or returns `None` if that is not before `end`.
+    pub(super) fn header_at(
+        &self,
+        fs: &dyn Fs,
+        position: u64,
+        end: u64,
+    ) -> Result<Option<BatchAt>, SegmentError> {
+        self.scan_with(fs, position, end, [0; BATCH_OVERHEAD])?.next()
     }
 
     /// Starts a scan to the end of the segment, with a large buffer.

@@ -4,7 +4,9 @@ use bytes::Bytes;
 use protocol_codec::Offset;
 use protocol_codec::records::Batch;
 
-use super::scan::BatchAt;
+use super::index::Boundary;
+use super::index::offset::OffsetEntry;
+use super::scan::{BatchAt, WINDOW_BYTES};
 use super::{Segment, SegmentError};
 use crate::fs::{Fs, read_exact_at};
 
@@ -16,7 +18,20 @@ impl Segment {
         offset: Offset,
         limit: u64,
     ) -> Result<Option<BatchAt>, SegmentError> {
-        let start = self.position_before(fs, offset)?;
+        let Boundary { before, after, .. } = self.entries_around(fs, offset)?;
+        let start = before.map_or(0, |entry| u64::from(entry.position));
+        let last_offset = |entry: OffsetEntry| self.base_offset + i64::from(entry.relative_offset);
+        // Every large batch has an index entry, so trying the next entry usually saves reading the previous header. If
+        // that fails, the scan reports any error that matters.
+        if let Some(next) = after
+            && u64::from(next.position) > start + WINDOW_BYTES as u64
+            && before.map(last_offset) != Some(offset)
+            && let Ok(Some(batch)) = self.header_at(fs, next.position.into(), limit)
+            && Offset(batch.header.base_offset) <= offset
+            && Offset(batch.header.last_offset()) == last_offset(next)
+        {
+            return Ok(Some(batch));
+        }
         let mut scan = self.scan(fs, start.min(limit), limit)?;
         while let Some(batch) = scan.next()? {
             if Offset(batch.header.last_offset()) >= offset {
@@ -45,13 +60,19 @@ impl Segment {
 
     /// Returns the position from which to scan for `offset`: that of an indexed batch that ends at or before it, or 0.
     pub(crate) fn position_before(&self, fs: &dyn Fs, offset: Offset) -> Result<u64, SegmentError> {
+        Ok(self.entries_around(fs, offset)?.before.map_or(0, |entry| u64::from(entry.position)))
+    }
+
+    /// Returns the last index entry at or before `offset`, and the first after it.
+    fn entries_around(
+        &self,
+        fs: &dyn Fs,
+        offset: Offset,
+    ) -> Result<Boundary<OffsetEntry>, SegmentError> {
         let relative = offset - self.base_offset;
         let indexes = self.indexes(fs)?;
-        let found = indexes
-            .offsets
-            .last_where(|entry| i64::from(entry.relative_offset) <= relative)
-            .map_err(|error| self.io_error(error))?;
-        Ok(found.map_or(0, |entry| u64::from(entry.position)))
+        let found = indexes.offsets.search(|entry| i64::from(entry.relative_offset) <= relative);
+        found.map_err(|error| self.io_error(error))
     }
 
     /// Reads a whole batch and verifies its checksum.

@@ -1,13 +1,18 @@
-//! A mutex whose holder may be blocked on a disk.
+//! Locks whose holder may be blocked on a disk.
 
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use super::{HUNG_CHECK_INTERVAL, IoWatch, Latency, run_blocking};
 
 /// A longer wait means that the holder is probably blocked, because a write to the page cache takes microseconds.
 const SHORT_WAIT: Duration = Duration::from_millis(2);
+
+/// Acquires a read lock whose writers perform disk I/O. A long wait goes through the thread's hook.
+pub(crate) fn lock_shared<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
+    lock.try_read_for(SHORT_WAIT).unwrap_or_else(|| run_blocking(Latency::Long, || lock.read()))
+}
 
 /// A mutex that is held across disk I/O, or while waiting for another such mutex. A long wait for it goes through
 /// the thread's [`BlockingHook`](super::BlockingHook).

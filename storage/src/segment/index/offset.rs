@@ -35,9 +35,10 @@ impl IndexEntry for OffsetEntry {
 mod tests {
     use super::super::Index;
     use super::*;
-    use crate::fs::{Fs, MemFs, OpenMode, read_file};
+    use crate::fs::{FaultyFs, Fs, MemFs, Op, OpenMode, read_file};
     use std::io;
     use std::path::Path;
+    use std::sync::Arc;
 
     fn entry(relative_offset: u32, position: u32) -> OffsetEntry {
         OffsetEntry { relative_offset, position }
@@ -75,6 +76,27 @@ mod tests {
         let mut again = open(&fs, path).unwrap().to_memory().unwrap();
         again.retain_front(|entry| entry.position < 300);
         assert_eq!((again.len(), again.last().unwrap()), (1, Some(entry(4, 100))));
+    }
+
+    #[test]
+    fn a_sequential_search_on_disk_reads_one_block() {
+        let fs = FaultyFs::new(Arc::new(MemFs::new()));
+        let memory = Index::Memory((1..=5_000).map(|at| entry(2 * at, at)).collect::<Vec<_>>());
+        let path = Path::new("/x.index");
+        let file = memory.write_out(&fs, path).unwrap().unwrap();
+        let disk = Index::<OffsetEntry>::open(file, path).unwrap();
+        let count_reads = |offset: u32| {
+            let before = fs.count(Op::Read);
+            let predicate = |entry: &OffsetEntry| entry.relative_offset <= offset;
+            assert_eq!(disk.search(predicate).unwrap(), memory.search(predicate).unwrap());
+            fs.count(Op::Read) - before
+        };
+        for offset in (0..11_000).step_by(333) {
+            assert_eq!(count_reads(offset), 1, "offset {offset}");
+        }
+        for offset in (0..2_000).map(|step| step * 7_919 % 10_007) {
+            assert!(count_reads(offset) <= 5, "offset {offset}");
+        }
     }
 
     #[test]
