@@ -2,7 +2,8 @@
 //!
 //! Data in memory is sent with one vectored write. A large file region is sent with `sendfile`, and a small one is
 //! copied into the write buffer. With TLS, everything is copied into full TLS records instead. [`Output::try_write`]
-//! selects the method.
+//! selects the method. In each case, data that is not in the page cache is read in a long call (see
+//! [`storage::fs::watch`]), which does not block the worker's other tasks.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -24,7 +25,7 @@ use crate::stream::Transport;
 const COPIED_BYTES_MAX: usize = 4 << 10;
 
 /// File regions up to this size are copied, which is as fast as `sendfile` and saves two system calls.
-const READ_REGION_BYTES_MAX: usize = 16 << 10;
+const READ_REGION_BYTES_MAX: usize = 32 << 10;
 
 /// The limit per `sendfile` call, so that one reader cannot monopolize a worker thread.
 const SENDFILE_BYTES_MAX: usize = 512 << 10;
@@ -58,6 +59,8 @@ pub struct Output {
     encrypted: usize,
     /// The region bytes copied since the queue was last empty.
     read_bytes: usize,
+    /// The number of bytes at the start of the first piece that are known to be in the page cache.
+    prefetched: usize,
     /// Response bytes that are not charged to the budget yet.
     uncharged: usize,
     /// The budget reservations for the unsent data.
@@ -255,7 +258,7 @@ impl Output {
                     return Ok(WriteStatus::Yield);
                 }
                 Some(Piece::Region(region)) => {
-                    let sent = send_region(stream, region);
+                    let sent = send_region(stream, region, &mut self.prefetched);
                     file_bytes += sent.as_ref().copied().unwrap_or(0);
                     sent
                 }
@@ -281,6 +284,10 @@ impl Output {
             count += 1;
         }
         match &slices[..count] {
+            // A header shares its TCP segment with the records that follow, which saves the client a wakeup.
+            parts if count < self.pieces.len() => {
+                stream.try_io(Interest::WRITABLE, || platform::send_more(stream.as_fd(), parts))
+            }
             [one] => stream.try_write(one),
             several => stream.try_write_vectored(several),
         }
@@ -335,11 +342,21 @@ pub enum WriteStatus {
     Yield,
 }
 
-fn send_region(stream: &TcpStream, region: &FileRegion) -> io::Result<usize> {
+/// Sends the start of `region`. `prefetched` is the number of its bytes that are known to be cached, before and after.
+fn send_region(
+    stream: &TcpStream,
+    region: &FileRegion,
+    prefetched: &mut usize,
+) -> io::Result<usize> {
     let Some(file) = region.file.as_fd().filter(|_| !platform::is_portable()) else {
         return send_by_reading(stream, region);
     };
-    let len = region.len.min(SENDFILE_BYTES_MAX);
+    if *prefetched == 0 {
+        let len = region.len.min(SENDFILE_BYTES_MAX);
+        region.prefetch(len)?;
+        *prefetched = len;
+    }
+    let len = *prefetched;
     let sent = stream.try_io(Interest::WRITABLE, || {
         let send = || platform::send_file(stream.as_fd(), file, region.position, len);
         match region.file.watch() {
@@ -351,6 +368,7 @@ fn send_region(stream: &TcpStream, region: &FileRegion) -> io::Result<usize> {
         // The file is shorter than its index indicates, so the response cannot be completed.
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
+    *prefetched -= sent;
     Ok(sent)
 }
 
@@ -364,10 +382,12 @@ fn send_by_reading(stream: &TcpStream, region: &FileRegion) -> io::Result<usize>
 mod tests {
     use super::*;
     use std::path::Path;
-    use storage::fs::{Fs, MemFs, OpenMode, RealFs};
+    use std::sync::Arc;
+    use storage::fs::{Fault, FaultRule, FaultyFs, Fs, MemFs, Op, OpenMode, RealFs};
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpListener;
 
+    /// Sends a small, a large, a small and a large region, each after bytes from memory.
     async fn check(fs: &dyn Fs, path: &Path) {
         let content: Vec<u8> = (0..2_000_000_u32).map(|i| (i % 253) as u8).collect();
         let file = fs.open(path, OpenMode::Create).unwrap();
@@ -379,7 +399,8 @@ mod tests {
 
         let mut output = Output::default();
         let mut expected = Vec::new();
-        for (position, len) in [(5, 100), (0, 1_900_000), (77, 16 << 10), (99, 20_000)] {
+        for (position, len) in [(5, 100), (0, 1_900_000), (77, READ_REGION_BYTES_MAX), (99, 40_000)]
+        {
             let memory = vec![position as u8; len / 3];
             expected.extend_from_slice(&memory);
             output.push(Bytes::from(memory));
@@ -404,6 +425,21 @@ mod tests {
         let memory = MemFs::default();
         memory.create_dir_all(Path::new("/d")).unwrap();
         check(&memory, Path::new("/d/log")).await;
+    }
+
+    #[tokio::test]
+    async fn reads_a_large_region_before_sendfile_only_if_it_is_not_cached() {
+        if platform::is_portable() {
+            return;
+        }
+        let dir = tempfile::tempdir().unwrap();
+        let (warm, cold) = (FaultyFs::new(Arc::new(RealFs)), FaultyFs::new(Arc::new(RealFs)));
+        cold.add(FaultRule::next(Op::CacheLookup, usize::MAX, Fault::NotCached));
+        check(&warm, &dir.path().join("warm")).await;
+        check(&cold, &dir.path().join("cold")).await;
+        // The large regions have five parts of up to 512 KiB, or 16 of up to 128 KiB. The small ones take two reads.
+        assert_eq!((warm.count(Op::CacheLookup), warm.count(Op::Read)), (5, 2 + 5));
+        assert_eq!((cold.count(Op::CacheLookup), cold.count(Op::Read)), (5, 2 + 16));
     }
 
     #[test]
