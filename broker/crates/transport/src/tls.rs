@@ -20,8 +20,9 @@ use tokio::net::TcpStream;
 
 use self::session::{Outgoing, PlaintextSink, Session, TlsAction};
 
-/// The plaintext that is encrypted per socket write: four full records.
-const PLAIN_BYTES: usize = 64 << 10;
+/// The plaintext that is encrypted per socket write: five full records, so that a response with 64 KiB of records and
+/// its headers takes one write.
+const PLAIN_BYTES: usize = 80 << 10;
 
 /// The buffer size for [`PLAIN_BYTES`] after encryption (up to 256 more bytes per record, RFC 8446, section 5.2), plus
 /// protocol messages.
