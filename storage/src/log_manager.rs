@@ -2,7 +2,8 @@
 //!
 //! One lock protects the map of logs. The disk is accessed under that lock only during startup. [`LogManager::tick`]
 //! runs the periodic work (retention, checkpoints, delayed deletion), on a background thread if
-//! [`LogManager::start_ticking`] was called. A tick does not access the disk for an idle log.
+//! [`LogManager::start_ticking`] was called. A tick visits only the logs that have changed or have a deadline. The
+//! tasks that scan all logs run rarely, and do not access the disk for an idle log.
 //!
 //! Invariants:
 //! - A partition has at most one log, in one log directory. A log that fails to open is kept as failed, with the
@@ -44,7 +45,7 @@ mod tests;
 mod tick;
 mod truncate;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
@@ -149,11 +150,14 @@ pub struct LogManager {
 /// The manager's state for one log directory.
 #[derive(Debug)]
 struct ManagedDir {
-    context: LogContext,
+    context: Arc<LogContext>,
     directory_id: Option<Uuid>,
     /// `None` once the manager is closed.
     sync_threads: Mutex<Option<SyncThreads>>,
     removals: Mutex<Vec<PendingRemoval>>,
+    /// The logs that have changed since the last periodic checkpoint of the high watermarks. `None` before the first
+    /// one, which covers all logs.
+    stale_high_watermarks: Mutex<Option<HashSet<TopicPartition>>>,
     low_space: AtomicBool,
     /// The result of the last periodic disk space check.
     last_space: Mutex<Option<DiskSpace>>,
@@ -237,6 +241,8 @@ impl LogTable {
 
     fn remove(&mut self, partition: &TopicPartition) -> Option<LogEntry> {
         let entry = self.by_partition.remove(partition)?;
+        // The next checkpoint of the high watermarks must drop its entry.
+        entry.log.mark_changed();
         if let Some(count) = self.counts.get_mut(entry.dir) {
             *count -= 1;
         }

@@ -38,6 +38,8 @@ pub struct LogDir {
     sealed: SealedFiles,
     /// The current contents of the checkpoint files, by file name.
     checkpoints: Mutex<HashMap<&'static str, Offsets>>,
+    /// The logs that the next tick must visit. A flag in each log prevents duplicates.
+    changed_logs: Mutex<Vec<TopicPartition>>,
 }
 
 impl LogDir {
@@ -52,6 +54,7 @@ impl LogDir {
             offline_reason: OnceLock::new(),
             sealed: SealedFiles::default(),
             checkpoints: Mutex::default(),
+            changed_logs: Mutex::default(),
         }
     }
 
@@ -72,6 +75,10 @@ impl LogDir {
     /// Returns the checksums of the sealed files.
     pub(crate) fn sealed(&self) -> &SealedFiles {
         &self.sealed
+    }
+
+    pub(crate) fn changed_logs(&self) -> &Mutex<Vec<TopicPartition>> {
+        &self.changed_logs
     }
 
     pub(crate) fn checkpoints(&self) -> &Mutex<HashMap<&'static str, Offsets>> {

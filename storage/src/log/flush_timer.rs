@@ -114,7 +114,8 @@ impl Log {
     /// Queues an fsync if records have been unflushed for `flush.ms`. Returns the next deadline, if there is one.
     pub(super) fn flush_if_due(self: &Arc<Self>, now_ms: i64) -> Option<i64> {
         let flush_ms = self.config.load().flush_ms;
-        let mut writer = self.lock_writer();
+        // A `WriterGuard` would mark the log as changed in every tick.
+        let mut writer = self.writer.lock();
         let Some(since_ms) = writer.unflushed.since_ms.filter(|_| flush_ms < i64::MAX) else {
             writer.unflushed.is_in_timer = false;
             return None;

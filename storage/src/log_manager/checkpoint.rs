@@ -1,7 +1,7 @@
 //! Writes the checkpoint files of each log directory. A file is rewritten only if its contents change.
 
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use protocol_codec::Offset;
@@ -117,6 +117,47 @@ impl LogManager {
             }
             offsets
         })
+    }
+
+    /// Checkpoints the high watermarks of the logs that have changed since the last call. A failed write is retried by
+    /// the next call.
+    pub(super) fn update_high_watermarks(&self) {
+        for (index, dir) in self.dirs.iter().enumerate() {
+            let mut stale = dir.stale_high_watermarks.lock();
+            let is_written = match &*stale {
+                None => self.write_high_watermarks(index, dir),
+                Some(changed) if changed.is_empty() => true,
+                Some(changed) => dir.write_checkpoint(REPLICATION_CHECKPOINT, |previous| {
+                    self.updated_high_watermarks(index, previous, changed)
+                }),
+            };
+            if is_written {
+                *stale = Some(HashSet::new());
+            }
+        }
+    }
+
+    /// Returns `previous` with the current values of the `changed` logs in the log directory at `index`.
+    fn updated_high_watermarks(
+        &self,
+        index: usize,
+        previous: &Offsets,
+        changed: &HashSet<TopicPartition>,
+    ) -> Offsets {
+        let mut offsets = previous.clone();
+        for partition in changed {
+            let logs = self.logs.read();
+            let entry = logs.by_partition.get(partition).filter(|entry| entry.dir == index);
+            let log = entry.map(|entry| Arc::clone(&entry.log));
+            // The log may be blocked on its disk.
+            drop(logs);
+            let checkpointed = previous.get(partition).copied();
+            match log.and_then(|log| log.high_watermark_to_checkpoint(checkpointed)) {
+                Some(offset) => offsets.insert(partition.clone(), offset),
+                None => offsets.remove(partition),
+            };
+        }
+        offsets
     }
 
     pub(super) fn write_recovery_points(&self, index: usize, dir: &ManagedDir) -> bool {

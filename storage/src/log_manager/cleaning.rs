@@ -217,14 +217,10 @@ impl LogManager {
         state.last_run_ms = Some(now_ms);
         state.remove_expired(now_ms);
         let (mut logs, mut ranges, mut reset) = (Vec::new(), Vec::new(), Vec::new());
-        for log in self.claimed_logs() {
+        for log in self.claimed_logs(|log| log.config().cleanup_policy.compact) {
             let config = log.config();
             // The active segment alone is never cleaned.
-            if !config.cleanup_policy.compact || log.segment_count() < 2 || log.failure().is_some()
-            {
-                continue;
-            }
-            if state.should_skip(&log) {
+            if log.segment_count() < 2 || log.failure().is_some() || state.should_skip(&log) {
                 continue;
             }
             match isolated(|| log.cleaner_summary(now_ms)) {

@@ -106,7 +106,10 @@ impl LogManager {
                 schedule.space.is_due(now_ms),
             )
         };
-        for log in self.claimed_logs() {
+        let is_full = self.dirs.iter().any(|dir| dir.log_dir().is_full());
+        let changed = self.take_changed_logs();
+        let visits_all = producers || retention || is_full;
+        for log in if visits_all { self.claimed_logs(|_| true) } else { changed } {
             let task = format_args!("periodic maintenance of {}", log.topic_partition());
             catch_panic(task, || self.maintain_log(&log, now_ms, producers, retention));
         }
@@ -122,12 +125,32 @@ impl LogManager {
             catch_panic("the log start offset checkpoint", || self.checkpoint_log_start_offsets());
         }
         if high_watermarks {
-            catch_panic("the high watermark checkpoint", || self.checkpoint_high_watermarks());
+            catch_panic("the high watermark checkpoint", || self.update_high_watermarks());
         }
         if space || self.dirs.iter().any(|dir| dir.log_dir().is_full()) {
             catch_panic("the disk space check", || self.check_disk_space());
         }
         self.report()
+    }
+
+    /// Returns the claimed logs that have changed since the last call or have a deadline. Claiming a log changes it.
+    pub(super) fn take_changed_logs(&self) -> Vec<Arc<Log>> {
+        let mut claimed = Vec::new();
+        for dir in &self.dirs {
+            let changed = mem::take(&mut *dir.log_dir().changed_logs().lock());
+            let logs = self.logs.read();
+            for entry in changed.iter().filter_map(|partition| logs.by_partition.get(partition)) {
+                entry.log.clear_changed();
+                if entry.is_claimed {
+                    claimed.push(Arc::clone(&entry.log));
+                }
+            }
+            drop(logs);
+            if let Some(stale) = &mut *dir.stale_high_watermarks.lock() {
+                stale.extend(changed);
+            }
+        }
+        claimed
     }
 
     fn maintain_log(&self, log: &Arc<Log>, now_ms: i64, producers: bool, retention: bool) {
@@ -161,9 +184,11 @@ impl LogManager {
         }
     }
 
-    pub(super) fn claimed_logs(&self) -> Vec<Arc<Log>> {
+    /// Returns the claimed logs that match `filter`. It runs under the lock of the map, so it must not block.
+    pub(super) fn claimed_logs(&self, filter: impl Fn(&Log) -> bool) -> Vec<Arc<Log>> {
         let logs = self.logs.read();
-        let claimed = logs.by_partition.values().filter(|entry| entry.is_claimed);
+        let claimed =
+            logs.by_partition.values().filter(|entry| entry.is_claimed && filter(&entry.log));
         claimed.map(|entry| Arc::clone(&entry.log)).collect()
     }
 

@@ -34,6 +34,49 @@ fn idle_logs_cost_no_disk_access() {
 }
 
 #[test]
+fn tick_visits_only_logs_that_changed_or_have_a_deadline() {
+    let machine = Machine::new(&["/a", "/b"]);
+    let (manager, _) = machine.start();
+    let logs: Vec<Arc<Log>> = (0..100).map(|number| create(&manager, number)).collect();
+    manager.tick(0);
+    assert!(manager.take_changed_logs().is_empty());
+    append(&logs[7], 1);
+    append(&logs[7], 1);
+    assert_eq!(manager.take_changed_logs().len(), 1);
+    logs[7].update_config(LogConfig { flush_ms: 20_000, ..LogConfig::default() });
+    manager.tick(1_000);
+    manager.tick(10_000);
+    assert_eq!(manager.take_changed_logs().len(), 1, "the flush is still pending");
+}
+
+#[test]
+fn high_watermark_checkpoint_follows_changed_and_deleted_logs() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let replicate = |number| {
+        let log = create(&manager, number);
+        append_durably(&log, 5);
+        log.set_committed(crate::CommitLimit::UpTo(log.log_end_offset()));
+    };
+    let checkpoint_at = |now_ms| -> Vec<(i32, i64)> {
+        manager.tick(now_ms);
+        let written = manager.dirs[0].log_dir().checkpoints().lock();
+        let offsets = written["replication-offset-checkpoint"].iter();
+        offsets.map(|(partition, offset)| (partition.partition, offset.0)).collect()
+    };
+    manager.tick(0);
+    replicate(0);
+    replicate(1);
+    assert_eq!(checkpoint_at(5_000), [(0, 5), (1, 5)]);
+    replicate(1);
+    replicate(2);
+    assert_eq!(checkpoint_at(6_000), [(0, 5), (1, 5)]);
+    assert_eq!(checkpoint_at(10_000), [(0, 5), (1, 10), (2, 5)]);
+    assert!(manager.delete(&partition(0), 10_000).unwrap());
+    assert_eq!(checkpoint_at(15_000), [(1, 10), (2, 5)]);
+}
+
+#[test]
 fn runs_retention_and_checkpoints_on_schedule() {
     let machine = Machine::new(&["/a"]);
     let (manager, _) = machine.start();
