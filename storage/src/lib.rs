@@ -54,7 +54,7 @@ pub use log::Log;
 pub use log::append::{AppendError, AppendInfo, RequiredAcks};
 pub use log::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 pub use log::deferred_wakes::{wake_or_defer, with_deferred_wakes};
-pub use log::group_commit::with_group_commit;
+pub use log::group_commit::{GroupCommitScope, with_group_commit};
 pub use log::high_watermark::{AdvancedOffset, CommitLimit, Durable, NotDurable};
 pub use log::producer_state::admission::Admission;
 pub use log::producer_state::verification::{Verification, VerificationGuard, Verifications};

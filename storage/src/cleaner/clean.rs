@@ -146,7 +146,7 @@ impl CompactionRun<'_> {
         let aborted = self.log.aborted_transactions(dirty.start, dirty.end)?;
         let limits = self.limits;
         let mut work = CompactionState {
-            config: self.log.config(),
+            config: Arc::clone(&self.log.config()),
             segments: Vec::new(),
             map: OffsetMap::for_range(limits.map_bytes, limits.load_factor, &dirty),
             last_records: self.log.last_records(),

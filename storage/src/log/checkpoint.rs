@@ -15,6 +15,7 @@ use super::writer::WriterPhase;
 use super::{Log, producers};
 use crate::files::names;
 use crate::fs::{Fs, OpenMode, write_whole};
+use crate::lazy_box::shared_default;
 use crate::segment::index_checkpoint::INDEX_CHECKPOINT_FILE;
 
 /// Minimum number of new bytes for which the indexes are saved again.
@@ -34,6 +35,8 @@ pub(super) struct CheckpointState {
     /// Number of truncations.
     truncations: u64,
 }
+
+shared_default!(CheckpointState);
 
 /// The state to save once the records are durable.
 struct CheckpointDraft {
@@ -109,7 +112,7 @@ impl Log {
     /// Deletes the saved state before a truncation.
     pub(super) fn invalidate_checkpoint(&self) -> io::Result<()> {
         let mut checkpointed = self.checkpointed.lock();
-        *checkpointed = CheckpointState {
+        **checkpointed = CheckpointState {
             truncations: checkpointed.truncations + 1,
             ..CheckpointState::default()
         };

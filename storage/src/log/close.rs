@@ -101,7 +101,7 @@ impl Log {
             let _no_sync = self.sync_lock.lock();
             self.lock_writer().close();
             // Bypass `fail`, which would log an error.
-            let _ = self.failed.set("the partition was deleted".to_owned());
+            let _ = self.failed.set("the partition was deleted".into());
             // A recreated topic may soon reuse the directory.
             for segment in self.segments.load().iter() {
                 segment.retire();

@@ -56,6 +56,10 @@ impl LeaderEpochCache {
         {
             self.entries.pop();
         }
+        if self.entries.is_empty() {
+            // Many logs keep a single epoch, and `push` would allocate four entries.
+            self.entries.reserve_exact(1);
+        }
         self.entries.push(EpochEntry { epoch, start_offset });
         true
     }

@@ -50,7 +50,7 @@ pub struct OpenLogParams {
     pub topic_partition: TopicPartition,
     /// The partition's directory.
     pub path: PathBuf,
-    pub config: LogConfig,
+    pub config: Arc<LogConfig>,
     /// From `log-start-offset-checkpoint`; 0 if there is none.
     pub log_start_offset: Offset,
     /// From `recovery-point-offset-checkpoint`; 0 if there is none.
@@ -135,9 +135,10 @@ impl Log {
     /// # Errors
     /// Fails on an I/O error, or if durable data is corrupt or missing.
     pub fn open(
-        context: LogContext,
+        context: impl Into<Arc<LogContext>>,
         open: &OpenLogParams,
     ) -> Result<(Arc<Self>, LogRecovery), OpenLogError> {
+        let context: Arc<LogContext> = context.into();
         let path: Arc<Path> = Arc::from(open.path.as_path());
         let fs = Arc::clone(&context.fs);
         let mut loader = LogLoader {
@@ -183,7 +184,7 @@ impl Log {
         // Records above the high watermark may still be truncated to match the leader.
         let high_watermark = open.high_watermark.max(open.log_start_offset).max(start_offset);
         writer.init_high_watermark(high_watermark.min(next_offset));
-        writer.producers = producers;
+        *writer.producers = producers;
         writer.epochs = epochs;
         writer.epochs_unwritten = !epochs_written;
 

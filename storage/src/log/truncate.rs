@@ -249,7 +249,7 @@ impl Log {
         let mut producers = loaded.map_err(io::Error::other)?;
         // A snapshot does not record unreplicated markers.
         producers.inherit_unreplicated(&writer.producers, offset);
-        writer.producers = producers;
+        *writer.producers = producers;
         if writer.epochs.truncate_from_end(offset) {
             self.write_epochs_now(writer)?;
         }

@@ -12,6 +12,7 @@ use super::Log;
 use super::high_watermark::CommitLimit;
 use super::log_end::LogEnd;
 use super::role::ReplicaRole;
+use crate::lazy_box::{LazyBox, shared_default};
 use crate::log::leader_epoch_cache::LeaderEpochCache;
 use crate::log::producer_state::ProducerStateManager;
 use crate::log::producer_state::verification::Verifications;
@@ -32,7 +33,7 @@ pub(super) struct Writer {
     pub(super) committed: CommitLimit,
     /// See [`Log::high_watermark`].
     pub(super) high_watermark: Offset,
-    pub(super) producers: ProducerStateManager,
+    pub(super) producers: LazyBox<ProducerStateManager>,
     pub(super) counted_producers: CountedProducers,
     pub(super) verifications: Verifications,
     pub(super) epochs: LeaderEpochCache,
@@ -49,6 +50,8 @@ pub(super) struct Writer {
     pub(super) unflushed: Unflushed,
     pub(super) phase: WriterPhase,
 }
+
+shared_default!(ProducerStateManager);
 
 /// One log's part of [`LogContext::producer_count`](super::LogContext::producer_count). It is updated whenever a
 /// [`WriterGuard`] is released, so it follows every change of the producer state.
@@ -110,7 +113,8 @@ pub enum Unwritable {
     Closed(TopicPartition),
 }
 
-/// Guard of the writer lock. A panic while it is held fails the log, because the state may be inconsistent.
+/// Guard of the writer lock. Releasing it marks the log as changed. A panic while it is held fails the log, because the
+/// state may be inconsistent.
 pub(super) struct WriterGuard<'a> {
     log: &'a Log,
     writer: MutexGuard<'a, Writer>,
@@ -133,6 +137,7 @@ impl Drop for WriterGuard<'_> {
     fn drop(&mut self) {
         let producers = self.writer.producers.len();
         self.writer.counted_producers.set(producers);
+        self.log.mark_changed();
         if std::thread::panicking() {
             self.log.fail("a thread panicked while writing to it");
         }
@@ -190,7 +195,7 @@ impl Log {
 
     pub(super) fn check_writable(&self) -> Result<(), Unwritable> {
         if let Some(reason) = self.failed.get() {
-            let (log, reason) = (self.topic_partition.clone(), reason.clone());
+            let (log, reason) = (self.topic_partition.clone(), reason.to_string());
             return Err(Unwritable::LogFailed { log, reason });
         }
         let dir = &self.context.dir;
@@ -224,7 +229,7 @@ impl Writer {
             role: ReplicaRole::Follower { epoch: None },
             committed: CommitLimit::UpTo(next_offset),
             high_watermark: next_offset,
-            producers: ProducerStateManager::new(),
+            producers: LazyBox::default(),
             counted_producers: CountedProducers::default(),
             verifications: Verifications::default(),
             epochs: LeaderEpochCache::new(),

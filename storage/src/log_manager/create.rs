@@ -73,14 +73,14 @@ impl LogManager {
         &self,
         partition: &TopicPartition,
         topic_id: Uuid,
-        config: LogConfig,
+        config: impl Into<Arc<LogConfig>>,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
         if !self.contains(partition) {
             (0..self.dirs.len())
                 .try_for_each(|index| self.purge_stale_checkpoints(partition, index))?;
         }
-        self.get_or_insert(partition, topic_id, config, placement)
+        self.get_or_insert(partition, topic_id, config.into(), placement)
     }
 
     /// Like [`LogManager::get_or_create`], but does not wait for a hung directory. The checkpoints of such a directory
@@ -92,7 +92,7 @@ impl LogManager {
         self: &Arc<Self>,
         partition: &TopicPartition,
         topic_id: Uuid,
-        config: LogConfig,
+        config: impl Into<Arc<LogConfig>>,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
         let is_new = !self.contains(partition);
@@ -103,14 +103,14 @@ impl LogManager {
                 dir.log_dir().io().run_unless_hung(purge).transpose()?;
             }
         }
-        self.get_or_insert(partition, topic_id, config, placement)
+        self.get_or_insert(partition, topic_id, config.into(), placement)
     }
 
     fn get_or_insert(
         &self,
         partition: &TopicPartition,
         topic_id: Uuid,
-        config: LogConfig,
+        config: Arc<LogConfig>,
         placement: Placement,
     ) -> Result<Arc<Log>, CreateLogError> {
         let mut logs = self.logs.write();
@@ -153,7 +153,7 @@ impl LogManager {
         entry: &mut LogEntry,
         partition: &TopicPartition,
         topic_id: Uuid,
-        config: LogConfig,
+        config: Arc<LogConfig>,
     ) -> Result<Arc<Log>, CreateLogError> {
         let found = match entry.topic_id {
             Some(found) => found,

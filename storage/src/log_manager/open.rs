@@ -140,17 +140,18 @@ impl ManagedDir {
         let sync_queue = SyncQueue::with(started.journal, flush_timer.clone());
         let threads = SyncThreads::start(&sync_queue, config.sync_threads_per_data_dir)?;
         Ok(Self {
-            context: LogContext {
+            context: Arc::new(LogContext {
                 fs: Arc::clone(fs),
                 dir: dir.log_dir,
                 open_files: open_files.clone(),
                 sync_queue,
                 producer_id_expiration_ms: config.producer_id_expiration_ms,
                 producer_count: Arc::clone(producer_count),
-            },
+            }),
             directory_id: dir.directory_id,
             sync_threads: Mutex::new(Some(threads)),
             removals: Mutex::default(),
+            stale_high_watermarks: Mutex::default(),
             low_space: AtomicBool::new(false),
             last_space: Mutex::default(),
             offline_reported: AtomicBool::new(false),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
@@ -143,11 +144,12 @@ pub(super) fn open_logs(
     progress: &(dyn Fn(RecoveryProgress<'_>) + Sync),
     opened: &OpenedLogs,
 ) {
+    let log_config = &Arc::new(config.default_log_config.clone());
     thread::scope(|scope| {
         for dir in loaders {
             let workers = config.recovery_threads_per_data_dir.clamp(1, dir.total.max(1));
             scope.spawn(move || {
-                let run = |()| dir.run(&config.default_log_config, now_ms, progress, opened);
+                let run = |()| dir.run(log_config, now_ms, progress, opened);
                 if for_each(vec![(); workers], workers, run).len() < workers {
                     dir.fail("a thread panicked while opening its logs");
                 }
@@ -171,7 +173,7 @@ impl DirLoader<'_> {
 
     fn run(
         &self,
-        config: &LogConfig,
+        config: &Arc<LogConfig>,
         now_ms: i64,
         progress: &(dyn Fn(RecoveryProgress<'_>) + Sync),
         opened: &OpenedLogs,
@@ -205,7 +207,7 @@ impl DirLoader<'_> {
         &self,
         partition: &TopicPartition,
         path: &Path,
-        config: &LogConfig,
+        config: &Arc<LogConfig>,
         now_ms: i64,
     ) -> Result<Option<LogEntry>, FailedLog> {
         let failed = |topic_id, reason| FailedLog { path: path.to_owned(), reason, topic_id };

@@ -6,7 +6,7 @@
 //! Invariant: a verification is valid only if the producer's transaction has not ended in this partition since the
 //! verification began. A guard identifies that period.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use protocol_codec::ProducerId;
 
@@ -33,7 +33,7 @@ pub enum Verification {
 /// The pending verifications of a partition, by producer ID.
 #[derive(Debug, Default)]
 pub struct Verifications {
-    pending: HashMap<ProducerId, PendingVerification>,
+    pending: BTreeMap<ProducerId, PendingVerification>,
     guards: u64,
 }
 

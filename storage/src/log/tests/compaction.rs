@@ -479,7 +479,7 @@ fn recovery_accepts_compaction_gaps_without_recovery_point() {
     clean(&log, 10_000);
     assert_eq!(batches(&log, 0), [0, 2, 3]);
     // A topic's cleanup policy is not known yet when its logs are opened.
-    let config = LogConfig::default();
+    let config = Arc::new(LogConfig::default());
     let first_dirty_offset = log.first_dirty_offset();
     let open =
         OpenLogParams { config, recovery_point: Offset(0), first_dirty_offset, ..disk.open_log() };

@@ -32,7 +32,7 @@ use super::purgatory::{Offsets, Purgatory};
 use crate::error_mapping::ToErrorCode;
 use crate::metrics::TopicCounters;
 
-pub use replica_summary::ReplicaSummary;
+pub(crate) use replica_summary::ReplicaSummary;
 
 /// A hung directory serves no more reads once this many calls are blocked in it, because each occupies a thread.
 const HUNG_CALLS_MAX: usize = 64;
