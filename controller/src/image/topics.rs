@@ -27,6 +27,10 @@ pub const LOST_DIRECTORY: Uuid = Uuid::ONE;
 /// deletions than this keeps the logs of the oldest ones and logs a warning.
 const DELETED_IDS_MAX: usize = 10_000;
 
+/// The number of preceding partitions whose registration a partition may share. Three replicas have six orders, and
+/// two log directories double that.
+const SHARING_WINDOW: usize = 12;
+
 /// All topics of the cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TopicsImage {
@@ -40,7 +44,8 @@ pub struct TopicsImage {
 }
 
 /// One topic.
-#[derive(Clone, Debug, PartialEq)]
+// With `Eq`, an `Arc` compares its pointer first, so a delta does not read the partitions of unchanged topics.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {
     pub name: Arc<str>,
     pub id: Uuid,
@@ -155,6 +160,21 @@ impl TopicImage {
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }
+
+    /// Returns an equal registration of a partition shortly before `index`, or else allocates one. The partitions of a
+    /// large topic repeat a few assignments, and each registration takes about 300 bytes.
+    fn share(
+        &self,
+        index: usize,
+        registration: PartitionRegistration,
+    ) -> Arc<PartitionRegistration> {
+        let window = (index.saturating_sub(SHARING_WINDOW)..index).rev();
+        let mut preceding = window.filter_map(|at| self.partitions.get(at));
+        match preceding.find(|other| ***other == registration) {
+            Some(equal) => Arc::clone(equal),
+            None => Arc::new(registration),
+        }
+    }
 }
 
 impl TopicsImage {
@@ -264,11 +284,12 @@ impl TopicsImage {
         let topic = self.by_id.get_mut(topic_id).ok_or(ApplyError::UnknownTopic(*topic_id))?;
         let index = usize::try_from(partition_id).map_err(|_| unknown.clone())?;
         let topic = Arc::make_mut(topic);
+        let registration = topic.share(index, registration);
         if index == topic.partitions.len() {
-            topic.partitions.push_back(Arc::new(registration));
+            topic.partitions.push_back(registration);
             self.partition_count += 1;
         } else {
-            *topic.partitions.get_mut(index).ok_or(unknown)? = Arc::new(registration);
+            *topic.partitions.get_mut(index).ok_or(unknown)? = registration;
         }
         Ok(())
     }
@@ -291,4 +312,26 @@ fn has_collision_chars(name: &str) -> bool {
 
 fn unify_collision_chars(name: &str) -> Arc<str> {
     Arc::from(name.replace('.', "_"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_registrations_share_memory_and_change_independently() {
+        let (mut topics, topic_id) = (TopicsImage::default(), Uuid::ONE);
+        topics.add_topic(&"orders".into(), topic_id).unwrap();
+        for partition_id in 0..4 {
+            let replicas = vec![BrokerId(partition_id % 2)];
+            let registration = PartitionRegistration { replicas, ..Default::default() };
+            topics.set_partition(&topic_id, partition_id, registration).unwrap();
+        }
+        let leader = Some(Some(BrokerId(1)));
+        let change = PartitionChange { topic_id, partition_id: 1, leader, ..Default::default() };
+        topics.change_partition(&change).unwrap();
+        let partitions: Vec<_> = topics.by_id(&topic_id).unwrap().partitions().collect();
+        assert!(Arc::ptr_eq(partitions[0], partitions[2]));
+        assert_eq!((partitions[1].leader, partitions[3].leader), (Some(BrokerId(1)), None));
+    }
 }
