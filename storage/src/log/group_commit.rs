@@ -1,14 +1,15 @@
-//! Lets the appends of one request to several logs share one fsync.
+//! Lets the appends of one request, or of pipelined requests, share one fsync.
 //!
 //! The commit thread starts as soon as one log is queued. Without this, the first log would be committed alone and the
 //! others would wait for a second fsync.
 
 use std::cell::RefCell;
+use std::marker::PhantomData;
 use std::sync::Arc;
 
 use super::Log;
 
-/// The logs that have requested an fsync during this thread's `with_group_commit` call.
+/// The logs that have requested an fsync in this thread's [`GroupCommitScope`].
 #[derive(Default)]
 struct DeferredSyncs {
     is_deferring: bool,
@@ -19,18 +20,32 @@ thread_local! {
     static DEFERRED_SYNCS: RefCell<DeferredSyncs> = RefCell::default();
 }
 
-/// Queues the deferred logs when dropped, even during a panic.
-struct GroupCommitGuard;
+/// Defers the fsyncs that this thread requests, and queues them together when it is dropped, even during a panic. The
+/// thread must not wait for any of them in the meantime. A nested scope has no effect.
+#[derive(Debug)]
+pub struct GroupCommitScope {
+    is_outermost: bool,
+    /// The scope belongs to one thread, so it must not be held across an `await`.
+    _not_send: PhantomData<*const ()>,
+}
 
-/// Runs `appends` and then queues all fsyncs that it requested together. `appends` must not wait for any of them.
+impl GroupCommitScope {
+    /// Starts deferring.
+    #[must_use]
+    pub fn enter() -> Self {
+        let is_outermost = DEFERRED_SYNCS
+            .with_borrow_mut(|deferred| !std::mem::replace(&mut deferred.is_deferring, true));
+        Self { is_outermost, _not_send: PhantomData }
+    }
+}
+
+/// Runs `appends` in a [`GroupCommitScope`].
 pub fn with_group_commit<T>(appends: impl FnOnce() -> T) -> T {
-    let is_outermost = DEFERRED_SYNCS
-        .with_borrow_mut(|deferred| !std::mem::replace(&mut deferred.is_deferring, true));
-    let _guard = is_outermost.then(|| GroupCommitGuard);
+    let _scope = GroupCommitScope::enter();
     appends()
 }
 
-/// Defers the fsync of `log` if this thread is inside `with_group_commit`. Returns whether it did.
+/// Defers the fsync of `log` if this thread is in a [`GroupCommitScope`]. Returns whether it did.
 pub(super) fn defer_sync(log: &Arc<Log>) -> bool {
     DEFERRED_SYNCS.with_borrow_mut(|deferred| {
         if deferred.is_deferring {
@@ -40,8 +55,11 @@ pub(super) fn defer_sync(log: &Arc<Log>) -> bool {
     })
 }
 
-impl Drop for GroupCommitGuard {
+impl Drop for GroupCommitScope {
     fn drop(&mut self) {
+        if !self.is_outermost {
+            return;
+        }
         let mut logs = DEFERRED_SYNCS.with_borrow_mut(|deferred| {
             deferred.is_deferring = false;
             std::mem::take(&mut deferred.logs)

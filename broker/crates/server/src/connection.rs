@@ -30,6 +30,7 @@ use broker_transport::protocol_sniff;
 use broker_transport::protocol_sniff::WrongProtocol;
 use broker_transport::stream::Transport;
 use bytes::Bytes;
+use storage::GroupCommitScope;
 use tokio::time::{Instant, Sleep};
 
 use self::pending::InFlightRequests;
@@ -237,6 +238,7 @@ impl Connection<'_> {
 
     /// Starts the requests that have arrived and may start. Returns `true` if more can start after a flush or a yield.
     fn start_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
+        let mut group_commit = None;
         loop {
             let throttle =
                 self.pending.take_finished(&mut self.output, &self.net.response_budget)?;
@@ -257,6 +259,12 @@ impl Connection<'_> {
                 return Ok(false);
             }
             let Some(frame) = self.take_frame()? else { return Ok(false) };
+            // Consecutive Produce requests share one fsync. Other requests must not delay it.
+            if dispatch::is_produce(&frame) {
+                group_commit.get_or_insert_with(GroupCommitScope::enter);
+            } else {
+                group_commit = None;
+            }
             let may_wait = frame.len() <= COPIED_FRAME_BYTES_MAX && !dispatch::overlaps(&frame);
             let frame = if may_wait { Bytes::copy_from_slice(&frame) } else { frame };
             let request = dispatch::start(self.broker, self.info, frame)?;

@@ -249,6 +249,11 @@ pub(crate) fn overlaps(frame: &[u8]) -> bool {
         .is_some_and(|api| api.waits == Waits::Overlapping)
 }
 
+/// Returns whether `frame` holds a Produce request.
+pub(crate) fn is_produce(frame: &[u8]) -> bool {
+    frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
+}
+
 fn decode<R: Request>(context: &RequestContext, reader: &mut Reader) -> Result<R, Fault> {
     let version = context.api_version;
     let fault = |error| Fault::Decode { api: R::KEY, version, error };

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 
 use super::*;
 use crate::fs::{Fault, FaultRule, Op};
-use crate::log::group_commit::with_group_commit;
+use crate::log::group_commit::{GroupCommitScope, with_group_commit};
 use crate::log::high_watermark::{Durable, NotDurable};
 use crate::log::sync_queue::SyncThreads;
 
@@ -86,6 +86,23 @@ fn group_commit_defers_fsync_until_all_appends_are_done() {
     });
     sync();
     assert_eq!(logs.each_ref().map(|log| log.durable_end()), [2, 2].map(Offset));
+}
+
+#[test]
+fn pipelined_requests_queue_their_fsync_when_the_scope_ends() {
+    let log = TestDisk::new().create();
+    log.context.sync_queue.run_pending();
+    let scope = GroupCommitScope::enter();
+    let results = [2, 4].map(|end| {
+        with_group_commit(|| {
+            append_all(&log, &batch(2, 0));
+            wait_for(&log, end)
+        })
+    });
+    assert!(!log.context.sync_queue.has_pending());
+    drop(scope);
+    log.context.sync_queue.run_pending();
+    assert_eq!(results.map(|result| result.try_recv()), [Ok(Ok(4)), Ok(Ok(4))]);
 }
 
 #[test]
