@@ -59,8 +59,7 @@ struct Rules {
 
 /// The quota state of one connection.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionQuotaState {
-    pub cpu_time: CpuTime,
+struct ConnectionQuotaState {
     client: Mutex<Option<CachedClient>>,
 }
 
@@ -106,7 +105,7 @@ impl ClientQuotas {
         if generation == 0 {
             return Duration::ZERO;
         }
-        let cpu_time = usage.connection.extensions.get::<ConnectionQuotaState>().cpu_time.take();
+        let cpu_time = usage.connection.extensions.get::<CpuTime>().take();
         if usage.is_inter_broker || usage.connection.is_unauthenticated() {
             return Duration::ZERO;
         }

@@ -10,7 +10,6 @@ use std::time::Duration;
 use broker_security::context::ConnectionInfo;
 use rustix::time::{ClockId, clock_gettime};
 
-use super::ConnectionQuotaState;
 use super::Quota;
 
 /// The CPU time of one connection since it was last taken. Only the connection's task accesses it.
@@ -52,9 +51,9 @@ pub async fn measured(quota: &dyn Quota, info: &ConnectionInfo, serving: impl Fu
         if !quota.wants_cpu_time() {
             return serving.as_mut().poll(cx);
         }
-        info.extensions.get::<ConnectionQuotaState>().cpu_time.start_poll();
+        info.extensions.get::<CpuTime>().start_poll();
         let polled: Poll<()> = serving.as_mut().poll(cx);
-        info.extensions.get::<ConnectionQuotaState>().cpu_time.end_poll();
+        info.extensions.get::<CpuTime>().end_poll();
         polled
     })
     .await;

@@ -34,7 +34,6 @@ use controller::image::client_quotas::ClientQuotasImage;
 use protocol_codec::ApiKey;
 
 pub use clients::ClientQuotas;
-use clients::ConnectionQuotaState;
 pub use connections::{ConnectionRates, RateDecision};
 pub use meters::MeterSnapshot;
 

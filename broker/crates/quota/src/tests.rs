@@ -14,7 +14,7 @@ use controller::image::client_quotas::{ClientQuotasImage, QuotaKey};
 use controller::{LogPosition, MetadataImage, MetadataRecord, apply};
 use protocol_codec::ApiKey;
 
-use super::ConnectionQuotaState;
+use super::cpu_time::CpuTime;
 use super::rate::Rate;
 use super::{ClientQuotas, Usage, cpu_time};
 
@@ -320,16 +320,16 @@ async fn cpu_time_excludes_waiting() {
     let mut spent = Duration::ZERO;
     let serving = async {
         while spent < worked {
-            spent += alice.extensions.get::<ConnectionQuotaState>().cpu_time.take();
+            spent += alice.extensions.get::<CpuTime>().take();
         }
         tokio::time::sleep(waited).await;
-        spent += alice.extensions.get::<ConnectionQuotaState>().cpu_time.take();
+        spent += alice.extensions.get::<CpuTime>().take();
     };
     cpu_time::measured(&limited, &alice, serving).await;
     assert!(spent >= worked && spent < waited, "{spent:?}");
     // Without a request quota, CPU time is not measured.
     let free = quotas(&ClientQuotasImage::default());
-    alice.extensions.get::<ConnectionQuotaState>().cpu_time.take();
+    alice.extensions.get::<CpuTime>().take();
     cpu_time::measured(&free, &alice, async { tokio::task::yield_now().await }).await;
-    assert_eq!(alice.extensions.get::<ConnectionQuotaState>().cpu_time.take(), Duration::ZERO);
+    assert_eq!(alice.extensions.get::<CpuTime>().take(), Duration::ZERO);
 }
