@@ -24,8 +24,8 @@ pub(crate) fn measure(run: &mut Run<'_>) {
     let has_space = rustix::fs::statvfs(MEMORY_FILE_SYSTEM)
         .is_ok_and(|stats| stats.f_bavail * stats.f_frsize >= SPACE_BYTES);
     let parent = if has_space { MEMORY_FILE_SYSTEM.into() } else { std::env::temp_dir() };
-    let place = if has_space { "in memory, so the disk has no effect" } else { "on a disk" };
-    run.table.notes.push(format!("The log was {place}."));
+    let medium = if has_space { "in memory, so the disk has no effect" } else { "on a disk" };
+    run.table.notes.push(format!("The log was {medium}."));
     let directory = tempfile::tempdir_in(parent).expect("the temporary directory is writable");
     let source = directory.path().join("source");
     let [_, (_, shuffled)] = ORDERS;

@@ -106,7 +106,7 @@ impl Partition {
 
     /// Advances the high watermark and proposes an ISR change if one is due. Call it after any change.
     pub fn update_hwm_and_isr(self: &Arc<Self>) {
-        if !self.try_to_settle() {
+        if !self.run_isr_update() {
             self.schedule_isr_check();
         }
     }
@@ -129,13 +129,13 @@ impl Partition {
         self.is_isr_check_scheduled.store(false, Ordering::Relaxed);
         fence(Ordering::SeqCst);
         let activity = format_args!("checking the ISR of {}", self.topic_partition());
-        if catch_panic(activity, || self.try_to_settle()) != Some(true) {
+        if catch_panic(activity, || self.run_isr_update()) != Some(true) {
             self.schedule_isr_check();
         }
     }
 
     /// Does the work of [`Partition::update_hwm_and_isr`]. Returns false if it must be repeated after some time.
-    fn try_to_settle(self: &Arc<Self>) -> bool {
+    fn run_isr_update(self: &Arc<Self>) -> bool {
         // Until this process has registered, the metadata may name it as the leader that its predecessor was. An
         // ISR change of that predecessor may still be in flight, so the known ISR must not commit anything.
         if self.shared.epoch.get() < 0 {
