@@ -21,11 +21,11 @@
 //! Every value ends in the CRC-32C of key and value. Integers in values are little-endian.
 //!
 //! sled 0.34 does not fsync on Linux, and writes values over about 128 KiB to separate files that it never fsyncs. The
-//! store therefore fsyncs sled's `db` file after every flush and the directories after creation, and splits entries
-//! into pieces far below that size.
+//! store therefore fsyncs sled's `db` file after every flush and the directories before the first one, and splits
+//! entries into pieces far below that size.
 //!
-//! A new store is fsynced by its first durable write, which then writes the mark `durable`. Without that mark, the
-//! database may be incomplete. `raft/conf`, `origin` and the mark are not fsynced at creation, because a startup
+//! A new store is fsynced by its first durable write, which then writes the file `durable`. While that file is empty,
+//! the database may be incomplete. `raft/conf`, `origin` and `durable` are not fsynced at creation, because a startup
 //! rewrites them if a power failure has lost them.
 
 use std::fs::File;

@@ -30,7 +30,7 @@ pub struct GroupCommitScope {
 }
 
 impl GroupCommitScope {
-    /// Starts deferring.
+    /// Starts deferring the fsyncs that this thread requests.
     #[must_use]
     pub fn enter() -> Self {
         let is_outermost = DEFERRED_SYNCS

@@ -184,7 +184,7 @@ impl LogManager {
             })
     }
 
-    /// Writes the high watermarks of partitions that have other replicas.
+    /// Writes the high watermarks of all partitions that have other replicas. The tick updates only the changed ones.
     pub fn checkpoint_high_watermarks(&self) {
         for (index, dir) in self.dirs.iter().enumerate() {
             self.write_high_watermarks(index, dir);

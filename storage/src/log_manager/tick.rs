@@ -133,7 +133,7 @@ impl LogManager {
         self.report()
     }
 
-    /// Returns the claimed logs that have changed since the last call or have a deadline. Claiming a log changes it.
+    /// Returns the claimed logs that have changed or were claimed since the last call, or that have a deadline.
     pub(super) fn take_changed_logs(&self) -> Vec<Arc<Log>> {
         let mut claimed = Vec::new();
         for dir in &self.dirs {

@@ -3,9 +3,9 @@
 //!     ./test instructions           fails if a count has grown by more than the tolerance
 //!     ./test instructions record    rewrites the table
 //!
-//! Two brokers run under Callgrind, and the load sends one request at a time. Unlike CPU time, the result hardly depends
-//! on other load on the machine. It excludes the kernel, and it depends on the compiler and the architecture. The table
-//! is for a release build on x86-64.
+//! Two brokers run under Callgrind, and the load sends one request at a time. Unlike CPU time, the result hardly
+//! depends on other load on the machine. It excludes the kernel, and it depends on the compiler and the architecture.
+//! The table is for a release build on x86-64.
 
 #![allow(clippy::print_stdout, clippy::expect_used, reason = "a benchmark prints and may stop")]
 

@@ -92,7 +92,7 @@ pub struct RejectionLog {
 /// Unauthenticated connections get an additional budget of this fraction of the request memory.
 const UNAUTH_BUDGET_DIVISOR: u64 = 8;
 
-/// Enlarged socket buffers may take this fraction of the request memory, in addition to it.
+/// Enlarged socket buffers get an additional budget of this fraction of the request memory.
 const SOCKET_BUFFERS_DIVISOR: usize = 16;
 
 /// One in this many rejections is logged.

@@ -342,7 +342,7 @@ pub enum WriteStatus {
     Yield,
 }
 
-/// Sends the start of `region`. `prefetched` is the number of its bytes that are known to be cached, before and after.
+/// Sends the start of `region`, and updates `prefetched`, the number of its leading bytes that are known to be cached.
 fn send_region(
     stream: &TcpStream,
     region: &FileRegion,

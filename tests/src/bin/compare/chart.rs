@@ -103,7 +103,7 @@ impl Chart {
         self.panels.iter().filter_map(panel).collect()
     }
 
-    /// Returns the content of the chart as text, for readers who cannot see it.
+    /// Returns the content of the chart as alternative text.
     pub(crate) fn description(&self, results: &Results) -> String {
         let mut text = "Benchmark results.".to_owned();
         for Panel { title, unit, bars } in self.measured_panels(results) {

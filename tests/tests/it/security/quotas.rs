@@ -1,5 +1,5 @@
-//! Quotas, as operators set them and as clients experience them. `broker/crates/quota/src/tests.rs` checks throttle times with
-//! a simulated clock. These tests use real time, about half a minute in the long form.
+//! Quotas, as operators set them and as clients experience them. `broker/crates/quota/src/tests.rs` checks throttle
+//! times with a simulated clock. These tests use real time, about half a minute in the long form.
 
 use std::process::Command;
 use std::thread;

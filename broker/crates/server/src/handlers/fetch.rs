@@ -170,8 +170,8 @@ struct Fetch<'a> {
 }
 
 impl Fetch<'_> {
-    /// Reads the partitions that may have changed, and returns the result of [`read_all`]. Before that, it optionally
-    /// watches them and records the fetch offsets of a `follower`.
+    /// Reads the partitions that may have changed, and returns the result of [`read_all`]. Before that, it watches them
+    /// if `watches` is true, and records the fetch offsets of `follower` if there is one.
     fn read(&mut self, watches: bool, follower: Option<Follower>) -> (Vec<PartitionRead>, bool) {
         self.session.refresh(self.limits.view());
         blocking::allow_if(self.session.active_count() > PARTITIONS_INLINE_MAX, || {

@@ -1,7 +1,7 @@
 //! The periodic check for lagging followers.
 //!
-//! A follower that has all records is never removed from the ISR, so idle partitions need no check. A partition is
-//! scheduled by an append or by an update that leaves work to do, and schedules itself again until it has settled.
+//! A follower that has all records is never removed from the ISR, so idle partitions need no check. An append or an
+//! unfinished update schedules a check, which repeats until all records are committed and no ISR change is pending.
 
 use std::sync::Weak;
 use std::time::Duration;

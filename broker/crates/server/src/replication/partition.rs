@@ -471,7 +471,7 @@ impl Partition {
         self.append_and_wake(log, || log.append_end_transaction(end, leader_epoch, acks, now_ms))
     }
 
-    /// Wakes consumers only if the append has also advanced the high watermark.
+    /// Runs `append` and wakes the waiters. A consumer's fetch is woken only if the high watermark has advanced too.
     fn append_and_wake(
         &self,
         log: &Log,

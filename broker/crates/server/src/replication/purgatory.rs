@@ -26,7 +26,7 @@ struct WaiterList {
     purge_at: usize,
 }
 
-/// The references are weak, so a completed request or a dropped session is invalid in every list at once.
+/// A request or a fetch session. The references are weak, so dropping either invalidates its entry in every list.
 #[derive(Debug)]
 enum Waiter {
     Request(Weak<Notify>),

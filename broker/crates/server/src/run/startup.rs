@@ -270,7 +270,7 @@ impl Node {
         logging::announce_ready(self.broker.node_id());
         listeners::log_ready(&self.broker, &self.recovery, &self.console_urls, started);
         if self.broker.config().roles.is_broker() {
-            // This fsyncs the metadata log, so it starts only now, when it cannot delay the startup.
+            // Reserving producer IDs fsyncs the metadata log, so an earlier call would delay the startup.
             background::reserve_producer_ids(&self.broker);
         }
         Ok(())

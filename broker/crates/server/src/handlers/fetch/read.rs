@@ -115,8 +115,8 @@ impl FetchParams<'_> {
     }
 }
 
-/// Reads the active partitions of the session. Also returns whether to respond now, because there are enough bytes or there
-/// is an error or update for the client.
+/// Reads the active partitions of the session. Also returns whether to respond now, because there are enough bytes or
+/// there is an error or update for the client.
 pub(super) fn read_all(
     session: &FetchSession,
     params: &FetchParams<'_>,

@@ -1,7 +1,8 @@
 //! Builds a Fetch response from partition reads.
 //!
 //! An incremental response omits unchanged partitions: those without records and with the same high watermark and log
-//! start offset. A partition with an error is always included, and once more after the error clears.
+//! start offset. A partition with an error is always included, and once more after the error clears. Idle partitions
+//! are not read, so they are omitted too.
 
 use bytes::Bytes;
 use protocol_codec::messages::fetch::{

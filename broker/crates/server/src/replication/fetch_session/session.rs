@@ -164,7 +164,7 @@ impl FetchSession {
         self.view
     }
 
-    /// Activates the partitions that have changed, or all of them if the view has.
+    /// Activates the partitions that have changed, or all partitions if the view has changed.
     pub(crate) fn refresh(&mut self, view: SessionView) {
         if view != self.view {
             // Dropping `changes` cancels all watches.
@@ -241,7 +241,7 @@ impl FetchSession {
         });
     }
 
-    /// Like [`FetchSession::update_active`]. A watched partition for which `must_read_again` returns false becomes idle.
+    /// Calls `must_read_again` for each active partition. A watched partition becomes idle if the result is false.
     pub fn retain_active(&mut self, mut must_read_again: impl FnMut(&mut CachedPartition) -> bool) {
         self.active.retain(|slot| {
             self.slots[*slot as usize].as_mut().is_some_and(|entry| {
@@ -265,7 +265,7 @@ impl FetchSession {
         Some(entry)
     }
 
-    /// Returns an estimate of the session's memory. It includes unused capacity, which removing partitions leaves behind.
+    /// Returns an estimate of the session's memory, including the unused capacity that removed partitions leave.
     pub(super) fn heap_bytes(&self) -> usize {
         self.slots.capacity() * PARTITION_BYTES + self.name_bytes
     }

@@ -1,4 +1,4 @@
-//! The fetches of a follower for a partition without new records.
+//! Tracks the time of a follower's last fetch for a partition without new records.
 //!
 //! A fetch session skips its idle partitions, so the leader state does not receive their fetches. It needs their time
 //! nevertheless: without it, the first append after a long pause would remove a healthy follower from the ISR. An
@@ -69,7 +69,7 @@ impl LeaderState {
     /// Updates the fetch times of the followers from their sessions. Call it before any method that uses these times.
     pub(crate) fn apply_idle_fetches(&mut self) {
         self.idle_fetches.retain(|link| {
-            // In this order, a request after the end of the link is never counted.
+            // The session's time is loaded first, so a request after the end of the link is never counted.
             let (session_ms, ended_ms) = (link.session.0.load(SeqCst), link.ended_ms.load(SeqCst));
             let fetched_ms = if ended_ms == i64::MAX { session_ms } else { ended_ms };
             for follower in self.followers.iter_mut().filter(|item| item.id == link.broker_id) {

@@ -59,8 +59,8 @@ impl Partition {
         }
     }
 
-    /// Records a fetch from a follower whose log matches this one up to the fetch offset. If the follower is in sync and
-    /// has all records, the result makes later requests of its `session` count as the same fetch.
+    /// Records a fetch from a follower whose log matches this one up to the fetch offset. If the follower is in sync
+    /// and has all records, returns an [`IdleFetch`] that counts later requests of its `session` as the same fetch.
     ///
     /// # Errors
     /// The broker is not a replica, or its epoch is stale.
