@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 use super::isr_changes::IsrChangeQueue;
 use super::isr_checks::IsrChecks;
 use super::leader::{IsrChanged, LeaderState};
-use super::purgatory::{Offsets, Purgatory};
+use super::purgatory::{OffsetKind, Purgatory};
 use crate::error_mapping::ToErrorCode;
 use crate::metrics::TopicCounters;
 
@@ -182,8 +182,8 @@ impl Partition {
             log.set_offset_listener(Arc::new(move |advanced| {
                 if let Some(partition) = Weak::upgrade(&weak) {
                     partition.waiters.wake(match advanced {
-                        AdvancedOffset::HighWatermark => Offsets::HighWatermark,
-                        AdvancedOffset::LogStart => Offsets::All,
+                        AdvancedOffset::HighWatermark => OffsetKind::HighWatermark,
+                        AdvancedOffset::LogStart => OffsetKind::All,
                     });
                 }
             }));
@@ -480,7 +480,7 @@ impl Partition {
         let before = log.high_watermark();
         let appended = append()?;
         let is_committed = log.high_watermark() != before;
-        self.waiters.wake(if is_committed { Offsets::All } else { Offsets::LogEnd });
+        self.waiters.wake(if is_committed { OffsetKind::All } else { OffsetKind::LogEnd });
         self.schedule_isr_check();
         Ok(appended)
     }

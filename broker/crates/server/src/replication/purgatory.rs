@@ -30,12 +30,12 @@ struct WaiterList {
 #[derive(Debug)]
 enum Waiter {
     Request(Weak<Notify>),
-    Session { changes: Weak<ChangedPartitions>, slot: u32, offsets: Offsets },
+    Session { changes: Weak<ChangedPartitions>, slot: u32, offsets: OffsetKind },
 }
 
 /// The offsets that have advanced, or that a fetch session waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Offsets {
+pub(crate) enum OffsetKind {
     LogEnd,
     HighWatermark,
     /// Both offsets. It also stands for any other change, such as a new leader.
@@ -72,7 +72,7 @@ impl Purgatory {
 
     /// Adds `slot` to `changes` at the next change of `offsets`. The watch then ends, so an abandoned session adds no
     /// cost to later appends.
-    pub(crate) fn watch(&self, changes: &Arc<ChangedPartitions>, slot: u32, offsets: Offsets) {
+    pub(crate) fn watch(&self, changes: &Arc<ChangedPartitions>, slot: u32, offsets: OffsetKind) {
         self.add(Waiter::Session { changes: Arc::downgrade(changes), slot, offsets });
     }
 
@@ -86,11 +86,11 @@ impl Purgatory {
 
     /// Wakes all waiters. Call it after the change is visible.
     pub(crate) fn wake_all(&self) {
-        self.wake(Offsets::All);
+        self.wake(OffsetKind::All);
     }
 
     /// Wakes all requests, and the sessions that wait for the `advanced` offsets. Call it after the change is visible.
-    pub(crate) fn wake(&self, advanced: Offsets) {
+    pub(crate) fn wake(&self, advanced: OffsetKind) {
         fence(Ordering::SeqCst);
         if self.count.load(Ordering::Relaxed) > 0 {
             self.retain(|waiter| waiter.wake(advanced));
@@ -125,13 +125,16 @@ impl Waiter {
     }
 
     /// Returns whether the waiter stays registered.
-    fn wake(&self, advanced: Offsets) -> bool {
+    fn wake(&self, advanced: OffsetKind) -> bool {
         match self {
             Self::Request(request) => {
                 request.upgrade().inspect(|request| request.notify_one()).is_some()
             }
             Self::Session { changes, slot, offsets } => {
-                if *offsets != advanced && *offsets != Offsets::All && advanced != Offsets::All {
+                if *offsets != advanced
+                    && *offsets != OffsetKind::All
+                    && advanced != OffsetKind::All
+                {
                     return self.is_waiting();
                 }
                 if let Some(changes) = changes.upgrade() {
@@ -178,14 +181,14 @@ mod tests {
     #[test]
     fn watch_reports_one_change_of_its_offsets() {
         let (waiters, changes) = (Purgatory::default(), Arc::default());
-        waiters.watch(&changes, 7, Offsets::HighWatermark);
-        waiters.wake(Offsets::LogEnd);
+        waiters.watch(&changes, 7, OffsetKind::HighWatermark);
+        waiters.wake(OffsetKind::LogEnd);
         assert!(changes.take().is_empty());
-        waiters.wake(Offsets::HighWatermark);
+        waiters.wake(OffsetKind::HighWatermark);
         waiters.wake_all();
         assert_eq!(changes.take(), [7]);
 
-        waiters.watch(&changes, 8, Offsets::LogEnd);
+        waiters.watch(&changes, 8, OffsetKind::LogEnd);
         waiters.unwatch(&changes);
         assert_eq!(waiters.count.load(Ordering::Relaxed), 0);
     }

@@ -15,7 +15,7 @@ use crate::replication::fetch_session::{
     CachedPartition, FetchPosition, FetchSession, SentOffsets, SessionView,
 };
 use crate::replication::partition::{PartitionData, PartitionError};
-use crate::replication::purgatory::Offsets;
+use crate::replication::purgatory::OffsetKind;
 use crate::replication::{Leadership, Partition};
 
 /// The `isolation_level` that hides records of open transactions.
@@ -97,9 +97,9 @@ impl FetchParams<'_> {
             follower,
             read_committed: self.read_committed,
             awaited: match follower {
-                None => Offsets::HighWatermark,
-                Some(_) if self.fetch_from_follower => Offsets::All,
-                Some(_) => Offsets::LogEnd,
+                None => OffsetKind::HighWatermark,
+                Some(_) if self.fetch_from_follower => OffsetKind::All,
+                Some(_) => OffsetKind::LogEnd,
             },
         }
     }

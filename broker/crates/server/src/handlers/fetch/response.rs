@@ -45,15 +45,15 @@ pub(super) fn build(
     session.retain_active(|entry| {
         let Some(read) = reads.next() else { return true };
         let current = read.offsets();
-        let has_news = !read.data.slices.is_empty()
+        let has_update = !read.data.slices.is_empty()
             || read.error != ErrorCode::None
             || read.diverging.is_some()
             || read.preferred.is_some();
-        let must_read_again = has_news || !is_up_to_date(entry, &read, is_follower);
+        let must_read_again = has_update || !is_up_to_date(entry, &read, is_follower);
         if !read.data.slices.is_empty() {
             last_served = Some(entry.slot());
         }
-        if !incremental || has_news || current != entry.sent {
+        if !incremental || has_update || current != entry.sent {
             reply.add(&entry.key, read, hints);
         }
         entry.sent = current;

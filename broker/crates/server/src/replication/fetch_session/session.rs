@@ -15,7 +15,7 @@ use protocol_codec::{BrokerId, ErrorCode};
 use super::{FetchKey, FetchPosition, SentOffsets};
 use crate::replication::Partition;
 use crate::replication::leader::{IdleFetch, LastFetch};
-use crate::replication::purgatory::{ChangedPartitions, Offsets};
+use crate::replication::purgatory::{ChangedPartitions, OffsetKind};
 
 /// The memory of one partition without its topic name. The index is a hash table that is at least about half full. The
 /// rest is for the slot lists and the watch.
@@ -64,7 +64,7 @@ pub(crate) struct SessionView {
     pub follower: Option<BrokerId>,
     pub read_committed: bool,
     /// The offsets whose advance makes a partition active.
-    pub awaited: Offsets,
+    pub awaited: OffsetKind,
 }
 
 /// One partition of a fetch session.

@@ -315,12 +315,12 @@ fn idle_follower_lags_only_from_the_last_request_of_its_session() {
         scenario.fetch(id, 10, 0);
         scenario.leader.start_idle_fetch(BrokerId(id), Offset(10), &sessions[id as usize - 1])
     });
-    assert!(scenario.leader.is_settled(scenario.log, 0));
+    assert!(scenario.leader.is_stable(scenario.log, 0));
     sessions[0].set(60_000);
     sessions[1].set(5_000);
     scenario.log.end = Offset(11);
     scenario.leader.apply_idle_fetches();
-    assert!(!scenario.leader.is_settled(scenario.log, 60_100));
+    assert!(!scenario.leader.is_stable(scenario.log, 60_100));
     assert_eq!(scenario.proposed(60_100), Some(vec![0, 1]));
 }
 

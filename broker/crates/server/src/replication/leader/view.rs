@@ -23,8 +23,8 @@ impl LeaderState {
     }
 
     /// Returns whether the ISR and the commit limit cannot change until the next append, fetch or metadata update.
-    pub(crate) fn is_settled(&self, log: LeaderOffsets, now_ms: i64) -> bool {
-        let is_follower_settled = |follower: &FollowerState| {
+    pub(crate) fn is_stable(&self, log: LeaderOffsets, now_ms: i64) -> bool {
+        let is_follower_stable = |follower: &FollowerState| {
             if self.isr.contains(&follower.id) {
                 follower.end == Some(log.end)
             } else {
@@ -34,7 +34,7 @@ impl LeaderState {
         self.change == PendingIsr::None
             && !self.has_elr
             && log.high_watermark == log.end
-            && self.followers.iter().all(is_follower_settled)
+            && self.followers.iter().all(is_follower_stable)
     }
 
     /// Returns whether a broker is in the ISR according to the metadata.

@@ -171,7 +171,7 @@ impl Partition {
         }
         // Read the offsets again: the high watermark may have passed a joining follower before the limit was set.
         let Some(proposal) = state.propose(offsets(log), now_ms) else {
-            return state.is_settled(offsets(log), now_ms);
+            return state.is_stable(offsets(log), now_ms);
         };
         drop(followers);
         self.shared.isr_changes.push(self.clone(), proposal);
