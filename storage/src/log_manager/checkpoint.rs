@@ -184,11 +184,11 @@ impl LogManager {
             })
     }
 
-    /// Writes the high watermarks of all partitions that have other replicas. The tick updates only the changed ones.
-    pub fn checkpoint_high_watermarks(&self) {
-        for (index, dir) in self.dirs.iter().enumerate() {
-            self.write_high_watermarks(index, dir);
-        }
+    /// Checkpoints the high watermarks as the tick does, but leaves the other work for the next tick.
+    #[cfg(test)]
+    pub(crate) fn checkpoint_high_watermarks(&self) {
+        self.take_changed_logs().iter().for_each(|log| log.mark_changed());
+        self.update_high_watermarks();
     }
 }
 
