@@ -142,6 +142,16 @@ impl Deployment {
         (result, Usage { wall: started.elapsed().as_secs_f64(), cpu: cpu() - before })
     }
 
+    /// Runs `work`, and also returns the share of the nodes' CPU time that the JVM's compiler threads used meanwhile.
+    pub(crate) fn with_compiler_share<T>(&self, work: impl FnOnce() -> T) -> (T, f64) {
+        let totals = || {
+            [compiler_cpu_seconds, cpu_seconds]
+                .map(|measure| self.pids.iter().copied().map(measure).sum::<f64>())
+        };
+        let (before, result, after) = (totals(), work(), totals());
+        (result, (after[0] - before[0]) / (after[1] - before[1]))
+    }
+
     /// Waits until the nodes use less than a third of a core, but at most for `timeout`.
     pub(crate) fn wait_until_quiet(&self, timeout: Duration) {
         let started = Instant::now();
@@ -168,4 +178,15 @@ impl Drop for Deployment {
             }
         }
     }
+}
+
+/// Returns the CPU seconds that the JIT compiler threads of a JVM have used.
+fn compiler_cpu_seconds(pid: u32) -> f64 {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("the process runs");
+    let nanoseconds = threads.flatten().filter_map(|thread| {
+        let read = |file| std::fs::read_to_string(thread.path().join(file)).ok();
+        read("comm").filter(|name| name.contains("CompilerThre"))?;
+        read("schedstat")?.split_whitespace().next()?.parse::<f64>().ok()
+    });
+    nanoseconds.sum::<f64>() / 1e9
 }

@@ -11,6 +11,10 @@ use ::tests::environment::barnabas_binary;
 use crate::options::Options;
 use crate::results::{Contestant, Table};
 
+/// The cost can stay constant for a minute while the JIT compilers work through their queue, so a warm-up also continues
+/// while they use more than this share of the CPU time.
+const COMPILER_SHARE_MAX: f64 = 0.1;
+
 /// A warm-up pass counts as an improvement if it needs less than this share of the CPU of the best earlier pass.
 const IMPROVEMENT: f64 = 0.9;
 
@@ -90,12 +94,13 @@ impl<'a> Run<'a> {
     }
 
     /// Repeats each of Kafka's scenarios until its CPU cost is stable or `limit` has passed, and notes the outcome.
-    /// `cost` runs the scenario with this index in `keys` and returns the CPU time per unit of work.
+    /// `cost` runs the scenario with this index in `keys`. It returns the CPU time per unit of work, and the share of
+    /// the JIT compilers in that time.
     pub(crate) fn warm_up(
         &mut self,
         keys: &[&str],
         limit: Duration,
-        mut cost: impl FnMut(usize) -> f64,
+        mut cost: impl FnMut(usize) -> (f64, f64),
     ) {
         let started = Instant::now();
         let mut costs = vec![Vec::new(); keys.len()];
@@ -107,10 +112,11 @@ impl<'a> Run<'a> {
             }
             pending.pop_front();
             let label = format!("warm-up of `{}` on Kafka", keys[index]);
-            let Some(cost) = self.attempt(&label, |_| cost(index)) else { continue };
-            self.progress(&format!("{} kafka: warm-up, CPU cost {cost:.2}", keys[index]));
+            let Some((cost, compiling)) = self.attempt(&label, |_| cost(index)) else { continue };
+            let (key, percent) = (keys[index], 100.0 * compiling);
+            self.progress(&format!("{key} kafka: warm-up, CPU cost {cost:.2}, {percent:.0} % JIT"));
             costs[index].push(cost);
-            if !is_stable(&costs[index]) {
+            if !is_stable(&costs[index]) || compiling > COMPILER_SHARE_MAX {
                 pending.push_back(index);
             }
         }

@@ -162,8 +162,10 @@ fn warm_up(run: &mut Run<'_>, entrant: &Entrant, scenarios: &[&Scenario]) {
     // Three JVMs compile the same code three times.
     let limit = run.options.warm_up * if entrant.nodes.addresses.len() > 1 { 2 } else { 1 };
     run.warm_up(&keys, limit, |index| {
-        let samples = scenarios[index].2(entrant.trial(duration * 2 / 3, true));
-        samples.iter().find(|(unit, _)| unit.starts_with("CPU")).expect("a CPU sample").1
+        let pass = || scenarios[index].2(entrant.trial(duration * 2 / 3, true));
+        let (samples, compiling) = entrant.nodes.with_compiler_share(pass);
+        let cost = samples.iter().find(|(unit, _)| unit.starts_with("CPU")).expect("a CPU sample");
+        (cost.1, compiling)
     });
 }
 
