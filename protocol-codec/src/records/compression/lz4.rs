@@ -24,8 +24,6 @@ use super::scratch::Scratch;
 use super::{CompressError, DecompressError};
 use crate::records::Compression;
 
-mod block;
-
 const MAGIC: u32 = 0x184d_2204;
 const STORED: u32 = 0x8000_0000;
 /// The maximum expansion is 255 bytes of output per input byte, plus some slack at the start of a block.
@@ -119,7 +117,7 @@ impl<'a> Stream<'a> {
             // Size the window by the input, so that a small block cannot force a large allocation.
             let max_len = self.max_block.min(data.len() * MAX_RATIO + RATIO_SLACK);
             let window = Scratch::window_of(&mut scratch.window, max_len);
-            block::decode(data, window).ok_or_else(|| corrupt("invalid block"))?
+            lz4_flex::block::decompress_into(data, window).map_err(|_| corrupt("invalid block"))?
         };
         if let Some(checksum) = &mut self.content_checksum {
             checksum.write(scratch.window.get(..written).unwrap_or_default());
