@@ -7,7 +7,6 @@
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
 
 use protocol_codec::Offset;
 use protocol_codec::records::BatchHeader;
@@ -38,8 +37,6 @@ pub(crate) struct CleanedSegment {
     written: u64,
     /// Position up to which write-back was started.
     written_out: u64,
-    /// The latest background fsync, whose result has not been checked yet.
-    background_fsync: Option<JoinHandle<io::Result<()>>>,
     indexed: u64,
     indexes: Indexes,
     index_interval_bytes: u64,
@@ -65,7 +62,6 @@ impl CleanedSegment {
             original_bytes: original.map(Segment::size),
             written: 0,
             written_out: 0,
-            background_fsync: None,
             indexed: 0,
             indexes: Indexes::empty(base_offset, true),
             index_interval_bytes,
@@ -119,28 +115,8 @@ impl CleanedSegment {
         if waiting >= WRITE_OUT_BYTES {
             file.start_writeback(self.written_out, waiting);
             self.written_out = self.written;
-            self.start_background_fsync(file)?;
         }
         Ok(())
-    }
-
-    /// Starts an fsync unless one is running. Write-back reaches only the disk's cache, and flushing that cache can
-    /// take as long as filtering the records, so the two overlap.
-    fn start_background_fsync(&mut self, file: Arc<dyn File>) -> io::Result<()> {
-        if self.background_fsync.as_ref().is_none_or(JoinHandle::is_finished) {
-            self.join_background_fsync()?;
-            let thread = thread::Builder::new().name("cleaner-fsync".to_owned());
-            // If no thread can be started, the fsync in `finish` does all the work.
-            self.background_fsync = thread.spawn(move || file.sync_data()).ok();
-        }
-        Ok(())
-    }
-
-    /// Returns the result of the background fsync. The kernel reports a write error only once, so a later fsync would
-    /// succeed although data is lost.
-    fn join_background_fsync(&mut self) -> io::Result<()> {
-        let Some(thread) = self.background_fsync.take() else { return Ok(()) };
-        thread.join().map_err(|_| io::Error::other("the fsync of a cleaned segment panicked"))?
     }
 
     fn file(&self) -> io::Result<&Arc<dyn File>> {
@@ -194,7 +170,6 @@ impl CleanedSegment {
         self.write()?;
         assert_eq!(self.written, self.indexed, "every written batch must be indexed");
         self.indexes.add_time_entry(self.base_offset);
-        self.join_background_fsync()?;
         self.file()?.sync_data()?;
         let path =
             |suffix| suffixed(&names::path(&self.dir, self.base_offset, suffix), CLEANED_SUFFIX);
@@ -244,26 +219,4 @@ pub(crate) fn suffixed(path: &Path, extra_suffix: &str) -> PathBuf {
     let mut path = path.as_os_str().to_owned();
     path.push(extra_suffix);
     PathBuf::from(path)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fs::{Fault, FaultRule, FaultyFs, MemFs, Op};
-
-    #[test]
-    fn failed_background_fsync_fails_the_segment_and_is_not_retried() {
-        let fs = FaultyFs::new(Arc::new(MemFs::new()));
-        let dir = Path::new("/topic-0");
-        fs.create_dir_all(dir).unwrap();
-        let mut segment = CleanedSegment::new(dir.into(), Offset::ZERO, 4096, None);
-        segment.create_file(&fs).unwrap();
-        fs.add(FaultRule::next(Op::SyncData, 1, Fault::Io));
-        segment.append(&vec![0; WRITE_OUT_BYTES as usize]).unwrap();
-        assert!(segment.background_fsync.is_some());
-        segment.indexed = segment.written;
-
-        assert!(segment.finish(&fs).is_err());
-        assert_eq!(fs.count(Op::SyncData), 1);
-    }
 }
