@@ -54,7 +54,8 @@ fn start(run: &mut Run<'_>, contestant: Contestant, source: &Path) -> Cleaner {
         return Cleaner::barnabas(&broker.with_file_name("compaction"));
     }
     let mut cleaner = Cleaner::kafka();
-    run.warm_up(&["shuffled"], run.options.warm_up / 3, |_| clean(&mut cleaner, source).cpu);
+    // The cleaner leaves a core free for the JIT compilers, so its cost alone shows when it is warm.
+    run.warm_up(&["shuffled"], run.options.warm_up / 3, |_| (clean(&mut cleaner, source).cpu, 0.0));
     cleaner
 }
 
