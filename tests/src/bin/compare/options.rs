@@ -18,7 +18,7 @@ The progress output shows the keys. Run the command in the root of the repositor
   --only NAME        Measure only `barnabas`, `baseline` or `kafka`. Can be repeated.
   --rounds N         The number of measurements of each scenario. The default is 3.
   --seconds S        The duration of a measurement. The default is 1.5.
-  --warm-up S        The longest warm-up of Kafka on one node. The default is 75.
+  --warm-up S        The longest warm-up of Kafka on one node. The default is 160.
                      Three nodes get twice as long, and the log cleaner a third.
   --rate N           The records per second in `workload` and `soak`. The default is 300.
   --soak S           The duration of `soak`, which measures only Barnabas. The default is 900.
@@ -55,7 +55,7 @@ impl Options {
             baseline: None,
             rounds: 3,
             duration: Duration::from_millis(1500),
-            warm_up: Duration::from_secs(75),
+            warm_up: Duration::from_secs(160),
             rate: 300,
             soak: Duration::from_secs(900),
             note: None,
