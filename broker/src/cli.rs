@@ -42,11 +42,10 @@ mod unreachable;
 mod user;
 mod zone;
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
 use broker_config::Sources;
-use clap::{Parser, Subcommand};
+use clap::{Args, Parser, Subcommand};
 
 use self::acl::AclCommand;
 use self::bench::BenchCommand;
@@ -171,7 +170,7 @@ enum Command {
     KafkaTool(kafka_tools::ToolCall),
 }
 
-#[derive(Debug, Parser)]
+#[derive(Debug, Args)]
 struct ServerArgs {
     /// A server.properties file [default: built-in configs for a single local node].
     file: Option<PathBuf>,
@@ -196,26 +195,11 @@ pub fn parse() -> Invocation {
         let command = Command::KafkaTool(call);
         return Invocation::Run(Box::new(CliCommand { command, environment: Vec::new() }));
     }
-    let cli = parse_server(&words).unwrap_or_else(Cli::parse);
-    invocation(cli, std::env::vars_os().filter_map(as_text).collect())
-}
-
-/// Parses a command line that starts a node. This skips the definitions of the other commands, which take milliseconds
-/// to build. Returns `None` for other commands, `--help` and usage errors.
-fn parse_server(words: &[OsString]) -> Option<Cli> {
-    let arguments = words.get(1..)?;
-    let command = match arguments.first() {
-        None => None,
-        Some(name) if name == "server" => {
-            Some(Command::Server(ServerArgs::try_parse_from(arguments).ok()?))
-        }
-        Some(_) => return None,
-    };
-    Some(Cli { command })
+    invocation(Cli::parse(), std::env::vars_os().filter_map(as_text).collect())
 }
 
 /// Converts an environment variable to UTF-8. A variable that is not UTF-8 cannot be one of ours.
-fn as_text((name, value): (OsString, OsString)) -> Option<(String, String)> {
+fn as_text((name, value): (std::ffi::OsString, std::ffi::OsString)) -> Option<(String, String)> {
     Some((name.into_string().ok()?, value.into_string().ok()?))
 }
 
@@ -259,18 +243,6 @@ mod tests {
         assert_eq!(sources.file, Some(PathBuf::from("f")));
         assert_eq!(sources.overrides, ["a=b", "c=d"]);
         assert_eq!(sources.environment.len(), 1);
-    }
-
-    #[test]
-    fn server_parser_agrees_with_the_full_parser() {
-        let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
-        for line in ["barnabas", "barnabas server", "barnabas server f --override a=b"] {
-            let full = Cli::try_parse_from(words(line)).ok();
-            assert_eq!(format!("{:?}", parse_server(&words(line))), format!("{full:?}"));
-        }
-        for line in ["barnabas health", "barnabas server --help", "barnabas server a b"] {
-            assert!(parse_server(&words(line)).is_none(), "{line}");
-        }
     }
 
     /// Users of Kafka's tools expect this flag.
