@@ -12,6 +12,10 @@ const TOPIC: &str = "idle";
 const PARTITIONS: usize = 1_500;
 const LAG_TIME_MAX_MS: i32 = 4_000;
 
+/// Followers fetch every 20 ms for two seconds after a topic is created, which reads the idle partitions too. The
+/// partitions must stay idle for the lag time after that.
+const IDLE_MS: i32 = 2_000 + LAG_TIME_MAX_MS + 1_000;
+
 /// The last version that identifies topics by name.
 const VERSION: i16 = 12;
 
@@ -97,9 +101,10 @@ fn idle_partitions_are_not_read_but_stay_in_sync() {
 
     let shrinks = || metric("kafka_server_replicamanager_isrshrinks_total");
     let before = shrinks();
-    assert!(session.fetch(&[], 0, LAG_TIME_MAX_MS + 500).is_empty());
+    assert!(session.fetch(&[], 0, IDLE_MS).is_empty());
     let mut consumed = Vec::new();
-    for partition in session.partitions.clone().into_iter().step_by(100) {
+    // A session has read about half of its partitions within the lag time, so one write would not be enough.
+    for partition in session.partitions.clone().into_iter().step_by(25) {
         let options = format!("-P -t {TOPIC} -p {partition} -X acks=all");
         let _ = kcat(&cluster.bootstrap_of(1), &options, "record\n");
         consumed = session.fetch(&consumed, 1, 0);
