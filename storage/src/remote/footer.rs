@@ -125,16 +125,6 @@ impl Footer {
         &self.blocks[self.blocks.partition_point(|block| block.last_offset < offset)..]
     }
 
-    /// Returns the blocks that may have a record at or after `from` with a timestamp of at least `timestamp_ms`. Search
-    /// them in order with [`find_timestamp`].
-    pub fn blocks_for_timestamp(
-        &self,
-        timestamp_ms: i64,
-        from: Offset,
-    ) -> impl Iterator<Item = &Block> {
-        self.blocks_from(from).iter().filter(move |block| block.max_timestamp_ms >= timestamp_ms)
-    }
-
     /// Returns all aborted transactions that overlap the segment, sorted by first offset.
     pub fn aborted(&self) -> &[AbortedTxn] {
         &self.aborted

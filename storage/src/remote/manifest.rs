@@ -86,16 +86,6 @@ impl Manifest {
         &self.segments[self.segments.partition_point(|segment| segment.end_offset <= offset)..]
     }
 
-    /// Returns the segments that may have a record at or after `from` with a timestamp of at least `timestamp_ms`.
-    pub fn segments_for_timestamp(
-        &self,
-        timestamp_ms: i64,
-        from: Offset,
-    ) -> impl Iterator<Item = &RemoteSegment> {
-        let segments = self.segments_from(from).iter();
-        segments.filter(move |segment| segment.max_timestamp_ms >= timestamp_ms)
-    }
-
     /// Returns the first segment with the largest timestamp among those that end after `from`, or `None` if they have
     /// no timestamps.
     pub fn max_timestamp_segment(&self, from: Offset) -> Option<&RemoteSegment> {

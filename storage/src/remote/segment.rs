@@ -70,11 +70,6 @@ impl RemoteSegment {
         self.total_size().div_ceil(PART_BYTES) as u32
     }
 
-    /// Returns the size of a part in bytes, or 0 if there is no such part.
-    pub fn part_size(&self, part: u32) -> u64 {
-        self.total_size().saturating_sub(u64::from(part) * PART_BYTES).min(PART_BYTES)
-    }
-
     /// Returns the position of the input for [`Footer::decode`](super::Footer::decode).
     pub fn index_range(&self) -> Range<u64> {
         self.size..self.size + u64::from(self.index_size)

@@ -89,7 +89,6 @@ fn ranges_are_split_at_part_boundaries() {
     let segment =
         RemoteSegment { size: PART_BYTES - 1, index_size: 3, snapshot_size: 4, ..built().0 };
     assert_eq!(segment.part_count(), 2);
-    assert_eq!([0, 1, 2].map(|part| segment.part_size(part)), [PART_BYTES, 6, 0]);
 }
 
 #[test]
@@ -121,7 +120,8 @@ fn lookups_match_a_scan_of_all_batches() {
         let found = block.map(|block| first_batch(bytes_of(&data, block), from.0).unwrap());
         assert_eq!(found, first_batch(&data, from.0));
         for timestamp in [0, 22, 31, 52, 53, 92, 93] {
-            let mut blocks = footer.blocks_for_timestamp(timestamp, from);
+            let mut blocks =
+                footer.blocks_from(from).iter().filter(|b| b.max_timestamp_ms >= timestamp);
             let found =
                 blocks.find_map(|b| find_timestamp(bytes_of(&data, b), timestamp, from).unwrap());
             assert_eq!(found, find_timestamp(&data, timestamp, from).unwrap());
@@ -207,7 +207,6 @@ fn manifest_merges_epochs_and_finds_segments() {
         [None, Some(LeaderEpoch(3))]
     );
     assert_eq!([49, 50, 80].map(|at| manifest.segments_from(Offset(at)).len()), [2, 1, 0]);
-    assert_eq!([92, 93].map(|ms| manifest.segments_for_timestamp(ms, Offset(50)).count()), [1, 0]);
     assert_eq!(manifest.max_timestamp_segment(Offset(0)).unwrap().base_offset, Offset(10));
     assert!(manifest.push(built().0, &[]).is_err(), "the segment overlaps the manifest");
     manifest.remove_before(Offset(65));
