@@ -56,18 +56,30 @@ fn write(
 }
 
 /// Consumes the whole topic with kcat, asserts that the result is `model`, and returns the keys of all records.
+///
+/// With `delete.retention.ms=0`, compaction can remove a value and its tombstone between two fetches, so that the
+/// consumer gets only the value. The next pass cannot get that value again, unless the key has really reappeared.
 fn assert_state(bootstrap: &str, model: &State) -> Vec<String> {
     let arguments = format!("-C -t {TOPIC} -e -o beginning -X fetch.wait.max.ms=10 -f %k|%s\\n");
-    let (output, mut state) = (kcat(bootstrap, &arguments, ""), State::new());
-    for (key, value) in output.lines().map(|line| line.split_once('|').unwrap()) {
-        match value {
-            "" => state.remove(key),
-            _ => state.insert(key.to_owned(), value.to_owned()),
-        };
-    }
-    assert_eq!(state.keys().collect::<Vec<_>>(), model.keys().collect::<Vec<_>>());
-    assert!(state == *model, "a key has an outdated value");
-    output.lines().filter_map(|line| Some(line.split_once('|')?.0.to_owned())).collect()
+    let mut undeleted = State::new();
+    wait_until("a pass has no deleted key", || {
+        let (output, mut state) = (kcat(bootstrap, &arguments, ""), State::new());
+        let records = output.lines().map(|line| line.split_once('|').unwrap());
+        for (key, value) in records.clone() {
+            match value {
+                "" => state.remove(key),
+                _ => state.insert(key.to_owned(), value.to_owned()),
+            };
+        }
+        for (key, value) in model {
+            assert!(state.remove(key).as_ref() == Some(value), "{key} is missing or outdated");
+        }
+        for key in state.keys() {
+            assert!(!undeleted.contains_key(key), "the deleted {key} has reappeared");
+        }
+        undeleted = state;
+        undeleted.is_empty().then(|| records.map(|(key, _)| key.to_owned()).collect())
+    })
 }
 
 fn stored_bytes(bucket: &TestBucket) -> usize {
