@@ -18,6 +18,11 @@ pub enum TierCommand {
     ForgetTopics(Vec<Uuid>),
 }
 
+impl TierCommand {
+    /// The maximum number of partitions that a broker puts into one command. It bounds the size of a metadata log entry.
+    pub const PARTITIONS_MAX: usize = 10_000;
+}
+
 /// Replaces the pointer of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PointerCommit {

@@ -15,7 +15,6 @@ use controller::command::{Restore, RestoreStep, RestoredTopic};
 use controller::image::configs::ConfigResource;
 use controller::image::tier::BucketOwner;
 use controller::{Command, CommandOutcome, MetadataImage};
-use protocol_codec::Uuid;
 
 use crate::error::RestoreError;
 use crate::node::{Node, topic_defaults};
@@ -135,8 +134,7 @@ async fn fence(tier: &Tier) -> Result<BucketOwner, RestoreError> {
     {
         return Ok(owner);
     }
-    let id = (u128::from(tier.random()) << 64) | u128::from(tier.random());
-    Ok(take_over(tier.bucket(), Uuid::from_bytes(id.to_be_bytes())).await?)
+    Ok(take_over(tier.bucket(), tier.random_uuid()).await?)
 }
 
 fn batches(topics: Vec<RestoredTopic>) -> Vec<Vec<RestoredTopic>> {

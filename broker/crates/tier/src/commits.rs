@@ -3,15 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::command::PointerCommit;
+use controller::command::{PointerCommit, TierCommand};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::Tier;
 use crate::error::TierError;
-
-/// The maximum number of partitions in one controller command.
-pub(crate) const PARTITIONS_PER_COMMAND_MAX: usize = 10_000;
 
 /// How long a commit waits for others. Each command costs an fsync on every controller.
 const LINGER: Duration = Duration::from_millis(20);
@@ -53,7 +50,7 @@ async fn send_commits(tier: Arc<Tier>) {
                 queue.is_sending = false;
                 return;
             }
-            let count = queue.waiting.len().min(PARTITIONS_PER_COMMAND_MAX);
+            let count = queue.waiting.len().min(TierCommand::PARTITIONS_MAX);
             queue.waiting.drain(..count).unzip()
         };
         let results: Vec<Result<(), TierError>> = match send(&tier, commits).await {

@@ -200,8 +200,7 @@ impl Tier {
                 return Ok(Some(decision::foreign(self.bucket().url())));
             }
             Decision::Claim(owner) => {
-                let random = u128::from(self.random()) << 64 | u128::from(self.random());
-                let id = Uuid::from_bytes(random.to_be_bytes());
+                let id = self.random_uuid();
                 (owner.unwrap_or(BucketOwner { generation: 1, id }), Some(self.node_id()))
             }
         };

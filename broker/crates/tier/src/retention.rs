@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::command::StartAdvance;
+use controller::command::{StartAdvance, TierCommand};
 use controller::image::tier::ManifestPointer;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -21,7 +21,6 @@ use storage::remote::Manifest;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::policy::{Expiry, Limits, Span};
-use crate::commits::PARTITIONS_PER_COMMAND_MAX;
 use crate::error::TierError;
 use crate::leadership::LedPartition;
 use crate::{PartitionKey, Tier};
@@ -143,7 +142,7 @@ impl Pass<'_> {
 
     /// Sends the new start offsets to the controller. The next pass repeats those that fail.
     async fn submit(&mut self) {
-        for advances in std::mem::take(&mut self.advances).chunks(PARTITIONS_PER_COMMAND_MAX) {
+        for advances in std::mem::take(&mut self.advances).chunks(TierCommand::PARTITIONS_MAX) {
             let results =
                 match self.tier.controller().advance_start_offsets(advances.to_vec()).await {
                     Ok(results) => results,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use broker_common::blocking::threaded_runtime;
 use futures_util::FutureExt;
+use protocol_codec::Uuid;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::Instrument;
@@ -98,6 +99,12 @@ impl Tier {
     /// Returns the next number of the seeded generator.
     pub fn random(&self) -> u64 {
         self.random.lock().below(usize::MAX) as u64
+    }
+
+    /// Returns an ID from the seeded generator.
+    pub fn random_uuid(&self) -> Uuid {
+        let bits = (u128::from(self.random()) << 64) | u128::from(self.random());
+        Uuid::from_bytes(bits.to_be_bytes())
     }
 
     /// Returns the delay after `failures` consecutive failures. It doubles from
