@@ -10,10 +10,19 @@ use super::*;
 
 /// Sends DeleteRecords and returns the low watermark or the error code.
 fn delete_records(client: &mut Client, partition: Partition<'_>, offset: i64) -> Result<i64, i16> {
+    delete_records_within(client, partition, offset, 30_000)
+}
+
+fn delete_records_within(
+    client: &mut Client,
+    partition: Partition<'_>,
+    offset: i64,
+    timeout_ms: i32,
+) -> Result<i64, i16> {
     let partitions =
         vec![delete_records::DeleteRecordsPartition { partition_index: partition.1, offset }];
     let topics = vec![delete_records::DeleteRecordsTopic { name: partition.0.into(), partitions }];
-    let mut response = client.call(2, &delete_records::Request { topics, timeout_ms: 30_000 });
+    let mut response = client.call(2, &delete_records::Request { topics, timeout_ms });
     let result = response.topics.remove(0).partitions.remove(0);
     if result.error_code == 0 { Ok(result.low_watermark) } else { Err(result.error_code) }
 }
@@ -194,4 +203,21 @@ fn deleted_records_stay_deleted_after_a_leader_change_and_a_restart() {
     let client = &mut connect_to_leader(&cluster, partition);
     assert_start(client, partition, 15);
     assert_records(client, partition, 15..50);
+}
+
+#[test]
+fn delete_records_without_a_controller_logs_the_cause() {
+    let (bucket, partition) = (TestBucket::directory(), ("orders", 0));
+    let mut cluster = tiered_cluster(&bucket, &[]);
+    let client = &mut Client::connect(&cluster.bootstrap_of(1));
+    tests::topics::create_topic_on(client, partition.0, &[1]);
+    configs::set(client, (TOPIC, partition.0), TIERED_TOPIC);
+    let client = &mut connect_to_leader(&cluster, partition);
+    produce(client, partition, 0..10);
+    wait_until_uploaded(client, partition, 10);
+    cluster.kill(2);
+    cluster.kill(3);
+    let result = delete_records_within(client, partition, 5, 100);
+    assert_eq!(result, Err(ErrorCode::RequestTimedOut.code()));
+    let _ = cluster.broker(1).process().wait_for_line("DeleteRecords failed to advance");
 }

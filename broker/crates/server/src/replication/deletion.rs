@@ -2,19 +2,17 @@
 //! otherwise bring them back. The log start offset of a tiered partition is in the metadata instead, so the request
 //! waits until the controller has committed it.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use controller::ControllerHandle;
-use controller::command::StartAdvance;
+use controller::command::{StartAdvance, TierCommand};
 use protocol_codec::{ErrorCode, LeaderEpoch, Offset};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::Partition;
 use crate::error_mapping::ToErrorCode;
-
-/// The maximum number of partitions in one controller command.
-const ADVANCES_PER_COMMAND_MAX: usize = 10_000;
 
 /// The deletion of all records of a partition before an offset.
 #[derive(Debug)]
@@ -67,12 +65,12 @@ pub(crate) async fn commit_start_offsets(
     deadline: Instant,
 ) {
     let mut tiered: Vec<_> = deletions.iter_mut().filter(|item| item.tiered.is_some()).collect();
-    for chunk in tiered.chunks_mut(ADVANCES_PER_COMMAND_MAX) {
+    for chunk in tiered.chunks_mut(TierCommand::PARTITIONS_MAX) {
         let advances = chunk.iter().filter_map(|deletion| deletion.start_advance()).collect();
-        let Ok(Ok(results)) =
-            timeout_at(deadline, controller.advance_start_offsets(advances)).await
-        else {
-            return;
+        let results = match timeout_at(deadline, controller.advance_start_offsets(advances)).await {
+            Ok(Ok(results)) => results,
+            Ok(Err(error)) => return log_failure(&error),
+            Err(_) => return log_failure(&"the controller did not respond within the timeout"),
         };
         for (deletion, result) in chunk.iter_mut().zip(results) {
             let code = match result.map_err(|error| error.code) {
@@ -88,6 +86,13 @@ pub(crate) async fn commit_start_offsets(
             deletion.tiered = deletion.tiered.map(|(epoch, _)| (epoch, code));
         }
     }
+}
+
+/// Logs the cause, because the response has only `REQUEST_TIMED_OUT`.
+fn log_failure(cause: &dyn Display) {
+    tracing::warn!(
+        "DeleteRecords failed to advance the start offsets of tiered partitions: {cause}"
+    );
 }
 
 /// Waits until all deletions have completed or failed, or until `deadline`.
