@@ -37,6 +37,7 @@ mod produce;
 mod profile;
 mod prompt;
 mod quota;
+mod remote_deletion;
 mod repair;
 mod restore;
 mod run;

@@ -50,6 +50,11 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         {
             return None;
         }
+        ClusterError::Refused { code: ErrorCode::InvalidConfig, message: Some(message) }
+            if message.contains("Tiered Storage functionality is disabled") =>
+        {
+            "set barnabas.tier.url on all brokers, and do not set remote.log.storage.system.enable=false"
+        }
         ClusterError::Refused { code, .. } => return advice_for_code(*code),
         _ => return None,
     })

@@ -24,6 +24,11 @@ impl ConfirmArgs {
         self.yes
     }
 
+    /// Returns whether `--dry-run` was given.
+    pub(super) fn is_dry_run(&self) -> bool {
+        self.dry_run
+    }
+
     /// Prints a harmless plan without prompting, and returns whether to apply it.
     pub(super) fn announce(
         &self,

@@ -198,6 +198,9 @@ fn mapped(text: &str) -> Result<(Address, Address), String> {
 }
 
 impl OutputArgs {
+    /// The format of commands that have no output options.
+    pub(super) const TABLE: Self = Self { output: Output::Table, json: false };
+
     pub(super) fn format(&self) -> Output {
         if self.json { Output::Json } else { self.output }
     }

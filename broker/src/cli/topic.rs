@@ -20,6 +20,7 @@ use self::list::ListArgs;
 use self::offsets::OffsetsArgs;
 use self::trim::TrimArgs;
 use super::failure::Failure;
+use super::output::size;
 use super::style::counted;
 
 #[derive(Debug, Subcommand)]
@@ -69,4 +70,12 @@ impl TopicCommand {
 fn sum_of_sizes(topic: &TopicDescription) -> Option<u64> {
     let bytes: Option<i64> = topic.partitions.iter().map(|one| one.size_bytes).sum();
     u64::try_from(bytes?).ok()
+}
+
+/// Formats the size of a topic as `1.5 KiB`, or as `1.5 KiB local, 2.0 GiB in the bucket` if it is tiered.
+fn format_sizes(local: Option<u64>, remote: Option<u64>) -> Option<String> {
+    let local = local.map(size);
+    let Some(remote) = remote.map(size) else { return local };
+    let local = local.map(|local| format!("{local} local, ")).unwrap_or_default();
+    Some(format!("{local}{remote} in the bucket"))
 }

@@ -175,7 +175,7 @@ impl TierImage {
 }
 
 /// Returns whether the value of a boolean config is true. Kafka ignores case and surrounding whitespace.
-pub(crate) fn is_true(value: &str) -> bool {
+pub fn is_true(value: &str) -> bool {
     value.trim().eq_ignore_ascii_case("true")
 }
 

@@ -133,6 +133,9 @@ fn check(
     if level < 0 {
         return reject("A feature version cannot be less than 0.".to_owned());
     }
+    if **name == *TIER_VERSION {
+        return reject("Tiered storage sets this feature, and it cannot be changed.".to_owned());
+    }
     if let Some(reason) = reason_not_supported(image, name, level, context.node_id) {
         return reject(reason);
     }

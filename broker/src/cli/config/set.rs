@@ -10,8 +10,10 @@ use clap::Args;
 
 use super::TargetArgs;
 use crate::cli::advice;
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
 use crate::cli::output::print_stderr;
+use crate::cli::remote_deletion;
 use crate::cli::session::{ClusterArgs, parse_config};
 use crate::cli::style::{counted, print_done, print_dry_run};
 
@@ -25,9 +27,8 @@ pub(in crate::cli) struct SetArgs {
     unset: Vec<String>,
     #[command(flatten)]
     target: TargetArgs,
-    /// Validate the changes without applying them.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -40,12 +41,14 @@ impl SetArgs {
         let changes: Vec<AlterConfigOp> = set.chain(unset).collect();
         let resource = self.target.resource();
         self.cluster.run(async |cluster| {
-            let altered = configs::alter(&cluster, &resource, &changes, self.dry_run).await;
+            remote_deletion::confirm(&cluster, &resource, &changes, &self.confirm).await?;
+            let altered =
+                configs::alter(&cluster, &resource, &changes, self.confirm.is_dry_run()).await;
             altered.map_err(|error| match is_read_only(&error) {
                 true => Failure { advice: Some(RESTART_ADVICE.to_owned()), ..error.into() },
                 false => error.into(),
             })?;
-            if self.dry_run {
+            if self.confirm.is_dry_run() {
                 print_dry_run();
             } else {
                 print_done(&format!("Changed {} of {resource}.", counted(changes.len(), "config")));

@@ -6,7 +6,9 @@ use broker_client::admin::topics;
 use clap::Args;
 
 use super::assignment::{ReplicaAssignment, parse_assignment};
+use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
+use crate::cli::remote_deletion;
 use crate::cli::session::{ClusterArgs, parse_config};
 use crate::cli::style::{counted, print_done, print_dry_run};
 
@@ -34,9 +36,8 @@ pub(in crate::cli) struct AlterArgs {
     /// Reset a config to the cluster's default. May be repeated.
     #[arg(long, group = "change", value_name = "KEY")]
     unset: Vec<String>,
-    /// Validate the changes without applying them.
-    #[arg(long)]
-    dry_run: bool,
+    #[command(flatten)]
+    confirm: ConfirmArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -51,7 +52,8 @@ impl AlterArgs {
         let topic = ConfigTarget::Topic(self.topic.clone());
         let assignment = self.replica_assignment.clone().unwrap_or_default().0;
         self.cluster.run(async |cluster| {
-            let passes: &[bool] = if self.dry_run { &[true] } else { &[true, false] };
+            remote_deletion::confirm(&cluster, &topic, &changes, &self.confirm).await?;
+            let passes: &[bool] = if self.confirm.is_dry_run() { &[true] } else { &[true, false] };
             for is_dry_run in passes {
                 if !changes.is_empty() {
                     configs::alter(&cluster, &topic, &changes, *is_dry_run).await?;
@@ -72,7 +74,7 @@ impl AlterArgs {
                     }
                 }
             }
-            if self.dry_run {
+            if self.confirm.is_dry_run() {
                 print_dry_run();
             }
             Ok(())

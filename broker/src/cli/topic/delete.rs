@@ -7,10 +7,9 @@ use clap::Args;
 use protocol_codec::ErrorCode;
 use serde::Serialize;
 
-use super::sum_of_sizes;
+use super::{format_sizes, sum_of_sizes};
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::{Failure, collect_results};
-use crate::cli::output::size;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
 use crate::cli::style::print_done;
 use crate::cli::table::{heading, table};
@@ -37,6 +36,8 @@ struct TopicToDelete {
     name: String,
     partitions: usize,
     size_bytes: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remote_size_bytes: Option<u64>,
 }
 
 impl DeleteArgs {
@@ -83,6 +84,7 @@ fn summarize(topic: &TopicDescription) -> TopicToDelete {
         name: topic.name.clone(),
         partitions: topic.partitions.len(),
         size_bytes: sum_of_sizes(topic),
+        remote_size_bytes: topic.remote_size_bytes,
     }
 }
 
@@ -91,8 +93,12 @@ impl Printable for Vec<TopicToDelete> {
         let mut out = String::new();
         let mut rows = vec![heading(&["TOPIC", "PARTITIONS", "SIZE"])];
         rows.extend(self.iter().map(|topic| {
-            let bytes = topic.size_bytes.map_or("-".to_owned(), size);
-            vec![topic.name.clone(), topic.partitions.to_string(), bytes]
+            let bytes = format_sizes(topic.size_bytes, topic.remote_size_bytes);
+            vec![
+                topic.name.clone(),
+                topic.partitions.to_string(),
+                bytes.unwrap_or_else(|| "-".to_owned()),
+            ]
         }));
         table(&mut out, &rows);
         out

@@ -6,7 +6,7 @@ use broker_client::admin::topics;
 use broker_client::admin::topics::{PartitionDescription, TopicDescription};
 use clap::Args;
 
-use super::{counted, sum_of_sizes};
+use super::{counted, format_sizes, sum_of_sizes};
 use crate::cli::failure::Failure;
 use crate::cli::output::size;
 use crate::cli::session::{ClusterArgs, OutputArgs, Printable};
@@ -82,8 +82,8 @@ fn row(partition: &PartitionDescription) -> Row {
 /// Summarizes a topic as `3 partitions, 1.5 KiB`.
 fn summary(topic: &TopicDescription) -> String {
     let partitions = counted(topic.partitions.len(), "partition");
-    match sum_of_sizes(topic) {
-        Some(bytes) => format!("{partitions}, {}", size(bytes)),
+    match format_sizes(sum_of_sizes(topic), topic.remote_size_bytes) {
+        Some(sizes) => format!("{partitions}, {sizes}"),
         None => partitions,
     }
 }

@@ -96,3 +96,48 @@ fn check_verify(bootstrap: &str, bucket: &TestBucket) {
     let unknown = run_cli(bootstrap, "log verify --remote payments").failed();
     assert!(unknown.contains("topic payments does not exist"), "{unknown}");
 }
+
+#[test]
+fn commands_show_the_remote_size_and_confirm_its_deletion() {
+    let bucket = TestBucket::directory();
+    let node = tiered_node(&bucket);
+    let (_broker, bootstrap) = (node.start(), node.bootstrap());
+    let cli = |args: &str| run_cli(&bootstrap, args);
+    let client = &mut Client::connect(&bootstrap);
+    create_tiered_topic(client, "orders", 1, &[]);
+    produce(client, ORDERS, 0..100);
+    wait_until_only_remote(client, ORDERS, 100);
+
+    let described: Value = serde_json::from_str(&cli("topic describe orders --json").ok()).unwrap();
+    assert!(described[0]["remote_size_bytes"].as_u64() > Some(10_000), "{described}");
+    for args in ["topic describe orders", "topic delete orders --dry-run"] {
+        let text = cli(args).ok();
+        assert!(text.contains("B local, ") && text.contains("KiB in the bucket"), "{text}");
+    }
+    assert!(cli("feature list").ok().contains("barnabas.tier.version"));
+    assert!(cli("feature upgrade --all --yes").success);
+    let downgrade = cli("feature downgrade barnabas.tier.version=0 --yes").failed();
+    assert!(downgrade.contains("cannot be changed"), "{downgrade}");
+
+    let disable = "config set --topic orders remote.storage.enable=false";
+    assert!(cli(disable).failed().contains("It is invalid to disable remote storage"));
+    assert!(cli("config set --topic orders remote.log.delete.on.disable=true").success);
+    for args in [disable, "topic alter orders --unset remote.storage.enable"] {
+        assert!(cli(args).failed().contains("pass --yes"), "{args}");
+        assert!(cli(&format!("{args} --dry-run")).ok().contains("deletes all remote records"));
+    }
+    assert_records(client, ORDERS, 0..100);
+    assert!(cli(&format!("{disable} --yes")).success);
+    bucket.wait_until_empty("topics/");
+    assert!(cli(disable).success, "a topic that is not tiered needs no confirmation");
+    assert!(!cli("topic describe orders").ok().contains("in the bucket"));
+}
+
+#[test]
+fn the_error_for_a_tiered_topic_without_a_bucket_names_the_url() {
+    let node = Node::new();
+    let _broker = node.start();
+    let create = "topic create orders --set remote.storage.enable=true";
+    let error = run_cli(&node.bootstrap(), create).failed();
+    assert!(error.contains("set barnabas.tier.url"), "{error}");
+}

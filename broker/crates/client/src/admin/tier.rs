@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::{Cluster, ClusterError, SendTo, check};
 
+pub use controller::image::tier::{REMOTE_STORAGE_ENABLE, is_true};
+
 /// The body of a Tier request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -3,7 +3,7 @@
 mod changes;
 mod summary;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use broker_config::hint::nearest;
 use protocol_codec::ErrorCode;
@@ -15,6 +15,7 @@ use storage::TopicPartition;
 use super::configs::{self, ConfigTarget};
 use super::grouping::{by_leader, by_topic};
 use super::offsets::{self, OffsetSpec};
+use super::tier::{REMOTE_STORAGE_ENABLE, is_true, status};
 use crate::cluster::{Cluster, ClusterError, check};
 
 pub use self::changes::{CreatedTopic, NewTopic, add_partitions, create, delete, set_partitions};
@@ -44,6 +45,10 @@ pub struct TopicDescription {
     /// The topic's config overrides. `None` if the user is not authorized to see them.
     pub configs: Option<BTreeMap<String, Option<String>>>,
     pub partitions: Vec<PartitionDescription>,
+    /// The size of the records in the bucket, which may also have local copies. `None` if the topic is not tiered, a
+    /// leader is unavailable or the user is not authorized.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remote_size_bytes: Option<u64>,
 }
 
 /// A partition's replicas, offsets and size.
@@ -120,9 +125,28 @@ pub async fn describe(
             is_internal: topic.is_internal,
             configs: own_configs(cluster, name).await?,
             partitions,
+            remote_size_bytes: None,
         });
     }
+    add_remote_sizes(cluster, &mut described).await;
     Ok(described)
+}
+
+/// Gets the remote sizes of the tiered topics from their leaders.
+async fn add_remote_sizes(cluster: &Cluster, topics: &mut [TopicDescription]) {
+    let is_tiered = |topic: &&TopicDescription| {
+        let value = topic.configs.as_ref().and_then(|configs| configs.get(REMOTE_STORAGE_ENABLE));
+        value.and_then(Option::as_deref).is_some_and(is_true)
+    };
+    let partitions = topics.iter().filter(is_tiered).flat_map(|topic| &topic.partitions);
+    let leaders: BTreeSet<i32> = partitions.filter_map(|partition| partition.leader).collect();
+    // The only error is a missing cluster permission, which most users lack.
+    let Ok(Some(status)) = status::describe(cluster, leaders).await else { return };
+    for topic in topics {
+        let usage = status.topics.get(&topic.name);
+        let complete = usage.filter(|usage| usage.partitions == topic.partitions.len() as u64);
+        topic.remote_size_bytes = complete.map(|usage| usage.remote_bytes);
+    }
 }
 
 /// Returns the partitions of these topics.
