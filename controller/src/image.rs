@@ -34,7 +34,7 @@ use self::controllers::ControllersImage;
 use self::features::FeaturesImage;
 use self::producer_ids::ProducerIdsImage;
 use self::security::{AclsImage, DelegationTokensImage, ScramImage};
-use self::tier::TierImage;
+use self::tier::{BackupPosition, TierImage};
 use self::topics::TopicsImage;
 use self::voters::VoterSet;
 
@@ -139,6 +139,14 @@ impl MetadataImage {
     pub fn is_tiered(&self, topic: &str) -> bool {
         let value = self.configs.value(&ConfigResource::topic(topic), tier::REMOTE_STORAGE_ENABLE);
         value.is_some_and(|value| tier::is_true(value))
+    }
+
+    /// Returns the position of a backup of this image. It excludes an announcement that directly follows the announced
+    /// position, because otherwise each backup would make another one necessary.
+    pub fn backup_position(&self) -> BackupPosition {
+        let (LogPosition { term, index }, announced) =
+            (self.last_applied, self.tier.announced_backup);
+        if index == announced.index + 1 { announced } else { BackupPosition { term, index } }
     }
 
     /// Calls `write` with the records that rebuild this image, except for its position, from an empty one.

@@ -138,6 +138,8 @@ pub struct LogContext {
     pub producer_id_expiration_ms: i64,
     /// The number of producer state entries in all logs, including those of other directories.
     pub producer_count: Arc<AtomicUsize>,
+    /// Whether tiered logs may delete their local copies of uploaded records.
+    pub is_bucket_verified: Arc<AtomicBool>,
 }
 
 impl LogContext {

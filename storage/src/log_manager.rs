@@ -281,6 +281,14 @@ impl LogManager {
         self.producer_count.load(Ordering::Relaxed)
     }
 
+    /// Sets whether this broker knows that its bucket has the uploaded records. Until then, tiered logs delete only the
+    /// records below their log start offset.
+    pub fn set_bucket_verified(&self, is_verified: bool) {
+        for dir in &self.dirs {
+            dir.context.is_bucket_verified.store(is_verified, Ordering::Relaxed);
+        }
+    }
+
     /// Returns the topic ID of the log of `partition`, if known.
     pub fn topic_id(&self, partition: &TopicPartition) -> Option<Uuid> {
         self.logs.read().by_partition.get(partition).and_then(|entry| entry.topic_id)

@@ -3,7 +3,7 @@
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, Uuid};
 use serde::{Deserialize, Serialize};
 
-use crate::image::tier::{BucketOwner, ManifestPointer, PartitionId};
+use crate::image::tier::{BackupPosition, BucketOwner, ManifestPointer, PartitionId};
 
 /// A change to the metadata of tiered storage. The outcome has one result per element, in request order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +16,9 @@ pub enum TierCommand {
     SetOwner { expected: Option<BucketOwner>, owner: BucketOwner, claimant: Option<BrokerId> },
     /// Records that the prefixes of these deleted topics are empty.
     ForgetTopics(Vec<Uuid>),
+    /// Raises the position of the announced metadata backup. It writes a record even if the position is lower, so after
+    /// its success the sender's image has every earlier entry.
+    AnnounceBackup(BackupPosition),
 }
 
 impl TierCommand {

@@ -87,6 +87,13 @@ pub struct BucketOwner {
     pub id: Uuid,
 }
 
+/// The last log entry in a metadata backup. The term is compared first, because an unsafe recovery can lower the index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct BackupPosition {
+    pub term: u64,
+    pub index: u64,
+}
+
 /// A change to the [`TierImage`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TierRecord {
@@ -98,6 +105,8 @@ pub enum TierRecord {
     DeletedTopic { topic_id: Uuid, is_empty: bool },
     /// Sets [`TierImage::restoring`].
     Restoring(Option<Arc<str>>),
+    /// Sets [`TierImage::announced_backup`].
+    AnnouncedBackup(BackupPosition),
 }
 
 /// The metadata of tiered storage. It is empty in a cluster that never had a bucket.
@@ -112,6 +121,9 @@ pub struct TierImage {
     pub deleted_topics: OrdSet<Uuid>,
     /// The key of the metadata backup while a restore is incomplete. Until it ends, nothing may change the bucket.
     pub restoring: Option<Arc<str>>,
+    /// The newest metadata backup that may be in the bucket, or zero. It is recorded before the upload, so a newer
+    /// backup shows that this metadata has gone back in time.
+    pub announced_backup: BackupPosition,
 }
 
 impl TierImage {
@@ -145,6 +157,7 @@ impl TierImage {
                 self.deleted_topics.insert(topic_id);
             }
             TierRecord::Restoring(ref backup) => self.restoring.clone_from(backup),
+            TierRecord::AnnouncedBackup(position) => self.announced_backup = position,
         }
     }
 
@@ -170,7 +183,9 @@ impl TierImage {
         let deleted = self.deleted_topics.iter();
         let deleted = deleted.map(|id| TierRecord::DeletedTopic { topic_id: *id, is_empty: false });
         let restoring = self.restoring.clone().map(|backup| TierRecord::Restoring(Some(backup)));
-        owner.into_iter().chain(restoring).chain(pointers).chain(deleted)
+        let backup = Some(self.announced_backup).filter(|it| *it != BackupPosition::default());
+        let backup = backup.map(TierRecord::AnnouncedBackup);
+        owner.into_iter().chain(restoring).chain(backup).chain(pointers).chain(deleted)
     }
 }
 

@@ -56,6 +56,9 @@ pub(super) fn decide(
         TierCommand::SetOwner { expected, owner, claimant } => {
             vec![set_owner(image, *expected, *owner, *claimant)]
         }
+        TierCommand::AnnounceBackup(position) => {
+            vec![Ok(Some(TierRecord::AnnouncedBackup(image.tier.announced_backup.max(*position))))]
+        }
         TierCommand::ForgetTopics(topics) => topics
             .iter()
             .map(|&topic_id| {

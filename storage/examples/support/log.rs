@@ -18,6 +18,7 @@ pub(crate) fn log(dir: &Path, name: &str, config: LogConfig) -> Arc<Log> {
         sync_queue: SyncQueue::new(),
         producer_id_expiration_ms: 86_400_000,
         producer_count: Arc::default(),
+        is_bucket_verified: Arc::default(),
     };
     let partition = TopicPartition::new(name, 0);
     let path = dir.join(partition.dir_name());

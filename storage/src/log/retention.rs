@@ -281,6 +281,7 @@ impl Log {
             is_tiered: true,
         };
         if let Some(range) = remote
+            && self.context().is_bucket_verified.load(Ordering::Relaxed)
             && self.check_remote(&range)? == RemoteAgreement::Agrees
         {
             let min_local_offset = range.min_local_offset.min(range.end_offset);

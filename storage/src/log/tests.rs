@@ -74,6 +74,7 @@ impl TestDisk {
             sync_queue: SyncQueue::new(),
             producer_id_expiration_ms: 1_000_000,
             producer_count: Arc::default(),
+            is_bucket_verified: Arc::new(true.into()),
         }
     }
 

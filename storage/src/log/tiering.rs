@@ -3,9 +3,9 @@
 //! The remote range comes from the metadata image and is kept only in memory. The files and checkpoints of a log
 //! describe only its local data, except for the leader epochs, which also cover the remote range.
 //!
-//! Invariant: a tiered log deletes a record only if it is below the log start offset, or if it is in the remote range
-//! and the local log agrees with that range. Until [`Log::set_remote`] is called, it therefore deletes no readable
-//! record.
+//! Invariant: a tiered log deletes a record only if it is below the log start offset, or if it is in the remote range,
+//! the local log agrees with that range, and the broker has verified its bucket. Until [`Log::set_remote`] is called, it
+//! therefore deletes no readable record.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

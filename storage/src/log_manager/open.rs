@@ -151,6 +151,7 @@ impl ManagedDir {
                 sync_queue,
                 producer_id_expiration_ms: config.producer_id_expiration_ms,
                 producer_count: Arc::clone(producer_count),
+                is_bucket_verified: Arc::default(),
             }),
             directory_id: dir.directory_id,
             sync_threads: Mutex::new(Some(threads)),

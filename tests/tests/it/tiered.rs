@@ -21,6 +21,7 @@ mod compaction;
 mod comparison;
 mod lifecycle;
 mod operations;
+mod ownership;
 mod read;
 mod replicas;
 mod restore;

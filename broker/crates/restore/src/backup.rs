@@ -16,8 +16,7 @@ use broker_coordinator::group::view::GroupView;
 use broker_tier::Tier;
 use broker_tier::backup::{MetadataKey, OffsetsKey, Series, list_metadata, list_offsets};
 use bytes::Bytes;
-use controller::LogPosition;
-use controller::image::tier::BucketOwner;
+use controller::image::tier::{BackupPosition, BucketOwner};
 use futures_util::future::join_all;
 
 use crate::error::RestoreError;
@@ -30,7 +29,7 @@ const BACKUPS_KEPT: usize = 3;
 /// The uploads of this task that are known to have succeeded.
 #[derive(Default)]
 struct Uploaded {
-    metadata: Option<LogPosition>,
+    metadata: Option<BackupPosition>,
     /// The epoch and a hash of the contents of each series.
     offsets: BTreeMap<Series, (u64, u64)>,
 }
@@ -72,7 +71,7 @@ async fn back_up_metadata(
     uploaded: &mut Uploaded,
 ) -> Result<(), RestoreError> {
     let image = tier.image();
-    let position = image.last_applied;
+    let position = image.backup_position();
     if broker_tier::collector(&image) != Some(tier.node_id())
         || uploaded.metadata == Some(position)
         || image.tier.confirmed_owner() != Some(owner)
@@ -82,9 +81,12 @@ async fn back_up_metadata(
     }
     let mut keys = list_metadata(tier.bucket()).await?;
     verify(tier, owner).await?;
-    let (generation, LogPosition { term, index }) = (owner.generation, position);
+    let (generation, BackupPosition { term, index }) = (owner.generation, position);
     let newest = keys.last().map(|key| (key.generation, key.term, key.index));
     if newest < Some((generation, term, index)) {
+        if image.tier.announced_backup < position {
+            tier.announce_backup(position).await?;
+        }
         let key = MetadataKey { generation, term, index, time_ms: time_ms(tier) };
         let defaults = topic_defaults(tier);
         let bytes = tier.blocking(move || format::encode_metadata(&image, defaults)).await?;

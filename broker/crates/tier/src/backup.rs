@@ -11,6 +11,7 @@
 use std::fmt;
 
 use broker_bucket::{Bucket, BucketError};
+use controller::image::tier::BackupPosition;
 
 const METADATA_PREFIX: &str = "metadata/";
 const OFFSETS_PREFIX: &str = "offsets/";
@@ -48,6 +49,11 @@ pub enum Series {
 }
 
 impl MetadataKey {
+    /// Returns the term and the index.
+    pub fn position(self) -> BackupPosition {
+        BackupPosition { term: self.term, index: self.index }
+    }
+
     /// Parses a key. Returns `None` if it is not the key of a metadata backup.
     pub fn parse(key: &str) -> Option<Self> {
         let [generation, term, index, time_ms] = numbers(key.strip_prefix(METADATA_PREFIX)?)?;

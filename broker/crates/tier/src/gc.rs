@@ -68,19 +68,10 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     let Some(backup) = newest_metadata(tier.bucket(), owner.generation).await? else {
         return Ok(());
     };
-    let own = tier.image().last_applied;
-    if (backup.term, backup.index) > (own.term, own.index) {
-        // The versions of this metadata would be reused, so live objects would look like garbage.
-        return Err(TierError::NotOwner(format!(
-            "the bucket has a backup of metadata entry {}, but this broker is at entry {}. If the nodes \
-             were started from a backup of their disks, start an empty cluster and run barnabas restore",
-            backup.index, own.index
-        )));
-    }
     if tier.verify_owner().await? != owner {
         return Ok(());
     }
-    due.retain(|it| (it.position.term, it.position.index) <= (backup.term, backup.index));
+    due.retain(|it| it.position <= backup.position());
     let mut first_error = None;
     for chunk in due.chunks(CONCURRENT_PREFIXES_MAX) {
         tier.check_owner()?;

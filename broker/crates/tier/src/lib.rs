@@ -134,6 +134,7 @@ impl Tier {
     /// metadata may show the leaderships of its previous process.
     pub fn start(self: &Arc<Self>) {
         self.supervise("ownership", owner::run);
+        self.supervise("local retention", owner::control_local_retention);
         self.supervise("garbage collection", gc::run);
         self.supervise("upload", upload::run);
         self.supervise("retention", retention::run);

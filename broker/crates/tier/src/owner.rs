@@ -4,6 +4,9 @@
 //! Not every store has a conditional PUT, so a claim takes three steps: a broker records the claim in the metadata,
 //! writes the marker, and confirms the claim if a listing shows no other marker. Of two clusters that claim a bucket at
 //! the same time, at least one sees both markers and never confirms. Markers are never deleted.
+//!
+//! A cluster that starts from an old copy of its disks still finds its marker. Each metadata backup is therefore
+//! announced in the metadata before its upload, and the bucket is rejected if it has a backup that was never announced.
 
 mod decision;
 
@@ -14,13 +17,13 @@ use broker_bucket::{Bucket, BucketError};
 use bytes::Bytes;
 use controller::MetadataImage;
 use controller::command::TierCommand;
-use controller::image::tier::BucketOwner;
+use controller::image::tier::{BackupPosition, BucketOwner};
 use protocol_codec::{BrokerId, Uuid};
 use tokio::time::sleep;
 
 use self::decision::Decision;
 use crate::Tier;
-use crate::backup::list_metadata;
+use crate::backup::{list_metadata, newest_metadata};
 use crate::error::TierError;
 
 const PREFIX: &str = "owner/";
@@ -37,6 +40,8 @@ pub enum OwnerState {
     Fenced {
         generation: u64,
     },
+    /// The bucket has a metadata backup that this cluster has not announced. The message names the cause and the fix.
+    RolledBack(String),
 }
 
 impl Default for OwnerState {
@@ -48,7 +53,9 @@ impl Default for OwnerState {
 impl fmt::Display for OwnerState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Unverified(reason) | Self::Rejected(reason) => f.write_str(reason),
+            Self::Unverified(reason) | Self::Rejected(reason) | Self::RolledBack(reason) => {
+                f.write_str(reason)
+            }
             Self::Owned(owner) => {
                 write!(f, "this cluster owns the bucket with generation {}", owner.generation)
             }
@@ -133,7 +140,7 @@ impl Tier {
         }
     }
 
-    /// Like [`Tier::check_owner`], but lists the markers first.
+    /// Like [`Tier::check_owner`], but lists the markers and the backups first.
     ///
     /// # Errors
     /// The bucket cannot be listed, or it is not this cluster's.
@@ -158,9 +165,44 @@ impl Tier {
     }
 
     /// The image must be older than the listing, because a marker is written before its claim is confirmed.
-    async fn assess_owner(&self, image: &MetadataImage) -> Result<Decision, BucketError> {
+    async fn assess_owner(&self, image: &MetadataImage) -> Result<Decision, TierError> {
         let markers = read_markers(self.bucket()).await?;
-        Ok(decision::assess(image, self.node_id(), self.bucket().url(), &markers))
+        match decision::assess(image, self.node_id(), self.bucket().url(), &markers) {
+            Decision::Is(OwnerState::Owned(owner)) => {
+                self.check_backups(owner).await.map(Decision::Is)
+            }
+            other => Ok(other),
+        }
+    }
+
+    /// Returns `Owned`, unless the bucket has a backup that the cluster has not announced.
+    ///
+    /// Only a verified owner announces backups, so a cluster that was rolled back never catches up with the bucket.
+    async fn check_backups(&self, owner: BucketOwner) -> Result<OwnerState, TierError> {
+        let newest = newest_metadata(self.bucket(), owner.generation).await?;
+        let unannounced =
+            || newest.filter(|key| key.position() > self.image().tier.announced_backup);
+        if unannounced().is_some() && !matches!(self.owner_state(), OwnerState::RolledBack(_)) {
+            // This broker may only be lagging. The command changes nothing, but waits for all earlier entries.
+            self.announce_backup(BackupPosition::default()).await?;
+        }
+        let url = self.bucket().url();
+        Ok(unannounced().map_or(OwnerState::Owned(owner), |key| {
+            OwnerState::RolledBack(format!(
+                "the backup {key} in the bucket is newer than this cluster's metadata, so the nodes \
+                 were probably started from an old copy of their disks. This cluster does not upload \
+                 or delete objects: stop it, start a cluster with empty disks, and run barnabas restore {url}"
+            ))
+        }))
+    }
+
+    /// Records in the metadata that a backup at `position` is about to be uploaded. Verify the owner first.
+    ///
+    /// # Errors
+    /// The controller is unavailable.
+    pub async fn announce_backup(&self, position: BackupPosition) -> Result<(), TierError> {
+        let results = self.controller().submit_tier(TierCommand::AnnounceBackup(position)).await?;
+        results.into_iter().collect::<Result<(), _>>().map_err(TierError::Rejected)
     }
 
     /// Stores a state that was derived from `image`, unless the claim has changed since.
@@ -179,7 +221,9 @@ impl Tier {
             OwnerState::Owned(_) | OwnerState::Unverified(_) => {
                 tracing::info!(url, "Tiered storage: {state}");
             }
-            OwnerState::Rejected(_) | OwnerState::Fenced { .. } => self.record_error(None, &state),
+            OwnerState::Rejected(_) | OwnerState::Fenced { .. } | OwnerState::RolledBack(_) => {
+                self.record_error(None, &state);
+            }
         }
     }
 
@@ -237,22 +281,38 @@ pub(crate) async fn run(tier: Arc<Tier>) {
         let delay =
             if is_complete { tier.tier_config().task_interval } else { tier.backoff(attempts) };
         tier.set_owner_state(&image, state);
-        let claim_changed = async {
-            let mut latest = image.clone();
-            while claim_of(&latest) == claim_of(&image) {
-                let next = latest.last_applied.index + 1;
-                if tier.controller().wait_for_applied(next).await.is_err() {
-                    // The node is shutting down.
-                    std::future::pending::<()>().await;
-                }
-                latest = tier.image();
-            }
-        };
         tokio::select! {
             biased;
-            () = claim_changed => {}
+            () = claim_changed(&tier, image) => {}
             () = sleep(delay) => {}
         }
+    }
+}
+
+/// Lets the logs delete their copies of uploaded records only while [`Tier::check_owner`] succeeds. Otherwise this broker
+/// may be unable to read them from its bucket. It is a separate task, because [`run`] can wait for the store.
+pub(crate) async fn control_local_retention(tier: Arc<Tier>) {
+    let mut states = tier.owner.subscribe();
+    loop {
+        let image = tier.image();
+        tier.logs().set_bucket_verified(tier.check_owner().is_ok());
+        tokio::select! {
+            biased;
+            () = claim_changed(&tier, image) => {}
+            _open = states.changed() => {}
+        }
+    }
+}
+
+/// Waits until the claim differs from that in `image`.
+async fn claim_changed(tier: &Tier, mut image: Arc<MetadataImage>) {
+    let claim = claim_of(&image);
+    while claim_of(&image) == claim {
+        if tier.controller().wait_for_applied(image.last_applied.index + 1).await.is_err() {
+            // The node is shutting down.
+            std::future::pending::<()>().await;
+        }
+        image = tier.image();
     }
 }
 

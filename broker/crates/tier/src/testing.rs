@@ -53,7 +53,7 @@ pub(crate) struct TestController {
     config: Arc<LiveConfig>,
     logs: Arc<LogManager>,
     image: Mutex<Arc<MetadataImage>>,
-    publisher: OnceLock<ManualPublisher>,
+    pub(crate) publisher: OnceLock<ManualPublisher>,
     /// The brokers that [`TestBroker::add_node`] has started.
     others: Mutex<Vec<(Arc<LogManager>, ManualPublisher)>>,
     /// The faults of the next commit commands.

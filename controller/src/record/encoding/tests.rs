@@ -8,7 +8,7 @@ use super::*;
 use crate::acl::AclBinding;
 use crate::image::balancer::{BalancerRecord, BrokerMark, DrainOptions, MoveReason, QueuedMove};
 use crate::image::security::{AccessControlEntry, DelegationToken, ScramCredential};
-use crate::image::tier::{BucketOwner, ManifestPointer, TierRecord};
+use crate::image::tier::{BackupPosition, BucketOwner, ManifestPointer, TierRecord};
 use crate::testing::arbitrary;
 
 proptest! {
@@ -229,6 +229,7 @@ fn tier_kinds() -> Vec<MetadataRecord> {
         TierRecord::Owner { owner: BucketOwner { generation: 1, id }, claimant: Some(BrokerId(3)) },
         TierRecord::DeletedTopic { topic_id: id, is_empty: true },
         TierRecord::Restoring(Some("k".into())),
+        TierRecord::AnnouncedBackup(BackupPosition { term: 2, index: 9 }),
     ];
     records.map(MetadataRecord::Tier).into()
 }

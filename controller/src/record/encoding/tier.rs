@@ -5,8 +5,8 @@ use protocol_codec::{LeaderEpoch, Offset};
 use storage::remote::ObjectId;
 
 use super::super::wire::{FieldReader, FieldWriter, WireError};
-use super::{TIER_DELETED_TOPIC, TIER_OWNER, TIER_POINTER, TIER_RESTORING};
-use crate::image::tier::{BucketOwner, ManifestPointer, TierRecord};
+use super::{TIER_ANNOUNCED_BACKUP, TIER_DELETED_TOPIC, TIER_OWNER, TIER_POINTER, TIER_RESTORING};
+use crate::image::tier::{BackupPosition, BucketOwner, ManifestPointer, TierRecord};
 
 pub(super) fn kind_of(record: &TierRecord) -> u8 {
     match record {
@@ -14,6 +14,7 @@ pub(super) fn kind_of(record: &TierRecord) -> u8 {
         TierRecord::Owner { .. } => TIER_OWNER,
         TierRecord::DeletedTopic { .. } => TIER_DELETED_TOPIC,
         TierRecord::Restoring(_) => TIER_RESTORING,
+        TierRecord::AnnouncedBackup(_) => TIER_ANNOUNCED_BACKUP,
     }
 }
 
@@ -46,6 +47,10 @@ pub(super) fn encode(record: &TierRecord, w: &mut FieldWriter<'_>) {
             w.bool(*is_empty);
         }
         TierRecord::Restoring(backup) => w.option(backup.as_ref(), |w, key| w.string(key)),
+        TierRecord::AnnouncedBackup(position) => {
+            w.u64(position.term);
+            w.u64(position.index);
+        }
     }
 }
 
@@ -60,7 +65,8 @@ pub(super) fn decode(kind: u8, r: &mut FieldReader<'_>) -> Result<TierRecord, Wi
             claimant: r.option(FieldReader::broker_id)?,
         },
         TIER_DELETED_TOPIC => TierRecord::DeletedTopic { topic_id: r.uuid()?, is_empty: r.bool()? },
-        _ => TierRecord::Restoring(r.option(FieldReader::string)?),
+        TIER_RESTORING => TierRecord::Restoring(r.option(FieldReader::string)?),
+        _ => TierRecord::AnnouncedBackup(BackupPosition { term: r.u64()?, index: r.u64()? }),
     })
 }
 

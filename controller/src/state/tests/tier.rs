@@ -185,3 +185,15 @@ fn tiering_needs_a_bucket_on_every_broker() {
     assert!(!cluster.log.iter().flatten().any(|record| matches!(record, MetadataRecord::Tier(_))));
     assert_eq!(cluster.image.features.level(TIER_VERSION), 0);
 }
+
+#[test]
+fn the_announced_backup_never_decreases_and_needs_no_further_backup() {
+    let (mut cluster, _) = ScenarioCluster::tiered();
+    cluster.claim(None, OWNER, -1);
+    let position = cluster.image.backup_position();
+    cluster.tier(TierCommand::AnnounceBackup(position));
+    assert_eq!(cluster.image.backup_position(), position);
+    cluster.tier(TierCommand::AnnounceBackup(Default::default()));
+    assert_eq!(cluster.image.tier.announced_backup, position);
+    assert_eq!(cluster.image.last_applied.index, position.index + 2);
+}

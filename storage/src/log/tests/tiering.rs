@@ -85,6 +85,19 @@ fn only_uploaded_segments_of_an_agreeing_log_are_deleted() {
 }
 
 #[test]
+fn without_a_verified_bucket_only_the_log_start_offset_deletes_segments() {
+    let log = three_segments(&tiered(|config| config.local_retention_ms = 1));
+    let is_verified = Arc::clone(&log.context().is_bucket_verified);
+    is_verified.store(false, std::sync::atomic::Ordering::Relaxed);
+    log.set_remote(Some(RemoteRange { min_local_offset: Offset(20), ..range(0, 30, 2) }));
+    assert_eq!(log.delete_old_segments(1000).unwrap(), 0);
+    log.set_remote(Some(range(10, 30, 2)));
+    assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
+    is_verified.store(true, std::sync::atomic::Ordering::Relaxed);
+    assert_eq!(log.delete_old_segments(1000).unwrap(), 2);
+}
+
+#[test]
 fn remote_range_moves_both_start_offsets() {
     let log = three_segments(&tiered(|_| {}));
     log.set_remote(Some(RemoteRange { min_local_offset: Offset(15), ..range(0, 20, 1) }));

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use controller::image::tier::BucketOwner;
-use controller::{LogPosition, MetadataImage};
+use controller::MetadataImage;
+use controller::image::tier::{BackupPosition, BucketOwner};
 use protocol_codec::{LeaderEpoch, Uuid};
 use storage::remote::ObjectId;
 use tokio::time::Instant;
@@ -39,7 +39,7 @@ pub(super) struct Observation {
     /// Unused for a deleted topic.
     pub(super) observed: Observed,
     /// The position of the image.
-    pub(super) position: LogPosition,
+    pub(super) position: BackupPosition,
     time: Instant,
     /// The round that last collected this observation.
     collected_in: Option<u64>,
@@ -68,7 +68,7 @@ impl Schedule {
             Target::DeletedTopic(topic_id) => image.topics.by_id(topic_id).is_none(),
         });
         let mut observe = |target, observed| {
-            let position = image.last_applied;
+            let position = image.backup_position();
             let new = Observation { target, observed, position, time: now, collected_in: None };
             let current = self.observations.entry(target).or_insert(new);
             if current.collected_in.is_some() && current.observed != observed {

@@ -25,7 +25,8 @@ fn id(version: u64, leader_epoch: i32) -> ObjectId {
 
 /// Stores the key of a backup of the current image.
 fn back_up(broker: &TestBroker, generation: u64) {
-    let position = broker.tier.image().last_applied;
+    let position = broker.tier.image().backup_position();
+    broker.controller.submit(&Command::Tier(TierCommand::AnnounceBackup(position)));
     let key = MetadataKey { generation, term: position.term, index: position.index, time_ms: 0 };
     broker.store.insert(&key.to_string(), Bytes::new());
 }
@@ -163,7 +164,8 @@ async fn idle_partitions_are_listed_only_by_the_sweep() {
     let listings = Arc::new(AtomicUsize::new(0));
     let counter = listings.clone();
     broker.store.set_hook(move |request: &Request| {
-        let is_counted = request.operation == Operation::List && !request.key.starts_with("owner");
+        // The ownership check lists the markers and the backups at each interval.
+        let is_counted = request.operation == Operation::List && request.key.starts_with("topics");
         counter.fetch_add(usize::from(is_counted), Ordering::Relaxed);
         Fault::None
     });
@@ -172,8 +174,7 @@ async fn idle_partitions_are_listed_only_by_the_sweep() {
     assert_eq!(listings.load(Ordering::Relaxed), 0);
     sleep(INTERVAL * 35).await;
     assert_eq!(objects(&broker), referenced(&broker), "the late upload is found");
-    // The backups are listed in the round of partition 0, and in that of the others.
-    assert_eq!(listings.load(Ordering::Relaxed), PARTITIONS + 2);
+    assert_eq!(listings.load(Ordering::Relaxed), PARTITIONS);
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
 use controller::image::brokers::BrokerRegistration;
 use controller::image::tier::TierRecord;
-use controller::{LogPosition, MetadataRecord, apply};
+use controller::{Command, LogPosition, MetadataRecord, apply};
 
 use super::*;
 use crate::testing::TestBroker;
@@ -33,7 +33,7 @@ async fn assert_no_writes(broker: &TestBroker) {
 
 #[tokio::test(start_paused = true)]
 async fn a_claim_survives_each_fault_of_each_request() {
-    for failing in 0..5 {
+    for failing in 0..6 {
         for fault in [Fault::Fail, Fault::Hang, Fault::LoseResponse, Fault::ApplyLate(MINUTE)] {
             let (store, mut fault, mut requests) = (FaultyBackend::new(), Some(fault), 0);
             store.set_hook(move |_: &Request| {
@@ -112,6 +112,34 @@ async fn a_higher_generation_fences_the_owner_but_an_outage_or_a_late_claim_does
     broker.wait_until("the cluster is fenced", is_fenced).await;
     assert!(broker.tier.status().last_error.unwrap().message.contains("fenced"));
     assert_no_writes(&broker).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unannounced_backup_suspends_the_cluster_however_far_its_metadata_advances() {
+    let broker = TestBroker::start(1, &[]).await;
+    let index = broker.tier.image().last_applied.index + 1;
+    broker.store.insert(&format!("metadata/1-1-{index}-0"), Bytes::new());
+    for bytes in ["100000", "200000", "300000"] {
+        broker.configure(&[("max.message.bytes", bytes)]);
+    }
+    let error = broker.tier.verify_owner().await.unwrap_err().to_string();
+    assert!(error.contains("newer than this cluster's metadata"), "{error}");
+    let position = broker.tier.image().last_applied;
+    assert_no_writes(&broker).await;
+    assert_eq!(broker.tier.image().last_applied, position, "later checks write no metadata");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_lags_behind_the_announcement_of_a_backup_is_not_suspended() {
+    let broker = TestBroker::start(1, &[]).await;
+    let (owner, stale) = (broker.tier.check_owner().unwrap(), broker.tier.image());
+    let position = stale.backup_position();
+    broker.controller.submit(&Command::Tier(TierCommand::AnnounceBackup(position)));
+    broker.store.insert(&format!("metadata/1-1-{}-0", position.index), Bytes::new());
+    broker.controller.publisher.get().unwrap().publish(stale);
+    assert_eq!(broker.tier.image().tier.announced_backup, BackupPosition::default());
+    assert_eq!(broker.tier.verify_owner().await.unwrap(), owner);
+    assert_eq!(broker.tier.status().last_error, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,6 +12,7 @@ use broker_bucket::testing::{Fault, FaultyBackend, Operation, Request};
 use broker_common::simulation::Random;
 use broker_config::LiveConfig;
 use broker_tier::backup::MetadataKey;
+use broker_tier::owner::OwnerState;
 use broker_tier::{Tier, TierParts};
 use bytes::Bytes;
 use controller::command::{StartAdvance, TierCommand};
@@ -151,9 +152,20 @@ impl World {
             sleep(self.up_to(BACKUP_INTERVAL_MAX_MS)).await;
             self.check_live_objects();
             let Some(broker) = self.serving(self.below(self.scenario.nodes)) else { continue };
+            if let Some(OwnerState::RolledBack(reason)) =
+                broker.tier.as_ref().map(|it| it.owner_state())
+            {
+                self.fail(format!(
+                    "a broker is suspended, although no metadata was lost: {reason}"
+                ));
+            }
             let image = broker.image();
             if let Some(owner) = image.tier.confirmed_owner() {
-                let (generation, index) = (owner.generation, image.last_applied.index);
+                let position = image.backup_position();
+                if position > self.controller.image().tier.announced_backup {
+                    self.submit(&Command::Tier(TierCommand::AnnounceBackup(position)));
+                }
+                let (generation, index) = (owner.generation, position.index);
                 let key = MetadataKey { generation, term: 1, index, time_ms: 0 };
                 self.store.backend.insert(&key.to_string(), Bytes::new());
             }
