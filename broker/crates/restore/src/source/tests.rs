@@ -1,5 +1,6 @@
 //! Reads backups and manifests from an in-memory bucket.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use broker_bucket::testing::{Fault, FaultyBackend};
@@ -9,6 +10,7 @@ use controller::image::tier::TierRecord;
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataRecord};
 use protocol_codec::{Offset, Uuid};
+use storage::log::leader_epoch_cache::EpochEntry;
 use storage::remote::RemoteSegment;
 use tokio::time::Instant;
 
@@ -50,11 +52,11 @@ fn image(partitions: i32) -> MetadataImage {
     controller::apply(&MetadataImage::default(), LogPosition::default(), &records).unwrap()
 }
 
-fn put_manifest(store: &FaultyBackend, partition: i32, id: ObjectId, end_offset: i64) {
-    let segment = RemoteSegment {
+fn segment(id: ObjectId, offsets: Range<i64>) -> RemoteSegment {
+    RemoteSegment {
         id,
-        base_offset: Offset(0),
-        end_offset: Offset(end_offset),
+        base_offset: Offset(offsets.start),
+        end_offset: Offset(offsets.end),
         size: 1000,
         index_size: 100,
         snapshot_size: 10,
@@ -62,8 +64,11 @@ fn put_manifest(store: &FaultyBackend, partition: i32, id: ObjectId, end_offset:
         max_timestamp_ms: 7,
         max_timestamp_offset: Offset(0),
         modified_ms: 7,
-    };
-    let manifest = Manifest { segments: vec![segment], epochs: Vec::new() };
+    }
+}
+
+fn put_manifest(store: &FaultyBackend, partition: i32, id: ObjectId, end_offset: i64) {
+    let manifest = Manifest { segments: vec![segment(id, 0..end_offset)], epochs: Vec::new() };
     store.insert(&id.manifest_key(TOPIC, partition), manifest.encode());
 }
 
@@ -130,4 +135,48 @@ async fn a_resumed_restore_keeps_its_backup_unless_another_cluster_took_over() {
     assert_eq!(read_backup(&bucket, started).await.unwrap().key.index, 9);
     store.insert("metadata/3-1-1-0", metadata);
     assert!(matches!(read_backup(&bucket, started).await, Err(RestoreError::TakenOver { .. })));
+}
+
+#[test]
+fn a_newer_manifest_keeps_the_start_offset_of_the_backup() {
+    let manifest = |ends: &[i64]| {
+        let bases = [0].iter().chain(ends);
+        let segments = bases.zip(ends).map(|(base, end)| segment(id(4, EPOCH), *base..*end));
+        let epochs = [(1, 0), (EPOCH, 150)].map(|(epoch, offset)| EpochEntry {
+            epoch: LeaderEpoch(epoch),
+            start_offset: Offset(offset),
+        });
+        Manifest { segments: segments.collect(), epochs: epochs.to_vec() }
+    };
+    // Each case has the range in the backup, the segments of the manifest, and the number that remain.
+    for ((start, end), ends, remaining) in [
+        ((10, 100), &[50, 100, 200][..], Some(3)),
+        ((50, 100), &[50, 100, 200], Some(2)),
+        ((199, 199), &[50, 100, 200], Some(1)),
+        ((10, 200), &[50, 200], Some(2)),
+        // DeleteRecords has removed all records of the manifest.
+        ((200, 200), &[50, 100, 200], None),
+        ((250, 250), &[50, 100, 200], None),
+        // The manifest lacks records that the backup has.
+        ((10, 300), &[50, 100, 200], None),
+        ((0, 0), &[], None),
+    ] {
+        let old = ManifestPointer {
+            end_offset: Offset(end),
+            min_local_offset: Offset(end),
+            ..ManifestPointer::empty(VERSION, Offset(start))
+        };
+        let expected = remaining.map(|segments: u64| ManifestPointer {
+            version: 4,
+            manifest: Some(id(4, EPOCH)),
+            start_offset: Offset(start),
+            end_offset: Offset(200),
+            last_epoch: Some(LeaderEpoch(EPOCH)),
+            size_bytes: 1000 * segments,
+            max_timestamp_ms: 7,
+            first_dirty_offset: Offset(start),
+            min_local_offset: Offset(end),
+        });
+        assert_eq!(advance(old, id(4, EPOCH), manifest(ends)), expected, "{start}..{end}");
+    }
 }
