@@ -36,6 +36,7 @@
 //! | `truncate.rs` | truncation |
 //! | `retention.rs` | retention and file deletion |
 //! | `tiering.rs`, `export.rs` | the remote range and the two start offsets; reading sealed segments for an upload |
+//! | `uploaded_transactions.rs` | uploaded transactions whose markers may be lost |
 //! | `cleaning.rs`, `replace.rs` | the cleaner's interface; swapping in cleaned segments |
 //! | `sealed.rs` | sealed segments, for checksumming |
 //! | `checkpoint.rs` | advancing the recovery point of a running log |
@@ -86,6 +87,7 @@ pub mod tiering;
 pub mod timestamps;
 pub mod transactions;
 pub mod truncate;
+pub(crate) mod uploaded_transactions;
 mod writer;
 
 #[cfg(test)]
@@ -163,6 +165,8 @@ pub struct Log {
     end: AtomicLogEnd,
     /// The start of the local data, which is the log start offset unless the log is tiered.
     local_start: AtomicOffset,
+    /// This replica's addition to [`RemoteRange::min_local_offset`]. See `uploaded_transactions.rs`.
+    min_local: AtomicOffset,
     remote: ArcSwapOption<RemoteRange>,
     /// Whether `remote` is set. It saves other logs the cost of loading it.
     has_remote: AtomicBool,
@@ -267,6 +271,7 @@ impl Log {
             segments: ArcSwap::from_pointee(segments),
             end: AtomicLogEnd::new(end),
             local_start: AtomicOffset::new(start),
+            min_local: AtomicOffset::new(Offset::ZERO),
             remote: ArcSwapOption::empty(),
             has_remote: AtomicBool::new(false),
             high_watermark: AtomicOffset::new(writer.high_watermark),

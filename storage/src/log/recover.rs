@@ -31,6 +31,7 @@ use std::sync::atomic::Ordering;
 use protocol_codec::Offset;
 use thiserror::Error;
 
+use super::uploaded_transactions::{MIN_LOCAL_OFFSET_FILE, read_min_local_offset};
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
 use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE};
@@ -194,9 +195,30 @@ impl Log {
         if !epochs_written {
             log.recovery_point.fetch_min(open.recovery_point, Ordering::AcqRel);
         }
+        if names.iter().any(|name| name == MIN_LOCAL_OFFSET_FILE) {
+            log.load_min_local_offset()?;
+        }
         log.start_at(open)?;
         log.mark_checkpointed();
         Ok((log, recovery))
+    }
+
+    /// Loads the minimum local offset. If its file is corrupt, all uploaded records of the log are read from the bucket.
+    fn load_min_local_offset(&self) -> Result<(), OpenLogError> {
+        let path = self.path().join(MIN_LOCAL_OFFSET_FILE);
+        let offset = match read_min_local_offset(self.fs(), self.path()) {
+            Ok(offset) => offset,
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                tracing::warn!(
+                    path = %path.display(), %error,
+                    "The file is corrupt, so the uploaded records are read from tiered storage"
+                );
+                self.log_end_offset()
+            }
+            Err(source) => return Err(OpenLogError::Io { path, source }),
+        };
+        self.min_local.store(offset, Ordering::Release);
+        Ok(())
     }
 
     /// Applies the checkpointed log start offset. After a power failure it may exceed the log end offset. After a clean

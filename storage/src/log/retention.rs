@@ -284,8 +284,7 @@ impl Log {
             && self.context().is_bucket_verified.load(Ordering::Relaxed)
             && self.check_remote(&range)? == RemoteAgreement::Agrees
         {
-            let min_local_offset = range.min_local_offset.min(range.end_offset);
-            limits.start_offset = limits.start_offset.max(min_local_offset);
+            limits.start_offset = limits.start_offset.max(self.min_local_offset(&range));
             limits.end_offset = range.end_offset;
         }
         Ok(limits)

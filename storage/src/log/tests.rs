@@ -15,6 +15,7 @@ mod retries;
 mod tiering;
 mod transactions;
 mod truncation;
+mod uploaded_transactions;
 
 use std::path::Path;
 use std::sync::Arc;

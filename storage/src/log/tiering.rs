@@ -28,6 +28,8 @@ pub struct RemoteRange {
     pub last_epoch: Option<LeaderEpoch>,
     /// Records below this offset are read from the bucket, because their local copies are compacted differently.
     pub min_local_offset: Offset,
+    /// The leader epoch in which the current manifest was committed, if there is one.
+    pub commit_epoch: Option<LeaderEpoch>,
 }
 
 /// The relation between a local log and a remote range.
@@ -106,7 +108,13 @@ impl Log {
         // A follower may be behind the remote range.
         let end = self.log_end_offset().min(range.end_offset);
         let start = range.start_offset.min(end);
-        (start, local.max(start).max(range.min_local_offset.min(end)))
+        (start, local.max(start).max(self.min_local_offset(&range).min(end)))
+    }
+
+    /// Returns the offset below which the local copies of the records in `range` must not be read.
+    #[inline]
+    pub(super) fn min_local_offset(&self, range: &RemoteRange) -> Offset {
+        range.min_local_offset.max(self.own_min_local_offset()).min(range.end_offset)
     }
 
     /// Returns the start offset of the local data regardless of the remote range. Checkpoints store this offset.

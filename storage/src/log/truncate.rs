@@ -235,6 +235,7 @@ impl Log {
         // No need to compute this: the next commit fsyncs the files.
         writer.durable_bytes = 0;
         writer.truncations += 1;
+        writer.transactions_checked_in = None;
         writer.unsynced_commits.truncate(offset);
         self.durable_end.fetch_min(offset, Ordering::AcqRel);
         self.recovery_point.fetch_min(offset, Ordering::AcqRel);

@@ -36,6 +36,8 @@ pub(super) struct Writer {
     pub(super) producers: LazyBox<ProducerStateManager>,
     pub(super) counted_producers: CountedProducers,
     pub(super) verifications: Verifications,
+    /// The leader epoch in which [`Log::check_uploaded_transactions`] has succeeded since the last truncation.
+    pub(super) transactions_checked_in: Option<LeaderEpoch>,
     pub(super) epochs: LeaderEpochCache,
     /// Bytes of the active segment that are durable, in its file or in the journal. Earlier segments are either durable
     /// or listed in `rolled`.
@@ -236,6 +238,7 @@ impl Writer {
             producers: LazyBox::default(),
             counted_producers: CountedProducers::default(),
             verifications: Verifications::default(),
+            transactions_checked_in: None,
             epochs: LeaderEpochCache::new(),
             rolled: RolledSegments::default(),
             names: DirEntryState::EXISTING,

@@ -124,6 +124,7 @@ fn remote_range(pointer: &ManifestPointer) -> RemoteRange {
         end_offset: pointer.end_offset,
         last_epoch: pointer.last_epoch,
         min_local_offset: pointer.min_local_offset,
+        commit_epoch: pointer.manifest.map(|id| id.leader_epoch),
     }
 }
 

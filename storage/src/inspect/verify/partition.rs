@@ -111,7 +111,7 @@ fn verify_once(
         report,
         next_offset: None,
         latest_epoch: -1,
-        open: OpenTransactions::default(),
+        open: OpenTransactions::of_log(fs, dir),
         epochs_reported: false,
     };
     walk.open.set_log_start(first.unwrap_or_default());

@@ -354,6 +354,20 @@ fn transaction_index_must_match_aborts() {
 }
 
 #[test]
+fn transaction_index_may_omit_records_below_the_minimum_local_offset() {
+    let (fs, whole) = transactions();
+    let index = file("00000000000000000000.txnindex");
+    let released = [&[0, 0][..], &[1_i64, 2, 3, 4].map(i64::to_be_bytes).concat()].concat();
+    replace_file(&fs, &index, &released).unwrap();
+    assert!(!run_verify(&fs, DIR).is_ok());
+    replace_file(&fs, &file("barnabas-min-local-offset"), b"2\n").unwrap();
+    for entry in [released, whole] {
+        replace_file(&fs, &index, &entry).unwrap();
+        assert_eq!(run_verify(&fs, DIR).corruptions, []);
+    }
+}
+
+#[test]
 fn ignores_files_deleted_by_running_broker() {
     let fs = directory(false);
     // The segment is rolled but not flushed, so recovery would rebuild its index.
@@ -403,6 +417,7 @@ fn epochs_of_remote_records_are_not_a_missing_segment() {
             .0
     };
     let manager = start();
+    manager.set_bucket_verified(true);
     let config =
         LogConfig { remote_storage_enable: true, local_retention_bytes: 1, ..LogConfig::default() };
     let partition = TopicPartition::new("orders", 0);
@@ -412,6 +427,7 @@ fn epochs_of_remote_records_are_not_a_missing_segment() {
         end_offset: Offset(24),
         last_epoch: Some(LeaderEpoch(0)),
         min_local_offset: Offset(0),
+        commit_epoch: Some(LeaderEpoch(0)),
     }));
     assert_eq!(log.delete_old_segments(0).unwrap(), 1);
     assert!(manager.close(1));

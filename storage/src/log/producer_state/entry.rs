@@ -49,7 +49,7 @@ pub struct ProducerStateEntry {
     /// The last attempt in `coordinator_epoch` that this replica wrote as leader. It is not persisted.
     pub(super) last_marker_attempt: Option<MarkerAttempt>,
     last_timestamp: i64,
-    current_txn_first_offset: Option<Offset>,
+    pub(super) current_txn_first_offset: Option<Offset>,
     batches: [BatchMetadata; BATCHES_RETAINED],
     batches_len: usize,
 }
@@ -141,6 +141,11 @@ impl ProducerStateEntry {
     /// Returns the offset delta of the last batch, or 0.
     pub fn last_offset_delta(&self) -> i32 {
         self.batches().last().map_or(0, |batch| batch.offset_delta)
+    }
+
+    /// Returns whether a coordinator has written a marker for this producer.
+    pub(super) fn has_marker(&self) -> bool {
+        self.coordinator_epoch != NO_COORDINATOR_EPOCH
     }
 
     /// Returns the retained batch with the same epoch and sequences as `batch`.

@@ -23,6 +23,7 @@ fn range(start: i64, end: i64, last_epoch: i32) -> RemoteRange {
         end_offset: Offset(end),
         last_epoch: LeaderEpoch::from_wire(last_epoch),
         min_local_offset: Offset::ZERO,
+        commit_epoch: LeaderEpoch::from_wire(last_epoch),
     }
 }
 

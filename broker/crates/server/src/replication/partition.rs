@@ -299,7 +299,7 @@ impl Partition {
             // This precedes the check, because it stops the truncations of a fetcher.
             log.become_leader(epoch);
         }
-        let awaits_reset = is_leader && !has_led && remote::may_need_reset(log);
+        let awaits_reset = is_leader && !has_led && remote::may_need_reset(log, epoch);
         if is_leader && !awaits_reset {
             self.init_leader_state(log, registration);
         } else {

@@ -189,6 +189,14 @@ fn the_cluster_is_safe_and_recovers() {
     assert!(excused < excused_max && committed > 2 * passed.len());
 }
 
+/// In these seeds, an unclean election loses the marker of an uploaded transaction.
+#[test]
+fn replicas_agree_on_uploaded_transactions_without_markers() {
+    for seed in [587, 695, 1975, 2427] {
+        assert_eq!(simulate(seed, None, false).err(), None, "seed {seed}");
+    }
+}
+
 #[test]
 fn a_seed_always_gives_the_same_run() {
     for seed in 0..20 {

@@ -122,6 +122,17 @@ impl Partition {
         records: &Bytes,
         now_ms: i64,
     ) -> Followup {
+        if !log.check_uploaded_transactions(epoch) {
+            let own = Arc::clone(log);
+            let release = move || own.release_uploaded_transactions(epoch);
+            let released = log.dir().io().run_unless_hung(release);
+            if let Some(Err(error)) = &released {
+                tracing::warn!(partition = %self.topic_partition(), epoch = epoch.0, "Failed to release the uploaded transactions: {error}");
+            }
+            if !matches!(released, Some(Ok(()))) {
+                return Followup::Backoff(WRITE_FAILURE_BACKOFF);
+            }
+        }
         if records.is_empty() {
             return Followup::UpToDate;
         }

@@ -2,11 +2,13 @@
 //!
 //! Such a leader was elected uncleanly, or belongs to a restored cluster. It rejects all requests until its log starts
 //! at the committed end offset. The reset does not wait for the object store, so the producer state is lost.
+//! A leader that may only lack the markers of uploaded transactions keeps its log, and reads those from the bucket.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use controller::image::topics::PartitionRegistration;
+use protocol_codec::LeaderEpoch;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::log::truncate::TruncateError;
 use storage::{Log, RemoteAgreement};
@@ -27,7 +29,7 @@ impl Partition {
         let job = move || -> Result<(), TruncateError> {
             let Some(remote) = own.remote() else { return Ok(()) };
             if !needs_reset(own.check_remote(&remote)?) {
-                return Ok(());
+                return own.release_uploaded_transactions(leader_epoch);
             }
             let (offset, end) = (remote.end_offset, own.log_end_offset().0);
             // This entry makes a follower that has another epoch there truncate below the committed end offset.
@@ -55,10 +57,13 @@ impl Partition {
     }
 }
 
-/// Returns whether a log lacks the committed end offset, has diverged below it, or cannot be checked now.
-pub(super) fn may_need_reset(log: &Log) -> bool {
+/// Returns whether a log lacks the committed end offset, has diverged below it, may lack the markers of uploaded
+/// transactions, or cannot be checked now.
+pub(super) fn may_need_reset(log: &Log, epoch: LeaderEpoch) -> bool {
     let Some(remote) = log.remote() else { return false };
-    log.is_blocked() || log.check_remote(&remote).map_or(true, needs_reset)
+    log.is_blocked()
+        || log.check_remote(&remote).map_or(true, needs_reset)
+        || !log.check_uploaded_transactions(epoch)
 }
 
 fn needs_reset(agreement: RemoteAgreement) -> bool {

@@ -27,6 +27,7 @@ pub(super) fn remote_range(image: &MetadataImage, id: PartitionId) -> Option<Rem
         end_offset: pointer.end_offset,
         last_epoch: pointer.last_epoch,
         min_local_offset: pointer.min_local_offset,
+        commit_epoch: pointer.manifest.map(|id| id.leader_epoch),
     })
 }
 

@@ -186,8 +186,11 @@ impl World {
             views.push((batches, read_committed(&log, &ledger.uploads)));
         }
         let (batches, visible) = views.pop().unwrap();
-        if views.iter().any(|other| other.0 != batches || other.1 != visible) {
-            return Err("has replicas with different contents".to_owned());
+        if views.iter().any(|other| other.0 != batches) {
+            return Err("has replicas with different batches".to_owned());
+        }
+        if let Some((_, other)) = views.iter().find(|other| other.1 != visible) {
+            return Err(format!("has the read_committed results {visible:?} and {other:?}"));
         }
         // A coordinator that has lost its state may give out the same producer epoch twice.
         let may_reuse_epochs = self.ledgers[TRANSACTION_STATE].borrow().has_lost_data;

@@ -209,10 +209,11 @@ impl Process {
     }
 
     /// Returns the local start offset of a partition's log, even before the metadata has been applied.
-    fn local_start(&self, partition: usize) -> Offset {
+    /// Returns the base offset of the first segment. Only a reset raises it while metadata is applied.
+    fn first_segment_offset(&self, partition: usize) -> Offset {
         let (topic, number) = PARTITIONS[partition];
         let log = self.logs.get(&TopicPartition::new(topic, number));
-        log.map_or(Offset::ZERO, |log| log.local_log_start_offset())
+        log.map_or(Offset::ZERO, |log| log.segment_offsets()[0])
     }
 
     fn heartbeater(&self) -> Heartbeater {
@@ -343,7 +344,8 @@ impl World {
         if self.has(Defect::IgnoresElr) {
             process.apply_without_elr(&image);
         }
-        let starts_before = DATA_PARTITIONS.map(|partition| process.local_start(partition));
+        let starts_before =
+            DATA_PARTITIONS.map(|partition| process.first_segment_offset(partition));
         if self.has(Defect::LeaderIgnoresBucket) {
             self.apply_pointers_late(process, &delta, &image, &log_config);
         } else {
@@ -355,7 +357,7 @@ impl World {
         for partition in DATA_PARTITIONS {
             let leader = process.partition(partition).filter(|replica| replica.is_leader());
             let remote = leader.and_then(|leader| leader.log()?.remote());
-            let start = process.local_start(partition);
+            let start = process.first_segment_offset(partition);
             if remote
                 .is_some_and(|remote| start > remote.start_offset.max(starts_before[partition]))
             {
