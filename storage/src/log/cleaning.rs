@@ -65,7 +65,8 @@ impl Log {
         Arc::clone(self.segment_dir().path())
     }
 
-    /// Returns the first offset that has not been compacted, or `None` if the log has never been cleaned.
+    /// Returns the first offset that has not been compacted, or `None` if the log has never been cleaned and has never
+    /// fetched compacted records.
     pub fn first_dirty_offset(&self) -> Option<Offset> {
         Offset::from_wire(self.first_dirty_offset.load(Ordering::Acquire))
     }
@@ -73,6 +74,12 @@ impl Log {
     /// Sets the first offset that has not been compacted.
     pub fn set_first_dirty_offset(&self, offset: Offset) {
         self.first_dirty_offset.store(offset.0, Ordering::Release);
+    }
+
+    /// Records that the log has fetched compacted records, without declaring any of them clean. The first upload to
+    /// tiered storage depends on this, even after `cleanup.policy` has changed.
+    pub(super) fn mark_compacted(&self) {
+        self.first_dirty_offset.fetch_max(0, Ordering::AcqRel);
     }
 
     /// Sets whether all replicas are in the ISR. If not, the cleaner retains tombstones and transaction markers,

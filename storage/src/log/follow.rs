@@ -96,6 +96,9 @@ impl Log {
             self.append_run(&mut writer, run, written, &config)?;
             appended.records += writer.note_unflushed(run, now_ms);
             appended.bytes += written.len();
+            if appended.records < writer.next_offset.0.abs_diff(next_offset.0) {
+                self.mark_compacted();
+            }
             (rest, bytes) = (after, bytes_after);
         }
         appended.log_end_offset = writer.next_offset;

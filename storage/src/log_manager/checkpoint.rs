@@ -72,7 +72,10 @@ impl LogManager {
                 tracing::debug!(log = %log.topic_partition(), %error, "Failed to checkpoint a log");
             }
         });
-        self.write_recovery_points(index, dir);
+        // A follower sets its first dirty offset without the cleaner when it fetches compacted records.
+        if self.write_recovery_points(index, dir) {
+            self.write_cleaner_offsets(index, dir);
+        }
     }
 
     /// Writes the recovery points of all logs.

@@ -362,7 +362,7 @@ fn report_invalid_checkpoint(log: &Log, range: &CleanableRange) {
     let policy = log.config().cleanup_policy;
     // With `compact,delete`, retention routinely moves the log start offset past the checkpoint.
     let is_expected = invalid == InvalidCheckpoint::BeforeStart
-        && (policy.delete || log.first_dirty_offset().is_none());
+        && (policy.delete || log.first_dirty_offset().unwrap_or_default() == Offset::ZERO);
     if !is_expected {
         tracing::warn!(
             log = %log.topic_partition(), checkpoint = ?log.first_dirty_offset(),

@@ -143,3 +143,25 @@ fn keeps_checkpoint_entries_of_failed_logs() {
     manager.checkpoint_log_start_offsets();
     assert_eq!(read(&machine, LOG_START_CHECKPOINT), [(partition(0), 4)].into());
 }
+
+#[test]
+fn a_follower_remembers_that_it_fetched_compacted_records() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let leader = create(&manager, 0);
+    append(&leader, 5);
+    append(&leader, 5);
+    // The second follower misses the first batch, as it would after compaction.
+    for (number, from) in [(1, 0), (2, 5)] {
+        let slices = leader.read(Offset(from), usize::MAX, Offset(10), true).unwrap();
+        let follower = create(&manager, number);
+        follower.become_follower(LeaderEpoch(1));
+        follower.append_as_follower(&slices.to_bytes().unwrap(), LeaderEpoch(1), 0).unwrap();
+        follower.flush().unwrap();
+    }
+    manager.checkpoint_logs();
+    machine.crash(manager);
+    let (manager, _) = machine.start();
+    let first_dirty = |number| manager.get(&partition(number)).unwrap().first_dirty_offset();
+    assert_eq!([1, 2].map(first_dirty), [None, Some(Offset::ZERO)]);
+}

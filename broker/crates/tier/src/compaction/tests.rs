@@ -200,3 +200,47 @@ async fn quotas_slow_down_a_run_and_uploads_continue_between_its_groups() {
         replicas.assert_matches_model(quota);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_key_stays_deleted_if_the_policy_changed_to_delete_before_tiering() {
+    for is_new_replica in [false, true] {
+        let topic = [
+            ("remote.storage.enable", "false"),
+            ("remote.log.delete.on.disable", "true"),
+            ("delete.retention.ms", "0"),
+        ];
+        let mut replicas = Replicas::start(&[], &topic).await;
+        for key in ["kept", "kept", "deleted"] {
+            replicas.put(None, key, Some("value"));
+        }
+        let cleaned = if is_new_replica { 0 } else { 1 };
+        replicas.roll(cleaned);
+        replicas.compact_locally(cleaned);
+        if is_new_replica {
+            replicas.refetch();
+            replicas.roll(1);
+        }
+        // Node 1 has the value in a sealed segment and the tombstone in the active one. Node 0 drops both.
+        replicas.put(None, "deleted", None);
+        for _ in 0..2 {
+            replicas.put(None, "last", Some("value"));
+            replicas.roll(0);
+            replicas.compact_locally(0);
+        }
+        assert_eq!(keys(&replicas), ["kept", "last"]);
+
+        replicas.elect(1);
+        replicas.broker.configure(&[("cleanup.policy", "delete")]);
+        replicas
+            .broker
+            .configure(&[("remote.storage.enable", "true"), ("local.retention.ms", "1")]);
+        replicas.advance(CHECKS_MS).await;
+        replicas.elect(0);
+        replicas.put(None, "last", Some("value"));
+        replicas.upload().await;
+        replicas.advance(CHECKS_MS).await;
+        replicas.log(0).delete_old_segments(replicas.broker.tier.wall_ms()).unwrap();
+        assert_eq!(replicas.log(0).local_log_start_offset(), replicas.log(0).log_end_offset());
+        replicas.assert_matches_model(&format!("node 1 is a new replica: {is_new_replica}"));
+    }
+}

@@ -126,6 +126,7 @@ pub(super) async fn prepare(
         || manifest.segments.first().is_some_and(|segment| is_expired(segment.end_offset));
     let mut draft = Draft { manifest, pointer };
 
+    // The policy may have changed to `delete` after the replicas were compacted.
     let is_compacted = log.config().cleanup_policy.compact || log.first_dirty_offset().is_some();
     if !log.config().remote_log_copy_disable && log.uploadable_end() > from {
         if !is_compacted || old.manifest.is_some() {

@@ -105,6 +105,12 @@ impl Replicas {
         self.elect(1 - self.leader);
     }
 
+    /// Empties the follower's log and fetches it again, like a new replica.
+    pub(super) fn refetch(&self) {
+        self.log(1 - self.leader).truncate_fully_and_start_at(Offset::ZERO, self.epoch).unwrap();
+        self.replicate();
+    }
+
     fn replicate(&self) {
         let (leader, follower) = (self.log(self.leader), self.log(1 - self.leader));
         let (from, end) = (follower.log_end_offset(), leader.log_end_offset());
