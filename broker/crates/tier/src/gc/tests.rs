@@ -26,7 +26,9 @@ fn id(version: u64, leader_epoch: i32) -> ObjectId {
 /// Stores the key of a backup of the current image.
 fn back_up(broker: &TestBroker, generation: u64) {
     let position = broker.tier.image().backup_position();
-    broker.controller.submit(&Command::Tier(TierCommand::AnnounceBackup(position)));
+    if broker.tier.image().tier.announced_backup < position {
+        broker.controller.submit(&Command::Tier(TierCommand::AnnounceBackup(position)));
+    }
     let key = MetadataKey { generation, term: position.term, index: position.index, time_ms: 0 };
     broker.store.insert(&key.to_string(), Bytes::new());
 }
