@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
@@ -17,6 +18,11 @@ use crate::handlers::submit::{code_and_message, submit, unexpected};
 
 /// The first version whose response has a top-level error code.
 const ERROR_CODE_SINCE: i16 = 1;
+
+/// An unclean election compares the logs that the running replicas report after the partition has lost its leader. It
+/// is repeated this often while a report may be missing, because Kafka's tools do not retry it.
+const REPORT_RETRIES_MAX: usize = 30;
+const REPORT_BACKOFF: Duration = Duration::from_millis(100);
 
 pub(crate) async fn handle(
     broker: &Broker,
@@ -56,10 +62,37 @@ async fn elect(
         }
     };
     let partitions = topics.map(|topics| topics.iter().flat_map(partition_refs).collect());
-    match submit(broker, context, Command::ElectLeaders { election, partitions }).await? {
-        CommandOutcome::ElectLeaders(results) => Ok(results),
-        other => Err(unexpected(&other)),
+    let attempt = |partitions| async move {
+        match submit(broker, context, Command::ElectLeaders { election, partitions }).await? {
+            CommandOutcome::ElectLeaders(results) => Ok(results),
+            other => Err(unexpected(&other)),
+        }
+    };
+    let mut results = attempt(partitions).await?;
+    for _ in 0..REPORT_RETRIES_MAX {
+        let image = broker.image();
+        let waiting: Vec<_> = results.iter_mut().filter(|it| awaits_report(&image, it)).collect();
+        if waiting.is_empty() {
+            break;
+        }
+        tokio::time::sleep(REPORT_BACKOFF).await;
+        let partitions = waiting.iter().map(|it| it.partition.clone()).collect();
+        // The other partitions have been elected, so a failure must not replace their results.
+        let Ok(repeated) = attempt(Some(partitions)).await else { break };
+        waiting.into_iter().zip(repeated).for_each(|(old, new)| *old = new);
     }
+    Ok(results)
+}
+
+/// Returns whether an unclean election has failed although one of the partition's replicas is running.
+fn awaits_report(
+    image: &MetadataImage,
+    PartitionResult { partition, result }: &PartitionResult,
+) -> bool {
+    let topic = image.topics.by_name(&partition.topic);
+    let state = topic.and_then(|topic| topic.partition(partition.partition_id));
+    result.as_ref().is_err_and(|error| error.code == ErrorCode::EligibleLeadersNotAvailable)
+        && state.is_some_and(|state| state.replicas.iter().any(|id| image.brokers.is_active(*id)))
 }
 
 fn partition_refs(topic: &TopicPartitions) -> impl Iterator<Item = PartitionRef> {
