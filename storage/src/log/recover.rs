@@ -31,7 +31,9 @@ use std::sync::atomic::Ordering;
 use protocol_codec::Offset;
 use thiserror::Error;
 
-use super::uploaded_transactions::{MIN_LOCAL_OFFSET_FILE, read_min_local_offset};
+use super::uploaded_transactions::{
+    MIN_LOCAL_OFFSET_FILE, UNKNOWN_MIN_LOCAL_OFFSET, read_min_local_offset,
+};
 use super::{Log, LogContext, Writer, leftovers, producers, transactions};
 use crate::files::names::{LOG_SUFFIX, base_offset};
 use crate::files::sealed_checksums::{self, SEALED_CHECKSUMS_FILE};
@@ -213,7 +215,7 @@ impl Log {
                     path = %path.display(), %error,
                     "The file is corrupt, so the uploaded records are read from tiered storage"
                 );
-                self.log_end_offset()
+                UNKNOWN_MIN_LOCAL_OFFSET
             }
             Err(source) => return Err(OpenLogError::Io { path, source }),
         };

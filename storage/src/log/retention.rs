@@ -273,8 +273,11 @@ impl Log {
                 is_tiered: false,
             });
         }
+        // With outdated metadata, the log starts after its released records, but their copies must stay.
+        let expired_end =
+            remote.map_or(Offset::MAX, |range| range.start_offset.max(self.stored_start_offset()));
         let mut limits = RetentionLimits {
-            start_offset: self.log_start_offset(),
+            start_offset: self.log_start_offset().min(expired_end),
             end_offset: Offset::ZERO,
             bytes: config.effective_local_retention_bytes(),
             ms: config.effective_local_retention_ms(),

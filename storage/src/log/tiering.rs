@@ -101,10 +101,13 @@ impl Log {
     #[inline]
     pub(super) fn start_offsets(&self) -> (Offset, Offset) {
         // Read in this order: the local start passes an offset only after the remote range has covered it.
-        let local = self.stored_start_offset();
-        let Some(range) = self.remote().filter(|range| range.end_offset >= local) else {
+        let (local, released) = (self.stored_start_offset(), self.released_end());
+        let Some(range) = self.remote() else { return (local, local) };
+        // Released records count as deleted, even if the remote range no longer covers them.
+        let local = local.max(released);
+        if range.end_offset < local {
             return (local, local);
-        };
+        }
         // A follower may be behind the remote range.
         let end = self.log_end_offset().min(range.end_offset);
         let start = range.start_offset.min(end);

@@ -9,6 +9,10 @@
 //! replica that has never had those copies.
 //!
 //! Only the first step is durable. A replay of the log can reopen such a transaction, but the next check finds it again.
+//!
+//! The aborted index may omit the released records, so they stay hidden when the remote range no longer covers them,
+//! as after tiering is disabled. The log then starts after them. The check lowers that offset if the log has become
+//! shorter, because it must never hide records that are appended later.
 
 use std::collections::HashMap;
 use std::io;
@@ -28,6 +32,9 @@ pub(crate) const MIN_LOCAL_OFFSET_FILE: &str = "barnabas-min-local-offset";
 
 const MIN_LOCAL_OFFSET_BYTES_MAX: u64 = 32;
 
+/// Replaces the offset of a corrupt file until the next check. It hides the uploaded records, and no others.
+pub(super) const UNKNOWN_MIN_LOCAL_OFFSET: Offset = Offset::MAX;
+
 impl Log {
     /// Returns whether the log is known to agree with the bucket about all uploaded transactions. A positive result
     /// holds until the next truncation or leader epoch. It performs no I/O, and returns `false` if the directory is hung.
@@ -41,7 +48,7 @@ impl Log {
         writer.is_some_and(|mut writer| self.unverified_end(&mut writer, leader_epoch).is_none())
     }
 
-    /// Makes [`Log::check_uploaded_transactions`] succeed. If necessary, it durably raises the local log start offset
+    /// Makes [`Log::check_uploaded_transactions`] succeed. If necessary, it durably moves the local log start offset
     /// to the end of the uploaded records, and removes those records from the open transactions. A leader must become a
     /// follower for this call.
     ///
@@ -57,7 +64,7 @@ impl Log {
             writer.producers.first_undecided_offset().is_some_and(|first| first < end);
         let first_offsets =
             if is_any_open { self.first_transactional_batches(end)? } else { HashMap::new() };
-        if end > self.own_min_local_offset() {
+        if end != self.own_min_local_offset() {
             let path = self.path().join(MIN_LOCAL_OFFSET_FILE);
             if let Err(source) = replace_file(self.fs(), &path, &encode_min_local_offset(end)) {
                 self.dir().handle_write_error(&source, &format!("write of {}", path.display()));
@@ -77,25 +84,40 @@ impl Log {
         Ok(())
     }
 
-    /// Returns the offset below which this replica has released its records to the bucket, or zero.
+    /// Returns the offset below which this replica has released its records to the bucket, zero if it has released
+    /// none, or [`UNKNOWN_MIN_LOCAL_OFFSET`].
     #[inline]
     pub(super) fn own_min_local_offset(&self) -> Offset {
         self.min_local.load(Ordering::Acquire)
+    }
+
+    /// Returns the end of the released records that are still in the log, or zero if there are none or it is unknown.
+    #[inline]
+    pub(super) fn released_end(&self) -> Offset {
+        if matches!(self.own_min_local_offset(), Offset::ZERO | UNKNOWN_MIN_LOCAL_OFFSET) {
+            return Offset::ZERO;
+        }
+        // Read in this order: after a truncation, the offset is lowered before the log grows again.
+        self.log_end_offset().min(self.own_min_local_offset())
     }
 
     /// Returns the end of the uploaded records in this log, unless it agrees with the bucket about their transactions.
     fn unverified_end(&self, writer: &mut Writer, leader_epoch: LeaderEpoch) -> Option<Offset> {
         let range =
             self.remote().filter(|_| writer.transactions_checked_in != Some(leader_epoch))?;
-        let end = range.end_offset.min(writer.next_offset);
+        let end = range.end_offset.min(writer.next_offset).max(self.released_end());
+        // The file is corrupt, or a truncation or a power failure has removed released records.
+        let must_rewrite_file = self.own_min_local_offset() > writer.next_offset;
         let lacks_marker =
             writer.producers.first_undecided_offset().is_some_and(|first| first < end);
         // Without a record of the uploader's epoch or a later one, the markers may be from a history that it never had.
+        // This applies only after the remote range, because the log has not diverged within it.
         let last = writer.epochs.entries().iter().rfind(|it| it.start_offset < writer.next_offset);
         let may_have_other_markers = range.has_records()
+            && writer.next_offset > range.end_offset
             && last.map(|last| last.epoch) < range.commit_epoch
             && writer.producers.has_markers();
-        if lacks_marker || may_have_other_markers {
+        if must_rewrite_file || lacks_marker || may_have_other_markers {
             return Some(end);
         }
         writer.transactions_checked_in = Some(leader_epoch);

@@ -4,7 +4,7 @@ use protocol_codec::records::control::EndTransactionMarker;
 
 use super::*;
 use crate::log::producer_state::TransactionVersion;
-use crate::log::uploaded_transactions::MIN_LOCAL_OFFSET_FILE;
+use crate::log::uploaded_transactions::{MIN_LOCAL_OFFSET_FILE, read_min_local_offset};
 use crate::{EndTransaction, ReadError};
 
 /// The epoch of the unclean leader.
@@ -54,6 +54,19 @@ fn release(log: &Arc<Log>) {
 
 fn is_remote(log: &Log, offset: i64) -> bool {
     matches!(log.read_committed(Offset(offset), 1000, true), Err(ReadError::Remote { .. }))
+}
+
+/// Returns the range after tiering is disabled.
+fn emptied() -> Option<RemoteRange> {
+    uploaded(0, 0).map(|range| RemoteRange { last_epoch: None, commit_epoch: None, ..range })
+}
+
+fn starts(log: &Log) -> (i64, i64) {
+    (log.log_start_offset().0, log.local_log_start_offset().0)
+}
+
+fn stored_min_local_offset(disk: &TestDisk) -> Offset {
+    read_min_local_offset(&disk.mem, &TestDisk::path()).unwrap()
 }
 
 #[test]
@@ -123,6 +136,90 @@ fn corrupt_minimum_local_offset_sends_all_uploaded_records_to_the_bucket() {
     let log = disk.open();
     log.set_remote(uploaded(4, 0));
     assert_eq!(log.local_log_start_offset(), Offset(4));
+}
+
+#[test]
+fn corrupt_minimum_local_offset_hides_no_other_records_and_is_rewritten() {
+    for (range, end) in [(uploaded(2, 0), 2), (emptied(), 0)] {
+        let disk = tiered();
+        let log = disk.create();
+        append(&log, &batch(2, 0));
+        append(&log, &batch(2, 0));
+        log.close().unwrap();
+        let path = TestDisk::path().join(MIN_LOCAL_OFFSET_FILE);
+        crate::fs::replace_file(&disk.mem, &path, b"1").unwrap();
+        let log = disk.open();
+        log.set_remote(range);
+        assert_eq!((starts(&log), log.delete_old_segments(0).unwrap()), ((0, end), 0));
+        release(&log);
+        assert_eq!((starts(&log), stored_min_local_offset(&disk)), ((0, end), Offset(end)));
+    }
+}
+
+#[test]
+fn released_records_stay_hidden_after_tiering_is_disabled() {
+    let disk = tiered();
+    let log = disk.create();
+    write(&log, 0, 7, 0);
+    write(&log, 0, 8, 0);
+    log.set_remote(uploaded(10, 0));
+    release(&log);
+    // The transaction is no longer open, so this marker adds no entry to the aborted index.
+    end(&log, 6, 7, false);
+    log.set_remote(emptied());
+    assert_eq!(starts(&log), (4, 4));
+    let read = log.read_committed(Offset(0), 1000, true);
+    assert!(matches!(read, Err(ReadError::OffsetOutOfRange { .. })));
+    log.flush().unwrap();
+    disk.mem.crash();
+
+    let log = disk.open();
+    log.set_remote(emptied());
+    assert_eq!(starts(&log), (4, 4));
+    // The replay has reopened the transaction of producer 8.
+    release(&log);
+    assert_eq!(log.lead_alone(7).last_stable_offset(), Offset(5));
+    // Tiering is enabled again, and another leader uploads its own copies.
+    log.set_remote(uploaded(2, 0));
+    assert_eq!(starts(&log), (4, 4));
+    log.set_remote(uploaded(4, 0));
+    assert_eq!(starts(&log), (0, 4));
+}
+
+#[test]
+fn outdated_remote_range_does_not_delete_released_records() {
+    let log = tiered().create();
+    write(&log, 0, 7, 0);
+    write(&log, 0, 7, 2);
+    log.roll().unwrap();
+    log.set_remote(uploaded(4, 0));
+    release(&log);
+    log.set_remote(uploaded(2, 0));
+    assert_eq!((starts(&log), log.delete_old_segments(0).unwrap()), ((4, 4), 0));
+}
+
+#[test]
+fn records_that_replace_released_records_are_not_hidden() {
+    let disk = tiered();
+    let log = disk.create();
+    append(&log, &batch(2, 0));
+    write(&log, 0, 7, 0);
+    log.set_remote(uploaded(4, 0));
+    release(&log);
+    log.set_remote(emptied());
+    log.truncate_to(Offset(2), EPOCH).unwrap();
+    release(&log);
+    write(&log, 6, 8, 0);
+    assert_eq!((starts(&log), stored_min_local_offset(&disk)), ((2, 2), Offset(2)));
+}
+
+#[test]
+fn completely_uploaded_log_keeps_its_copies_after_elections_without_records() {
+    let log = tiered().create();
+    write(&log, 0, 7, 0);
+    end(&log, 0, 7, true);
+    log.set_remote(uploaded(3, 2));
+    assert!(log.check_uploaded_transactions(EPOCH));
 }
 
 #[test]

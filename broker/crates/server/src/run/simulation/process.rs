@@ -208,7 +208,6 @@ impl Process {
         }
     }
 
-    /// Returns the local start offset of a partition's log, even before the metadata has been applied.
     /// Returns the base offset of the first segment. Only a reset raises it while metadata is applied.
     fn first_segment_offset(&self, partition: usize) -> Offset {
         let (topic, number) = PARTITIONS[partition];
