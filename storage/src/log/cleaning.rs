@@ -79,7 +79,7 @@ impl Log {
     /// Records that the log has fetched compacted records, without declaring any of them clean. The first upload to
     /// tiered storage depends on this, even after `cleanup.policy` has changed.
     pub(super) fn mark_compacted(&self) {
-        self.first_dirty_offset.fetch_max(0, Ordering::AcqRel);
+        self.first_dirty_offset.fetch_max(self.stored_start_offset().0, Ordering::AcqRel);
     }
 
     /// Sets whether all replicas are in the ISR. If not, the cleaner retains tombstones and transaction markers,

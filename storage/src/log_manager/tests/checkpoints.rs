@@ -164,4 +164,11 @@ fn a_follower_remembers_that_it_fetched_compacted_records() {
     let (manager, _) = machine.start();
     let first_dirty = |number| manager.get(&partition(number)).unwrap().first_dirty_offset();
     assert_eq!([1, 2].map(first_dirty), [None, Some(Offset::ZERO)]);
+
+    let (leader, follower) = (manager.get(&partition(1)).unwrap(), create(&manager, 3));
+    follower.become_follower(LeaderEpoch(1));
+    follower.truncate_fully_and_start_at(Offset(3), LeaderEpoch(1)).unwrap();
+    let slices = leader.read(Offset(5), usize::MAX, Offset(10), true).unwrap();
+    follower.append_as_follower(&slices.to_bytes().unwrap(), LeaderEpoch(1), 0).unwrap();
+    assert_eq!(first_dirty(3), Some(Offset(3)), "the offset must not precede the log start");
 }
