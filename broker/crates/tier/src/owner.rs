@@ -190,7 +190,8 @@ impl Tier {
         Ok(unannounced().map_or(OwnerState::Owned(owner), |key| {
             OwnerState::RolledBack(format!(
                 "the backup {key} in the bucket is newer than this cluster's metadata, so the nodes \
-                 were probably started from an old copy of their disks. This cluster does not upload \
+                 were probably started from an old copy of their disks, or barnabas storage only-voter \
+                 was run on a node with outdated metadata. This cluster does not upload \
                  or delete objects: stop it, start a cluster with empty disks, and run barnabas restore {url}"
             ))
         }))
