@@ -89,12 +89,12 @@ fn only_uploaded_segments_of_an_agreeing_log_are_deleted() {
 fn without_a_verified_bucket_only_the_log_start_offset_deletes_segments() {
     let log = three_segments(&tiered(|config| config.local_retention_ms = 1));
     let is_verified = Arc::clone(&log.context().is_bucket_verified);
-    is_verified.store(false, std::sync::atomic::Ordering::Relaxed);
+    is_verified.store(false, Ordering::Relaxed);
     log.set_remote(Some(RemoteRange { min_local_offset: Offset(20), ..range(0, 30, 2) }));
     assert_eq!(log.delete_old_segments(1000).unwrap(), 0);
     log.set_remote(Some(range(10, 30, 2)));
     assert_eq!(log.delete_old_segments(1000).unwrap(), 1);
-    is_verified.store(true, std::sync::atomic::Ordering::Relaxed);
+    is_verified.store(true, Ordering::Relaxed);
     assert_eq!(log.delete_old_segments(1000).unwrap(), 2);
 }
 
