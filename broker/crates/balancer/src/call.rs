@@ -40,20 +40,6 @@ pub enum CallError {
     Controller(ControllerError),
 }
 
-/// Parses the body of a Balancer request.
-///
-/// # Errors
-/// `INVALID_REQUEST` if the body is not a request that this release knows.
-pub fn parse(body: &[u8]) -> Result<BalancerRequest, ApiError> {
-    serde_json::from_slice(body).map_err(|error| {
-        let (line, column) = (error.line(), error.column());
-        let message = format!(
-            "the Balancer request is invalid at line {line}, column {column}; use a client of the same release as the broker"
-        );
-        ApiError::new(ErrorCode::InvalidRequest, message)
-    })
-}
-
 /// Sends an authorized request to the balancer, and returns its JSON response.
 ///
 /// # Errors

@@ -18,7 +18,7 @@ mod runner;
 mod tests;
 mod usage;
 
-pub use self::call::{CallError, forward, parse};
+pub use self::call::{CallError, forward};
 pub use self::metrics::BalancerMetrics;
 pub use self::reporter::report_usage;
 pub use self::runner::start;

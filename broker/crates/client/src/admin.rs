@@ -16,6 +16,7 @@ pub mod features;
 pub mod filter;
 mod grouping;
 pub mod groups;
+pub mod json_api;
 pub mod load;
 pub mod log_dirs;
 pub mod offsets;

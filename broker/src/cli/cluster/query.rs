@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use broker_client::admin::json_api;
 use broker_client::admin::status::{ClusterView, describe};
 use broker_client::admin::tier::status::{BrokerStatus, TierStatus};
 use broker_client::admin::tier::{self, TierRequest};
@@ -27,7 +28,7 @@ pub(super) async fn fetch_status(
     let (cluster, view) = connect(reach, timeout).await?;
     // Without tiered storage, the command does not wait for any other broker.
     let first: Result<Option<BrokerStatus>, _> =
-        tier::call(&cluster, SendTo::Any, &TierRequest::Status).await;
+        json_api::call(&cluster, SendTo::Any, &TierRequest::Status).await;
     let online = view.brokers.iter().filter(|broker| !broker.is_fenced).map(|broker| broker.id);
     let tier = match first {
         Ok(None) | Err(ClusterError::Unsupported { .. }) => Ok(None),

@@ -3,7 +3,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use broker_client::admin::tier::{self, TierRequest, VerifiedSegment};
+use broker_client::admin::json_api;
+use broker_client::admin::tier::{TierRequest, VerifiedSegment};
 use broker_client::cluster::{Cluster, SendTo};
 use protocol_codec::ErrorCode;
 use serde::Serialize;
@@ -59,7 +60,7 @@ impl RemoteReport {
         loop {
             let request = TierRequest::Verify { topic: self.topic.clone(), partition, offset };
             let verified: Option<VerifiedSegment> =
-                tier::call(cluster, SendTo::Any, &request).await?;
+                json_api::call(cluster, SendTo::Any, &request).await?;
             let Some(VerifiedSegment { end_offset, bytes, problem }) = verified else {
                 return Ok(());
             };

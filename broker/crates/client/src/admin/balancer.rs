@@ -6,7 +6,6 @@
 mod types;
 
 use bytes::Bytes;
-use protocol_codec::ErrorCode;
 use protocol_codec::messages::balancer;
 use serde::de::DeserializeOwned;
 use storage::TopicPartition;
@@ -16,7 +15,8 @@ pub use self::types::{
     DrainOptions, DrainStatus, MoveReason, MoveStatus, PartitionName, Plan, PlanGoal, PlanRequest,
     PlannedMove, Status,
 };
-use crate::cluster::{Cluster, ClusterError, SendTo, check};
+use super::json_api::{self, JsonRequest};
+use crate::cluster::{Cluster, ClusterError, SendTo};
 
 /// Returns the moves, drains and alerts. Needs Describe on the cluster.
 ///
@@ -97,18 +97,15 @@ async fn call<T: DeserializeOwned>(
     cluster: &Cluster,
     request: &BalancerRequest,
 ) -> Result<T, ClusterError> {
-    let invalid = |error: serde_json::Error| ClusterError::Refused {
-        code: ErrorCode::UnknownServerError,
-        message: Some(format!("invalid JSON in a Balancer request or response: {error}")),
-    };
-    let body = Bytes::from(serde_json::to_vec(request).map_err(invalid)?);
-    let request = balancer::Request { body };
-    let attempt = || async {
-        let response = cluster.send(SendTo::Any, &request).await?;
-        check(response.error_code, response.error_message.as_deref())?;
-        Ok(response.body)
-    };
-    serde_json::from_slice(&cluster.retry(attempt).await?).map_err(invalid)
+    cluster.retry(|| json_api::call(cluster, SendTo::Any, request)).await
+}
+
+impl JsonRequest for BalancerRequest {
+    type Message = balancer::Request;
+
+    fn message(body: Bytes) -> Self::Message {
+        balancer::Request { body }
+    }
 }
 
 impl From<&TopicPartition> for PartitionName {

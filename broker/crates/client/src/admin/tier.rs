@@ -6,12 +6,12 @@
 pub mod status;
 
 use bytes::Bytes;
+use protocol_codec::Uuid;
 use protocol_codec::messages::tier;
-use protocol_codec::{ErrorCode, Uuid};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{Cluster, ClusterError, SendTo, check};
+use super::json_api::{JsonRequest, call};
+use crate::cluster::{Cluster, ClusterError, SendTo};
 
 pub use controller::image::tier::{REMOTE_STORAGE_ENABLE, is_true};
 
@@ -32,6 +32,14 @@ pub enum TierRequest {
     /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
     /// to each other, so it needs ClusterAction.
     RestoreOffsets(Vec<GroupOffsets>),
+}
+
+impl JsonRequest for TierRequest {
+    type Message = tier::Request;
+
+    fn message(body: Bytes) -> Self::Message {
+        tier::Request { body }
+    }
 }
 
 /// The result of verifying one remote segment, or a manifest that could not be read.
@@ -120,56 +128,4 @@ pub async fn restore(
     dry_run: bool,
 ) -> Result<RestoreReport, ClusterError> {
     call(cluster, SendTo::Any, &TierRequest::Restore { url: url.to_owned(), dry_run }).await
-}
-
-/// Sends a request once and returns the body of its response.
-///
-/// # Errors
-/// The request fails, or the response has an error code.
-pub async fn call<T: DeserializeOwned>(
-    cluster: &Cluster,
-    to: SendTo<'_>,
-    request: &TierRequest,
-) -> Result<T, ClusterError> {
-    decode_response(&cluster.send(to, &encode_request(request)?).await?)
-}
-
-/// Builds the message for a request.
-///
-/// # Errors
-/// The request cannot be serialized.
-pub fn encode_request(request: &TierRequest) -> Result<tier::Request, ClusterError> {
-    Ok(tier::Request { body: Bytes::from(serde_json::to_vec(request).map_err(invalid)?) })
-}
-
-/// Returns the body of a response.
-///
-/// # Errors
-/// The response has an error code, or its body is not a `T`.
-pub fn decode_response<T: DeserializeOwned>(response: &tier::Response) -> Result<T, ClusterError> {
-    check(response.error_code, response.error_message.as_deref())?;
-    serde_json::from_slice(&response.body).map_err(invalid)
-}
-
-/// Parses the body of a request.
-///
-/// # Errors
-/// A message that explains why the body is invalid.
-pub fn parse_request(body: &[u8]) -> Result<TierRequest, String> {
-    serde_json::from_slice(body).map_err(|error| format!("The Tier request is invalid: {error}"))
-}
-
-/// Serializes the body of a response.
-///
-/// # Errors
-/// A message that explains why the value cannot be serialized.
-pub fn encode_body(value: &impl Serialize) -> Result<Bytes, String> {
-    serde_json::to_vec(value).map(Bytes::from).map_err(|error| error.to_string())
-}
-
-fn invalid(error: serde_json::Error) -> ClusterError {
-    ClusterError::Refused {
-        code: ErrorCode::UnknownServerError,
-        message: Some(format!("invalid JSON in a Tier request or response: {error}")),
-    }
 }

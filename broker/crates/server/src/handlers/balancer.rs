@@ -2,39 +2,37 @@
 
 use broker_balancer::CallError;
 use broker_client::admin::balancer::BalancerRequest;
+use broker_client::admin::json_api::{JsonResponse as _, parse_request};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
+use bytes::Bytes;
 use controller::ApiError;
 use protocol_codec::messages::balancer::{Request, Response};
 
 use crate::broker::Broker;
 use crate::error_mapping::ToErrorCode;
-use crate::handlers::submit::{code_and_message, denied};
+use crate::handlers::submit::denied;
 
 pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let mut response = Response::default();
-    let result = execute(broker, context, &request.body).await;
-    (response.error_code, response.error_message) =
-        code_and_message(result.map(|body| response.body = body.into()));
-    response
+    Response::from_result(execute(broker, context, &request.body).await)
 }
 
 async fn execute(
     broker: &Broker,
     context: &RequestContext,
     body: &[u8],
-) -> Result<String, ApiError> {
+) -> Result<Bytes, ApiError> {
     let authorize = |operation| {
         let is_allowed = broker.allows(context, operation, Resource::Cluster);
         is_allowed.then_some(()).ok_or_else(|| denied(Resource::Cluster))
     };
     // Alter implies Describe, so this keeps unauthorized input away from the parser and rejects no valid request.
     authorize(Operation::Describe)?;
-    let request = broker_balancer::parse(body)?;
+    let request: BalancerRequest = parse_request(body)?;
     let change = describe_change(&request);
     if change.is_some() {
         authorize(Operation::Alter)?;
@@ -48,7 +46,7 @@ async fn execute(
         let connection = &context.connection;
         tracing::info!("{} from {} {change}", connection.principal(), connection.peer.ip());
     }
-    Ok(response)
+    Ok(response.into())
 }
 
 /// Returns the log message for a request, or `None` if the request changes nothing.

@@ -2,7 +2,8 @@
 
 mod status;
 
-use broker_client::admin::tier::{TierRequest, encode_body, parse_request};
+use broker_client::admin::json_api::{JsonResponse as _, encode_body, parse_request};
+use broker_client::admin::tier::TierRequest;
 use broker_restore::{Node, RestoreError};
 use broker_security::context::RequestContext;
 use broker_security::standard::Requester;
@@ -13,18 +14,14 @@ use protocol_codec::ErrorCode;
 use protocol_codec::messages::tier::{Request, Response};
 
 use crate::broker::Broker;
-use crate::handlers::submit::{code_and_message, denied};
+use crate::handlers::submit::denied;
 
 pub(crate) async fn handle(
     broker: &Broker,
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    let mut response = Response::default();
-    let result = execute(broker, context, &request.body).await;
-    (response.error_code, response.error_message) =
-        code_and_message(result.map(|body| response.body = body));
-    response
+    Response::from_result(execute(broker, context, &request.body).await)
 }
 
 async fn execute(
@@ -40,7 +37,7 @@ async fn execute(
     if !broker.would_allow(context, Operation::ClusterAction, Resource::Cluster) {
         authorize(Operation::Describe)?;
     }
-    let request = parse_request(body).map_err(invalid)?;
+    let request: TierRequest = parse_request(body)?;
     authorize(match request {
         TierRequest::Status | TierRequest::Probe => Operation::Describe,
         TierRequest::Restore { .. } | TierRequest::Verify { .. } => Operation::Alter,
@@ -51,7 +48,7 @@ async fn execute(
         None if request == TierRequest::Status => return Ok(Bytes::from_static(b"null")),
         None => return Err(invalid(RestoreError::Disabled)),
     };
-    let body = match request {
+    match request {
         TierRequest::Status => encode_body(&status::describe(tier)),
         TierRequest::Probe => encode_body(&tier.probe().await),
         TierRequest::Verify { topic, partition, offset } => {
@@ -72,8 +69,7 @@ async fn execute(
         TierRequest::RestoreOffsets(commits) => {
             encode_body(&broker_restore::commit_offsets(tier, broker.groups(), &commits).await)
         }
-    };
-    body.map_err(|message| ApiError::new(ErrorCode::UnknownServerError, message))
+    }
 }
 
 fn invalid(reason: impl ToString) -> ApiError {

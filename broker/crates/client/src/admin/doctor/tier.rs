@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::finding::{Check, Finding, Report, abbreviate};
+use crate::admin::json_api::call_each;
 use crate::admin::tier::TierRequest;
 use crate::admin::tier::status::{self, TierStatus};
 use crate::cluster::{Cluster, ClusterError};
@@ -22,7 +23,7 @@ pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
     // A probe would delay the other checks on the shared connections.
     let cluster = cluster.with_new_connections();
     let ids: Vec<i32> = status.brokers.iter().map(|broker| broker.id).collect();
-    let probes = status::call_each(&cluster, ids, TierRequest::Probe, PROBE_TIMEOUT).await;
+    let probes = call_each(&cluster, ids, TierRequest::Probe, PROBE_TIMEOUT).await;
     for (id, probe) in probes {
         let finding =
             |cause: String| problem(format!("broker {id} cannot use the bucket: {cause}"));

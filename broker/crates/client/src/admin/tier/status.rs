@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 
-use super::{TierRequest, call};
-use crate::cluster::{Cluster, ClusterError, SendTo};
+use super::TierRequest;
+use crate::admin::json_api::call_each;
+use crate::cluster::{Cluster, ClusterError};
 
 /// A broker computes its status from memory, so a slower one is reported as unreachable.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -109,22 +108,4 @@ impl TierStatus {
         }
         self.brokers.push(broker);
     }
-}
-
-/// Sends `request` to all `brokers` concurrently. The result of a broker is `None` after `timeout`.
-pub(crate) async fn call_each<T: DeserializeOwned + Send + 'static>(
-    cluster: &Cluster,
-    brokers: impl IntoIterator<Item = i32>,
-    request: TierRequest,
-    timeout: Duration,
-) -> BTreeMap<i32, Option<Result<T, ClusterError>>> {
-    let mut tasks = JoinSet::new();
-    for id in brokers {
-        let (cluster, request) = (cluster.clone(), request.clone());
-        tasks.spawn(async move {
-            let response = call(&cluster, SendTo::Broker(id), &request);
-            (id, tokio::time::timeout(timeout, response).await.ok())
-        });
-    }
-    BTreeMap::from_iter(tasks.join_all().await)
 }
