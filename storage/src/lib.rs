@@ -11,6 +11,7 @@
 //! | [`journal`] | the redo journal, which makes many small appends durable with one fsync |
 //! | [`log`] | one partition's log: append, read, roll, flush, recovery, truncation, retention |
 //! | [`remote`] | the formats of tiered storage: object keys, manifests and footers |
+//! | [`schedule`] | the record formats of delayed delivery |
 //! | `cleaner` | compaction of one log |
 //! | [`log_manager`] | all logs of a node, across its log directories |
 //! | [`inspect`] | inspection, verification and repair of files |
@@ -40,9 +41,11 @@ pub mod log_manager;
 mod proofs;
 pub mod random_id;
 pub mod remote;
+pub mod schedule;
 mod segment;
 pub mod topic_partition;
 
+pub use cleaner::key_hash::KeyHasher;
 pub use cleaner::stream::{
     DirtyRange, FilteredBatches, KeyMapper, StreamError, StreamFilter, group_remote_segments,
 };
@@ -54,7 +57,7 @@ pub use isolate::catch_panic;
 pub use journal::JournalError;
 pub use log::Log;
 pub use log::append::{AppendError, AppendInfo, RequiredAcks};
-pub use log::config::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
+pub use log::config::{CleanupPolicy, CompressionType, LogConfig, ScheduleConfig, TimestampType};
 pub use log::deferred_wakes::{wake_or_defer, with_deferred_wakes};
 pub use log::export::{Export, LocalSegment};
 pub use log::group_commit::{GroupCommitScope, with_group_commit};

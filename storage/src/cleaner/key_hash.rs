@@ -7,19 +7,22 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 
 use siphasher::sip128::SipHasher13;
 
-/// The hasher of one offset map.
+/// The hasher of one offset map, or of one index of pending records.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct KeyHasher(SipHasher13);
+pub struct KeyHasher(SipHasher13);
 
 impl KeyHasher {
-    pub(crate) fn random() -> Self {
+    /// Creates a hasher with new random keys.
+    pub fn random() -> Self {
         // Use the standard library's source of randomness.
         let random = |_: u8| RandomState::new().build_hasher().finish();
         let [first, second] = [0, 1].map(random);
         Self(SipHasher13::new_with_keys(first, second))
     }
 
-    pub(crate) fn hash(&self, key: &[u8]) -> [u64; 2] {
+    /// Returns the 128-bit hash of a record key.
+    #[inline]
+    pub fn hash(&self, key: &[u8]) -> [u64; 2] {
         let hash = self.0.hash(key);
         [hash.h1, hash.h2]
     }

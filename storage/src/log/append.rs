@@ -184,7 +184,10 @@ impl Log {
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
         let config = self.config.load();
-        check_size(batch.size(), &config)?;
+        // A progress record contains a whole batch for the target topic, whose limit applies instead.
+        if origin.kind == AppendOrigin::Client || config.schedule.is_none() {
+            check_size(batch.size(), &config)?;
+        }
         if origin.kind == AppendOrigin::Client {
             self.check_space()?;
         }

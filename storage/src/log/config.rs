@@ -3,6 +3,8 @@
 //! Fields are named after Kafka's topic configs, and `Default` has the defaults of Kafka 4.4. The code that parses
 //! configs validates their ranges.
 
+use std::sync::Arc;
+
 /// The topic configs that the log engine uses. Times are in milliseconds and sizes in bytes. A value of -1 means no
 /// limit only for the configs where Kafka defines it so.
 #[derive(Clone, Debug, PartialEq)]
@@ -59,6 +61,19 @@ pub struct LogConfig {
     pub remote_copy_lag_bytes: i64,
     /// `barnabas.tier.max.lag.ms`: a tiered log rolls its active segment at this age; -1: never.
     pub tier_max_lag_ms: i64,
+    /// Set for a schedule topic.
+    pub schedule: Option<ScheduleConfig>,
+}
+
+/// The configs of a schedule topic, whose records are delivered to another topic at a later time.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScheduleConfig {
+    /// `barnabas.deliver.to`: the name of the target topic.
+    pub target: Arc<str>,
+    /// `barnabas.deliver.delay.ms`: the delay of a record without a header. With `None`, a header is required.
+    pub delay_ms: Option<i64>,
+    /// `barnabas.deliver.max.delay.ms`: the longest delay that Produce accepts.
+    pub max_delay_ms: i64,
 }
 
 impl LogConfig {
@@ -154,6 +169,7 @@ impl Default for LogConfig {
             remote_copy_lag_ms: 0,
             remote_copy_lag_bytes: -1,
             tier_max_lag_ms: 60 * 60 * 1000,
+            schedule: None,
         }
     }
 }

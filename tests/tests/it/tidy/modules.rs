@@ -9,13 +9,14 @@ use super::{CRATES, assert_no_offenders, read};
 const CRATE_LINES_MAX: usize = 30_000;
 
 /// The modules of `storage`, lowest first. Each may use only earlier ones.
-const STORAGE_LAYERS: [&str; 9] = [
+const STORAGE_LAYERS: [&str; 10] = [
     "files",
     "data_dirs",
     "segment",
     "journal",
     "log",
     "remote",
+    "schedule",
     "cleaner",
     "log_manager",
     "inspect",
