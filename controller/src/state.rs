@@ -41,6 +41,7 @@ mod producer_ids;
 mod random;
 mod reassignments;
 mod restore;
+pub mod schedule;
 mod scram;
 mod tier;
 pub mod topic_name;

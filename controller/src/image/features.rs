@@ -22,6 +22,9 @@ pub const SHARE_VERSION: &str = "share.version";
 /// The feature that allows the records of tiered storage. It is finalized together with the first such record.
 pub const TIER_VERSION: &str = "barnabas.tier.version";
 
+/// The feature that allows schedule topics. It is finalized together with the first such topic.
+pub const DELIVER_VERSION: &str = "barnabas.deliver.version";
+
 /// Finalized levels by feature name. Features at level 0 have no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FeaturesImage {

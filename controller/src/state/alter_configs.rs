@@ -6,7 +6,7 @@ use std::sync::Arc;
 use protocol_codec::{BrokerId, ErrorCode};
 
 use super::limits::MetadataUsage;
-use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, elections, tier, topic_name};
+use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, elections, schedule, tier, topic_name};
 use crate::command::{
     AlterConfigs, AlterConfigsResult, ConfigChange, ConfigOperation, ConfigOperations,
 };
@@ -85,6 +85,9 @@ fn alter(
             Some(value) => proposed.insert(name.clone(), value.clone()),
             None => proposed.remove(name),
         };
+    }
+    if resource.kind == ConfigResourceType::Topic {
+        schedule::check_alteration(&proposed, &existing)?;
     }
     context.rules.validate(resource, &proposed, &existing)?;
     if resource.kind == ConfigResourceType::Topic {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use protocol_codec::{BrokerId, ErrorCode};
 
 use super::DecisionContext;
+use super::schedule::DELIVER_LEVEL;
 use super::tier::TIER_LEVEL;
 use crate::command::{FeatureUpdate, UpdateFeatures, UpgradeType};
 use crate::error::ApiError;
 use crate::image::MetadataImage;
 use crate::image::brokers::BrokerFeature;
 use crate::image::features::{
-    GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TIER_VERSION,
+    DELIVER_VERSION, GROUP_VERSION, METADATA_VERSION, SHARE_VERSION, STREAMS_VERSION, TIER_VERSION,
     TRANSACTION_VERSION,
 };
 use crate::image::record::MetadataRecord;
@@ -35,7 +36,8 @@ pub const METADATA_VERSION_MIN: i16 = 7;
 /// downgrade cannot cross any of them.
 const METADATA_CHANGES: [i16; 10] = [8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
-/// The features that a new cluster has and that UpdateFeatures can change. [`TIER_VERSION`] is not one of them.
+/// The features that a new cluster has and that UpdateFeatures can change. [`TIER_VERSION`] and [`DELIVER_VERSION`]
+/// are not among them.
 pub const SUPPORTED: &[SupportedFeature] = &[
     SupportedFeature {
         name: METADATA_VERSION,
@@ -57,12 +59,20 @@ pub fn supported_level(name: &str) -> i16 {
     if name == TIER_VERSION {
         return TIER_LEVEL;
     }
+    if name == DELIVER_VERSION {
+        return DELIVER_LEVEL;
+    }
     SUPPORTED.iter().find(|feature| feature.name == name).map_or(0, |feature| feature.max)
 }
 
 /// Returns the feature with which a broker registers if it has a bucket for tiered storage.
 pub fn tier_feature() -> BrokerFeature {
     BrokerFeature { name: TIER_VERSION.into(), min_supported: 0, max_supported: TIER_LEVEL }
+}
+
+/// Returns the feature with which every broker registers to show that it supports schedule topics.
+pub fn deliver_feature() -> BrokerFeature {
+    BrokerFeature { name: DELIVER_VERSION.into(), min_supported: 0, max_supported: DELIVER_LEVEL }
 }
 
 /// Returns whether the cluster has its ID and initial feature levels.
@@ -135,6 +145,10 @@ fn check(
     }
     if **name == *TIER_VERSION {
         return reject("Tiered storage sets this feature, and it cannot be changed.".to_owned());
+    }
+    if **name == *DELIVER_VERSION {
+        let reason = "The first schedule topic sets this feature, and it cannot be changed.";
+        return reject(reason.to_owned());
     }
     if let Some(reason) = reason_not_supported(image, name, level, context.node_id) {
         return reject(reason);

@@ -7,6 +7,7 @@ use protocol_codec::{ErrorCode, ProducerId, Uuid};
 use super::create_topics::{check_name, new_partition};
 use super::limits::MetadataUsage;
 use super::random::SeededRandom;
+use super::schedule::{self, DELIVER_TO};
 use super::tier::{TIER_LEVEL, brokers_without_bucket};
 use super::{DecisionContext, acls, placement};
 use crate::command::{Restore, RestoreStep, RestoredTopic};
@@ -90,6 +91,7 @@ fn create_topics(
             usage.try_add(&out[before..])?;
         }
     }
+    schedule::finalize_feature(image, out);
     Ok(())
 }
 
@@ -101,6 +103,10 @@ fn create_topic(
 ) -> Result<(), ApiError> {
     let RestoredTopic { name, id: topic_id, configs, replication_factor, partitions } = topic;
     check_name(image, name)?;
+    // The target of a schedule topic is not checked. It may be restored later, or have been deleted before the backup.
+    if configs.contains_key(DELIVER_TO) {
+        schedule::check_brokers(image)?;
+    }
     let unplaced = |reason: String| {
         let message = format!("The replicas of topic {name} cannot be assigned: {reason}");
         ApiError::new(ErrorCode::InvalidReplicationFactor, message)

@@ -24,6 +24,7 @@ mod balancer;
 mod invariants;
 mod parse;
 mod print;
+mod schedule;
 mod tier;
 
 #[test]

@@ -8,7 +8,7 @@ use super::group_protocols::STREAMS_ASSIGNOR;
 use super::settings::broker_key;
 use super::table::{self, ConfigType, Scope};
 use super::value::{self, Value};
-use super::{BrokerConfig, log_config};
+use super::{BrokerConfig, log_config, schedule};
 
 /// Configs of one resource by name.
 pub type Configs<'a> = BTreeMap<&'a str, &'a str>;
@@ -45,6 +45,7 @@ impl BrokerConfig {
                 .ok_or_else(|| InvalidConfig(format!("Unknown topic config name: {name}")))?;
             value::parse(key, name, text).map_err(|invalid| InvalidConfig(invalid.message))?;
         }
+        schedule::validate(configs).map_err(InvalidConfig)?;
         let log = self.log_config(configs.iter().map(|(name, text)| (*name, *text)));
         let (min, max) = (log.min_compaction_lag_ms, log.max_compaction_lag_ms);
         if min > max {

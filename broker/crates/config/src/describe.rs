@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use controller::state::schedule::DELIVER_TO;
+
 use super::settings::{Layers, Settings, broker_key};
 use super::table::{self, ConfigKey, ConfigType, Scope, UpdateMode, broker_synonyms};
 use super::value;
-use super::{BrokerConfig, log_config};
+use super::{BrokerConfig, log_config, schedule};
 
 /// One config of a resource.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,7 +108,10 @@ pub fn topic_subset(
 ) -> Vec<ConfigEntry> {
     let entry = |key| resource_entry(config.layers(), key, overrides, ConfigSource::Topic);
     let keys = visible_keys(config.layers(), Scope::Topic, overrides);
-    keys.filter(|key| is_requested(key.name)).map(entry).collect()
+    // An ordinary topic has exactly the keys that it has in Kafka.
+    let applies =
+        |name| overrides.contains_key(DELIVER_TO) || !schedule::TOPIC_KEYS.contains(&name);
+    keys.filter(|key| is_requested(key.name) && applies(key.name)).map(entry).collect()
 }
 
 /// Describes the configs of a group with the given `overrides`.
@@ -263,7 +268,7 @@ fn resource_entry(
         name: key.name.to_owned(),
         value: own.or_else(default),
         source: all.first().map_or(ConfigSource::Default, |synonym| synonym.source),
-        is_read_only: false,
+        is_read_only: schedule::IMMUTABLE_TOPIC_KEYS.contains(&key.name),
         is_sensitive: key.is_sensitive(),
         kind: Some(key.kind),
         synonyms: all,

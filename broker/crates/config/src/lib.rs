@@ -34,6 +34,7 @@ mod reader;
 mod report;
 mod rules;
 mod sasl;
+mod schedule;
 mod secrets;
 pub mod settings;
 pub mod share_group;
@@ -62,6 +63,7 @@ pub use oauth::{ClaimRules, JwksRefresh, KeySource, OauthConfig, truststore};
 pub use peers::{ConnectTimeout, PeerConfig};
 pub use report::{ValidationReport, validate_sources};
 pub use sasl::{EnabledMechanism, SaslConfig, SaslIdentity, SaslListener};
+pub use schedule::{DeliverConfig, IMMUTABLE_TOPIC_KEYS};
 pub use tier::TierConfig;
 
 use self::bootstrap_users::BootstrapUser;
@@ -109,6 +111,7 @@ pub struct BrokerConfig {
     pub controller: ControllerConfig,
     pub peers: PeerConfig,
     pub balancer: BalancerConfig,
+    pub deliver: DeliverConfig,
     /// `None` if tiered storage is disabled on this node.
     pub tier: Option<TierConfig>,
     pub durability: Durability,
@@ -500,6 +503,7 @@ impl BrokerConfig {
             storage,
             peers: PeerConfig::read(&read),
             balancer: BalancerConfig::read(&read),
+            deliver: DeliverConfig::read(&read),
             tier: TierConfig::read(&read, roles)?,
             durability: read.durability(),
             validate_compressed: read.validate_compressed(),

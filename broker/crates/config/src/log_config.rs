@@ -3,10 +3,13 @@
 //! The order of precedence is: topic config, per-broker dynamic config, cluster-wide dynamic default, static config,
 //! default.
 
+use std::collections::BTreeMap;
+
 use storage::{CleanupPolicy, CompressionType, LogConfig, TimestampType};
 
 use super::BrokerConfig;
 use super::reader::in_ms;
+use super::schedule;
 use super::settings::Layers;
 use super::table::{self, ConfigKey, Scope};
 use super::value::{self, Value};
@@ -33,11 +36,15 @@ impl BrokerConfig {
     ) -> LogConfig {
         let mut config = self.log.clone();
         let mut internal_segment_bytes = None;
+        let mut schedule_configs = BTreeMap::new();
         for (name, text) in overrides {
             let Some(key) = table::find(Scope::Topic, name) else { continue };
             match value::parse(key, name, text) {
                 Ok(value) if name == "internal.segment.bytes" => {
                     internal_segment_bytes = Some(value);
+                }
+                Ok(_) if schedule::TOPIC_KEYS.contains(&name) => {
+                    schedule_configs.insert(name, text);
                 }
                 Ok(value) => set(&mut config, name, &value),
                 Err(_) => {}
@@ -47,6 +54,7 @@ impl BrokerConfig {
         if let Some(value) = internal_segment_bytes {
             set(&mut config, "segment.bytes", &value);
         }
+        schedule::apply(&mut config, &schedule_configs);
         config
     }
 }
@@ -192,7 +200,9 @@ mod tests {
     fn each_implemented_log_key_changes_its_own_field() {
         for key in table::keys(Scope::Topic) {
             // Replication reads the throttled replica lists, so they are not part of the log config.
+            // The keys of schedule topics share one field, and have their own tests.
             let is_log_key = key.validator != table::Validator::ThrottledReplicas
+                && !schedule::TOPIC_KEYS.contains(&key.name)
                 && !key.name.starts_with("errors.deadletterqueue.");
             if key.support != table::Support::Implemented || !is_log_key {
                 continue;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
+use broker_config::IMMUTABLE_TOPIC_KEYS;
 use broker_config::hint::nearest;
 use broker_config::table;
 use broker_config::table::{ConfigKey, Scope, Support, UpdateMode};
@@ -74,6 +75,7 @@ fn explain(scope: Scope, key: &'static ConfigKey) -> KeyDocumentation {
         (Scope::Broker, UpdateMode::ReadOnly) => "require a restart",
         (Scope::Broker, UpdateMode::PerBroker) => "dynamic, per broker",
         (Scope::Broker, UpdateMode::ClusterWide) => "dynamic, per broker or cluster-wide",
+        (Scope::Topic, _) if IMMUTABLE_TOPIC_KEYS.contains(&key.name) => "only at topic creation",
         (Scope::Topic | Scope::Group | Scope::ClientMetrics, _) => "dynamic",
     };
     KeyDocumentation {

@@ -17,7 +17,7 @@ pub(in crate::cli) struct CreateArgs {
     /// The topics to create.
     #[arg(value_name = "TOPIC", required = true)]
     topics: Vec<String>,
-    /// Number of partitions [default: the cluster's num.partitions].
+    /// Number of partitions [default: the cluster's num.partitions, or for a schedule topic those of its target].
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// Replication factor [default: the cluster's default.replication.factor].

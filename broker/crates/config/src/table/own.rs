@@ -30,6 +30,11 @@ pub(super) const KEYS: &[ConfigKey] = &[
         "Topics that this broker creates at startup if they do not exist, as a comma-separated list of \
          name:partitions:replicas or name:partitions:replicas:cleanup.policy. The broker is not ready \
          until they exist. KAFKA_CREATE_TOPICS also sets it."),
+    long("barnabas.deliver.index.bytes").default("33554432").min(1).cluster_wide().implemented(
+        "The memory for the index of the soonest pending records, for all schedule partitions that a broker \
+         leads. Records that do not fit are found later by reading the log again."),
+    long("barnabas.deliver.max.records.per.second").default("500000").min(1).cluster_wide().implemented(
+        "The maximum number of records per second that a broker delivers from schedule topics to their targets."),
     string("barnabas.durability").default("power-loss").one_of(&["power-loss", "kafka"]).implemented(
         "The guarantee of an acks=all response. power-loss: with a single in-sync replica, the \
          records are fsynced first. kafka: the records are in the page cache, as in Kafka."),

@@ -5,6 +5,15 @@ use super::row::{ConfigKey, Validator, boolean, double, int, list, long, string}
 
 #[rustfmt::skip]
 pub(super) const KEYS: &[ConfigKey] = &[
+    long("barnabas.deliver.delay.ms").min(0).implemented(
+        "The delay of the records in a schedule topic that have no barnabas-deliver-at or barnabas-delay-ms \
+         header. Without it, such records are rejected. It can be set only when the topic is created."),
+    long("barnabas.deliver.max.delay.ms").default("31622400000").min(1).implemented(
+        "How far in the future the delivery time of a new record in a schedule topic can be. The default is \
+         366 days."),
+    string("barnabas.deliver.to").valid(Validator::NonEmpty).implemented(
+        "Makes the topic a schedule topic, whose records are delivered to this target topic when they are due. \
+         It can be set only when the topic is created, which requires the Write permission on the target."),
     list("cleanup.policy").default("delete").one_of(&["compact", "delete"])
         .falls_back_to(&["log.cleanup.policy"]).implemented(
         "How old records are removed. delete removes old segments, and compact keeps the last \

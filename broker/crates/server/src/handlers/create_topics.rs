@@ -8,6 +8,7 @@ use broker_config::describe;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
+use controller::state::schedule::DELIVER_TO;
 use controller::state::topic_name::CLUSTER_METADATA_TOPIC;
 use controller::{ApiError, Command, CommandOutcome};
 use protocol_codec::messages::create_topics::{
@@ -48,6 +49,13 @@ pub(super) async fn create(
             || broker.allows(context, Operation::Create, resource)
     };
     let (unique, denied): (Vec<_>, Vec<_>) = unique.into_iter().partition(may_create);
+    // This check precedes the controller's, so that the response does not reveal whether the target exists.
+    let may_deliver = |topic: &CreatableTopic| {
+        let configs = topic.configs.iter().filter(|config| *config.name == *DELIVER_TO);
+        let mut targets = configs.filter_map(|config| config.value.as_deref());
+        targets.all(|target| broker.allows(context, Operation::Write, Resource::Topic(target)))
+    };
+    let (unique, denied_target): (Vec<_>, Vec<_>) = unique.into_iter().partition(may_deliver);
     let command = CreateTopics {
         topics: unique.iter().map(new_topic).collect(),
         validate_only: request.validate_only,
@@ -72,6 +80,11 @@ pub(super) async fn create(
     topics.extend(denied.into_iter().map(|topic| {
         let code = Resource::Topic(&topic.name).denied();
         failure(topic.name, ApiError::new(code, "Authorization failed."))
+    }));
+    topics.extend(denied_target.into_iter().map(|topic| {
+        let message =
+            format!("Creating a schedule topic requires Write on the topic in {DELIVER_TO}.");
+        failure(topic.name, ApiError::new(ErrorCode::TopicAuthorizationFailed, message))
     }));
     let repeated = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     topics.extend(duplicates.into_iter().map(|name| failure(name, repeated.clone())));

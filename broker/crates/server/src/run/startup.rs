@@ -443,5 +443,7 @@ fn supported_features(has_bucket: bool) -> Vec<BrokerFeature> {
         min_supported: feature.min,
         max_supported: feature.max,
     };
-    features::SUPPORTED.iter().map(feature).chain(has_bucket.then(features::tier_feature)).collect()
+    let own =
+        has_bucket.then(features::tier_feature).into_iter().chain([features::deliver_feature()]);
+    features::SUPPORTED.iter().map(feature).chain(own).collect()
 }

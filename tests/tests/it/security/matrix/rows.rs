@@ -1,6 +1,6 @@
 //! The served APIs that Kafka also has, with the permissions that each one checks.
 
-use broker_security::ResourceType;
+use broker_security::{Operation, ResourceType};
 use broker_server::api::check::Action;
 use broker_server::api::{APIS, Api};
 use protocol_codec::ApiKey;
@@ -30,6 +30,10 @@ fn row(api: &'static Api) -> ApiRow {
         .retain(|(_, kind)| ![ResourceType::DelegationToken, ResourceType::User].contains(kind));
     if api.key == ApiKey::ExpireDelegationToken {
         permissions.clear();
+    }
+    // Kafka has no schedule topics, whose creation needs this permission. `schedule/rules.rs` covers it.
+    if [ApiKey::CreateTopics, ApiKey::StreamsGroupHeartbeat].contains(&api.key) {
+        permissions.retain(|action| *action != (Operation::Write, ResourceType::Topic));
     }
     ApiRow { name: api.key.name(), versions: api.versions.clone(), permissions }
 }

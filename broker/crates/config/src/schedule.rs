@@ -1,0 +1,127 @@
+//! The configs of delayed delivery (`barnabas.deliver.*`). The controller checks the rules that involve other topics.
+
+use std::collections::BTreeMap;
+
+use controller::state::schedule::{DELIVER_DELAY_MS, DELIVER_TO, REQUIRED_CONFIGS};
+use storage::{CleanupPolicy, LogConfig, ScheduleConfig, TimestampType};
+
+use crate::reader::Reader;
+use crate::table::{self, Scope};
+use crate::value::{self, Value};
+
+const DELIVER_MAX_DELAY_MS: &str = "barnabas.deliver.max.delay.ms";
+
+/// The topic configs that only a schedule topic has.
+pub(crate) const TOPIC_KEYS: [&str; 3] = [DELIVER_TO, DELIVER_DELAY_MS, DELIVER_MAX_DELAY_MS];
+
+/// The topic configs that are fixed at creation. The delivery state is a cursor over delivery times, so the time of a
+/// stored record must never change.
+pub const IMMUTABLE_TOPIC_KEYS: [&str; 2] = [DELIVER_TO, DELIVER_DELAY_MS];
+
+/// The topic configs by name.
+type TopicConfigs<'a> = BTreeMap<&'a str, &'a str>;
+
+/// The limits of delayed delivery on one broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeliverConfig {
+    /// `barnabas.deliver.index.bytes`: the memory for the soonest pending records of all partitions.
+    pub index_bytes: u64,
+    /// `barnabas.deliver.max.records.per.second`, for all partitions together.
+    pub max_records_per_second: u64,
+}
+
+impl DeliverConfig {
+    pub(crate) fn read(reader: &Reader<'_>) -> Self {
+        let unsigned = |name| u64::try_from(reader.number(name)).unwrap_or(1);
+        Self {
+            index_bytes: unsigned("barnabas.deliver.index.bytes"),
+            max_records_per_second: unsigned("barnabas.deliver.max.records.per.second"),
+        }
+    }
+}
+
+/// Returns the value of a topic config or its default, or `None` if there is no valid one.
+fn parsed(configs: &TopicConfigs<'_>, name: &str) -> Option<Value> {
+    let key = table::find(Scope::Topic, name)?;
+    let parse = |text: &str| value::parse(key, name, text).ok();
+    configs.get(name).and_then(|text| parse(text)).or_else(|| parse(key.default?))
+}
+
+fn schedule_config(configs: &TopicConfigs<'_>) -> Option<ScheduleConfig> {
+    let number = |name| match parsed(configs, name) {
+        Some(Value::Number(number)) => Some(number),
+        _ => None,
+    };
+    Some(ScheduleConfig {
+        target: (*configs.get(DELIVER_TO)?).into(),
+        delay_ms: number(DELIVER_DELAY_MS),
+        max_delay_ms: number(DELIVER_MAX_DELAY_MS)?,
+    })
+}
+
+/// Completes the log config if `configs` belong to a schedule topic. Retention, producer timestamps and tiering would
+/// lose or misplace pending records, so no broker default can enable them.
+pub(crate) fn apply(log: &mut LogConfig, configs: &TopicConfigs<'_>) {
+    log.schedule = schedule_config(configs);
+    if log.schedule.is_some() {
+        log.cleanup_policy = CleanupPolicy { delete: false, compact: true };
+        log.message_timestamp_type = TimestampType::LogAppendTime;
+        log.remote_storage_enable = false;
+    }
+}
+
+/// Validates the complete configs of a topic against each other.
+pub(crate) fn validate(configs: &TopicConfigs<'_>) -> Result<(), String> {
+    let Some(schedule) = schedule_config(configs) else {
+        return match TOPIC_KEYS.into_iter().find(|name| configs.contains_key(name)) {
+            Some(name) => Err(format!(
+                "{name} applies only to a schedule topic, which is a topic that was created with {DELIVER_TO}."
+            )),
+            None => Ok(()),
+        };
+    };
+    for (name, required) in REQUIRED_CONFIGS {
+        let given = configs.get(name).and(parsed(configs, name)).map(|value| value.to_string());
+        if given.as_deref() != Some(required) {
+            let actual = given.map_or("remove it".to_owned(), |it| format!("set it to '{it}'"));
+            return Err(format!(
+                "A schedule topic must have {name}={required}, but the request would {actual}."
+            ));
+        }
+    }
+    if parsed(configs, "remote.storage.enable") == Some(Value::Boolean(true)) {
+        return Err("A schedule topic cannot be tiered. Remove remote.storage.enable.".to_owned());
+    }
+    match schedule.delay_ms {
+        Some(delay_ms) if delay_ms > schedule.max_delay_ms => Err(format!(
+            "{DELIVER_DELAY_MS} ({delay_ms}) must not exceed {DELIVER_MAX_DELAY_MS} ({}).",
+            schedule.max_delay_ms
+        )),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Rejects `proposed` configs that add, change or remove an immutable config of the `current` schedule topic.
+pub(crate) fn check_immutable(
+    current: &ScheduleConfig,
+    proposed: &TopicConfigs<'_>,
+) -> Result<(), String> {
+    let (name, is_set) = match schedule_config(proposed) {
+        Some(new) if new.target == current.target && new.delay_ms == current.delay_ms => {
+            return Ok(());
+        }
+        Some(new) if new.target == current.target => (DELIVER_DELAY_MS, current.delay_ms.is_some()),
+        Some(_) | None => (DELIVER_TO, true),
+    };
+    let fix = if is_set {
+        "A non-incremental AlterConfigs request must repeat its current value."
+    } else {
+        "Create a new topic with this config."
+    };
+    Err(format!(
+        "{name} is fixed when a topic is created, and cannot be set, changed or removed. {fix}"
+    ))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,215 @@
+//! Schedule topics: the rules that involve the target topic, and the feature level that protects their records.
+//!
+//! The config table validates the configs of a schedule topic against each other and against their previous values.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use protocol_codec::ErrorCode;
+
+use super::DecisionContext;
+use crate::command::{CreateTopics, NewTopic};
+use crate::config_rules::ConfigMap;
+use crate::error::ApiError;
+use crate::image::MetadataImage;
+use crate::image::brokers::BrokerRegistration;
+use crate::image::configs::ConfigResource;
+use crate::image::features::DELIVER_VERSION;
+use crate::image::record::MetadataRecord;
+
+/// The topic config that makes a topic a schedule topic. Its value is the name of the target topic.
+pub const DELIVER_TO: &str = "barnabas.deliver.to";
+
+/// The topic config with the fixed delay of a schedule topic.
+pub const DELIVER_DELAY_MS: &str = "barnabas.deliver.delay.ms";
+
+/// The configs that every schedule topic must have, with exactly these values.
+pub const REQUIRED_CONFIGS: [(&str, &str); 2] =
+    [("cleanup.policy", "compact"), ("message.timestamp.type", "LogAppendTime")];
+
+/// The configs that a new schedule topic gets unless the request sets them. With small segments, the log cleaner
+/// removes delivered records sooner.
+const DEFAULT_CONFIGS: [(&str, &str); 3] = [
+    ("min.cleanable.dirty.ratio", "0.3"),
+    ("segment.bytes", "67108864"),
+    ("segment.ms", "3600000"),
+];
+
+/// The level of [`DELIVER_VERSION`] that this release writes.
+pub(super) const DELIVER_LEVEL: i16 = 1;
+
+/// The maximum number of schedule topics that deliver to each other in a row. It bounds the search for a cycle.
+const CHAIN_LENGTH_MAX: usize = 100;
+
+/// The targets of the schedule topics that the current request has created so far, by topic name.
+pub(super) type NewTargets = BTreeMap<Arc<str>, Arc<str>>;
+
+/// Adds the required and default configs to the schedule topics of a request, and replaces a partition count of -1 with
+/// the count of the target.
+pub(super) fn with_defaults<'a>(
+    image: &MetadataImage,
+    request: &'a CreateTopics,
+) -> Cow<'a, CreateTopics> {
+    if request.topics.iter().all(|topic| requested_target(topic).is_none()) {
+        return Cow::Borrowed(request);
+    }
+    let mut request = request.clone();
+    for topic in &mut request.topics {
+        let Some(target) = requested_target(topic) else { continue };
+        if let Some(target) = image.topics.by_name(target)
+            && topic.num_partitions == -1
+            && topic.assignments.is_empty()
+        {
+            topic.num_partitions = target.partition_count();
+        }
+        for (name, value) in REQUIRED_CONFIGS.into_iter().chain(DEFAULT_CONFIGS) {
+            if topic.configs.iter().all(|(given, _)| **given != *name) {
+                topic.configs.push((name.into(), Some(value.into())));
+            }
+        }
+    }
+    Cow::Owned(request)
+}
+
+/// The last value of a repeated config applies.
+fn requested_target(topic: &NewTopic) -> Option<&Arc<str>> {
+    topic.configs.iter().rfind(|(name, _)| **name == *DELIVER_TO)?.1.as_ref()
+}
+
+/// Checks the target of a new topic. Accepts every topic that is not a schedule topic.
+pub(super) fn check_creation(
+    image: &MetadataImage,
+    topic: &NewTopic,
+    new_targets: &NewTargets,
+    context: &DecisionContext<'_>,
+) -> Result<(), ApiError> {
+    let Some(target) = requested_target(topic) else { return Ok(()) };
+    check_brokers(image)?;
+    let names = [&topic.name, target];
+    let is_internal = |name: &&Arc<str>| context.rules.internal_replication_factor(name).is_some();
+    if let Some(name) = names.into_iter().find(is_internal) {
+        return Err(invalid_config(format!(
+            "The internal topic {name} cannot be a schedule topic or the target of one."
+        )));
+    }
+    check_chain(image, &topic.name, target, new_targets)?;
+    let Some(expected) = image.topics.by_name(target).map(|it| it.partition_count()) else {
+        return Err(invalid_config(format!(
+            "The target topic '{target}' in {DELIVER_TO} does not exist. Create it first, in a separate request."
+        )));
+    };
+    if config(image, target, DELIVER_TO).is_some()
+        && config(image, target, DELIVER_DELAY_MS).is_none()
+    {
+        return Err(invalid_config(format!(
+            "The target topic {target} is a schedule topic without {DELIVER_DELAY_MS}, so it would reject the \
+             delivered records. Choose an ordinary topic, or a schedule topic with a fixed delay."
+        )));
+    }
+    let actual = match topic.assignments.len() {
+        0 => topic.num_partitions,
+        count => i32::try_from(count).unwrap_or(i32::MAX),
+    };
+    if actual != expected {
+        let message = format!(
+            "A schedule topic must have as many partitions as its target. Topic {target} has {expected}, but the \
+             request has {actual}. Omit the partition count to use that of the target."
+        );
+        return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
+    }
+    Ok(())
+}
+
+/// Rejects a cycle, which is possible if an existing schedule topic names `topic` as its deleted target. The messages
+/// omit the other topics of the chain, because the client may not be authorized to describe them.
+fn check_chain(
+    image: &MetadataImage,
+    topic: &Arc<str>,
+    target: &Arc<str>,
+    new_targets: &NewTargets,
+) -> Result<(), ApiError> {
+    let mut current = target;
+    for _ in 0..CHAIN_LENGTH_MAX {
+        if current == topic {
+            return Err(invalid_config(format!(
+                "{DELIVER_TO}={target} would create a cycle in which records return to {topic}. Choose another \
+                 target."
+            )));
+        }
+        match new_targets.get(current).or_else(|| config(image, current, DELIVER_TO)) {
+            Some(next) => current = next,
+            None => return Ok(()),
+        }
+    }
+    Err(invalid_config(format!(
+        "{DELIVER_TO}={target} would create a chain of more than {CHAIN_LENGTH_MAX} schedule topics. Choose another \
+         target."
+    )))
+}
+
+/// Rejects turning an existing topic into a schedule topic. Its records have no valid delivery times, and the Write
+/// permission on the target is checked only at creation.
+pub(super) fn check_alteration(proposed: &ConfigMap, existing: &ConfigMap) -> Result<(), ApiError> {
+    if proposed.contains_key(DELIVER_TO) && !existing.contains_key(DELIVER_TO) {
+        return Err(invalid_config(format!(
+            "{DELIVER_TO} can be set only when a topic is created. Create a new topic with this config."
+        )));
+    }
+    Ok(())
+}
+
+/// Rejects a partition count above that of the target. Accepts every topic that is not a schedule topic.
+pub(super) fn check_partition_count(
+    image: &MetadataImage,
+    topic: &Arc<str>,
+    count: i32,
+) -> Result<(), ApiError> {
+    let Some(target) = config(image, topic, DELIVER_TO) else { return Ok(()) };
+    if image.topics.by_name(target).is_some_and(|target| target.partition_count() >= count) {
+        return Ok(());
+    }
+    // The client needs no permission on the target, so the message reveals neither its name nor its partition count.
+    let message = format!(
+        "The schedule topic {topic} cannot have more partitions than its target in {DELIVER_TO}. Make sure that the \
+         target exists and has at least {count} partitions first."
+    );
+    Err(ApiError::new(ErrorCode::InvalidPartitions, message))
+}
+
+/// Rejects schedule topics while any registered broker, even a fenced one, runs a release without them.
+pub(super) fn check_brokers(image: &MetadataImage) -> Result<(), ApiError> {
+    let is_supported = |broker: &BrokerRegistration| {
+        let mut features = broker.features.iter();
+        features.any(|it| *it.name == *DELIVER_VERSION && it.max_supported >= DELIVER_LEVEL)
+    };
+    match image.brokers.iter().find(|broker| !is_supported(broker)) {
+        None => Ok(()),
+        Some(broker) => Err(invalid_config(format!(
+            "Broker {} runs a release that does not support schedule topics. Upgrade it, or unregister it if it was \
+             removed.",
+            broker.id
+        ))),
+    }
+}
+
+/// Raises [`DELIVER_VERSION`] if `out` creates the first schedule topic of the cluster. An older release then
+/// refuses to start, because its log cleaner would drop the pending records that have no key.
+pub(super) fn finalize_feature(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
+    let sets_target = |record: &MetadataRecord| match record {
+        MetadataRecord::Config { name, .. } => **name == *DELIVER_TO,
+        _ => false,
+    };
+    if image.features.level(DELIVER_VERSION) < DELIVER_LEVEL && out.iter().any(sets_target) {
+        let name = DELIVER_VERSION.into();
+        out.insert(0, MetadataRecord::FeatureLevel { name, level: DELIVER_LEVEL });
+    }
+}
+
+fn config<'a>(image: &'a MetadataImage, topic: &Arc<str>, name: &str) -> Option<&'a Arc<str>> {
+    image.configs.value(&ConfigResource::topic(topic.clone()), name)
+}
+
+fn invalid_config(message: String) -> ApiError {
+    ApiError::new(ErrorCode::InvalidConfig, message)
+}

@@ -1,0 +1,64 @@
+//! Tests the restore of schedule topics and the limit on chains. `scenarios/schedule_topics.txt` has the other rules.
+
+use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
+
+use super::*;
+use crate::command::{Restore, RestoreStep, RestoredPartition, RestoredTopic};
+use crate::image::features::{DELIVER_VERSION, TIER_VERSION};
+use crate::image::tier::BucketOwner;
+use crate::state::schedule::DELIVER_TO;
+
+fn restore(cluster: &mut ScenarioCluster, step: RestoreStep) -> Result<(), ErrorCode> {
+    let owner = BucketOwner { generation: 1, id: Uuid::ONE };
+    let outcome = cluster.decide(&Command::Restore(Restore { owner, step }));
+    let CommandOutcome::Restore(result) = outcome else { panic!("{outcome:?}") };
+    result.map_err(|error| error.code)
+}
+
+fn restored_topic(id: u8, name: &str, target: Option<&str>) -> RestoredTopic {
+    RestoredTopic {
+        name: name.into(),
+        id: Uuid::from_bytes([id; 16]),
+        configs: target.map(|target| (DELIVER_TO.into(), target.into())).into_iter().collect(),
+        replication_factor: 1,
+        partitions: vec![RestoredPartition { leader_epoch: LeaderEpoch(5), pointer: None }],
+    }
+}
+
+#[test]
+fn restore_ignores_targets_but_needs_upgraded_brokers() {
+    let mut cluster = ScenarioCluster::default();
+    cluster.run(&format!("register 1 {TIER_VERSION}=1"));
+    cluster.run("unfence 1");
+    let (backup, next_producer_id) = ("backup".into(), ProducerId(0));
+    let begin = RestoreStep::Begin { backup, next_producer_id, deleted_topics: Vec::new() };
+    assert_eq!(restore(&mut cluster, begin), Ok(()));
+    let topics = RestoreStep::Topics(vec![
+        restored_topic(1, "before-target", Some("target")),
+        restored_topic(2, "without-target", Some("deleted")),
+        restored_topic(3, "target", None),
+    ]);
+    assert_eq!(restore(&mut cluster, topics.clone()), Err(ErrorCode::InvalidConfig));
+    assert_eq!(cluster.image.features.level(DELIVER_VERSION), 0);
+
+    cluster.run(&format!("register 1 {TIER_VERSION}=1 {DELIVER_VERSION}=1"));
+    cluster.run("unfence 1");
+    assert_eq!(restore(&mut cluster, topics), Ok(()));
+    assert_eq!(cluster.image.topics.iter().count(), 3);
+    assert_eq!(cluster.image.features.level(DELIVER_VERSION), 1);
+}
+
+#[test]
+fn chains_have_at_most_100_schedule_topics() {
+    let mut cluster = ScenarioCluster::default();
+    cluster.run(&format!("register 1 {DELIVER_VERSION}=1"));
+    cluster.run("unfence 1");
+    cluster.run("create t0");
+    let mut extend = |n: usize| {
+        cluster.run(&format!("create t{n} {DELIVER_TO}=t{} barnabas.deliver.delay.ms=1", n - 1))
+    };
+    for n in 1..=100 {
+        assert!(extend(n).contains("2 partition(s)"), "topic {n}");
+    }
+    assert!(extend(101).contains("a chain of more than 100 schedule topics"));
+}

@@ -1,0 +1,103 @@
+//! The rules for creating and altering schedule topics. The controller's scenarios cover targets and cycles in detail.
+
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::alter_configs::{self, AlterConfigsResource, AlterableConfig};
+use tests::barnabas::Node;
+use tests::client::Client;
+use tests::configs::TOPIC;
+use tests::topics::{create_topic, try_create_topic};
+
+use crate::against::ACL_CONFIGS;
+use crate::commands::run_cli;
+
+const DELIVER_TO: &str = "barnabas.deliver.to";
+const FEATURE: &str = "barnabas.deliver.version";
+
+/// Replaces all configs of a topic with the non-incremental AlterConfigs, and returns the error code.
+fn replace_configs(client: &mut Client, topic: &str, configs: &[(&str, &str)]) -> i16 {
+    let config = |&(name, value): &(&str, &str)| AlterableConfig {
+        name: name.into(),
+        value: Some(value.into()),
+    };
+    let resources = vec![AlterConfigsResource {
+        resource_type: TOPIC,
+        resource_name: topic.into(),
+        configs: configs.iter().map(config).collect(),
+    }];
+    let request = alter_configs::Request { resources, validate_only: false };
+    client.call(2, &request).responses[0].error_code
+}
+
+#[test]
+fn first_schedule_topic_raises_the_feature_and_keeps_its_configs() {
+    let node = Node::new();
+    let broker = node.start();
+    let cli = |args: &str| run_cli(&node.bootstrap(), args);
+    let _ = cli("topic create orders --partitions 3").ok();
+    let create = "topic create later --set barnabas.deliver.to=orders";
+    assert!(cli(&format!("{create} --dry-run")).ok().contains("later: 3 partitions"));
+    for (config, expected) in [
+        ("cleanup.policy=delete", "must have cleanup.policy=compact"),
+        ("message.timestamp.type=CreateTime", "must have message.timestamp.type=LogAppendTime"),
+        ("remote.storage.enable=true", "cannot be tiered"),
+    ] {
+        let output = cli(&format!("{create} --set {config} --dry-run")).failed();
+        assert!(output.contains(expected), "{output}");
+    }
+    assert!(!cli("feature list").ok().contains(FEATURE));
+    assert!(cli(create).ok().contains("later: 3 partitions"));
+    assert!(cli("feature list").ok().contains(FEATURE));
+
+    // The node accepts the feature level that it wrote.
+    broker.stop();
+    let broker = node.start();
+    let client = &mut Client::connect(&broker.bootstrap());
+    let invalid = ErrorCode::InvalidConfig.code();
+    let required = [
+        (DELIVER_TO, "orders"),
+        ("cleanup.policy", "compact"),
+        ("message.timestamp.type", "LogAppendTime"),
+    ];
+    for omitted in 0..required.len() {
+        let mut configs = required.to_vec();
+        configs.remove(omitted);
+        assert_eq!(replace_configs(client, "later", &configs), invalid, "{configs:?}");
+    }
+    assert_eq!(replace_configs(client, "later", &required), 0);
+    let _ = create_topic(client, "ordinary", 3, &[]);
+    assert_eq!(replace_configs(client, "ordinary", &required), invalid);
+    let output = cli("config set --topic later barnabas.deliver.to=ordinary").failed();
+    assert!(output.contains("is fixed when a topic is created"), "{output}");
+    let _ = cli("config set --topic later barnabas.deliver.max.delay.ms=1000").ok();
+    broker.stop();
+}
+
+#[test]
+fn creation_needs_write_on_the_target_and_does_not_reveal_it() {
+    let node = ACL_CONFIGS.iter().fold(Node::new(), |node, (key, value)| node.with(key, value));
+    let broker = node.start();
+    let client = &mut Client::connect(&broker.bootstrap());
+    let allow = |operation: &str| {
+        let acl = format!("--user ANONYMOUS --operation {operation} --topic secret --prefixed");
+        let _ = run_cli(&node.bootstrap(), &format!("acl add {acl}")).ok();
+    };
+    let _ = create_topic(client, "secret", 2, &[]);
+    let _ = create_topic(client, "public", 2, &[]);
+    allow("Read");
+    let mut create = |targets: &[&str]| {
+        let configs: Vec<_> = targets.iter().map(|target| (DELIVER_TO, *target)).collect();
+        let result = try_create_topic(client, "later", -1, &configs);
+        (result.error_code, result.error_message)
+    };
+    let denied = create(&["secret"]);
+    assert_eq!(denied.0, ErrorCode::TopicAuthorizationFailed.code());
+    assert_eq!(create(&["secret-missing"]), denied);
+    assert_eq!(create(&["public", "secret"]), denied);
+    // No ACL matches this name, so it must not be trimmed after the authorization.
+    assert_eq!(create(&[" secret"]).0, ErrorCode::InvalidConfig.code());
+
+    allow("Write");
+    assert_eq!(create(&["secret-missing"]).0, ErrorCode::InvalidConfig.code());
+    assert_eq!(create(&["secret"]), (0, None));
+    broker.stop();
+}
