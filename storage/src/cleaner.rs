@@ -22,6 +22,7 @@
 //! | `latest_bitmap.rs` | per-offset results of the first pass, for the second | |
 //! | `transactions.rs` | aborted data and removable markers | |
 //! | `filter.rs` | filtering the records of a batch and rebuilding it | |
+//! | `schedule.rs` | keyless and delivered records of a schedule topic | |
 //! | `group.rs` | grouping segments to merge | |
 //! | `throttle.rs`, `status.rs` | I/O throttling and metrics | |
 //! | `clean.rs`: `mapping.rs`, then `rewrite.rs`; `reader.rs` | compacting one log in two passes | yes |
@@ -39,6 +40,7 @@ mod mapping;
 pub(crate) mod offset_map;
 pub(crate) mod reader;
 mod rewrite;
+mod schedule;
 pub(crate) mod status;
 pub(crate) mod stream;
 pub(crate) mod throttle;

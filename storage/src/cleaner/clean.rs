@@ -156,7 +156,7 @@ impl CompactionRun<'_> {
             last_records: self.log.last_records(),
             transactions: CleanedTransactions::default(),
             plain: HashMap::new(),
-            filter: BatchFilter::default(),
+            filter: BatchFilter::new(&self.log.config()),
             buffer: vec![0; self.buffer_bytes()],
             stats: CleanedStats { first_dirty_offset: dirty.start, ..CleanedStats::default() },
             may_replace: false,

@@ -28,8 +28,11 @@ use protocol_codec::{Offset, ProducerId};
 use thiserror::Error;
 
 use super::offset_map::OffsetMap;
+use super::schedule::ScheduleFilter;
 use super::transactions::CleanedTransactions;
 use crate::log::cleaning::LastRecord;
+use crate::log::config::LogConfig;
+use crate::schedule::{ProgressError, offset_key};
 use crate::segment::index::txn::AbortedTxn;
 
 /// Control records are tiny, and never compressed by Kafka.
@@ -84,6 +87,8 @@ pub(crate) enum FilterError {
     Compress(#[from] CompressError),
     #[error(transparent)]
     Malformed(#[from] MalformedRecord),
+    #[error(transparent)]
+    Progress(#[from] ProgressError),
     #[error("the batch would exceed 2147483647 bytes")]
     TooLarge,
 }
@@ -125,6 +130,8 @@ struct RetainedRecord {
     timestamp: i64,
     offset: Offset,
     is_tombstone: bool,
+    /// The record is in a schedule topic and needs no further delivery.
+    is_finished: bool,
     /// The key hash, if the record still has to be looked up in the offset map.
     lookup_hash: Option<[u64; 2]>,
 }
@@ -152,11 +159,16 @@ pub(crate) struct BatchFilter {
     /// An earlier batch was too large to inspect and was retained. It may contain any key, so deleting a later
     /// tombstone could resurrect that key.
     has_skipped_batch: bool,
+    pub(super) schedule: Option<ScheduleFilter>,
     kept: Vec<RetainedRecord>,
     plain: Vec<u8>,
 }
 
 impl BatchFilter {
+    pub(super) fn new(config: &LogConfig) -> Self {
+        Self { schedule: config.schedule.clone().map(ScheduleFilter::new), ..Self::default() }
+    }
+
     /// Filters `batch` and appends the result to `out`, unless the batch is unchanged.
     pub(crate) fn filter(
         &mut self,
@@ -219,7 +231,7 @@ impl BatchFilter {
         FilterResult { retained: left, records_read, ..FilterResult::default() }
     }
 
-    /// Collects the records to retain. Returns whether they include a tombstone.
+    /// Collects the records to retain. Returns whether they include a tombstone, or a record that acts as one.
     fn select_records(
         &mut self,
         header: &BatchHeader,
@@ -237,8 +249,23 @@ impl BatchFilter {
             let record = RecordView::read(&mut rest)?;
             result.records_read += 1;
             let is_control = header.attributes.is_control();
-            result.keyless += u64::from(!is_control && record.key.is_none());
-            let lookup_hash = match record_retention(header, &record, rules, discard_tombstones) {
+            let offset = Offset(header.offset_of(record.offset_delta));
+            let (mut key, mut is_finished) = (record.key, false);
+            let implicit_key;
+            if let Some(schedule) = self.schedule.as_ref().filter(|_| !is_control) {
+                is_finished = schedule.is_finished(header, &record);
+                if key.is_none() {
+                    if is_finished {
+                        continue;
+                    }
+                    implicit_key = offset_key(offset);
+                    key = Some(&*implicit_key);
+                }
+            }
+            result.keyless += u64::from(!is_control && key.is_none());
+            let is_tombstone = record.value.is_none();
+            let is_expired = is_tombstone && discard_tombstones;
+            let lookup_hash = match record_retention(offset, key, is_expired, rules) {
                 _ if decision.discard_records => continue,
                 _ if is_control => None,
                 RecordRetention::Discard => continue,
@@ -249,8 +276,9 @@ impl BatchFilter {
                 start,
                 end: total_len - rest.len(),
                 timestamp: header.timestamp_of(record.timestamp_delta),
-                offset: Offset(header.offset_of(record.offset_delta)),
-                is_tombstone: record.value.is_none(),
+                offset,
+                is_tombstone,
+                is_finished,
                 lookup_hash,
             });
         }
@@ -258,8 +286,9 @@ impl BatchFilter {
             return Err(MalformedRecord::TrailingRecords(rest.len()).into());
         }
         self.drop_superseded(rules.map);
+        let has_replacement = self.drop_finished(header, rules);
         result.records_kept = self.kept.len() as u64;
-        Ok(self.kept.iter().any(|record| record.is_tombstone))
+        Ok(has_replacement || self.kept.iter().any(|record| record.is_tombstone))
     }
 
     /// Drops the records that are not the latest for their key.
@@ -267,8 +296,27 @@ impl BatchFilter {
         map.prefetch(self.kept.iter().filter_map(|record| record.lookup_hash));
         self.kept.retain(|record| {
             let last = record.lookup_hash.and_then(|hash| map.get(hash));
-            last.is_none_or(|last| record.offset >= last)
+            let Some(replacement) = last.filter(|last| record.offset < *last) else { return true };
+            if let Some(schedule) = &mut self.schedule {
+                schedule.add_replacement(replacement);
+            }
+            false
         });
+    }
+
+    /// Drops the finished records of a schedule topic that no replica needs. Returns whether a retained record has
+    /// replaced another one in this cleaning.
+    fn drop_finished(&mut self, header: &BatchHeader, rules: &FilterRules<'_>) -> bool {
+        let Some(schedule) = &self.schedule else { return false };
+        let is_replacement = |record: &RetainedRecord| schedule.is_replacement(record.offset);
+        if rules.replicas_in_sync && !self.has_skipped_batch {
+            if !header.attributes.has_delete_horizon() {
+                self.kept.retain(|record| !record.is_finished || is_replacement(record));
+            } else if rules.is_past_horizon(header) {
+                self.kept.retain(|record| !record.is_finished);
+            }
+        }
+        self.kept.iter().any(is_replacement)
     }
 
     /// Writes a batch of the retained records.
@@ -356,17 +404,16 @@ pub(crate) fn control_kind(
 }
 
 fn record_retention(
-    header: &BatchHeader,
-    record: &RecordView<'_>,
+    offset: Offset,
+    key: Option<&[u8]>,
+    is_expired_tombstone: bool,
     rules: &FilterRules<'_>,
-    discard_tombstones: bool,
 ) -> RecordRetention {
-    let offset = Offset(header.offset_of(record.offset_delta));
     if Some(offset) > rules.map.latest_offset() {
         return RecordRetention::Retain;
     }
-    let Some(key) = record.key else { return RecordRetention::Discard };
-    if record.value.is_none() && discard_tombstones {
+    let Some(key) = key else { return RecordRetention::Discard };
+    if is_expired_tombstone {
         return RecordRetention::Discard;
     }
     match rules.map.is_newest(offset) {

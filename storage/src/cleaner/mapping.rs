@@ -11,6 +11,7 @@ use super::clean::{CleanError, CompactionRun, CompactionState, DECOMPRESSED_BYTE
 use super::filter::{FilterError, bounded_records, control_kind};
 use super::offset_map::OffsetMap;
 use super::reader::{BatchReader, ReadStep};
+use super::schedule::ScheduleFilter;
 use crate::segment::Segment;
 
 /// A fully mapped, non-transactional segment in which every record has a key and a value. Such a record is retained
@@ -84,8 +85,9 @@ impl CompactionRun<'_> {
                 let kind = control_kind(&batch).map_err(failed)?;
                 work.transactions.on_control(&header, kind);
             } else if !work.transactions.on_batch(&header) && last_offset >= start_offset {
-                let are_plain = map_records(&mut work.map, &batch, start_offset).map_err(failed)?;
-                is_plain &= are_plain;
+                let schedule = work.filter.schedule.as_mut();
+                is_plain &=
+                    map_records(&mut work.map, schedule, &batch, start_offset).map_err(failed)?;
                 plain.records += u64::try_from(header.records_count).unwrap_or(0);
             }
             if last_offset >= start_offset {
@@ -121,9 +123,10 @@ impl CompactionRun<'_> {
     }
 }
 
-/// Puts the records of a batch into the map. Returns whether all have a key and a value.
+/// Puts the records of a batch into the map. Returns whether the map alone decides which of them are retained.
 pub(super) fn map_records(
     map: &mut OffsetMap,
+    schedule: Option<&mut ScheduleFilter>,
     batch: &BatchView<'_>,
     start_offset: Offset,
 ) -> Result<bool, FilterError> {
@@ -135,6 +138,18 @@ pub(super) fn map_records(
         }
         records => records?,
     };
+    if let Some(schedule) = schedule {
+        // The second pass must look up every record, to learn which record has replaced it.
+        map.disable_bitmap();
+        for record in &records {
+            let record = record?;
+            let offset = Offset(header.offset_of(record.offset_delta));
+            if offset >= start_offset {
+                schedule.map_record(map, &record, offset)?;
+            }
+        }
+        return Ok(false);
+    }
     let mut are_plain = true;
     for record in &records {
         let record = record?;

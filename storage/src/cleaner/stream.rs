@@ -139,7 +139,7 @@ impl KeyMapper {
             if header.attributes.is_control() {
                 self.transactions.on_control(header, control_kind(batch)?);
             } else if !self.transactions.on_batch(header) && last_offset >= start {
-                map_records(&mut self.map, batch, start)?;
+                map_records(&mut self.map, None, batch, start)?;
             }
             if last_offset >= start {
                 self.map.set_latest_offset(last_offset);

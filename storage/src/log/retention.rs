@@ -113,7 +113,8 @@ impl Log {
     }
 
     /// Deletes the committed segments that exceed `retention.ms` or `retention.bytes`, or lie below the log start
-    /// offset. Returns their number. A tiered log also rolls its active segment if that is due for upload.
+    /// offset. Returns their number. A tiered log also rolls its active segment if that is due for upload, and a
+    /// schedule log if it is older than `segment.ms`.
     ///
     /// # Errors
     /// Fails on an I/O error or corruption, or if the log is not writable.
@@ -121,6 +122,9 @@ impl Log {
         let config = self.config.load();
         if config.remote_storage_enable && !config.remote_log_copy_disable {
             self.roll_for_upload(&config, now_ms)?;
+        }
+        if config.schedule.is_some() {
+            self.roll_for_cleaning(&config, now_ms)?;
         }
         if self.deletable(&config, now_ms)?.segments.is_empty() {
             return Ok(0);
@@ -156,6 +160,23 @@ impl Log {
             if Arc::ptr_eq(&writer.active, &active) {
                 self.roll_locked(&mut writer);
             }
+        }
+        Ok(())
+    }
+
+    /// Rolls the active segment of an idle schedule log. The cleaner cannot discard the last delivered records until it
+    /// reaches the last progress record.
+    fn roll_for_cleaning(
+        self: &Arc<Self>,
+        config: &LogConfig,
+        now_ms: i64,
+    ) -> Result<(), RetentionError> {
+        let first_ms = self.with_segments(|segments| match segments.last() {
+            Some(active) if active.size() > 0 => active.first_batch_timestamp(self.fs()),
+            _ => Ok(None),
+        })?;
+        if first_ms.is_some_and(|first_ms| now_ms.saturating_sub(first_ms) > config.segment_ms) {
+            self.roll()?;
         }
         Ok(())
     }

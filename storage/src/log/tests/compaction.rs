@@ -3,6 +3,7 @@
 mod crashing_fs;
 mod reading;
 mod record_numbering;
+mod schedule;
 mod unchanged;
 
 use std::collections::BTreeMap;
