@@ -3,15 +3,63 @@
 //! A broker never connects to itself. A single node has no credentials for its own listener, so callers handle the
 //! local case in-process.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use broker_client::{Client, ClientConfig};
 use broker_common::address::Address;
-use protocol_codec::messages::Request;
+use broker_common::watchdog;
+use bytes::Bytes;
+use controller::BoxFuture;
+use protocol_codec::messages::{Request, produce};
+use protocol_codec::wire::Records;
 use protocol_codec::{BrokerId, ErrorCode, StrBytes};
 
 use crate::node::NodeContext;
 
 /// A topic name and a partition index.
 pub(crate) type TopicPartitionKey = (StrBytes, i32);
+
+/// The last version of Produce that identifies topics by name.
+const PRODUCE_VERSION: i16 = 12;
+
+/// Handles a Produce request of the given version on this broker, without ACL checks.
+pub(crate) type LocalProducer =
+    Arc<dyn Fn(i16, produce::Request) -> BoxFuture<produce::Response> + Send + Sync>;
+
+/// Writes a batch of the broker itself with `acks=all` to one partition, whose leader may be this broker.
+///
+/// # Errors
+/// Returns the partition's error, or a retriable one if the leader is unreachable or its disk hangs. The batch may have
+/// been written.
+pub(crate) async fn produce_batch(
+    node: &NodeContext,
+    local: &LocalProducer,
+    leader: Option<BrokerId>,
+    partition: TopicPartitionKey,
+    batch: Bytes,
+    timeout: Duration,
+) -> Result<(), ErrorCode> {
+    let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
+    let (name, index) = partition.clone();
+    let partition_data =
+        vec![produce::PartitionProduceData { index, records: Some(Records::Memory(batch)) }];
+    let topic_data = vec![produce::TopicProduceData { name, partition_data, ..Default::default() }];
+    let timeout_ms = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
+    let request = produce::Request { acks: -1, timeout_ms, topic_data, ..Default::default() };
+    let response = if leader == node.node_id {
+        let handled = watchdog::spawn(local(PRODUCE_VERSION, request)).await;
+        handled.map_err(|_| ErrorCode::UnknownServerError)?.ok_or(ErrorCode::KafkaStorageError)?
+    } else {
+        send_to_leader(node, leader, &[partition], PRODUCE_VERSION, &request).await?
+    };
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let code = partitions.next().and_then(|partition| ErrorCode::from_code(partition.error_code));
+    match code.unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        error => Err(error),
+    }
+}
 
 /// Sends a request to the leader of `partitions`, and waits for as long as it leads all of them.
 ///
@@ -76,8 +124,6 @@ async fn leader_changed(node: &NodeContext, leader: BrokerId, partitions: &[Topi
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use protocol_codec::messages::{create_topics, delete_topics};
 
     use super::*;

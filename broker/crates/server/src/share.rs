@@ -18,7 +18,6 @@ pub(crate) mod end_offsets;
 pub(crate) mod leader;
 pub(crate) mod leaders;
 pub(crate) mod persister;
-pub(crate) mod produce;
 #[cfg(test)]
 mod tests;
 

@@ -13,19 +13,16 @@ use std::sync::Arc;
 use broker_common::backoff::Backoff;
 use broker_common::{blocking, watchdog};
 use broker_coordinator::share::partition::ArchivedRange;
-use bytes::Bytes;
 use controller::command::{Command, CreateTopics, NewTopic};
 use controller::image::configs::ConfigResource;
-use protocol_codec::messages::produce;
-use protocol_codec::wire::Records;
-use protocol_codec::{BrokerId, ErrorCode, StrBytes};
+use protocol_codec::{BrokerId, ErrorCode};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
 use self::batch::{DeadLetterBatch, Format, Omission};
 use super::leader::ShareLeader;
 use super::persister::RETRY_TIMEOUT;
-use super::produce::{LocalProducer, produce_to_leader};
+use crate::inter_broker::{LocalProducer, produce_batch};
 use crate::share::context::ShareContext;
 
 /// The topic config that allows share groups to write DLQ records to it.
@@ -200,7 +197,15 @@ async fn write(
     let to = destination(context, from, topic).await?;
     let (batch, _memory) = build_batch(context, from, range, &to, copies).await?;
     let DeadLetterBatch { bytes, last, omitted } = batch;
-    send(context, local, topic, &to, bytes).await.map_err(DlqError::Refused)?;
+    let sent = produce_batch(
+        &context.node,
+        local,
+        to.leader,
+        (topic.into(), to.index),
+        bytes,
+        RETRY_TIMEOUT,
+    );
+    sent.await.map_err(DlqError::Refused)?;
     Ok(Written { last, omitted })
 }
 
@@ -278,33 +283,6 @@ async fn destination(
     let accepted = u32::try_from(log.max_message_bytes.min(log.segment_bytes)).unwrap_or(0);
     let batch_bytes_max = accepted.min(BATCH_BYTES_MAX);
     Ok(Destination { index, leader, is_compacted: log.cleanup_policy.compact, batch_bytes_max })
-}
-
-async fn send(
-    context: &ShareContext,
-    local: &LocalProducer,
-    topic: &str,
-    to: &Destination,
-    batch: Bytes,
-) -> Result<(), ErrorCode> {
-    let leader = to.leader.ok_or(ErrorCode::LeaderNotAvailable)?;
-    let (name, index) = (StrBytes::from(topic), to.index);
-    let records = Some(Records::Memory(batch));
-    let partition_data = vec![produce::PartitionProduceData { index, records }];
-    let topic_data = vec![produce::TopicProduceData {
-        name: name.clone(),
-        partition_data,
-        ..Default::default()
-    }];
-    let timeout_ms = i32::try_from(RETRY_TIMEOUT.as_millis()).unwrap_or(i32::MAX);
-    let request = produce::Request { acks: -1, timeout_ms, topic_data, ..Default::default() };
-    let response = produce_to_leader(&context.node, local, leader, (name, index), request).await?;
-    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let code = partitions.next().and_then(|partition| ErrorCode::from_code(partition.error_code));
-    match code.unwrap_or(ErrorCode::UnknownServerError) {
-        ErrorCode::None => Ok(()),
-        error => Err(error),
-    }
 }
 
 async fn create(context: &ShareContext, topic: &str) -> Result<(), DlqError> {

@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 
 use super::dead_letters::{self, CopyLimits};
 use super::leader::{FollowUp, ShareLeader};
-use super::produce::LocalProducer;
+use crate::inter_broker::LocalProducer;
 use crate::replication::Partition;
 use crate::share::context::ShareContext;
 
