@@ -14,7 +14,7 @@ use tests::environment::workspace;
 const FILE_LINES_MAX: usize = 600;
 
 /// The directories of the crates in dependency order. Each may use only earlier ones.
-const CRATES: [&str; 23] = [
+const CRATES: [&str; 24] = [
     "protocol-codec",
     "storage/crates/fs",
     "storage",
@@ -33,6 +33,7 @@ const CRATES: [&str; 23] = [
     "broker/crates/bucket",
     "broker/crates/tier",
     "broker/crates/restore",
+    "broker/crates/schedule",
     "broker/crates/metrics",
     "broker/crates/server",
     "broker/crates/console",

@@ -15,6 +15,7 @@ use broker_coordinator::transaction::producer_ids::ProducerIdManager;
 use broker_metrics::Metrics;
 use broker_quorum::QuorumIdentity;
 use broker_quota::{Quota, Quotas};
+use broker_schedule::Scheduler;
 use broker_security::authenticator::Authenticator;
 use broker_security::context::RequestContext;
 use broker_security::tls::NodeTls;
@@ -71,6 +72,7 @@ pub struct BrokerParts {
     pub groups: GroupCoordinator,
     pub transactions: TransactionCoordinator,
     pub shares: Arc<ShareManager>,
+    pub scheduler: Arc<Scheduler>,
     pub tier: Option<Arc<Tier>>,
     pub auto_topics: Arc<AutoTopicCreator>,
     pub producer_ids: ProducerIdManager,
@@ -166,6 +168,11 @@ impl Broker {
     /// The first condition that the node does not meet.
     pub fn check_ready(&self) -> Result<(), NotReady> {
         self.readiness.check(&self.node)
+    }
+
+    /// Returns the delayed delivery of the schedule partitions that this broker leads.
+    pub fn scheduler(&self) -> &Arc<Scheduler> {
+        &self.parts.scheduler
     }
 
     /// Returns the progress of this broker in rejoining its ISRs.

@@ -27,5 +27,6 @@ pub mod readiness;
 mod replication;
 mod response;
 pub mod run;
+mod schedule;
 mod share;
 mod transaction;

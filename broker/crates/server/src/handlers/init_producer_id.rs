@@ -97,7 +97,7 @@ async fn init_transactional(
     }
 }
 
-pub(super) async fn next_producer_id(broker: &Broker) -> Result<i64, ErrorCode> {
+pub(crate) async fn next_producer_id(broker: &Broker) -> Result<i64, ErrorCode> {
     broker.producer_ids().next().await.map(|id| id.0).map_err(|error| match error {
         ProducerIdError::Controller(failed) => match failed.error_code() {
             ErrorCode::NotController => ErrorCode::CoordinatorLoadInProgress,

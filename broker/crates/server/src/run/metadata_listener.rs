@@ -11,6 +11,7 @@ use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::transaction::TransactionCoordinator;
 use broker_quorum::QuorumIdentity;
 use broker_quota::Quotas;
+use broker_schedule::Scheduler;
 use broker_security::Authorizer;
 use broker_security::authenticator::Authenticator;
 use controller::image::configs::ConfigResourceType;
@@ -33,6 +34,7 @@ pub(super) struct BrokerMetadataListener {
     pub(super) groups: GroupCoordinator,
     pub(super) transactions: TransactionCoordinator,
     pub(super) shares: Arc<ShareManager>,
+    pub(super) scheduler: Arc<Scheduler>,
     pub(super) identity: Arc<QuorumIdentity>,
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) authenticator: Arc<Authenticator>,
@@ -96,6 +98,7 @@ impl BrokerMetadataListener {
         catch_panic("updating the share coordinator", || {
             self.shares.follow(delta, image, self.node_id);
         });
+        self.scheduler.on_metadata_update(delta, image);
     }
 
     /// Handles changed broker registrations while this broker is serving.

@@ -156,6 +156,7 @@ pub(super) async fn stop(mut node: Node) {
     }
     let net = node.broker.net();
     net.start_draining();
+    node.broker.scheduler().stop();
     node.broker.groups().stop();
     node.broker.transactions().stop();
     node.broker.shares().coordinator().stop();

@@ -192,6 +192,7 @@ pub(super) async fn start(
     let (groups, transactions, shares) = background::coordinators(&config, &replicas, clock);
     let quotas = Arc::new(Quotas::new(clock, &config.load()));
     let connectivity = Arc::new(Connectivity::new(&config.load()));
+    let scheduler = Arc::new(broker_schedule::Scheduler::new(config.clone()));
     let listener = BrokerMetadataListener {
         connectivity: connectivity.clone(),
         node_id,
@@ -200,6 +201,7 @@ pub(super) async fn start(
         groups: groups.clone(),
         transactions: transactions.clone(),
         shares: shares.clone(),
+        scheduler: scheduler.clone(),
         identity: quorum.identity.clone(),
         authorizer: guards.authorizer.clone(),
         authenticator: authenticator.clone(),
@@ -224,6 +226,7 @@ pub(super) async fn start(
         groups,
         transactions,
         shares,
+        scheduler,
         log_levels,
         authenticator,
         metrics,
@@ -340,6 +343,7 @@ impl Node {
         tokio::spawn(self.broker.shares().coordinator().clone().run());
         tokio::spawn(ShareManager::run(shares.clone(), background::local_producer(&self.broker)));
         tokio::spawn(share::compaction::enable(shares.clone()));
+        background::start_delayed_delivery(&self.broker);
         background::report_directories(&self.broker, self.epoch.clone());
         tokio::spawn(broker_balancer::report_usage(
             self.broker.controller().clone(),

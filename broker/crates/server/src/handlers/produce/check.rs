@@ -1,12 +1,16 @@
 //! Validates the batches of a Produce request before they are appended.
 
 use broker_common::blocking;
+use broker_schedule::{Target, check_batch};
 use bytes::Bytes;
 use protocol_codec::records::{
     BatchView, CompressedCheck, Compression, ProduceRules, ReadError, RecordError, ValidatedBatch,
     validate_produce,
 };
-use storage::{CompressionType, LogConfig, TimestampType};
+use storage::{CompressionType, LogConfig, ScheduleConfig, TimestampType, TopicPartition};
+
+use super::rejection::BatchRejection;
+use crate::broker::Broker;
 
 /// The decompressed bytes that one request may validate inline: about a millisecond of work.
 const DECOMPRESSED_INLINE_MAX: usize = 1 << 20;
@@ -87,6 +91,21 @@ impl ValidationCost {
     }
 }
 
+/// Checks that the records of a valid batch for a schedule topic can be delivered.
+#[inline(never)]
+pub(super) fn check_scheduled(
+    broker: &Broker,
+    source: &TopicPartition,
+    batch: &ValidatedBatch,
+    config: &ScheduleConfig,
+) -> Result<(), BatchRejection> {
+    let target =
+        Target::find(&broker.image(), &broker.config(), &config.target, source.partition).ok();
+    let is_long = batch.size().max(batch.decompressed_bytes())
+        > DECOMPRESSED_INLINE_MAX / EXPECTED_COMPRESSION_RATIO;
+    Ok(blocking::allow_if(is_long, || check_batch(batch, source, config, target.as_ref()))?)
+}
+
 /// Returns whether Kafka reports this error before it looks at the partition.
 pub(super) fn is_early_error(error: &RecordError) -> bool {
     matches!(
@@ -117,9 +136,14 @@ fn produce_rules(config: &LogConfig, version: i16, validate: CompressedCheck) ->
         },
         timestamp_before_max_ms: config.message_timestamp_before_max_ms,
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
-        compacted: config.cleanup_policy.compact,
+        // A schedule topic identifies a record without a key by its offset.
+        compacted: config.cleanup_policy.compact && config.schedule.is_none(),
         max_record_bytes: size(config.max_decompressed_message_bytes),
-        compressed_check: validate,
+        compressed_check: if config.schedule.is_some() {
+            CompressedCheck::Records
+        } else {
+            validate
+        },
         compression,
         ..ProduceRules::default()
     }

@@ -1,5 +1,6 @@
 //! The error that a Produce response reports for a rejected batch.
 
+use broker_schedule::InvalidRecord;
 use protocol_codec::messages::produce::{BatchIndexAndErrorMessage, PartitionProduceResponse};
 use protocol_codec::records::{RecordError, RefusedRecord};
 use protocol_codec::{ErrorCode, Offset, StrBytes};
@@ -61,6 +62,15 @@ impl From<ErrorCode> for BatchRejection {
     fn from(code: ErrorCode) -> Self {
         let record_errors = Vec::new();
         Self { code, message: None, record_errors, log_start_offset: None }
+    }
+}
+
+impl From<InvalidRecord> for BatchRejection {
+    fn from(InvalidRecord { code, index, message }: InvalidRecord) -> Self {
+        let batch_index_error_message = Some(StrBytes::from(message.clone()));
+        let record_errors =
+            vec![BatchIndexAndErrorMessage { batch_index: index, batch_index_error_message }];
+        Self { record_errors, ..Self::from(code).with_message(message) }
     }
 }
 

@@ -24,14 +24,16 @@ use tokio::sync::{Notify, watch};
 use super::super::settings;
 use super::StartError;
 use crate::broker::Broker;
+use crate::handlers::init_producer_id::next_producer_id;
 use crate::handlers::produce::handle_internal;
+use crate::inter_broker::LocalProducer;
 use crate::replication::ReplicaManager;
 use crate::replication::coordinator_log::ReplicaLog;
 use crate::replication::isr_changes::IsrChangeQueue;
 use crate::replication::isr_checks::IsrChecks;
 use crate::replication::partition::{IsrCounters, ReplicaContext};
+use crate::schedule::{self, ScheduleContext};
 use crate::share::ShareManager;
-use crate::share::produce::LocalProducer;
 
 pub(in crate::run) fn replica_manager(
     config: &LiveConfig,
@@ -279,4 +281,19 @@ pub(super) fn local_producer(broker: &Arc<Broker>) -> LocalProducer {
         let broker = broker.clone();
         Box::pin(async move { handle_internal(&broker, version, request).await })
     })
+}
+
+/// Starts the task that runs delayed delivery for the schedule partitions that this broker leads.
+pub(super) fn start_delayed_delivery(broker: &Arc<Broker>) {
+    let own = broker.clone();
+    tokio::spawn(schedule::run(Arc::new(ScheduleContext {
+        node: broker.node().clone(),
+        replicas: broker.replicas().clone(),
+        scheduler: broker.scheduler().clone(),
+        local: local_producer(broker),
+        producer_ids: Arc::new(move || {
+            let broker = own.clone();
+            Box::pin(async move { next_producer_id(&broker).await })
+        }),
+    })));
 }

@@ -1,0 +1,111 @@
+//! Validates the records that a client produces to a schedule topic, so that each accepted one can be delivered.
+
+use protocol_codec::ErrorCode;
+use protocol_codec::records::compression::DecompressError;
+use protocol_codec::records::{BatchView, RecordView, ValidatedBatch};
+use storage::schedule::{
+    DELAY_MS, DELIVER_AT, DELIVER_KEY, OFFSET_KEY_PREFIX, RESERVED_PREFIX, RequestedTime,
+};
+use storage::{ScheduleConfig, TopicPartition};
+
+use crate::reader::DECOMPRESSED_BYTES_MAX;
+use crate::target::{Target, delivered_key};
+
+/// As seconds, these are the years 2001 to 2286. As milliseconds, they would be delivered immediately.
+const LIKELY_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
+
+/// The reason why Produce rejects a batch for a schedule topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InvalidRecord {
+    /// `INVALID_RECORD` or `MESSAGE_TOO_LARGE`.
+    pub code: ErrorCode,
+    /// The index of the first invalid record in the batch.
+    pub index: i32,
+    /// The condition and its fix.
+    pub message: String,
+}
+
+/// Checks every record of a batch for the schedule partition `source`. The limits of the target apply if it exists.
+///
+/// # Errors
+/// Returns the first invalid record.
+pub fn check_batch(
+    batch: &ValidatedBatch,
+    source: &TopicPartition,
+    config: &ScheduleConfig,
+    target: Option<&Target>,
+) -> Result<(), InvalidRecord> {
+    let reject = |code, index, reason: String| {
+        let message =
+            format!("The schedule topic {} rejects this record, because {reason}.", source.topic);
+        InvalidRecord { code, index, message }
+    };
+    let invalid = |index, reason| reject(ErrorCode::InvalidRecord, index, reason);
+    let too_large = |index, reason| reject(ErrorCode::MessageTooLarge, index, reason);
+    let bytes = batch.to_bytes(0, 0);
+    let view = BatchView::read(&bytes).map_err(|error| invalid(0, error.to_string()))?;
+    let records = view.plain_records(DECOMPRESSED_BYTES_MAX).map_err(|error| match error {
+        DecompressError::TooLarge { limit } => too_large(
+            0,
+            format!("its batch has more than {limit} bytes uncompressed: lower batch.size"),
+        ),
+        error => invalid(0, error.to_string()),
+    })?;
+    for (index, record) in (0..).zip(&records) {
+        let record = record.map_err(|error| invalid(index, error.to_string()))?;
+        check_record(&record, view.header().max_timestamp, config)
+            .map_err(|reason| invalid(index, reason))?;
+        if let Some(target) = target.filter(|_| record.value.is_some()) {
+            target.check_key(&record).map_err(|reason| invalid(index, reason))?;
+            target.check_size(&record, source).map_err(|reason| too_large(index, reason))?;
+        }
+    }
+    Ok(())
+}
+
+fn check_record(
+    record: &RecordView<'_>,
+    append_ms: i64,
+    config: &ScheduleConfig,
+) -> Result<(), String> {
+    let is_reserved = |key: Option<&[u8]>| key.is_some_and(|key| key.starts_with(RESERVED_PREFIX));
+    let reserved =
+        |name| Err(format!("{name} starts with __barnabas., which is reserved: use another key"));
+    match (record.key, record.value) {
+        (None, None) => {
+            Err("it has neither a key nor a value: set the key of the record to cancel".to_owned())
+        }
+        (Some(key), None) if key.starts_with(OFFSET_KEY_PREFIX.as_bytes()) => Ok(()),
+        (key, _) if is_reserved(key) => reserved("its key".to_owned()),
+        (_, None) => Ok(()),
+        _ if is_reserved(delivered_key(record)) => reserved(format!("the header {DELIVER_KEY}")),
+        _ => check_time(record, append_ms, config),
+    }
+}
+
+fn check_time(
+    record: &RecordView<'_>,
+    append_ms: i64,
+    config: &ScheduleConfig,
+) -> Result<(), String> {
+    let requested = RequestedTime::of(record).map_err(|error| error.to_string())?;
+    let due_ms = requested.due_ms(append_ms, config).map_err(|error| error.to_string())?;
+    let (header, delay_ms) = match requested {
+        RequestedTime::At(at) if LIKELY_SECONDS.contains(&at) => {
+            return Err(format!(
+                "the header {DELIVER_AT} is {at}, which looks like seconds: use milliseconds since the Unix epoch"
+            ));
+        }
+        RequestedTime::At(_) => (DELIVER_AT, due_ms.saturating_sub(append_ms)),
+        RequestedTime::Delay(delay_ms) => (DELAY_MS, delay_ms),
+        RequestedTime::Default => return Ok(()),
+    };
+    if delay_ms > config.max_delay_ms {
+        return Err(format!(
+            "the header {header} requests a delay of {delay_ms} ms, but the maximum is {} ms: shorten the \
+             delay, or raise barnabas.deliver.max.delay.ms",
+            config.max_delay_ms
+        ));
+    }
+    Ok(())
+}

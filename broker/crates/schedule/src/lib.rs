@@ -1,0 +1,27 @@
+//! Delayed delivery: the leader of a schedule partition appends each record to the target topic when it is due.
+//!
+//! docs/DESIGN.md explains the protocol, and `storage::schedule` has the record formats.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `target.rs` | the target topic, and the conversion of a record for it |
+//! | `check.rs` | validation of produced records |
+//! | `index.rs` | the pending records that are due soonest, in bounded memory |
+//! | `reader.rs` | reading the schedule log |
+//! | `scheduler.rs` | the limits and the status of all partitions of a broker |
+//! | `delivery.rs` | the task of one partition |
+#![cfg_attr(not(test), deny(clippy::unwrap_used, clippy::panic))]
+
+mod check;
+mod delivery;
+mod error;
+mod index;
+mod reader;
+mod scheduler;
+mod target;
+
+pub use check::{InvalidRecord, check_batch};
+pub use delivery::{Host, deliver};
+pub use error::DeliveryError;
+pub use scheduler::{PendingRecord, SchedulePartition, Scheduler, Status};
+pub use target::Target;

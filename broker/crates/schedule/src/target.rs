@@ -1,0 +1,151 @@
+//! The target of a schedule partition, and the conversion of scheduled records into the records that it receives.
+
+use std::sync::Arc;
+
+use broker_config::BrokerConfig;
+use bytes::Bytes;
+use controller::MetadataImage;
+use protocol_codec::records::{
+    BATCH_OVERHEAD, Batch, BatchBuilder, BatchError, BatchHeader, BuildError, Header, RecordView,
+};
+use protocol_codec::{BrokerId, ProducerId};
+use storage::TopicPartition;
+use storage::schedule::{DELAY_MS, DELIVER_AT, DELIVER_KEY, ORIGIN, Position, SCHEDULED_FOR};
+
+use crate::error::DeliveryError;
+
+/// An upper bound for the framing of a record and for the two headers that delivery adds, without the topic name.
+const RECORD_OVERHEAD: usize = 128;
+
+/// The bytes of framing that a header can have.
+const HEADER_OVERHEAD: usize = 10;
+
+/// The partition that receives the records of one schedule partition.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    pub topic: Arc<str>,
+    /// The same number as that of the schedule partition.
+    pub partition: i32,
+    /// `None` if the partition has no leader.
+    pub leader: Option<BrokerId>,
+    /// The size of the largest batch that the topic accepts.
+    pub batch_bytes_max: usize,
+    /// The topic is compacted, so it rejects records without a key.
+    pub needs_keys: bool,
+}
+
+impl Target {
+    /// Looks up a partition of the target topic in the metadata.
+    ///
+    /// # Errors
+    /// The partition does not exist, or it cannot accept any delivered record.
+    pub fn find(
+        image: &MetadataImage,
+        config: &BrokerConfig,
+        topic: &Arc<str>,
+        partition: i32,
+    ) -> Result<Self, DeliveryError> {
+        let found =
+            image.topics.by_name(topic).ok_or_else(|| DeliveryError::NoTarget(topic.clone()))?;
+        let state = found.partition(partition);
+        let state =
+            state.ok_or_else(|| DeliveryError::NoTargetPartition(topic.clone(), partition))?;
+        let log = config.topic_log_config(&image.configs, topic);
+        if log.schedule.as_ref().is_some_and(|schedule| schedule.delay_ms.is_none()) {
+            return Err(DeliveryError::TargetNeedsTime(topic.clone()));
+        }
+        Ok(Self {
+            topic: topic.clone(),
+            partition,
+            leader: state.leader,
+            batch_bytes_max: usize::try_from(log.max_message_bytes.min(log.segment_bytes))
+                .unwrap_or(0),
+            needs_keys: log.cleanup_policy.compact && log.schedule.is_none(),
+        })
+    }
+
+    /// Returns an error message if a batch with only `record` would be too large for this target.
+    pub(crate) fn check_size(
+        &self,
+        record: &RecordView<'_>,
+        source: &TopicPartition,
+    ) -> Result<(), String> {
+        let (size, max) = (BATCH_OVERHEAD + delivered_size(record, source), self.batch_bytes_max);
+        if size <= max {
+            return Ok(());
+        }
+        Err(format!(
+            "its delivery needs up to {size} bytes, but the target topic {} accepts {max}: raise its \
+             max.message.bytes",
+            self.topic
+        ))
+    }
+
+    /// Returns an error message if this target needs a key and `record` would be delivered without one.
+    pub(crate) fn check_key(&self, record: &RecordView<'_>) -> Result<(), String> {
+        if !self.needs_keys || delivered_key(record).is_some() {
+            return Ok(());
+        }
+        Err(format!(
+            "it has neither a key nor the header {DELIVER_KEY}, but the target topic {} is compacted: \
+             set a key, or change the target's cleanup.policy",
+            self.topic
+        ))
+    }
+}
+
+/// Returns an upper bound for the size of `record` in a batch for the target.
+pub(crate) fn delivered_size(record: &RecordView<'_>, source: &TopicPartition) -> usize {
+    let len = |field: Option<&[u8]>| field.map_or(0, <[u8]>::len);
+    let headers = record.headers.map(|it| HEADER_OVERHEAD + it.key.len() + len(it.value));
+    RECORD_OVERHEAD
+        + source.topic.len()
+        + len(record.key)
+        + len(record.value)
+        + headers.sum::<usize>()
+}
+
+/// Returns the key of `record` in the target topic.
+pub(crate) fn delivered_key<'a>(record: &RecordView<'a>) -> Option<&'a [u8]> {
+    let header = record.headers.filter(|header| header.key == DELIVER_KEY.as_bytes()).last();
+    header.map_or(record.key, |header| header.value)
+}
+
+/// Appends `record` in its delivered form. All timestamps are zero until [`stamp`] sets them.
+pub(crate) fn append_delivered(
+    builder: &mut BatchBuilder,
+    record: &RecordView<'_>,
+    source: &TopicPartition,
+    position: Position,
+) -> Result<(), BuildError> {
+    let removed = [DELIVER_AT, DELAY_MS, DELIVER_KEY, SCHEDULED_FOR, ORIGIN].map(str::as_bytes);
+    let scheduled_for = position.due_ms.to_string();
+    let origin = format!("{}/{}/{}", source.topic, source.partition, position.offset.0);
+    let added = [(SCHEDULED_FOR, &scheduled_for), (ORIGIN, &origin)]
+        .map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
+    let kept = record.headers.filter(|header| !removed.contains(&header.key));
+    builder.append(0, delivered_key(record), record.value, &kept.chain(added).collect::<Vec<_>>())
+}
+
+/// Returns a copy of `batch` with a producer and with `now_ms` as the timestamp of all records.
+///
+/// The timestamp must be the current time, because the target expires a producer by the timestamp of its last batch.
+pub(crate) fn stamp(
+    batch: &Bytes,
+    producer_id: ProducerId,
+    sequence: i32,
+    now_ms: i64,
+) -> Result<Bytes, BatchError> {
+    let batch = Batch::read(batch)?;
+    let payload = batch.payload();
+    let mut header = BatchHeader {
+        producer_id: producer_id.0,
+        producer_epoch: 0,
+        base_sequence: sequence,
+        base_timestamp: now_ms,
+        max_timestamp: now_ms,
+        ..*batch.header()
+    };
+    header.crc = header.checksum(&payload);
+    Ok([&header.to_bytes()[..], &payload].concat().into())
+}
