@@ -25,6 +25,7 @@ pub mod quorum;
 pub mod quotas;
 pub mod records;
 pub mod replicas;
+pub mod schedule;
 pub mod status;
 pub mod tier;
 pub mod tokens;
