@@ -77,6 +77,7 @@ mod remove_raft_voter;
 mod renew_delegation_token;
 mod sasl_authenticate;
 mod sasl_handshake;
+mod schedule;
 mod share_acknowledge;
 mod share_delivery;
 mod share_fetch;

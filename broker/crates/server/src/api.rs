@@ -292,6 +292,8 @@ macro_rules! api_table {
         => handler [Describe Cluster, Describe Topic, Describe Group];
     Tier                         0..=0   tier                         Clients   Long
         => handler [Describe Cluster, Alter Cluster, ClusterAction Cluster];
+    Schedule                     0..=0   schedule                     Clients   Long [LISTING]
+        => handler [Describe Topic, Read Topic];
     } };
 }
 pub(crate) use api_table;

@@ -1,0 +1,123 @@
+//! Schedule: describes the delayed delivery of the partitions that this broker leads. Kafka has no such API.
+
+use std::sync::Arc;
+
+use broker_client::admin::json_api::{JsonResponse as _, encode_body, parse_request};
+use broker_client::admin::schedule::{
+    Backlog, BrokerPending, BrokerTopic, KEY_BYTES_MAX, Key, PENDING_RECORDS_MAX, PartitionStatus,
+    PendingRecord, ScheduleRequest,
+};
+use broker_schedule::SchedulePartition;
+use broker_security::context::RequestContext;
+use broker_security::{Operation, Resource};
+use bytes::Bytes;
+use controller::ApiError;
+use controller::image::configs::ConfigResource;
+use controller::image::topics::TopicImage;
+use controller::state::schedule::DELIVER_TO;
+use protocol_codec::ErrorCode;
+use protocol_codec::messages::schedule::{Request, Response};
+
+use crate::broker::Broker;
+use crate::handlers::submit::denied;
+
+/// A body is parsed before its authorization, so its size is limited. A valid one has at most one topic name.
+const BODY_BYTES_MAX: usize = 1024;
+
+pub(crate) async fn handle(
+    broker: &Broker,
+    context: &RequestContext,
+    request: Request,
+) -> Response {
+    Response::from_result(execute(broker, context, &request.body))
+}
+
+fn execute(broker: &Broker, context: &RequestContext, body: &[u8]) -> Result<Bytes, ApiError> {
+    let image = broker.image();
+    let find = |operation, name: &str| {
+        if !broker.allows(context, operation, Resource::Topic(name)) {
+            return Err(denied(Resource::Topic(name)));
+        }
+        let missing = format!("there is no topic {name}");
+        image.topics.by_name(name).ok_or(ApiError::new(ErrorCode::UnknownTopicOrPartition, missing))
+    };
+    let (led, now_ms) = (broker.scheduler().partitions(), broker.clock().wall_ms());
+    let describe = |topic: &Arc<TopicImage>| {
+        let target = image.configs.value(&ConfigResource::topic(topic.name.clone()), DELIVER_TO)?;
+        Some(BrokerTopic {
+            topic: topic.name.to_string(),
+            partition_count: topic.partition_count(),
+            target: target.to_string(),
+            target_partition_count: image.topics.by_name(target).map(|it| it.partition_count()),
+            partitions: of_topic(&led, &topic.name)
+                .iter()
+                .filter_map(|it| status(it, now_ms))
+                .collect(),
+        })
+    };
+    match parse_request::<ScheduleRequest>(body.get(..BODY_BYTES_MAX).unwrap_or(body))? {
+        ScheduleRequest::Status { topic: Some(name) } => {
+            encode_body(&describe(find(Operation::Describe, &name)?).as_slice())
+        }
+        ScheduleRequest::Status { topic: None } => {
+            let mut topics: Vec<BrokerTopic> = image.topics.iter().filter_map(describe).collect();
+            topics.retain(|it| {
+                broker.is_visible(context, Operation::Describe, Resource::Topic(&it.topic))
+            });
+            encode_body(&topics)
+        }
+        ScheduleRequest::Pending { topic, limit } => {
+            let partitions = of_topic(&led, &find(Operation::Read, &topic)?.name);
+            encode_body(&pending(partitions, limit.min(PENDING_RECORDS_MAX))?)
+        }
+    }
+}
+
+/// Returns the partitions of `topic` in `sorted`.
+fn of_topic<'a>(sorted: &'a [Arc<SchedulePartition>], topic: &str) -> &'a [Arc<SchedulePartition>] {
+    let start = sorted.partition_point(|it| &*it.topic_partition().topic < topic);
+    let end = sorted.partition_point(|it| &*it.topic_partition().topic <= topic);
+    sorted.get(start..end).unwrap_or_default()
+}
+
+/// Returns `None` while the partition is loading, because its counts are not known yet.
+fn status(partition: &SchedulePartition, now_ms: i64) -> Option<PartitionStatus> {
+    let status = partition.status();
+    (status.is_loaded || status.error.is_some()).then(|| PartitionStatus {
+        partition: partition.topic_partition().partition,
+        backlog: Backlog {
+            pending: status.pending,
+            is_upper_bound: status.is_upper_bound,
+            next_delivery_ms: status.next_due_ms,
+            lateness_ms: status.lateness_ms(now_ms),
+            error: status.error,
+        },
+    })
+}
+
+fn pending(partitions: &[Arc<SchedulePartition>], limit: usize) -> Result<BrokerPending, ApiError> {
+    let mut response = BrokerPending::default();
+    for partition in partitions {
+        let (status, index) = (partition.status(), partition.topic_partition().partition);
+        if !status.is_loaded {
+            continue;
+        }
+        response.partitions.push(index);
+        // A partition whose first record is too late for the response needs no disk read.
+        let last = response.records.last().filter(|_| response.records.len() == limit);
+        if last.zip(status.next_due_ms).is_some_and(|(last, next_ms)| last.delivery_ms <= next_ms) {
+            continue;
+        }
+        let failed = |error| ApiError::new(ErrorCode::UnknownServerError, format!("{error}"));
+        let records = partition.pending(limit).map_err(failed)?;
+        response.records.extend(records.into_iter().map(|record| PendingRecord {
+            partition: index,
+            offset: record.offset.0,
+            delivery_ms: record.due_ms,
+            key: record.key.as_deref().map(Key::truncated),
+            is_key_truncated: record.key.is_some_and(|key| key.len() > KEY_BYTES_MAX),
+        }));
+        PendingRecord::keep_soonest(&mut response.records, limit);
+    }
+    Ok(response)
+}
