@@ -41,6 +41,7 @@ mod remote_deletion;
 mod repair;
 mod restore;
 mod run;
+mod schedule;
 mod session;
 mod storage;
 mod style;
@@ -75,6 +76,7 @@ use self::produce::ProduceArgs;
 use self::profile::ProfileCommand;
 use self::quota::QuotaCommand;
 use self::restore::RestoreArgs;
+use self::schedule::ScheduleCommand;
 use self::storage::StorageCommand;
 use self::token::TokenCommand;
 use self::topic::TopicCommand;
@@ -143,6 +145,12 @@ enum Command {
     Produce(ProduceArgs),
     /// Consume existing or new records from one or more topics.
     Consume(Box<ConsumeArgs>),
+    /// Inspect and cancel the delayed deliveries of schedule topics.
+    ///
+    /// A topic that is created with barnabas.deliver.to=TARGET is a schedule topic. The broker delivers each of its
+    /// records to the target at the time that produce --delay or --at has set.
+    #[command(subcommand)]
+    Schedule(ScheduleCommand),
     /// Benchmark a cluster's produce and consume performance from this machine.
     #[command(subcommand)]
     Bench(BenchCommand),

@@ -50,6 +50,11 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         {
             return None;
         }
+        // The message for a record that a schedule topic rejects also states the fix.
+        ClusterError::Refused {
+            code: ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge,
+            message: Some(message),
+        } if message.contains("The schedule topic") => return None,
         ClusterError::Refused { code: ErrorCode::InvalidConfig, message: Some(message) }
             if message.contains("Tiered Storage functionality is disabled") =>
         {

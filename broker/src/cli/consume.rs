@@ -108,7 +108,7 @@ pub(super) struct ConsumeArgs {
     /// How a share group member acknowledges the printed records [default: accept].
     #[arg(long, value_enum, value_name = "TYPE", requires = "share_group")]
     ack: Option<AckType>,
-    /// Do not decode the records of internal topics.
+    /// Do not decode the records of internal topics, and also print the progress records of schedule topics.
     #[arg(long)]
     raw: bool,
     /// Also print records of open and aborted transactions.

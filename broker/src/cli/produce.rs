@@ -10,9 +10,12 @@ mod target;
 use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
+use broker_client::admin::schedule;
 use broker_client::cluster::Cluster;
 use broker_client::producer::{Acks, ProducerConfig, ProducerRecord};
 use clap::Args;
+use protocol_codec::records::Header;
+use storage::schedule::{DELAY_MS, DELIVER_AT};
 
 use self::batches::BatchArgs;
 use self::input::{Input, InputBlock};
@@ -23,12 +26,14 @@ use self::target::TargetTopic;
 use super::failure::{Failure, FailureKind};
 use super::output::print_stderr;
 use super::session::ClusterArgs;
-use super::zone::now_ms;
+use super::zone::{ZoneArgs, now_ms, parse_duration_ms};
 
 const EXAMPLES: &str = "Examples:\n  echo 'Dear Mr. Land Surveyor' | barnabas produce letters\n      Produce one \
      record per line.\n  barnabas produce letters --key-separator : letters.txt\n      Split \
      lines such as Klamm:Dear Mr. Land Surveyor into a key and a value.\n  barnabas produce \
-     pictures --whole castle.png village.png\n      Produce one record per file.\n  barnabas \
+     pictures --whole castle.png village.png\n      Produce one record per file.\n  echo \
+     reminder | barnabas produce letters-later --delay 10m\n      Deliver the record to the target \
+     of this schedule topic in ten minutes.\n  barnabas \
      consume letters -o json | barnabas produce copies --from-json\n      Copy records with their \
      keys, headers and timestamps, byte for byte.\n  echo '{\"to\":\"K.\"}' | barnabas produce \
      letters --registry http://localhost:8081\n      Encode with the topic's latest registered \
@@ -70,6 +75,14 @@ pub(super) struct ProduceArgs {
     /// Write each record to the partition given in its JSON.
     #[arg(long, requires = "from_json", conflicts_with = "partition")]
     same_partitions: bool,
+    /// Deliver each record after this delay, such as 30s, 10m or 7d. The topic must be a schedule topic.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration_ms)]
+    delay: Option<i64>,
+    /// Deliver each record at this time, such as 2026-12-17T10:00. The topic must be a schedule topic.
+    #[arg(long, value_name = "TIME", conflicts_with = "delay")]
+    at: Option<String>,
+    #[command(flatten)]
+    zone: ZoneArgs,
     #[command(flatten)]
     batches: BatchArgs,
     /// Maximum records per second.
@@ -82,9 +95,26 @@ pub(super) struct ProduceArgs {
 impl ProduceArgs {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let parser = LineParser::new(self).map_err(Failure::usage)?;
+        let time = self.time_header().map_err(Failure::usage)?;
+        let time = time.as_ref().map(|(key, value)| Header { key, value: Some(value.as_bytes()) });
         self.cluster.run_threaded(async |cluster| {
+            if time.is_some() {
+                // Any other topic would ignore the header, and its consumers would get the records at once.
+                schedule::require_schedule_topic(&cluster, &self.topic).await?;
+            }
             let config = self.batches.config(self.cluster.timeout());
-            self.produce(&cluster, config, &parser).await
+            self.produce(&cluster, config, &parser, time).await
+        })
+    }
+
+    /// Returns the name and value of the header for `--delay` or `--at`.
+    fn time_header(&self) -> Result<Option<(&'static [u8], String)>, String> {
+        Ok(match (self.delay, &self.at) {
+            (Some(ms), _) => Some((DELAY_MS.as_bytes(), ms.to_string())),
+            (None, Some(time)) => {
+                Some((DELIVER_AT.as_bytes(), self.zone.read(time, now_ms())?.to_string()))
+            }
+            (None, None) => None,
         })
     }
 
@@ -93,6 +123,7 @@ impl ProduceArgs {
         cluster: &Cluster,
         config: ProducerConfig,
         parser: &LineParser,
+        time: Option<Header<'_>>,
     ) -> Result<(), Failure> {
         let mut target = TargetTopic::find(cluster, &self.topic, config).await?;
         let (is_interactive, is_terminal) =
@@ -106,7 +137,7 @@ impl ProduceArgs {
             print_stderr(&format!("{record}; press Ctrl-D to finish"));
         }
         let mut input = Input::open(self.files.clone(), self.whole);
-        let sent = self.send_all(&mut target, &mut input, parser).await;
+        let sent = self.send_all(&mut target, &mut input, parser, time).await;
         // Flush even after an error, so that the earlier records are written.
         let (count, finished) = target.finish().await;
         let done = if config.acks == Acks::Zero { "sent" } else { "written" };
@@ -132,6 +163,7 @@ impl ProduceArgs {
         target: &mut TargetTopic<'_>,
         input: &mut Input,
         parser: &LineParser,
+        time: Option<Header<'_>>,
     ) -> Result<(), Failure> {
         let mut pace = self.rate.map(RateLimiter::new);
         let mut schemas = SchemaEncoder::new(self.registry.as_deref(), &self.topic);
@@ -158,7 +190,13 @@ impl ProduceArgs {
                 if let Some(pace) = &mut pace {
                     pace.wait().await;
                 }
-                let headers = parsed.headers();
+                let mut headers = parsed.headers();
+                if let Some(time) = time {
+                    // A record that is copied from a schedule topic has its earlier time.
+                    let names = [DELAY_MS, DELIVER_AT].map(str::as_bytes);
+                    headers.retain(|header| !names.contains(&header.key));
+                    headers.push(time);
+                }
                 let record = ProducerRecord {
                     partition: self.partition.or(parsed.partition),
                     timestamp_ms: parsed.timestamp_ms.unwrap_or(now),

@@ -11,6 +11,7 @@ use broker_client::consumer::{ConsumerRecord, Fetched};
 use broker_client::registry::{COMMAND_VALUE_BYTES_MAX, Decoded, Registry, SchemaRef};
 use regex::bytes::Regex;
 use storage::TopicPartition;
+use storage::schedule::{PROGRESS_KEY, Progress};
 
 use super::delivery::StdoutWriter;
 use super::format::{ByteEncoding, RecordFormat};
@@ -37,6 +38,8 @@ pub(in crate::cli) struct Printer {
     registry: Option<Registry>,
     /// Whether the records of internal topics are printed as JSON.
     decodes_internal_topics: bool,
+    /// Whether the records that the broker writes to a schedule topic are omitted.
+    hides_progress_records: bool,
     /// The number of records left to print, or `None` if there is no limit.
     left: Option<u64>,
     /// Records at or after this time are not printed.
@@ -63,6 +66,7 @@ impl Printer {
             filter: RecordFilter::default(),
             registry: None,
             decodes_internal_topics: false,
+            hides_progress_records: false,
             left: count,
             before_ms: None,
             first_excluded: BTreeMap::new(),
@@ -101,6 +105,7 @@ impl Printer {
                 .as_deref()
                 .map(|url| Registry::new(url, COMMAND_VALUE_BYTES_MAX)),
             decodes_internal_topics,
+            hides_progress_records: !args.raw,
             left: args.count,
             before_ms: None,
             first_excluded: BTreeMap::new(),
@@ -130,6 +135,9 @@ impl Printer {
         while let Some(record) = records.next_record().map_err(unreadable)? {
             if self.before_ms.is_some_and(|before| record.timestamp_ms >= before) {
                 self.first_excluded.entry(partition.clone()).or_insert(record.offset);
+            }
+            if self.hides_progress_records && is_progress_record(&record) {
+                continue;
             }
             let (mut key, key_schema) = self.decode(record.key).unzip();
             let (mut value, value_schema) = self.decode(record.value).unzip();
@@ -243,6 +251,12 @@ impl Printer {
             && self.grep.as_ref().is_none_or(matches)
             && self.filter.matches(record, (key, value))
     }
+}
+
+/// The value is checked too, because only schedule topics reserve the key.
+fn is_progress_record(record: &ConsumerRecord<'_>) -> bool {
+    record.key == Some(PROGRESS_KEY)
+        && record.value.is_some_and(|value| Progress::decode(value).is_ok())
 }
 
 fn field_view<'a>(field: Option<&'a [u8]>, read: Option<&'a String>) -> FieldView<'a> {
