@@ -12,6 +12,7 @@ mod finding;
 mod groups;
 mod leadership;
 mod partitions;
+mod schedule;
 mod tier;
 
 use std::time::Duration;
@@ -24,8 +25,8 @@ use crate::cluster::{Cluster, ClusterError};
 pub use self::finding::{Check, Finding, Level, NotChecked, Report};
 
 /// The checks that [`check_brokers`] runs.
-pub const BROKER_CHECKS: [Check; 5] =
-    [Check::Config, Check::Disks, Check::Balancer, Check::Tier, Check::Groups];
+pub const BROKER_CHECKS: [Check; 6] =
+    [Check::Config, Check::Disks, Check::Balancer, Check::Tier, Check::Schedule, Check::Groups];
 
 /// Runs all checks. `timeout` limits the description of the cluster, and then the remaining checks, which run
 /// concurrently. A cluster that cannot be described is reported as a problem, unless the user lacks the permission.
@@ -67,10 +68,11 @@ pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
         limited(Check::Disks, timeout, disks::check(cluster)),
         limited(Check::Balancer, timeout, balancer::check(cluster)),
         limited(Check::Tier, timeout, tier::check(cluster)),
+        limited(Check::Schedule, timeout, schedule::check(cluster)),
         limited(Check::Groups, timeout, groups::check(cluster)),
     );
     let mut report = Report::default();
-    for part in <[Report; 5]>::from(parts) {
+    for part in <[Report; 6]>::from(parts) {
         report.merge(part);
     }
     report

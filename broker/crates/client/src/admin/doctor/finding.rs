@@ -35,6 +35,7 @@ pub enum Check {
     Groups,
     Balancer,
     Tier,
+    Schedule,
 }
 
 /// The findings of a set of checks, and the checks that could not run.
@@ -118,6 +119,7 @@ impl From<Check> for &'static str {
             Check::Groups => "groups",
             Check::Balancer => "balancer",
             Check::Tier => "tier",
+            Check::Schedule => "schedule",
         }
     }
 }
