@@ -70,6 +70,14 @@ groups:
           summary: The broker cannot upload to the object store, so its disk keeps growing. Run barnabas doctor.
           runbook: docs/TIERED-STORAGE.md#troubleshooting
 
+      - alert: BarnabasDeliveryLate
+        expr: max without (instance, pod, partition) (barnabas_schedule_lateness_seconds > 60 or barnabas_schedule_blocked == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
+          runbook: docs/DELAYED-DELIVERY.md#troubleshooting
+
       - alert: BarnabasMovesBlocked
         expr: barnabas_balancer_moves{state="blocked"} > 0
         for: 15m

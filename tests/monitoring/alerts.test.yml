@@ -413,3 +413,23 @@ tests:
             exp_annotations:
               summary: The broker cannot upload to the object store, so its disk keeps growing. Run barnabas doctor.
               runbook: docs/TIERED-STORAGE.md#troubleshooting
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_schedule_lateness_seconds{job="good", topic="t", partition="0"}', values: 5x60}
+      - {series: 'barnabas_schedule_blocked{job="good", topic="t", partition="0"}', values: 0x60}
+      - {series: 'barnabas_schedule_lateness_seconds{job="bad", topic="late", partition="0"}', values: 0+60x60}
+      - {series: 'barnabas_schedule_lateness_seconds{job="bad", topic="late", partition="1"}', values: 0+60x60}
+      - {series: 'barnabas_schedule_blocked{job="bad", topic="blocked", partition="0"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasDeliveryLate
+        exp_alerts:
+          - exp_labels: {job: bad, topic: blocked, severity: warning}
+            exp_annotations:
+              summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
+              runbook: docs/DELAYED-DELIVERY.md#troubleshooting
+          - exp_labels: {job: bad, topic: late, severity: warning}
+            exp_annotations:
+              summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
+              runbook: docs/DELAYED-DELIVERY.md#troubleshooting

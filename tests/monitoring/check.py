@@ -31,9 +31,12 @@ PROCESSES = {}
 
 VARIABLES = {"$namespace": ".*", "$job": "barnabas", "$topic": ".*", "$__rate_interval": "1m"}
 
-# A node exports these metrics only after a failure that this test does not cause, or only with tiered storage.
+# A node exports these metrics only after a failure that this test does not cause, or only with tiered storage or a
+# schedule topic.
 EXPORTED_ON_FAILURE = {
     "barnabas_blocked_readers_seconds",
+    "barnabas_schedule_blocked",
+    "barnabas_schedule_lateness_seconds",
     "barnabas_share_dead_letter_copies_omitted_total",
     "barnabas_share_records_archived_total",
     "barnabas_tier_failing_partitions",

@@ -16,6 +16,7 @@ mod process;
 pub mod quorum;
 mod requests;
 pub mod runtime;
+pub mod schedule;
 pub mod shares;
 pub mod tier;
 mod topics;

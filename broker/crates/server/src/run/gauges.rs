@@ -120,12 +120,13 @@ impl Gauges for BrokerGauges {
     }
 }
 
-/// Writes the metrics of reassignments, tiered storage, moves between log directories and truncations.
+/// Writes the metrics of reassignments, tiered storage, delayed delivery, moves between log directories and truncations.
 fn replica_activity(broker: &Broker, out: &mut Exposition) {
     broker.replicas().throttles().collect(&broker.config().replication, out);
     if let Some(tier) = broker.tier() {
         broker_metrics::tier::collect(tier, out);
     }
+    broker_metrics::schedule::collect(broker.scheduler(), broker.clock().wall_ms(), out);
     kafka::directory_moves(out, broker.log_manager().move_status());
     kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
 }
