@@ -60,6 +60,7 @@ const FILES: &[(&str, &str, &[u8])] = files![
     SCRIPT "topics.js",
     SCRIPT "topic.js",
     SCRIPT "topic-actions.js",
+    SCRIPT "schedule.js",
     SCRIPT "record.js",
     SCRIPT "record-query.js",
     SCRIPT "records.js",

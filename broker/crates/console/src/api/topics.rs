@@ -3,6 +3,7 @@
 mod consumers;
 mod delete_records;
 mod list;
+mod schedule;
 
 use std::collections::BTreeMap;
 
@@ -45,6 +46,8 @@ pub(super) fn routes() -> Router<HttpState> {
         .route("/topics/{topic}", get(describe))
         .route("/topics/{topic}/summary", get(list::summary))
         .route("/topics/{topic}/consumers", get(consumers::consumers))
+        .route("/topics/{topic}/schedule", get(schedule::status))
+        .route("/topics/{topic}/schedule/pending", get(schedule::pending))
         .route("/topics/{topic}/partitions", get(partitions).post(add_partitions))
         .route(
             "/topics/{topic}/delete-records",

@@ -1,4 +1,4 @@
-// The view of one topic: its summary, and tabs for its records, partitions, consumers and configs.
+// The view of one topic: its summary, and tabs for its records, partitions, consumers, configs and delayed deliveries.
 
 import { get } from "./api.js";
 import { badge, notice, pageHeader, properties, tabs } from "./components.js";
@@ -8,6 +8,7 @@ import { NO_VALUE, formatByteRate, formatCount, formatNumber, formatRate, format
 import { brokerUrl, groupUrl, topicUrl } from "./links.js";
 import { poll } from "./polling.js";
 import { recordsTab } from "./records.js";
+import { scheduleTab } from "./schedule.js";
 import { dataTable } from "./table.js";
 import { openAddPartitionsDialog, openDeleteRecordsDialog, openDeleteTopicDialog, topicPath } from "./topic-actions.js";
 import { formatTotal, healthBadge } from "./topics.js";
@@ -19,6 +20,7 @@ const TABS = {
   partitions: ["Partitions", partitionsTab],
   consumers: ["Consumers", consumersTab],
   configs: ["Configs", (context, name) => configsTable(context, topicPath(name), `--topic ${shellQuote(name)}`, "topic")],
+  schedule: ["Schedule", scheduleTab],
 };
 
 /** Describes the retention limits, such as "7 days or 1 GiB per partition". */
@@ -45,11 +47,21 @@ function summaryProperties(topic, configs) {
   ].map(([label, value]) => [label, topic ? value() : "…"]));
 }
 
+function topicTabs(name, activeTab, isScheduleTopic) {
+  const shown = Object.entries(TABS).filter(([id]) => isScheduleTopic || id !== "schedule");
+  return tabs(shown.map(([id, [label]]) => [id, label, topicUrl(name, id)]), activeTab);
+}
+
 export async function topicView(context, name, tabId = "records") {
   const { main, session, signal, onError } = context;
   const activeTab = tabId in TABS ? tabId : "records";
   const [health, container] = [h("span", {}), h("div", {})];
   const summary = h("div", { class: "topic-summary" }, summaryProperties(null));
+  const tabBar = topicTabs(name, activeTab, activeTab === "schedule");
+  // One request is enough, because a topic is a schedule topic from its creation or never.
+  const addScheduleTab = async () => {
+    if (activeTab !== "schedule" && await get(`${topicPath(name)}/schedule`, {}, signal)) tabBar.replaceWith(topicTabs(name, activeTab, true));
+  };
   const refreshSummary = async () => {
     // The user may be allowed to read a topic but not its configs.
     const readConfigs = get(`${topicPath(name)}/configs`, {}, signal).catch((error) => (error.status === 403 ? [] : Promise.reject(error)));
@@ -66,10 +78,10 @@ export async function topicView(context, name, tabId = "records") {
   render(main,
     pageHeader(name, { parent: ["Topics", "#/topics"], badges: health, actions: session.writable ? actions : null }),
     summary,
-    tabs(Object.entries(TABS).map(([id, [label]]) => [id, label, topicUrl(name, id)]), activeTab),
+    tabBar,
     container);
   const tabContext = { ...context, container, onChange: () => refreshSummary().catch(onError) };
-  await Promise.all([poll(REFRESH_INTERVAL_MS, signal, onError, refreshSummary), TABS[activeTab][1](tabContext, name)]);
+  await Promise.all([poll(REFRESH_INTERVAL_MS, signal, onError, refreshSummary), addScheduleTab().catch(onError), TABS[activeTab][1](tabContext, name)]);
 }
 
 function leaderCell({ leader, end_offset }) {
