@@ -81,7 +81,7 @@ impl Client {
         Self::from_stream(TcpStream::from(socket), None, TEST_TIMEOUT).expect("a connection")
     }
 
-    fn try_connect(
+    pub(crate) fn try_connect(
         address: &SocketAddr,
         access: Option<&Access>,
         timeout: Duration,

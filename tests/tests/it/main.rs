@@ -29,6 +29,7 @@ mod portable;
 mod records;
 mod recovery;
 mod rewriting;
+mod schedule;
 mod second_oracle;
 mod security;
 mod share_groups;
