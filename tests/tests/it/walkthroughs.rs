@@ -45,3 +45,8 @@ fn readme_walkthrough_works() {
 fn getting_started_walkthrough_works() {
     run_walkthrough("docs/GETTING-STARTED.md");
 }
+
+#[test]
+fn delayed_delivery_walkthrough_works() {
+    run_walkthrough("docs/DELAYED-DELIVERY.md");
+}
