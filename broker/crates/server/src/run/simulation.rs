@@ -16,12 +16,14 @@
 //! | `clients.rs` | idempotent and transactional producers, and a `read_committed` consumer |
 //! | `ledger.rs`, `history.rs` | the checks on committed batches; the checks on the clients' results |
 //! | `tier.rs`, `uploads.rs` | tiered storage with a faulty object store, in every fourth seed; its checks |
+//! | `schedule.rs`, `deliveries.rs` | delayed delivery and compaction, in the seeds from 1,000,000 on; their checks |
 //! | `unreplicated.rs` | a coordinator log with a deliberate defect |
 //!
 //! `BARNABAS_SEED=<number>` replays one seed and prints its trace. `BARNABAS_LONG=1` runs 100,000 seeds, and
-//! `BARNABAS_TIERED=1` only the tiered ones.
+//! `BARNABAS_TIERED=1` only the tiered ones. `BARNABAS_SCHEDULE=1` runs 20,000 seeds with a schedule topic.
 
 mod clients;
+mod deliveries;
 mod faults;
 mod fetch;
 mod history;
@@ -30,6 +32,7 @@ mod machine;
 mod metadata;
 mod network;
 mod process;
+mod schedule;
 mod tier;
 mod unreplicated;
 mod uploads;
@@ -42,10 +45,12 @@ use std::thread;
 
 use parking_lot::Mutex;
 
-use self::world::{Summary, is_tiered, simulate};
+use self::world::{FIRST_SCHEDULE_SEED, Summary, is_tiered, simulate};
 
 const SEEDS_SHORT: u64 = 400;
 const SEEDS_LONG: u64 = 100_000;
+const SCHEDULE_SEEDS_SHORT: u64 = 60;
+const SCHEDULE_SEEDS_LONG: u64 = 20_000;
 
 /// The search for a defect stops at the first seed that finds it, and fails after this many.
 const SEEDS_PER_DEFECT_MAX: u64 = 3_000;
@@ -110,6 +115,16 @@ enum Defect {
     LeaderIgnoresBucket,
     /// A follower starts at the committed end offset without the producer snapshot.
     BootstrapForgetsProducers,
+    /// A scheduled record is delivered one millisecond early.
+    DeliversEarly,
+    /// A batch is delivered before its progress record is committed.
+    DeliversBeforeCommit,
+    /// A batch is delivered without a producer ID, so the target cannot recognize a retry.
+    DeliversWithoutProducerId,
+    /// The log cleaner drops the keyless records of a schedule topic.
+    CompactsLikeAnyTopic,
+    /// The log cleaner discards cancellations and delivered replacements as soon as all replicas are in sync.
+    HasNoDeleteHorizon,
 }
 
 fn is_tiered_only() -> bool {
@@ -130,7 +145,7 @@ fn run(
             if seed >= seeds.end || results.lock().1.len() >= failures_max {
                 return;
             }
-            if is_tiered_only() && !is_tiered(seed) {
+            if is_tiered_only() && !is_tiered(seed) && seed < FIRST_SCHEDULE_SEED {
                 continue;
             }
             match simulate(seed, defect, false) {
@@ -149,11 +164,10 @@ fn run(
 
 /// Asserts that some seed fails with `defect`, and that the same seed passes without it.
 fn assert_found(defect: Defect) {
-    assert_found_among(defect, |seed| !is_tiered(seed));
+    assert_found_among(defect, (0..SEEDS_PER_DEFECT_MAX).filter(|seed| !is_tiered(*seed)));
 }
 
-fn assert_found_among(defect: Defect, is_searched: fn(u64) -> bool) {
-    let mut seeds = (0..SEEDS_PER_DEFECT_MAX).filter(|seed| is_searched(*seed));
+fn assert_found_among(defect: Defect, mut seeds: impl Iterator<Item = u64>) {
     let found = seeds.find_map(|seed| Some((seed, simulate(seed, Some(defect), false).err()?)));
     let (seed, failure) = found.unwrap_or_else(|| panic!("no seed finds {defect:?}"));
     println!("{defect:?} is found by seed {seed}: {failure}");
@@ -189,6 +203,27 @@ fn the_cluster_is_safe_and_recovers() {
     assert!(excused < excused_max && committed > 2 * passed.len());
 }
 
+#[test]
+fn scheduled_records_are_delivered_exactly_once() {
+    let is_long = std::env::var("BARNABAS_SCHEDULE").is_ok();
+    let seeds = if is_long { SCHEDULE_SEEDS_LONG } else { SCHEDULE_SEEDS_SHORT };
+    let seeds = FIRST_SCHEDULE_SEED..FIRST_SCHEDULE_SEED + seeds;
+    let (passed, failures) = run(seeds, None, FAILURES_REPORTED_MAX);
+    assert!(failures.is_empty(), "{} seeds passed\n{}", passed.len(), failures.join("\n"));
+    let total = |count: fn(&Summary) -> usize| passed.iter().map(count).sum::<usize>();
+    let (delivered, cancelled) =
+        (total(|it| it.deliveries.delivered), total(|it| it.deliveries.cancelled));
+    let (discarded, excused) =
+        (total(|it| it.deliveries.discarded), total(|it| usize::from(it.has_lost_data)));
+    let seeds = passed.len();
+    println!(
+        "{seeds} seeds: {delivered} delivered records, {cancelled} cancelled in time, {discarded} \
+         discarded by the cleaner, {excused} seeds with a data loss"
+    );
+    assert!(delivered > 20 * seeds && cancelled > 5 * seeds && discarded > 20 * seeds);
+    assert!(excused < seeds / 4);
+}
+
 /// In these seeds, an unclean election loses the marker of an uploaded transaction.
 #[test]
 fn replicas_agree_on_uploaded_transactions_without_markers() {
@@ -199,7 +234,7 @@ fn replicas_agree_on_uploaded_transactions_without_markers() {
 
 #[test]
 fn a_seed_always_gives_the_same_run() {
-    for seed in 0..20 {
+    for seed in (0..20).chain(FIRST_SCHEDULE_SEED..FIRST_SCHEDULE_SEED + 4) {
         assert_eq!(simulate(seed, None, false), simulate(seed, None, false), "seed {seed}");
     }
 }
@@ -265,5 +300,19 @@ fn finds_broken_tiered_storage_rules() {
         Defect::LeaderIgnoresBucket,
         Defect::BootstrapForgetsProducers,
     ];
-    defects.into_iter().for_each(|defect| assert_found_among(defect, is_tiered));
+    let seeds = (0..SEEDS_PER_DEFECT_MAX).filter(|seed| is_tiered(*seed));
+    defects.into_iter().for_each(|defect| assert_found_among(defect, seeds.clone()));
+}
+
+#[test]
+fn finds_broken_delivery_rules() {
+    let defects = [
+        Defect::DeliversEarly,
+        Defect::DeliversBeforeCommit,
+        Defect::DeliversWithoutProducerId,
+        Defect::CompactsLikeAnyTopic,
+        Defect::HasNoDeleteHorizon,
+    ];
+    let seeds = FIRST_SCHEDULE_SEED..FIRST_SCHEDULE_SEED + SEEDS_PER_DEFECT_MAX;
+    defects.into_iter().for_each(|defect| assert_found_among(defect, seeds.clone()));
 }

@@ -1,4 +1,5 @@
-//! The clients. Every batch has one record with a unique, increasing value.
+//! The clients. Every batch has one record with a unique, increasing value. `schedule.rs` builds the batches for a
+//! schedule topic.
 //!
 //! They behave like the Java client and librdkafka where that matters for correctness: up to five batches in
 //! flight, retries with the same sequence numbers, and a new epoch after an error that a retry cannot fix.
@@ -39,9 +40,15 @@ const ATTEMPTS_MAX: usize = 12;
 /// Starts the clients that run while faults happen.
 pub(super) fn start(world: &Rc<World>) -> Vec<JoinHandle<()>> {
     let idempotent = |partition| spawn_local(IdempotentProducer::new(world, partition).run());
-    let mut tasks = Vec::from(DATA_PARTITIONS.map(idempotent));
+    let mut tasks = Vec::from(world.client_partitions().map(idempotent));
     tasks.push(spawn_local(TransactionalProducer::new(world).run()));
-    tasks.push(spawn_local(consume(world.clone())));
+    if world.schedule.is_some() {
+        let race = |partition| spawn_local(world.clone().race_deliveries(partition));
+        tasks.extend(world.client_partitions().map(race));
+        tasks.push(spawn_local(world.clone().move_clocks()));
+    } else {
+        tasks.push(spawn_local(consume(world.clone())));
+    }
     if world.one_in(4) {
         // A second instance of the application takes over the transactional ID, and the first becomes a zombie.
         let (delay, rival) = (world.up_to(8_000), TransactionalProducer::new(world));
@@ -55,7 +62,9 @@ pub(super) fn start(world: &Rc<World>) -> Vec<JoinHandle<()>> {
 
 /// Returns once each data partition has acknowledged a new batch and a new transaction has been committed.
 pub(super) async fn write_once_more(world: &Rc<World>) {
-    for partition in DATA_PARTITIONS.into_iter().filter(|index| !world.needs_operator(*index)) {
+    for partition in
+        world.client_partitions().into_iter().filter(|index| !world.needs_operator(*index))
+    {
         IdempotentProducer::new(world, partition).write(1).await;
     }
     let mut client = TransactionalProducer::new(world);
@@ -92,7 +101,7 @@ impl Client {
     fn new(world: &Rc<World>, may_be_late: bool) -> Self {
         let leaders = [None; PARTITIONS.len()];
         let mut client = Self { world: world.clone(), leaders, may_be_late };
-        (0..PARTITIONS.len()).for_each(|partition| client.refresh(partition));
+        world.partitions().for_each(|partition| client.refresh(partition));
         client
     }
 
@@ -141,7 +150,7 @@ impl Client {
 
     /// Sends the batches of `queue` once, and removes those that are acknowledged. Returns the first error.
     async fn produce(&self, queue: &mut Queue) -> Result<(), ErrorCode> {
-        let (partition, batches) = (queue.partition, queue.batches(self.world.wall_ms()));
+        let (partition, batches) = (queue.partition, queue.batches(&self.world));
         let results =
             self.call(partition, move |world, leader| world.produce(leader, partition, batches));
         let results = results.await.ok_or(ErrorCode::NetworkException)?;
@@ -168,7 +177,7 @@ struct Queue {
     partition: usize,
     producer: ProducerIdAndEpoch,
     is_transactional: bool,
-    /// The sequence number of the first value.
+    /// The number of batches before the first value, which is its sequence number if each batch has one record.
     sequence: i32,
     values: VecDeque<u64>,
 }
@@ -178,25 +187,30 @@ impl Queue {
         Self { partition, producer, is_transactional, sequence: 0, values: VecDeque::new() }
     }
 
-    fn batches(&self, now_ms: i64) -> Vec<Bytes> {
-        let batch = |(sequence, value): (i32, &u64)| {
+    fn batches(&self, world: &World) -> Vec<Bytes> {
+        let records = world.schedule.as_ref().map_or(1, |schedule| schedule.batch_records);
+        let batch = |(number, value): (i32, &u64)| {
+            let sequence = number * records;
             let builder =
                 BatchBuilder::new().producer(self.producer.id, self.producer.epoch, sequence);
             let mut builder = builder.transactional(self.is_transactional);
-            builder.append(now_ms, None, Some(&value.to_be_bytes()), &[]).unwrap();
+            if world.schedule.is_some() {
+                return world.scheduled_batch(self.partition, *value, builder);
+            }
+            builder.append(world.wall_ms(), None, Some(&value.to_be_bytes()), &[]).unwrap();
             builder.build().unwrap()
         };
         (self.sequence..).zip(&self.values).map(batch).collect()
     }
 }
 
-struct IdempotentProducer {
+pub(super) struct IdempotentProducer {
     client: Client,
     queue: Queue,
 }
 
 impl IdempotentProducer {
-    fn new(world: &Rc<World>, partition: usize) -> Self {
+    pub(super) fn new(world: &Rc<World>, partition: usize) -> Self {
         let producer = ProducerIdAndEpoch { id: world.next_id() as i64, epoch: 0 };
         Self { client: Client::new(world, true), queue: Queue::new(partition, producer, false) }
     }
@@ -211,7 +225,12 @@ impl IdempotentProducer {
 
     /// Writes `count` new values, and retries until all are acknowledged.
     async fn write(&mut self, count: usize) {
-        self.queue.values.extend((0..count).map(|_| self.client.world.next_id()));
+        let world = self.client.world.clone();
+        self.write_values((0..count).map(|_| world.next_id())).await;
+    }
+
+    pub(super) async fn write_values(&mut self, values: impl IntoIterator<Item = u64>) {
+        self.queue.values.extend(values);
         while let Err(error) = self.client.produce(&mut self.queue).await {
             if error == ErrorCode::OutOfOrderSequenceNumber {
                 // The Java producer concludes that the broker lacks the batch, and sends it in a new epoch (KIP-360).
@@ -262,7 +281,8 @@ impl TransactionalProducer {
 
     fn continue_as(&mut self, producer: ProducerIdAndEpoch) {
         self.producer = Some(producer);
-        self.queues = DATA_PARTITIONS.map(|partition| Queue::new(partition, producer, true)).into();
+        let partitions = self.client.world.client_partitions();
+        self.queues = partitions.map(|partition| Queue::new(partition, producer, true)).into();
     }
 
     async fn init(&mut self) -> Result<(), ErrorCode> {
@@ -315,8 +335,9 @@ impl TransactionalProducer {
     async fn write(
         &mut self,
         producer: ProducerIdAndEpoch,
-        partition: usize,
+        number: usize,
     ) -> Result<(), ErrorCode> {
+        let partition = self.queues[number].partition;
         if !self.version.has_epoch_per_transaction() {
             let handle = move |_, coordinator: Rc<Process>| async move {
                 match coordinator.transactions.add(add_request(producer, &[partition])).await {
@@ -327,7 +348,7 @@ impl TransactionalProducer {
             self.client.call_coordinator(handle).await?;
         }
         for _ in 0..ATTEMPTS_MAX {
-            match self.client.produce(&mut self.queues[partition]).await {
+            match self.client.produce(&mut self.queues[number]).await {
                 Err(error) if error.is_retriable() => self.client.back_off(partition).await,
                 result => return result,
             }

@@ -21,9 +21,13 @@ const ISOLATION_MIN: Duration = Duration::from_secs(4);
 impl World {
     /// Injects faults, and returns when the network works again. Stopped nodes restart by themselves.
     pub(super) async fn inject_faults(self: &Rc<Self>) {
+        let mut data_losses_left = self.scenario.data_losses_max;
+        if self.schedule.is_some() && data_losses_left > 0 && self.one_in(2) {
+            data_losses_left -= 1;
+            self.restore_after_compaction().await;
+        }
         self.network.is_faulty.set(true);
         self.update_store_faults();
-        let mut data_losses_left = self.scenario.data_losses_max;
         for _ in 0..ROUNDS {
             sleep(self.up_to(INTERVAL_MAX_MS)).await;
             let node = self.below(self.scenario.nodes);
@@ -76,6 +80,15 @@ impl World {
             // The controller notices the closed connection and does not wait for the session to expire.
             self.fence(node);
         }
+    }
+
+    /// Restores a node from a backup that is older than several cleanings during which all replicas were in sync.
+    async fn restore_after_compaction(self: &Rc<Self>) {
+        let node = self.below(self.scenario.nodes);
+        sleep(Duration::from_secs(2)).await;
+        self.back_up(node);
+        sleep(Duration::from_secs(4) + self.up_to(DURATION_MAX_MS)).await;
+        self.stop(node, Stop::Restore, self.up_to(500));
     }
 
     /// Stops several nodes at once or in quick succession, each in its own way.

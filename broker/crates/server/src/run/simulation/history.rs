@@ -125,7 +125,7 @@ impl History {
     }
 
     /// `visible` has the final `read_committed` result of each data partition.
-    fn check_transactions(&self, visible: &[Vec<u64>]) -> Result<(), String> {
+    pub(super) fn check_transactions(&self, visible: &[Vec<u64>]) -> Result<(), String> {
         for transaction in &self.transactions {
             let position = |(partition, value): &(usize, u64)| {
                 Some((*partition, visible[*partition].iter().position(|entry| entry == value)?))

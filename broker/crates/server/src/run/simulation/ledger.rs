@@ -29,7 +29,7 @@ use storage::{Log, TopicPartition};
 use super::machine::Stop;
 use super::process::{Process, incarnation_id};
 use super::uploads::Uploads;
-use super::world::{PARTITIONS, World, name, registration};
+use super::world::{PARTITIONS, SCHEDULE_PARTITIONS, World, name, registration};
 use crate::replication::Partition;
 
 /// The batches of each partition on one machine, in offset order.
@@ -91,7 +91,8 @@ pub(super) fn parse(bytes: Bytes) -> impl Iterator<Item = Batch> {
         let header = batch.header();
         let is_data = header.has_producer_id() && !header.attributes.is_control();
         let value = is_data.then(|| {
-            let record = batch.view().records().unwrap().next().unwrap().unwrap();
+            let records = batch.view().plain_records(1 << 20).unwrap();
+            let record = records.iter().next().unwrap().unwrap();
             u64::from_be_bytes(record.value.unwrap().try_into().unwrap())
         });
         Batch {
@@ -229,6 +230,9 @@ impl World {
         let is_current_leader = replica.is_leader()
             && registration(&self.controller.image(), partition)
                 .is_some_and(|state| state.leader_epoch == replica.leadership().epoch);
+        if SCHEDULE_PARTITIONS.contains(&partition) {
+            return self.note_scheduled(partition, log, is_current_leader);
+        }
         let (mut ledger, cursor) =
             (self.ledgers[partition].borrow_mut(), &process.cursors[partition]);
         let checked = if is_current_leader { ledger.check_leader(log) } else { Ok(()) };
@@ -247,6 +251,9 @@ impl World {
     }
 
     fn batches_on(&self, node: usize, partition: usize) -> Vec<Batch> {
+        if SCHEDULE_PARTITIONS.contains(&partition) {
+            return Vec::new();
+        }
         let machine = self.machines[node].borrow();
         let Some(process) = &machine.process else {
             return machine.last_contents[partition].clone();

@@ -68,24 +68,29 @@ impl Machine {
     }
 }
 
-/// Returns the configuration of a node. It is cached, because parsing takes longer than a whole run.
+/// Returns the configuration of a node.
 pub(super) fn config(node: usize, min_isr: usize, is_tiered: bool) -> Arc<LiveConfig> {
-    type Key = (usize, usize, bool);
-    static CONFIGS: Mutex<BTreeMap<Key, Arc<LiveConfig>>> = Mutex::new(BTreeMap::new());
-    let load = || {
-        let mut overrides = vec![
-            format!("node.id={node}"),
-            format!("log.dirs={LOG_DIR}"),
-            format!("min.insync.replicas={min_isr}"),
-            "transaction.state.log.num.partitions=1".to_owned(),
-            "transaction.abort.timed.out.transaction.cleanup.interval.ms=500".to_owned(),
-            "replica.lag.time.max.ms=2000".to_owned(),
-        ];
-        overrides.extend(BROKER_CONFIGS.iter().filter(|_| is_tiered).map(ToString::to_string));
-        let loaded = BrokerConfig::load(&Sources { overrides, ..Sources::default() }).unwrap();
+    let mut overrides = vec![
+        format!("node.id={node}"),
+        format!("log.dirs={LOG_DIR}"),
+        format!("min.insync.replicas={min_isr}"),
+        "transaction.state.log.num.partitions=1".to_owned(),
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms=500".to_owned(),
+        "replica.lag.time.max.ms=2000".to_owned(),
+    ];
+    overrides.extend(BROKER_CONFIGS.iter().filter(|_| is_tiered).map(ToString::to_string));
+    cached_config(overrides)
+}
+
+/// Returns the configuration with `overrides`. It is cached, because parsing takes longer than a whole run.
+pub(super) fn cached_config(overrides: Vec<String>) -> Arc<LiveConfig> {
+    static CONFIGS: Mutex<BTreeMap<Vec<String>, Arc<LiveConfig>>> = Mutex::new(BTreeMap::new());
+    let load = |overrides: &Vec<String>| {
+        let sources = Sources { overrides: overrides.clone(), ..Sources::default() };
+        let loaded = BrokerConfig::load(&sources).unwrap();
         Arc::new(LiveConfig::new(loaded.config))
     };
-    CONFIGS.lock().entry((node, min_isr, is_tiered)).or_insert_with(load).clone()
+    CONFIGS.lock().entry(overrides).or_insert_with_key(load).clone()
 }
 
 /// Rewrites the producer snapshots on a disk so that they have only the last batch of each producer, as in Kafka.

@@ -18,6 +18,7 @@ use controller::command::{
 use controller::forward::ForwardResponse;
 use controller::image::configs::ConfigResource;
 use controller::sessions::BrokerSessions;
+use controller::state::schedule::{DELIVER_DELAY_MS, DELIVER_TO};
 use controller::{
     BoxFuture, Command, CommandOutcome, DecisionContext, ForwardError, LogPosition, LogReports,
     MetadataImage, Peers, apply, decide,
@@ -32,7 +33,10 @@ use super::Defect;
 use super::machine::config;
 use super::network::{CONTROLLER, Route};
 use super::process::Process;
-use super::world::{DATA_TOPIC, NODES_MAX, PARTITIONS, Scenario, World, name, registration};
+use super::schedule::FIXED_DELAY_MS;
+use super::world::{
+    DATA_TOPIC, NODES_MAX, PARTITIONS, SCHEDULE_TOPIC, Scenario, World, name, registration,
+};
 
 const SESSION_TIMEOUT_MS: i64 = 2_500;
 const COMMAND_TIMEOUT_MS: u64 = 2_000;
@@ -214,7 +218,7 @@ impl World {
 
     /// Creates all partitions, with three replicas each on random nodes.
     pub(super) fn create_topics(&self) {
-        let nodes = self.scenario.nodes;
+        let (nodes, delay_ms) = (self.scenario.nodes, FIXED_DELAY_MS.to_string());
         let topic = |name: &str| {
             let partitions = PARTITIONS.iter().filter(|(topic, _)| *topic == name);
             let assignments = partitions.map(|(_, number)| {
@@ -228,6 +232,9 @@ impl World {
             if self.scenario.is_tiered && name == DATA_TOPIC {
                 configs.extend(self.tiered_topic_configs());
             }
+            if name == SCHEDULE_TOPIC {
+                configs.extend([(DELIVER_TO, DATA_TOPIC), (DELIVER_DELAY_MS, delay_ms.as_str())]);
+            }
             NewTopic {
                 name: name.into(),
                 num_partitions: -1,
@@ -236,7 +243,13 @@ impl World {
                 configs: configs.into_iter().map(|it| (it.0.into(), Some(it.1.into()))).collect(),
             }
         };
-        let topics = vec![topic(DATA_TOPIC), topic(TRANSACTION_STATE_TOPIC)];
+        self.create(vec![topic(DATA_TOPIC), topic(TRANSACTION_STATE_TOPIC)]);
+        if self.schedule.is_some() {
+            self.create(vec![topic(SCHEDULE_TOPIC)]);
+        }
+    }
+
+    fn create(&self, topics: Vec<NewTopic>) {
         let create = Command::CreateTopics(CreateTopics { topics, ..CreateTopics::default() });
         let outcome = self.submit(&create);
         let CommandOutcome::CreateTopics(results) = &outcome else { panic!("{outcome:?}") };

@@ -14,10 +14,11 @@ use broker_config::LiveConfig;
 use broker_coordinator::runtime::Now;
 use broker_coordinator::runtime::log::CoordinatorLog;
 use broker_coordinator::transaction::{TransactionConfig, TransactionCoordinator};
+use broker_schedule::Scheduler;
 use broker_tier::Tier;
 use controller::command::RegisterBroker;
 use controller::manual::ManualPublisher;
-use controller::state::features::tier_feature;
+use controller::state::features::{deliver_feature, tier_feature};
 use controller::{ControllerHandle, MetadataDelta, MetadataImage};
 use protocol_codec::{BrokerId, LeaderEpoch, Offset, Uuid};
 use storage::{
@@ -34,8 +35,12 @@ use super::ledger::Cursor;
 use super::machine::{Stop, config};
 use super::metadata::Forwarder;
 use super::network::CONTROLLER;
+use super::schedule::Schedule;
 use super::unreplicated::UnreplicatedLog;
-use super::world::{DATA_PARTITIONS, DATA_TOPIC, PARTITIONS, World, registration};
+use super::world::{
+    DATA_PARTITIONS, DATA_TOPIC, PARTITIONS, SCHEDULE_PARTITIONS, SCHEDULE_TOPIC, World,
+    registration,
+};
 use crate::connectivity::Connectivity;
 use crate::replication::coordinator_log::ReplicaLog;
 use crate::replication::{Partition, ReplicaManager};
@@ -47,7 +52,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A few batches, so that logs roll and truncations cross segments.
-const SMALL_SEGMENT_BYTES: i32 = 700;
+pub(super) const SMALL_SEGMENT_BYTES: i32 = 700;
 
 pub(super) struct Process {
     pub(super) node: usize,
@@ -59,6 +64,7 @@ pub(super) struct Process {
     pub(super) replicas: Arc<ReplicaManager>,
     pub(super) transactions: TransactionCoordinator,
     pub(super) tier: Option<Arc<Tier>>,
+    pub(super) scheduler: Option<Arc<Scheduler>>,
     pub(super) is_serving: Cell<bool>,
     pub(super) metadata_changed: Notify,
     /// How much of each log has been compared with the ledger.
@@ -120,6 +126,7 @@ impl Process {
             incarnation: world.next_id(),
             transactions: transaction_coordinator(world, &config, &replicas, clock),
             tier: world.scenario.is_tiered.then(|| world.new_tier(&controller, &logs, &config)),
+            scheduler: world.schedule.as_ref().map(Schedule::new_scheduler),
             config,
             epoch,
             logs,
@@ -221,7 +228,7 @@ impl Process {
             incarnation_id: incarnation_id(self.incarnation),
             log_dirs: self.logs.online_directory_ids(),
             previous_broker_epoch: self.previous_epoch,
-            features: self.tier.iter().map(|_| tier_feature()).collect(),
+            features: self.tier.iter().map(|_| tier_feature()).chain([deliver_feature()]).collect(),
             ..RegisterBroker::default()
         };
         Heartbeater {
@@ -318,8 +325,12 @@ impl World {
         process.spawn(async move {
             own.replicas.isr_changes().run(own.controller.clone(), node, own.epoch.clone()).await;
         });
-        for partition in 0..PARTITIONS.len() {
+        for partition in self.partitions() {
             process.spawn(self.clone().follow_leader(process.clone(), partition));
+            if SCHEDULE_PARTITIONS.contains(&partition) {
+                process.spawn(self.clone().deliver_as_leader(process.clone(), partition));
+                process.spawn(self.clone().clean_log(process.clone(), partition));
+            }
         }
         self.after_step(process);
     }
@@ -333,6 +344,8 @@ impl World {
             let is_small = self.scenario.has_small_segments && topic == DATA_TOPIC;
             if is_small {
                 LogConfig { segment_bytes: SMALL_SEGMENT_BYTES, ..config }
+            } else if topic == SCHEDULE_TOPIC {
+                self.schedule_log_config(config)
             } else {
                 config
             }

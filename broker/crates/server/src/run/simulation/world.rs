@@ -3,6 +3,7 @@
 //! All tasks run on one paused Tokio runtime and draw from one seeded generator, so a seed determines the run.
 
 use std::cell::{Cell, RefCell};
+use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Once;
@@ -19,21 +20,33 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
 
+use super::deliveries::DeliveryCounts;
 use super::history::History;
 use super::ledger::Ledger;
 use super::machine::Machine;
 use super::metadata::Controller;
 use super::network::Network;
+use super::schedule::Schedule;
 use super::tier::Store;
 use super::{Defect, clients};
 
 pub(super) const DATA_TOPIC: &str = "data";
+pub(super) const SCHEDULE_TOPIC: &str = "schedule";
+
+/// The runs of this seed and all later ones have a schedule topic, whose target is the data topic.
+pub(super) const FIRST_SCHEDULE_SEED: u64 = 1_000_000;
 
 /// All partitions. The simulation names a partition by its index in this list.
-pub(super) const PARTITIONS: [(&str, i32); 3] =
-    [(DATA_TOPIC, 0), (DATA_TOPIC, 1), (TRANSACTION_STATE_TOPIC, 0)];
+pub(super) const PARTITIONS: [(&str, i32); 5] = [
+    (DATA_TOPIC, 0),
+    (DATA_TOPIC, 1),
+    (TRANSACTION_STATE_TOPIC, 0),
+    (SCHEDULE_TOPIC, 0),
+    (SCHEDULE_TOPIC, 1),
+];
 pub(super) const DATA_PARTITIONS: [usize; 2] = [0, 1];
 pub(super) const TRANSACTION_STATE: usize = 2;
+pub(super) const SCHEDULE_PARTITIONS: [usize; 2] = [3, 4];
 
 pub(super) const NODES_MAX: usize = 4;
 
@@ -83,6 +96,7 @@ pub(super) struct Summary {
     pub(super) uploaded: usize,
     pub(super) bootstraps: usize,
     pub(super) leader_resets: usize,
+    pub(super) deliveries: DeliveryCounts,
     duration_ms: i64,
     /// The next random number, which differs if two runs drew different amounts.
     fingerprint: usize,
@@ -96,6 +110,7 @@ pub(super) struct World {
     pub(super) ledgers: [RefCell<Ledger>; PARTITIONS.len()],
     pub(super) history: RefCell<History>,
     pub(super) store: Store,
+    pub(super) schedule: Option<Schedule>,
     /// The number of followers and of leaders that have restarted their log at the committed end offset.
     pub(super) bootstraps: Cell<usize>,
     pub(super) leader_resets: Cell<usize>,
@@ -176,7 +191,7 @@ pub(super) fn name(partition: usize) -> String {
 
 /// Returns whether a seed uses tiered storage.
 pub(super) fn is_tiered(seed: u64) -> bool {
-    seed % 4 == 3
+    seed % 4 == 3 && seed < FIRST_SCHEDULE_SEED
 }
 
 impl Scenario {
@@ -215,6 +230,7 @@ impl World {
             }),
             history: RefCell::default(),
             store: Store::default(),
+            schedule: (seed >= FIRST_SCHEDULE_SEED).then(|| Schedule::new(&mut random)),
             bootstraps: Cell::new(0),
             leader_resets: Cell::new(0),
             defect,
@@ -228,6 +244,16 @@ impl World {
 
     pub(super) fn has(&self, defect: Defect) -> bool {
         self.defect == Some(defect)
+    }
+
+    /// Returns the partitions that exist in this run.
+    pub(super) fn partitions(&self) -> Range<usize> {
+        0..if self.schedule.is_some() { PARTITIONS.len() } else { SCHEDULE_PARTITIONS[0] }
+    }
+
+    /// Returns the partitions to which the clients write.
+    pub(super) fn client_partitions(&self) -> [usize; 2] {
+        if self.schedule.is_some() { SCHEDULE_PARTITIONS } else { DATA_PARTITIONS }
     }
 
     /// Returns a random number in `0..bound`.
@@ -276,7 +302,14 @@ impl World {
         let writes = timeout(RECOVERY_MAX, clients::write_once_more(self)).await;
         writes.map_err(|_| "writes fail after the faults have ended")?;
         self.wait_until("the cluster does not converge", || self.unrecovered()).await?;
-        self.check_history()?;
+        let mut deliveries = DeliveryCounts::default();
+        if self.schedule.is_some() {
+            let unfinished = || self.unfinished_delivery().or_else(|| self.unrecovered());
+            self.wait_until("delivery does not finish", unfinished).await?;
+            deliveries = self.check_deliveries()?;
+        } else {
+            self.check_history()?;
+        }
         if self.scenario.is_tiered {
             self.wait_until("tiering does not finish", || self.unfinished_tiering()).await?;
             self.wait_until("the cluster does not stay converged", || self.unrecovered()).await?;
@@ -292,6 +325,7 @@ impl World {
             uploaded: self.ledgers.iter().map(|it| it.borrow().uploads.batches.len()).sum(),
             bootstraps: self.bootstraps.get(),
             leader_resets: self.leader_resets.get(),
+            deliveries,
             duration_ms: self.now_ms(),
             fingerprint: self.below(usize::MAX),
         })
@@ -333,7 +367,7 @@ impl World {
         if let Some(node) = nodes.find(|node| self.serving(*node).is_none()) {
             return Some(format!("node {node} is not serving"));
         }
-        let mut partitions = (0..PARTITIONS.len()).filter(|index| !self.needs_operator(*index));
+        let mut partitions = self.partitions().filter(|index| !self.needs_operator(*index));
         partitions.find_map(|index| {
             Some(format!("{} {}", name(index), self.unrecovered_partition(index)?))
         })
@@ -373,6 +407,6 @@ impl World {
 
     /// Returns whether the guarantees of transactions apply. They need every record, marker and decision.
     pub(super) fn transactions_are_intact(&self) -> bool {
-        !self.has_lost_data() && !DATA_PARTITIONS.iter().any(|index| self.needs_operator(*index))
+        !self.has_lost_data() && !self.partitions().any(|index| self.needs_operator(index))
     }
 }

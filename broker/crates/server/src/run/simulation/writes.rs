@@ -21,7 +21,7 @@ use super::Defect;
 use super::clients::TRANSACTIONAL_ID;
 use super::network::Route;
 use super::process::Process;
-use super::world::{DATA_TOPIC, PARTITIONS, TRANSACTION_STATE, World, name, registration};
+use super::world::{PARTITIONS, SCHEDULE_PARTITIONS, TRANSACTION_STATE, World, name, registration};
 use crate::error_mapping::ToErrorCode;
 use crate::replication::produce_wait::DelayedProduce;
 use crate::transaction::markers::{log_for_marker, marker_target, needs_no_marker};
@@ -30,10 +30,10 @@ use crate::transaction::verification::VERIFICATIONS_MAX;
 const REPLICATION_TIMEOUT: Duration = Duration::from_millis(1_200);
 const REQUEST_TIMEOUT_MS: u64 = 1_500;
 
-/// Returns the request that adds data partitions to the producer's transaction, or verifies them.
+/// Returns the request that adds partitions of one topic to the producer's transaction, or verifies them.
 pub(super) fn add_request(producer: ProducerIdAndEpoch, partitions: &[usize]) -> AddPartitions {
     let numbers: BTreeSet<i32> = partitions.iter().map(|index| PARTITIONS[*index].1).collect();
-    let partitions = Partitions::from([(DATA_TOPIC.into(), numbers)]);
+    let partitions = Partitions::from([(PARTITIONS[partitions[0]].0.into(), numbers)]);
     AddPartitions { transactional_id: TRANSACTIONAL_ID.into(), producer, partitions }
 }
 
@@ -53,7 +53,11 @@ impl World {
     ) -> Vec<Result<Offset, ErrorCode>> {
         let (mut results, mut wait) = (Vec::new(), DelayedProduce::default());
         for (number, batch) in batches.iter().enumerate() {
-            let batch = ValidatedBatch::internal(batch).unwrap();
+            let batch = if SCHEDULE_PARTITIONS.contains(&partition) {
+                self.validate_scheduled(&process, partition, batch)
+            } else {
+                ValidatedBatch::internal(batch).unwrap()
+            };
             results.push(self.append(&process, partition, &batch, (&mut wait, number)).await);
         }
         self.after_step(&process);
@@ -157,8 +161,8 @@ impl World {
             version: markers.version,
             fence: None,
         };
-        let mut left: Vec<usize> =
-            markers.partitions.values().flatten().map(|index| *index as usize).collect();
+        let numbers = markers.partitions.values().flatten();
+        let mut left = Vec::from_iter(numbers.map(|it| self.client_partitions()[*it as usize]));
         if self.has(Defect::CompletesEarly) {
             left.truncate(1);
         }
