@@ -9,7 +9,7 @@ use super::alter_configs::check_value_length;
 use super::limits::MetadataUsage;
 use super::placement;
 use super::random::SeededRandom;
-use super::schedule::{self, DELIVER_TO, NewTargets};
+use super::schedule;
 use super::{DecisionContext, RECORDS_PER_USER_OP_MAX, topic_name};
 use crate::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
 use crate::config_rules::ConfigMap;
@@ -42,7 +42,6 @@ pub(super) fn decide(
     let mut results = Vec::with_capacity(request.topics.len());
     let mut last_results = Vec::new();
     let mut usage = MetadataUsage::new(image, context);
-    let mut new_targets = NewTargets::new();
     for topic in &request.topics {
         match occurrences.get(&topic.name) {
             Some(1) if &*topic.name == topic_name::CLUSTER_METADATA_TOPIC => {
@@ -51,17 +50,13 @@ pub(super) fn decide(
             }
             Some(1) => {
                 let before = out.len();
-                let created =
-                    create(image, request, topic, &new_targets, context, &mut random, out);
+                let created = create(image, request, topic, context, &mut random, out);
                 let result = created.and_then(|created| {
                     // Groups and transactions must keep working when other topics have reached a limit.
                     if context.rules.internal_replication_factor(&topic.name).is_none() {
                         usage.try_add(&out[before..])?;
                     }
                     budget.charge(usize::try_from(created.num_partitions).unwrap_or(0))?;
-                    if let Some(target) = created.configs.get(DELIVER_TO) {
-                        new_targets.insert(topic.name.clone(), target.clone());
-                    }
                     Ok(created)
                 });
                 if result.is_err() {
@@ -111,14 +106,13 @@ fn create(
     image: &MetadataImage,
     request: &CreateTopics,
     topic: &NewTopic,
-    new_targets: &NewTargets,
     context: &DecisionContext<'_>,
     random: &mut SeededRandom,
     out: &mut Vec<MetadataRecord>,
 ) -> Result<CreatedTopic, ApiError> {
     check_name(image, &topic.name)?;
     let configs = checked_configs(image, topic, context)?;
-    schedule::check_creation(image, topic, new_targets, context)?;
+    schedule::check_creation(image, topic, context)?;
     let partitions = if topic.assignments.is_empty() {
         auto_assigned_partitions(image, request, topic, random)?
     } else {

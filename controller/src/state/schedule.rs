@@ -3,7 +3,6 @@
 //! The config table validates the configs of a schedule topic against each other and against their previous values.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol_codec::ErrorCode;
@@ -38,12 +37,6 @@ const DEFAULT_CONFIGS: [(&str, &str); 3] = [
 
 /// The level of [`DELIVER_VERSION`] that this release writes.
 pub(super) const DELIVER_LEVEL: i16 = 1;
-
-/// The maximum number of schedule topics that deliver to each other in a row. It bounds the search for a cycle.
-const CHAIN_LENGTH_MAX: usize = 100;
-
-/// The targets of the schedule topics that the current request has created so far, by topic name.
-pub(super) type NewTargets = BTreeMap<Arc<str>, Arc<str>>;
 
 /// Adds the required and default configs to the schedule topics of a request, and replaces a partition count of -1 with
 /// the count of the target.
@@ -81,7 +74,6 @@ fn requested_target(topic: &NewTopic) -> Option<&Arc<str>> {
 pub(super) fn check_creation(
     image: &MetadataImage,
     topic: &NewTopic,
-    new_targets: &NewTargets,
     context: &DecisionContext<'_>,
 ) -> Result<(), ApiError> {
     let Some(target) = requested_target(topic) else { return Ok(()) };
@@ -93,18 +85,15 @@ pub(super) fn check_creation(
             "The internal topic {name} cannot be a schedule topic or the target of one."
         )));
     }
-    check_chain(image, &topic.name, target, new_targets)?;
     let Some(expected) = image.topics.by_name(target).map(|it| it.partition_count()) else {
         return Err(invalid_config(format!(
             "The target topic '{target}' in {DELIVER_TO} does not exist. Create it first, in a separate request."
         )));
     };
-    if config(image, target, DELIVER_TO).is_some()
-        && config(image, target, DELIVER_DELAY_MS).is_none()
-    {
+    // In a second schedule topic, delivered records with the same key would replace each other. This also prevents cycles.
+    if config(image, target, DELIVER_TO).is_some() {
         return Err(invalid_config(format!(
-            "The target topic {target} is a schedule topic without {DELIVER_DELAY_MS}, so it would reject the \
-             delivered records. Choose an ordinary topic, or a schedule topic with a fixed delay."
+            "The target topic {target} is a schedule topic. Set {DELIVER_TO} to an ordinary topic."
         )));
     }
     let actual = match topic.assignments.len() {
@@ -119,33 +108,6 @@ pub(super) fn check_creation(
         return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
     Ok(())
-}
-
-/// Rejects a cycle, which is possible if an existing schedule topic names `topic` as its deleted target. The messages
-/// omit the other topics of the chain, because the client may not be authorized to describe them.
-fn check_chain(
-    image: &MetadataImage,
-    topic: &Arc<str>,
-    target: &Arc<str>,
-    new_targets: &NewTargets,
-) -> Result<(), ApiError> {
-    let mut current = target;
-    for _ in 0..CHAIN_LENGTH_MAX {
-        if current == topic {
-            return Err(invalid_config(format!(
-                "{DELIVER_TO}={target} would create a cycle in which records return to {topic}. Choose another \
-                 target."
-            )));
-        }
-        match new_targets.get(current).or_else(|| config(image, current, DELIVER_TO)) {
-            Some(next) => current = next,
-            None => return Ok(()),
-        }
-    }
-    Err(invalid_config(format!(
-        "{DELIVER_TO}={target} would create a chain of more than {CHAIN_LENGTH_MAX} schedule topics. Choose another \
-         target."
-    )))
 }
 
 /// Rejects turning an existing topic into a schedule topic. Its records have no valid delivery times, and the Write
@@ -194,7 +156,7 @@ pub(super) fn check_brokers(image: &MetadataImage) -> Result<(), ApiError> {
 }
 
 /// Raises [`DELIVER_VERSION`] if `out` creates the first schedule topic of the cluster. An older release then
-/// refuses to start, because its log cleaner would drop the pending records that have no key.
+/// fails at startup, because its log cleaner would drop the pending records that have no key.
 pub(super) fn finalize_feature(image: &MetadataImage, out: &mut Vec<MetadataRecord>) {
     let sets_target = |record: &MetadataRecord| match record {
         MetadataRecord::Config { name, .. } => **name == *DELIVER_TO,

@@ -1,4 +1,4 @@
-//! Tests the restore of schedule topics and the limit on chains. `scenarios/schedule_topics.txt` has the other rules.
+//! Tests the restore of schedule topics. `scenarios/schedule_topics.txt` has the other rules.
 
 use protocol_codec::{ErrorCode, LeaderEpoch, ProducerId, Uuid};
 
@@ -46,19 +46,4 @@ fn restore_ignores_targets_but_needs_upgraded_brokers() {
     assert_eq!(restore(&mut cluster, topics), Ok(()));
     assert_eq!(cluster.image.topics.iter().count(), 3);
     assert_eq!(cluster.image.features.level(DELIVER_VERSION), 1);
-}
-
-#[test]
-fn chains_have_at_most_100_schedule_topics() {
-    let mut cluster = ScenarioCluster::default();
-    cluster.run(&format!("register 1 {DELIVER_VERSION}=1"));
-    cluster.run("unfence 1");
-    cluster.run("create t0");
-    let mut extend = |n: usize| {
-        cluster.run(&format!("create t{n} {DELIVER_TO}=t{} barnabas.deliver.delay.ms=1", n - 1))
-    };
-    for n in 1..=100 {
-        assert!(extend(n).contains("2 partition(s)"), "topic {n}");
-    }
-    assert!(extend(101).contains("a chain of more than 100 schedule topics"));
 }

@@ -166,6 +166,23 @@ fn transactions_take_effect_at_commit() {
 }
 
 #[test]
+fn large_backlog_after_an_open_transaction_does_not_hold_earlier_records() {
+    let (fixture, mut topics) = Fixture::start(&[], &[]);
+    let client = &mut fixture.client();
+    let mut producer = Producer::start(client, "unrelated");
+    topics.schedule.write(&[Record::new("earlier").key("a").delay(5 * MINUTE_MS)]);
+    write_in_transaction(&mut producer, client, &[Record::new("open").key("b").delay(HOUR_MS)]);
+    // These 2.4 MB are more than the broker reads in one step.
+    for key in 0..4 {
+        topics.schedule.write(&[Record::new("v".repeat(600_000)).key(key).delay(HOUR_MS)]);
+    }
+    fixture.shift_clock(6 * MINUTE_MS);
+    assert_eq!(topics.target.read_until(|record| record.value() == "earlier").len(), 1);
+    // The commit would fail if the record had waited for the transaction to time out.
+    assert_eq!(retry_transient(|| producer.end(&mut fixture.client(), 5, true)), 0);
+}
+
+#[test]
 fn backlog_larger_than_the_index_is_delivered_by_time_and_offset() {
     const RECORDS: usize = 3_000;
     let (mut fixture, mut topics) =
@@ -250,18 +267,18 @@ fn records_wait_for_a_deleted_target() {
 }
 
 #[test]
-fn schedule_topics_form_chains_but_no_cycles() {
-    let (fixture, mut topics) = Fixture::start(&[], &[("barnabas.deliver.delay.ms", "0")]);
-    let client = &mut fixture.client();
-    let configs = [("barnabas.deliver.to", SCHEDULE), ("barnabas.deliver.delay.ms", "0")];
-    create_topic(client, "first", 1, &configs);
-    PartitionClient::new(&fixture.node.bootstrap(), "first").write(&[Record::new("chained")]);
-    let delivered = topics.target.read_until(|record| record.value() == "chained");
-    assert_eq!(delivered[0].header("barnabas-origin"), format!("{SCHEDULE}/0/0"));
-
-    delete_target(client);
-    let result = try_create_topic(client, TARGET, 1, &configs);
-    assert!(result.error_message.as_deref().is_some_and(|it| it.contains("cycle")), "{result:?}");
+fn schedule_topics_form_neither_chains_nor_cycles() {
+    let (fixture, _topics) = Fixture::start(&[], &[("barnabas.deliver.delay.ms", "0")]);
+    let assert_rejected = |topic: &str| {
+        let configs = [("barnabas.deliver.to", SCHEDULE), ("barnabas.deliver.delay.ms", "0")];
+        let result = try_create_topic(&mut fixture.client(), topic, 1, &configs);
+        assert_eq!(result.error_code, ErrorCode::InvalidConfig.code(), "{result:?}");
+        let message = result.error_message.as_deref().unwrap();
+        assert!(message.contains("is a schedule topic"), "{message}");
+    };
+    assert_rejected("first");
+    delete_target(&mut fixture.client());
+    assert_rejected(TARGET);
 }
 
 #[test]
@@ -320,5 +337,22 @@ fn invalid_records_are_rejected_with_the_name_of_the_header() {
     configs::set(&mut fixture.client(), (TOPIC, TARGET), &[("max.message.bytes", "1000")]);
     let large = Record::new("v".repeat(1_000)).delay(0);
     assert_rejected(large, ErrorCode::MessageTooLarge, "max.message.bytes");
+    assert_eq!(topics.due_values(), NONE);
+}
+
+/// The record fits in the default `max.message.bytes`, but not after Snappy has enlarged its random bytes.
+#[test]
+fn record_that_the_compression_of_the_target_makes_too_large_is_rejected() {
+    let (fixture, mut topics) = Fixture::start(&[], &[("barnabas.deliver.delay.ms", "0")]);
+    let client = &mut fixture.client();
+    configs::set(client, (TOPIC, TARGET), &[("compression.type", "snappy")]);
+    let mut rng = SeededRng::new(1);
+    let value: Vec<u8> = (0..1_048_350).map(|_| rng.below(256) as u8).collect();
+    let mut batch = BatchBuilder::new();
+    batch.append(now_ms(), None, Some(&value), &[]).unwrap();
+    let response = client.call(9, &produce_request(SCHEDULE, batch, &[]));
+    let result = &response.responses[0].partition_responses[0];
+    assert_eq!(result.error_code, ErrorCode::MessageTooLarge.code(), "{result:?}");
+    assert!(format!("{result:?}").contains("the target topic"), "{result:?}");
     assert_eq!(topics.due_values(), NONE);
 }
