@@ -151,7 +151,7 @@ macro_rules! api_table {
     ApiVersions                  0..=5   api_versions                 Universal Short [SASL]
         => unchecked "only lists the supported APIs";
     CreateTopics                 2..=7   create_topics                Universal Short [CONFIGS]
-        => handler [Create Cluster, Create Topic, DescribeConfigs Topic, Write Topic];
+        => handler [Create Cluster, Create Topic, DescribeConfigs Topic, Write Topic, Alter Cluster];
     DeleteTopics                 1..=6   delete_topics                Universal Short
         => handler [Delete Cluster, Describe Topic, Delete Topic];
     DeleteRecords                0..=2   delete_records               Clients   Long
@@ -267,7 +267,8 @@ macro_rules! api_table {
     ReadShareGroupStateSummary   0..=1   read_share_group_state_summary Clients Short overlaps
         => handler [ClusterAction Cluster];
     StreamsGroupHeartbeat        0..=1   streams_group_heartbeat      Clients   Short
-        => handler [Read Group, Describe Topic, Create Cluster, Create Topic, DescribeConfigs Topic, Write Topic];
+        => handler [Read Group, Describe Topic, Create Cluster, Create Topic, DescribeConfigs Topic, Write Topic,
+                    Alter Cluster];
     StreamsGroupDescribe         0..=1   streams_group_describe       Clients   Long [LISTING]
         => handler [Describe Group, Describe Topic];
     DescribeShareGroupOffsets    0..=1   describe_share_group_offsets Clients   Long [LISTING]

@@ -8,6 +8,7 @@ use broker_config::describe;
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use controller::command::{CreateTopicResult, CreateTopics, CreatedTopic, NewTopic};
+use controller::image::features::DELIVER_VERSION;
 use controller::state::schedule::DELIVER_TO;
 use controller::state::topic_name::CLUSTER_METADATA_TOPIC;
 use controller::{ApiError, Command, CommandOutcome};
@@ -48,14 +49,13 @@ pub(super) async fn create(
             || may_create_all
             || broker.allows(context, Operation::Create, resource)
     };
-    let (unique, denied): (Vec<_>, Vec<_>) = unique.into_iter().partition(may_create);
-    // This check precedes the controller's, so that the response does not reveal whether the target exists.
-    let may_deliver = |topic: &CreatableTopic| {
-        let configs = topic.configs.iter().filter(|config| *config.name == *DELIVER_TO);
-        let mut targets = configs.filter_map(|config| config.value.as_deref());
-        targets.all(|target| broker.allows(context, Operation::Write, Resource::Topic(target)))
-    };
-    let (unique, denied_target): (Vec<_>, Vec<_>) = unique.into_iter().partition(may_deliver);
+    let (mut unique, denied): (Vec<_>, Vec<_>) = unique.into_iter().partition(may_create);
+    let mut denied_schedules = Vec::new();
+    unique.retain(|topic| {
+        let Err(error) = authorize_schedule(broker, context, topic) else { return true };
+        denied_schedules.push(failure(topic.name.clone(), error));
+        false
+    });
     let command = CreateTopics {
         topics: unique.iter().map(new_topic).collect(),
         validate_only: request.validate_only,
@@ -81,14 +81,38 @@ pub(super) async fn create(
         let code = Resource::Topic(&topic.name).denied();
         failure(topic.name, ApiError::new(code, "Authorization failed."))
     }));
-    topics.extend(denied_target.into_iter().map(|topic| {
-        let message =
-            format!("Creating a schedule topic requires Write on the topic in {DELIVER_TO}.");
-        failure(topic.name, ApiError::new(ErrorCode::TopicAuthorizationFailed, message))
-    }));
+    topics.extend(denied_schedules);
     let repeated = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     topics.extend(duplicates.into_iter().map(|name| failure(name, repeated.clone())));
     Response { topics, throttle_time_ms }
+}
+
+/// Checks the additional permissions for a schedule topic, and accepts any other topic. It precedes the controller's
+/// validation, so that the response does not reveal whether the target exists.
+fn authorize_schedule(
+    broker: &Broker,
+    context: &RequestContext,
+    topic: &CreatableTopic,
+) -> Result<(), ApiError> {
+    let configs = topic.configs.iter().filter(|config| *config.name == *DELIVER_TO);
+    let targets: Vec<&str> = configs.filter_map(|config| config.value.as_deref()).collect();
+    if !targets
+        .iter()
+        .all(|target| broker.allows(context, Operation::Write, Resource::Topic(target)))
+    {
+        let message =
+            format!("Creating a schedule topic requires Write on the topic in {DELIVER_TO}.");
+        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, message));
+    }
+    let is_first = !targets.is_empty() && broker.image().features.level(DELIVER_VERSION) == 0;
+    if is_first && !broker.allows(context, Operation::Alter, Resource::Cluster) {
+        let message = format!(
+            "The first schedule topic raises {DELIVER_VERSION}, which prevents a rollback, so it requires Alter on the \
+             cluster."
+        );
+        return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, message));
+    }
+    Ok(())
 }
 
 /// Splits the topics into those listed once and the names listed more than once.

@@ -31,9 +31,11 @@ fn row(api: &'static Api) -> ApiRow {
     if api.key == ApiKey::ExpireDelegationToken {
         permissions.clear();
     }
-    // Kafka has no schedule topics, whose creation needs this permission. `schedule/rules.rs` covers it.
+    // Kafka has no schedule topics, whose creation needs these permissions. `schedule/rules.rs` covers them.
     if [ApiKey::CreateTopics, ApiKey::StreamsGroupHeartbeat].contains(&api.key) {
-        permissions.retain(|action| *action != (Operation::Write, ResourceType::Topic));
+        let for_schedules =
+            [(Operation::Write, ResourceType::Topic), (Operation::Alter, ResourceType::Cluster)];
+        permissions.retain(|action| !for_schedules.contains(action));
     }
     ApiRow { name: api.key.name(), versions: api.versions.clone(), permissions }
 }
