@@ -92,7 +92,6 @@ pub struct PendingRecord {
     pub due_ms: i64,
     /// The key that reschedules or cancels the record.
     pub key: Option<Vec<u8>>,
-    pub value_bytes: usize,
 }
 
 impl Scheduler {
@@ -195,7 +194,7 @@ impl Scheduler {
         blocking::allow(work)
     }
 
-    /// Charges a batch of `records` to the rate limit, and returns the time at which it may be delivered.
+    /// Charges a delivered batch of `records` to the rate limit, and returns the time until which the partition must wait.
     pub(crate) fn reserve_rate(&self, records: usize) -> Instant {
         let rate = self.config.load().deliver.max_records_per_second.max(1);
         let mut next_batch = self.next_batch.lock();
@@ -229,22 +228,25 @@ impl SchedulePartition {
     }
 
     /// Returns up to `limit` pending records in the order of delivery. It lists only records that are in the index, so
-    /// neither the batch in flight nor all records of a large backlog. It blocks on the disk.
+    /// neither the batch in flight nor all records of a large backlog. It takes turns with the other readers of the disk.
     ///
     /// # Errors
     /// The log cannot be read.
-    pub fn pending(&self, limit: usize) -> Result<Vec<PendingRecord>, DeliveryError> {
+    pub async fn pending(
+        &self,
+        scheduler: &Scheduler,
+        limit: usize,
+    ) -> Result<Vec<PendingRecord>, DeliveryError> {
+        scheduler.read(&self.log, || self.read_pending(limit)).await
+    }
+
+    fn read_pending(&self, limit: usize) -> Result<Vec<PendingRecord>, DeliveryError> {
         let positions = self.index.lock().first_within(limit, LISTED_BYTES_MAX, None);
         let records = FetchedRecords::read(&self.log, positions.iter().map(|it| it.offset))?;
         let pending = positions.iter().filter_map(|position| {
             let (record, _) = records.get(position.offset)?;
-            let (key, value_bytes) = (record.key.map(<[u8]>::to_vec), record.value?.len());
-            Some(PendingRecord {
-                offset: position.offset,
-                due_ms: position.due_ms,
-                key,
-                value_bytes,
-            })
+            let key = record.key.map(<[u8]>::to_vec);
+            Some(PendingRecord { offset: position.offset, due_ms: position.due_ms, key })
         });
         Ok(pending.collect())
     }

@@ -7,7 +7,7 @@ use broker_client::admin::schedule::{
     Backlog, BrokerPending, BrokerTopic, KEY_BYTES_MAX, Key, PENDING_RECORDS_MAX, PartitionStatus,
     PendingRecord, ScheduleRequest,
 };
-use broker_schedule::SchedulePartition;
+use broker_schedule::{SchedulePartition, Scheduler};
 use broker_security::context::RequestContext;
 use broker_security::{Operation, Resource};
 use bytes::Bytes;
@@ -29,10 +29,14 @@ pub(crate) async fn handle(
     context: &RequestContext,
     request: Request,
 ) -> Response {
-    Response::from_result(execute(broker, context, &request.body))
+    Response::from_result(execute(broker, context, &request.body).await)
 }
 
-fn execute(broker: &Broker, context: &RequestContext, body: &[u8]) -> Result<Bytes, ApiError> {
+async fn execute(
+    broker: &Broker,
+    context: &RequestContext,
+    body: &[u8],
+) -> Result<Bytes, ApiError> {
     let image = broker.image();
     let find = |operation, name: &str| {
         if !broker.allows(context, operation, Resource::Topic(name)) {
@@ -68,7 +72,8 @@ fn execute(broker: &Broker, context: &RequestContext, body: &[u8]) -> Result<Byt
         }
         ScheduleRequest::Pending { topic, limit } => {
             let partitions = of_topic(&led, &find(Operation::Read, &topic)?.name);
-            encode_body(&pending(partitions, limit.min(PENDING_RECORDS_MAX))?)
+            let limit = limit.min(PENDING_RECORDS_MAX);
+            encode_body(&pending(broker.scheduler(), partitions, limit).await?)
         }
     }
 }
@@ -95,7 +100,11 @@ fn status(partition: &SchedulePartition, now_ms: i64) -> Option<PartitionStatus>
     })
 }
 
-fn pending(partitions: &[Arc<SchedulePartition>], limit: usize) -> Result<BrokerPending, ApiError> {
+async fn pending(
+    scheduler: &Scheduler,
+    partitions: &[Arc<SchedulePartition>],
+    limit: usize,
+) -> Result<BrokerPending, ApiError> {
     let mut response = BrokerPending::default();
     for partition in partitions {
         let (status, index) = (partition.status(), partition.topic_partition().partition);
@@ -109,7 +118,7 @@ fn pending(partitions: &[Arc<SchedulePartition>], limit: usize) -> Result<Broker
             continue;
         }
         let failed = |error| ApiError::new(ErrorCode::UnknownServerError, format!("{error}"));
-        let records = partition.pending(limit).map_err(failed)?;
+        let records = partition.pending(scheduler, limit).await.map_err(failed)?;
         response.records.extend(records.into_iter().map(|record| PendingRecord {
             partition: index,
             offset: record.offset.0,
