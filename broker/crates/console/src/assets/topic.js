@@ -60,7 +60,10 @@ export async function topicView(context, name, tabId = "records") {
   const tabBar = topicTabs(name, activeTab, activeTab === "schedule");
   // One request is enough, because a topic is a schedule topic from its creation or never.
   const addScheduleTab = async () => {
-    if (activeTab !== "schedule" && await get(`${topicPath(name)}/schedule`, {}, signal)) tabBar.replaceWith(topicTabs(name, activeTab, true));
+    if (activeTab === "schedule") return;
+    // Status 501 means that a broker runs an older release, which has no schedule topics.
+    const schedule = await get(`${topicPath(name)}/schedule`, {}, signal).catch((error) => (error.status === 501 ? null : Promise.reject(error)));
+    if (schedule) tabBar.replaceWith(topicTabs(name, activeTab, true));
   };
   const refreshSummary = async () => {
     // The user may be allowed to read a topic but not its configs.
