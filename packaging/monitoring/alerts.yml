@@ -71,7 +71,7 @@ groups:
           runbook: docs/TIERED-STORAGE.md#troubleshooting
 
       - alert: BarnabasDeliveryLate
-        expr: max without (instance, pod, partition) (barnabas_schedule_lateness_seconds > 60 or barnabas_schedule_blocked == 1)
+        expr: max without (instance, pod, partition) (barnabas_schedule_overdue_seconds > 60 or barnabas_schedule_blocked == 1)
         for: 5m
         labels: {severity: warning}
         annotations:

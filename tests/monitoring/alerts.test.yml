@@ -416,10 +416,10 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'barnabas_schedule_lateness_seconds{job="good", topic="t", partition="0"}', values: 5x60}
+      - {series: 'barnabas_schedule_overdue_seconds{job="good", topic="t", partition="0"}', values: 5x60}
       - {series: 'barnabas_schedule_blocked{job="good", topic="t", partition="0"}', values: 0x60}
-      - {series: 'barnabas_schedule_lateness_seconds{job="bad", topic="late", partition="0"}', values: 0+60x60}
-      - {series: 'barnabas_schedule_lateness_seconds{job="bad", topic="late", partition="1"}', values: 0+60x60}
+      - {series: 'barnabas_schedule_overdue_seconds{job="bad", topic="late", partition="0"}', values: 0+60x60}
+      - {series: 'barnabas_schedule_overdue_seconds{job="bad", topic="late", partition="1"}', values: 0+60x60}
       - {series: 'barnabas_schedule_blocked{job="bad", topic="blocked", partition="0"}', values: 1x60}
     alert_rule_test:
       - eval_time: 1h

@@ -36,7 +36,7 @@ VARIABLES = {"$namespace": ".*", "$job": "barnabas", "$topic": ".*", "$__rate_in
 EXPORTED_ON_FAILURE = {
     "barnabas_blocked_readers_seconds",
     "barnabas_schedule_blocked",
-    "barnabas_schedule_lateness_seconds",
+    "barnabas_schedule_overdue_seconds",
     "barnabas_share_dead_letter_copies_omitted_total",
     "barnabas_share_records_archived_total",
     "barnabas_tier_failing_partitions",

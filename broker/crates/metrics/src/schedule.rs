@@ -35,7 +35,7 @@ pub fn collect(scheduler: &Scheduler, now_ms: i64, out: &mut Exposition) {
             out.gauge("barnabas_schedule_pending_records", help, &labels, status.pending as f64);
             let help = "Time since the next record became due, or 0 if none is due.";
             let seconds = status.lateness_ms(now_ms) as f64 / 1e3;
-            out.gauge("barnabas_schedule_lateness_seconds", help, &labels, seconds);
+            out.gauge("barnabas_schedule_overdue_seconds", help, &labels, seconds);
         }
     }
     let counts = scheduler.lateness().counts();
