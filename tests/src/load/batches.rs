@@ -1,11 +1,10 @@
 //! The record batches that the loads send.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use bytes::Bytes;
 use protocol_codec::records::{BatchBuilder, Compression};
 
 use crate::rng::SeededRng;
+use crate::schedule::now_ms;
 
 /// Returns an uncompressed batch of `records` records without keys, whose values have `record_size` bytes.
 #[must_use]
@@ -51,9 +50,4 @@ pub fn json_events(compression: Compression, min_bytes: usize) -> (Bytes, usize)
     }
     let uncompressed = builder.uncompressed_size();
     (builder.build().expect("a small batch"), uncompressed)
-}
-
-fn now_ms() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
-    i64::try_from(now.as_millis()).expect("before the year 292278994")
 }
