@@ -152,7 +152,7 @@ impl TopicStatus {
 }
 
 impl Key {
-    /// Returns the first [`KEY_BYTES_MAX`] bytes of `key`. Text is not cut within a character.
+    /// Returns the first [`KEY_BYTES_MAX`] bytes of `key`. Text is truncated at a character boundary.
     pub fn truncated(key: &[u8]) -> Self {
         let start = key.get(..KEY_BYTES_MAX).unwrap_or(key);
         match std::str::from_utf8(start) {
