@@ -1,4 +1,4 @@
-//! Inter-broker connections for coordinators and partition leaders: one per broker, opened on first use and kept.
+//! Inter-broker connections for coordinators and partition leaders: one per broker and [`Link`], opened on first use and kept.
 //!
 //! A broker never connects to itself. A single node has no credentials for its own listener, so callers handle the
 //! local case in-process.
@@ -13,9 +13,9 @@ use bytes::Bytes;
 use controller::BoxFuture;
 use protocol_codec::messages::{Request, produce};
 use protocol_codec::wire::Records;
-use protocol_codec::{BrokerId, ErrorCode, StrBytes};
+use protocol_codec::{ApiKey, BrokerId, ErrorCode, StrBytes};
 
-use crate::node::NodeContext;
+use crate::node::{Link, NodeContext};
 
 /// A topic name and a partition index.
 pub(crate) type TopicPartitionKey = (StrBytes, i32);
@@ -73,7 +73,8 @@ pub(crate) async fn send_to_leader<R: Request>(
     version: i16,
     request: &R,
 ) -> Result<R::Response, ErrorCode> {
-    let client = client_for(node, leader).ok_or(ErrorCode::LeaderNotAvailable)?;
+    let link = if R::KEY == ApiKey::Produce { Link::Produce } else { Link::Coordinators };
+    let client = client_on(node, leader, link).ok_or(ErrorCode::LeaderNotAvailable)?;
     let response = tokio::select! {
         response = client.call(version, request) => response,
         // A frozen broker may keep its connections open.
@@ -88,6 +89,10 @@ pub(crate) async fn send_to_leader<R: Request>(
 
 /// Returns the connection to another broker's registered address. Returns `None` for this broker.
 pub(crate) fn client_for(node: &NodeContext, id: BrokerId) -> Option<Client> {
+    client_on(node, id, Link::Coordinators)
+}
+
+fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client> {
     if id == node.node_id {
         return None;
     }
@@ -96,12 +101,12 @@ pub(crate) fn client_for(node: &NodeContext, id: BrokerId) -> Option<Client> {
     let endpoint = image.brokers.get(id)?.endpoint(&listener)?;
     let address = Address { host: endpoint.host.clone(), port: endpoint.port };
     let mut clients = node.links.0.lock();
-    if clients.get(&id).is_none_or(|client| *client.address() != address) {
+    if clients.get(&(id, link)).is_none_or(|client| *client.address() != address) {
         let client_id = format!("broker-{}-coordinators", node.node_id).into();
         let config = ClientConfig::for_peer(&node.config().peers, node.to_brokers.clone());
-        clients.insert(id, Client::connect(address, ClientConfig { client_id, ..config }));
+        clients.insert((id, link), Client::connect(address, ClientConfig { client_id, ..config }));
     }
-    clients.get(&id).cloned()
+    clients.get(&(id, link)).cloned()
 }
 
 /// Waits until `leader` no longer leads all of these partitions.

@@ -48,4 +48,12 @@ impl NodeContext {
 
 /// Connections to the other brokers, by id.
 #[derive(Debug, Default)]
-pub(crate) struct InterBrokerClients(pub(crate) Mutex<HashMap<BrokerId, Client>>);
+pub(crate) struct InterBrokerClients(pub(crate) Mutex<HashMap<(BrokerId, Link), Client>>);
+
+/// The purpose of a connection to another broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Link {
+    Coordinators,
+    /// Responses arrive in order, so a write that waits for a slow follower would delay the coordinators' requests.
+    Produce,
+}
