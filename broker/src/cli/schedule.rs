@@ -144,7 +144,7 @@ impl CancelArgs {
         };
         let partitions = schedule::cancel(cluster, topic, self.partition, &key, config).await?;
         print_done(&format!(
-            "Wrote the cancellation to {} of {topic}. It has no effect on a record that was already delivered.",
+            "Wrote the cancellation to {} of {topic}. It has no effect if no such record is pending.",
             counted(partitions.len(), "partition")
         ));
         Ok(())

@@ -8,7 +8,7 @@ use thiserror::Error;
 
 const FORMAT_VERSION: i16 = 1;
 
-/// The place of a record in the order of delivery: by time, and then by offset.
+/// The position of a record in the order of delivery: by time, and then by offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
     /// The delivery time in milliseconds since the Unix epoch.
@@ -20,7 +20,8 @@ pub struct Position {
 ///
 /// It is a union of ranges, each of which has the records below an offset and before a position. One range is the
 /// normal case. There are more for a while if records become visible after later ones were delivered, because their
-/// transaction was open or the clock was set back.
+/// transaction was open or the clock was set back. A range is removed once a later one covers it, so their number is
+/// limited by the number of such events during one backlog.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Finished(Vec<(Offset, Position)>);
 

@@ -22,7 +22,7 @@ use storage::schedule::{InFlight, PROGRESS_KEY, Position, Progress};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::error::DeliveryError;
-use crate::reader::{FetchedRecords, extend_index, find_progress, first_contested};
+use crate::reader::{FetchedRecords, extend_index, extend_preview, find_progress};
 use crate::scheduler::{SchedulePartition, Scheduler};
 use crate::target::{Target, append_delivered, stamp};
 
@@ -41,6 +41,10 @@ const SLEEP_MAX_MS: i64 = 1_000;
 /// How long the target must reject the sequence number before the batch gets a new producer ID. The target has then lost
 /// records. Before that, the response may come from a former leader, while the current one already has the batch.
 const SEQUENCE_GAP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a transaction may hold back later records before the status reports it. It is the default of
+/// `transaction.timeout.ms`.
+const OPEN_TRANSACTION_REPORT_AFTER: Duration = Duration::from_secs(60);
 
 /// The broker as seen by the task of one partition in one leader epoch.
 pub trait Host {
@@ -90,12 +94,14 @@ struct Delivery<'a, H> {
     is_loaded: bool,
     /// `progress` is committed in this leader epoch, or it has no batch and was read from the log.
     is_committed: bool,
-    /// Kept while due records wait for uncommitted ones, so that newer uncommitted records cannot starve them.
-    barrier: Option<Barrier>,
+    /// The first record is due, but an uncommitted record may replace or cancel it.
+    is_contested: bool,
     fetched: FetchedRecords,
     /// The delivery times of the batch in flight, unless an earlier leader has built it.
     in_flight_due_ms: Vec<i64>,
     sequence_rejected_since: Option<Instant>,
+    /// The first offset of the oldest open transaction, and the time at which it was first seen.
+    open_transaction: Option<(Offset, Instant)>,
 }
 
 /// Delivers the records of `partition`, and retries after every error. It never returns. The caller drops the future
@@ -112,15 +118,17 @@ pub async fn deliver(
         progress: Progress::default(),
         is_loaded: false,
         is_committed: false,
-        barrier: None,
+        is_contested: false,
         fetched: FetchedRecords::default(),
         in_flight_due_ms: Vec::new(),
         sequence_rejected_since: None,
+        open_transaction: None,
     };
     let mut backoff = RETRY_BACKOFF_MIN;
     loop {
         let result = delivery.step().await;
-        let error = result.as_ref().err().map(ToString::to_string);
+        let transaction = delivery.check_open_transaction();
+        let error = result.as_ref().err().or(transaction.as_ref().err()).map(ToString::to_string);
         let previous = std::mem::replace(&mut partition.status.lock().error, error.clone());
         if let Some(error) = error.filter(|error| Some(error) != previous.as_ref()) {
             tracing::warn!(partition = %partition.topic_partition(), "Delayed delivery is blocked: {error}");
@@ -139,18 +147,19 @@ pub async fn deliver(
 impl<H: Host> Delivery<'_, H> {
     /// Delivers at most one batch. Returns whether there may be more to do right away.
     async fn step(&mut self) -> Result<bool, DeliveryError> {
-        let (now_ms, log) = (self.host.now_ms(), &self.partition.log);
-        // After the clock was set back, records beyond the kept end offset can be due before the kept time.
-        let kept = self.barrier.take().filter(|kept| kept.now_ms <= now_ms);
-        let barrier = kept.unwrap_or_else(|| Barrier { now_ms, end: log.log_end_offset() });
+        let now_ms = self.host.now_ms();
+        let barrier = Barrier { now_ms, end: self.partition.log.log_end_offset() };
         self.load_progress().await?;
         self.update_index().await?;
         self.publish_status();
-        if self.progress.in_flight.is_none() && !self.prepare_batch(barrier).await? {
-            self.fetched = FetchedRecords::default();
-            // Without this record, a new leader would send the last batch again, possibly after its producer has expired.
-            self.commit().await?;
-            return Ok(false);
+        if self.progress.in_flight.is_none() {
+            let prepared = self.prepare_batch(barrier).await;
+            if !matches!(prepared, Ok(true)) {
+                self.fetched = FetchedRecords::default();
+                // Without this record, a new leader would send the last batch again, possibly after its producer has expired.
+                self.commit().await?;
+                return prepared;
+            }
         }
         self.send().await?;
         Ok(true)
@@ -159,12 +168,31 @@ impl<H: Host> Delivery<'_, H> {
     /// Waits until a record is due or the log changes.
     async fn wait(&self) {
         let first = self.partition.index.lock().first();
-        let Some(first) = first else { return self.host.log_changed().await };
-        let until_due_ms = first.due_ms.saturating_sub(self.host.now_ms()).saturating_add(1);
-        let ms = if self.barrier.is_some() { SLEEP_MAX_MS } else { until_due_ms.min(SLEEP_MAX_MS) };
+        if first.is_none() && self.open_transaction.is_none() {
+            return self.host.log_changed().await;
+        }
+        let due_ms = first.map_or(i64::MAX, |first| first.due_ms);
+        let until_due_ms = due_ms.saturating_sub(self.host.now_ms()).saturating_add(1);
+        let ms = if self.is_contested { SLEEP_MAX_MS } else { until_due_ms.min(SLEEP_MAX_MS) };
         if ms > 0 {
             let _elapsed =
                 timeout(Duration::from_millis(ms.unsigned_abs()), self.host.log_changed()).await;
+        }
+    }
+
+    /// Fails if one transaction has been open for a long time. The records behind it are not even counted as pending.
+    fn check_open_transaction(&mut self) -> Result<(), DeliveryError> {
+        let log = &self.partition.log;
+        // In this order, so that a concurrent commit does not look like an open transaction.
+        let (high_watermark, stable) = (log.high_watermark(), log.last_stable_offset());
+        let same = self.open_transaction.filter(|(first, _)| *first == stable);
+        self.open_transaction =
+            (stable < high_watermark).then(|| same.unwrap_or((stable, Instant::now())));
+        match self.open_transaction {
+            Some((first, since)) if since.elapsed() >= OPEN_TRANSACTION_REPORT_AFTER => {
+                Err(DeliveryError::OpenTransaction(first))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -223,19 +251,16 @@ impl<H: Host> Delivery<'_, H> {
     /// Moves the first due records from the index to the progress. Returns whether there were any.
     async fn prepare_batch(&mut self, barrier: Barrier) -> Result<bool, DeliveryError> {
         let (scheduler, SchedulePartition { log, index, .. }) = (self.scheduler, self.partition);
-        let (first, indexed_end) = {
-            let index = index.lock();
-            (index.first(), index.end)
-        };
-        let mut before = barrier.first_not_due();
-        let Some(first) = first.filter(|first| *first < before) else { return Ok(false) };
-        if indexed_end < barrier.end {
-            let contested =
-                scheduler.read(log, || first_contested(log, &index.lock(), barrier.end)).await?;
-            before = contested.map_or(before, |contested| contested.min(before));
+        let (first, not_due) = (index.lock().first(), barrier.first_not_due());
+        self.is_contested = false;
+        let Some(first) = first.filter(|first| *first < not_due) else { return Ok(false) };
+        while index.lock().preview().end < barrier.end {
+            scheduler.read(log, || extend_preview(log, &mut index.lock(), barrier.end)).await?;
         }
-        if first >= before {
-            self.barrier = Some(barrier);
+        let contested = index.lock().preview().first_contested;
+        let before = contested.map_or(not_due, |contested| contested.min(not_due));
+        self.is_contested = first >= before;
+        if self.is_contested {
             return Ok(false);
         }
         // Records that are in the progress can no longer be cancelled, so they stay out of it while the target is down.
@@ -305,7 +330,7 @@ impl<H: Host> Delivery<'_, H> {
         let target = self.target()?;
         let batch =
             stamp(&in_flight.batch, producer_id, self.progress.sequence, self.host.now_ms());
-        let batch = batch.map_err(|error| DeliveryError::Progress(error.to_string()))?;
+        let batch = batch.map_err(DeliveryError::InvalidBatch)?;
         let result = self.host.produce(&target, batch).await;
         self.check_sequence(result).await?;
         result.map_err(|code| DeliveryError::Rejected(target.topic, code))?;

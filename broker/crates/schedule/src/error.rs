@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
+use protocol_codec::records::BatchError;
 use protocol_codec::{ErrorCode, Offset};
 use storage::ReadError;
 
@@ -15,11 +16,11 @@ pub enum DeliveryError {
     NoTargetPartition(Arc<str>, i32),
     #[error("the target partition {0}-{1} has no leader: start one of its replicas")]
     NoTargetLeader(Arc<str>, i32),
+    #[error("the target topic {0} is a schedule topic: recreate {0} as an ordinary topic")]
+    TargetIsSchedule(Arc<str>),
     #[error(
-        "the target topic {0} is a schedule topic without barnabas.deliver.delay.ms: recreate it"
+        "the write to the target topic {0} failed with {1}: check its in-sync replicas, max.message.bytes and cleanup.policy"
     )]
-    TargetNeedsTime(Arc<str>),
-    #[error("the write to the target topic {0} failed with {1}")]
     Rejected(Arc<str>, ErrorCode),
     #[error(
         "the record at offset {0} cannot be delivered, because {1}. Alternatively, cancel the record"
@@ -29,12 +30,19 @@ pub enum DeliveryError {
     ProducerId(ErrorCode),
     #[error("cannot write the progress record to the schedule topic: {0}")]
     Progress(String),
+    #[error(
+        "the records from offset {0} on wait for a transaction that has been open for over a minute: \
+         find it with barnabas txn list"
+    )]
+    OpenTransaction(Offset),
+    #[error("the batch in the progress record is corrupt: {0}")]
+    InvalidBatch(BatchError),
     #[error("cannot read the schedule topic: {0}")]
     Read(#[from] ReadError),
     #[error("cannot read the schedule topic: {0}")]
     Io(#[from] io::Error),
     #[error(
-        "the schedule topic is corrupt at offset {0}: {1}. Move the leadership to another replica"
+        "the schedule topic is corrupt at offset {0}: {1}. Elect another replica as the leader"
     )]
     Corrupt(Offset, String),
 }

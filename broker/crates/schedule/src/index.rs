@@ -40,6 +40,17 @@ struct Overflow {
     count: u64,
 }
 
+/// The possible effect of the records that follow [`Index::end`], which are not committed yet.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Preview {
+    /// The value of [`Index::end`] for which the preview is valid.
+    start: Offset,
+    /// The offset after the last record that was read.
+    pub(crate) end: Offset,
+    /// The first record of the index that one of them would replace or cancel.
+    pub(crate) first_contested: Option<Position>,
+}
+
 #[derive(Debug)]
 pub(crate) struct Index {
     hasher: KeyHasher,
@@ -51,6 +62,7 @@ pub(crate) struct Index {
     /// The range that the last [`Index::restart_if_exhausted`] has proved to have no pending record. Without it, a
     /// rescan could fill the index with the same cancelled records forever.
     exhausted: Finished,
+    preview: Option<Preview>,
     /// The offset of the next record to apply.
     pub(crate) end: Offset,
 }
@@ -65,6 +77,7 @@ impl Index {
             capacity: 1,
             overflow: None,
             exhausted: Finished::default(),
+            preview: None,
             end: start,
         }
     }
@@ -137,7 +150,7 @@ impl Index {
         };
         self.exhausted = Finished::default();
         self.exhausted.add(self.end, overflow.horizon);
-        self.end = overflow.first_offset;
+        (self.end, self.preview) = (overflow.first_offset, None);
         true
     }
 
@@ -166,6 +179,16 @@ impl Index {
     /// Returns the position of the record that a new record with `key` would replace.
     pub(crate) fn position_of(&self, key: &[u8]) -> Option<Position> {
         self.by_key.get(&self.hasher.hash(key)).copied()
+    }
+
+    /// Returns the stored preview, or an empty one if records have been applied since.
+    pub(crate) fn preview(&self) -> Preview {
+        let empty = Preview { start: self.end, end: self.end, first_contested: None };
+        self.preview.filter(|preview| preview.start == self.end).unwrap_or(empty)
+    }
+
+    pub(crate) fn set_preview(&mut self, preview: Preview) {
+        self.preview = Some(preview);
     }
 
     /// Removes the first `count` records.

@@ -17,7 +17,7 @@ use crate::target::delivered_size;
 /// The largest uncompressed batch that a schedule topic accepts. The log cleaner can inspect any batch of this size.
 pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 
-/// The number of bytes that one step of a scan reads.
+/// The number of bytes that one step of a scan reads. A step also ends after [`DECOMPRESSED_BYTES_MAX`] of records.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Returns the whole batches of a read that started at `from`, and the offset after them. An empty read ends at `bound`.
@@ -47,16 +47,17 @@ fn read(
     batches(&log.read(range.start, max_bytes, range.end, true)?, range.start, range.end)
 }
 
-/// Calls `visit` with the offset, the fields and the encoding of each record. A transaction marker has no records.
+/// Calls `visit` with the offset, the fields and the encoding of each record, and returns their total size. A transaction
+/// marker has no records.
 fn for_each_record(
     batch: &Batch,
     mut visit: impl FnMut(Offset, &RecordView<'_>, &[u8]) -> Result<(), DeliveryError>,
-) -> Result<(), DeliveryError> {
+) -> Result<usize, DeliveryError> {
     let (view, header) = (batch.view(), batch.header());
     let base = Offset(header.base_offset);
     view.verify_checksum().map_err(|error| DeliveryError::corrupt(base, error))?;
     if header.attributes.is_control() {
-        return Ok(());
+        return Ok(0);
     }
     let records = view.plain_records(DECOMPRESSED_BYTES_MAX);
     let records = records.map_err(|error| DeliveryError::corrupt(base, error))?;
@@ -68,10 +69,10 @@ fn for_each_record(
         visit(
             Offset(header.offset_of(record.offset_delta)),
             &record,
-            &start[..start.len() - rest.len()],
+            start.get(..start.len() - rest.len()).unwrap_or_default(),
         )?;
     }
-    Ok(())
+    Ok(records.bytes().len())
 }
 
 /// Reads one chunk at the start of `range`, and stores its last progress record in `found`. Returns the end of the chunk.
@@ -81,8 +82,11 @@ pub(crate) fn find_progress(
     found: &mut Option<Progress>,
 ) -> Result<Offset, DeliveryError> {
     let (batches, end) = read(log, range, CHUNK_BYTES)?;
-    let may_be_progress =
-        |header: &BatchHeader| header.records_count == 1 && !header.has_producer_id();
+    let may_be_progress = |header: &BatchHeader| {
+        header.records_count == 1
+            && !header.has_producer_id()
+            && header.attributes.compression() == Ok(Compression::None)
+    };
     for batch in batches.iter().filter(|batch| may_be_progress(batch.header())) {
         for_each_record(batch, |offset, record, _| {
             if record.key == Some(PROGRESS_KEY) {
@@ -112,8 +116,13 @@ pub(crate) fn extend_index(
         let latest = aborted.range((producer, i64::MIN)..=(producer, base)).next_back();
         header.attributes.is_transactional() && latest.is_some_and(|(_, marker)| *marker >= base)
     };
+    let mut bytes = 0;
     for batch in batches.iter().filter(|batch| !is_aborted(batch.header())) {
-        for_each_record(batch, |offset, record, _| {
+        if bytes >= DECOMPRESSED_BYTES_MAX {
+            index.end = index.end.max(Offset(batch.header().base_offset));
+            return Ok(());
+        }
+        bytes += for_each_record(batch, |offset, record, _| {
             if offset < index.end || record.key == Some(PROGRESS_KEY) {
                 return Ok(());
             }
@@ -133,26 +142,29 @@ pub(crate) fn extend_index(
     Ok(())
 }
 
-/// Returns the first position in `index` that the records between its end and `bound` may replace or cancel. These
-/// records are not committed yet. If they are too many to read, that is the first position of all.
-pub(crate) fn first_contested(
+/// Adds the next chunk of uncommitted records below `bound` to the preview of `index`.
+pub(crate) fn extend_preview(
     log: &Log,
-    index: &Index,
+    index: &mut Index,
     bound: Offset,
-) -> Result<Option<Position>, DeliveryError> {
-    let (batches, end) = read(log, index.end..bound, CHUNK_BYTES)?;
-    if end < bound {
-        return Ok(index.first());
-    }
-    let mut first = None;
+) -> Result<(), DeliveryError> {
+    let mut preview = index.preview();
+    let (batches, end) = read(log, preview.end..bound, CHUNK_BYTES)?;
+    let mut bytes = 0;
+    preview.end = end;
     for batch in &batches {
-        for_each_record(batch, |_, record, _| {
+        if bytes >= DECOMPRESSED_BYTES_MAX {
+            preview.end = Offset(batch.header().base_offset);
+            break;
+        }
+        bytes += for_each_record(batch, |_, record, _| {
             let replaced = record.key.and_then(|key| index.position_of(key));
-            first = first.into_iter().chain(replaced).min();
+            preview.first_contested = preview.first_contested.into_iter().chain(replaced).min();
             Ok(())
         })?;
     }
-    Ok(first)
+    index.set_preview(preview);
+    Ok(())
 }
 
 /// Copies of records that were read by their offsets.

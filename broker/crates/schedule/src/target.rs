@@ -9,8 +9,8 @@ use protocol_codec::records::{
     BATCH_OVERHEAD, Batch, BatchBuilder, BatchError, BatchHeader, BuildError, Header, RecordView,
 };
 use protocol_codec::{BrokerId, ProducerId};
-use storage::TopicPartition;
 use storage::schedule::{DELAY_MS, DELIVER_AT, DELIVER_KEY, ORIGIN, Position, SCHEDULED_FOR};
+use storage::{CompressionType, TopicPartition};
 
 use crate::error::DeliveryError;
 
@@ -38,7 +38,7 @@ impl Target {
     /// Looks up a partition of the target topic in the metadata.
     ///
     /// # Errors
-    /// The partition does not exist, or it cannot accept any delivered record.
+    /// The partition does not exist, or its topic is a schedule topic.
     pub fn find(
         image: &MetadataImage,
         config: &BrokerConfig,
@@ -51,16 +51,22 @@ impl Target {
         let state =
             state.ok_or_else(|| DeliveryError::NoTargetPartition(topic.clone(), partition))?;
         let log = config.topic_log_config(&image.configs, topic);
-        if log.schedule.as_ref().is_some_and(|schedule| schedule.delay_ms.is_none()) {
-            return Err(DeliveryError::TargetNeedsTime(topic.clone()));
+        if log.schedule.is_some() {
+            return Err(DeliveryError::TargetIsSchedule(topic.clone()));
         }
+        let accepted = usize::try_from(log.max_message_bytes.min(log.segment_bytes)).unwrap_or(0);
+        // The target checks the size after its own compression, which enlarges random data by less than 1 %.
+        let is_recompressed = !matches!(
+            log.compression_type,
+            CompressionType::Producer | CompressionType::Uncompressed
+        );
+        let margin = if is_recompressed { accepted / 100 + 64 } else { 0 };
         Ok(Self {
             topic: topic.clone(),
             partition,
             leader: state.leader,
-            batch_bytes_max: usize::try_from(log.max_message_bytes.min(log.segment_bytes))
-                .unwrap_or(0),
-            needs_keys: log.cleanup_policy.compact && log.schedule.is_none(),
+            batch_bytes_max: accepted.saturating_sub(margin),
+            needs_keys: log.cleanup_policy.compact,
         })
     }
 
