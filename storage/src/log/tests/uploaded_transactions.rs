@@ -66,7 +66,7 @@ fn starts(log: &Log) -> (i64, i64) {
 }
 
 fn stored_min_local_offset(disk: &TestDisk) -> Offset {
-    read_min_local_offset(&disk.mem, &TestDisk::path()).unwrap()
+    read_min_local_offset(&disk.mem, TestDisk::path()).unwrap()
 }
 
 #[test]

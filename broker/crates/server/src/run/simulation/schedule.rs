@@ -143,7 +143,10 @@ impl World {
     /// Sets wall clocks back, and sometimes corrects them.
     pub(super) async fn move_clocks(self: Rc<Self>) {
         let schedule = self.schedule();
-        while schedule.has_clock_jumps {
+        if !schedule.has_clock_jumps {
+            return;
+        }
+        loop {
             sleep(self.up_to(2_500)).await;
             let node = self.below(self.scenario.nodes);
             let jump = (self.now_ms(), node, self.node_wall_ms(node));
