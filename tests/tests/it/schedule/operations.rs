@@ -119,14 +119,14 @@ fn tools_report_blocked_delivery() {
     topics.schedule.write(&[record("reminder", MINUTE_MS), record("renewal", DAY_MS)]);
     wait_for_pending(bootstrap, 2);
     assert_eq!(run_cli(bootstrap, "doctor").stdout, "No problems found.\n");
-    let gauges = ["pending_records", "lateness_seconds", "blocked"];
+    let gauges = ["pending_records", "overdue_seconds", "blocked"];
     assert_eq!(gauges.map(metric), [2.0, 0.0, 0.0].map(Some));
 
     delete_target(&mut fixture.client());
     fixture.shift_clock(HOUR_MS);
     run_cli_until(bootstrap, "schedule list", "the target topic orders does not exist");
     assert_eq!(metric("blocked"), Some(1.0));
-    assert!(metric("lateness_seconds") >= Some(59.0 * 60.0));
+    assert!(metric("overdue_seconds") >= Some(59.0 * 60.0));
     let findings = run_cli(bootstrap, "doctor").failed();
     assert!(findings.contains("barnabas topic create orders --partitions 1"), "{findings}");
     let mut browser = Browser::open(&format!("{listeners}/#/topics/{SCHEDULE}"));
