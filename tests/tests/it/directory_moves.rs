@@ -148,6 +148,10 @@ fn cli_lists_moves_cancels_and_empties_directories() {
     assert!(cli("cancel orders --yes").ok().contains("orders"));
     wait_for_only_copy(node.scratch(), "orders", Some("b"));
 
+    // A move completes once less than 256 KiB remain, so the old records must be far more than that.
+    for _ in 0..10 {
+        produce_bytes(&address, "orders", 200_000);
+    }
     // The records that arrive during a move are copied in addition to the rate of 1 byte per second.
     let _ = cli("move orders --to c --no-wait --yes").ok();
     wait_until("the copy keeps up with the producer", || {
