@@ -14,6 +14,12 @@ use crate::target::{Target, delivered_key};
 /// As seconds, these are the years 2001 to 2286. As milliseconds, they would be delivered immediately.
 const LIKELY_SECONDS: std::ops::Range<i64> = 1_000_000_000..10_000_000_000;
 
+/// As delays, these are one second to eleven days. As times, they are in January 1970.
+const LIKELY_DELAYS: std::ops::Range<i64> = 1_000..LIKELY_SECONDS.start;
+
+/// As milliseconds, these are after the year 30000.
+const LIKELY_MICROSECONDS: std::ops::RangeFrom<i64> = 1_000_000_000_000_000..;
+
 /// The reason why Produce rejects a batch for a schedule topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InvalidRecord {
@@ -79,7 +85,25 @@ fn check_record(
         (key, _) if is_reserved(key) => reserved("its key".to_owned()),
         (_, None) => Ok(()),
         _ if is_reserved(delivered_key(record)) => reserved(format!("the header {DELIVER_KEY}")),
-        _ => check_time(record, append_ms, config),
+        _ => check_header_names(record).and_then(|()| check_time(record, append_ms, config)),
+    }
+}
+
+/// Rejects a misspelled header. The record would otherwise get the fixed delay, and could be delivered too early.
+fn check_header_names(record: &RecordView<'_>) -> Result<(), String> {
+    let is_misspelled = |name: &&[u8]| {
+        name.split_at_checked("barnabas".len()).is_some_and(|(product, rest)| {
+            product.eq_ignore_ascii_case(b"barnabas")
+                && rest.get(1..4).is_some_and(|word| word.eq_ignore_ascii_case(b"del"))
+                && ![DELAY_MS, DELIVER_AT, DELIVER_KEY].map(str::as_bytes).contains(name)
+        })
+    };
+    match record.headers.map(|header| header.key).find(is_misspelled) {
+        None => Ok(()),
+        Some(name) => Err(format!(
+            "its header {:.60} is unknown: use {DELAY_MS}, {DELIVER_AT} or {DELIVER_KEY}, in lower case",
+            name.escape_ascii().to_string()
+        )),
     }
 }
 
@@ -91,12 +115,10 @@ fn check_time(
     let requested = RequestedTime::of(record).map_err(|error| error.to_string())?;
     let due_ms = requested.due_ms(append_ms, config).map_err(|error| error.to_string())?;
     let (header, delay_ms) = match requested {
-        RequestedTime::At(at) if LIKELY_SECONDS.contains(&at) => {
-            return Err(format!(
-                "the header {DELIVER_AT} is {at}, which looks like seconds: use milliseconds since the Unix epoch"
-            ));
+        RequestedTime::At(at) => {
+            check_unit(at)?;
+            (DELIVER_AT, due_ms.saturating_sub(append_ms))
         }
-        RequestedTime::At(_) => (DELIVER_AT, due_ms.saturating_sub(append_ms)),
         RequestedTime::Delay(delay_ms) => (DELAY_MS, delay_ms),
         RequestedTime::Default => return Ok(()),
     };
@@ -108,4 +130,19 @@ fn check_time(
         ));
     }
     Ok(())
+}
+
+/// Rejects a value of [`DELIVER_AT`] that the producer is unlikely to have meant as milliseconds since the Unix epoch.
+fn check_unit(at: i64) -> Result<(), String> {
+    const USE_MILLISECONDS: &str = "use milliseconds since the Unix epoch";
+    let problem = if LIKELY_DELAYS.contains(&at) {
+        format!("a delay: use the header {DELAY_MS}")
+    } else if LIKELY_SECONDS.contains(&at) {
+        format!("seconds: {USE_MILLISECONDS}")
+    } else if LIKELY_MICROSECONDS.contains(&at) {
+        format!("microseconds or nanoseconds: {USE_MILLISECONDS}")
+    } else {
+        return Ok(());
+    };
+    Err(format!("the header {DELIVER_AT} is {at}, which looks like {problem}"))
 }

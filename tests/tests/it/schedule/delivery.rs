@@ -64,6 +64,19 @@ fn headers_override_the_fixed_delay() {
     assert_eq!(topics.due_values(), ["later"]);
 }
 
+#[test]
+fn misspelled_header_does_not_fall_back_to_the_fixed_delay() {
+    let (_fixture, mut topics) = Fixture::start(&[], &[("barnabas.deliver.delay.ms", "0")]);
+    for name in ["barnabas-delay", "Barnabas-Delay-Ms", "barnabas_deliver_at", "barnabas.delay.ms"]
+    {
+        let record = Record::new("early").header(name, HOUR_MS);
+        let (code, message) = topics.schedule.try_write(&[record]).unwrap_err();
+        assert!(code == ErrorCode::InvalidRecord.code() && message.contains(name), "{message}");
+    }
+    topics.schedule.write(&[Record::new("other").header("barnabas-origin", "copied")]);
+    assert_eq!(topics.due_values(), ["other"]);
+}
+
 /// 60 days do not fit in 32 bits of milliseconds.
 #[test]
 fn restarts_and_clock_changes_deliver_nothing_early_or_twice() {
@@ -317,6 +330,8 @@ fn invalid_records_are_rejected_with_the_name_of_the_header() {
         (record().header(AT, ""), AT),
         (record().header(AT, "99999999999999999999"), AT),
         (record().at(now_ms() / 1_000), AT),
+        (record().at(MINUTE_MS), "looks like a delay"),
+        (record().at(now_ms() * 1_000), "looks like microseconds"),
         (record().at(now_ms() + 2 * DAY_MS), AT),
         (record().header(DELAY, "10s"), DELAY),
         (record().delay(2 * DAY_MS), DELAY),
