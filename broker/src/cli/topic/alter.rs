@@ -2,12 +2,14 @@
 
 use broker_client::admin::configs;
 use broker_client::admin::configs::{AlterConfigOp, ConfigTarget};
-use broker_client::admin::topics;
+use broker_client::admin::{schedule, topics};
+use broker_client::cluster::Cluster;
 use clap::Args;
 
 use super::assignment::{ReplicaAssignment, parse_assignment};
 use crate::cli::confirm::ConfirmArgs;
 use crate::cli::failure::Failure;
+use crate::cli::output::print_stderr;
 use crate::cli::remote_deletion;
 use crate::cli::session::{ClusterArgs, parse_config};
 use crate::cli::style::{counted, print_done, print_dry_run};
@@ -74,10 +76,25 @@ impl AlterArgs {
                     }
                 }
             }
+            self.warn_about_schedule_topics(&cluster).await;
             if self.confirm.is_dry_run() {
                 print_dry_run();
             }
             Ok(())
         })
+    }
+
+    /// Names the schedule topics that now have fewer partitions than this topic, which is their target.
+    async fn warn_about_schedule_topics(&self, cluster: &Cluster) {
+        let Some(count) = self.partitions else { return };
+        // The change has been made, so a failure of this check must not fail the command.
+        let schedules = schedule::list(cluster).await.unwrap_or_default();
+        for schedule in schedules.iter().filter(|it| it.target == self.topic) {
+            print_stderr(&format!(
+                "the schedule topic {0} needs as many partitions as its target; run barnabas topic \
+                 alter {0} --partitions {count}",
+                schedule.topic
+            ));
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! `barnabas topic delete`: deletes topics.
 
+use broker_client::admin::schedule::{self, BrokerTopic};
 use broker_client::admin::topics;
 use broker_client::admin::topics::TopicDescription;
 use broker_client::cluster::Cluster;
@@ -38,6 +39,9 @@ struct TopicToDelete {
     size_bytes: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     remote_size_bytes: Option<u64>,
+    /// The effects on delayed delivery.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 impl DeleteArgs {
@@ -65,10 +69,10 @@ impl DeleteArgs {
 
     /// Looks up all topics first, so that nothing is deleted if one does not exist.
     async fn find(&self, cluster: &Cluster) -> Result<Vec<TopicToDelete>, Failure> {
-        let mut found = Vec::new();
+        let (mut found, schedules) = (Vec::new(), schedule::list(cluster).await?);
         for name in &self.topics {
             match topics::describe(cluster, &[name]).await {
-                Ok(described) => found.extend(described.iter().map(summarize)),
+                Ok(described) => found.extend(described.iter().map(|it| summarize(it, &schedules))),
                 Err(error)
                     if self.if_exists
                         && error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
@@ -79,12 +83,24 @@ impl DeleteArgs {
     }
 }
 
-fn summarize(topic: &TopicDescription) -> TopicToDelete {
+fn summarize(topic: &TopicDescription, schedules: &[BrokerTopic]) -> TopicToDelete {
+    let warning = |BrokerTopic { topic: schedule, target, .. }: &BrokerTopic| {
+        if *schedule == topic.name {
+            Some(format!("The pending records of {schedule} will never be delivered to {target}."))
+        } else {
+            (*target == topic.name).then(|| {
+                format!(
+                    "The schedule topic {schedule} cannot deliver while {target} does not exist."
+                )
+            })
+        }
+    };
     TopicToDelete {
         name: topic.name.clone(),
         partitions: topic.partitions.len(),
         size_bytes: sum_of_sizes(topic),
         remote_size_bytes: topic.remote_size_bytes,
+        warnings: schedules.iter().filter_map(warning).collect(),
     }
 }
 
@@ -101,6 +117,7 @@ impl Printable for Vec<TopicToDelete> {
             ]
         }));
         table(&mut out, &rows);
+        out.extend(self.iter().flat_map(|topic| &topic.warnings).flat_map(|line| [line, "\n"]));
         out
     }
 }

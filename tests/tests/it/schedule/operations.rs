@@ -63,7 +63,7 @@ fn commands_schedule_list_and_cancel_records() {
         ("schedule cancel orders --key kept", "orders is not a schedule topic"),
         ("schedule pending orders", "orders is not a schedule topic"),
         ("schedule pending unknown", "there is no topic unknown"),
-        ("produce orders --delay 1m", "orders is not a schedule topic"),
+        ("produce orders --delay 1m", "orders is not a schedule topic; use orders.delayed"),
     ] {
         let output = cli(args).failed();
         assert!(output.contains(error), "{args}: {output}");
@@ -79,6 +79,21 @@ fn commands_schedule_list_and_cancel_records() {
     let keys = |flags: &str| cli(&format!("consume TOPIC --format %k, {flags}")).ok();
     assert!(keys("--raw").contains("__barnabas.progress,"));
     assert_eq!(keys(""), "at,kept,key,,key,__barnabas.offset.3,,");
+}
+
+#[test]
+fn topic_commands_report_their_effect_on_schedule_topics() {
+    let (fixture, _topics) = Fixture::start(&[], &[]);
+    let cli = |args: &str| run_cli(&fixture.node.bootstrap(), args);
+    let plan = cli("topic delete orders --dry-run").ok();
+    assert!(plan.contains("orders.delayed cannot deliver while orders does not exist"), "{plan}");
+    let plan = cli("topic delete orders.delayed --dry-run").ok();
+    assert!(plan.contains("will never be delivered to orders"), "{plan}");
+    let altered = cli("topic alter orders --partitions 3");
+    assert!(altered.stderr.contains("topic alter orders.delayed --partitions 3"), "{altered:?}");
+    let altered = cli("topic alter orders.delayed --partitions 3");
+    assert!(!altered.stderr.contains("schedule topic"), "{altered:?}");
+    let _ = altered.ok();
 }
 
 #[test]

@@ -61,13 +61,29 @@ pub async fn describe(
 /// # Errors
 /// The request fails, or the topic does not exist or is not a schedule topic.
 pub async fn require_schedule_topic(cluster: &Cluster, topic: &str) -> Result<(), ClusterError> {
-    if known_topics(cluster, Some(topic)).await?.is_empty() {
-        return Err(invalid(format!(
-            "{topic} is not a schedule topic; create one that delivers to it with barnabas topic \
-             create NAME --set barnabas.deliver.to={topic}, and use that topic instead"
-        )));
+    if !known_topics(cluster, Some(topic)).await?.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    let fix = match list(cluster).await?.into_iter().find(|it| it.target == topic) {
+        Some(schedule) => format!("use {}, which delivers to it", schedule.topic),
+        None => format!(
+            "create one that delivers to it with barnabas topic create NAME --set \
+             barnabas.deliver.to={topic}, and use that topic instead"
+        ),
+    };
+    Err(invalid(format!("{topic} is not a schedule topic; {fix}")))
+}
+
+/// Returns the schedule topics that the user may describe, from the metadata of one broker. Unlike the other functions,
+/// it returns an empty list on Apache Kafka and on release 0.1.0.
+///
+/// # Errors
+/// The request fails.
+pub async fn list(cluster: &Cluster) -> Result<Vec<BrokerTopic>, ClusterError> {
+    match known_topics(cluster, None).await {
+        Err(ClusterError::Unsupported { .. }) => Ok(Vec::new()),
+        other => other,
+    }
 }
 
 /// Returns the next `limit` pending records of a schedule topic, or at most [`PENDING_RECORDS_MAX`]. Needs Read on the
