@@ -60,6 +60,12 @@ pub(super) fn advice(error: &ClusterError) -> Option<&'static str> {
         {
             "set barnabas.tier.url on all brokers, and do not set remote.log.storage.system.enable=false"
         }
+        // No value would be valid, and the message states the fix.
+        ClusterError::Refused { code: ErrorCode::InvalidConfig, message: Some(message) }
+            if message.contains("when a topic is created") =>
+        {
+            return None;
+        }
         ClusterError::Refused { code, .. } => return advice_for_code(*code),
         _ => return None,
     })

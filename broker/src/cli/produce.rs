@@ -112,7 +112,14 @@ impl ProduceArgs {
         Ok(match (self.delay, &self.at) {
             (Some(ms), _) => Some((DELAY_MS.as_bytes(), ms.to_string())),
             (None, Some(time)) => {
-                Some((DELIVER_AT.as_bytes(), self.zone.read(time, now_ms())?.to_string()))
+                // The general message suggests a relative time, which is in the past.
+                let at_ms = self.zone.read(time, now_ms()).map_err(|_| {
+                    format!(
+                        "invalid time {time}; expected a time such as 2026-12-17T10:00, or use \
+                         --delay for a duration"
+                    )
+                })?;
+                Some((DELIVER_AT.as_bytes(), at_ms.to_string()))
             }
             (None, None) => None,
         })

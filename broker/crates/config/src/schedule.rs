@@ -114,7 +114,7 @@ pub(crate) fn check_immutable(
         Some(_) | None => (DELIVER_TO, true),
     };
     let fix = if is_set {
-        "A non-incremental AlterConfigs request must repeat its current value."
+        "Create a new topic for another value. A request that replaces all configs must repeat the current one."
     } else {
         "Create a new topic with this config."
     };

@@ -68,6 +68,7 @@ fn commands_schedule_list_and_cancel_records() {
         let output = cli(args).failed();
         assert!(output.contains(error), "{args}: {output}");
     }
+    assert!(cli("produce TOPIC --at 10m").stderr.contains("use --delay for a duration"));
     let error = produce(bootstrap, &format!("{SCHEDULE} --delay 400d"), "5\n").failed();
     assert!(error.contains("barnabas.deliver.max.delay.ms") && !error.contains("--key"), "{error}");
     let _ = cli("schedule cancel TOPIC --key key").ok();

@@ -70,6 +70,10 @@ fn first_schedule_topic_raises_the_feature_and_keeps_its_configs() {
     assert_eq!(replace_configs(client, "ordinary", &required), invalid);
     let output = cli("config set --topic later barnabas.deliver.to=ordinary").failed();
     assert!(output.contains("is fixed when a topic is created"), "{output}");
+    assert!(
+        output.contains("Create a new topic") && !output.contains("config explain"),
+        "{output}"
+    );
     let _ = cli("config set --topic later barnabas.deliver.max.delay.ms=1000").ok();
     broker.stop();
 }
