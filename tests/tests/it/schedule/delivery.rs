@@ -17,6 +17,7 @@ use tests::transactions::Producer;
 
 use super::operations::wait_for_pending;
 use super::{DAY_MS, Fixture, HOUR_MS, MINUTE_MS};
+use crate::commands::run_cli_until;
 
 const NONE: [&str; 0] = [];
 
@@ -292,6 +293,23 @@ fn schedule_topics_form_neither_chains_nor_cycles() {
     assert_rejected("first");
     delete_target(&mut fixture.client());
     assert_rejected(TARGET);
+}
+
+#[test]
+fn records_wait_while_the_target_is_recreated_as_a_schedule_topic() {
+    let (fixture, mut topics) = Fixture::start(&[], &[]);
+    let (client, bootstrap) = (&mut fixture.client(), &fixture.node.bootstrap());
+    delete_target(client);
+    create_topic(client, "last", 1, &[]);
+    let configs = [("barnabas.deliver.to", "last"), ("barnabas.deliver.delay.ms", "0")];
+    create_topic(client, TARGET, 1, &configs);
+    topics.schedule.write(&[Record::new("waiting").delay(0)]);
+    run_cli_until(bootstrap, "schedule list", "recreate orders as an ordinary topic");
+    assert_eq!(topics.target.end_offset(), 0);
+
+    delete_target(client);
+    create_topic(client, TARGET, 1, &[]);
+    assert_eq!(topics.due_values(), ["waiting"]);
 }
 
 #[test]
