@@ -439,3 +439,6 @@ fn build_batch(
         batch.map_err(|error| DeliveryError::Undeliverable(first.offset, error.to_string()))?;
     Ok(BuiltBatch { in_flight: Some(InFlight { first_due_ms: first.due_ms, batch }), ..built })
 }
+
+#[cfg(test)]
+mod tests;
