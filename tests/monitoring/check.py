@@ -31,16 +31,11 @@ PROCESSES = {}
 
 VARIABLES = {"$namespace": ".*", "$job": "barnabas", "$topic": ".*", "$__rate_interval": "1m"}
 
-# A node exports these metrics only after a failure that this test does not cause, or only with tiered storage or a
-# schedule topic.
+# A node exports these metrics only after a failure that this test does not cause.
 EXPORTED_ON_FAILURE = {
     "barnabas_blocked_readers_seconds",
-    "barnabas_schedule_blocked",
-    "barnabas_schedule_overdue_seconds",
     "barnabas_share_dead_letter_copies_omitted_total",
     "barnabas_share_records_archived_total",
-    "barnabas_tier_failing_partitions",
-    "barnabas_tier_suspended",
 }
 
 # These alerts depend on the free space of the machine that runs the test.
@@ -140,6 +135,7 @@ def start_node(stack, node):
         "controller.quorum.voters": ",".join(f"{voter}@{CONTROLLER[voter]}" for voter in NODES),
         "barnabas.http.listeners": f"http://{HTTP[node]}",
         "log.dirs": f"data-{node}",
+        "barnabas.tier.url": Path("bucket").resolve().as_uri(),
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": "node.pem",
         "default.replication.factor": 3,
@@ -179,6 +175,17 @@ def generate_load(stack):
     start(stack, "consumer", BINARY, "consume", "stream", "--follow", *bootstrap)
 
 
+@contextlib.contextmanager
+def tiered_and_schedule_topics():
+    """Adds a tiered topic and a schedule topic. They are deleted afterwards, because `check_totals` omits them."""
+    barnabas("topic", "create", "archive", "--partitions", "1", "--set", "remote.storage.enable=true")
+    barnabas("topic", "create", "later", "--set", "barnabas.deliver.to=archive")
+    barnabas("produce", "later", "--delay", "1h", records=5)
+    expect({"Pending records": [5], "Overdue time": [0], "Upload lag": [0]})
+    yield
+    barnabas("topic", "delete", "later", "archive", "--yes")
+
+
 def check_dashboard():
     queries = [target["expr"] for panel in DASHBOARD["panels"] for target in panel.get("targets", [])]
     for query in queries:
@@ -188,7 +195,7 @@ def check_dashboard():
         if variable["type"] == "query":
             selector, label = re.fullmatch(r"label_values\((.*), (\w+)\)", variable["query"]).groups()
             found[label] = {sample["metric"].get(label) for sample in samples(selector)}
-    topics = {"orders", "sole", "stream", "__consumer_offsets"}
+    topics = {"archive", "later", "orders", "sole", "stream", "__consumer_offsets"}
     assert found == {"namespace": {None}, "job": {"barnabas"}, "topic": topics}, found
     print(f"{len(queries)} dashboard queries returned data")
 
@@ -297,6 +304,7 @@ def main():
     with contextlib.ExitStack() as stack:
         os.chdir(stack.enter_context(tempfile.TemporaryDirectory()))
         subprocess.run([BINARY, "certificate", "node.pem", "localhost"], check=True, stdout=subprocess.DEVNULL)
+        Path("bucket").mkdir()
         for node in NODES:
             start_node(stack, node)
         start_prometheus(stack)
@@ -305,8 +313,9 @@ def main():
         expect({"Active brokers": [3]})
         generate_load(stack)
         check_healthy_cluster()
-        check_dashboard()
-        check_rules()
+        with tiered_and_schedule_topics():
+            check_dashboard()
+            check_rules()
         check_node_loss()
 
 
