@@ -52,9 +52,13 @@ impl LeaderEpochCache {
             return false;
         }
         while let Some(latest) = self.latest()
-            && (latest.epoch >= epoch || latest.start_offset >= start_offset)
+            && (latest.epoch > epoch || latest.start_offset >= start_offset)
         {
             self.entries.pop();
+        }
+        // A former leader whose own epoch has no records can fetch further records of the epoch before it.
+        if self.latest().is_some_and(|latest| latest.epoch == epoch) {
+            return true;
         }
         if self.entries.is_empty() {
             // Many logs keep a single epoch, and `push` would allocate four entries.
@@ -233,6 +237,13 @@ mod tests {
         let mut epoch_back = cache(&[(0, 0), (1, 10), (5, 20)]);
         assert!(epoch_back.assign(LeaderEpoch(4), Offset(25)));
         assert_eq!(pairs(&epoch_back), [(0, 0), (1, 10), (4, 25)]);
+    }
+
+    #[test]
+    fn epoch_keeps_its_start_when_it_continues_after_an_epoch_without_records() {
+        let mut cache = cache(&[(0, 0), (2, 5), (3, 10)]);
+        assert!(cache.assign(LeaderEpoch(2), Offset(10)));
+        assert_eq!(pairs(&cache), [(0, 0), (2, 5)]);
     }
 
     #[test]
