@@ -115,7 +115,7 @@ impl ProduceArgs {
                 // The general message suggests a relative time, which is in the past.
                 let at_ms = self.zone.read(time, now_ms()).map_err(|_| {
                     format!(
-                        "invalid time {time}; expected a time such as 2026-12-17T10:00, or use \
+                        "invalid time {time}; expected a time such as 2026-12-17T10:00 or @MILLISECONDS, or use \
                          --delay for a duration"
                     )
                 })?;

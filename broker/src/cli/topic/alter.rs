@@ -87,9 +87,11 @@ impl AlterArgs {
     /// Names the schedule topics that now have fewer partitions than this topic, which is their target.
     async fn warn_about_schedule_topics(&self, cluster: &Cluster) {
         let Some(count) = self.partitions else { return };
-        // The change has been made, so a failure of this check must not fail the command.
+        // The list is needed only for warnings, so its failure must not fail the command.
         let schedules = schedule::list(cluster).await.unwrap_or_default();
-        for schedule in schedules.iter().filter(|it| it.target == self.topic) {
+        for schedule in
+            schedules.iter().filter(|it| it.target == self.topic && it.partition_count < count)
+        {
             print_stderr(&format!(
                 "the schedule topic {0} needs as many partitions as its target; run barnabas topic \
                  alter {0} --partitions {count}",

@@ -69,10 +69,14 @@ impl DeleteArgs {
 
     /// Looks up all topics first, so that nothing is deleted if one does not exist.
     async fn find(&self, cluster: &Cluster) -> Result<Vec<TopicToDelete>, Failure> {
-        let (mut found, schedules) = (Vec::new(), schedule::list(cluster).await?);
+        // The list is needed only for warnings, so its failure must not prevent a deletion.
+        let (mut found, schedules) =
+            (Vec::new(), schedule::list(cluster).await.unwrap_or_default());
         for name in &self.topics {
             match topics::describe(cluster, &[name]).await {
-                Ok(described) => found.extend(described.iter().map(|it| summarize(it, &schedules))),
+                Ok(described) => {
+                    found.extend(described.iter().map(|it| summarize(it, &schedules, &self.topics)))
+                }
                 Err(error)
                     if self.if_exists
                         && error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
@@ -83,12 +87,16 @@ impl DeleteArgs {
     }
 }
 
-fn summarize(topic: &TopicDescription, schedules: &[BrokerTopic]) -> TopicToDelete {
+fn summarize(
+    topic: &TopicDescription,
+    schedules: &[BrokerTopic],
+    deleted: &[String],
+) -> TopicToDelete {
     let warning = |BrokerTopic { topic: schedule, target, .. }: &BrokerTopic| {
         if *schedule == topic.name {
             Some(format!("The pending records of {schedule} will never be delivered to {target}."))
         } else {
-            (*target == topic.name).then(|| {
+            (*target == topic.name && !deleted.contains(schedule)).then(|| {
                 format!(
                     "The schedule topic {schedule} cannot deliver while {target} does not exist."
                 )

@@ -88,8 +88,9 @@ fn topic_commands_report_their_effect_on_schedule_topics() {
     let cli = |args: &str| run_cli(&fixture.node.bootstrap(), args);
     let plan = cli("topic delete orders --dry-run").ok();
     assert!(plan.contains("orders.delayed cannot deliver while orders does not exist"), "{plan}");
-    let plan = cli("topic delete orders.delayed --dry-run").ok();
+    let plan = cli("topic delete orders orders.delayed --dry-run").ok();
     assert!(plan.contains("will never be delivered to orders"), "{plan}");
+    assert!(!plan.contains("cannot deliver"), "{plan}");
     let altered = cli("topic alter orders --partitions 3");
     assert!(altered.stderr.contains("topic alter orders.delayed --partitions 3"), "{altered:?}");
     let altered = cli("topic alter orders.delayed --partitions 3");
