@@ -56,7 +56,7 @@ impl LeaderEpochCache {
         {
             self.entries.pop();
         }
-        // A former leader whose own epoch has no records can fetch further records of the epoch before it.
+        // The previous epoch continues after an empty one, so it keeps its start offset.
         if self.latest().is_some_and(|latest| latest.epoch == epoch) {
             return true;
         }

@@ -136,7 +136,7 @@ fn check_time(
 fn check_unit(at: i64) -> Result<(), String> {
     const USE_MILLISECONDS: &str = "use milliseconds since the Unix epoch";
     let problem = if LIKELY_DELAYS.contains(&at) {
-        format!("a delay: use the header {DELAY_MS}")
+        format!("a delay: {USE_MILLISECONDS}, or the header {DELAY_MS}")
     } else if LIKELY_SECONDS.contains(&at) {
         format!("seconds: {USE_MILLISECONDS}")
     } else if LIKELY_MICROSECONDS.contains(&at) {
