@@ -29,6 +29,11 @@ fn compose_cluster_serves_clients_and_survives_node_loss() {
 }
 
 #[test]
+fn compose_cluster_uploads_a_topic_that_a_new_node_restores() {
+    run_with_engine("tests/container/tiered", &[]);
+}
+
+#[test]
 fn image_builds_from_source() {
     run_with_engine("tests/container/from-source", &[]);
 }
