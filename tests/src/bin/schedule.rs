@@ -16,12 +16,13 @@ use tests::load::measure::{cpu_seconds, median, peak_resident_mb, quantile, resi
 use tests::rng::SeededRng;
 use tests::schedule::{Delivered, PartitionClient, Record, SCHEDULE, TARGET, Topics};
 use tests::schedule::{create_topics, delete_target, failover, now_ms};
-use tests::topics::create_topic;
+use tests::topics::{create_topic, create_topic_on};
 
 const ROWS: [&str; 5] = ["lateness", "drain", "memory", "resume", "kills"];
 
 const HOUR_MS: i64 = 3_600_000;
 const VALUE_BYTES: usize = 100;
+const RECORDS_PER_MS: usize = 10;
 
 fn main() {
     let (mut scale, mut rows) = (1.0_f64, Vec::new());
@@ -38,10 +39,17 @@ fn main() {
             "lateness" => {
                 let node = Node::new();
                 let broker = node.start();
-                create_topics(&mut Client::connect(&node.bootstrap()), &[]);
+                let admin = &mut Client::connect(&node.bootstrap());
+                create_topics(admin, &[]);
+                create_topic(admin, "other", 1, &[]);
                 lateness("one node", &node.bootstrap(), scaled(1e5));
                 broker.stop();
                 let cluster = failover::start_cluster(&[], &[]);
+                create_topic_on(
+                    &mut Client::connect(&cluster.bootstrap_of(1)),
+                    "other",
+                    &[1, 2, 3],
+                );
                 lateness("three nodes", &cluster.bootstrap(), scaled(1e5));
             }
             "drain" => {
@@ -63,33 +71,78 @@ fn fill(topics: &mut Topics, count: usize, value_bytes: usize, from_ms: i64, spr
     });
 }
 
-/// Schedules ten records for each millisecond, one second ahead, and measures when a consumer receives them.
+/// Compares the lateness of delayed records with that of ordinary `acks=all` records in the topic `other`, in alternating rounds.
 fn lateness(name: &str, bootstrap: &str, count: usize) {
-    const PER_MS: usize = 10;
-    const PER_BATCH: usize = 100;
+    const ROUNDS: usize = 5;
     let mut topics = Topics::new(bootstrap);
     topics.read_due();
-    let Topics { mut schedule, mut target } = topics;
-    let (start_ms, value) = (now_ms(), "v".repeat(VALUE_BYTES));
-    let producer = std::thread::spawn(move || {
-        let send_ms = |n: usize| start_ms + (n / PER_MS) as i64;
-        for first in (0..count).step_by(PER_BATCH) {
-            std::thread::sleep(Duration::from_millis((send_ms(first) - now_ms()).max(0) as u64));
-            let record = |n| Record::new(&value).key(n).at(send_ms(n) + 1_000);
-            schedule.write(&(first..count.min(first + PER_BATCH)).map(record).collect::<Vec<_>>());
-        }
-    });
-    let mut samples = Vec::with_capacity(count);
-    while samples.len() < count {
-        samples.extend(target.read_until(|_| true).iter().map(Delivered::lateness_ms));
+    let [mut writer, mut reader] = [(); 2].map(|()| PartitionClient::new(bootstrap, "other"));
+    writer.write(&[Record::new("first")]);
+    reader.read_until(|_| true);
+    let (mut delayed, mut ordinary) = (Vec::new(), Vec::new());
+    for _ in 0..ROUNDS {
+        delayed.push(measure(&mut topics.target, count, || schedule(&mut topics.schedule, count)));
+        ordinary.push(measure(&mut reader, count, || write_when_due(&mut writer, count)));
     }
-    producer.join().expect("the producer panicked");
-    let [p50, p99, max] = [0.5, 0.99, 1.0].map(|fraction| quantile(&samples, fraction));
-    println!(
-        "{name}, 10,000 records/s: lateness at the consumer p50 {p50:.1} ms, p99 {p99:.1} ms (target: below 20), \
-         max {max:.1} ms, {} of {count} early (target: 0)",
-        samples.iter().filter(|lateness| **lateness < 0.0).count(),
-    );
+    println!("{name}, 10,000 records/s: lateness at the consumer, median of {ROUNDS} rounds");
+    for (kind, rounds) in [("delayed (target: p99 below 20 ms)", delayed), ("ordinary", ordinary)] {
+        let [p50, p99] = [0.5, 0.99]
+            .map(|fraction| rounds.iter().map(|it| quantile(it, fraction)).collect::<Vec<_>>());
+        println!(
+            "  {kind}: p50 {:.1} ms, p99 {:.1} ms (from {:.1} to {:.1}), {} early (target: 0)",
+            median(&p50),
+            median(&p99),
+            quantile(&p99, 0.0),
+            quantile(&p99, 1.0),
+            rounds.iter().flatten().filter(|lateness| **lateness < 0.0).count(),
+        );
+    }
+}
+
+/// Returns the lateness of `count` records in milliseconds, while `produce` runs on another thread.
+fn measure(
+    consumer: &mut PartitionClient,
+    count: usize,
+    produce: impl FnOnce() + Send,
+) -> Vec<f64> {
+    std::thread::scope(|scope| {
+        scope.spawn(produce);
+        let mut samples = Vec::with_capacity(count);
+        while samples.len() < count {
+            samples.extend(consumer.read_until(|_| true).iter().map(Delivered::lateness_ms));
+        }
+        samples
+    })
+}
+
+fn sleep_until(time_ms: i64) {
+    std::thread::sleep(Duration::from_millis((time_ms - now_ms()).max(0).unsigned_abs()));
+}
+
+/// Schedules [`RECORDS_PER_MS`] records for each millisecond, one second ahead.
+fn schedule(producer: &mut PartitionClient, count: usize) {
+    const PER_BATCH: usize = 100;
+    let (start_ms, value) = (now_ms(), "v".repeat(VALUE_BYTES));
+    let send_ms = |n: usize| start_ms + (n / RECORDS_PER_MS) as i64;
+    for first in (0..count).step_by(PER_BATCH) {
+        sleep_until(send_ms(first));
+        let record = |n| Record::new(&value).key(n).at(send_ms(n) + 1_000);
+        producer.write(&(first..count.min(first + PER_BATCH)).map(record).collect::<Vec<_>>());
+    }
+}
+
+/// Writes [`RECORDS_PER_MS`] records for each millisecond as soon as they are due, like a timer in the application.
+fn write_when_due(producer: &mut PartitionClient, count: usize) {
+    let (start_ms, value, mut next) = (now_ms(), "v".repeat(VALUE_BYTES), 0);
+    let due_ms = |n: usize| start_ms + (n / RECORDS_PER_MS) as i64;
+    let record = |n| Record::new(&value).key(n).header("barnabas-scheduled-for", due_ms(n));
+    while next < count {
+        sleep_until(due_ms(next));
+        let now = now_ms();
+        let due: Vec<_> = (next..count).take_while(|n| due_ms(*n) <= now).map(record).collect();
+        next += due.len();
+        producer.write(&due);
+    }
 }
 
 /// Builds a backlog while the target is deleted, and measures from the first delivery to the last. Another client writes
