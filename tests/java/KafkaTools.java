@@ -4,7 +4,9 @@ import java.io.OutputStream;
 import java.io.PrintStream;
 import java.lang.reflect.InvocationTargetException;
 import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Scanner;
 import org.apache.kafka.common.utils.Exit;
 
@@ -25,10 +27,14 @@ public class KafkaTools {
     /** The first exit code of the current tool. Some tools catch {@link Exited} and exit again with another code. */
     private static Integer exitCode;
 
+    /** The shutdown hooks of the current tool. The console producer sends its last records in one. */
+    private static final List<Runnable> shutdownHooks = new ArrayList<>();
+
     public static void main(String[] ignored) throws Exception {
         PrintStream results = System.out;
         Exit.setExitProcedure(KafkaTools::exit);
         Exit.setHaltProcedure(KafkaTools::exit);
+        Exit.setShutdownHookAdder((name, hook) -> shutdownHooks.add(hook));
         Scanner calls = new Scanner(System.in, StandardCharsets.UTF_8);
         while (calls.hasNextLine()) {
             String[] call = calls.nextLine().split("\t", -1);
@@ -37,6 +43,8 @@ public class KafkaTools {
             ByteArrayOutputStream printed = new ByteArrayOutputStream();
             System.setOut(new PrintStream(printed, true, StandardCharsets.UTF_8));
             int code = run(call[0], Arrays.copyOfRange(call, 1, call.length - 1));
+            shutdownHooks.forEach(Runnable::run);
+            shutdownHooks.clear();
             results.write(printed.toByteArray());
             results.print("\0" + code + "\0");
             results.flush();
