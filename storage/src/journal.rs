@@ -216,8 +216,7 @@ impl Journal {
 
     /// Returns whether dirty partitions should be flushed to free space.
     pub(crate) fn is_half_full(&self) -> bool {
-        let table = self.dirty_table.lock();
-        table.ring.used() > table.ring.capacity() / 2
+        self.dirty_table.lock().ring.is_half_full()
     }
 
     /// Returns whether any durable end offset has yet to be written.

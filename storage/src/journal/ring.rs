@@ -1,12 +1,17 @@
 //! Allocates space for frames in the journal file, as a ring buffer. It does no I/O.
 //!
-//! Frames are consecutive and never wrap around the end. Space before the oldest live frame is reused. The file grows
-//! only if a frame does not fit at the start, so a quiet journal stays small.
+//! Frames are consecutive and never wrap around the end. Space before the oldest live frame is reused. A frame that
+//! does not fit at the end goes to the start if at least half of the file is free, so a quiet journal stays small.
+//! Otherwise the file grows.
 
 use std::collections::VecDeque;
 
+use super::format::BLOCK_BYTES;
+
 /// The file grows in zero-filled steps of this size, so that later fsyncs need not write file metadata.
 const GROWTH_BYTES: u64 = 1 << 20;
+/// One in this many bytes of the journal is reserved for the frames that free space.
+const RESERVE_DIVISOR: u64 = 16;
 
 /// The space allocated for a new frame. Positions are relative to the end of the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,26 +54,33 @@ impl FrameRing {
         ring
     }
 
-    /// Returns the total size of the live frames.
-    pub(super) fn used(&self) -> u64 {
-        self.used
-    }
-
     pub(super) fn frames(&self) -> usize {
         self.frames.len()
     }
 
-    pub(super) fn capacity(&self) -> u64 {
-        self.capacity
+    /// Returns the size of the space that only frames that free space may use.
+    pub(super) fn reserve(&self) -> u64 {
+        (self.capacity / RESERVE_DIVISOR).next_multiple_of(BLOCK_BYTES)
+    }
+
+    /// Returns whether the live frames are larger than the space that is left for new ones.
+    pub(super) fn is_half_full(&self) -> bool {
+        // The file cannot grow while the head is before the oldest live frame.
+        let is_wrapped = self.frames.front().is_some_and(|oldest| self.head <= oldest.position);
+        let size =
+            if is_wrapped { self.filled.saturating_sub(self.reserve()) } else { self.capacity };
+        self.used > size / 2
     }
 
     /// Finds space for a frame of `bytes` such that another frame of `spare` bytes still fits.
     pub(super) fn allocate(&self, bytes: u64, spare: u64) -> Option<FrameAllocation> {
         let tail = self.frames.front().map(|frame| frame.position);
-        let slot = self.fit(self.head, tail, self.filled, bytes)?;
+        // Wrapping around in a file with little free space would leave the ring full, although the file could grow.
+        let prefers_growth = spare > 0 && 2 * (self.used + bytes + spare) > self.filled;
+        let slot = self.fit(self.head, tail, self.filled, bytes, prefers_growth)?;
         if spare > 0 {
             let (head, tail) = (slot.position + bytes, tail.unwrap_or(slot.position));
-            self.fit(head, Some(tail), slot.filled, spare)?;
+            self.fit(head, Some(tail), slot.filled, spare, false)?;
         }
         Some(slot)
     }
@@ -80,6 +92,7 @@ impl FrameRing {
         tail: Option<u64>,
         filled: u64,
         bytes: u64,
+        prefers_growth: bool,
     ) -> Option<FrameAllocation> {
         let here = FrameAllocation { position: head, filled };
         let Some(tail) = tail else { return self.fit_anywhere(bytes) };
@@ -89,10 +102,9 @@ impl FrameRing {
         if head + bytes <= filled {
             return Some(here);
         }
-        if bytes <= tail {
-            return Some(FrameAllocation { position: 0, filled });
-        }
-        self.grown(head, bytes)
+        let wrapped = (bytes <= tail).then_some(FrameAllocation { position: 0, filled });
+        let grown = self.grown(head, bytes);
+        if prefers_growth { grown.or(wrapped) } else { wrapped.or(grown) }
     }
 
     /// Finds space in an empty ring.
@@ -162,19 +174,39 @@ mod tests {
                     live.pop_front();
                 }
                 ring.release(live.front().map_or(u64::MAX, |first| first.0));
-                prop_assert_eq!(ring.used(), live.iter().map(|(_, from, to)| to - from).sum::<u64>());
+                prop_assert_eq!(ring.used, live.iter().map(|(_, from, to)| to - from).sum::<u64>());
             }
         }
     }
 
+    /// Writes 100,000 frames of `bytes`, and returns the final file size and the number of flushes. A flush starts after
+    /// every `checkpoint_frames` frames and when the ring is half full, and it takes as long as 50 frames.
+    fn fill(bytes: u64, checkpoint_frames: u64) -> (u64, usize) {
+        let (mut ring, mut flush_started, mut flushes) = (FrameRing::new(64 << 20, 0), None, 0);
+        for sequence in 1..=100_000 {
+            let slot = ring.allocate(bytes, ring.reserve()).expect("the ring is never full");
+            ring.push(sequence, slot, bytes);
+            if let Some(started) = flush_started.take_if(|started| sequence == *started + 50) {
+                ring.release(started);
+                flushes += 1;
+            }
+            if sequence % checkpoint_frames == 0 || ring.is_half_full() {
+                flush_started.get_or_insert(sequence);
+            }
+        }
+        (ring.filled, flushes)
+    }
+
     #[test]
-    fn reuses_start_before_growing() {
-        let mut ring = FrameRing::new(64 << 20, 0);
-        for sequence in 1..10_000 {
-            let slot = ring.allocate(4096, 4096).unwrap();
-            assert!(slot.filled <= GROWTH_BYTES);
-            ring.push(sequence, slot, 4096);
-            ring.release(sequence.saturating_sub(100));
+    fn quiet_journal_stays_small() {
+        assert!(fill(4096, 100).0 <= 10 << 20);
+    }
+
+    #[test]
+    fn busy_journal_grows_instead_of_flushing_often() {
+        for bytes in [4096, 8192, 32 << 10] {
+            let (_, flushes) = fill(bytes, 30_011);
+            assert!(flushes as u64 <= 100_000 * bytes / (16 << 20), "{flushes} for {bytes} bytes");
         }
     }
 }

@@ -19,8 +19,6 @@ use crate::fs::{File, Fs, OpenMode, write_all_at};
 
 /// A frame buffer that has grown beyond this size is freed after use.
 const BUFFER_KEPT_BYTES: usize = 2 << 20;
-/// One in this many bytes of the journal is reserved for the frames that free space.
-const RESERVE_DIVISOR: u64 = 16;
 /// Maximum number of partitions that one frame invalidates, which bounds its size.
 const INVALIDATIONS_MAX: usize = 1024;
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
@@ -322,8 +320,7 @@ impl Frame<'_> {
 
     fn allocate(&self, bytes: u64) -> Option<FrameAllocation> {
         let table = self.journal.dirty_table.lock();
-        let reserve = (table.ring.capacity() / RESERVE_DIVISOR).next_multiple_of(BLOCK_BYTES);
-        table.ring.allocate(bytes, if self.uses_reserve { 0 } else { reserve })
+        table.ring.allocate(bytes, if self.uses_reserve { 0 } else { table.ring.reserve() })
     }
 
     fn invalidate(&mut self, key: PartitionKey, topic: &Arc<str>, below: InvalidateBelow) {

@@ -58,6 +58,26 @@ fn log_of(manager: &LogManager, number: i32) -> Arc<Log> {
         .lead_alone(0)
 }
 
+/// The other tests use a journal that has its full size from the start.
+#[test]
+fn growing_journal_stays_usable_after_a_checkpoint() {
+    let mut machine = machine();
+    machine.config.journal_bytes_max = LogManagerConfig::default().journal_bytes_max;
+    let (manager, _) = machine.start();
+    let logs = journaled_logs(&manager, 3);
+    let mut syncs_per_commit = Vec::new();
+    for round in 0..600 {
+        if round == 100 {
+            logs[0].sync_queue().flush_all_dirty();
+        }
+        let before = syncs(&machine);
+        logs.iter().for_each(|log| drop(append_acks_all(log, 1)));
+        run(&logs[0]);
+        syncs_per_commit.push(syncs(&machine) - before);
+    }
+    assert_eq!(syncs_per_commit.iter().position(|syncs| *syncs != 1), None);
+}
+
 #[test]
 fn one_fsync_makes_twelve_logs_survive_power_failure() {
     let machine = machine();
