@@ -1,8 +1,8 @@
 //! Allocates space for frames in the journal file, as a ring buffer. It does no I/O.
 //!
 //! Frames are consecutive and never wrap around the end. Space before the oldest live frame is reused. A frame that
-//! does not fit at the end goes to the start if at least half of the file is free, so a quiet journal stays small.
-//! Otherwise the file grows.
+//! does not fit at the end goes to the start if the live frames and the reserve take at most half of the file. Otherwise
+//! the file grows. With a capacity of 64 MiB, a quiet journal stays at about 10 MiB.
 
 use std::collections::VecDeque;
 
@@ -58,7 +58,7 @@ impl FrameRing {
         self.frames.len()
     }
 
-    /// Returns the size of the space that only frames that free space may use.
+    /// Returns the size of the reserve in bytes. Only a frame that frees space may use it.
     pub(super) fn reserve(&self) -> u64 {
         (self.capacity / RESERVE_DIVISOR).next_multiple_of(BLOCK_BYTES)
     }
@@ -76,13 +76,20 @@ impl FrameRing {
     pub(super) fn allocate(&self, bytes: u64, spare: u64) -> Option<FrameAllocation> {
         let tail = self.frames.front().map(|frame| frame.position);
         // Wrapping around in a file with little free space would leave the ring full, although the file could grow.
-        let prefers_growth = spare > 0 && 2 * (self.used + bytes + spare) > self.filled;
+        let prefers_growth = 2 * (self.used + bytes + self.reserve()) > self.filled;
         let slot = self.fit(self.head, tail, self.filled, bytes, prefers_growth)?;
         if spare > 0 {
             let (head, tail) = (slot.position + bytes, tail.unwrap_or(slot.position));
             self.fit(head, Some(tail), slot.filled, spare, false)?;
         }
         Some(slot)
+    }
+
+    /// Finds space at the start of a file that cannot grow. `spare` is limited to the reserve of a ring of that size.
+    pub(super) fn allocate_at_start(&self, bytes: u64, spare: u64) -> Option<FrameAllocation> {
+        let tail = self.frames.front()?.position;
+        let fits = tail < self.head && bytes + spare.min(self.filled / RESERVE_DIVISOR) <= tail;
+        fits.then_some(FrameAllocation { position: 0, filled: self.filled })
     }
 
     /// Finds space after `head`, given that the oldest live frame is at `tail`.
@@ -154,19 +161,26 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn frames_never_overlap(steps in prop::collection::vec((1..9_u64, 0..4_u64), 1..200)) {
-            let mut ring = FrameRing::new(40, 0);
+        fn frames_never_overlap(
+            filled in 0..=40_u64,
+            steps in prop::collection::vec((1..9_u64, 0..4_u64, any::<bool>()), 1..200),
+        ) {
+            const UNIT: u64 = GROWTH_BYTES / 4;
+            let mut ring = FrameRing::new(40 * UNIT, filled * UNIT);
             let mut live: VecDeque<(u64, u64, u64)> = VecDeque::new();
-            for (sequence, (bytes, released)) in (1..).zip(steps) {
-                if let Some(slot) = ring.allocate(bytes, 2) {
+            for (sequence, (units, released, is_disk_full)) in (1..).zip(steps) {
+                let (bytes, spare) = (units * UNIT, 2 * UNIT);
+                let at_start = ring.allocate_at_start(bytes, spare).filter(|_| is_disk_full);
+                if let Some(slot) = at_start.or(ring.allocate(bytes, spare)) {
                     let (start, end) = (slot.position, slot.position + bytes);
-                    prop_assert!(end <= 40);
+                    prop_assert!(end <= 40 * UNIT);
                     for (_, from, to) in &live {
                         prop_assert!(end <= *from || *to <= start, "{start}..{end} in {from}..{to}");
                     }
                     ring.push(sequence, slot, bytes);
                     live.push_back((sequence, start, end));
-                    prop_assert!(ring.allocate(2, 0).is_some(), "the spare space is free");
+                    let has_spare = ring.allocate(spare, 0).is_some();
+                    prop_assert!(has_spare || at_start.is_some(), "the spare space is free");
                 } else {
                     prop_assert!(!live.is_empty(), "an empty ring has space");
                 }
@@ -199,7 +213,7 @@ mod tests {
 
     #[test]
     fn quiet_journal_stays_small() {
-        assert!(fill(4096, 100).0 <= 10 << 20);
+        assert_eq!(fill(4096, 100).0, 10 << 20);
     }
 
     #[test]

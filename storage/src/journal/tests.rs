@@ -254,6 +254,28 @@ fn full_disk_is_transient_and_io_error_is_permanent() {
 }
 
 #[test]
+fn reuses_the_start_if_a_full_disk_prevents_growth() {
+    let mut fixture = JournalFixture::new();
+    fixture.journal().close().unwrap();
+    fixture.capacity = Some(64 << 20);
+    fixture.start_after(true);
+    let mut a = fixture.partition(1, 0);
+    // These frames fill the first 1 MiB exactly.
+    for _ in 0..256 {
+        fixture.append(&mut a, 300);
+        fixture.commit(&mut [&mut a]).unwrap();
+        fixture.flush(&mut a);
+    }
+    fixture.append(&mut a, 300);
+    let rule = FaultRule::next(Op::Write, 1, Fault::NoSpace);
+    fixture.faulty.add(FaultRule { path_contains: JOURNAL_FILE.to_owned(), ..rule });
+    fixture.commit(&mut [&mut a]).unwrap();
+    fixture.mem.crash();
+    assert_eq!(fixture.start().bytes_written, 300);
+    assert!(fixture.read(&a) == a.bytes);
+}
+
+#[test]
 fn header_torn_by_full_disk_is_not_corruption() {
     for written in [1, 43, 44, 4095] {
         for was_closed in [false, true] {

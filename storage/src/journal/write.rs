@@ -12,7 +12,7 @@ use super::dirty_table::{DurableEndNote, FrameDraft, PartitionKey};
 use super::format::{
     BLOCK_BYTES, EntryHead, EntryKind, FRAME_HEAD_BYTES, JournalHeader, finish_frame, in_blocks,
 };
-use super::ring::FrameAllocation;
+use super::ring::{FrameAllocation, FrameRing};
 use super::{Journal, new_generation};
 use crate::data_dirs::log_dir::{is_out_of_descriptors, is_out_of_space, is_transient};
 use crate::fs::{File, Fs, OpenMode, write_all_at};
@@ -295,8 +295,15 @@ impl Frame<'_> {
         let (entries, generation) = (self.entries, self.file.generation);
         finish_frame(&mut self.file.buffer, entries, generation, draft.sequence, draft.tail);
         let bytes = self.file.buffer.len() as u64;
-        let slot = self.allocate(bytes).ok_or(CommitError::Full)?;
-        match self.write(slot) {
+        let mut slot = self.allocate(FrameRing::allocate, bytes).ok_or(CommitError::Full)?;
+        let mut written = self.write(slot);
+        if matches!(&written, Err(FrameWriteError::Write(error)) if is_out_of_space(error))
+            && self.file.filled < slot.filled
+            && let Some(at_start) = self.allocate(FrameRing::allocate_at_start, bytes)
+        {
+            (slot, written) = (at_start, self.write(at_start));
+        }
+        match written {
             Ok(()) => {}
             Err(FrameWriteError::Write(error)) if is_transient(&error) => {
                 tracing::warn!(
@@ -318,9 +325,13 @@ impl Frame<'_> {
         Ok(())
     }
 
-    fn allocate(&self, bytes: u64) -> Option<FrameAllocation> {
+    fn allocate(
+        &self,
+        find: fn(&FrameRing, u64, u64) -> Option<FrameAllocation>,
+        bytes: u64,
+    ) -> Option<FrameAllocation> {
         let table = self.journal.dirty_table.lock();
-        table.ring.allocate(bytes, if self.uses_reserve { 0 } else { table.ring.reserve() })
+        find(&table.ring, bytes, if self.uses_reserve { 0 } else { table.ring.reserve() })
     }
 
     fn invalidate(&mut self, key: PartitionKey, topic: &Arc<str>, below: InvalidateBelow) {
