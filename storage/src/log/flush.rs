@@ -1,7 +1,7 @@
 //! Flushes data that is durable only in the journal to the log's own files.
 //!
-//! This happens when the journal is half full, before recovery points are checkpointed, and before a truncation. The
-//! fsync holds only `file_lock`, so it does not delay the log's journal commits.
+//! This happens after each MiB of a log, when the journal is half full, before recovery points are checkpointed, and
+//! before a truncation. The fsync holds only `file_lock`, so it does not block the log's journal commits.
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 //!
 //! One thread commits all queued logs together through the journal (`commit.rs`); the next group accumulates while it
 //! waits for the disk. The other threads fsync files: for logs with too much data for the journal, for all logs if
-//! there is no journal, and for dirty logs when it is half full (`flush.rs`).
+//! there is no journal, and for dirty logs (`flush.rs`).
 //!
 //! A log is queued at most once, which bounds the queue. A request that arrives during the log's fsync is queued
 //! afterwards, so two threads never contend for one log.
@@ -63,7 +63,7 @@ struct PendingSyncs {
     to_commit: Vec<Arc<Log>>,
     /// Logs whose own files must be fsynced.
     files: VecDeque<Arc<Log>>,
-    /// Dirty logs to flush because the journal is filling up.
+    /// Dirty logs to flush in the background.
     dirty: VecDeque<Arc<Log>>,
     /// Number of logs in `dirty`, plus those being flushed.
     dirty_remaining: usize,
@@ -240,7 +240,9 @@ impl SyncQueue {
             }
         };
         if committed.is_full || journal.is_half_full() {
-            self.queue_dirty_logs(journal);
+            self.queue_flushes(|| self.dirty_logs(journal));
+        } else if !committed.to_flush.is_empty() {
+            self.queue_flushes(|| committed.to_flush);
         }
         let (mut is_busy, mut moved) = (false, Vec::new());
         let mut queue = self.shared.queue.lock();
@@ -281,11 +283,12 @@ impl SyncQueue {
         is_requested.then_some(log)
     }
 
-    fn queue_dirty_logs(&self, journal: &Journal) {
+    /// Queues background flushes, unless earlier ones are still running.
+    fn queue_flushes(&self, logs: impl FnOnce() -> Vec<Arc<Log>>) {
         if self.shared.queue.lock().dirty_remaining > 0 {
             return;
         }
-        let dirty_logs = self.dirty_logs(journal);
+        let dirty_logs = logs();
         let mut queue = self.shared.queue.lock();
         queue.dirty_remaining += dirty_logs.len();
         queue.dirty.extend(dirty_logs);

@@ -79,6 +79,24 @@ fn growing_journal_stays_usable_after_a_checkpoint() {
 }
 
 #[test]
+fn busy_log_is_flushed_after_each_mib() {
+    let mut machine = machine();
+    machine.config.journal_bytes_max = LogManagerConfig::default().journal_bytes_max;
+    let (manager, _) = machine.start();
+    let log = journaled_logs(&manager, 1).remove(0);
+    let mut flushed_at_mib = Vec::new();
+    while log.size() < 5 << 19 {
+        let before = log.recovery_point();
+        drop(append_acks_all(&log, 200));
+        run(&log);
+        if log.recovery_point() > before {
+            flushed_at_mib.push(log.size() >> 20);
+        }
+    }
+    assert_eq!(flushed_at_mib, [1, 2]);
+}
+
+#[test]
 fn one_fsync_makes_twelve_logs_survive_power_failure() {
     let machine = machine();
     let (manager, _) = machine.start();
