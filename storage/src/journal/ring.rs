@@ -2,7 +2,7 @@
 //!
 //! Frames are consecutive and never wrap around the end. Space before the oldest live frame is reused. A frame that
 //! does not fit at the end goes to the start if the live frames and the reserve take at most half of the file. Otherwise
-//! the file grows. With a capacity of 64 MiB, a quiet journal stays at about 10 MiB.
+//! the file grows, unless the disk is full. With a capacity of 64 MiB, a quiet journal stays at about 10 MiB.
 
 use std::collections::VecDeque;
 
@@ -85,7 +85,8 @@ impl FrameRing {
         Some(slot)
     }
 
-    /// Finds space at the start of a file that cannot grow. `spare` is limited to the reserve of a ring of that size.
+    /// Returns position 0 if the frame and `spare` bytes fit before the oldest live frame, and `None` otherwise. This is
+    /// the fallback for a file that cannot grow, so `spare` is capped at 1/16 of the file size.
     pub(super) fn allocate_at_start(&self, bytes: u64, spare: u64) -> Option<FrameAllocation> {
         let tail = self.frames.front()?.position;
         let fits = tail < self.head && bytes + spare.min(self.filled / RESERVE_DIVISOR) <= tail;

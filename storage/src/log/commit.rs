@@ -26,7 +26,7 @@ const LOG_BYTES_MAX: u64 = 64 << 10;
 /// Maximum total size of one commit.
 const GROUP_BYTES_MAX: u64 = 1 << 20;
 
-/// A segment is flushed in the background whenever commits have added this many bytes. Journal fsyncs queue behind a
+/// A commit requests a background flush when a segment passes a multiple of this size. Journal fsyncs queue behind a
 /// flush on the disk, so flushing half of the journal's capacity at once would stall them for 40 to 100 ms.
 const FLUSH_INTERVAL_BYTES: u64 = 1 << 20;
 
