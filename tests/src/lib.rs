@@ -34,6 +34,7 @@ pub mod process;
 pub mod proxy;
 pub mod reassignment;
 pub mod rng;
+pub mod runbook;
 pub mod schedule;
 pub mod secured;
 pub mod share_member;
