@@ -63,8 +63,9 @@ pub struct IsrChange {
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: i32,
     pub isr: Vec<InSyncReplica>,
-    /// The leader is the only ISR member and has fsynced every committed record. With `min.insync.replicas=1`
-    /// this clears the ELR, which allows the leader to commit records alone.
+    /// The leader has fsynced every committed record, and commits no more in this partition epoch. This completes a
+    /// reassignment that leaves it alone in the ISR. With `min.insync.replicas=1` it also clears the ELR, which allows
+    /// the leader to commit records alone.
     #[serde(default)]
     pub flushed: bool,
 }

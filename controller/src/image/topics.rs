@@ -97,6 +97,15 @@ impl PartitionRegistration {
         !self.eligible_leader_replicas.is_empty() || !self.last_known_elr.is_empty()
     }
 
+    /// Returns the replica whose fsync a reassignment waits for, because it will be the only ISR member afterwards.
+    pub fn last_remaining_replica(&self) -> Option<BrokerId> {
+        let (adding, removing) = (&self.adding_replicas, &self.removing_replicas);
+        match isr_after_reassignment(&self.replicas, &self.isr, adding, removing)?[..] {
+            [last] if !removing.is_empty() => Some(last),
+            _ => None,
+        }
+    }
+
     /// Returns the ISR size required to commit a record.
     pub fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
         effective_min_isr(min_insync_replicas, self.replicas.len(), self.adding_replicas.len())
@@ -143,6 +152,24 @@ pub(crate) fn effective_min_isr(
     adding: usize,
 ) -> usize {
     min_insync_replicas.min(replicas.saturating_sub(adding)).max(1)
+}
+
+/// Returns the ISR that remains when a reassignment completes, or `None` if there is no reassignment or a replica still
+/// has to catch up. Every added replica must be in the ISR. A reassignment that reduces the replication factor also
+/// waits for all remaining replicas, so that the ISR does not shrink more than necessary.
+pub(crate) fn isr_after_reassignment(
+    replicas: &[BrokerId],
+    isr: &[BrokerId],
+    adding: &[BrokerId],
+    removing: &[BrokerId],
+) -> Option<Vec<BrokerId>> {
+    if adding.is_empty() && removing.is_empty() {
+        return None;
+    }
+    let stays = |id: &&BrokerId| !removing.contains(id);
+    let awaited = if adding.len() < removing.len() { replicas } else { adding };
+    let isr: Vec<BrokerId> = isr.iter().filter(stays).copied().collect();
+    (!isr.is_empty() && awaited.iter().filter(stays).all(|id| isr.contains(id))).then_some(isr)
 }
 
 impl TopicImage {

@@ -15,7 +15,7 @@ use crate::config_rules::ElectionConfig;
 use crate::image::record::PartitionChange;
 use crate::image::topics::{
     LEADER_RECOVERED, LEADER_RECOVERING, PartitionRegistration, UNASSIGNED_DIRECTORY,
-    effective_min_isr,
+    effective_min_isr, isr_after_reassignment,
 };
 
 /// The condition under which a new leader is elected.
@@ -52,7 +52,7 @@ pub(super) struct PartitionUpdate<'a> {
     pub(super) isr: Vec<BrokerId>,
     /// A replica that may have lost data and is no longer eligible.
     pub(super) lost: Option<BrokerId>,
-    /// The only ISR member has fsynced every committed record.
+    /// The leader has fsynced every committed record.
     pub(super) flushed: bool,
     /// The leader to elect if no ISR or ELR member can lead.
     pub(super) recovery: Option<RecoveredLeader>,
@@ -60,6 +60,8 @@ pub(super) struct PartitionUpdate<'a> {
     elr: Vec<BrokerId>,
     last_known_elr: Vec<BrokerId>,
     leader: Option<BrokerId>,
+    /// See [`PartitionRegistration::last_remaining_replica`].
+    last_remaining: Option<BrokerId>,
 }
 
 impl<'a> PartitionUpdate<'a> {
@@ -85,6 +87,7 @@ impl<'a> PartitionUpdate<'a> {
             elr: Vec::new(),
             last_known_elr: Vec::new(),
             leader: current.leader,
+            last_remaining: None,
         }
     }
 
@@ -138,23 +141,24 @@ impl<'a> PartitionUpdate<'a> {
         }
     }
 
-    /// Completes a reassignment once every added replica is in the ISR. If it reduces the replication factor, it also
-    /// waits for all remaining replicas, so that the ISR does not shrink more than necessary.
+    /// Completes a reassignment whose replicas are in sync.
+    ///
+    /// If only one ISR member would remain, the removed replicas hold the second copy of its newest records. That member
+    /// therefore becomes the leader first, and the reassignment completes when it reports an fsync.
     fn complete_reassignment(&mut self) {
-        if self.adding.is_empty() && self.removing.is_empty() {
+        let isr = isr_after_reassignment(&self.replicas, &self.isr, &self.adding, &self.removing);
+        let Some(isr) = isr else { return };
+        if let [last] = isr[..]
+            && !self.removing.is_empty()
+            && !(self.flushed && self.leader == Some(last))
+        {
+            self.last_remaining = Some(last);
             return;
         }
-        let stay = |ids: &[BrokerId]| -> Vec<BrokerId> {
-            ids.iter().copied().filter(|id| !self.removing.contains(id)).collect()
-        };
-        let (replicas, isr) = (stay(&self.replicas), stay(&self.isr));
-        let awaited =
-            if self.adding.len() < self.removing.len() { &replicas } else { &self.adding };
-        if !isr.is_empty() && awaited.iter().all(|id| isr.contains(id)) {
-            (self.replicas, self.isr) = (replicas, isr);
-            self.adding.clear();
-            self.removing.clear();
-        }
+        self.isr = isr;
+        self.replicas.retain(|id| !self.removing.contains(id));
+        self.adding.clear();
+        self.removing.clear();
     }
 
     /// Returns whether the ISR may commit records and survives a power failure without any other replica.
@@ -190,7 +194,13 @@ impl<'a> PartitionUpdate<'a> {
         let preferred =
             self.replicas.first().filter(|_| self.election == ElectionPolicy::Preferred);
         let current = self.leader.as_ref();
-        let mut clean = preferred.into_iter().chain(current).chain(&self.replicas).copied();
+        let mut clean = self
+            .last_remaining
+            .iter()
+            .chain(preferred)
+            .chain(current)
+            .chain(&self.replicas)
+            .copied();
         if let Some(leader) = clean.find(is_valid) {
             self.recovery = None;
             if Some(leader) != self.leader {

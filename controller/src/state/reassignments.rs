@@ -107,7 +107,8 @@ pub(super) fn reassign(
     update.build(topic.id, partition_id).map(MetadataRecord::PartitionChange)
 }
 
-/// Cancels a reassignment: drops the replicas being added and keeps those being removed.
+/// Cancels a reassignment: drops the replicas being added and keeps those being removed. If an added replica holds the
+/// second copy of the newest records, a reassignment to the original replicas removes it safely.
 pub(super) fn cancel(
     image: &MetadataImage,
     topic: &TopicImage,
@@ -121,7 +122,8 @@ pub(super) fn cancel(
     }
     let config = context.rules.election(&image.configs, &topic.name);
     let stays = |id: &BrokerId| !adding.contains(id);
-    let is_unclean = adding.iter().any(|id| partition.is_holder(*id))
+    let drops_holder = adding.iter().any(|id| partition.is_holder(*id));
+    let is_unclean = drops_holder
         && (partition.leader.is_none()
             || !partition.replicas.iter().any(|id| stays(id) && partition.is_in_isr_or_elr(*id)));
     if is_unclean && !config.unclean {
@@ -133,6 +135,10 @@ pub(super) fn cancel(
                 requested.topic, requested.partition_id
             ),
         ));
+    }
+    if drops_holder && !is_unclean && partition.isr.iter().copied().filter(stays).count() < 2 {
+        let original: Vec<BrokerId> = partition.replicas.iter().copied().filter(stays).collect();
+        return Ok(reassign(image, topic, requested.partition_id, partition, &original, context));
     }
     let may_lead = |id| leadership::may_lead(image, partition, id, None);
     let mut update = PartitionUpdate::new(partition, config, &may_lead);

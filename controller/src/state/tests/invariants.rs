@@ -36,7 +36,7 @@ enum ClusterAction {
     /// A broker opens a replica and reports its directory. It recreates the replica if its disk is gone and other
     /// replicas are in sync.
     Open { partition: usize, broker: BrokerId },
-    /// A leader that is alone in the ISR reports that it has fsynced its log.
+    /// A leader that is or will be alone in the ISR reports that it has fsynced its log.
     Flush { partition: usize },
     /// Every broker reports its log of a leaderless partition.
     Report { partition: usize },
@@ -133,8 +133,13 @@ impl ReplicationModel {
             ClusterAction::Commit { partition, min } => self.commit(PARTITIONS[*partition], *min),
             ClusterAction::Flush { partition: index } => {
                 let name = PARTITIONS[*index];
-                if let [leader] = partition(&before, name).isr[..] {
-                    let _ = self.cluster.run(&format!("isr {leader} {name} {leader} flushed"));
+                let current = partition(&before, name);
+                if let Some(leader) = current.leader
+                    && (current.isr.len() == 1 || current.last_remaining_replica() == Some(leader))
+                {
+                    let isr: Vec<String> = current.isr.iter().map(BrokerId::to_string).collect();
+                    let isr = isr.join(",");
+                    let _ = self.cluster.run(&format!("isr {leader} {name} {isr} flushed"));
                 }
             }
             ClusterAction::Report { partition } => self.report(PARTITIONS[*partition]),
@@ -142,7 +147,13 @@ impl ReplicationModel {
             ClusterAction::Open { partition, broker } => self.open(PARTITIONS[*partition], *broker),
         }
         for name in PARTITIONS {
-            self.check(name, partition(&before, name));
+            let (before, now) = (partition(&before, name), partition(&self.cluster.image, name));
+            let drops_copy = before.isr.iter().any(|id| !now.has_replica(*id));
+            assert!(
+                !drops_copy || now.isr.len() >= 2 || matches!(step, ClusterAction::Flush { .. }),
+                "{name} lost its second copy without an fsync: {before:?} -> {now:?}"
+            );
+            self.check(name, before);
         }
     }
 

@@ -303,7 +303,7 @@ impl World {
             };
             let joining: Vec<BrokerId> = state.replicas.iter().filter(joins).copied().collect();
             let added = joining.iter().filter(|id| state.adding_replicas.contains(id)).count();
-            if !joining.is_empty() {
+            if !joining.is_empty() || state.last_remaining_replica().is_some() {
                 changes.push((id, [&state.isr[..], &joining[..]].concat(), added as u64));
             }
         }

@@ -15,6 +15,8 @@
 //!   controller may elect one of them regardless of this node's config.
 //! - A leader that is alone in the ISR fsyncs its log before it requests that the ELR be cleared. Until then the ELR
 //!   holds the second copy of the committed records.
+//! - A leader that a reassignment will leave alone in the ISR stops committing and fsyncs its log. Only then does the
+//!   controller remove the other replicas.
 //!
 //! A follower is caught up if it has all records that the leader had at the follower's previous fetch. It joins the ISR
 //! by this rule, and is removed when it has not been caught up for `replica.lag.time.max.ms`.
@@ -52,6 +54,8 @@ pub(crate) struct LeaderState {
     isr: Vec<BrokerId>,
     /// Whether the ELR or the last known ELR has members.
     has_elr: bool,
+    /// Whether a reassignment waits for this leader's fsync.
+    is_last_remaining: bool,
     /// The fsync of [`LeaderState::flush_target`] has completed in this partition epoch.
     is_flushed: bool,
     followers: Vec<FollowerState>,
@@ -104,6 +108,8 @@ pub(crate) struct RegisteredState<'a> {
     pub isr: &'a [BrokerId],
     /// The ELR or the last known ELR has members (KIP-966).
     pub has_elr: bool,
+    /// The replica whose fsync a reassignment waits for.
+    pub last_remaining: Option<BrokerId>,
 }
 
 /// A fetch from a follower whose log matches the leader's up to `offset`.
@@ -142,7 +148,7 @@ pub(crate) struct IsrProposal {
     pub partition_epoch: i32,
     /// The broker epoch is -1 for this broker and for members that have not fetched yet.
     pub isr: Vec<InSyncReplica>,
-    /// The leader has fsynced every committed record and requests that the ELR be cleared.
+    /// The leader has fsynced every committed record, so it no longer needs the ELR or the replicas being removed.
     pub flushed: bool,
 }
 
@@ -230,6 +236,7 @@ impl LeaderState {
             partition_epoch: i32::MIN,
             isr: Vec::new(),
             has_elr: false,
+            is_last_remaining: false,
             is_flushed: false,
             followers: Vec::new(),
             idle_fetches: Vec::new(),
@@ -262,6 +269,7 @@ impl LeaderState {
         self.partition_epoch = registered.partition_epoch;
         self.isr = registered.isr.to_vec();
         self.has_elr = registered.has_elr;
+        self.is_last_remaining = registered.last_remaining == Some(self.node_id);
         self.is_flushed = false;
         let others = registered.replicas.iter().filter(|id| **id != self.node_id);
         let previous = std::mem::take(&mut self.followers);
@@ -320,7 +328,10 @@ impl LeaderState {
             "the high watermark must not exceed the log end"
         );
         let is_alone = self.isr.len() <= 1;
-        if self.has_elr || self.isr.len() < self.effective_min_isr(min_isr) {
+        if self.has_elr
+            || self.is_last_remaining
+            || self.isr.len() < self.effective_min_isr(min_isr)
+        {
             let limit = log.high_watermark;
             return if is_alone { CommitLimit::Alone { limit } } else { CommitLimit::UpTo(limit) };
         }
@@ -389,7 +400,8 @@ impl LeaderState {
         let may_commit_alone = self.isr.len() == 1 && self.effective_min_isr(min_isr) <= 1;
         // An earlier leader may have committed everything before this epoch.
         let committed = log.high_watermark.max(self.epoch_start);
-        (may_commit_alone && self.has_elr && !self.is_flushed).then_some(committed)
+        let is_awaited = self.is_last_remaining || may_commit_alone && self.has_elr;
+        (is_awaited && !self.is_flushed).then_some(committed)
     }
 
     /// Records that the log is durable up to [`LeaderState::flush_target`]. The next proposal reports it.

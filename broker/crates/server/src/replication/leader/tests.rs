@@ -68,6 +68,7 @@ fn registered<'a>(
         replicas: &REPLICAS,
         isr,
         has_elr,
+        last_remaining: None,
     }
 }
 
@@ -143,6 +144,22 @@ fn sole_isr_member_fsyncs_before_clearing_the_elr() {
     assert!(scenario.leader.propose(scenario.log, 1).is_some_and(|proposal| proposal.flushed));
     scenario.confirm(3, &[0], 2);
     assert_eq!((scenario.leader.flush_target(scenario.log, 1), scenario.proposed(2)), (None, None));
+}
+
+#[test]
+fn last_remaining_replica_commits_nothing_beyond_its_fsync() {
+    let mut scenario = Scenario::with_isr(&[0, 1]);
+    let state = registered(2, &REPLICAS[..2], &[]);
+    scenario
+        .leader
+        .apply_metadata(RegisteredState { last_remaining: Some(BrokerId(0)), ..state }, 1);
+    assert_eq!(scenario.leader.flush_target(scenario.log, 2), Some(Offset(10)));
+    assert_eq!(scenario.proposed(1), None);
+    scenario.leader.flushed();
+    assert!(scenario.leader.propose(scenario.log, 1).is_some_and(|proposal| proposal.flushed));
+    scenario.log.end = Offset(20);
+    scenario.fetch(1, 20, 2);
+    assert_eq!(scenario.committed(2), CommitLimit::UpTo(Offset(10)));
 }
 
 /// apache/kafka#23024: the high watermark is not advancing, so reaching it does not mean being caught up.

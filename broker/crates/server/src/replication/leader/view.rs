@@ -33,6 +33,7 @@ impl LeaderState {
         };
         self.change == PendingIsr::None
             && !self.has_elr
+            && !self.is_last_remaining
             && log.high_watermark == log.end
             && self.followers.iter().all(is_follower_stable)
     }

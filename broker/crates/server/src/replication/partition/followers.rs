@@ -22,7 +22,7 @@ impl Partition {
             *followers = None;
             log.set_committed(CommitLimit::SoleReplica);
             if log.durable_end() < log.log_end_offset() {
-                // A reassignment may have removed the second copy of the newest records.
+                // Records that were appended during the last step of a reassignment have no second copy anymore.
                 log.sync_queue().push(log);
             }
             return;
@@ -214,6 +214,7 @@ fn registered(registration: &PartitionRegistration) -> RegisteredState<'_> {
         replicas: &registration.replicas,
         isr: &registration.isr,
         has_elr: registration.has_elr(),
+        last_remaining: registration.last_remaining_replica(),
     }
 }
 
