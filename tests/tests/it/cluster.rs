@@ -7,6 +7,7 @@ mod chaos;
 mod deleted_topics;
 mod describe_producers;
 mod drain;
+mod durable_moves;
 mod failover;
 mod follower_fetching;
 mod foreign_nodes;

@@ -40,6 +40,9 @@ use task::ReplicaFetcher;
 /// The initial backoff after a failure.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
+/// How often a follower checks whether the fsync of its first copy has completed.
+const FSYNC_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
 /// A topic id and a partition index.
 type PartitionKey = (Uuid, i32);
 
@@ -91,7 +94,7 @@ impl Lane {
         }
     }
 
-    /// Returns how long the follower's rate limits delay the next fetch of a partition.
+    /// Returns how long the follower's rate limits or the fsync of its first copy delay the next fetch of a partition.
     fn throttle_time(
         self,
         node: &NodeContext,
@@ -101,6 +104,9 @@ impl Lane {
         let Some(log) = partition.log().filter(|_| matches!(self, Self::CatchUp(_))) else {
             return Duration::ZERO;
         };
+        if partition.awaits_initial_fsync() {
+            return FSYNC_CHECK_INTERVAL;
+        }
         replicas.throttles().follower.delay(node, partition, node.node_id, log.log_end_offset())
     }
 }

@@ -4,6 +4,7 @@
 //! it.
 
 mod followers;
+mod initial_copy;
 mod remote;
 mod replica_summary;
 mod suspension;
@@ -83,6 +84,8 @@ pub struct Partition {
     followers: IoMutex<Option<Box<LeaderState>>>,
     /// The last high watermark received from the leader.
     leader_high_watermark: AtomicI64,
+    /// See [`Partition::awaits_initial_fsync`].
+    is_initial_copy: AtomicBool,
     /// See [`Partition::is_suspended`].
     is_suspended: AtomicBool,
     /// See [`Partition::awaits_reset`].
@@ -174,6 +177,7 @@ impl Partition {
             replication: AtomicU64::new(replication.pack()),
             followers: IoMutex::new(None),
             leader_high_watermark: AtomicI64::new(0),
+            is_initial_copy: AtomicBool::new(replication.is_adding && !replication.is_in_sync_here),
             is_suspended: AtomicBool::new(false),
             awaits_reset: AtomicBool::new(false),
             is_isr_check_scheduled: AtomicBool::new(false),

@@ -136,6 +136,7 @@ impl Partition {
         if records.is_empty() {
             return Followup::UpToDate;
         }
+        self.note_initial_copy(log);
         match log.append_as_follower(records, epoch, now_ms) {
             Ok(_) => Followup::Advanced,
             Err(error) => {

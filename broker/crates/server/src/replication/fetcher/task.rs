@@ -161,9 +161,14 @@ impl ReplicaFetcher {
             let tier = self.node.tier.as_ref();
             let bootstrap = tier.and_then(|tier| optional_bootstrap(tier, &partition));
             self.bootstraps.extend(bootstrap.map(|bootstrap| (key, bootstrap)));
+            if partition.awaits_initial_fsync() {
+                // `end_pauses` extends the pause for as long as necessary.
+                self.paused.insert(key, Instant::now());
+            } else {
+                self.paused.remove(&key);
+            }
             let new = PartitionFetchState { partition, sent_epoch: None, sent_log_start: None };
             self.followed.insert(key, new);
-            self.paused.remove(&key);
             self.session.touch(key);
         } else if self.followed.remove(&key).is_some() {
             self.session.touch(key);

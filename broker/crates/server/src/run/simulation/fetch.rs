@@ -81,6 +81,10 @@ impl World {
             process.tier.as_ref().and_then(|tier| optional_bootstrap(tier, replica));
         loop {
             self.advance_bootstrap(process, replica, &mut bootstrap).await;
+            while replica.awaits_initial_fsync() {
+                self.after_step(process);
+                sleep(Duration::from_millis(10)).await;
+            }
             let position = position(replica).expect("the log has failed");
             let ignores_epoch = self.has(Defect::IgnoresDivergence);
             let fetch_position = FetchPosition {
