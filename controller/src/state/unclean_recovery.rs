@@ -9,7 +9,7 @@
 //! | one is missing, or its log is offline | waits |
 //! | at least one has a log | the most complete log |
 //! | all lost their log directory | waits for all replicas, then the most complete log |
-//! | all replicas lost their log directory | an empty log, for internal topics only |
+//! | all replicas lost their log directory | waits, because the disks may only be unmounted |
 //!
 //! An unclean election, by an operator or by `unclean.leader.election.enable`, does not wait for brokers that are
 //! down. It elects the most complete log among the others, or an empty one if none has a log.
@@ -89,9 +89,7 @@ pub(super) fn choose(
     if replicas.iter().any(|replica| replica.is_active && replica.log.is_none()) {
         return None;
     }
-    let is_internal = context.rules.internal_replication_factor(&topic.name).is_some();
-    automatic(&replicas, is_internal)
-        .or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
+    automatic(&replicas).or_else(|| allow_data_loss.then(|| unclean(&replicas)).flatten())
 }
 
 /// A replica of a leaderless partition.
@@ -147,7 +145,7 @@ impl RecoveryReplica {
 }
 
 /// Elects a leader without an operator's permission, if waiting longer cannot bring back any committed record.
-fn automatic(replicas: &[RecoveryReplica], is_internal: bool) -> Option<RecoveredLeader> {
+fn automatic(replicas: &[RecoveryReplica]) -> Option<RecoveredLeader> {
     if replicas.iter().any(|replica| replica.is_holder && !replica.is_known()) {
         return None;
     }
@@ -161,13 +159,8 @@ fn automatic(replicas: &[RecoveryReplica], is_internal: bool) -> Option<Recovere
     // A missing directory may only be unmounted, so an operator must decide before all records are discarded.
     let has_survivor =
         replicas.iter().any(|replica| !replica.is_new && replica.position().is_some());
-    match best {
-        Some(best) if has_survivor || is_internal => {
-            best.is_active.then_some(RecoveredLeader::Incomplete(best.id))
-        }
-        None if is_internal => unclean(replicas),
-        _ => None,
-    }
+    best.filter(|best| has_survivor && best.is_active)
+        .map(|best| RecoveredLeader::Incomplete(best.id))
 }
 
 /// Chooses the most complete log among the active brokers, or else an empty one.

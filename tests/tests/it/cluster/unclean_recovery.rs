@@ -122,7 +122,10 @@ fn killed_nodes_that_kept_their_page_cache_do_not_wait_for_the_third() {
 
 #[test]
 fn a_sole_replica_that_returns_empty_recovers_by_an_unclean_election() {
-    let mut cluster = Cluster::start(&[("offsets.topic.replication.factor", "1")]);
+    let mut cluster = Cluster::start(&[
+        ("offsets.topic.replication.factor", "1"),
+        ("offsets.topic.num.partitions", "3"),
+    ]);
     let mut client = Client::connect(&cluster.bootstrap_of(1));
     for topic in ["manual", "allowed"] {
         create_topic_on(&mut client, topic, &[3]);
@@ -135,12 +138,13 @@ fn a_sole_replica_that_returns_empty_recovers_by_an_unclean_election() {
     cluster.wipe(3);
     cluster.start_all();
 
-    wait_until("only the topic that needs an operator is offline", || {
+    wait_until("only the topics that need an operator are offline", || {
         let topics = cluster.metadata(3, None)?.topics.into_iter();
         let offline =
             topics.filter(|topic| topic.partitions.iter().any(|partition| partition.leader_id < 0));
-        let names: Vec<_> = offline.filter_map(|topic| topic.name).collect();
-        (names == ["manual"]).then_some(())
+        let mut names: Vec<_> = offline.filter_map(|topic| Some(topic.name?.to_string())).collect();
+        names.sort();
+        (names == ["__consumer_offsets", "manual"]).then_some(())
     });
     let line = cluster.broker(3).process().wait_for_line("Unclean leader election");
     assert!(line.contains("ERROR"), "{line}");
@@ -149,7 +153,8 @@ fn a_sole_replica_that_returns_empty_recovers_by_an_unclean_election() {
         let is_named = report.contains("manual-0") && report.contains("cluster elect --unclean");
         (is_named && !report.contains("start the broker")).then_some(())
     });
-    let _ = barnabas(&cluster, "cluster elect manual --unclean --yes").ok();
+    let _ = barnabas(&cluster, "cluster elect --unclean --yes").ok();
+    cluster.wait_until_healthy();
     for topic in ["manual", "allowed"] {
         let mut load = NumberedProducer::new(&cluster.bootstrap(), topic, 1);
         produce(&mut load);
