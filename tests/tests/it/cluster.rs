@@ -26,6 +26,7 @@ mod readiness;
 mod reassignment;
 mod rejoin;
 mod roles;
+mod runbooks;
 mod shutdown;
 mod status;
 mod truncation;

@@ -8,6 +8,7 @@ use tests::cluster::{Cluster, wait_until};
 use tests::environment::barnabas_binary;
 use tests::metrics::{scrape, value};
 use tests::ports::free_port;
+use tests::runbook::{Record, check_on_every_replica};
 use tests::tool::output_of;
 use tests::topics::create_topic_on;
 use tests::transactions::produce_request;
@@ -55,4 +56,10 @@ fn truncation_below_the_high_watermark_is_reported_and_keeps_the_records() {
     let mut dump = Command::new(barnabas_binary());
     let dumped = output_of(dump.args(["log", "dump", "--records"]).args(kept), "").ok();
     assert!(dumped.contains("only-on-node-1") && !dumped.contains("replicated"), "{dumped}");
+
+    produce(&cluster, 2, "only-on-node-1");
+    let values = ["replicated", "after-the-election", "only-on-node-1"].map(Vec::from);
+    let record = |(offset, value)| Record { partition: 0, offset, key: None, value: Some(value) };
+    let expected: Vec<Record> = (0..).zip(values).map(record).collect();
+    check_on_every_replica(&cluster.bootstrap(), TOPIC, &expected);
 }

@@ -9,6 +9,7 @@ use tests::cluster::{Cluster, NODES, wait_until};
 use tests::disk::LoopDisk;
 use tests::environment::barnabas_binary;
 use tests::numbered::NumberedProducer;
+use tests::runbook::on_every_replica;
 use tests::tool::{ToolOutput, output_of};
 use tests::topics::{create_topic, create_topic_on};
 
@@ -66,7 +67,7 @@ fn power_failure_while_a_node_is_down(min_insync_replicas: &str) {
     cluster.wait_until_fenced(3);
     start(&mut cluster, &[3]);
     cluster.wait_until_healthy();
-    load.check(&cluster.bootstrap());
+    on_every_replica(&cluster.bootstrap(), TOPIC, |_| load.check(&cluster.bootstrap()));
     cluster.stop_together(&NODES);
 }
 
@@ -95,7 +96,7 @@ fn partitions_recover_after_all_nodes_are_killed_and_one_loses_its_disk() {
     // Node 3 registers last, so it is the last member of every ISR.
     cluster.start_all();
     cluster.wait_until_healthy();
-    load.check(&cluster.bootstrap());
+    on_every_replica(&cluster.bootstrap(), TOPIC, |_| load.check(&cluster.bootstrap()));
     cluster.stop_together(&NODES);
 }
 

@@ -1,0 +1,243 @@
+//! Executes the maintenance and recovery procedures of the documentation, and then reads all records from every replica.
+//! docs/PROOFS.md lists the tests of the other procedures.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use tests::barnabas::Node;
+use tests::client::Client;
+use tests::cluster::{Cluster, NODES, wait_until};
+use tests::coordinator::{TRANSACTION_KEY_TYPE, retry_transient, wait_for_coordinator};
+use tests::environment::barnabas_binary;
+use tests::reassignment::broker_beside;
+use tests::runbook::{Record, check_on_every_replica, partitions, read_all};
+use tests::tool::{kcat, output_of};
+use tests::topics::{create_topic, create_topic_on};
+use tests::transactions::Producer;
+
+use super::{others, wait_for_brokers};
+use crate::commands::run_cli;
+
+const TOPIC: &str = "orders";
+const PARTITIONS: i32 = 2;
+
+/// A plan waits for the next heartbeats, which carry the partition sizes.
+const FAST_HEARTBEATS: (&str, &str) = ("broker.heartbeat.interval.ms", "100");
+
+/// A topic and the records that it must have.
+struct Orders {
+    bootstrap: String,
+    records: Vec<Record>,
+}
+
+impl Orders {
+    fn create(bootstrap: String) -> Self {
+        let first = bootstrap.split(',').next().unwrap();
+        let _ = create_topic(&mut Client::connect(first), TOPIC, PARTITIONS, &[]);
+        let mut orders = Self { bootstrap, records: Vec::new() };
+        orders.produce();
+        orders
+    }
+
+    fn in_cluster(properties: &[(&str, &str)]) -> (Cluster, Self) {
+        let cluster = Cluster::start(properties);
+        cluster.wait_until_healthy();
+        let orders = Self::create(cluster.bootstrap());
+        (cluster, orders)
+    }
+
+    /// Appends ten records to each partition.
+    fn produce(&mut self) {
+        let start = i64::try_from(self.records.len()).unwrap() / i64::from(PARTITIONS);
+        for partition in 0..PARTITIONS {
+            let mut lines = String::new();
+            for offset in start..start + 10 {
+                let value = format!("order-{partition}-{offset}");
+                lines += &format!("{value}\n");
+                self.records.push(Record {
+                    partition,
+                    offset,
+                    key: None,
+                    value: Some(value.into()),
+                });
+            }
+            let arguments = format!("-P -t {TOPIC} -p {partition} -X enable.idempotence=true");
+            let _ = kcat(&self.bootstrap, &arguments, &lines);
+        }
+        self.records.sort_by_key(|record| (record.partition, record.offset));
+    }
+
+    fn run(&self, args: &str) -> String {
+        run_cli(&self.bootstrap, args).ok()
+    }
+
+    fn check(&mut self) {
+        self.produce();
+        check_on_every_replica(&self.bootstrap, TOPIC, &self.records);
+    }
+}
+
+/// Runs a command that works on the files of a stopped node.
+fn run_offline(command: [&str; 2], directory: &Path) {
+    let _ = output_of(Command::new(barnabas_binary()).args(command).arg(directory), "").ok();
+}
+
+#[test]
+fn adding_and_removing_a_node() {
+    let (mut cluster, mut orders) = Orders::in_cluster(&[FAST_HEARTBEATS]);
+    let node = broker_beside(&cluster, 4, 3).with(FAST_HEARTBEATS.0, FAST_HEARTBEATS.1);
+    let _broker = node.start();
+    NODES.into_iter().for_each(|id| wait_for_brokers(&cluster, id, &[1, 2, 3, 4]));
+    orders.run("cluster reassign --brokers all --wait --yes");
+    orders.check();
+
+    orders.run("cluster drain 3 --yes");
+    cluster.stop(3);
+    cluster.wait_until_fenced(3);
+    orders.bootstrap = cluster.bootstrap_of(1);
+    for step in ["unregister 3", "remove-controller 3 --yes", "unregister 3 --controller"] {
+        // On a busy machine, a running controller can briefly count as offline.
+        let args = format!("cluster {step}");
+        wait_until(&args, || run_cli(&orders.bootstrap, &args).success.then_some(()));
+    }
+    orders.check();
+}
+
+#[test]
+fn rolling_restart_and_replacement_of_a_lost_node() {
+    let (mut cluster, mut orders) = Orders::in_cluster(&[]);
+    for id in NODES {
+        orders.run(&format!("cluster status --can-stop {id} --wait"));
+        cluster.stop(id);
+        cluster.start_all();
+        wait_until("the node is ready", || cluster.is_ready(id).then_some(()));
+    }
+    orders.check();
+
+    cluster.kill(2);
+    cluster.wipe(2);
+    cluster.start_all();
+    orders.check();
+}
+
+#[test]
+fn replacing_one_disk_of_a_broker() {
+    let properties = [("log.dirs", "a,b"), ("log.segment.delete.delay.ms", "0")];
+    let (mut cluster, mut orders) = Orders::in_cluster(&properties);
+    let disk = cluster.directory_of(3).join("b");
+    let has_replicas = || {
+        let mut entries = fs::read_dir(&disk).unwrap();
+        entries.any(|entry| entry.unwrap().file_name().to_string_lossy().starts_with(TOPIC))
+    };
+    assert!(has_replicas());
+    orders.run("cluster log-dirs empty b --broker 3 --yes");
+    wait_until("no moved folder remains", || (!has_replicas()).then_some(()));
+    cluster.stop(3);
+    fs::remove_dir_all(&disk).unwrap();
+    cluster.configure(3, "log.dirs", "a");
+    cluster.start_all();
+    orders.run("config set --broker 3 --unset cordoned.log.dirs");
+    orders.check();
+}
+
+/// Node 3 loses the end of one log and all segments of the other.
+#[test]
+fn repairing_a_corrupt_replica() {
+    let (mut cluster, mut orders) = Orders::in_cluster(&[]);
+    cluster.stop_together(&NODES);
+    let segment = |partition| cluster.data_of(3).join(format!("{TOPIC}-{partition}/{:020}.log", 0));
+    fs::File::options().write(true).open(segment(0)).unwrap().set_len(70).unwrap();
+    fs::remove_file(segment(1)).unwrap();
+    run_offline(["storage", "repair"], &cluster.data_of(3));
+    cluster.start_all();
+    orders.check();
+}
+
+#[test]
+fn backups_of_a_single_node_and_of_a_topic() {
+    let node = Node::new();
+    let broker = node.start();
+    let mut orders = Orders::create(node.bootstrap());
+    broker.stop();
+    let backup = node.scratch().join("backup");
+    let _ = output_of(Command::new("cp").arg("-a").args([&node.data(), &backup]), "").ok();
+    run_offline(["log", "verify"], &backup);
+    fs::remove_dir_all(node.data()).unwrap();
+    fs::rename(backup, node.data()).unwrap();
+    let _broker = node.start();
+    orders.check();
+
+    let file = node.scratch().join("topic.json");
+    fs::write(&file, orders.run(&format!("consume {TOPIC} -o json"))).unwrap();
+    orders.run(&format!("topic create copy -p {PARTITIONS}"));
+    orders.run(&format!("produce copy --from-json {}", file.display()));
+    let [copied, expected] = [read_all(&node.bootstrap(), "copy"), orders.records].map(|records| {
+        let mut values: Vec<_> = records.into_iter().map(|record| record.value).collect();
+        values.sort();
+        values
+    });
+    assert_eq!(copied, expected);
+}
+
+#[test]
+fn mounting_a_missing_disk_restores_records_and_committed_offsets() {
+    let node = Node::new()
+        .with("log.dirs", "first,data")
+        .with("cordoned.log.dirs", "first")
+        .with("offsets.topic.num.partitions", "1");
+    let broker = node.start();
+    let mut orders = Orders::create(node.bootstrap());
+    let consume = format!("consume {TOPIC} --group billing");
+    assert_eq!(orders.run(&consume).lines().count(), 20);
+    broker.stop();
+
+    let unmounted = node.scratch().join("unmounted");
+    fs::rename(node.data(), &unmounted).unwrap();
+    let broker = node.start();
+    for topic in [TOPIC, "__consumer_offsets"] {
+        wait_until(&format!("{topic} is offline"), || {
+            (partitions(&node.bootstrap(), topic)?[0].leader_id < 0).then_some(())
+        });
+    }
+    let report = run_cli(&node.bootstrap(), "doctor").failed();
+    assert!(report.contains("__consumer_offsets-0"), "{report}");
+    broker.stop();
+
+    fs::remove_dir_all(node.data()).unwrap();
+    fs::rename(unmounted, node.data()).unwrap();
+    let _broker = node.start();
+    orders.check();
+    assert_eq!(orders.run(&consume).lines().count(), 20, "the group reads only the new records");
+}
+
+#[test]
+fn aborting_an_open_and_a_hanging_transaction() {
+    let cluster = Cluster::start(&[
+        ("log.retention.ms", "-1"),
+        ("transaction.state.log.num.partitions", "1"),
+        // With verification enabled, a client could not create a hanging transaction.
+        ("transaction.partition.verification.enable", "false"),
+    ]);
+    cluster.wait_until_healthy();
+    let bootstrap = cluster.bootstrap();
+    wait_for_coordinator(
+        &mut Client::connect(&cluster.bootstrap_of(1)),
+        TRANSACTION_KEY_TYPE,
+        "open",
+    );
+    let coordinator = cluster.leader("__transaction_state", 0, -1);
+    let client = &mut Client::connect(&cluster.bootstrap_of(coordinator));
+    create_topic_on(client, TOPIC, &[vec![coordinator], others(coordinator)].concat());
+    let mut producers = ["open", "hanging"].map(|id| Producer::start(client, id));
+    assert_eq!(retry_transient(|| producers[0].add_partition(client, 3, TOPIC)), 0);
+    for producer in &mut producers {
+        assert_eq!(producer.append(client, 9, TOPIC, &[(0, b"aborted".to_vec())]), 0);
+    }
+    let _ = kcat(&bootstrap, &format!("-P -t {TOPIC}"), "blocked\n");
+
+    let _ = run_cli(&bootstrap, "txn abort open --yes").ok();
+    let _ = run_cli(&bootstrap, &format!("txn abort --partition {TOPIC}:0 --yes")).ok();
+    let expected = Record { partition: 0, offset: 2, key: None, value: Some("blocked".into()) };
+    check_on_every_replica(&bootstrap, TOPIC, &[expected]);
+}
