@@ -157,8 +157,10 @@ pub enum Command {
     AlterUserScramCredentials(AlterUserScramCredentials),
     CreateDelegationToken(CreateDelegationToken),
     ChangeDelegationToken(ChangeDelegationToken),
-    /// Removes expired delegation tokens.
-    RemoveExpiredTokens,
+    /// Removes the delegation tokens that have expired both at `now_ms` and by the controller's clock.
+    RemoveExpiredTokens {
+        now_ms: i64,
+    },
     /// Changes the voters of the metadata quorum.
     ChangeVoters(VoterChange),
     /// Removes the endpoint of a controller that is not a voter.

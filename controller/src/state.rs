@@ -214,8 +214,8 @@ pub fn decide(
             Command::ChangeDelegationToken(ref request) => CommandOutcome::ChangeDelegationToken(
                 delegation_tokens::change(image, request, context, out),
             ),
-            Command::RemoveExpiredTokens => CommandOutcome::RemoveExpiredTokens(
-                delegation_tokens::remove_expired(image, context, out),
+            Command::RemoveExpiredTokens { now_ms } => CommandOutcome::RemoveExpiredTokens(
+                delegation_tokens::remove_expired(image, now_ms.min(context.now_ms), out),
             ),
             Command::AlterUserScramCredentials(ref request) => {
                 CommandOutcome::AlterUserScramCredentials(scram::decide(image, request, out))

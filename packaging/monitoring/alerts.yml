@@ -78,6 +78,14 @@ groups:
           summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
           runbook: docs/DELAYED-DELIVERY.md#troubleshooting
 
+      - alert: BarnabasClockSuspect
+        expr: barnabas_clock_suspect == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The broker does not trust its system clock. Check the clock before the new time is accepted.
+          runbook: docs/OPERATIONS.md#a-clock-is-wrong
+
       - alert: BarnabasMovesBlocked
         expr: barnabas_balancer_moves{state="blocked"} > 0
         for: 15m

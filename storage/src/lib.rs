@@ -29,6 +29,7 @@
 #![deny(clippy::todo, clippy::unimplemented)]
 
 mod cleaner;
+mod clock_reading;
 pub mod data_dirs;
 mod delay;
 pub mod files;
@@ -50,6 +51,7 @@ pub use cleaner::stream::{
     DirtyRange, FilteredBatches, KeyMapper, StreamError, StreamFilter, group_remote_segments,
 };
 pub use cleaner::{CleanerConfig, CleanerStatus};
+pub use clock_reading::ClockReading;
 pub use data_dirs::log_dir::LogDir;
 pub use data_dirs::{DataDirs, DataDirsConfig, DataDirsError, LockedDirs, MetadataLocation};
 pub use inspect::scrub::{ScrubConfig, Scrubber};

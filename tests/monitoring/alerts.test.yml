@@ -433,3 +433,16 @@ tests:
             exp_annotations:
               summary: The delivery from a schedule topic is blocked or more than a minute late. Run barnabas doctor.
               runbook: docs/DELAYED-DELIVERY.md#troubleshooting
+
+  - interval: 1m
+    input_series:
+      - {series: 'barnabas_clock_suspect{job="good"}', values: 0x60}
+      - {series: 'barnabas_clock_suspect{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasClockSuspect
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: The broker does not trust its system clock. Check the clock before the new time is accepted.
+              runbook: docs/OPERATIONS.md#a-clock-is-wrong

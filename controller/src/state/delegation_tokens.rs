@@ -129,10 +129,10 @@ pub(super) fn change(
 /// Removes the expired tokens and returns their number.
 pub(super) fn remove_expired(
     image: &MetadataImage,
-    context: &DecisionContext<'_>,
+    now_ms: i64,
     out: &mut Vec<MetadataRecord>,
 ) -> usize {
-    let expired = image.delegation_tokens.iter().filter(|token| token.is_expired(context.now_ms));
+    let expired = image.delegation_tokens.iter().filter(|token| token.is_expired(now_ms));
     let before = out.len();
     out.extend(expired.map(|token| MetadataRecord::RemoveDelegationToken {
         token_id: Arc::clone(&token.token_id),

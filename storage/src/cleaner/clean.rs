@@ -19,6 +19,7 @@ use super::group::{GroupLimits, SegmentSizes, group};
 use super::mapping::PlainSegment;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
+use crate::clock_reading::ClockReading;
 use crate::files::names::LOG_SUFFIX;
 use crate::log::Log;
 use crate::log::cleaning::LastRecord;
@@ -99,7 +100,7 @@ pub(crate) struct CompactionRun<'a> {
     pub(crate) log: &'a Arc<Log>,
     pub(crate) range: CleanableRange,
     pub(crate) limits: &'a CleanerLimits,
-    pub(crate) now_ms: i64,
+    pub(crate) now: ClockReading,
     pub(crate) throttle: &'a ThrottleFn<'a>,
     pub(crate) before_replacing: &'a BeforeReplacing<'a>,
 }

@@ -54,7 +54,7 @@ impl CompactionRun<'_> {
             log = %self.log.topic_partition(), segments = group.len(), %first,
             bytes = cleaned.size(), "Swapping in a cleaned segment"
         );
-        match self.log.replace_segments(group, &cleaned, self.now_ms)? {
+        match self.log.replace_segments(group, &cleaned, self.now.latest_ms)? {
             ReplaceOutcome::Done => Ok(()),
             ReplaceOutcome::SegmentsChanged => Err(CleanError::Aborted),
         }
@@ -135,8 +135,8 @@ impl CompactionRun<'_> {
             last_records: &work.last_records,
             high_watermark: self.log.high_watermark(),
             replicas_in_sync: self.log.are_replicas_in_sync(),
-            delete_retention_ms: work.config.delete_retention_ms,
-            now_ms: self.now_ms,
+            delete_retention_ms: self.now.extend(work.config.delete_retention_ms),
+            now_ms: self.now.earliest_ms,
             decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
         };
         let mut reader = BatchReader::new(fs, segment, 0, &mut work.buffer)?;

@@ -22,6 +22,7 @@ use super::group::{GroupLimits, SegmentSizes, group};
 use super::mapping::map_records;
 use super::offset_map::OffsetMap;
 use super::transactions::CleanedTransactions;
+use crate::clock_reading::ClockReading;
 use crate::log::cleaning::{LogSummary, SegmentSummary};
 use crate::log::config::LogConfig;
 use crate::remote::RemoteSegment;
@@ -210,14 +211,18 @@ impl StreamFilter {
     ///
     /// # Errors
     /// Fails if a batch is corrupt.
-    pub fn filter(&mut self, batches: &[u8], now_ms: i64) -> Result<FilteredBatches, StreamError> {
+    pub fn filter(
+        &mut self,
+        batches: &[u8],
+        now: ClockReading,
+    ) -> Result<FilteredBatches, StreamError> {
         let rules = FilterRules {
             map: &self.map,
             last_records: &HashMap::new(),
             high_watermark: self.remote_end_offset,
             replicas_in_sync: true,
-            delete_retention_ms: self.delete_retention_ms,
-            now_ms,
+            delete_retention_ms: now.extend(self.delete_retention_ms),
+            now_ms: now.earliest_ms,
             decompressed_bytes_max: DECOMPRESSED_BYTES_MAX,
         };
         let mut output = FilteredBatches::default();

@@ -21,6 +21,7 @@ use super::read::with_next_base;
 use super::tiering::RemoteAgreement;
 use super::writer::WriterGuard;
 use super::{Log, Unwritable, producers};
+use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::delay::Delay;
 use crate::files::names::SEGMENT_SUFFIXES;
@@ -118,22 +119,26 @@ impl Log {
     ///
     /// # Errors
     /// Fails on an I/O error or corruption, or if the log is not writable.
-    pub fn delete_old_segments(self: &Arc<Self>, now_ms: i64) -> Result<usize, RetentionError> {
+    pub fn delete_old_segments(
+        self: &Arc<Self>,
+        now: impl Into<ClockReading>,
+    ) -> Result<usize, RetentionError> {
+        let now: ClockReading = now.into();
         let config = self.config.load();
         if config.remote_storage_enable && !config.remote_log_copy_disable {
-            self.roll_for_upload(&config, now_ms)?;
+            self.roll_for_upload(&config, now.latest_ms)?;
         }
         if config.schedule.is_some() {
-            self.roll_for_cleaning(&config, now_ms)?;
+            self.roll_for_cleaning(&config, now.latest_ms)?;
         }
-        if self.deletable(&config, now_ms)?.segments.is_empty() {
+        if self.deletable(&config, now)?.segments.is_empty() {
             return Ok(0);
         }
         // Exclude a flush, which would write the indexes of deleted segments; a truncation or compaction, which would
         // change the selection; and a recreation of the partition, whose new files would be renamed.
         let _no_sync = self.sync_lock.lock();
-        let deletable = self.deletable(&config, now_ms)?;
-        self.delete(&deletable, now_ms, config.file_delete_delay_ms)
+        let deletable = self.deletable(&config, now)?;
+        self.delete(&deletable, now.latest_ms, config.file_delete_delay_ms)
     }
 
     /// Rolls the active segment if it has exceeded the local retention or the maximum upload lag, because only sealed
@@ -152,7 +157,12 @@ impl Log {
             let since_ms = active.created_ms(now_ms).min(first_ms.unwrap_or(i64::MAX));
             let is_due = (0..now_ms.saturating_sub(since_ms)).contains(&config.tier_max_lag_ms)
                 || config.effective_local_retention_bytes() == 0
-                || self.is_too_old(active, config.effective_local_retention_ms(), true, now_ms)?;
+                || self.is_too_old(
+                    active,
+                    config.effective_local_retention_ms(),
+                    true,
+                    now_ms.into(),
+                )?;
             Ok(is_due.then(|| Arc::clone(active)))
         })?;
         if let Some(active) = due {
@@ -276,10 +286,10 @@ impl Log {
     pub(super) fn deletable(
         &self,
         config: &LogConfig,
-        now_ms: i64,
+        now: ClockReading,
     ) -> Result<DeletableSegments, SegmentError> {
         let limits = self.retention_limits(config)?;
-        self.with_segments(|segments| self.deletable_of(segments, &limits, now_ms))
+        self.with_segments(|segments| self.deletable_of(segments, &limits, now))
     }
 
     fn retention_limits(&self, config: &LogConfig) -> Result<RetentionLimits, SegmentError> {
@@ -318,7 +328,7 @@ impl Log {
         &self,
         segments: &[Arc<Segment>],
         limits: &RetentionLimits,
-        now_ms: i64,
+        now: ClockReading,
     ) -> Result<DeletableSegments, SegmentError> {
         let end = self.end.load();
         let high_watermark = self.high_watermark();
@@ -338,7 +348,7 @@ impl Log {
             let is_deletable = before_start
                 || end_offset <= limits.end_offset
                     && (left.is_some()
-                        || self.is_too_old(segment, limits.ms, limits.is_tiered, now_ms)?);
+                        || self.is_too_old(segment, limits.ms, limits.is_tiered, now)?);
             if !is_deletable {
                 break;
             }
@@ -355,21 +365,21 @@ impl Log {
         segment: &Segment,
         limit_ms: i64,
         is_tiered: bool,
-        now_ms: i64,
+        now: ClockReading,
     ) -> Result<bool, SegmentError> {
         if limit_ms < 0 {
             return Ok(false);
         }
         let mut newest_ms = segment.largest_timestamp(self.fs())?;
-        if newest_ms > now_ms && is_tiered {
+        if newest_ms > now.latest_ms && is_tiered {
             newest_ms = segment.modified_ms(self.fs())?;
-        } else if newest_ms > now_ms {
+        } else if newest_ms > now.latest_ms {
             tracing::warn!(
                 log = %self.topic_partition, %segment, newest_ms,
                 "Segment has timestamps in the future, which delay its deletion"
             );
         }
-        Ok(now_ms.saturating_sub(newest_ms) > limit_ms)
+        Ok(now.earliest_ms.saturating_sub(newest_ms) > limit_ms)
     }
 
     fn retention_error(&self, source: io::Error) -> RetentionError {

@@ -8,6 +8,7 @@ use std::{fmt, io};
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::clock_reading::ClockReading;
 use crate::log_manager::LogManager;
 
 /// The time source of the log cleaner, and of the throttle for moves between log directories.
@@ -16,6 +17,10 @@ pub trait CleanerClock: Send + Sync + 'static {
     fn wall_ms(&self) -> i64;
     /// Returns monotonic milliseconds since an arbitrary instant.
     fn monotonic_ms(&self) -> i64;
+    /// Returns the bounds of the time. The default is for a clock that is always exact.
+    fn read(&self) -> ClockReading {
+        self.wall_ms().into()
+    }
 }
 
 /// Signals the cleaner threads to stop, and interrupts their waits.

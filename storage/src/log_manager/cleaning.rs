@@ -19,6 +19,7 @@ use crate::cleaner::clean::{CleanError, CleanedStats, CompactionRun};
 use crate::cleaner::status::LastCleaning;
 use crate::cleaner::throttle::Throttle;
 use crate::cleaner::{CleanerConfig, CleanerStatus};
+use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::is_out_of_space;
 use crate::isolate::{Panic, isolated};
 use crate::log::Log;
@@ -146,12 +147,13 @@ impl LogManager {
         stop: &StopSignal,
         clock: &dyn CleanerClock,
     ) -> bool {
-        let now_ms = clock.wall_ms();
+        let now = clock.read();
+        let now_ms = now.earliest_ms;
         let Some(selected) = self.select_log(now_ms) else { return false };
         let log = &selected.log;
         let cleaned = self.catch_panic(log, || {
             let started_ms = clock.monotonic_ms();
-            let stats = self.clean(&selected, now_ms, stop, clock);
+            let stats = self.clean(&selected, now, stop, clock);
             let stats =
                 stats.inspect_err(|error| self.handle_clean_error(log, error, now_ms)).ok()?;
             let elapsed_ms = clock.monotonic_ms().saturating_sub(started_ms);
@@ -180,13 +182,14 @@ impl LogManager {
         clock: &dyn CleanerClock,
     ) -> Option<CleanedStats> {
         let log = self.get(partition)?;
-        let now_ms = clock.wall_ms();
+        let now = clock.read();
+        let now_ms = now.earliest_ms;
         let range = cleanable(&log.cleaner_summary(now_ms).ok()?, now_ms);
         let selected = LogToClean { log, range, delay_ms: 0 };
         if range.cleanable_bytes == 0 {
             return None;
         }
-        let done = self.clean(&selected, now_ms, &StopSignal::default(), clock);
+        let done = self.clean(&selected, now, &StopSignal::default(), clock);
         if let Err(error) = &done {
             self.handle_clean_error(&selected.log, error, now_ms);
         }
@@ -245,7 +248,7 @@ impl LogManager {
     fn clean(
         &self,
         selected: &LogToClean,
-        now_ms: i64,
+        now: ClockReading,
         stop: &StopSignal,
         clock: &dyn CleanerClock,
     ) -> Result<CleanedStats, CleanError> {
@@ -260,7 +263,7 @@ impl LogManager {
             log: &selected.log,
             range: selected.range,
             limits: &self.cleaner_config().limits(),
-            now_ms,
+            now,
             throttle: &throttle,
             before_replacing: &before_replacing,
         };

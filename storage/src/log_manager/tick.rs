@@ -11,6 +11,7 @@ use std::{io, mem};
 use parking_lot::{Condvar, Mutex};
 
 use super::{LogManager, LogManagerConfig, ManagedDir};
+use crate::clock_reading::ClockReading;
 use crate::data_dirs::log_dir::LogDir;
 use crate::isolate::catch_panic;
 use crate::log::Log;
@@ -89,21 +90,22 @@ impl TickSchedule {
 }
 
 impl LogManager {
-    /// Runs the periodic work that is due at `now_ms`. This blocks on disk I/O, so do not call it from an async task;
+    /// Runs the periodic work that is due at `now`. This blocks on disk I/O, so do not call it from an async task;
     /// see [`LogManager::start_ticking`].
-    pub fn tick(&self, now_ms: i64) -> TickReport {
+    pub fn tick(&self, now: impl Into<ClockReading>) -> TickReport {
+        let now: ClockReading = now.into();
         if self.is_closed() {
             return TickReport::default();
         }
         let (recovery_points, log_starts, high_watermarks, retention, producers, space) = {
             let mut schedule = self.schedule.lock();
             (
-                schedule.recovery_points.is_due(now_ms),
-                schedule.log_start_offsets.is_due(now_ms),
-                schedule.high_watermarks.is_due(now_ms),
-                schedule.retention.is_due(now_ms),
-                schedule.producers.is_due(now_ms),
-                schedule.space.is_due(now_ms),
+                schedule.recovery_points.is_due(now.monotonic_ms),
+                schedule.log_start_offsets.is_due(now.monotonic_ms),
+                schedule.high_watermarks.is_due(now.monotonic_ms),
+                schedule.retention.is_due(now.monotonic_ms),
+                schedule.producers.is_due(now.monotonic_ms),
+                schedule.space.is_due(now.monotonic_ms),
             )
         };
         let is_full = self.dirs.iter().any(|dir| dir.log_dir().is_full());
@@ -111,12 +113,12 @@ impl LogManager {
         let visits_all = producers || retention || is_full;
         for log in if visits_all { self.claimed_logs(|_| true) } else { changed } {
             let task = format_args!("periodic maintenance of {}", log.topic_partition());
-            catch_panic(task, || self.maintain_log(&log, now_ms, producers, retention));
+            catch_panic(task, || self.maintain_log(&log, now, producers, retention));
         }
         catch_panic("eviction of open files", || {
             self.open_files.evict_ahead(&|dir, files| self.try_sync_filesystem(dir, files));
         });
-        catch_panic("the removal of deleted logs", || self.remove_due(now_ms));
+        catch_panic("the removal of deleted logs", || self.remove_due(now.latest_ms));
         catch_panic("journal maintenance", || self.maintain_journals(recovery_points));
         if recovery_points {
             catch_panic("the recovery point checkpoint", || self.checkpoint_recovery_points());
@@ -153,15 +155,15 @@ impl LogManager {
         claimed
     }
 
-    fn maintain_log(&self, log: &Arc<Log>, now_ms: i64, producers: bool, retention: bool) {
-        log.tick(now_ms);
+    fn maintain_log(&self, log: &Arc<Log>, now: ClockReading, producers: bool, retention: bool) {
+        log.tick(now.latest_ms);
         if producers {
             let expiration_ms = self.producer_id_expiration_ms.load(Ordering::Relaxed);
-            log.remove_expired_producers(now_ms, expiration_ms);
+            log.remove_expired_producers(now.earliest_ms, expiration_ms);
         }
         if (retention || log.dir().is_full())
             && !log.dir().is_offline()
-            && let Err(error) = log.delete_old_segments(now_ms)
+            && let Err(error) = log.delete_old_segments(now)
         {
             tracing::warn!(log = %log.topic_partition(), %error, "Failed to delete old segments");
         }
@@ -207,16 +209,18 @@ impl LogManager {
     /// Starts a thread that calls `tick` about once a second until the manager is closed or dropped. A second thread
     /// checkpoints the logs, because that can block on the disk for long.
     ///
-    /// `clock` returns milliseconds since the Unix epoch. `on_report` receives every non-empty report.
+    /// `on_report` receives every non-empty report.
     ///
     /// # Errors
     /// Fails if a thread cannot be spawned.
-    pub fn start_ticking(
+    pub fn start_ticking<T: Into<ClockReading> + 'static>(
         self: &Arc<Self>,
-        clock: impl Fn() -> i64 + Clone + Send + 'static,
+        clock: impl Fn() -> T + Clone + Send + 'static,
         on_report: impl Fn(TickReport) + Send + 'static,
     ) -> io::Result<()> {
-        let flushing = self.flush_timer.start(clock.clone())?;
+        let clock = move || -> ClockReading { clock().into() };
+        let flush_clock = clock.clone();
+        let flushing = self.flush_timer.start(move || flush_clock().latest_ms)?;
         let previous = self.flush_thread.lock().replace(flushing);
         drop(previous);
         let stop = Arc::new(StopSignal::default());
@@ -229,7 +233,7 @@ impl LogManager {
             }
         })?;
         ticker.start("log-checkpoint", self, move |manager| {
-            manager.checkpoint_logs_if_due(checkpoint_clock());
+            manager.checkpoint_logs_if_due(checkpoint_clock().monotonic_ms);
         })?;
         let previous = self.ticker.lock().replace(ticker);
         // Stop the threads of a previous call, if any.

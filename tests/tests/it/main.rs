@@ -8,6 +8,7 @@
 mod against;
 mod api;
 mod clients;
+mod clock_errors;
 mod cluster;
 mod commands;
 mod compaction;

@@ -28,6 +28,7 @@ impl Fixture {
         let clock = Clock::new();
         let runner = clock.runner();
         let node = Node::new().run_by(&runner.iter().map(String::as_str).collect::<Vec<_>>());
+        let node = node.with("barnabas.clock.confirm.ms", "0");
         let node = properties.iter().fold(node, |node, (key, value)| node.with(key, value));
         let fixture = Self { broker: node.start(), node, clock };
         create_topics(&mut fixture.client(), configs);

@@ -116,6 +116,8 @@ pub struct BrokerConfig {
     pub tier: Option<TierConfig>,
     pub durability: Durability,
     pub validate_compressed: ValidateCompressed,
+    /// `barnabas.clock.confirm.ms`.
+    pub clock_confirm_ms: i64,
     pub observability: ObservabilityConfig,
     pub http: HttpConfig,
     pub sasl: SaslConfig,
@@ -507,6 +509,7 @@ impl BrokerConfig {
             tier: TierConfig::read(&read, roles)?,
             durability: read.durability(),
             validate_compressed: read.validate_compressed(),
+            clock_confirm_ms: read.number("barnabas.clock.confirm.ms"),
             observability: read.observe(),
             http: read.http()?,
             sasl,

@@ -51,6 +51,12 @@ pub trait Host {
     /// Returns the wall clock time in milliseconds since the Unix epoch.
     fn now_ms(&self) -> i64;
 
+    /// Returns the timestamp for delivered records. While the clock is suspect, it may be later than [`Host::now_ms`], so
+    /// that the target does not expire them early.
+    fn timestamp_ms(&self) -> i64 {
+        self.now_ms()
+    }
+
     /// Waits until the log may have changed since the previous call returned.
     fn log_changed(&self) -> impl Future<Output = ()>;
 
@@ -329,7 +335,7 @@ impl<H: Host> Delivery<'_, H> {
         self.commit().await?;
         let target = self.target()?;
         let batch =
-            stamp(&in_flight.batch, producer_id, self.progress.sequence, self.host.now_ms());
+            stamp(&in_flight.batch, producer_id, self.progress.sequence, self.host.timestamp_ms());
         let batch = batch.map_err(DeliveryError::InvalidBatch)?;
         let result = self.host.produce(&target, batch).await;
         self.check_sequence(result).await?;

@@ -9,6 +9,7 @@
 //! A node that is still waiting for its cluster shuts down in the same way.
 
 mod address_conflicts;
+mod clock_monitor;
 mod dev;
 mod disk_monitor;
 mod gauges;

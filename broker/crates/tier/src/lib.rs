@@ -49,8 +49,8 @@ pub use writer::ManifestWriter;
 /// A topic ID and a partition index.
 pub type PartitionKey = (Uuid, i32);
 
-/// Returns the milliseconds since the Unix epoch.
-pub type WallClock = Arc<dyn Fn() -> i64 + Send + Sync>;
+/// Returns the bounds of the current time.
+pub type WallClock = Arc<dyn Fn() -> storage::ClockReading + Send + Sync>;
 
 /// The components of a [`Tier`].
 pub struct TierParts {
@@ -176,8 +176,13 @@ impl Tier {
         self.config.load().tier.as_ref().unwrap_or(&self.initial_config).clone()
     }
 
-    /// Returns the milliseconds since the Unix epoch.
+    /// Returns the milliseconds since the Unix epoch, for timestamps.
     pub fn wall_ms(&self) -> i64 {
+        self.now().latest_ms
+    }
+
+    /// Returns the bounds of the current time. Data expires by the lower one.
+    pub fn now(&self) -> storage::ClockReading {
         (self.wall_clock)()
     }
 

@@ -74,7 +74,7 @@ impl Pass<'_> {
     fn candidates(&mut self) -> Vec<Candidate> {
         let (led, image) = (self.tier.led_partitions(), self.tier.image());
         self.checked.retain(|key, _| led.binary_search_by_key(key, |p| p.key).is_ok());
-        let now_ms = self.tier.wall_ms();
+        let now_ms = self.tier.now().earliest_ms;
         let candidate = |partition: LedPartition| {
             let limits = Limits::from_config(&partition.log.config())?;
             let pointer = image.tier.pointer(partition.key);
@@ -181,7 +181,7 @@ async fn check(
     candidate: Candidate,
     manifest: Option<Arc<Manifest>>,
 ) -> Result<Option<Expiry>, TierError> {
-    let now_ms = tier.wall_ms();
+    let now_ms = tier.now().earliest_ms;
     tier.blocking(move || {
         let Candidate { partition, inputs: Inputs { pointer, limits, .. } } = candidate;
         let (log, mut spans) = (&partition.log, remote_spans(&pointer, manifest.as_deref()));

@@ -256,7 +256,7 @@ impl TestBroker {
             logs,
             config,
             tier_config,
-            wall_clock: Arc::new(move || START_MS + started.elapsed().as_millis() as i64),
+            wall_clock: Arc::new(move || (START_MS + started.elapsed().as_millis() as i64).into()),
             seed,
         });
         tier.start();

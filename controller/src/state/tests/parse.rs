@@ -73,7 +73,8 @@ pub(super) fn command(line: &str, image: &MetadataImage) -> Command {
         "token" => Command::CreateDelegationToken(token(&words)),
         "scram-token" => Command::CreateDelegationToken(scram_token(&words)),
         "change-token" => Command::ChangeDelegationToken(change_token(&words, image)),
-        "expire-tokens" => Command::RemoveExpiredTokens,
+        "expire-tokens" => Command::RemoveExpiredTokens { now_ms: i64::MAX },
+        "expire-tokens-with-earlier-time" => Command::RemoveExpiredTokens { now_ms: i64::MIN },
         "scram" => Command::AlterUserScramCredentials(scram(&words)),
         "quotas" => Command::AlterClientQuotas(AlterClientQuotas {
             alterations: words.split(|word| *word == "|").map(quotas).collect(),

@@ -37,7 +37,7 @@ fn clean_with(
         log,
         range,
         limits,
-        now_ms,
+        now: now_ms.into(),
         throttle: &|_| true,
         before_replacing: &|_| true,
     };
@@ -342,8 +342,15 @@ fn truncation_and_retention_abort_cleaning_safely() {
     let range = cleanable(&log.cleaner_summary(now_ms).unwrap(), now_ms);
     let run = |pace: &dyn Fn(u64) -> bool| {
         let (log, limits) = (&log, &limits());
-        CompactionRun { log, range, limits, now_ms, throttle: pace, before_replacing: &|_| true }
-            .run()
+        CompactionRun {
+            log,
+            range,
+            limits,
+            now: now_ms.into(),
+            throttle: pace,
+            before_replacing: &|_| true,
+        }
+        .run()
     };
     assert!(matches!(run(&|_| false), Err(CleanError::Aborted)));
     assert_eq!(committed(&log), before);
@@ -514,7 +521,7 @@ fn cleaning_deleted_log_keeps_checksums_of_recreated_log() {
         log: &log,
         range,
         limits: &limits(),
-        now_ms: 10_000,
+        now: 10_000.into(),
         throttle: &|_| true,
         before_replacing: &recreate,
     };

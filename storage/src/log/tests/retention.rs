@@ -27,7 +27,7 @@ fn append_after_selection_keeps_active_segment() {
     let disk = disk(1_000, -1);
     let log = disk.create();
     append(&log, &batch(2, 0));
-    let selected = log.deletable(&log.config(), 10_000).unwrap();
+    let selected = log.deletable(&log.config(), 10_000.into()).unwrap();
     append(&log, &batch(1, 9_999));
     assert_eq!(log.delete(&selected, 10_000, 0).unwrap(), 0);
     assert_eq!(batches(&log, 0), [0, 2]);

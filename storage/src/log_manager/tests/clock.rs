@@ -1,6 +1,7 @@
 //! Tests with a wall clock that jumps backwards or forwards.
 
 use super::*;
+use crate::ClockReading;
 
 const DAY_MS: i64 = 86_400_000;
 const NOW: i64 = 20_000 * DAY_MS;
@@ -19,8 +20,26 @@ fn log_with_one_day_retention(manager: &LogManager) -> Arc<Log> {
     manager.get_or_create(&partition(0), topic_id(1), config, Placement::Any).unwrap().lead_alone(0)
 }
 
-/// As in Kafka, retention compares record timestamps with the clock. A forward jump deletes records that appear old,
-/// and a backward jump deletes nothing.
+#[test]
+fn expiry_runs_by_the_monotonic_clock_and_uses_the_lower_bound() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    let log = log_with_one_day_retention(&manager);
+    let batch = batch_at(NOW, Some(5));
+    log.append_as_leader(&batch, LeaderEpoch(0), RequiredAcks::Leader, NOW).unwrap();
+    log.flush().unwrap();
+    let latest_ms = NOW + 8 * DAY_MS;
+    let tick = |monotonic_ms, earliest_ms| {
+        manager.tick(ClockReading { monotonic_ms, earliest_ms, latest_ms });
+        (log.log_start_offset(), log.active_producers().len())
+    };
+    for day in 0..4 {
+        assert_eq!(tick(day * DAY_MS, NOW), (Offset(0), 1));
+    }
+    assert_eq!(tick(3 * DAY_MS + 1, latest_ms), (Offset(0), 1));
+    assert_eq!(tick(4 * DAY_MS, latest_ms), (Offset(1), 0));
+}
+
 #[test]
 fn retention_deletes_nothing_when_clock_goes_back() {
     let machine = Machine::new(&["/a"]);

@@ -143,6 +143,7 @@ fn an_idle_transactional_id_expires() {
     let runner: Vec<&str> = runner.iter().map(String::as_str).collect();
     let node = Node::new()
         .run_by(&runner)
+        .with("barnabas.clock.confirm.ms", "0")
         .with("transactional.id.expiration.ms", "3600000")
         .with("transaction.remove.expired.transaction.cleanup.interval.ms", "10");
     let (broker, mut client) = start(&node);

@@ -22,11 +22,19 @@ use protocol_codec::ErrorCode;
 use super::status::{self, ClusterView};
 use crate::cluster::{Cluster, ClusterError};
 
+pub use self::clocks::clock_request;
 pub use self::finding::{Check, Finding, Level, NotChecked, Report};
 
 /// The checks that [`check_brokers`] runs.
-pub const BROKER_CHECKS: [Check; 6] =
-    [Check::Config, Check::Disks, Check::Balancer, Check::Tier, Check::Schedule, Check::Groups];
+pub const BROKER_CHECKS: [Check; 7] = [
+    Check::Config,
+    Check::Disks,
+    Check::Balancer,
+    Check::Tier,
+    Check::Schedule,
+    Check::Groups,
+    Check::Clocks,
+];
 
 /// Runs all checks. `timeout` limits the description of the cluster, and then the remaining checks, which run
 /// concurrently. A cluster that cannot be described is reported as a problem, unless the user lacks the permission.
@@ -70,9 +78,10 @@ pub async fn check_brokers(cluster: &Cluster, timeout: Duration) -> Report {
         limited(Check::Tier, timeout, tier::check(cluster)),
         limited(Check::Schedule, timeout, schedule::check(cluster)),
         limited(Check::Groups, timeout, groups::check(cluster)),
+        limited(Check::Clocks, timeout, clocks::check(cluster)),
     );
     let mut report = Report::default();
-    for part in <[Report; 6]>::from(parts) {
+    for part in <[Report; 7]>::from(parts) {
         report.merge(part);
     }
     report

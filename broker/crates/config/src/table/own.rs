@@ -26,6 +26,9 @@ pub(super) const KEYS: &[ConfigKey] = &[
     long("barnabas.balance.moves.per.broker").default("4").range(1, 1000).cluster_wide().implemented(
         "The maximum number of replicas that the balancer copies from one broker, and to one broker, \
          at a time. An empty partition counts as a tenth."),
+    long("barnabas.clock.confirm.ms").default("3600000").min(0).cluster_wide().implemented(
+        "The time for which a majority of the brokers' clocks must show a new time, after a jump or a long \
+         downtime, before data expires by that time. With 0, each broker trusts its own clock, as in Kafka."),
     string("barnabas.create.topics").implemented(
         "Topics that this broker creates at startup if they do not exist, as a comma-separated list of \
          name:partitions:replicas or name:partitions:replicas:cleanup.policy. The broker is not ready \

@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn follows_leader_changes_and_topic_deletion() {
-        let clock = Arc::new(|| Now { ms: 0, wall_ms: 0 });
+        let clock = Arc::new(|| Now::exact(0, 0));
         let log = Arc::new(MemoryLog::default());
         let coordinator = GroupCoordinator::new(GroupConfig::default(), log, clock);
         let mut cluster = Cluster { image: Arc::default(), coordinator };

@@ -41,7 +41,7 @@ impl Fixture {
         let started = Instant::now();
         let clock: CoordinatorClock = Arc::new(move || {
             let ms = i64::try_from(started.elapsed().as_millis()).unwrap();
-            Now { ms, wall_ms: 1_700_000_000_000 + ms }
+            Now::exact(ms, 1_700_000_000_000 + ms)
         });
         let shared_log: Arc<dyn CoordinatorLog> = Arc::clone(log) as _;
         let coordinator = GroupCoordinator::new(config, shared_log, clock);

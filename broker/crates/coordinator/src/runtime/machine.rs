@@ -23,6 +23,15 @@ pub struct Now {
     pub ms: i64,
     /// Milliseconds since the Unix epoch, for records.
     pub wall_ms: i64,
+    /// The time that decides whether state has expired. It is before `wall_ms` while the system clock is suspect.
+    pub earliest_ms: i64,
+}
+
+impl Now {
+    /// Returns the time of a wall clock that is known to be correct.
+    pub const fn exact(ms: i64, wall_ms: i64) -> Self {
+        Self { ms, wall_ms, earliest_ms: wall_ms }
+    }
 }
 
 /// Identifies a pending request within a shard.

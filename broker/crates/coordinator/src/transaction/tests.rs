@@ -36,7 +36,7 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (now, log) = (Now { ms: 0, wall_ms: 1_000_000 }, Vec::new());
+        let (now, log) = (Now::exact(0, 1_000_000), Vec::new());
         let (responses, tasks) = (Vec::new(), Vec::new());
         let machine = TransactionMachine::new(config());
         Self { config: config(), machine, log, now, tokens: 0, responses, tasks }
@@ -132,7 +132,7 @@ impl World {
     }
 
     fn advance(&mut self, ms: i64) {
-        self.now = Now { ms: self.now.ms + ms, wall_ms: self.now.wall_ms + ms };
+        self.now = Now::exact(self.now.ms + ms, self.now.wall_ms + ms);
         let outcome = self.machine.on_time(self.now);
         self.apply(outcome);
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker_common::clock::{boot_ms, system_ms};
 use broker_security::context::RequestContext;
 use controller::state::features;
 use protocol_codec::messages::api_versions::{
@@ -60,7 +61,13 @@ pub(crate) async fn handle(
         feature.min > 0 || context.api_version >= VERSION_FEATURES_FROM_0
     };
     let not_ready = request.barnabas_check_ready.then(|| broker.check_ready().err()).flatten();
+    let clock = request.barnabas_check_clock.then(|| broker.clock());
     Response {
+        barnabas_system_time_ms: clock.map_or(-1, |_| system_ms()),
+        barnabas_trusted_time_ms: clock
+            .and_then(|it| it.trust().trusted_ms(boot_ms()))
+            .unwrap_or(-1),
+        barnabas_clock_problem: clock.and_then(|it| it.problem()).map(StrBytes::from),
         barnabas_not_ready: not_ready.map(|reason| StrBytes::from(reason.to_string())),
         api_keys: api_keys(context),
         supported_features: features::SUPPORTED.iter().filter(may_name).map(supported).collect(),

@@ -1,6 +1,7 @@
 //! DescribeQuorum: returns the leader of the metadata quorum and the replication progress of each member.
 
 use broker_common::address::Address;
+use broker_common::clock::system_ms;
 use broker_security::context::RequestContext;
 use controller::QuorumStatus;
 use protocol_codec::messages::describe_quorum::{
@@ -29,8 +30,7 @@ pub(crate) async fn handle(
         let members = status.voters.iter_mut().chain(&mut status.observers);
         members.for_each(|member| member.directory_id = Uuid::ZERO);
     }
-    let describe =
-        |topic: &RequestTopicData| describe_topic(topic, &status, broker.clock().wall_ms());
+    let describe = |topic: &RequestTopicData| describe_topic(topic, &status, system_ms());
     let topics: Vec<_> = request.topics.iter().map(describe).collect();
     let served = request.topics.iter().any(is_metadata);
     let nodes = if served && context.api_version >= DIRECTORIES_SINCE {

@@ -189,6 +189,7 @@ impl<'a> ProduceContext<'a> {
             validator: BatchValidator {
                 version,
                 compressed,
+                clock: broker.clock(),
                 now_ms: broker.clock().wall_ms(),
                 decompressed: 0,
             },

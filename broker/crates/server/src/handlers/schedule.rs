@@ -45,7 +45,7 @@ async fn execute(
         let missing = format!("there is no topic {name}");
         image.topics.by_name(name).ok_or(ApiError::new(ErrorCode::UnknownTopicOrPartition, missing))
     };
-    let (led, now_ms) = (broker.scheduler().partitions(), broker.clock().wall_ms());
+    let (led, now_ms) = (broker.scheduler().partitions(), broker.clock().estimate_ms());
     let describe = |topic: &Arc<TopicImage>| {
         let target = image.configs.value(&ConfigResource::topic(topic.name.clone()), DELIVER_TO)?;
         Some(BrokerTopic {

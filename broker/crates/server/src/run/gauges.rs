@@ -84,8 +84,9 @@ impl Gauges for BrokerGauges {
         kafka::unclean_elections(out, count(&isr.unclean_elections));
         connectivity(&broker, out);
         readiness(&broker, out);
+        clock(&broker, out);
         let now_ms = broker.clock().wall_ms();
-        cleaner::collect(&broker.log_manager().cleaner_status(now_ms), out);
+        cleaner::collect(&broker.log_manager().cleaner_status(broker.clock().earliest_ms()), out);
         let quorum = broker.controller().quorum_status();
         let is_active_controller = quorum.leader == Some(broker.node_id());
         local_state(out, is_active_controller, image.last_applied.index);
@@ -126,9 +127,14 @@ fn replica_activity(broker: &Broker, out: &mut Exposition) {
     if let Some(tier) = broker.tier() {
         broker_metrics::tier::collect(tier, out);
     }
-    broker_metrics::schedule::collect(broker.scheduler(), broker.clock().wall_ms(), out);
+    broker_metrics::schedule::collect(broker.scheduler(), broker.clock().estimate_ms(), out);
     kafka::directory_moves(out, broker.log_manager().move_status());
     kafka::truncations(out, broker.log_manager().truncations_below_high_watermark());
+}
+
+fn clock(broker: &Broker, out: &mut Exposition) {
+    let help = "1 while the broker does not expire data by its system clock.";
+    out.gauge("barnabas_clock_suspect", help, &[], f64::from(broker.clock().problem().is_some()));
 }
 
 fn readiness(broker: &Broker, out: &mut Exposition) {

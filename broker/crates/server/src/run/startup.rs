@@ -18,7 +18,6 @@ use std::time::{Duration, Instant};
 
 use broker_client::PeerSecurity;
 use broker_common::broker_epoch::BrokerEpoch;
-use broker_common::clock::Clock;
 use broker_common::internal_topics::replication_warnings;
 use broker_common::logging;
 use broker_common::logging::LogLevels;
@@ -49,7 +48,7 @@ use super::HttpServer;
 use super::gauges::BrokerGauges;
 use super::lifecycle::{BrokerLifecycle, Heartbeater};
 use super::metadata_listener::BrokerMetadataListener;
-use super::{disk_monitor, settings};
+use super::{clock_monitor, disk_monitor, settings};
 use crate::auto_topics::AutoTopicCreator;
 use crate::broker::{Broker, BrokerParts, RequestGuards};
 use crate::connection::acceptor::spawn_acceptors;
@@ -161,7 +160,7 @@ pub(super) async fn start(
     let metrics = Arc::new(Metrics::new());
     let authenticator = Arc::new(Authenticator::new(&config.sasl, metrics.logins.clone()));
     let to_peers = PeerSecurity::new(&config.listeners, &tls, &config.sasl);
-    let clock = Clock::new();
+    let clock = clock_monitor::open(&config);
     let fs: Arc<dyn Fs> = Arc::new(RealFs);
     let locked =
         logs::lock_dirs(&config, &*fs).map_err(|error| unwritable::explain(error, &config))?;
@@ -313,6 +312,7 @@ impl Node {
     /// Registers the broker and starts accepting clients.
     async fn start_broker(&mut self, deadline: RegistrationDeadline) -> Result<(), StartError> {
         let (broker, logs) = (&self.broker, &self.logs);
+        let clock_checked = clock_monitor::start(broker.node());
         logs::report_strays(logs, broker);
         // Compaction and retention need the topic configs, which are only available now.
         background::watch_dynamic_configs(broker, logs);
@@ -343,7 +343,7 @@ impl Node {
         tokio::spawn(self.broker.shares().coordinator().clone().run());
         tokio::spawn(ShareManager::run(shares.clone(), background::local_producer(&self.broker)));
         tokio::spawn(share::compaction::enable(shares.clone()));
-        background::start_delayed_delivery(&self.broker);
+        background::start_delayed_delivery(&self.broker, clock_checked);
         background::report_directories(&self.broker, self.epoch.clone());
         tokio::spawn(broker_balancer::report_usage(
             self.broker.controller().clone(),

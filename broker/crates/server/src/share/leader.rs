@@ -324,7 +324,7 @@ impl ShareLeader {
             OffsetReset::Latest => Ok(end),
             OffsetReset::Earliest => Ok(log.log_start_offset()),
             OffsetReset::ByDuration(ago_ms) => {
-                let since_ms = context.node.clock.wall_ms().saturating_sub(ago_ms);
+                let since_ms = context.node.clock.estimate_ms().saturating_sub(ago_ms);
                 let key = (self.key.topic_id, self.key.partition);
                 let lookup =
                     TimestampQuery::AtLeast(since_ms).run(context.node.tier.as_deref(), key, log);

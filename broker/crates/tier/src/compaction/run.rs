@@ -77,7 +77,8 @@ impl Plan {
         let start_offset = pointer.start_offset;
         let segments = manifest.segments_from(start_offset);
         let first_dirty = pointer.first_dirty_offset;
-        let dirty = DirtyRange::of(segments, start_offset, first_dirty, &config, tier.wall_ms());
+        let dirty =
+            DirtyRange::of(segments, start_offset, first_dirty, &config, tier.now().earliest_ms);
         Ok(Some(Self { target, config, manifest, start_offset, dirty }))
     }
 
@@ -126,7 +127,7 @@ async fn clean_group(
         }
         let mut unchanged_bytes = 0;
         while let Some(chunk) = input.next_chunk().await? {
-            let filtered = blocking::allow(|| filter.filter(&chunk, target.tier.wall_ms()));
+            let filtered = blocking::allow(|| filter.filter(&chunk, target.tier.now()));
             let filtered = filtered.map_err(|error| target.corrupt(segment, error))?;
             records_removed += filtered.records_removed;
             if output.is_none() && filtered.is_changed {

@@ -29,7 +29,7 @@ fn read_size_follows_io_buffer_size() {
             log: &log,
             range,
             limits: &limits,
-            now_ms: 10_000,
+            now: 10_000.into(),
             throttle: &pace,
             before_replacing: &|_| true,
         };

@@ -1,10 +1,52 @@
 //! Checks for clock skew. No Kafka API returns a broker's time, but DescribeQuorum reveals the active controller's.
-//! Running the check on every node's machine compares all clocks with that one.
+//! Running the check on every node's machine compares all clocks with that one. Barnabas brokers also report whether they
+//! trust their own clocks.
 
-use super::finding::{Check, Finding};
+use broker_common::clock::{system_ms, trust};
+use protocol_codec::messages::api_versions;
+
+use super::finding::{Check, Finding, Level, Report};
+use crate::cluster::{Cluster, ClusterError};
 
 /// Certificates and tokens tolerate more skew, but record timestamps get out of order with even less.
 const SKEW_MS_MAX: i64 = 2_000;
+
+/// Returns the request for the state of a broker's clock. It needs version 3 or later.
+pub fn clock_request() -> api_versions::Request {
+    api_versions::Request {
+        client_software_name: "barnabas".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        barnabas_check_clock: true,
+        ..Default::default()
+    }
+}
+
+pub(super) async fn check(cluster: &Cluster) -> Result<Report, ClusterError> {
+    let requests = cluster.brokers().into_iter().map(|id| (id, clock_request())).collect();
+    let mut report = Report::default();
+    for (id, response) in cluster.send_to_each(requests).await {
+        match response {
+            Ok(response) => report.findings.extend(suspect(id, &response)),
+            Err(error) => {
+                report
+                    .skip(Check::Clocks, format!("cannot read the clock of broker {id}: {error}"));
+            }
+        }
+    }
+    Ok(report)
+}
+
+fn suspect(id: i32, response: &api_versions::Response) -> Option<Finding> {
+    let message = format!(
+        "the clock of broker {id} is suspect, because {}, so no data expires by it; correct it if it is \
+         wrong, or wait for barnabas.clock.confirm.ms with a majority of the brokers online",
+        response.barnabas_clock_problem.as_deref()?
+    );
+    // A correct clock is suspect after every long downtime, which needs no action.
+    let is_plausible = trust::agree(response.barnabas_system_time_ms, system_ms());
+    let level = if is_plausible { Level::Advice } else { Level::Problem };
+    Some(Finding { level, check: Check::Clocks, message })
+}
 
 /// `ahead_ms` is how far the active controller's clock is ahead of the local one, if known.
 pub(super) fn evaluate(ahead_ms: Option<i64>) -> Option<Finding> {

@@ -344,6 +344,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "tests/tests/it/schedule/delivery.rs", "backlog_larger_than_the_index_is_delivered_by_time_and_offset"),
     ("barnabas.deliver.max.records.per.second",
      "tests/tests/it/schedule/delivery.rs", "rate_limit_spreads_records_that_are_due_at_once"),
+    ("barnabas.clock.confirm.ms",
+     "tests/tests/it/clock_errors.rs", "nothing_expires_until_a_jump_is_confirmed"),
     ("barnabas.create.topics",
      "tests/tests/it/compose_files.rs", "initial_topics_exist_for_the_first_client_and_survive_a_restart"),
     ("barnabas.add.scram",

@@ -63,7 +63,7 @@ scripts! {
     migrating
 }
 
-const NOW: Now = Now { ms: 0, wall_ms: 0 };
+const NOW: Now = Now::exact(0, 0);
 
 /// Commits an offset as producer 7. Returns the number of records, or the verification to retry with.
 fn commit(

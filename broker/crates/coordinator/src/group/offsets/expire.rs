@@ -37,7 +37,7 @@ pub(crate) fn expire(ctx: &mut Context<'_>, group: &Group, offsets: &Offsets) ->
 }
 
 fn is_expired(ctx: &Context<'_>, group: &Group, offset: &CommittedOffset) -> bool {
-    let now_ms = ctx.now.wall_ms;
+    let now_ms = ctx.now.earliest_ms;
     if offset.expire_timestamp_ms != NO_EXPIRY {
         return now_ms >= offset.expire_timestamp_ms;
     }

@@ -58,7 +58,7 @@ impl Coordinator {
     }
 
     fn now(&self) -> Now {
-        Now { ms: self.now_ms, wall_ms: 1_000 + self.now_ms }
+        Now::exact(self.now_ms, 1_000 + self.now_ms)
     }
 
     fn change(&mut self, records: &[MetadataRecord]) {

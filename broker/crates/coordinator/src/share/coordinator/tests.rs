@@ -21,7 +21,7 @@ use crate::runtime::{Now, StateMachine, Token};
 use crate::share::key::ShareKey;
 use crate::share::state::{PersistedState, RecordState, StateBatch};
 
-const NOW: Now = Now { ms: 1, wall_ms: 1_000 };
+const NOW: Now = Now::exact(1, 1_000);
 
 /// A state machine and its log.
 struct Fixture {

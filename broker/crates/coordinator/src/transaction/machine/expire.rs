@@ -17,7 +17,7 @@ impl TransactionMachine {
     }
 
     pub(super) fn clean_up(&mut self, now: Now, out: &mut Outcome) {
-        let idle_since = now.wall_ms.saturating_sub(self.config.id_expiration_ms);
+        let idle_since = now.earliest_ms.saturating_sub(self.config.id_expiration_ms);
         let is_idle = |transaction: &Transaction| {
             transaction.updated_ms <= idle_since
                 && matches!(

@@ -1,6 +1,7 @@
 //! Validates the batches of a Produce request before they are appended.
 
 use broker_common::blocking;
+use broker_common::clock::Clock;
 use broker_schedule::{Target, check_batch};
 use bytes::Bytes;
 use protocol_codec::records::{
@@ -22,6 +23,7 @@ const EXPECTED_COMPRESSION_RATIO: usize = 4;
 pub(super) struct BatchValidator {
     pub(super) version: i16,
     pub(super) compressed: CompressedCheck,
+    pub(super) clock: Clock,
     pub(super) now_ms: i64,
     /// The total decompressed size of the batches so far.
     pub(super) decompressed: usize,
@@ -35,7 +37,8 @@ impl BatchValidator {
         records: &Bytes,
         config: &LogConfig,
     ) -> Result<ValidatedBatch, RecordError> {
-        let now_ms = self.now_ms;
+        // A delay starts at the append time, so that must come from the clock that ends the delay.
+        let now_ms = if config.schedule.is_some() { self.clock.estimate_ms() } else { self.now_ms };
         let mut rules = produce_rules(config, self.version, self.compressed);
         let budget = DECOMPRESSED_INLINE_MAX.saturating_sub(self.decompressed);
         let work = ValidationCost::estimate(records, &rules, budget);

@@ -269,7 +269,7 @@ fn transaction_coordinator(
     let (started, wall_start_ms) = (Instant::now(), world.wall_ms() + skew_ms);
     let now = move || {
         let ms = started.elapsed().as_millis() as i64;
-        Now { ms, wall_ms: wall_start_ms + ms }
+        Now::exact(ms, wall_start_ms + ms)
     };
     TransactionCoordinator::new(settings, log, Arc::new(now))
 }

@@ -112,7 +112,9 @@ impl World {
             logs: logs.clone(),
             config: config.clone(),
             tier_config: config.load().tier.clone().unwrap(),
-            wall_clock: Arc::new(move || wall_start_ms + started.elapsed().as_millis() as i64),
+            wall_clock: Arc::new(move || {
+                (wall_start_ms + started.elapsed().as_millis() as i64).into()
+            }),
             seed: self.below(usize::MAX) as u64,
         })
     }

@@ -18,8 +18,8 @@ use broker_security::tls::NodeTls;
 use controller::Command;
 use controller::command::ReplicaDirectory;
 use protocol_codec::Uuid;
-use storage::{CleanerClock, LogManager, RecoveryReport, TickReport, TopicPartition};
-use tokio::sync::{Notify, watch};
+use storage::{CleanerClock, ClockReading, LogManager, RecoveryReport, TickReport, TopicPartition};
+use tokio::sync::{Notify, oneshot, watch};
 
 use super::super::settings;
 use super::StartError;
@@ -62,8 +62,10 @@ pub(super) fn coordinators(
     clock: Clock,
 ) -> (GroupCoordinator, TransactionCoordinator, Arc<ShareManager>) {
     let log = |topic| Arc::new(ReplicaLog::new(topic, replicas.clone(), config.clone(), clock));
-    let now: CoordinatorClock =
-        Arc::new(move || Now { ms: clock.monotonic_ms(), wall_ms: clock.wall_ms() });
+    let now: CoordinatorClock = Arc::new(move || {
+        let ClockReading { monotonic_ms, earliest_ms, latest_ms } = clock.read();
+        Now { ms: monotonic_ms, wall_ms: latest_ms, earliest_ms }
+    });
     let budget = Arc::new(settings::state_budget(&config.load()));
     let groups = GroupConfig { budget: Arc::clone(&budget), ..GroupConfig::new(&config.load()) };
     let transactions = TransactionConfig { budget, ..TransactionConfig::new(&config.load()) };
@@ -141,9 +143,10 @@ pub(super) async fn expire_delegation_tokens(broker: Arc<Broker>) {
     loop {
         let interval = broker.config().sasl.delegation_tokens.check_interval;
         tokio::time::sleep(interval).await;
-        let now_ms = broker.clock().wall_ms();
+        let now_ms = broker.clock().earliest_ms();
         if broker.image().delegation_tokens.iter().any(|token| token.is_expired(now_ms))
-            && let Err(error) = broker.controller().submit(Command::RemoveExpiredTokens).await
+            && let Err(error) =
+                broker.controller().submit(Command::RemoveExpiredTokens { now_ms }).await
         {
             tracing::warn!("Failed to remove expired delegation tokens: {error}");
         }
@@ -212,6 +215,10 @@ impl CleanerClock for CleanerTime {
     fn monotonic_ms(&self) -> i64 {
         self.0.monotonic_ms()
     }
+
+    fn read(&self) -> ClockReading {
+        self.0.read()
+    }
 }
 
 /// Starts the log cleaner and restarts it when its dynamic configs change.
@@ -271,7 +278,7 @@ pub(super) fn start_ticking(
             all_offline.send_replace(true);
         }
     };
-    logs.start_ticking(move || clock.wall_ms(), on_report).map_err(StartError::Thread)
+    logs.start_ticking(move || clock.read(), on_report).map_err(StartError::Thread)
 }
 
 /// Returns a function that passes the broker's own Produce requests to its handler.
@@ -284,9 +291,9 @@ pub(super) fn local_producer(broker: &Arc<Broker>) -> LocalProducer {
 }
 
 /// Starts the task that runs delayed delivery for the schedule partitions that this broker leads.
-pub(super) fn start_delayed_delivery(broker: &Arc<Broker>) {
+pub(super) fn start_delayed_delivery(broker: &Arc<Broker>, clock_checked: oneshot::Receiver<()>) {
     let own = broker.clone();
-    tokio::spawn(schedule::run(Arc::new(ScheduleContext {
+    let context = Arc::new(ScheduleContext {
         node: broker.node().clone(),
         replicas: broker.replicas().clone(),
         scheduler: broker.scheduler().clone(),
@@ -295,5 +302,9 @@ pub(super) fn start_delayed_delivery(broker: &Arc<Broker>) {
             let broker = own.clone();
             Box::pin(async move { next_producer_id(&broker).await })
         }),
-    })));
+    });
+    tokio::spawn(async move {
+        let _closed = clock_checked.await;
+        schedule::run(context).await;
+    });
 }

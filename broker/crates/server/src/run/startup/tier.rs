@@ -31,7 +31,7 @@ pub(super) fn create(
         logs: logs.clone(),
         config: config.clone(),
         tier_config,
-        wall_clock: Arc::new(move || clock.wall_ms()),
+        wall_clock: Arc::new(move || clock.read()),
         seed: (random ^ (random >> 64)) as u64,
     })))
 }

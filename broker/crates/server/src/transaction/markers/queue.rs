@@ -72,7 +72,7 @@ mod tests {
             epoch_last: EPOCH_LAST,
             budget: Arc::default(),
         };
-        let clock = Arc::new(|| Now { ms: 0, wall_ms: 1_000_000 });
+        let clock = Arc::new(|| Now::exact(0, 1_000_000));
         let coordinator = TransactionCoordinator::new(config, Arc::clone(log) as _, clock);
         tokio::spawn(coordinator.clone().run());
         coordinator.elected(0, 0);

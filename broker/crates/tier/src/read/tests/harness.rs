@@ -92,7 +92,7 @@ impl World {
             manifests: ManifestCache::new(bucket.clone()),
             cache_bytes,
             bytes_per_second: Box::new(move || bytes_per_second),
-            wall_clock: Arc::new(|| 0),
+            wall_clock: Arc::new(|| 0.into()),
         });
         Self { store, bucket, reader, pointers: BTreeMap::new(), locations: Vec::new() }
     }

@@ -110,7 +110,7 @@ impl World {
     }
 
     fn now(&self) -> Now {
-        Now { ms: self.now_ms, wall_ms: 1_000_000 + self.now_ms }
+        Now::exact(self.now_ms, 1_000_000 + self.now_ms)
     }
 
     fn apply(&mut self, outcome: Outcome) {

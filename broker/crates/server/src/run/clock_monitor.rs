@@ -1,0 +1,195 @@
+//! Compares this broker's clock with those of the others, and saves the trusted time for the next startup.
+//!
+//! [`Clock`] detects a jump whenever it is read, so a late check cannot cause a deletion. This task only decides when a
+//! new time is accepted; see [`broker_common::clock::trust`].
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use broker_client::admin::doctor::clock_request;
+use broker_client::{Client, ClientConfig};
+use broker_common::address::Address;
+use broker_common::clock::trust::{Confirmation, PeerClock, Survey, Trust, agree};
+use broker_common::clock::{Clock, boot_ms, system_ms};
+use broker_config::BrokerConfig;
+use protocol_codec::ApiKey;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::node::NodeContext;
+
+const FILE: &str = "barnabas-clock";
+const FILE_HEADER: &str = "barnabas-clock 1\n";
+
+/// The first version of ApiVersions with tagged fields.
+const VERSION: i16 = 3;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The interval of the local check, and of surveys while the clock is suspect.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The interval of surveys and saves while nothing changes. It must be well below the downtime that a restart accepts.
+const ROUTINE_INTERVAL: Duration = Duration::from_secs(600);
+
+/// How long a starting broker waits for a majority of clocks before it delivers scheduled records by its own.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Creates the clock of a node. A dedicated controller expires nothing, so its clock is not checked.
+pub(super) fn open(config: &BrokerConfig) -> Clock {
+    if !config.roles.is_broker() {
+        return Clock::new();
+    }
+    let path = path(config);
+    let saved_ms = load(&path).inspect_err(|error| {
+        if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) {
+            tracing::warn!(path = %path.display(), %error, "Ignoring the saved time");
+        }
+    });
+    let trusted = saved_ms.ok().map(|ms| ms.saturating_sub(boot_ms()));
+    Clock::checked(Trust { is_enabled: config.clock_confirm_ms > 0, trusted, ..Trust::default() })
+}
+
+/// Starts the monitor. The returned channel closes once [`Clock::estimate_ms`] has been checked, or cannot be.
+pub(super) fn start(node: &Arc<NodeContext>) -> oneshot::Receiver<()> {
+    let (starting, checked) = oneshot::channel();
+    tokio::spawn(run(node.clone(), Some(starting)));
+    checked
+}
+
+async fn run(node: Arc<NodeContext>, mut starting: Option<oneshot::Sender<()>>) {
+    let (clock, started) = (node.clock, Instant::now());
+    let (mut confirmation, mut saver) = (Confirmation::default(), Saver::default());
+    let (mut surveyed_at, mut last_inputs, mut was_suspect) = (started, None, false);
+    while !node.net.is_draining() {
+        let (before, confirm_ms) = (clock.trust(), node.config().clock_confirm_ms);
+        let inputs = (peers(&node), confirm_ms);
+        let is_stable = before.is_enabled
+            && before.is_confirmed
+            && before.overruled_by.is_none()
+            && !was_suspect
+            && clock.problem().is_none()
+            && last_inputs.as_ref() == Some(&inputs);
+        if !is_stable || surveyed_at.elapsed() >= ROUTINE_INTERVAL {
+            let peers = if confirm_ms > 0 { inputs.0.clone() } else { Vec::new() };
+            let survey = survey(&node, peers).await;
+            clock.set_trust(confirmation.update(before, &survey, confirm_ms));
+            (surveyed_at, last_inputs) = (Instant::now(), Some(inputs));
+            let problem = clock.problem();
+            if problem.is_none()
+                || survey.majority().is_some()
+                || started.elapsed() >= STARTUP_TIMEOUT
+            {
+                starting = None;
+            }
+            if starting.is_none() && was_suspect != problem.is_some() {
+                was_suspect = problem.is_some();
+                log_change(problem);
+            }
+        }
+        saver.save_if_due(&node);
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+fn log_change(problem: Option<String>) {
+    match problem {
+        Some(problem) => tracing::warn!(
+            "The system clock is suspect, because {problem}. No data expires by this clock until it is \
+             confirmed; see \"A clock is wrong\" in docs/OPERATIONS.md"
+        ),
+        None => tracing::info!("The system clock is trusted again"),
+    }
+}
+
+/// Returns the inter-broker address of each other registered broker, or `None` if it is offline.
+fn peers(node: &NodeContext) -> Vec<Option<Address>> {
+    let (image, listener) = (node.image(), node.config().listeners.inter_broker.clone());
+    let others = image.brokers.iter().filter(|other| other.id != node.node_id);
+    let addresses = others.map(|other| {
+        let endpoint = other.endpoint(&listener).filter(|_| other.is_active())?;
+        Some(Address::new(endpoint.host.clone(), endpoint.port))
+    });
+    addresses.collect()
+}
+
+async fn survey(node: &NodeContext, addresses: Vec<Option<Address>>) -> Survey {
+    let (mut requests, mut peers) = (JoinSet::new(), Vec::new());
+    for address in addresses {
+        let config = ClientConfig {
+            client_id: format!("broker-{}-clock", node.node_id).into(),
+            ..ClientConfig::for_peer(&node.config().peers, node.to_brokers.clone())
+        };
+        requests.spawn(async move {
+            let (client, request) = (Client::connect(address?, config), clock_request());
+            let response = timeout(REQUEST_TIMEOUT, client.call(VERSION, &request)).await;
+            Some((response.ok()?.ok()?, boot_ms()))
+        });
+    }
+    while let Some(result) = requests.join_next().await {
+        let Ok(Some((response, received_ms))) = result else {
+            peers.push(None);
+            continue;
+        };
+        let offset = |ms: i64| (ms >= 0).then(|| ms - received_ms);
+        let trusted = offset(response.barnabas_trusted_time_ms);
+        let peer =
+            offset(response.barnabas_system_time_ms).map(|system| PeerClock { system, trusted });
+        // A serving broker without a time runs an older release. Counting it would stop expiry during an upgrade.
+        let is_serving = response.api_keys.iter().any(|api| api.api_key == ApiKey::Fetch.code());
+        if peer.is_some() || !is_serving {
+            peers.push(peer);
+        }
+    }
+    let boot_ms = boot_ms();
+    Survey { boot_ms, system: system_ms() - boot_ms, peers }
+}
+
+/// Writes the file on a separate thread, so that a hung disk blocks neither the monitor nor the shutdown.
+#[derive(Default)]
+struct Saver {
+    /// The offset and the start of the last write, and its thread.
+    last: Option<(i64, Instant, JoinHandle<()>)>,
+}
+
+impl Saver {
+    fn save_if_due(&mut self, node: &NodeContext) {
+        let Some(trusted) = node.clock.trust().trusted else { return };
+        let is_due = self.last.as_ref().is_none_or(|(saved, at, thread)| {
+            thread.is_finished() && (!agree(*saved, trusted) || at.elapsed() >= ROUTINE_INTERVAL)
+        });
+        if !is_due {
+            return;
+        }
+        let path = path(&node.config());
+        let write = move || {
+            if let Err(error) = save(&path, trusted.saturating_add(boot_ms())) {
+                tracing::warn!(path = %path.display(), %error, "Failed to save the time");
+            }
+        };
+        match thread::Builder::new().name("clock-file".to_owned()).spawn(write) {
+            Ok(thread) => self.last = Some((trusted, Instant::now(), thread)),
+            Err(error) => tracing::warn!(%error, "Failed to start the thread that saves the time"),
+        }
+    }
+}
+
+fn path(config: &BrokerConfig) -> PathBuf {
+    config.controller.metadata_log_dir.join(FILE)
+}
+
+fn load(path: &Path) -> io::Result<i64> {
+    let content = fs::read_to_string(path)?;
+    let time_ms = content.strip_prefix(FILE_HEADER).and_then(|rest| rest.get(..20)?.parse().ok());
+    time_ms.ok_or_else(|| io::Error::other("the file is incomplete or has an unknown version"))
+}
+
+/// Overwrites one sector in place, which is atomic and needs no free space. An old value is safe, so it is not fsynced.
+fn save(path: &Path, time_ms: i64) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create(true).truncate(false).open(path)?;
+    file.write_all(format!("{FILE_HEADER}{time_ms:020}\n").as_bytes())
+}
