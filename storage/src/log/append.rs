@@ -185,7 +185,8 @@ impl Log {
     ) -> Result<AppendInfo, AppendError> {
         let config = self.config.load();
         // A progress record contains a whole batch for the target topic, whose limit applies instead.
-        if origin.kind == AppendOrigin::Client || config.schedule.is_none() {
+        let is_progress = origin.kind != AppendOrigin::Client && config.schedule.is_some();
+        if !is_progress && !origin.admission.allows_oversize {
             check_size(batch.size(), &config)?;
         }
         if origin.kind == AppendOrigin::Client {

@@ -3,6 +3,7 @@
 mod clients;
 mod delivery;
 mod failover;
+mod limits;
 mod operations;
 mod rules;
 

@@ -4,15 +4,17 @@
 use crate::against::compare_with_kafka;
 use protocol_codec::Uuid;
 use protocol_codec::messages::share_fetch::{self, FetchPartition, FetchTopic};
+use tests::barnabas::Node;
 use tests::client::Client;
 use tests::cluster::{Cluster, NODES, wait_until};
 use tests::configs::{self, GROUP, TOPIC};
 use tests::environment::{kafka_tools, rounds};
 use tests::java::java;
 use tests::process::Process;
+use tests::schedule::{PartitionClient, Record};
 use tests::share_member::{Acknowledge, ShareMember, start_from_earliest};
 use tests::tool::{kcat, output_of, run_each};
-use tests::topics::create_topic_on;
+use tests::topics::{create_topic, create_topic_on};
 
 /// Kills each node in turn, which takes down a partition leader and a share coordinator, usually of different
 /// partitions. Meanwhile, some members hang or disconnect while they hold records.
@@ -72,6 +74,24 @@ fn dlq_write_waits_for_an_offline_topic() {
     cluster.start_all();
     cluster.wait_until_healthy();
     assert_eq!(kcat(&first, "-C -t dlq.jobs -o beginning -c 1 -q", ""), "poison\n");
+}
+
+#[test]
+fn limits_of_the_dlq_topic_drop_no_dlq_record() {
+    let node = Node::new();
+    let (_broker, bootstrap) = (node.start(), &node.bootstrap());
+    let client = &mut Client::connect(bootstrap);
+    create_topic(client, "jobs", 1, &[]);
+    let tiny = [("errors.deadletterqueue.group.enable", "true"), ("max.message.bytes", "100")];
+    create_topic(client, "dlq.jobs", 1, &tiny);
+    configs::set(client, (GROUP, "jobs"), &[("errors.deadletterqueue.topic.name", "dlq.jobs")]);
+    start_from_earliest(client, "jobs");
+    PartitionClient::new(bootstrap, "jobs").write(&[Record::new("poison")]);
+    let mut member = ShareMember::join(client, Client::connect(bootstrap), "jobs", 0);
+    let _ = member.get(Acknowledge::Reject);
+    let _ = member.fetch(Acknowledge::Accept);
+    let records = PartitionClient::new(bootstrap, "dlq.jobs").read_until(|_| true);
+    assert_eq!(records[0].header("__dlq.errors.offset"), "0");
 }
 
 /// Waits for the workload's next progress report, which it prints every 500 records.

@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::error::DeliveryError;
 use crate::reader::{FetchedRecords, extend_index, extend_preview, find_progress};
 use crate::scheduler::{SchedulePartition, Scheduler};
-use crate::target::{Target, append_delivered, stamp};
+use crate::target::{Target, append_delivered, stamp, with_keys};
 
 const BATCH_BYTES_MAX: usize = 1 << 20;
 
@@ -298,7 +298,7 @@ impl<H: Host> Delivery<'_, H> {
             let due = index.first_within(usize::MAX, read_ahead, Some(before));
             self.fetched = FetchedRecords::read(log, due.iter().map(|position| position.offset))?;
         }
-        let built = build_batch(&self.fetched, &positions, log.topic_partition(), target)?;
+        let built = build_batch(&self.fetched, &positions, log.topic_partition())?;
         index.remove_first(built.consumed);
         // The bound follows the clock instead of the next record, so that a new range normally replaces the old one.
         let finished_before = index.first().map_or(before, |next| next.min(before));
@@ -334,9 +334,13 @@ impl<H: Host> Delivery<'_, H> {
         };
         self.commit().await?;
         let target = self.target()?;
-        let batch =
-            stamp(&in_flight.batch, producer_id, self.progress.sequence, self.host.timestamp_ms());
-        let batch = batch.map_err(DeliveryError::InvalidBatch)?;
+        let mut batch = in_flight.batch.clone();
+        if target.needs_keys {
+            batch =
+                with_keys(batch).map_err(|error| DeliveryError::InvalidBatch(error.to_string()))?;
+        }
+        let batch = stamp(&batch, producer_id, self.progress.sequence, self.host.timestamp_ms());
+        let batch = batch.map_err(|error| DeliveryError::InvalidBatch(error.to_string()))?;
         let result = self.host.produce(&target, batch).await;
         self.check_sequence(result).await?;
         result.map_err(|code| DeliveryError::Rejected(target.topic, code))?;
@@ -405,28 +409,20 @@ struct BuiltBatch {
     in_flight: Option<InFlight>,
 }
 
-/// Encodes the records at `positions`, up to the first one that the target would reject. The batch has the compression
+/// Encodes the records at `positions`, up to the first one that cannot be encoded. The batch has the compression
 /// of its first record's batch.
 fn build_batch(
     fetched: &FetchedRecords,
     positions: &[Position],
     source: &TopicPartition,
-    target: &Target,
 ) -> Result<BuiltBatch, DeliveryError> {
     let (mut builder, mut built, mut first) = (BatchBuilder::new(), BuiltBatch::default(), None);
     for position in positions {
         if let Some((record, compression)) = fetched.get(position.offset) {
-            let appended = target
-                .check_key(&record)
-                .and_then(|()| target.check_size(&record, source))
-                .and_then(|()| {
-                    append_delivered(&mut builder, &record, source, *position)
-                        .map_err(|error| error.to_string())
-                });
-            match appended {
+            match append_delivered(&mut builder, &record, source, *position) {
                 Ok(()) => built.due_ms.push(position.due_ms),
-                Err(reason) if first.is_none() => {
-                    return Err(DeliveryError::Undeliverable(position.offset, reason));
+                Err(error) if first.is_none() => {
+                    return Err(DeliveryError::Undeliverable(position.offset, error.to_string()));
                 }
                 Err(_) => break,
             }

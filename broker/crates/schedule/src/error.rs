@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use protocol_codec::records::BatchError;
 use protocol_codec::{ErrorCode, Offset};
 use storage::ReadError;
 
@@ -19,7 +18,7 @@ pub enum DeliveryError {
     #[error("the target topic {0} is a schedule topic: recreate {0} as an ordinary topic")]
     TargetIsSchedule(Arc<str>),
     #[error(
-        "the write to the target topic {0} failed with {1}: check its in-sync replicas, max.message.bytes and cleanup.policy"
+        "the write to the target topic {0} failed with {1}: check its in-sync replicas and its disks"
     )]
     Rejected(Arc<str>, ErrorCode),
     #[error(
@@ -36,7 +35,7 @@ pub enum DeliveryError {
     )]
     OpenTransaction(Offset),
     #[error("the batch in the progress record is corrupt: {0}")]
-    InvalidBatch(BatchError),
+    InvalidBatch(String),
     #[error("cannot read the schedule topic: {0}")]
     Read(#[from] ReadError),
     #[error("cannot read the schedule topic: {0}")]

@@ -1,5 +1,6 @@
 //! The target of a schedule partition, and the conversion of scheduled records into the records that it receives.
 
+use std::error::Error;
 use std::sync::Arc;
 
 use broker_config::BrokerConfig;
@@ -20,6 +21,9 @@ const RECORD_OVERHEAD: usize = 128;
 /// The bytes of framing that a header can have.
 const HEADER_OVERHEAD: usize = 10;
 
+/// An upper bound for the uncompressed size of a batch for the target: twice that of a batch in a schedule topic.
+const DELIVERED_BYTES_MAX: usize = 32 << 20;
+
 /// The partition that receives the records of one schedule partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
@@ -28,7 +32,7 @@ pub struct Target {
     pub partition: i32,
     /// `None` if the partition has no leader.
     pub leader: Option<BrokerId>,
-    /// The size of the largest batch that the topic accepts.
+    /// The size of the largest batch that the topic accepts from clients. A larger pending record is delivered alone.
     pub batch_bytes_max: usize,
     /// The topic is compacted, so it rejects records without a key.
     pub needs_keys: bool,
@@ -131,6 +135,24 @@ pub(crate) fn append_delivered(
         .map(|(key, value)| Header { key: key.as_bytes(), value: Some(value.as_bytes()) });
     let kept = record.headers.filter(|header| !removed.contains(&header.key));
     builder.append(0, delivered_key(record), record.value, &kept.chain(added).collect::<Vec<_>>())
+}
+
+/// Gives each record without a key its origin as the key, for a target that became compacted after the record was
+/// accepted. The origin is unique, so compaction keeps the record.
+pub(crate) fn with_keys(bytes: Bytes) -> Result<Bytes, Box<dyn Error>> {
+    let batch = Batch::read(&bytes)?;
+    let records = batch.view().plain_records(DELIVERED_BYTES_MAX)?;
+    if (&records).into_iter().all(|record| record.is_ok_and(|record| record.key.is_some())) {
+        return Ok(bytes);
+    }
+    let mut builder = BatchBuilder::new();
+    for record in &records {
+        let record = record?;
+        let headers: Vec<_> = record.headers.collect();
+        let origin = headers.iter().find(|header| header.key == ORIGIN.as_bytes());
+        builder.append(0, record.key.or(origin.and_then(|it| it.value)), record.value, &headers)?;
+    }
+    Ok(builder.build()?)
 }
 
 /// Returns a copy of `batch` with a producer and with `now_ms` as the timestamp of all records.

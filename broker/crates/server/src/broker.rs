@@ -391,6 +391,14 @@ impl Broker {
         authorizer.authorize(context, operation, resource, Purpose::Filter) == Decision::Allowed
     }
 
+    /// Returns whether this or another broker sent the request for a delivery or a dead-letter queue.
+    pub(crate) fn is_own_request(&self, context: &RequestContext) -> bool {
+        let is_writer = |id: &str| crate::inter_broker::is_writer_client_id(&self.node, id);
+        context.connection.is_internal()
+            || context.client_id.as_deref().is_some_and(is_writer)
+                && self.would_allow(context, Operation::ClusterAction, Resource::Cluster)
+    }
+
     fn authorize(
         &self,
         context: &RequestContext,

@@ -224,7 +224,7 @@ fn complete(
         request_bytes,
         acquired_bytes: response.acquired_bytes(),
         has_response: response.is_expected(),
-        is_inter_broker: origin == Origin::Broker,
+        is_inter_broker: origin == Origin::Broker || is_broker && broker.is_own_request(context),
     });
     if let Some(throttle_ms) = response.throttle_time_ms() {
         // The handler may have set a throttle time for the controller mutation quota.

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use controller::BoxFuture;
 use protocol_codec::messages::{Request, produce};
 use protocol_codec::wire::Records;
-use protocol_codec::{ApiKey, BrokerId, ErrorCode, StrBytes};
+use protocol_codec::{ApiKey, BrokerId, ErrorCode, StrBytes, Uuid};
 
 use crate::node::{Link, NodeContext};
 
@@ -102,11 +102,28 @@ fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client> {
     let address = Address { host: endpoint.host.clone(), port: endpoint.port };
     let mut clients = node.links.0.lock();
     if clients.get(&(id, link)).is_none_or(|client| *client.address() != address) {
-        let client_id = format!("broker-{}-coordinators", node.node_id).into();
+        let purpose = match link {
+            Link::Coordinators => "coordinators".to_owned(),
+            Link::Produce => format!("writer-{}", image.brokers.get(node.node_id)?.incarnation_id),
+        };
+        let client_id = format!("broker-{}-{purpose}", node.node_id).into();
         let config = ClientConfig::for_peer(&node.config().peers, node.to_brokers.clone());
         clients.insert((id, link), Client::connect(address, ClientConfig { client_id, ..config }));
     }
     clients.get(&(id, link)).cloned()
+}
+
+/// Returns whether `client_id` belongs to the [`Link::Produce`] connection of a registered broker.
+///
+/// Without an authorizer, no ACL distinguishes a broker from a client. The ID therefore ends with the sender's incarnation
+/// ID, which is random and which no client API returns.
+pub(crate) fn is_writer_client_id(node: &NodeContext, client_id: &str) -> bool {
+    let matches = || {
+        let (id, incarnation_id) = client_id.strip_prefix("broker-")?.split_once("-writer-")?;
+        let expected = node.image().brokers.get(BrokerId(id.parse().ok()?))?.incarnation_id;
+        Some(incarnation_id.parse::<Uuid>().ok()? == expected)
+    };
+    matches().unwrap_or(false)
 }
 
 /// Waits until `leader` no longer leads all of these partitions.

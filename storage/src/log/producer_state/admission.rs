@@ -17,6 +17,8 @@ pub struct Admission<'a> {
     pub verification: Verification,
     /// `None` admits every producer.
     pub new_producer: Option<AdmitNewProducer<'a>>,
+    /// Whether the batch may exceed `max.message.bytes` and `segment.bytes`.
+    pub allows_oversize: bool,
 }
 
 impl fmt::Debug for Admission<'_> {
@@ -29,7 +31,7 @@ impl fmt::Debug for Admission<'_> {
 
 impl From<Verification> for Admission<'_> {
     fn from(verification: Verification) -> Self {
-        Self { verification, new_producer: None }
+        Self { verification, new_producer: None, allows_oversize: false }
     }
 }
 
@@ -58,7 +60,7 @@ pub fn admit(
     verifications: &mut Verifications,
     batch: &ProducerBatch,
     origin: AppendOrigin,
-    Admission { verification, new_producer }: Admission<'_>,
+    Admission { verification, new_producer, .. }: Admission<'_>,
 ) -> Result<AppendDecision, AdmissionError> {
     let entry = if batch.has_producer() { producers.entry(batch.producer_id) } else { None };
     let check = |entry| ProducerStateManager::check_known(entry, batch, origin);

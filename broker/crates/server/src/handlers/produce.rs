@@ -140,7 +140,7 @@ pub(crate) async fn handle(
     ProduceReply { response, acks }
 }
 
-/// Handles a request that this broker has created itself. No ACL applies; all other checks do.
+/// Handles a request that this broker has created itself. No ACL applies.
 pub(crate) async fn handle_internal(broker: &Broker, version: i16, request: Request) -> Response {
     let context = RequestContext::internal(ApiKey::Produce, version);
     handle(broker, &context, request).await.response
@@ -192,6 +192,7 @@ impl<'a> ProduceContext<'a> {
                 clock: broker.clock(),
                 now_ms: broker.clock().wall_ms(),
                 decompressed: 0,
+                is_own_write: broker.is_own_request(context),
             },
             wait: None,
             count: 0,
@@ -391,7 +392,11 @@ impl<'a> ProduceContext<'a> {
         let (acks, now_ms) = (self.acks.for_log(), self.validator.now_ms);
         let admit_new = |first: &ProducerBatch| self.admit_new_producer(partition, first);
         let appended = blocking::allow_if(log.config().flush_messages < i64::MAX, || {
-            let admission = Admission { verification, new_producer: Some(&admit_new) };
+            let admission = if self.validator.is_own_write {
+                Admission { verification, new_producer: None, allows_oversize: true }
+            } else {
+                Admission { verification, new_producer: Some(&admit_new), allows_oversize: false }
+            };
             partition.append(log, batch, admission, leader_epoch, acks, now_ms)
         });
         let appended = match appended {

@@ -69,14 +69,6 @@ struct Written {
     omitted: Vec<(i64, Omission)>,
 }
 
-/// Whether a DLQ record includes a copy of its source record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Content {
-    WithCopy,
-    /// The group has copies disabled, or the copy is too large for the topic.
-    HeadersOnly,
-}
-
 /// Why a DLQ record was not written.
 #[derive(Debug, thiserror::Error)]
 enum DlqError {
@@ -97,32 +89,19 @@ enum DlqError {
 }
 
 /// Writes the DLQ records for a range. The range stays in the `Archiving` state while the topic is unavailable, and is
-/// archived once the write succeeds or fails permanently.
+/// archived once the write succeeds or the group has no valid DLQ topic.
 pub(crate) async fn write_range(
     context: &ShareContext,
     local: &LocalProducer,
     leader: &Arc<ShareLeader>,
     range: &ArchivedRange,
 ) {
-    let (mut first, mut batch_records) = (range.first, BATCH_RECORDS_MAX);
+    let mut first = range.first;
     let source = leader.partition.topic_partition();
     while first <= range.last {
-        let last = range.last.min(first + batch_records - 1);
+        let last = range.last.min(first + BATCH_RECORDS_MAX - 1);
         let part = ArchivedRange { first, last, ..*range };
-        let mut result = write_with_retry(context, local, leader, &part, Content::WithCopy).await;
-        if let Err(DlqError::Refused(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)) =
-            result
-        {
-            if first < last {
-                batch_records = (last - first + 1) / 2;
-                continue;
-            }
-            result = write_with_retry(context, local, leader, &part, Content::HeadersOnly).await;
-            if let Ok(written) = &mut result {
-                written.omitted.push((first, Omission::RecordTooLarge));
-            }
-        }
-        match result {
+        match write_with_retry(context, local, leader, &part).await {
             Ok(Written { last, omitted }) => {
                 context.shares.archive_metrics().add_dlq_records(
                     &leader.key.group,
@@ -160,16 +139,16 @@ async fn write_with_retry(
     local: &LocalProducer,
     leader: &Arc<ShareLeader>,
     range: &ArchivedRange,
-    content: Content,
 ) -> Result<Written, DlqError> {
     let (mut backoff, mut warns_at) = (RETRY_BACKOFF, Some(Instant::now() + RETRY_TIMEOUT));
     while leader.serves() && context.node.image().topics.by_id(&leader.key.topic_id).is_some() {
         // The group's DLQ topic may be changed or unset between attempts.
         let group = leader.group.load_full();
         let topic = group.dead_letter_topic.as_deref().ok_or(DlqError::NoTopic)?;
-        let copies = group.copies_dead_letters && content == Content::WithCopy;
+        let copies = group.copies_dead_letters;
         let error = match write(context, local, leader, topic, *range, copies).await {
-            Err(DlqError::Refused(error)) if error.is_retriable() => error,
+            // Each attempt builds a new batch for the topic's current configs, so no rejection is permanent.
+            Err(DlqError::Refused(error)) => error,
             done => return done,
         };
         if warns_at.take_if(|at| *at <= Instant::now()).is_some() {

@@ -27,6 +27,9 @@ pub(super) struct BatchValidator {
     pub(super) now_ms: i64,
     /// The total decompressed size of the batches so far.
     pub(super) decompressed: usize,
+    /// A broker writes records that the cluster has already accepted. No producer could react to a rejection, so the
+    /// topic's limits on sizes and timestamps do not apply.
+    pub(super) is_own_write: bool,
 }
 
 impl BatchValidator {
@@ -40,6 +43,11 @@ impl BatchValidator {
         // A delay starts at the append time, so that must come from the clock that ends the delay.
         let now_ms = if config.schedule.is_some() { self.clock.estimate_ms() } else { self.now_ms };
         let mut rules = produce_rules(config, self.version, self.compressed);
+        if self.is_own_write {
+            rules.max_record_bytes = ProduceRules::default().max_record_bytes;
+            rules.max_message_bytes = rules.max_record_bytes;
+            (rules.timestamp_before_max_ms, rules.timestamp_after_max_ms) = (i64::MAX, i64::MAX);
+        }
         let budget = DECOMPRESSED_INLINE_MAX.saturating_sub(self.decompressed);
         let work = ValidationCost::estimate(records, &rules, budget);
         let mut checked = match work {
