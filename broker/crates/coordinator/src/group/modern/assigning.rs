@@ -50,9 +50,9 @@ pub(crate) fn schedule_assignment<P: Protocol>(ctx: &mut Context<'_>, group: &mu
 fn is_too_soon<P: Protocol>(ctx: &mut Context<'_>, group: &ModernGroup<P>) -> bool {
     let interval_ms = assignment_interval_ms::<P>(ctx, &group.id);
     let age_ms = ctx.now.wall_ms.saturating_sub(group.epochs.assigned_at_ms);
-    // Clamp the age, so that a clock that was set back does not extend the wait.
-    let left_ms = i64::from(interval_ms).saturating_sub(age_ms.max(0));
-    if left_ms <= 0 || group.epochs.assigned_at_ms == 0 {
+    let left_ms = i64::from(interval_ms).saturating_sub(age_ms);
+    // An assignment from a clock that was ahead must not delay the next one until its timestamp is reached.
+    if left_ms <= 0 || age_ms < 0 || group.epochs.assigned_at_ms == 0 {
         return false;
     }
     ctx.set_timer(

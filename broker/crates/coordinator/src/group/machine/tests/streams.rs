@@ -425,6 +425,18 @@ fn status_reports_assignment_interval_delay() {
 }
 
 #[test]
+fn assignment_from_the_future_delays_no_new_one() {
+    let config = configured(
+        "group.streams.initial.rebalance.delay.ms=0\ngroup.streams.assignment.interval.ms=5000",
+    );
+    let mut world = World::new(Arc::new(config), 2);
+    world.now_ms = 86_400_000;
+    assert_eq!(world.status(0), "");
+    world.now_ms = 0;
+    assert_eq!(world.status(1), "");
+}
+
+#[test]
 fn status_reports_missing_client_tags() {
     let config = configured(
         "group.streams.initial.rebalance.delay.ms=0\ngroup.streams.rack.aware.assignment.tags=zone,rack",
