@@ -4,6 +4,8 @@
 //! directory entries that have not reached the device are lost. The next mount replays the journal, as after a real
 //! power failure. This needs root and loop devices.
 
+mod slow;
+
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
+pub use self::slow::{DiskLimits, SlowDisk};
 use crate::process::{Process, TEST_TIMEOUT};
 
 /// Calls `_IOR('X', 125, __u32)` with `EXT4_GOING_FLAGS_NOLOGFLUSH`. It uses Python, because this crate has no unsafe
@@ -51,6 +54,10 @@ impl LoopDisk {
     /// If creation fails despite root and loop devices.
     #[must_use]
     pub fn new(mebibytes: u64) -> Option<Self> {
+        Self::formatted(mebibytes).inspect(Self::mount)
+    }
+
+    fn formatted(mebibytes: u64) -> Option<Self> {
         if !rustix::process::geteuid().is_root() || !Path::new("/dev/loop-control").exists() {
             #[expect(clippy::print_stdout, reason = "a skipped test must report it")]
             {
@@ -63,7 +70,6 @@ impl LoopDisk {
         image.set_len(mebibytes << 20).expect("a sparse file");
         run(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(disk.image()));
         std::fs::create_dir(disk.path()).expect("a mount point");
-        disk.mount();
         Some(disk)
     }
 
@@ -142,7 +148,7 @@ impl LoopDisk {
 impl Drop for LoopDisk {
     fn drop(&mut self) {
         // Unmount lazily, because a failing test may briefly leave a process on the disk.
-        drop(Command::new("umount").arg("--lazy").arg(self.path()).status());
+        drop(Command::new("umount").args(["--lazy", "--quiet"]).arg(self.path()).status());
     }
 }
 

@@ -1,0 +1,97 @@
+//! A [`LoopDisk`] with the limits of a cloud volume. Its image is a rate-limited FUSE file, which `slow.py` serves.
+
+use std::ops::Deref;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::fs::{major, minor, stat};
+
+use super::LoopDisk;
+use crate::process::Process;
+
+/// The limits of a [`SlowDisk`]. The default has none.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct DiskLimits {
+    /// The throughput of reads and writes together. 0 means unlimited.
+    pub bytes_per_second: u64,
+    /// The reads and writes per second. Adjacent ones count as one up to 256 KiB. 0 means unlimited.
+    pub iops: u32,
+    /// The time for which each cache flush occupies the device. On ext4, an fsync needs one flush after an overwrite,
+    /// and two after an append. [`Duration::MAX`] makes the device hang.
+    pub flush_latency: Duration,
+}
+
+/// A disk whose limits can change while it is in use. It is unmounted even if the test is killed.
+///
+/// A process that is blocked on the disk cannot be killed, so drop a hanging disk before the processes that use it.
+/// Dropping it lifts the limits.
+#[derive(Debug)]
+pub struct SlowDisk {
+    server: Process,
+    changes: usize,
+    /// A loop device keeps its counters when it is reused.
+    written_before: u64,
+    disk: LoopDisk,
+}
+
+impl SlowDisk {
+    /// Creates an empty disk of this many MiB without limits. Prints the reason and returns `None` if this machine
+    /// cannot provide one.
+    ///
+    /// # Panics
+    /// If creation fails despite root, loop devices and FUSE.
+    #[must_use]
+    #[expect(clippy::print_stdout, reason = "a skipped test must report it")]
+    pub fn new(mebibytes: u64) -> Option<Self> {
+        if !Path::new("/dev/fuse").exists() {
+            println!("SKIPPED: a slow disk needs /dev/fuse");
+            return None;
+        }
+        let disk = LoopDisk::formatted(mebibytes)?;
+        let mut command = Command::new("python3");
+        command.args(["-c", include_str!("slow.py")]).arg(disk.image()).arg(disk.path());
+        let server = Process::start("the slow disk", &mut command);
+        let _ = server.wait_for_line("serving");
+        disk.mount();
+        Some(Self { server, changes: 0, written_before: device_bytes_written(&disk), disk })
+    }
+
+    /// Returns the bytes that have reached the device. The value is invalid after a power failure.
+    #[must_use]
+    pub fn bytes_written(&self) -> u64 {
+        device_bytes_written(&self.disk) - self.written_before
+    }
+
+    /// Replaces the limits, also for the requests in flight.
+    pub fn limit(&mut self, limits: DiskLimits) {
+        let DiskLimits { bytes_per_second, iops, flush_latency } = limits;
+        let seconds = flush_latency.as_secs_f64();
+        self.server.write_line(&format!("{bytes_per_second} {iops} {seconds}"));
+        self.changes += 1;
+        let _ = self.server.wait_for_line(&format!("limits {} applied", self.changes));
+    }
+}
+
+fn device_bytes_written(disk: &LoopDisk) -> u64 {
+    let device = stat(disk.path()).expect("a mounted disk").st_dev;
+    let path = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
+    let counters = std::fs::read_to_string(path).expect("the counters of the device");
+    let sectors = counters.split_whitespace().nth(6).expect("the sectors written");
+    512 * sectors.parse::<u64>().expect("a number")
+}
+
+impl Deref for SlowDisk {
+    type Target = LoopDisk;
+
+    fn deref(&self) -> &LoopDisk {
+        &self.disk
+    }
+}
+
+impl Drop for SlowDisk {
+    fn drop(&mut self) {
+        let status = self.server.wait_for_end();
+        assert!(status.success() || std::thread::panicking(), "{}", self.server.output());
+    }
+}
