@@ -326,6 +326,12 @@ impl LogManager {
         self.online_directory_ids_where(LogDir::is_hung)
     }
 
+    /// Returns the IDs of the slow and hung directories, each with its [`crate::fs::watch::IoWatch::stall_ms`].
+    pub fn directory_stalls_ms(&self) -> Vec<(Uuid, u32)> {
+        let stall = |dir: &ManagedDir| Some((dir.directory_id?, dir.log_dir().io().stall_ms()));
+        self.dirs.iter().filter_map(stall).filter(|(_, ms)| *ms > 0).collect()
+    }
+
     /// Returns the IDs of the online directories that are cordoned.
     pub fn cordoned_directory_ids(&self) -> Vec<Uuid> {
         self.online_directory_ids_where(LogDir::is_cordoned)

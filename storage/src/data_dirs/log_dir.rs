@@ -174,6 +174,11 @@ impl LogDir {
         self.io.is_hung()
     }
 
+    /// Returns whether the directory is in service, but its disk stalls for a second or more.
+    pub fn is_slow(&self) -> bool {
+        self.io.stall_ms() >= 1_000 && !self.is_hung()
+    }
+
     /// Returns whether the directory is full or hung, and so temporarily refuses appends.
     pub fn refuses_appends(&self) -> bool {
         self.is_full() || self.is_hung()

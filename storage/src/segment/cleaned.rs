@@ -20,10 +20,6 @@ use crate::fs::{File, Fs, OpenMode, write_all_at};
 use crate::segment::index::IndexEntry;
 use crate::segment::index::txn::AbortedTxn;
 
-/// Write-back is started after this many bytes, so that neither other fsyncs nor the cleaner's final one wait for a
-/// whole segment.
-const WRITE_OUT_BYTES: u64 = 8 << 20;
-
 /// A compacted segment that is not yet part of the log. [`CleanedSegment::write`] writes `pending` once it is large.
 #[derive(Debug)]
 pub(crate) struct CleanedSegment {
@@ -35,8 +31,6 @@ pub(crate) struct CleanedSegment {
     /// Size of the source segment, if there is only one.
     original_bytes: Option<u64>,
     written: u64,
-    /// Position up to which write-back was started.
-    written_out: u64,
     indexed: u64,
     indexes: Indexes,
     index_interval_bytes: u64,
@@ -61,7 +55,6 @@ impl CleanedSegment {
             file: None,
             original_bytes: original.map(Segment::size),
             written: 0,
-            written_out: 0,
             indexed: 0,
             indexes: Indexes::empty(base_offset, true),
             index_interval_bytes,
@@ -111,12 +104,7 @@ impl CleanedSegment {
         let file = Arc::clone(self.file()?);
         write_all_at(&*file, &mut [IoSlice::new(bytes)], self.written)?;
         self.written += bytes.len() as u64;
-        let waiting = self.written - self.written_out;
-        if waiting >= WRITE_OUT_BYTES {
-            file.start_writeback(self.written_out, waiting);
-            self.written_out = self.written;
-        }
-        Ok(())
+        file.write_back()
     }
 
     fn file(&self) -> io::Result<&Arc<dyn File>> {

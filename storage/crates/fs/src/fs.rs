@@ -16,9 +16,11 @@ use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 mod faulty;
 mod mem;
+mod pacing;
 mod real;
 mod throttled;
 pub mod watch;
@@ -128,8 +130,16 @@ pub trait File: Debug + Send + Sync + 'static {
     }
     /// `fdatasync`.
     fn sync_data(&self) -> io::Result<()>;
-    /// Hints that writeback of this range should start, to speed up a later fsync.
-    fn start_writeback(&self, _position: u64, _bytes: u64) {}
+    /// Writes the dirty pages of a range to the disk without making them durable, and returns the time that this took.
+    /// Returns `None` if that is not supported. An error counts as a failed fsync, which would not report it again.
+    fn write_back_range(&self, _position: u64, _bytes: u64) -> io::Result<Option<Duration>> {
+        Ok(None)
+    }
+    /// Waits until the disk has nearly caught up with the writes, if the file is in a log directory. A background task
+    /// calls this to write no faster than the disk. An error counts as a failed fsync.
+    fn write_back(&self) -> io::Result<()> {
+        Ok(())
+    }
     /// Truncates or extends the file.
     fn set_len(&self, len: u64) -> io::Result<()>;
     /// Returns the size in bytes.

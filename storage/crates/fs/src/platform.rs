@@ -147,10 +147,10 @@ pub(crate) fn sync_file_system(path: &Path) -> io::Result<()> {
     linux_or!(Ok(rustix::fs::syncfs(File::open(path)?)?), unsupported())
 }
 
-/// Starts writing a range of `file` to disk. Fails with `Unsupported` if [`is_portable`].
+/// Writes the dirty pages in a range of `file`, and waits for them. Fails with `Unsupported` if [`is_portable`].
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
-pub(crate) fn start_writeback(file: &File, position: u64, bytes: u64) -> io::Result<()> {
-    linux_or!(linux::start_writeback(file, position, bytes), unsupported())
+pub(crate) fn write_back_range(file: &File, position: u64, bytes: u64) -> io::Result<()> {
+    linux_or!(linux::write_back_range(file, position, bytes), unsupported())
 }
 
 /// Returns the boot ID, and an ID that changes whenever the file system of `dir` is mounted again. Fails with
@@ -175,14 +175,13 @@ fn number_printed_by(program: &str, arguments: &[&str]) -> Option<u64> {
 
 #[cfg(target_os = "linux")]
 mod linux {
-    use std::ffi::{c_int, c_void};
+    use std::ffi::{c_int, c_uint, c_void};
     use std::fs::{self, File};
     use std::io::{self, IoSlice, IoSliceMut};
-    use std::num::NonZeroU64;
     use std::os::fd::{AsRawFd, BorrowedFd};
     use std::path::Path;
 
-    use rustix::fs::{Advice, AtFlags, CWD, Mode, OFlags, StatxFlags, fadvise, statfs, statx};
+    use rustix::fs::{AtFlags, CWD, Mode, OFlags, StatxFlags, statfs, statx};
     use rustix::io::{ReadWriteFlags, preadv2};
     use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 
@@ -228,10 +227,17 @@ mod linux {
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
-    pub(super) fn start_writeback(file: &File, position: u64, bytes: u64) -> io::Result<()> {
-        // DONTNEED makes Linux start writeback of dirty pages without evicting them. Pages that were written back
-        // already are evicted, which happens only if this is called long after the write.
-        Ok(fadvise(file, position, NonZeroU64::new(bytes), Advice::DontNeed)?)
+    #[expect(unsafe_code, reason = "rustix does not support this system call")]
+    pub(super) fn write_back_range(file: &File, position: u64, bytes: u64) -> io::Result<()> {
+        // SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WRITE and SYNC_FILE_RANGE_WAIT_AFTER (`linux/fs.h`).
+        const WRITE_AND_WAIT: c_uint = 7;
+        unsafe extern "C" {
+            fn sync_file_range(file: c_int, position: i64, bytes: i64, flags: c_uint) -> c_int;
+        }
+        let (position, bytes) = (position.cast_signed(), bytes.cast_signed());
+        // SAFETY: The file is open, and the call takes no pointers.
+        let result = unsafe { sync_file_range(file.as_raw_fd(), position, bytes, WRITE_AND_WAIT) };
+        if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
     pub(super) fn boot_and_mount_id(dir: &Path) -> io::Result<(String, u64)> {

@@ -98,8 +98,7 @@ impl FutureDir {
         read(&mut self.buffer)?;
         self.check(path, write_all_at(file, &mut [IoSlice::new(&self.buffer)], position))?;
         // Otherwise the fsyncs of other logs on this disk would wait for a whole segment.
-        file.start_writeback(position, bytes);
-        Ok(())
+        self.check(path, file.write_back())
     }
 
     pub(super) fn sync_file(&self, file: &dyn File, path: &Path) -> Result<(), CopyError> {

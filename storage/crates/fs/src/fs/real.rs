@@ -7,7 +7,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use rustix::fs::{FallocateFlags, fallocate};
 
@@ -151,9 +151,15 @@ impl File for RealFile {
         fsync_if_enabled(|| self.0.sync_data())
     }
 
-    fn start_writeback(&self, position: u64, bytes: u64) {
-        // This is only a hint. The next fsync reports any write error.
-        let _ = platform::start_writeback(&self.0, position, bytes);
+    fn write_back_range(&self, position: u64, bytes: u64) -> io::Result<Option<Duration>> {
+        if IS_FSYNC_DISABLED.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
+        let start = Instant::now();
+        match platform::write_back_range(&self.0, position, bytes) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(None),
+            written => written.map(|()| Some(start.elapsed())),
+        }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

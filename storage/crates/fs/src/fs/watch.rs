@@ -5,6 +5,7 @@
 //!
 //! Invariant: a directory stays hung until all work that was deferred during the hang has run, in order.
 
+mod device;
 mod jobs;
 mod mutex;
 #[cfg(test)]
@@ -12,17 +13,30 @@ mod tests;
 
 use std::cell::Cell;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::thread::Thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use super::pacing::StepSize;
+
+pub use device::BlockDevice;
 pub use mutex::IoMutex;
 pub use mutex::lock_shared;
 
 /// How often a thread that waits for a directory checks whether the directory has been marked as hung.
 const HUNG_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The progress of a [`BlockDevice`] excuses a blocked write for at most this many times the [`hang_threshold`], because
+/// a part of a device can hang while the rest works.
+pub const BLOCKED_THRESHOLDS_MAX: u32 = 10;
+
+/// Returns how long a disk may make no progress before it counts as hung. That is `timeout`, unless the disk has just
+/// recovered from a similar `last_stall`, which shows that it is only slow. The result is at most five timeouts.
+pub fn hang_threshold(timeout: Duration, last_stall: Duration) -> Duration {
+    (last_stall * 3 / 2).clamp(timeout, timeout * 5)
+}
 
 /// How long a blocking call is expected to take on a healthy disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +76,8 @@ pub struct IoWatch {
     /// The generation that new calls join.
     generation: AtomicBool,
     is_hung: AtomicBool,
+    stall_ms: AtomicU32,
+    pub(super) step: StepSize,
     monitor: OnceLock<Thread>,
     is_monitor_parked: AtomicBool,
     jobs: Mutex<jobs::Jobs>,
@@ -122,6 +138,17 @@ impl IoWatch {
     pub fn unpark_on_next_call(&self) -> bool {
         self.is_monitor_parked.store(true, Ordering::SeqCst);
         self.calls_in_flight() == 0
+    }
+
+    /// Returns the milliseconds for which the disk has made no progress, now or during its latest probe. It is 0 for a
+    /// healthy disk.
+    pub fn stall_ms(&self) -> u32 {
+        self.stall_ms.load(Ordering::Relaxed)
+    }
+
+    /// Publishes the monitor's value of [`IoWatch::stall_ms`].
+    pub fn set_stall(&self, stall: Duration) {
+        self.stall_ms.store(stall.as_millis().try_into().unwrap_or(u32::MAX), Ordering::Relaxed);
     }
 
     /// Returns whether the directory is marked as hung.

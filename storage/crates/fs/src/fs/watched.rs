@@ -1,12 +1,13 @@
 //! A file system that reports every call to the [`IoWatch`] of a log directory.
 //!
-//! A read tries the page cache first, and becomes a long call if it has to wait for the disk.
+//! A read tries the page cache first, and becomes a long call if it has to wait for the disk. A large fsync is paced.
 
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+use super::pacing::UnwrittenRange;
 use super::watch::IoWatch;
 use super::watch::Latency::{Long, Short};
 use super::{DirEntry, DiskSpace, File, Fs, Metadata, OpenMode};
@@ -20,6 +21,7 @@ pub struct WatchedFs {
 #[derive(Debug)]
 struct WatchedFile {
     inner: Arc<dyn File>,
+    unwritten: UnwrittenRange,
     watch: Arc<IoWatch>,
 }
 
@@ -32,7 +34,8 @@ impl WatchedFs {
 impl Fs for WatchedFs {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let inner = self.watch.call(Short, || self.inner.open(path, mode))?;
-        Ok(Arc::new(WatchedFile { inner, watch: Arc::clone(&self.watch) }))
+        let unwritten = UnwrittenRange::default();
+        Ok(Arc::new(WatchedFile { inner, unwritten, watch: Arc::clone(&self.watch) }))
     }
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
@@ -94,7 +97,9 @@ impl Fs for WatchedFs {
 
 impl File for WatchedFile {
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.watch.call(Short, || self.inner.write_at(parts, position))
+        let written = self.watch.call(Short, || self.inner.write_at(parts, position))?;
+        self.unwritten.record_write(position, written as u64);
+        Ok(written)
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
@@ -111,11 +116,15 @@ impl File for WatchedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        self.write_back()?;
+        self.unwritten.clear();
         self.watch.call(Long, || self.inner.sync_data())
     }
 
-    fn start_writeback(&self, position: u64, bytes: u64) {
-        self.watch.call(Short, || self.inner.start_writeback(position, bytes));
+    fn write_back(&self) -> io::Result<()> {
+        self.unwritten.write_back(&self.watch.step, |position, bytes| {
+            self.watch.call(Long, || self.inner.write_back_range(position, bytes))
+        })
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
