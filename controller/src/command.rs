@@ -91,6 +91,9 @@ pub enum Command {
         /// The log directories whose disk does not respond.
         #[serde(default)]
         hung_dirs: Vec<Uuid>,
+        /// The slow and hung log directories, each with the milliseconds for which its disk makes no progress.
+        #[serde(default)]
+        dir_stalls_ms: Vec<(Uuid, u32)>,
         /// Whether all online log directories are cordoned (KIP-1066).
         #[serde(default)]
         is_cordoned: bool,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use protocol_codec::{BrokerId, Uuid};
+use storage::fs::watch::BlockDevice;
 
 use crate::image::controllers::ControllerEndpoint;
 use crate::image::security::ScramCredential;
@@ -31,6 +32,10 @@ pub struct ControllerConfig {
     pub session_timeout_ms: i64,
     /// A voter starts an election after one to two times this long without a leader.
     pub election_timeout_ms: i64,
+    /// `barnabas.disk.hang.timeout.ms`: a voter keeps its role while its disk makes no progress for up to this long.
+    pub disk_hang_timeout_ms: u64,
+    /// The device that holds the metadata log.
+    pub device: BlockDevice,
     /// A snapshot is taken after this many bytes of log entries since the last one.
     pub snapshot_bytes: u64,
 }
@@ -45,6 +50,9 @@ impl ControllerConfig {
     /// The default of [`ControllerConfig::election_timeout_ms`].
     pub const ELECTION_TIMEOUT_MS_DEFAULT: i64 = 1000;
 
+    /// The default of [`ControllerConfig::disk_hang_timeout_ms`].
+    pub const DISK_HANG_TIMEOUT_MS_DEFAULT: u64 = 6000;
+
     /// Returns the configuration of a single-node quorum.
     pub fn sole_voter(node_id: BrokerId, cluster_id: impl Into<Arc<str>>) -> Self {
         let local = Voter { node_id, directory_id: Uuid::ZERO };
@@ -57,6 +65,8 @@ impl ControllerConfig {
             bootstrap_credentials: Vec::new(),
             session_timeout_ms: Self::SESSION_TIMEOUT_MS_DEFAULT,
             election_timeout_ms: Self::ELECTION_TIMEOUT_MS_DEFAULT,
+            disk_hang_timeout_ms: Self::DISK_HANG_TIMEOUT_MS_DEFAULT,
+            device: BlockDevice::default(),
             snapshot_bytes: Self::SNAPSHOT_BYTES_DEFAULT,
         }
     }

@@ -91,6 +91,8 @@ impl ControllerHandle {
             observers: Mutex::default(),
             state: state_sender,
             rounds: AtomicU64::new(0),
+            keepalive: Mutex::default(),
+            has_hung_log_dir: AtomicBool::new(false),
             is_bypassed: watch::Sender::new(false),
             was_restored: AtomicBool::new(false),
             balancer: BalancerLink::default(),
@@ -208,6 +210,12 @@ impl ControllerHandle {
     /// Returns whether this node has found, since it started, that its metadata was restored from a backup.
     pub fn was_restored(&self) -> bool {
         self.shared.was_restored.load(Ordering::Acquire)
+    }
+
+    /// Reports whether a log directory of this node is hung. The metadata log is often on the same disk, so an active
+    /// controller whose write blocks then resigns without waiting for a second timeout.
+    pub fn set_has_hung_log_dir(&self, is_hung: bool) {
+        self.shared.has_hung_log_dir.store(is_hung, Ordering::Relaxed);
     }
 
     /// Returns the identity of this node in the quorum.

@@ -14,6 +14,7 @@ pub mod command;
 pub mod config;
 pub mod config_rules;
 pub mod delta;
+mod disk_health;
 pub mod error;
 pub mod fair_share;
 pub mod forward;

@@ -11,12 +11,15 @@ use std::collections::BTreeMap;
 use protocol_codec::{BrokerId, LeaderEpoch, Uuid};
 
 use crate::command::{LogState, ReportLogs};
+use crate::disk_health::DiskHealth;
 use crate::image::MetadataImage;
 
 /// The latest valid report of each replica. It holds at most one entry per replica of a leaderless partition.
 #[derive(Debug, Default)]
 pub struct LogReports {
     by_replica: BTreeMap<ReplicaKey, Report>,
+    /// The health of the disks that hold the logs.
+    pub(crate) disks: DiskHealth,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

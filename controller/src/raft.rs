@@ -17,6 +17,7 @@ mod contacts;
 pub mod driver;
 mod failover;
 pub mod inspect;
+mod keepalive;
 mod liveness;
 pub mod mem_store;
 mod members;

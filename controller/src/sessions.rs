@@ -10,6 +10,9 @@ use protocol_codec::BrokerId;
 use crate::broken_links::BrokenLinks;
 use crate::image::brokers::BrokersImage;
 
+/// A commit that takes longer than this no longer counts against the sessions.
+const SLOW_COMMIT_MS: i64 = 500;
+
 /// The last heartbeat of each unfenced broker.
 #[derive(Debug)]
 pub struct BrokerSessions {
@@ -18,6 +21,8 @@ pub struct BrokerSessions {
     by_broker: BTreeMap<BrokerId, BrokerSession>,
     /// The index of the entry that fenced each unresponsive broker.
     fenced_at: BTreeMap<BrokerId, u64>,
+    /// The index of the oldest uncommitted entry, and how long it has been the oldest.
+    pending_commit: Option<(u64, i64)>,
     /// The broken links that the heartbeats report.
     pub links: BrokenLinks,
 }
@@ -44,6 +49,7 @@ impl BrokerSessions {
             timeout_ms,
             by_broker: BTreeMap::new(),
             fenced_at: BTreeMap::new(),
+            pending_commit: None,
             links: BrokenLinks::default(),
         }
     }
@@ -55,6 +61,17 @@ impl BrokerSessions {
         let current = self.by_broker.entry(broker_id).or_insert(session);
         if broker_epoch >= current.broker_epoch {
             *current = session;
+        }
+    }
+
+    /// Records that `elapsed_ms` have passed, and that the entry at `pending` is the oldest uncommitted one. The time
+    /// of a slow commit extends all sessions, because heartbeats queue behind the commands that wait for it.
+    pub fn await_commit(&mut self, pending: Option<u64>, elapsed_ms: i64) {
+        let same = self.pending_commit.filter(|(index, _)| Some(*index) == pending);
+        let waited_ms = same.map_or(0, |(_, waited_ms)| waited_ms + elapsed_ms);
+        self.pending_commit = pending.map(|index| (index, waited_ms));
+        if waited_ms > SLOW_COMMIT_MS {
+            self.by_broker.values_mut().for_each(|session| session.last_contact_ms += elapsed_ms);
         }
     }
 
@@ -139,6 +156,18 @@ mod tests {
             [0; 0],
             "an unfenced broker gets a new session"
         );
+    }
+
+    #[test]
+    fn only_a_slow_commit_extends_the_sessions() {
+        for (is_slow, expected) in [(true, vec![]), (false, vec![1])] {
+            let mut sessions = BrokerSessions::new(1000);
+            sessions.touch(BrokerId(1), 5, 0, 0);
+            for tick in 0..100 {
+                sessions.await_commit(Some(if is_slow { 7 } else { tick }), 100);
+            }
+            assert_eq!(expired(&mut sessions, &brokers(&[(1, 5, false)]), 10_000), expected);
+        }
     }
 
     #[test]

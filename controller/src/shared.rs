@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use protocol_codec::BrokerId;
+use protocol_codec::messages::quorum_messages::RaftMessage;
 use tokio::sync::watch;
 
 use self::observers::Observers;
@@ -15,6 +16,17 @@ use crate::balancer_link::BalancerLink;
 use crate::image::MetadataImage;
 use crate::metrics::RaftMetricsRecorder;
 use crate::status::{ControllerState, QuorumStatus};
+
+/// The messages to send, with their receivers, if the current round of the raft thread blocks.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Keepalive {
+    /// These are repeated while the disk is only slow.
+    pub(crate) messages: Vec<(BrokerId, RaftMessage)>,
+    /// A leader sends this when its disk hangs. It makes the successor start an election at once.
+    pub(crate) resignation: Option<(BrokerId, RaftMessage)>,
+    /// The end of the log, including the entries that the round writes.
+    pub(crate) last_index: u64,
+}
 
 /// The state that the raft thread shares with the handles.
 #[derive(Debug)]
@@ -30,6 +42,8 @@ pub(crate) struct SharedState {
     pub(crate) state: watch::Sender<ControllerState>,
     /// The number of rounds that the raft thread has completed.
     pub(crate) rounds: AtomicU64,
+    pub(crate) keepalive: Mutex<Keepalive>,
+    pub(crate) has_hung_log_dir: AtomicBool,
     /// True while the raft thread is blocked and another node is the active controller.
     pub(crate) is_bypassed: watch::Sender<bool>,
     pub(crate) was_restored: AtomicBool,

@@ -50,7 +50,8 @@ impl ControllerNode {
         if needs_join && let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(handle.clone().maintain_membership(endpoint));
         }
-        if !handle.others.is_empty()
+        // A sole voter with an endpoint may be joined by other voters later.
+        if (!handle.others.is_empty() || config.endpoint.is_some())
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             runtime.spawn(fallback::run(handle.clone(), config, publications));

@@ -165,6 +165,14 @@ groups:
           summary: The disk of a log directory does not respond.
           runbook: docs/OPERATIONS.md#a-disk-hangs
 
+      - alert: BarnabasDiskSlow
+        expr: avg_over_time(barnabas_log_slow_directories[10m]) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of a log directory often stalls for a second or more.
+          runbook: docs/OPERATIONS.md#a-disk-is-slow
+
       - alert: BarnabasCorruptFiles
         expr: barnabas_log_corrupt_files > 0
         labels: {severity: critical}

@@ -196,6 +196,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_log_slow_directories{job="good"}', values: 0x55 1 0x3}
+      - {series: 'barnabas_log_slow_directories{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasDiskSlow
+        exp_alerts:
+          - exp_labels: {job: bad, severity: warning}
+            exp_annotations:
+              summary: The disk of a log directory often stalls for a second or more.
+              runbook: docs/OPERATIONS.md#a-disk-is-slow
+
+  - interval: 1m
+    input_series:
       - {series: 'barnabas_log_corrupt_files{job="good"}', values: 0x60}
       - {series: 'barnabas_log_corrupt_files{job="bad"}', values: 1x60}
     alert_rule_test:

@@ -80,7 +80,7 @@ impl ControllerHandle {
     async fn entries_after(&self, last: LogPosition, bytes_max: u64) -> Option<LogSuffix> {
         let (reply, entries) = oneshot::channel();
         self.send_peer_event(|permit| RaftEvent::Read { last, bytes_max, reply, permit });
-        entries.await.ok()
+        tokio::time::timeout(READ_TIMEOUT, entries).await.ok()?.ok()
     }
 
     /// Adds the observers to a DescribeQuorum outcome.
@@ -109,6 +109,10 @@ fn has_diverged(last: LogPosition, committed: LogPosition) -> bool {
     let is_older = last.history() < committed.history();
     last.index > 0 && (is_older || last.index >= committed.index && last.term < committed.term)
 }
+
+/// If a slow disk blocks the raft thread for longer, a fetch gets a snapshot from memory. Otherwise it would time out,
+/// and the sender would consider this node lost.
+const READ_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// How long a voter may hold a fetch while there are no new entries.
 pub(crate) const FETCH_MAX_WAIT: Duration = Duration::from_millis(500);

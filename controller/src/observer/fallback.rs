@@ -1,50 +1,128 @@
-//! Keeps the metadata of a voter current while its raft thread is blocked, usually on a hung disk.
+//! Acts for a voter whose raft thread is blocked on a slow or hung disk.
 //!
-//! The node then fetches committed entries from the other voters, as an observer does, and applies them in memory.
+//! While the disk is only slow, the node repeats its keepalive messages, so that no election starts.
+//!
+//! The node also fetches committed entries from the other voters, as an observer does, and applies them in memory.
 //! Its broker therefore still finds the active controller and learns of new partition leaders. The node casts no
 //! vote and acknowledges no entry meanwhile, so raft's guarantees are unaffected.
 
+use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use protocol_codec::{BrokerId, ErrorCode};
-use tokio::time::{Instant, sleep};
+use storage::fs::watch::{BLOCKED_THRESHOLDS_MAX, hang_threshold};
+use tokio::time::sleep;
 
 use super::{Observer, RETRY_BACKOFF, fetch_request};
 use crate::config::ControllerConfig;
 use crate::handle::ControllerHandle;
 use crate::image::MetadataImage;
 use crate::publisher::PublicationSender;
+use crate::shared::Keepalive;
 use crate::status::ControllerState;
 
 /// The raft thread completes a round at least every 100 ms. It counts as blocked after this time without one.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The additional time for which the thread must be blocked before the node fetches.
+const FETCH_DELAY: Duration = Duration::from_millis(300);
 
 /// How long a voter may hold a fetch. Raft messages share the connection and wait behind it.
 const FETCH_WAIT: Duration = Duration::from_millis(100);
 
-/// A shorter delay is a slow fsync rather than a hung disk, and is not logged.
-const WARN_AFTER: Duration = Duration::from_secs(3);
-
-/// Watches the raft thread, and fetches in its place while it is blocked. Runs until the controller stops.
+/// Watches the raft thread, and acts in its place while it is blocked. Runs until the controller stops.
 pub(crate) async fn run(
     handle: ControllerHandle,
     config: ControllerConfig,
     publications: PublicationSender,
 ) {
-    loop {
-        let rounds = handle.shared().rounds();
-        sleep(CHECK_INTERVAL).await;
-        let state = handle.state().borrow().clone();
-        if state.is_terminated() {
-            return;
-        }
+    let last_index = || handle.shared().keepalive.lock().last_index;
+    let (mut last_stall, mut stalled_index) = (Duration::ZERO, 0);
+    while !handle.state().borrow().is_terminated() {
         // The thread of a sole voter sleeps while it has no commands.
-        if state != ControllerState::Ready
-            || handle.is_sole_voter()
-            || handle.shared().rounds() != rounds
-        {
+        let applied = handle.image().last_applied.index;
+        if handle.is_sole_voter() {
+            let _stopped = handle.wait_for_applied(applied + 1).await;
             continue;
         }
+        let (index, rounds) = (last_index(), handle.shared().rounds());
+        sleep(CHECK_INTERVAL).await;
+        if !is_blocked(&handle, rounds) {
+            if index != stalled_index {
+                // A later write was fast.
+                last_stall = Duration::ZERO;
+            }
+            continue;
+        }
+        stalled_index = last_index();
+        last_stall = tokio::select! {
+            stall = keep_alive(&handle, &config, rounds, last_stall) => stall,
+            never = fetch(&handle, &config, &publications, rounds) => match never {},
+        };
+        handle.shared().set_bypassed(false);
+    }
+}
+
+fn is_blocked(handle: &ControllerHandle, rounds: u64) -> bool {
+    handle.shared().rounds() == rounds
+        && !handle.is_sole_voter()
+        && !handle.state().borrow().is_terminated()
+}
+
+/// Sends the keepalive messages unless the disk hangs. Returns the longest time without progress when the raft thread
+/// continues.
+async fn keep_alive(
+    handle: &ControllerHandle,
+    config: &ControllerConfig,
+    rounds: u64,
+    last_stall: Duration,
+) -> Duration {
+    let threshold = hang_threshold(Duration::from_millis(config.disk_hang_timeout_ms), last_stall);
+    let mut device = config.device.clone();
+    let [mut blocked, mut stall, mut longest] = [Duration::ZERO; 3];
+    let mut is_hung = false;
+    while is_blocked(handle, rounds) {
+        blocked += CHECK_INTERVAL;
+        stall = if device.sample() { Duration::ZERO } else { stall + CHECK_INTERVAL };
+        longest = longest.max(stall);
+        if !is_hung {
+            let Keepalive { mut messages, resignation, .. } =
+                handle.shared().keepalive.lock().clone();
+            let has_hung_log_dir = handle.shared().has_hung_log_dir.load(Ordering::Relaxed);
+            is_hung = stall >= threshold
+                || blocked >= threshold * BLOCKED_THRESHOLDS_MAX
+                || has_hung_log_dir && resignation.is_some();
+            if is_hung {
+                tracing::warn!(
+                    "The metadata log does not respond, so this node fetches the metadata from the other voters and \
+                     does not vote. Check the disk of the metadata log directory"
+                );
+                messages = Vec::from_iter(resignation);
+            }
+            for (node_id, message) in messages {
+                handle.peers().send(node_id, vec![message]);
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+    if is_hung && handle.shared().rounds() != rounds {
+        tracing::info!("The metadata log responds again, and this node rejoins the quorum");
+    }
+    longest
+}
+
+/// Fetches while the raft thread is blocked, and then waits to be cancelled. A slow fetch must not delay the keepalive
+/// messages of the next round.
+async fn fetch(
+    handle: &ControllerHandle,
+    config: &ControllerConfig,
+    publications: &PublicationSender,
+    rounds: u64,
+) -> Infallible {
+    sleep(FETCH_DELAY).await;
+    let is_ready = *handle.state().borrow() == ControllerState::Ready;
+    if is_ready {
         let image = MetadataImage::clone(&handle.image());
         let observer = Observer {
             config: config.clone(),
@@ -54,17 +132,15 @@ pub(crate) async fn run(
             publications: publications.clone(),
             shared: handle.shared().clone(),
         };
-        fetch_while_blocked(&handle, observer, rounds).await;
-        handle.shared().set_bypassed(false);
+        fetch_while_blocked(handle, observer, rounds).await;
     }
+    std::future::pending().await
 }
 
 async fn fetch_while_blocked(handle: &ControllerHandle, mut observer: Observer, rounds: u64) {
-    let is_blocked =
-        || handle.shared().rounds() == rounds && !handle.state().borrow().is_terminated();
+    let is_blocked = || is_blocked(handle, rounds);
     let mut next_voter = handle.leader().filter(|leader| *leader != handle.node_id());
-    let (epoch, since) = (handle.quorum_status().leader_epoch, Instant::now());
-    let mut has_warned = false;
+    let epoch = handle.quorum_status().leader_epoch;
     while is_blocked() {
         let Some(voter) = next_voter.or_else(|| handle.next_peer(None)) else { return };
         let request = fetch_request(handle, observer.image.last_applied, FETCH_WAIT);
@@ -87,14 +163,5 @@ async fn fetch_while_blocked(handle: &ControllerHandle, mut observer: Observer, 
             return;
         }
         handle.shared().set_bypassed(true);
-        if since.elapsed() >= WARN_AFTER && !std::mem::replace(&mut has_warned, true) {
-            tracing::warn!(
-                "The metadata log does not respond, so this node fetches the metadata from the other voters and \
-                 does not vote. Check the disk of the metadata log directory"
-            );
-        }
-    }
-    if has_warned && handle.shared().rounds() != rounds {
-        tracing::info!("The metadata log responds again, and this node rejoins the quorum");
     }
 }

@@ -199,6 +199,7 @@ impl RaftDriver {
 
     fn round(&mut self) -> Result<(), RaftNodeError> {
         let started = Instant::now();
+        *self.shared.keepalive.lock() = self.node.keepalive();
         self.node.process(now_ms())?;
         self.shared.count_round();
         self.send();

@@ -16,17 +16,21 @@ impl RaftNode {
     /// Starts a leadership transfer to the live voter with the longest log, and returns whether there is one. This node
     /// accepts no commands during the transfer, and remains the leader if it fails.
     pub fn transfer_leadership(&mut self) -> bool {
+        self.successor().inspect(|successor| self.raw.transfer_leader(*successor)).is_some()
+    }
+
+    /// Returns the raft ID of the live voter with the longest log, if this node is the leader.
+    pub(super) fn successor(&self) -> Option<u64> {
         let raft = &self.raw.raft;
         if raft.state != StateRole::Leader {
-            return false;
+            return None;
         }
         let voters = self.image.voters.voters.iter();
         let others =
             voters.filter(|voter| *voter != self.local_voter() && self.contacts.is_alive(voter));
         let matched =
             |voter: &Voter| raft.prs().get(voter.raft_id()).map(|progress| progress.matched);
-        let successor = others.max_by_key(|voter| matched(voter)).map(Voter::raft_id);
-        successor.inspect(|successor| self.raw.transfer_leader(*successor)).is_some()
+        others.max_by_key(|voter| matched(voter)).map(Voter::raft_id)
     }
 
     /// Transfers leadership to a voter that may have free disk space, and returns whether a transfer started. It does

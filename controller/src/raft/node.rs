@@ -208,6 +208,7 @@ impl RaftNode {
         self.send_probes();
         self.retry_lost_snapshots();
         self.tick_membership_timeouts();
+        self.await_slow_commit();
         self.fence_dead_brokers(now_ms);
         self.bypass_broken_links(now_ms);
         self.maintain_partitions(now_ms);
@@ -264,6 +265,7 @@ impl RaftNode {
             return Err(RaftNodeError::Diverged);
         }
         self.detect_lost_entries(&message)?;
+        self.await_slow_vote(&message);
         if !self.recovery.may_receive(&message) {
             return Ok(());
         }

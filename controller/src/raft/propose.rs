@@ -40,6 +40,7 @@ impl RaftNode {
         if let Command::ReportLogs(request) = command {
             self.log_reports.record(speculative, request);
         }
+        self.log_reports.disks.record(speculative, command);
         let log_reports = &self.log_reports;
         let context =
             DecisionContext { rules: &*self.rules, now_ms, seed, node_id, budget, log_reports };

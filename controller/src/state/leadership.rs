@@ -21,7 +21,7 @@ pub(super) enum BrokerEvent {
     DirFailed(BrokerId, Uuid),
     /// A log directory is full but still readable. Its replicas leave the partitions that another ISR member can lead.
     DirFull(BrokerId, Uuid),
-    /// A log directory does not respond. Its replicas leave the partitions that another replica can lead.
+    /// A log directory does not respond. Its replicas leave the partitions that a healthier replica can lead.
     DirHung(BrokerId, Uuid),
     /// The broker registers again with all its data, whether or not its shutdown was noticed.
     CleanRestart(BrokerId),
@@ -51,8 +51,18 @@ pub(super) fn apply_event(
             }
             continue;
         }
-        let may_lead = |id| event.allows(id) && may_lead(image, partition, id, event.returning());
-        let can_lead = |ids: &[BrokerId]| ids.iter().any(|id| may_lead(*id));
+        let is_healthier = |id| match event {
+            BrokerEvent::DirHung(hung, _) => {
+                context.log_reports.disks.is_healthier(partition, id, hung)
+            }
+            _ => true,
+        };
+        // A slow leader is not replaced because one of its followers hangs.
+        let is_suitable = |id| is_healthier(id) || partition.leader == Some(id);
+        let may_lead = |id| {
+            event.allows(id) && is_suitable(id) && may_lead(image, partition, id, event.returning())
+        };
+        let can_lead = |ids: &[BrokerId]| ids.iter().any(|id| may_lead(*id) && is_healthier(*id));
         let has_successor = match event {
             // A full leader still serves reads, and two full replicas must not take turns.
             BrokerEvent::DirFull(..) => can_lead(&partition.isr),

@@ -121,6 +121,7 @@ impl ScenarioCluster {
         if let Command::ReportLogs(request) = command {
             self.log_reports.record(&self.image, request);
         }
+        self.log_reports.disks.record(&self.image, command);
         let (rules, log_reports, budget) =
             (&self.rules, &self.log_reports, MutationBudget::default());
         let context =

@@ -28,6 +28,7 @@ mod rejoin;
 mod roles;
 mod runbooks;
 mod shutdown;
+mod slow_disk;
 mod status;
 mod truncation;
 mod unclean_recovery;

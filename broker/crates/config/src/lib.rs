@@ -250,6 +250,8 @@ pub struct StorageConfig {
     /// `None` disables the scrub.
     pub scrub_interval_ms: Option<u64>,
     pub scrub_bytes_per_second: u64,
+    /// `barnabas.disk.hang.timeout.ms`
+    pub disk_hang_timeout_ms: u64,
     pub cleaner: CleanerConfig,
 }
 

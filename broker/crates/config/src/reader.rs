@@ -268,6 +268,7 @@ impl<'a> Reader<'a> {
                 .unsigned("log.flush.start.offset.checkpoint.interval.ms"),
             scrub_interval_ms: u64::try_from(self.number("barnabas.scrub.interval.ms")).ok(),
             scrub_bytes_per_second: self.unsigned("barnabas.scrub.bytes.per.second"),
+            disk_hang_timeout_ms: self.unsigned("barnabas.disk.hang.timeout.ms"),
             cleaner: self.cleaner(),
         }
     }

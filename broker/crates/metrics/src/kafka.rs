@@ -45,6 +45,7 @@ pub struct ReplicaManagerGauges {
     pub producer_ids: usize,
     pub offline_log_directories: usize,
     pub hung_log_directories: usize,
+    pub slow_log_directories: usize,
     /// Sealed files that the scrub found to be corrupt.
     pub corrupt_files: usize,
 }
@@ -242,6 +243,20 @@ impl ReplicaManagerGauges {
                 "Producer ids with stored state.",
                 self.producer_ids,
             ),
+        ] {
+            out.gauge(name, help, &[], value as f64);
+        }
+        self.collect_disks(out);
+        out.gauge(
+            "kafka_server_replicafetchermanager_maxlag",
+            "Largest lag of any follower replica on this broker, in committed records.",
+            &[("clientId", "Replica")],
+            self.max_lag as f64,
+        );
+    }
+
+    fn collect_disks(&self, out: &mut Exposition) {
+        for (name, help, value) in [
             (
                 "kafka_log_logmanager_offlinelogdirectorycount",
                 "Log directories that failed.",
@@ -253,6 +268,11 @@ impl ReplicaManagerGauges {
                 self.hung_log_directories,
             ),
             (
+                "barnabas_log_slow_directories",
+                "Log directories in service whose disk stalls for a second or more.",
+                self.slow_log_directories,
+            ),
+            (
                 "barnabas_log_corrupt_files",
                 "Files of sealed segments that the scrub found to be corrupt.",
                 self.corrupt_files,
@@ -260,12 +280,6 @@ impl ReplicaManagerGauges {
         ] {
             out.gauge(name, help, &[], value as f64);
         }
-        out.gauge(
-            "kafka_server_replicafetchermanager_maxlag",
-            "Largest lag of any follower replica on this broker, in committed records.",
-            &[("clientId", "Replica")],
-            self.max_lag as f64,
-        );
     }
 }
 

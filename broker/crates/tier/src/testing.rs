@@ -204,6 +204,7 @@ fn register(controller: &TestController) {
         offline_dirs: Vec::new(),
         full_dirs: Vec::new(),
         hung_dirs: Vec::new(),
+        dir_stalls_ms: Vec::new(),
         is_cordoned: false,
         links: Default::default(),
     });

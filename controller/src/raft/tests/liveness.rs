@@ -47,6 +47,7 @@ fn heartbeat(world: &mut QuorumSimulation, broker_id: i32, applied: u64) {
         offline_dirs: Vec::new(),
         full_dirs: Vec::new(),
         hung_dirs: Vec::new(),
+        dir_stalls_ms: Vec::new(),
         is_cordoned: false,
         links: LinkReport::default(),
     };

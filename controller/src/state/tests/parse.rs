@@ -360,16 +360,21 @@ fn bypass(words: &[&str]) -> Command {
     Command::BypassLinks(bypass)
 }
 
-/// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14] [cordoned]`. Without `applied`, the
-/// broker has applied all metadata.
+/// `heartbeat BROKER [applied=N] [shut-down] [offline=11,12] [full=13] [hung=14] [stall=14:MS] [cordoned]`.
+/// Without `applied`, the broker has applied all metadata.
 fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> Command {
     let (mut applied, mut intent) = (u64::MAX, BrokerIntent::Serve);
     let (mut offline_dirs, mut full_dirs, mut hung_dirs) = (Vec::new(), Vec::new(), Vec::new());
+    let mut dir_stalls_ms = Vec::new();
     let directories = |dirs: &str| dirs.split(',').map(|dir| directory(number(dir))).collect();
     for word in words {
         match word.split_once('=') {
             Some(("applied", index)) => applied = number(index),
             Some(("offline", dirs)) => offline_dirs = directories(dirs),
+            Some(("stall", stall)) => {
+                let (dir, ms) = stall.split_once(':').unwrap();
+                dir_stalls_ms.push((directory(number(dir)), number(ms)));
+            }
             Some(("hung", dirs)) => hung_dirs = directories(dirs),
             Some(("full", dirs)) => full_dirs = directories(dirs),
             None if *word == "shut-down" => intent = BrokerIntent::ShutDown,
@@ -386,6 +391,7 @@ fn heartbeat(broker_id: BrokerId, broker_epoch: i64, words: &[&str]) -> Command 
         offline_dirs,
         full_dirs,
         hung_dirs,
+        dir_stalls_ms,
         is_cordoned: words.contains(&"cordoned"),
         links: LinkReport::default(),
     }

@@ -16,6 +16,7 @@ use tests::history::clients::Clients;
 use tests::metrics::{scrape, value};
 use tests::numbered::NumberedProducer;
 use tests::ports::free_port;
+use tests::runbook::on_every_replica;
 use tests::tool::output_of;
 use tests::topics::{create_topic, create_topic_on};
 
@@ -94,6 +95,11 @@ fn a_node_serves_its_other_directory_and_redirects_stuck_clients() {
     for load in &mut loads {
         produce_some(load);
         load.check(&cluster.bootstrap());
+    }
+    for ((topic, _), load) in
+        TOPICS.iter().zip(&loads).filter(|((topic, _), _)| topic.starts_with("hung"))
+    {
+        on_every_replica(&cluster.bootstrap(), topic, |_| load.check(&cluster.bootstrap()));
     }
     cluster.stop_together(&NODES);
 }

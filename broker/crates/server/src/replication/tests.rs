@@ -47,6 +47,7 @@ impl Fixture {
             offline_dirs: vec![],
             full_dirs: vec![],
             hung_dirs: vec![],
+            dir_stalls_ms: vec![],
             is_cordoned: false,
             links: LinkReport::default(),
         };

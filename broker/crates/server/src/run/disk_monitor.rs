@@ -11,11 +11,12 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use broker_common::watchdog;
+use storage::fs::watch::BlockDevice;
 use storage::{LogDir, catch_panic};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-use self::detector::{DiskSample, HangDetector, MonitorAction, SAMPLE_INTERVAL};
+use self::detector::{Calls, DiskSample, HangDetector, MonitorAction, SAMPLE_INTERVAL};
 use crate::broker::Broker;
 
 /// A parked monitor checks at this interval whether its broker still exists.
@@ -30,15 +31,18 @@ struct Monitor {
 
 struct MonitoredDir {
     dir: Arc<LogDir>,
+    device: BlockDevice,
     detector: HangDetector,
     probe: Option<JoinHandle<()>>,
 }
 
 /// Starts the monitor, which runs until the broker is dropped. It notifies `heartbeat` when a directory hangs.
 pub(super) fn start(broker: &Arc<Broker>, heartbeat: Arc<Notify>) -> io::Result<()> {
+    let timeout = Duration::from_millis(broker.config().storage.disk_hang_timeout_ms);
     let monitored = |dir: &Arc<LogDir>| MonitoredDir {
         dir: Arc::clone(dir),
-        detector: HangDetector::default(),
+        device: BlockDevice::of(dir.path()),
+        detector: HangDetector::new(timeout),
         probe: None,
     };
     let dirs = broker.log_manager().log_dirs().map(monitored).collect();
@@ -57,7 +61,9 @@ impl Monitor {
             catch_panic("the disk monitor", || self.sample(&broker));
             drop(broker);
             let is_idle = |monitored_dir: &MonitoredDir| {
-                !monitored_dir.dir.is_hung() && monitored_dir.dir.io().unpark_on_next_call()
+                !monitored_dir.dir.is_hung()
+                    && monitored_dir.detector.longest_stall().is_zero()
+                    && monitored_dir.dir.io().unpark_on_next_call()
             };
             if self.dirs.iter().all(is_idle) {
                 thread::park_timeout(PARK_MAX);
@@ -68,28 +74,32 @@ impl Monitor {
     fn sample(&mut self, broker: &Arc<Broker>) {
         for monitored_dir in &mut self.dirs {
             let sample = DiskSample {
-                is_stalled: monitored_dir.dir.io().sample(),
+                calls: monitored_dir.sample_calls(),
                 is_probing: monitored_dir.probe.as_ref().is_some_and(|probe| !probe.is_finished()),
                 is_hung: monitored_dir.dir.is_hung(),
             };
-            if sample.is_stalled {
+            if sample.calls != Calls::Completed {
                 // If the blocked thread is the worker that last polled for network events, the other workers
                 // remain parked until a task wakes one of them.
                 self.runtime.spawn(async {});
             }
-            match monitored_dir.detector.observe(sample) {
+            let action = monitored_dir.detector.observe(sample);
+            monitored_dir.dir.io().set_stall(monitored_dir.detector.longest_stall());
+            match action {
                 Some(MonitorAction::Probe) => monitored_dir.start_probe(broker),
                 Some(MonitorAction::MarkHung) => {
                     monitored_dir.mark_hung();
-                    self.runtime.spawn(move_leadership(broker.clone(), self.heartbeat.clone()));
+                    self.heartbeat.notify_one();
                 }
                 Some(MonitorAction::Resume) => monitored_dir.try_resume(broker),
                 None => {}
             }
         }
+        let has_hung_dir = self.dirs.iter().any(|monitored_dir| monitored_dir.dir.is_hung());
+        broker.controller().set_has_hung_log_dir(has_hung_dir);
         // The clients of a single broker with a single directory have no alternative to waiting.
         let has_alternative = || self.dirs.len() > 1 || broker.image().brokers.len() > 1;
-        if self.dirs.iter().any(|monitored_dir| monitored_dir.dir.is_hung()) && has_alternative() {
+        if has_hung_dir && has_alternative() {
             let tasks = watchdog::sweep();
             if tasks > 0 {
                 tracing::warn!(
@@ -102,6 +112,16 @@ impl Monitor {
 }
 
 impl MonitoredDir {
+    fn sample_calls(&mut self) -> Calls {
+        if !self.dir.io().sample() {
+            Calls::Completed
+        } else if self.device.sample() {
+            Calls::Queued
+        } else {
+            Calls::Stalled
+        }
+    }
+
     fn start_probe(&mut self, broker: &Broker) {
         let (logs, dir) = (Arc::clone(broker.replicas().logs()), Arc::clone(&self.dir));
         let probe = thread::Builder::new().name("disk-probe".to_owned());
@@ -117,9 +137,9 @@ impl MonitoredDir {
         self.dir.io().mark_hung();
         tracing::error!(
             dir = %self.dir.path().display(),
-            "Log directory is hung: an I/O call and a probe write have been blocked for more than 3 s. Other in-sync \
-             replicas take over its partitions, and it returns to service when the disk responds. Check the disk and \
-             the kernel log"
+            "Log directory is hung: an I/O call and a probe write have made no progress within \
+             barnabas.disk.hang.timeout.ms. In-sync replicas with healthier disks take over its partitions, and it \
+             returns to service when the disk responds. Check the disk and the kernel log"
         );
     }
 
@@ -132,12 +152,4 @@ impl MonitoredDir {
             broker.shares().coordinator().replicas_changed();
         }
     }
-}
-
-/// Reports a hung directory to the active controller.
-async fn move_leadership(broker: Arc<Broker>, heartbeat: Arc<Notify>) {
-    // The metadata log is often on the same disk. A leader change needs no write, so it still succeeds now, whereas the
-    // leader changes would block this controller until the other voters time out.
-    broker.controller().transfer_leadership().await;
-    heartbeat.notify_one();
 }

@@ -297,6 +297,7 @@ impl Heartbeater {
             offline_dirs: self.offline_dirs(),
             full_dirs: self.logs.full_directory_ids(),
             hung_dirs: self.logs.hung_directory_ids(),
+            dir_stalls_ms: self.logs.directory_stalls_ms(),
             is_cordoned: self.is_cordoned(),
             links: self.connectivity.report(),
         };

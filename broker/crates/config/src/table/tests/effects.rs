@@ -268,6 +268,8 @@ const EFFECT_TESTS: &[(&str, &str, &str)] = &[
      "broker/crates/config/src/tests.rs", "reads_quorum_from_voters_or_bootstrap_servers"),
     ("broker.heartbeat.interval.ms broker.session.timeout.ms",
      "tests/tests/it/cluster.rs", "frozen_broker_is_fenced_until_it_resumes"),
+    ("barnabas.disk.hang.timeout.ms",
+     "tests/tests/it/cluster/slow_disk.rs", "leadership_leaves_a_hung_disk_only_for_a_healthier_one"),
     ("barnabas.shutdown.redirect.ms",
      "tests/tests/it/cluster/shutdown.rs", "a_stopping_broker_stays_listed_while_it_redirects_a_client"),
     ("controlled.shutdown.enable",

@@ -1,28 +1,38 @@
 //! Decides whether a log directory is hung. This code performs no I/O and counts time in samples.
 //!
-//! One slow call proves nothing, because an fsync of many dirty pages can take long on a healthy disk. A directory
-//! is hung only if one call stays in flight and a minimal probe write does not complete either. Time in which the
-//! monitor itself does not run, for example because the process is stopped or short of CPU, does not count.
+//! A slow call proves nothing, because it may wait behind other requests. A directory is hung only if it makes no
+//! progress: a call stays blocked, a minimal probe write does not complete, and the device completes nothing else.
+//! Time in which the monitor itself does not run, for example because the process is short of CPU, does not count.
 
+use std::mem;
 use std::time::Duration;
+
+use storage::fs::watch::{BLOCKED_THRESHOLDS_MAX, hang_threshold};
 
 /// The time between two samples.
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A probe starts when a call has been in flight for this many samples: 1 s.
-const SUSPECT_SAMPLES: u32 = 4;
+/// A probe starts after this time without progress.
+const PROBE_AFTER: Duration = Duration::from_secs(1);
 
-/// A probe that takes this many samples has failed: 3 s. This leaves 6 s of the 10 s failover target for the
-/// election and for the clients' retries.
-const PROBE_SAMPLES: u32 = 12;
+/// After a stall of this length, the disk is probed until it is faster.
+const SLOW_STALL: Duration = Duration::from_secs(2);
 
 /// The monitor's observations at one sample.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct DiskSample {
-    /// A call that was in flight at the previous sample still is.
-    pub(super) is_stalled: bool,
+    pub(super) calls: Calls,
     pub(super) is_probing: bool,
     pub(super) is_hung: bool,
+}
+
+/// The state of the calls that were in flight at the previous sample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Calls {
+    Completed,
+    /// A call is blocked, but the device completes other requests.
+    Queued,
+    Stalled,
 }
 
 /// The monitor's next action.
@@ -36,52 +46,83 @@ pub(super) enum MonitorAction {
 /// The detector of one log directory.
 #[derive(Debug, Default)]
 pub(super) struct HangDetector {
-    stalled_samples: u32,
-    /// The age of the latest probe, until its completion has been observed.
-    probe_samples: Option<u32>,
+    timeout: Duration,
+    /// The time since the blocked calls or a probe last completed.
+    blocked: Duration,
+    /// The time since any progress.
+    stall: Duration,
+    /// The longest slow stall that ended during the previous probe, and since then.
+    past_stalls: (Duration, Duration),
+    has_probe: bool,
 }
 
 impl HangDetector {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self { timeout, ..Self::default() }
+    }
+
     pub(super) fn observe(&mut self, sample: DiskSample) -> Option<MonitorAction> {
-        let DiskSample { is_stalled, is_probing, is_hung } = sample;
-        self.stalled_samples = if is_stalled { self.stalled_samples.saturating_add(1) } else { 0 };
-        if is_probing {
-            let age = self.probe_samples.unwrap_or(0).saturating_add(1);
-            self.probe_samples = Some(age);
-            let has_failed = age >= PROBE_SAMPLES && self.stalled_samples >= PROBE_SAMPLES;
-            return (has_failed && !is_hung).then_some(MonitorAction::MarkHung);
+        let DiskSample { calls, is_probing, is_hung } = sample;
+        let has_probed = !is_probing && mem::take(&mut self.has_probe);
+        let calls_or_probe = if has_probed { Calls::Completed } else { calls };
+        self.advance(calls_or_probe);
+        if has_probed {
+            self.past_stalls = (self.past_stalls.1, Duration::ZERO);
         }
-        // Resuming takes a faster probe than staying in service, so that a borderline disk does not flap.
-        let was_fast = self.probe_samples.take().is_some_and(|age| age < SUSPECT_SAMPLES);
-        let is_suspect = self.stalled_samples >= SUSPECT_SAMPLES;
-        if is_hung && was_fast && !is_suspect {
+        if is_hung && calls == Calls::Completed {
             return Some(MonitorAction::Resume);
         }
-        (is_hung || is_suspect).then(|| {
-            self.probe_samples = Some(0);
-            MonitorAction::Probe
-        })
+        if is_probing {
+            let threshold = hang_threshold(self.timeout, self.last_stall());
+            let has_failed =
+                self.stall >= threshold || self.blocked >= threshold * BLOCKED_THRESHOLDS_MAX;
+            return (has_failed && !is_hung).then_some(MonitorAction::MarkHung);
+        }
+        self.has_probe = self.longest_stall() >= PROBE_AFTER || self.blocked >= self.timeout;
+        self.has_probe.then_some(MonitorAction::Probe)
+    }
+
+    /// Returns the longer of the current stall and the latest slow one.
+    pub(super) fn longest_stall(&self) -> Duration {
+        self.stall.max(self.last_stall())
+    }
+
+    fn last_stall(&self) -> Duration {
+        self.past_stalls.0.max(self.past_stalls.1)
+    }
+
+    fn advance(&mut self, calls: Calls) {
+        self.blocked =
+            if calls == Calls::Completed { Duration::ZERO } else { self.blocked + SAMPLE_INTERVAL };
+        if calls == Calls::Stalled {
+            self.stall += SAMPLE_INTERVAL;
+            return;
+        }
+        let ended = mem::take(&mut self.stall);
+        if ended >= SLOW_STALL {
+            self.past_stalls.1 = self.past_stalls.1.max(ended);
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::MonitorAction::{MarkHung, Probe, Resume};
     use super::*;
 
-    /// Simulates 100 samples. `is_stalled` and `probe_samples` give the disk's behaviour at each sample.
+    /// Simulates 300 samples. `calls` and `probe_samples` give the disk's behaviour at each sample.
     fn transitions(
-        is_stalled: impl Fn(u32) -> bool,
+        calls: impl Fn(u32) -> Calls,
         probe_samples: impl Fn(u32) -> u32,
     ) -> Vec<(u32, MonitorAction)> {
-        let (mut detector, mut found) = (HangDetector::default(), Vec::new());
+        let (mut detector, mut found) = (HangDetector::new(Duration::from_secs(6)), Vec::new());
         let (mut probe_ends, mut is_hung) = (0, false);
-        for now in 1..=100 {
-            let sample =
-                DiskSample { is_stalled: is_stalled(now), is_probing: now < probe_ends, is_hung };
+        for now in 1..=300 {
+            let sample = DiskSample { calls: calls(now), is_probing: now < probe_ends, is_hung };
             match detector.observe(sample) {
-                Some(MonitorAction::Probe) => probe_ends = now + probe_samples(now),
+                Some(Probe) => probe_ends = now + probe_samples(now),
                 Some(action) => {
-                    is_hung = action == MonitorAction::MarkHung;
+                    is_hung = action == MarkHung;
                     found.push((now, action));
                 }
                 None => {}
@@ -90,34 +131,50 @@ mod tests {
         found
     }
 
-    #[test]
-    fn a_healthy_disk_is_never_probed() {
-        assert_eq!(
-            transitions(|now| !now.is_multiple_of(4), |_| panic!("no call takes a second")),
-            []
-        );
+    fn stalled_if(is_stalled: bool) -> Calls {
+        if is_stalled { Calls::Stalled } else { Calls::Completed }
+    }
+
+    fn calls_take(samples: u32) -> impl Fn(u32) -> Calls {
+        move |now| stalled_if(!now.is_multiple_of(samples))
     }
 
     #[test]
-    fn a_frozen_disk_is_hung_after_four_seconds_and_resumes_after_a_fast_probe() {
-        let found = transitions(|now| now < 50, |now| 50_u32.saturating_sub(now));
-        assert_eq!(found, [(16, MonitorAction::MarkHung), (51, MonitorAction::Resume)]);
+    fn a_healthy_disk_is_never_probed() {
+        assert_eq!(transitions(calls_take(4), |_| panic!("no call takes a second")), []);
+    }
+
+    #[test]
+    fn each_freeze_is_a_hang_after_six_seconds() {
+        let probe = |now: u32| if now > 60 { 1_000 } else { 50_u32.saturating_sub(now) };
+        let found = transitions(|now| stalled_if(!(50..=60).contains(&now)), probe);
+        assert_eq!(found, [(24, MarkHung), (50, Resume), (84, MarkHung)]);
     }
 
     #[test]
     fn a_long_fsync_on_a_disk_that_completes_probes_is_not_a_hang() {
-        assert_eq!(transitions(|_| true, |_| PROBE_SAMPLES - 1), []);
+        assert_eq!(transitions(|_| Calls::Stalled, |_| 20), []);
     }
 
     #[test]
     fn a_slow_probe_on_a_disk_that_completes_calls_is_not_a_hang() {
-        assert_eq!(transitions(|now| !now.is_multiple_of(10), |_| 1_000), []);
+        assert_eq!(transitions(calls_take(20), |_| 1_000), []);
     }
 
     #[test]
-    fn a_directory_stays_hung_while_a_call_is_stuck_or_probes_are_slow() {
-        let hung = [(16, MonitorAction::MarkHung)];
-        assert_eq!(transitions(|_| true, |now| 50_u32.saturating_sub(now)), hung);
-        assert_eq!(transitions(|now| now < 50, |now| 50_u32.saturating_sub(now).max(8)), hung);
+    fn a_moving_queue_excuses_blocked_calls_for_a_minute() {
+        assert_eq!(transitions(|_| Calls::Queued, |_| 1_000), [(240, MarkHung)]);
+    }
+
+    #[test]
+    fn a_disk_that_stays_slower_than_the_timeout_is_hung_only_once() {
+        let found = transitions(calls_take(40), |now| 40 - now % 40);
+        assert_eq!(found, [(24, MarkHung), (40, Resume)]);
+    }
+
+    #[test]
+    fn a_directory_stays_hung_while_a_call_is_stuck() {
+        let found = transitions(|_| Calls::Stalled, |now| 50_u32.saturating_sub(now));
+        assert_eq!(found, [(24, MarkHung)]);
     }
 }

@@ -170,6 +170,8 @@ impl StartupQuorum {
             bootstrap_credentials,
             session_timeout_ms: settings.controller.broker_session_timeout_ms,
             election_timeout_ms: settings.peers.election_timeout_ms,
+            disk_hang_timeout_ms: settings.storage.disk_hang_timeout_ms,
+            device: storage::fs::watch::BlockDevice::of(metadata_dir),
             snapshot_bytes: given.unwrap_or(ControllerConfig::SNAPSHOT_BYTES_DEFAULT),
         };
         if let QuorumRole::Observer { .. } = self.role {
