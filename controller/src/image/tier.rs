@@ -18,7 +18,8 @@ pub const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
 pub struct ManifestPointer {
     /// Increases by one with each commit, and when tiering is disabled. Advancing the start offset does not change it.
     pub version: u64,
-    /// The object that lists the remote segments. They can begin below `start_offset`.
+    /// The object that lists the remote segments. They can begin below `start_offset`. After a restore from an
+    /// incomplete bucket, it can also list segments from `end_offset` on, which are not part of the log.
     #[serde(with = "optional_object_id")]
     pub manifest: Option<ObjectId>,
     /// The log start offset.

@@ -81,6 +81,14 @@ impl Manifest {
         self.epochs = epochs.entries().to_vec();
     }
 
+    /// Removes the segments that begin at or after `end_offset`, and their leader epochs.
+    pub fn truncate(&mut self, end_offset: Offset) {
+        if self.end_offset() > Some(end_offset) {
+            self.segments.retain(|segment| segment.base_offset < end_offset);
+            self.epochs.retain(|entry| entry.start_offset < end_offset);
+        }
+    }
+
     /// Returns the segments that end after `offset`.
     pub fn segments_from(&self, offset: Offset) -> &[RemoteSegment] {
         &self.segments[self.segments.partition_point(|segment| segment.end_offset <= offset)..]

@@ -22,6 +22,7 @@ mod comparison;
 mod lifecycle;
 mod operations;
 mod ownership;
+mod procedures;
 mod read;
 mod replicas;
 mod restore;

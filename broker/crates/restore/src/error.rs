@@ -31,6 +31,11 @@ pub enum RestoreError {
     )]
     Corrupt { key: String, reason: String },
     #[error(
+        "partition {partition} has segments below {prefix}, but no readable manifest. Copy the manifest to the bucket. \
+         To restore the partition without its records instead, move these segments out of the bucket"
+    )]
+    NoManifest { partition: String, prefix: String },
+    #[error(
         "this cluster already has topics with the same names as topics in the backup: {}. Stop the clients, delete \
          these topics and run the command again", .0.join(", ")
     )]

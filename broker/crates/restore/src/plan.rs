@@ -243,8 +243,13 @@ impl Inputs<'_> {
             }
         };
         list(
-            "These manifests cannot be read, so their partitions may lack records or fail to serve them",
+            "These manifests cannot be read, so their partitions may lack records",
             self.manifests.unreadable.clone(),
+        );
+        list(
+            "The bucket lacks objects of these partitions, so their newest complete state is used. If the bucket is \
+             still being copied, wait for the copy, because the restored cluster deletes the objects that it does not use",
+            self.manifests.incomplete.clone(),
         );
         let resources = image.configs.iter().map(|(resource, _)| resource);
         let brokers =

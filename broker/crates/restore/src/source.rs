@@ -1,5 +1,7 @@
 //! Reads the inputs of a restore from the bucket: the backups and the manifests, but no records.
 
+mod complete;
+
 use std::collections::BTreeMap;
 
 use broker_bucket::Bucket;
@@ -8,8 +10,7 @@ use broker_tier::backup::{MetadataKey, Series, list_metadata, list_offsets};
 use controller::MetadataImage;
 use controller::image::tier::{ManifestPointer, PartitionId};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use protocol_codec::LeaderEpoch;
-use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix};
+use storage::remote::{Manifest, ObjectId};
 
 use crate::error::RestoreError;
 use crate::format::{self, HighWatermarks, TopicDefaults};
@@ -31,10 +32,12 @@ pub(crate) struct Backup {
 /// The result of looking for the newest manifests.
 #[derive(Debug, Default)]
 pub(crate) struct Manifests {
-    /// The pointers that are newer than those in the metadata backup.
+    /// The pointers that replace those in the metadata backup.
     pub(crate) newer: BTreeMap<PartitionId, ManifestPointer>,
     /// The key and the problem of each manifest that is missing or corrupt.
     pub(crate) unreadable: Vec<String>,
+    /// The name, a missing object and the restored offsets of each partition that lacks objects.
+    pub(crate) incomplete: Vec<String>,
 }
 
 /// Reads the newest backup, or the one with the key `started` that an earlier attempt began to restore.
@@ -94,7 +97,7 @@ async fn read_offsets(bucket: &Bucket, backup: &mut Backup) -> Result<(), Restor
     Ok(())
 }
 
-/// Finds the newest readable manifest of each tiered partition in `image`.
+/// Finds the newest complete state of each tiered partition in `image`.
 pub(crate) async fn read_manifests(
     bucket: &Bucket,
     image: &MetadataImage,
@@ -104,7 +107,13 @@ pub(crate) async fn read_manifests(
         for (index, partition) in topic.numbered_partitions() {
             if image.is_tiered(&topic.name) {
                 let id = (topic.id, index);
-                lookups.push(newest_manifest(bucket, id, partition.leader_epoch, image));
+                lookups.push(complete::newest_state(
+                    bucket,
+                    &topic.name,
+                    id,
+                    partition.leader_epoch,
+                    image.tier.pointer(id),
+                ));
             }
         }
     }
@@ -113,52 +122,11 @@ pub(crate) async fn read_manifests(
     while let Some(found) = lookups.try_next().await? {
         all.newer.extend(found.newer);
         all.unreadable.extend(found.unreadable);
+        all.incomplete.extend(found.incomplete);
     }
     all.unreadable.sort();
+    all.incomplete.sort();
     Ok(all)
-}
-
-/// A manifest that is newer than the backup is safe to use even if it was never committed. It is written after its
-/// segments, it lists only committed records, and garbage collection keeps it until a backup shows that it is obsolete.
-async fn newest_manifest(
-    bucket: &Bucket,
-    partition: PartitionId,
-    leader_epoch: LeaderEpoch,
-    image: &MetadataImage,
-) -> Result<Manifests, RestoreError> {
-    let (pointer, (topic_id, index)) = (image.tier.pointer(partition), partition);
-    let mut candidates: Vec<ObjectId> = Vec::new();
-    for object in bucket.list(&partition_prefix(topic_id, index)).await? {
-        if let Some(ObjectKey { id, kind: ObjectKind::Manifest, .. }) =
-            ObjectKey::parse(&object.key)
-            && id.version > pointer.version
-            && id.leader_epoch >= leader_epoch
-        {
-            candidates.push(id);
-        }
-    }
-    candidates.sort_by_key(|id| std::cmp::Reverse((id.leader_epoch, id.version, id.random)));
-    candidates.extend(pointer.manifest.filter(|_| pointer.has_records()));
-    let mut found = Manifests::default();
-    for id in candidates {
-        let key = id.manifest_key(topic_id, index);
-        let manifest = match bucket.get(&key).await {
-            Ok(bytes) => Manifest::decode(&bytes).map_err(|error| error.to_string()),
-            Err(error) if error.is_not_found() => Err("it is missing".to_owned()),
-            Err(error) => return Err(error.into()),
-        };
-        match manifest {
-            Err(reason) => found.unreadable.push(format!("{key} ({reason})")),
-            Ok(_) if pointer.manifest == Some(id) => break,
-            Ok(manifest) => {
-                if let Some(newer) = advance(pointer, id, manifest) {
-                    found.newer.insert(partition, newer);
-                    break;
-                }
-            }
-        }
-    }
-    Ok(found)
 }
 
 /// Returns the pointer to a newer manifest, or `None` if that manifest has no records or ends before `old`.

@@ -179,7 +179,8 @@ async fn download(tier: &Arc<Tier>, key: PartitionKey) -> Result<RemoteState, St
     let _slot = tier.bootstrap_slots.0.acquire().await;
     let pointer = tier.image().tier.pointer(key);
     let id = pointer.manifest.ok_or("the partition no longer has remote segments")?;
-    let manifest = tier.manifest(key, id).await.map_err(|error| error.to_string())?;
+    let manifest =
+        tier.manifest(key, id, pointer.end_offset).await.map_err(|error| error.to_string())?;
     let (end_offset, epochs) = (pointer.end_offset, manifest.epochs.clone());
     let Some(&segment) = manifest.segments.last() else {
         return Ok(RemoteState { end_offset, epochs, producer_snapshot: None });

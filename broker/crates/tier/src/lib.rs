@@ -34,7 +34,7 @@ use broker_common::simulation::Random;
 use broker_config::{BrokerConfig, LiveConfig, TierConfig};
 use controller::{ControllerHandle, MetadataImage};
 use parking_lot::Mutex;
-use protocol_codec::{BrokerId, Uuid};
+use protocol_codec::{BrokerId, Offset, Uuid};
 use storage::LogManager;
 use storage::remote::{Manifest, ObjectId};
 
@@ -196,7 +196,7 @@ impl Tier {
         &self.manifests
     }
 
-    /// Returns a manifest from the cache or the bucket.
+    /// Returns a manifest from the cache or the bucket. `end_offset` is that of the pointer to `id`.
     ///
     /// # Errors
     /// The request failed, or the object is missing or corrupt.
@@ -204,8 +204,9 @@ impl Tier {
         &self,
         key: PartitionKey,
         id: ObjectId,
+        end_offset: Offset,
     ) -> Result<Arc<Manifest>, TierError> {
-        self.manifests.get(key, id).await
+        self.manifests.get(key, id, end_offset).await
     }
 }
 

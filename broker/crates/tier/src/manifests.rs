@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use broker_bucket::Bucket;
 use parking_lot::Mutex;
+use protocol_codec::Offset;
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::remote::{Manifest, ObjectId, RemoteSegment};
 use tokio::sync::{Semaphore, oneshot};
@@ -101,13 +102,16 @@ struct Download {
 }
 
 impl Download {
-    async fn run(mut self) {
+    async fn run(mut self, end_offset: Offset) {
         // The semaphore is never closed.
         let _permit = self.cache.downloads.clone().acquire_owned().await;
         let key = self.id.manifest_key(self.key.0, self.key.1);
         self.result = match self.cache.bucket.get(&key).await {
             Ok(bytes) => Manifest::decode(&bytes)
-                .map(Arc::new)
+                .map(|mut manifest| {
+                    manifest.truncate(end_offset);
+                    Arc::new(manifest)
+                })
                 .map_err(|error| TierError::Corrupt { key, reason: error.to_string() }),
             Err(error) => Err(error.into()),
         };
@@ -132,11 +136,17 @@ impl ManifestCache {
         Self { bucket, state: Arc::default(), downloads: Arc::new(Semaphore::new(DOWNLOADS_MAX)) }
     }
 
-    /// Returns a manifest, and downloads it if necessary.
+    /// Returns a manifest, and downloads it if necessary. It omits the segments from `end_offset` on, which must be the
+    /// end offset of the pointer to `id`.
     ///
     /// # Errors
     /// The request failed, or the object is missing or corrupt. Errors are not cached.
-    pub async fn get(&self, key: PartitionKey, id: ObjectId) -> Result<Arc<Manifest>, TierError> {
+    pub async fn get(
+        &self,
+        key: PartitionKey,
+        id: ObjectId,
+        end_offset: Offset,
+    ) -> Result<Arc<Manifest>, TierError> {
         let interrupted = || Err(TierError::Internal("a manifest download was interrupted"));
         let (sender, receiver) = oneshot::channel();
         let is_first = {
@@ -151,7 +161,9 @@ impl ManifestCache {
             is_first
         };
         if is_first {
-            tokio::spawn(Download { cache: self.clone(), key, id, result: interrupted() }.run());
+            tokio::spawn(
+                Download { cache: self.clone(), key, id, result: interrupted() }.run(end_offset),
+            );
         }
         receiver.await.unwrap_or_else(|_| interrupted())
     }
@@ -181,18 +193,22 @@ mod tests {
         let store = FaultyBackend::new();
         let (bucket, object) = (store.bucket(), ID.manifest_key(KEY.0, KEY.1));
         let cache = ManifestCache::new(bucket.clone());
-        assert!(cache.get(KEY, ID).await.unwrap_err().is_not_found());
+        assert!(cache.get(KEY, ID, Offset::ZERO).await.unwrap_err().is_not_found());
         store.insert(&object, Bytes::from_static(b"not a manifest"));
-        assert!(cache.get(KEY, ID).await.unwrap_err().to_string().contains(&object));
+        assert!(cache.get(KEY, ID, Offset::ZERO).await.unwrap_err().to_string().contains(&object));
 
         store.remove(&object);
         store.insert(&object, Manifest::default().encode());
         store.set_hook(|_| Fault::Slow(Duration::from_secs(2)));
         for _ in 0..3 {
-            assert!(timeout(Duration::from_millis(500), cache.get(KEY, ID)).await.is_err());
+            assert!(
+                timeout(Duration::from_millis(500), cache.get(KEY, ID, Offset::ZERO))
+                    .await
+                    .is_err()
+            );
         }
-        cache.get(KEY, ID).await.unwrap();
-        cache.get(KEY, ID).await.unwrap();
+        cache.get(KEY, ID, Offset::ZERO).await.unwrap();
+        cache.get(KEY, ID, Offset::ZERO).await.unwrap();
         assert_eq!(bucket.stats().get.requests, 3);
     }
 

@@ -101,6 +101,9 @@ pub async fn read_markers(bucket: &Bucket) -> Result<Vec<BucketOwner>, BucketErr
 /// A request failed, or another cluster took over the bucket at the same time. A retry uses a higher generation.
 pub async fn take_over(bucket: &Bucket, id: Uuid) -> Result<BucketOwner, TierError> {
     let previous = read_markers(bucket).await?.last().map_or(0, |marker| marker.generation);
+    // A lagging copy of a bucket can have the backups of a generation without its marker.
+    let previous =
+        previous.max(list_metadata(bucket).await?.last().map_or(0, |key| key.generation));
     let owner = BucketOwner { generation: previous.saturating_add(1), id };
     write_marker(bucket, owner).await?;
     let markers = read_markers(bucket).await?;

@@ -168,7 +168,8 @@ async fn download_and_check(
     candidate: Candidate,
 ) -> (Candidate, Result<Option<Expiry>, TierError>) {
     let Some(id) = candidate.inputs.pointer.manifest else { return (candidate, Ok(None)) };
-    let result = match tier.manifest(candidate.partition.key, id).await {
+    let end_offset = candidate.inputs.pointer.end_offset;
+    let result = match tier.manifest(candidate.partition.key, id, end_offset).await {
         Ok(manifest) => check(&tier, candidate.clone(), Some(manifest)).await,
         Err(error) => Err(error),
     };

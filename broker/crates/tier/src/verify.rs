@@ -68,7 +68,7 @@ impl Tier {
         // A new cache reads the object, and not this broker's copy of it.
         let manifests = crate::ManifestCache::new(self.bucket().clone());
         let manifests = if offset == pointer.start_offset { &manifests } else { self.manifests() };
-        let manifest = match manifests.get(key, id).await {
+        let manifest = match manifests.get(key, id, pointer.end_offset).await {
             Ok(manifest) => manifest,
             Err(error) if error.is_not_found() || matches!(error, TierError::Corrupt { .. }) => {
                 let (end_offset, problem) = (pointer.end_offset, Some(error.to_string()));

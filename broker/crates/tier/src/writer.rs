@@ -129,8 +129,9 @@ impl ManifestWriter {
     /// # Errors
     /// The manifest cannot be downloaded.
     pub async fn manifest(&self) -> Result<Manifest, TierError> {
+        let (key, end_offset) = (self.partition.key, self.pointer.end_offset);
         match self.pointer.manifest.filter(|_| self.pointer.has_records()) {
-            Some(id) => Ok(Manifest::clone(&*self.tier.manifest(self.partition.key, id).await?)),
+            Some(id) => Ok(Manifest::clone(&*self.tier.manifest(key, id, end_offset).await?)),
             None => Ok(Manifest::default()),
         }
     }

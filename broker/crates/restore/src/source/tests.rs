@@ -9,7 +9,7 @@ use controller::image::configs::ConfigResource;
 use controller::image::tier::TierRecord;
 use controller::image::topics::PartitionRegistration;
 use controller::{LogPosition, MetadataRecord};
-use protocol_codec::{Offset, Uuid};
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::log::leader_epoch_cache::EpochEntry;
 use storage::remote::RemoteSegment;
 use tokio::time::Instant;
@@ -70,6 +70,44 @@ fn segment(id: ObjectId, offsets: Range<i64>) -> RemoteSegment {
 fn put_manifest(store: &FaultyBackend, partition: i32, id: ObjectId, end_offset: i64) {
     let manifest = Manifest { segments: vec![segment(id, 0..end_offset)], epochs: Vec::new() };
     store.insert(&id.manifest_key(TOPIC, partition), manifest.encode());
+    store.insert(&id.part_key(TOPIC, partition, 0), vec![0; 1110].into());
+}
+
+#[tokio::test]
+async fn missing_objects_select_the_newest_complete_state() {
+    // Manifest N lists the segments 1 to N, and the backup has manifest 3. `None` is a rejection.
+    let ranges = [0..30, 30..60, 60..100, 100..200, 200..300];
+    let segments: Vec<_> =
+        (1..).zip(ranges).map(|(n, range)| segment(id(n, EPOCH), range)).collect();
+    for (manifests, parts, expected) in [
+        ("345", "1234", Some("offsets 10 to 199, without")),
+        ("3", "12", Some("offsets 10 to 59, without")),
+        ("12", "12", Some("offsets 10 to 59, without")),
+        ("345", "1235", Some("offsets 10 to 99, without")),
+        ("345", "345", Some("offsets 60 to 299, without")),
+        ("345", "1345", Some("offsets 10 to 299, but consumers stall")),
+        ("3", "", Some("no records")),
+        ("", "", Some("no records")),
+        ("", "123", None),
+    ] {
+        let store = FaultyBackend::new();
+        for (index, segment) in segments.iter().enumerate() {
+            let number = segment.id.version.to_string();
+            if manifests.contains(&number) {
+                let manifest =
+                    Manifest { segments: segments[..=index].to_vec(), epochs: Vec::new() };
+                store.insert(&segment.id.manifest_key(TOPIC, 0), manifest.encode());
+            }
+            if parts.contains(&number) {
+                store.insert(&segment.id.part_key(TOPIC, 0, 0), vec![0; 1110].into());
+            }
+        }
+        match (read_manifests(&store.bucket(), &image(1)).await, expected) {
+            (Ok(found), Some(text)) if found.incomplete[0].contains(text) => {}
+            (Err(RestoreError::NoManifest { .. }), None) => {}
+            (other, _) => panic!("manifests {manifests}, segments {parts}: {other:?}"),
+        }
+    }
 }
 
 #[tokio::test]
@@ -90,7 +128,7 @@ async fn the_newest_readable_manifest_of_a_current_leader_is_used() {
     let found = read_manifests(&store.bucket(), &image(4)).await.unwrap();
     let range = |it: &ManifestPointer| (it.version, it.start_offset.0, it.end_offset.0);
     let newer: Vec<_> = found.newer.iter().map(|(key, it)| (key.1, range(it))).collect();
-    assert_eq!(newer, [(0, (5, 10, 300)), (2, (4, 10, 200))]);
+    assert_eq!(newer, [(0, (5, 10, 300)), (2, (4, 10, 200)), (3, (3, 10, 10))]);
     let [first, second] = &found.unreadable[..] else { panic!("{found:?}") };
     assert!(first.starts_with(&corrupt), "{first}");
     assert_eq!(*second, format!("{} (it is missing)", id(VERSION, EPOCH).manifest_key(TOPIC, 3)));

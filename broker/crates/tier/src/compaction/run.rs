@@ -72,7 +72,7 @@ impl Plan {
         if !target.is_wanted() || !target.partition.is_active() {
             return Ok(None);
         }
-        let manifest = tier.manifest(key, id).await?;
+        let manifest = tier.manifest(key, id, pointer.end_offset).await?;
         let config = Arc::clone(&target.partition.log.config());
         let start_offset = pointer.start_offset;
         let segments = manifest.segments_from(start_offset);

@@ -12,6 +12,7 @@ use broker_bucket::Bucket;
 use broker_common::blocking;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
+use protocol_codec::Offset;
 use storage::remote::{BLOCK_BYTES, Block, Footer, Manifest, ObjectId};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -118,6 +119,7 @@ impl Cache {
         self: &Arc<Self>,
         partition: PartitionKey,
         object: ObjectId,
+        end_offset: Offset,
         waker: &Waker,
     ) -> Found<Arc<Manifest>> {
         let key = Key { partition, object, index: 0 };
@@ -125,7 +127,9 @@ impl Cache {
             let cache = self.clone();
             tokio::spawn(async move {
                 if cache.admit(&ticket, MANIFEST_BYTES_ESTIMATE, false).await {
-                    let outcome = cache.limited(cache.parts.manifests.get(partition, object)).await;
+                    let outcome = cache
+                        .limited(cache.parts.manifests.get(partition, object, end_offset))
+                        .await;
                     let name = || object.manifest_key(partition.0, partition.1);
                     let outcome = outcome.map_err(|error| manifest_error(name(), error));
                     cache.finish(partition, ticket, outcome).await;

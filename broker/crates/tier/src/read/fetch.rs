@@ -104,7 +104,7 @@ impl RemoteReader {
         // The log and the metadata image change separately. Continuing at the local start could skip records.
         let is_contiguous = pointer.end_offset >= fetch.local_log_start_offset;
         let Some(id) = pointer.manifest.filter(|_| is_contiguous) else { return Poll::Pending };
-        let manifest = ready!(self.cache.manifest(fetch.partition, id, waker))?;
+        let manifest = ready!(self.cache.manifest(fetch.partition, id, pointer.end_offset, waker))?;
         let (topic_id, partition) = fetch.partition;
         let mut segments = manifest.segments_from(fetch.offset).iter();
         while let Some(&segment) = segments.next() {

@@ -39,7 +39,8 @@ impl RemoteReader {
     ) -> Result<Option<TimestampLookup>, RemoteReadError> {
         let may_match = !offsets.is_empty() && pointer.max_timestamp_ms >= timestamp_ms;
         let Some(id) = pointer.manifest.filter(|_| may_match) else { return Ok(None) };
-        let manifest = wait(|waker| self.cache.manifest(key, id, waker)).await?;
+        let manifest =
+            wait(|waker| self.cache.manifest(key, id, pointer.end_offset, waker)).await?;
         for &segment in manifest.segments_from(offsets.start) {
             if segment.base_offset >= offsets.end {
                 break;
@@ -96,7 +97,8 @@ impl RemoteReader {
         from: Offset,
     ) -> Result<Option<TimestampLookup>, RemoteReadError> {
         let Some(id) = pointer.manifest else { return Ok(None) };
-        let manifest = wait(|waker| self.cache.manifest(key, id, waker)).await?;
+        let manifest =
+            wait(|waker| self.cache.manifest(key, id, pointer.end_offset, waker)).await?;
         Ok(manifest.max_timestamp_segment(from).map(|segment| TimestampLookup {
             timestamp: segment.max_timestamp_ms,
             offset: segment.max_timestamp_offset,
