@@ -89,6 +89,7 @@ pub struct Tier {
     compaction: compaction::CompactionState,
     bootstrap_slots: bootstrap::DownloadSlots,
     owner: tokio::sync::watch::Sender<owner::OwnerState>,
+    upload_check: tokio::sync::Mutex<owner::UploadCheck>,
 }
 
 impl Tier {
@@ -127,6 +128,7 @@ impl Tier {
             compaction: compaction::CompactionState::default(),
             bootstrap_slots: bootstrap::DownloadSlots::default(),
             owner: tokio::sync::watch::Sender::default(),
+            upload_check: tokio::sync::Mutex::default(),
         })
     }
 

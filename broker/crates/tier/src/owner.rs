@@ -9,6 +9,7 @@
 //! announced in the metadata before its upload, and the bucket is rejected if it has a backup that was never announced.
 
 mod decision;
+mod uploads;
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use protocol_codec::{BrokerId, Uuid};
 use tokio::time::sleep;
 
 use self::decision::Decision;
+pub(crate) use self::uploads::UploadCheck;
 use crate::Tier;
 use crate::backup::{list_metadata, newest_metadata};
 use crate::error::TierError;
@@ -34,7 +36,7 @@ pub enum OwnerState {
     /// The check or the claim is incomplete, for this reason.
     Unverified(String),
     Owned(BucketOwner),
-    /// The bucket is not this cluster's. The message names the cause and the fix.
+    /// The bucket is not this cluster's, or is an outdated copy of it. The message names the cause and the fix.
     Rejected(String),
     /// Another cluster was restored from the bucket, and owns it with this generation.
     Fenced {
@@ -172,7 +174,12 @@ impl Tier {
         let markers = read_markers(self.bucket()).await?;
         match decision::assess(image, self.node_id(), self.bucket().url(), &markers) {
             Decision::Is(OwnerState::Owned(owner)) => {
-                self.check_backups(owner).await.map(Decision::Is)
+                let state = self.check_backups(owner).await?;
+                if state != OwnerState::Owned(owner) {
+                    return Ok(Decision::Is(state));
+                }
+                let missing = self.find_missing_upload().await?;
+                Ok(Decision::Is(missing.map_or(state, OwnerState::Rejected)))
             }
             other => Ok(other),
         }

@@ -11,6 +11,7 @@ use tests::tool::{ToolOutput, output_of};
 use super::*;
 use crate::commands::{run_cli, run_cli_until};
 
+mod changed_url;
 mod lagging_copy;
 
 const ORDERS: Partition<'_> = ("orders", 0);

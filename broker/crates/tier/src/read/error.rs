@@ -9,7 +9,8 @@ pub enum RemoteReadError {
     #[error("{0}")]
     Unavailable(String),
     #[error(
-        "object {object} is missing. Restore it from a backup of the bucket, or delete its records with DeleteRecords"
+        "object {object} is missing. If barnabas.tier.url has changed, copy it from the previous bucket. Otherwise \
+         restore it from a backup of the bucket"
     )]
     Missing { object: String },
     #[error(

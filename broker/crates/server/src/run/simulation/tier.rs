@@ -154,12 +154,10 @@ impl World {
             sleep(self.up_to(BACKUP_INTERVAL_MAX_MS)).await;
             self.check_live_objects();
             let Some(broker) = self.serving(self.below(self.scenario.nodes)) else { continue };
-            if let Some(OwnerState::RolledBack(reason)) =
+            if let Some(OwnerState::RolledBack(reason) | OwnerState::Rejected(reason)) =
                 broker.tier.as_ref().map(|it| it.owner_state())
             {
-                self.fail(format!(
-                    "a broker is suspended, although no metadata was lost: {reason}"
-                ));
+                self.fail(format!("a broker is suspended, although nothing was lost: {reason}"));
             }
             let image = broker.image();
             if let Some(owner) = image.tier.confirmed_owner() {
