@@ -62,6 +62,14 @@ groups:
           summary: A whole rack or a third of the brokers is offline, so the balancer does not replace their replicas.
           runbook: docs/BALANCING.md#automatic-healing
 
+      - alert: BarnabasBackupOverdue
+        expr: barnabas_tier_backup_age_seconds > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The broker has not confirmed a current backup for 10 minutes, so a restore may lack recent changes. Run barnabas doctor.
+          runbook: docs/TIERED-STORAGE.md#troubleshooting
+
       - alert: BarnabasUploadsFailing
         expr: barnabas_tier_failing_partitions + barnabas_tier_suspended > 0
         for: 15m

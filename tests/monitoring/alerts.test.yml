@@ -414,6 +414,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_tier_backup_age_seconds{job="good", backup="metadata"}', values: 90x60}
+      - {series: 'barnabas_tier_backup_age_seconds{job="bad", backup="metadata"}', values: 0+60x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasBackupOverdue
+        exp_alerts:
+          - exp_labels: {job: bad, backup: metadata, severity: warning}
+            exp_annotations:
+              summary: The broker has not confirmed a current backup for 10 minutes, so a restore may lack recent changes. Run barnabas doctor.
+              runbook: docs/TIERED-STORAGE.md#troubleshooting
+
+  - interval: 1m
+    input_series:
       - {series: 'barnabas_tier_failing_partitions{job="good"}', values: 0x60}
       - {series: 'barnabas_tier_suspended{job="good"}', values: 0x60}
       - {series: 'barnabas_tier_failing_partitions{job="bad"}', values: 2x60}

@@ -138,6 +138,11 @@ impl TierImage {
         self.owner.filter(|_| self.claimant.is_none())
     }
 
+    /// Returns the owner if the metadata allows uploads, backups and garbage collection.
+    pub fn writing_owner(&self) -> Option<BucketOwner> {
+        self.confirmed_owner().filter(|_| self.restoring.is_none())
+    }
+
     /// Returns whether any pointer references an object. Takes linear time if none does.
     pub fn has_manifests(&self) -> bool {
         self.pointers.values().any(|pointer| pointer.manifest.is_some())

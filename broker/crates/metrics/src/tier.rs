@@ -54,6 +54,18 @@ pub fn collect(tier: &Tier, out: &mut Exposition) {
     let help = "Bytes that compaction has removed from remote segments.";
     let removed = tier.compaction_stats().bytes_removed;
     out.counter("barnabas_tier_compaction_removed_bytes_total", help, &[], removed);
+    if let Some(age) = tier.backup_age() {
+        let help =
+            "Time since the broker last knew the backup in the bucket to be current, in seconds.";
+        for (backup, age) in [("metadata", age.metadata), ("offsets", age.offsets)] {
+            out.gauge(
+                "barnabas_tier_backup_age_seconds",
+                help,
+                &[("backup", backup)],
+                age.as_secs_f64(),
+            );
+        }
+    }
     requests(tier, out);
 }
 

@@ -6,6 +6,8 @@
 //! Each pass lists the backups before it verifies the bucket's owner, and keeps the newest one that it listed. A restore
 //! writes its marker before it lists the backups, so a fenced cluster never deletes a backup that the restore reads.
 
+pub(crate) mod relay;
+
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::Arc;
@@ -15,10 +17,12 @@ use broker_coordinator::group::GroupCoordinator;
 use broker_coordinator::group::view::GroupView;
 use broker_tier::Tier;
 use broker_tier::backup::{MetadataKey, OffsetsKey, Series, list_metadata, list_offsets};
+use broker_tier::owner::OwnerState;
 use bytes::Bytes;
 use controller::image::tier::{BackupPosition, BucketOwner};
 use futures_util::future::join_all;
 
+use self::relay::Peers;
 use crate::error::RestoreError;
 use crate::format::{self, HighWatermarks};
 use crate::node::{CONCURRENT_REQUESTS_MAX, time_ms, topic_defaults};
@@ -44,24 +48,34 @@ struct Snapshot {
 }
 
 /// Starts the task that uploads backups at each `barnabas.tier.backup.interval.ms`.
-pub fn start_backups(tier: &Arc<Tier>, groups: GroupCoordinator) {
-    tier.supervise("backup", move |tier| run(tier, groups.clone()));
+pub fn start_backups(tier: &Arc<Tier>, groups: GroupCoordinator, peers: Peers) {
+    tier.supervise("backup", move |tier| run(tier, groups.clone(), peers.clone()));
 }
 
-async fn run(tier: Arc<Tier>, groups: GroupCoordinator) {
+async fn run(tier: Arc<Tier>, groups: GroupCoordinator, peers: Peers) {
     let (mut uploaded, mut last_owner) = (Uploaded::default(), None);
     loop {
-        let owner = tier.wait_for_owner().await;
+        let interval = tier.tier_config().backup_interval;
+        // A broker that has never reached the bucket still sends its offsets through another one.
+        let is_verified = tokio::time::timeout(interval, tier.wait_for_owner()).await.is_ok();
+        let Some(owner) = tier.image().tier.writing_owner() else { continue };
+        if matches!(tier.owner_state(), OwnerState::Fenced { .. } | OwnerState::RolledBack(_)) {
+            continue;
+        }
         if last_owner.replace(owner) != Some(owner) {
             uploaded = Uploaded::default();
         }
-        if let Err(error) = back_up_metadata(&tier, owner, &mut uploaded).await {
-            tier.record_error(None, &format!("the metadata backup failed: {error}"));
+        let metadata = back_up_metadata(&tier, owner, &mut uploaded).await.err();
+        let metadata = metadata.map(|error| format!("the metadata backup failed: {error}"));
+        let offsets = back_up_offsets(&tier, &groups, &peers, owner, &mut uploaded).await.err();
+        let offsets = offsets.map(|error| format!("the backup of the offsets failed: {error}"));
+        for error in metadata.iter().chain(&offsets) {
+            tier.record_error(None, error);
         }
-        if let Err(error) = back_up_offsets(&tier, &groups, owner, &mut uploaded).await {
-            tier.record_error(None, &format!("the backup of the offsets failed: {error}"));
+        tier.note_backup_pass(metadata, offsets);
+        if is_verified {
+            tokio::time::sleep(interval).await;
         }
-        tokio::time::sleep(tier.tier_config().backup_interval).await;
     }
 }
 
@@ -72,10 +86,10 @@ async fn back_up_metadata(
 ) -> Result<(), RestoreError> {
     let image = tier.image();
     let position = image.backup_position();
-    if broker_tier::collector(&image) != Some(tier.node_id())
+    if !tier.is_collector()
+        || tier.check_owner().is_err()
         || uploaded.metadata == Some(position)
-        || image.tier.confirmed_owner() != Some(owner)
-        || image.tier.restoring.is_some()
+        || image.tier.writing_owner() != Some(owner)
     {
         return Ok(());
     }
@@ -90,7 +104,7 @@ async fn back_up_metadata(
         let key = MetadataKey { generation, term, index, time_ms: time_ms(tier) };
         let defaults = topic_defaults(tier);
         let bytes = tier.blocking(move || format::encode_metadata(&image, defaults)).await?;
-        tier.bucket().put(&key.to_string(), bytes).await?;
+        tier.put_backup(key, bytes).await?;
         keys.push(key);
     }
     let (old, kept) = keys.split_at(keys.len().saturating_sub(BACKUPS_KEPT));
@@ -110,6 +124,7 @@ async fn back_up_metadata(
 async fn back_up_offsets(
     tier: &Arc<Tier>,
     groups: &GroupCoordinator,
+    peers: &Peers,
     owner: BucketOwner,
     uploaded: &mut Uploaded,
 ) -> Result<(), RestoreError> {
@@ -119,6 +134,25 @@ async fn back_up_offsets(
     if snapshots.is_empty() {
         return Ok(());
     }
+    let Err(error) = upload_all(tier, owner, &snapshots, uploaded).await else { return Ok(()) };
+    snapshots.retain(|new| uploaded.offsets.get(&new.series) != Some(&(new.epoch, new.hash)));
+    if !relay::send_all(tier, peers, owner, snapshots, uploaded).await {
+        return Err(error);
+    }
+    tier.record_error(
+        None,
+        &format!("another broker has uploaded the backup of the offsets: {error}"),
+    );
+    Ok(())
+}
+
+async fn upload_all(
+    tier: &Arc<Tier>,
+    owner: BucketOwner,
+    snapshots: &[Snapshot],
+    uploaded: &mut Uploaded,
+) -> Result<(), RestoreError> {
+    tier.check_owner()?;
     let keys = list_offsets(tier.bucket()).await?;
     verify(tier, owner).await?;
     let mut outcome = Ok(());

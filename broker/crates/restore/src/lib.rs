@@ -21,6 +21,7 @@ mod plan;
 mod restore;
 mod source;
 
+pub use self::backup::relay::{Peers, store_backup};
 pub use self::backup::start_backups;
 pub use self::error::RestoreError;
 pub use self::node::Node;

@@ -92,6 +92,11 @@ pub(crate) fn client_for(node: &NodeContext, id: BrokerId) -> Option<Client> {
     client_on(node, id, Link::Coordinators)
 }
 
+/// Returns the connections through which other brokers upload this broker's backups.
+pub(crate) fn backup_peers(node: Arc<NodeContext>) -> broker_restore::Peers {
+    Arc::new(move |id| client_on(&node, id, Link::Backups))
+}
+
 fn client_on(node: &NodeContext, id: BrokerId, link: Link) -> Option<Client> {
     if id == node.node_id {
         return None;

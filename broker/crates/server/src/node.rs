@@ -53,6 +53,8 @@ pub(crate) struct InterBrokerClients(pub(crate) Mutex<HashMap<(BrokerId, Link), 
 /// The purpose of a connection to another broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Link {
+    /// Backups that the other broker uploads, which wait for the object store.
+    Backups,
     Coordinators,
     /// Responses arrive in order, so a write that waits for a slow follower would delay the coordinators' requests.
     Produce,

@@ -1,7 +1,7 @@
 //! Garbage collection: deletes superseded manifests, uncommitted uploads, expired segments, and the objects of topics that
 //! were deleted or are no longer tiered.
 //!
-//! The active broker with the lowest ID collects for the whole cluster, so it needs no replica. Several collectors at
+//! One broker ([`Tier::is_collector`]) collects for the whole cluster, so it needs no replica. Several collectors at
 //! once are safe, because an object that is garbage in one image is garbage in every later one.
 //!
 //! The collector first observes the pointer of a partition, without any request. It deletes the objects that were
@@ -14,11 +14,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use broker_bucket::ObjectInfo;
-use controller::MetadataImage;
 use controller::command::TierCommand;
-use controller::image::features::TIER_VERSION;
 use futures_util::future::join_all;
-use protocol_codec::{BrokerId, Uuid};
+use protocol_codec::Uuid;
 use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, partition_prefix, topic_prefix};
 use tokio::time::{Instant, sleep};
 
@@ -38,20 +36,12 @@ pub(crate) async fn run(tier: Arc<Tier>) {
     let mut schedule = Schedule::default();
     loop {
         sleep(tier.tier_config().gc_interval).await;
-        if collector(&tier.image()) != Some(tier.node_id()) || tier.check_owner().is_err() {
+        if !tier.is_collector() || tier.check_owner().is_err() {
             schedule = Schedule::default();
         } else if let Err(error) = round(&tier, &mut schedule).await {
             tier.record_error(None, &format!("garbage collection failed: {error}"));
         }
     }
-}
-
-/// Returns the broker that collects garbage and backs up the metadata: the active one with the lowest ID that has a
-/// bucket. Brokers without one can join once no topic is tiered any more.
-pub fn collector(image: &MetadataImage) -> Option<BrokerId> {
-    let mut active = image.brokers.iter().filter(|broker| broker.is_active());
-    let found = active.find(|broker| broker.features.iter().any(|it| *it.name == *TIER_VERSION));
-    found.map(|broker| broker.id)
 }
 
 /// Collects all prefixes that are due. A failed prefix does not block the others, and the first error is returned.

@@ -10,6 +10,7 @@ pub mod backup;
 pub mod bootstrap;
 mod commits;
 mod compaction;
+mod duty;
 mod error;
 mod gc;
 mod leadership;
@@ -39,8 +40,8 @@ use storage::LogManager;
 use storage::remote::{Manifest, ObjectId};
 
 pub use compaction::CompactionStats;
+pub use duty::{BackupAge, brokers_with_bucket};
 pub use error::TierError;
-pub use gc::collector;
 pub use leadership::LedPartition;
 pub use manifests::ManifestCache;
 pub use status::TierStatus;
@@ -89,6 +90,7 @@ pub struct Tier {
     compaction: compaction::CompactionState,
     bootstrap_slots: bootstrap::DownloadSlots,
     owner: tokio::sync::watch::Sender<owner::OwnerState>,
+    backups: Mutex<duty::Backups>,
     upload_check: tokio::sync::Mutex<owner::UploadCheck>,
 }
 
@@ -128,6 +130,7 @@ impl Tier {
             compaction: compaction::CompactionState::default(),
             bootstrap_slots: bootstrap::DownloadSlots::default(),
             owner: tokio::sync::watch::Sender::default(),
+            backups: Mutex::default(),
             upload_check: tokio::sync::Mutex::default(),
         })
     }

@@ -190,6 +190,7 @@ impl Tier {
     /// Only a verified owner announces backups, so a cluster that was rolled back never catches up with the bucket.
     async fn check_backups(&self, owner: BucketOwner) -> Result<OwnerState, TierError> {
         let newest = newest_metadata(self.bucket(), owner.generation).await?;
+        self.note_listed_backup(newest);
         let unannounced =
             || newest.filter(|key| key.position() > self.image().tier.announced_backup);
         if unannounced().is_some() && !matches!(self.owner_state(), OwnerState::RolledBack(_)) {

@@ -13,6 +13,7 @@ use crate::commands::{run_cli, run_cli_until};
 
 mod changed_url;
 mod lagging_copy;
+mod takeover;
 
 const ORDERS: Partition<'_> = ("orders", 0);
 

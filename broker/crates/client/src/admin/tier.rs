@@ -24,6 +24,8 @@ pub enum TierRequest {
     /// Tests the broker's access to the bucket, and returns the cause of a failure or null. Needs Describe on the
     /// cluster.
     Probe,
+    /// Uploads a backup for a broker that cannot reach the bucket, and returns null. Needs ClusterAction.
+    StoreBackup(RelayedBackup),
     /// Verifies the first remote segment that ends after `offset`, and returns a [`VerifiedSegment`], or null if there
     /// is none. Needs Alter on the cluster, because downloads cost money and are not throttled.
     Verify { topic: String, partition: i32, offset: i64 },
@@ -40,6 +42,17 @@ impl JsonRequest for TierRequest {
     fn message(body: Bytes) -> Self::Message {
         tier::Request { body }
     }
+}
+
+/// A backup of offsets that one broker uploads for another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RelayedBackup {
+    /// The key of the object. The receiver replaces its sequence and its time.
+    pub key: String,
+    /// The object in Base64.
+    pub contents: String,
+    /// An empty backup is uploaded only to replace an earlier one.
+    pub is_empty: bool,
 }
 
 /// The result of verifying one remote segment, or a manifest that could not be read.

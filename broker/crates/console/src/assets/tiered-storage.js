@@ -24,8 +24,9 @@ const USAGE_COLUMNS = [
 const BROKER_COLUMNS = [{ key: "id", label: "Broker" }, ...USAGE_COLUMNS];
 const TOPIC_COLUMNS = [{ key: "name", label: "Topic", wrap: true, cell: ({ name }) => h("a", { href: topicUrl(name) }, name) }, ...USAGE_COLUMNS];
 
-function brokerNotice({ id, suspended, failing_partitions: failing, last_error: error }) {
+function brokerNotice({ id, suspended, overdue_backup: overdue, failing_partitions: failing, last_error: error }) {
   if (suspended) return notice("critical", `Broker ${id} does not upload: ${suspended}`);
+  if (overdue) return notice("critical", `A restore may lack recent changes: on broker ${id}, ${overdue}`);
   return error && notice(failing > 0 ? "critical" : "warning", `Last error on broker ${id}, at ${formatTime(error.time_ms)}: ${error.message}`);
 }
 

@@ -41,7 +41,7 @@ async fn execute(
     authorize(match request {
         TierRequest::Status | TierRequest::Probe => Operation::Describe,
         TierRequest::Restore { .. } | TierRequest::Verify { .. } => Operation::Alter,
-        TierRequest::RestoreOffsets(_) => Operation::ClusterAction,
+        TierRequest::RestoreOffsets(_) | TierRequest::StoreBackup(_) => Operation::ClusterAction,
     })?;
     let tier = match broker.tier() {
         Some(tier) => tier,
@@ -51,6 +51,10 @@ async fn execute(
     match request {
         TierRequest::Status => encode_body(&status::describe(tier)),
         TierRequest::Probe => encode_body(&tier.probe().await),
+        TierRequest::StoreBackup(backup) => {
+            broker_restore::store_backup(tier, backup).await.map_err(invalid)?;
+            encode_body(&())
+        }
         TierRequest::Verify { topic, partition, offset } => {
             encode_body(&status::verify(tier, &topic, partition, offset).await?)
         }

@@ -353,7 +353,8 @@ impl Node {
         background::start_replication(&self.broker, &self.epoch);
         if let Some(tier) = self.broker.tier() {
             tier.start();
-            broker_restore::start_backups(tier, self.broker.groups().clone());
+            let peers = crate::inter_broker::backup_peers(self.broker.node().clone());
+            broker_restore::start_backups(tier, self.broker.groups().clone(), peers);
         }
         initial_topics::start(&self.broker).await?;
         self.broker.readiness().track(self.broker.node(), self.broker.replicas());

@@ -54,6 +54,11 @@ fn evaluate(status: &TierStatus) -> Vec<Finding> {
     }
     for broker in &status.brokers {
         let id = broker.id;
+        if let Some(reason) = &broker.overdue_backup {
+            findings.push(problem(format!(
+                "a restore may lack recent changes: on broker {id}, {reason}"
+            )));
+        }
         if let Some(reason) = &broker.suspended {
             findings.push(problem(format!("broker {id} does not upload: {reason}")));
         } else if broker.usage.failing_partitions > 0 {

@@ -41,6 +41,8 @@ pub struct BrokerStatus {
     pub url: String,
     /// The reason why the broker does not write to the bucket, or `None` if this cluster owns it.
     pub suspended: Option<String>,
+    /// The age and the cause if a backup is overdue and the broker cannot upload it.
+    pub overdue_backup: Option<String>,
     /// The totals of the partitions that the broker leads.
     #[serde(flatten)]
     pub usage: Usage,

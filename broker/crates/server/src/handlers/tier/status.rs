@@ -13,6 +13,10 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
         id: tier.node_id().0,
         url: tier.bucket().url().to_owned(),
         suspended: tier.check_owner().err().map(|error| error.to_string()),
+        overdue_backup: tier.backup_age().and_then(|age| {
+            let seconds = age.metadata.max(age.offsets).as_secs();
+            Some(format!("the last confirmed backup is {seconds} s behind, and {}", age.error?))
+        }),
         failed_reads: tier.reader().stats().fetch_errors,
         last_error: status
             .last_error

@@ -1,0 +1,78 @@
+//! Uploads the offsets of a broker that cannot reach the bucket through another broker.
+//!
+//! Only the coordinator has the committed offsets in memory, so no other broker can take over their backup by itself.
+
+use std::sync::Arc;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_client::Client;
+use broker_client::admin::json_api::{decode_response, encode_request};
+use broker_client::admin::tier::{RelayedBackup, TierRequest};
+use broker_tier::backup::OffsetsKey;
+use broker_tier::{Tier, brokers_with_bucket};
+use controller::image::tier::BucketOwner;
+use protocol_codec::BrokerId;
+
+use super::{Snapshot, Uploaded, upload_all};
+use crate::error::RestoreError;
+
+/// The number of random brokers that one pass tries. It bounds the requests during an outage of the whole store.
+const PEERS_MAX: usize = 2;
+
+/// Returns a connection to another broker. Its requests can wait for the store, so no other task may share it.
+pub type Peers = Arc<dyn Fn(BrokerId) -> Option<Client> + Send + Sync>;
+
+/// Returns whether other brokers have uploaded all `snapshots`.
+pub(super) async fn send_all(
+    tier: &Tier,
+    peers: &Peers,
+    owner: BucketOwner,
+    mut snapshots: Vec<Snapshot>,
+    uploaded: &mut Uploaded,
+) -> bool {
+    let mut ids: Vec<BrokerId> =
+        brokers_with_bucket(&tier.image()).filter(|id| *id != tier.node_id()).collect();
+    ids.sort_by_cached_key(|_| tier.random());
+    for id in ids.into_iter().take(PEERS_MAX) {
+        let Some(client) = peers(id) else { continue };
+        while let Some(new) = snapshots.last() {
+            // A failed request may have been applied.
+            uploaded.offsets.remove(&new.series);
+            if let Err(error) = send(&client, owner, new).await {
+                tracing::debug!(broker = id.0, %error, "Failed to relay a backup of offsets");
+                break;
+            }
+            uploaded.offsets.insert(new.series, (new.epoch, new.hash));
+            snapshots.pop();
+        }
+    }
+    snapshots.is_empty()
+}
+
+async fn send(client: &Client, owner: BucketOwner, new: &Snapshot) -> Result<(), String> {
+    let Snapshot { series, epoch, is_empty, .. } = *new;
+    let key = OffsetsKey { generation: owner.generation, series, epoch, sequence: 0, time_ms: 0 };
+    let backup =
+        RelayedBackup { key: key.to_string(), contents: STANDARD.encode(&new.bytes), is_empty };
+    let request =
+        encode_request(&TierRequest::StoreBackup(backup)).map_err(|error| error.to_string())?;
+    let response = client.call(0, &request).await.map_err(|error| error.to_string())?;
+    decode_response(&response).map_err(|error| error.to_string())
+}
+
+/// Uploads the backup of another broker as the newest one of its series, unless that has a higher epoch.
+///
+/// # Errors
+/// The backup is malformed, this cluster does not own the bucket with its generation, or a request failed.
+pub async fn store_backup(tier: &Arc<Tier>, backup: RelayedBackup) -> Result<(), RestoreError> {
+    let (Some(key), Ok(bytes)) =
+        (OffsetsKey::parse(&backup.key), STANDARD.decode(&backup.contents))
+    else {
+        return Err(RestoreError::Internal("the backup has an invalid key or encoding".to_owned()));
+    };
+    let OffsetsKey { generation, series, epoch, .. } = key;
+    let owner = BucketOwner { generation, ..tier.check_owner()? };
+    let new = Snapshot { series, epoch, bytes: bytes.into(), hash: 0, is_empty: backup.is_empty };
+    upload_all(tier, owner, &[new], &mut Uploaded::default()).await
+}

@@ -1,0 +1,108 @@
+//! Tracks the age of the backups, and decides which broker backs up the metadata and collects garbage.
+//!
+//! The active broker with the lowest ID always does. The others see the newest backup in their ownership checks, and
+//! take over in the order of their IDs while it is overdue. A broker then continues until another one writes a newer
+//! backup. Any number of brokers can safely do both at once, so this needs no election and no wall clock.
+
+use std::time::Duration;
+
+use broker_bucket::BucketError;
+use bytes::Bytes;
+use controller::MetadataImage;
+use controller::image::features::TIER_VERSION;
+use controller::image::tier::{BackupPosition, BucketOwner};
+use protocol_codec::BrokerId;
+use tokio::time::Instant;
+
+use crate::Tier;
+use crate::backup::MetadataKey;
+
+/// This broker's knowledge of the backups of one owner.
+#[derive(Debug, Default)]
+pub(crate) struct Backups {
+    owner: Option<BucketOwner>,
+    /// The newest metadata backup in the last listing.
+    listed: Option<MetadataKey>,
+    /// The newest metadata backup that this broker has uploaded.
+    written: Option<MetadataKey>,
+    /// A position that no known backup includes, and the time at which it was first seen.
+    pending: Option<(BackupPosition, Instant)>,
+    /// The time at which the bucket last had the current offsets of this broker.
+    offsets_current_at: Option<Instant>,
+    error: Option<String>,
+}
+
+/// The time since this broker last knew each backup to be current. Neither exceeds the broker's uptime.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackupAge {
+    pub metadata: Duration,
+    /// Covers the groups that this broker coordinates.
+    pub offsets: Duration,
+    /// The cause if a backup is overdue and this broker's last attempt has failed.
+    pub error: Option<String>,
+}
+
+/// Returns the active brokers that have a bucket, by ID. Brokers without one can join while no topic is tiered.
+pub fn brokers_with_bucket(image: &MetadataImage) -> impl Iterator<Item = BrokerId> {
+    let active = image.brokers.iter().filter(|broker| broker.is_active());
+    active
+        .filter(|broker| broker.features.iter().any(|it| *it.name == *TIER_VERSION))
+        .map(|broker| broker.id)
+}
+
+impl Tier {
+    /// Returns whether this broker backs up the metadata and collects garbage.
+    pub fn is_collector(&self) -> bool {
+        let rank = brokers_with_bucket(&self.image()).position(|id| id == self.node_id());
+        let (Some(rank), Some(age)) = (rank, self.backup_age()) else { return false };
+        let backups = self.backups.lock();
+        let wrote_newest = backups.written.is_some() && backups.written >= backups.listed;
+        rank == 0 || wrote_newest || age.metadata > self.takeover_delay(rank as u32)
+    }
+
+    /// Leaves the first broker two attempts, each later one another, and this broker the time to list their result.
+    fn takeover_delay(&self, rank: u32) -> Duration {
+        let config = self.tier_config();
+        config.backup_interval.saturating_mul(rank + 1).saturating_add(config.task_interval)
+    }
+
+    /// Returns the age of the backups, or `None` if the cluster has no bucket to write to. It sends no request.
+    pub fn backup_age(&self) -> Option<BackupAge> {
+        let (mut backups, image, now) = (self.backups.lock(), self.image(), Instant::now());
+        let owner = image.tier.writing_owner()?;
+        if backups.owner.replace(owner).is_some_and(|previous| previous != owner) {
+            *backups = Backups { owner: Some(owner), ..Backups::default() };
+        }
+        let newest = backups.listed.max(backups.written).map(MetadataKey::position);
+        let mut candidates = backups.pending.into_iter().chain([(image.backup_position(), now)]);
+        backups.pending = candidates.find(|(position, _)| Some(*position) > newest);
+        let metadata = backups.pending.map_or(Duration::ZERO, |(_, since)| now - since);
+        let offsets = now - *backups.offsets_current_at.get_or_insert(now);
+        let error =
+            backups.error.clone().filter(|_| metadata.max(offsets) > self.takeover_delay(1));
+        Some(BackupAge { metadata, offsets, error })
+    }
+
+    pub(crate) fn note_listed_backup(&self, newest: Option<MetadataKey>) {
+        self.backups.lock().listed = newest;
+    }
+
+    /// Uploads a metadata backup. Announce it first.
+    ///
+    /// # Errors
+    /// The request failed.
+    pub async fn put_backup(&self, key: MetadataKey, bytes: Bytes) -> Result<(), BucketError> {
+        self.bucket().put(&key.to_string(), bytes).await?;
+        self.backups.lock().written = Some(key);
+        Ok(())
+    }
+
+    /// Records the results of one pass of the backup task. Each is the cause of a failure, or `None`.
+    pub fn note_backup_pass(&self, metadata: Option<String>, offsets: Option<String>) {
+        let mut backups = self.backups.lock();
+        if offsets.is_none() {
+            backups.offsets_current_at = Some(Instant::now());
+        }
+        backups.error = metadata.or(offsets);
+    }
+}
