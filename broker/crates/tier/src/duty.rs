@@ -30,6 +30,8 @@ pub(crate) struct Backups {
     /// The time at which the bucket last had the current offsets of this broker.
     offsets_current_at: Option<Instant>,
     error: Option<String>,
+    /// Whether the upload of a metadata backup has failed since the last successful pass.
+    pub(crate) is_put_failing: bool,
 }
 
 /// The time since this broker last knew each backup to be current. Neither exceeds the broker's uptime.
@@ -92,9 +94,10 @@ impl Tier {
     /// # Errors
     /// The request failed.
     pub async fn put_backup(&self, key: MetadataKey, bytes: Bytes) -> Result<(), BucketError> {
-        self.bucket().put(&key.to_string(), bytes).await?;
-        self.backups.lock().written = Some(key);
-        Ok(())
+        let result = self.bucket().put(&key.to_string(), bytes).await;
+        let mut backups = self.backups.lock();
+        backups.is_put_failing = result.is_err();
+        result.map(|()| backups.written = Some(key))
     }
 
     /// Records the results of one pass of the backup task. Each is the cause of a failure, or `None`.
@@ -103,6 +106,7 @@ impl Tier {
         if offsets.is_none() {
             backups.offsets_current_at = Some(Instant::now());
         }
+        backups.is_put_failing &= metadata.is_some();
         backups.error = metadata.or(offsets);
     }
 }

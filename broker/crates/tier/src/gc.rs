@@ -7,6 +7,9 @@
 //! The collector first observes the pointer of a partition, without any request. It deletes the objects that were
 //! garbage at that moment once the grace period has passed and the bucket has a backup of that or a later image. Running
 //! reads and a restore therefore never need a deleted object.
+//!
+//! A full bucket accepts no backup until objects are deleted. While the upload of the backup fails, the collector
+//! therefore waits only for the grace period. A restore then finds the newer manifests, and omits the deleted records.
 
 mod schedule;
 
@@ -55,13 +58,13 @@ async fn round(tier: &Tier, schedule: &mut Schedule) -> Result<(), TierError> {
     }
     // A restore writes its marker and then reads the newest backup. If the marker is not there after this listing, the
     // restore reads this backup or a later one.
-    let Some(backup) = newest_metadata(tier.bucket(), owner.generation).await? else {
-        return Ok(());
-    };
+    let backup = newest_metadata(tier.bucket(), owner.generation).await?;
     if tier.verify_owner().await? != owner {
         return Ok(());
     }
-    due.retain(|it| it.position <= backup.position());
+    if !tier.backups.lock().is_put_failing {
+        due.retain(|it| backup.is_some_and(|backup| it.position <= backup.position()));
+    }
     let mut first_error = None;
     for chunk in due.chunks(CONCURRENT_PREFIXES_MAX) {
         tier.check_owner()?;
@@ -128,7 +131,9 @@ async fn collect_topic(tier: &Tier, topic_id: Uuid) -> Result<usize, TierError> 
 /// An object enters a manifest only with the commit that has the object's version and leader epoch. The controller
 /// rejects that commit once the pointer has reached this version, or the partition has a higher leader epoch.
 fn garbage(objects: Vec<ObjectInfo>, observed: Observed, manifest: &Manifest) -> Vec<String> {
-    let segments: BTreeSet<ObjectId> = manifest.segments.iter().map(|segment| segment.id).collect();
+    // A full bucket has no space for a manifest without the expired segments.
+    let retained = manifest.segments_from(observed.start_offset);
+    let segments: BTreeSet<ObjectId> = retained.iter().map(|segment| segment.id).collect();
     let is_garbage = |ObjectKey { id, kind, .. }| {
         let is_referenced = match kind {
             ObjectKind::Manifest => observed.manifest == Some(id),
@@ -147,7 +152,11 @@ async fn delete(
     partition: Option<PartitionKey>,
     keys: &[String],
 ) -> Result<usize, TierError> {
-    for chunk in keys.chunks(KEYS_PER_DELETE_MAX) {
+    // The manifests go last, because a restore rejects segments that have none.
+    let is_part =
+        |key: &String| ObjectKey::parse(key).is_some_and(|it| it.kind != ObjectKind::Manifest);
+    let (parts, manifests): (Vec<_>, Vec<_>) = keys.iter().cloned().partition(is_part);
+    for chunk in parts.chunks(KEYS_PER_DELETE_MAX).chain(manifests.chunks(KEYS_PER_DELETE_MAX)) {
         let result = tier.bucket().delete(chunk).await;
         tier.record_deletes(partition, 1, u64::from(result.is_err()));
         result?;

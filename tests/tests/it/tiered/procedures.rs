@@ -12,6 +12,7 @@ use super::*;
 use crate::commands::{run_cli, run_cli_until};
 
 mod changed_url;
+mod full_bucket;
 mod lagging_copy;
 mod takeover;
 

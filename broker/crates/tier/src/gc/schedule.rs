@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use controller::MetadataImage;
 use controller::image::tier::{BackupPosition, BucketOwner};
-use protocol_codec::{LeaderEpoch, Uuid};
+use protocol_codec::{LeaderEpoch, Offset, Uuid};
 use storage::remote::ObjectId;
 use tokio::time::Instant;
 
@@ -30,6 +30,7 @@ pub(super) struct Observed {
     pub(super) version: u64,
     pub(super) manifest: Option<ObjectId>,
     pub(super) leader_epoch: LeaderEpoch,
+    pub(super) start_offset: Offset,
 }
 
 /// The observation of a target at one moment.
@@ -82,14 +83,23 @@ impl Schedule {
                 if is_tiered || image.tier.pointers.contains_key(&key) {
                     let pointer = image.tier.pointer(key);
                     let (version, manifest) = (pointer.version, pointer.manifest);
-                    let leader_epoch = partition.leader_epoch;
-                    observe(Target::Partition(key), Observed { version, manifest, leader_epoch });
+                    let (leader_epoch, start_offset) =
+                        (partition.leader_epoch, pointer.start_offset);
+                    observe(
+                        Target::Partition(key),
+                        Observed { version, manifest, leader_epoch, start_offset },
+                    );
                 }
             }
         }
         for topic_id in &image.tier.deleted_topics {
             if image.topics.by_id(topic_id).is_none() {
-                let unused = Observed { version: 0, manifest: None, leader_epoch: LeaderEpoch(0) };
+                let unused = Observed {
+                    version: 0,
+                    manifest: None,
+                    leader_epoch: LeaderEpoch(0),
+                    start_offset: Offset::ZERO,
+                };
                 observe(Target::DeletedTopic(*topic_id), unused);
             }
         }

@@ -7,7 +7,7 @@ use broker_bucket::testing::{Fault, Operation, Request};
 use bytes::Bytes;
 use controller::Command;
 use controller::command::TopicRef;
-use protocol_codec::LeaderEpoch;
+use protocol_codec::{LeaderEpoch, Offset};
 
 use super::schedule::SWEEP_ROUNDS;
 use super::*;
@@ -63,7 +63,12 @@ async fn only_objects_that_can_never_be_committed_are_garbage() {
     let broker = TestBroker::start(1, &CONFIGS).await;
     upload_twice(&broker).await;
     let (manifest, current) = (broker.manifest(0), broker.pointer(0).manifest.unwrap());
-    let observed = Observed { version: 2, manifest: Some(current), leader_epoch: LeaderEpoch(5) };
+    let observed = Observed {
+        version: 2,
+        manifest: Some(current),
+        leader_epoch: LeaderEpoch(5),
+        start_offset: Offset::ZERO,
+    };
     let part = |id: ObjectId| id.part_key(Uuid::ONE, 0, 3);
     for (key, is_garbage, reason) in [
         (current.manifest_key(Uuid::ONE, 0), false, "the current manifest"),
@@ -125,6 +130,20 @@ async fn failed_uploads_and_expired_segments_are_deleted_despite_faults() {
     broker.configure(&[("retention.ms", "1")]);
     broker.wait_until("all segments expire", || broker.manifest(0).segments.is_empty()).await;
     wait_until_collected(&broker).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retries_of_a_segment_that_does_not_fit_leave_no_parts() {
+    let broker = TestBroker::start(1, &CONFIGS).await;
+    broker.store.set_hook(
+        |request: &Request| {
+            if request.key.ends_with(".1") { Fault::Fail } else { Fault::None }
+        },
+    );
+    broker.append_segment(0, 34, &vec![0; 1_000_000]);
+    broker.wait_until("two uploads fail", || broker.tier.status().counters.copy_errors == 2).await;
+    assert!(broker.tier.status().counters.copy_bytes > 0);
+    assert_eq!(objects(&broker), BTreeSet::new());
 }
 
 #[tokio::test(start_paused = true)]

@@ -85,7 +85,24 @@ impl ManifestWriter {
     /// # Errors
     /// The log is unreadable or corrupt, a request failed repeatedly, or this broker is no longer the leader.
     pub async fn write_segment(&self, export: Export) -> Result<RemoteSegment, TierError> {
-        let (id, export) = (self.new_object_id(), Arc::new(export));
+        let (id, last_part) = (self.new_object_id(), (export.size() / PART_BYTES) as u32);
+        let result = self.write_parts(id, Arc::new(export)).await;
+        // Garbage collection keeps these parts until the next commit, so retries would use up any freed space.
+        if last_part > 0 && matches!(result, Err(TierError::Bucket(_))) {
+            let key = self.partition.key;
+            let parts: Vec<String> =
+                (0..=last_part).map(|n| id.part_key(key.0, key.1, n)).collect();
+            let deleted = self.tier.bucket().delete(&parts).await;
+            self.tier.record_deletes(Some(key), 1, u64::from(deleted.is_err()));
+        }
+        result
+    }
+
+    async fn write_parts(
+        &self,
+        id: ObjectId,
+        export: Arc<Export>,
+    ) -> Result<RemoteSegment, TierError> {
         let mut builder = FooterBuilder::new(id, export.base_offset);
         let (mut puts, mut index) = (Puts::new(), 0_u32);
         loop {

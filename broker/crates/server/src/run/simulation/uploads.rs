@@ -30,8 +30,8 @@ pub(super) struct Uploads {
     /// The batches that `read_committed` returns, according to the footers.
     pub(super) visible: Vec<Batch>,
     segments: BTreeSet<ObjectId>,
-    /// The keys that each committed manifest needs, including its own.
-    keys: BTreeMap<ObjectId, Vec<String>>,
+    /// The keys that each committed manifest needs, including its own, and the start offset that ends this need.
+    keys: BTreeMap<ObjectId, Vec<(String, Offset)>>,
 }
 
 impl Uploads {
@@ -47,9 +47,10 @@ impl Uploads {
         &self.batches[..self.batches.partition_point(|batch| batch.offset < start)]
     }
 
-    fn keys_of(&self, pointer: &ManifestPointer) -> &[String] {
+    fn keys_of(&self, pointer: &ManifestPointer) -> Vec<String> {
         // A manifest is unknown only after its commit has failed the run.
-        pointer.manifest.and_then(|id| self.keys.get(&id)).map_or(&[], Vec::as_slice)
+        let keys = pointer.manifest.and_then(|id| self.keys.get(&id)).into_iter().flatten();
+        keys.filter(|(_, end)| *end > pointer.start_offset).map(|(key, _)| key.clone()).collect()
     }
 }
 
@@ -78,8 +79,8 @@ impl World {
     ) -> Result<(), String> {
         let mut ledger = self.ledgers[partition].borrow_mut();
         if let Some(manifest_id) = pointer.manifest {
-            let mut keys = vec![manifest_id.manifest_key(id.0, id.1)];
-            let manifest = Manifest::decode(&self.object(&keys[0])?).unwrap();
+            let mut keys = vec![(manifest_id.manifest_key(id.0, id.1), Offset(i64::MAX))];
+            let manifest = Manifest::decode(&self.object(&keys[0].0)?).unwrap();
             let mut next = manifest.segments.first().map(|first| first.base_offset);
             if pointer.has_records() && next.is_none_or(|base| base > pointer.start_offset) {
                 return Err(format!("has its first segment at {next:?}"));
@@ -93,7 +94,7 @@ impl World {
                 if ledger.uploads.segments.insert(segment.id) {
                     self.add_segment(&mut ledger.uploads, segment, &parts)?;
                 }
-                keys.extend(parts);
+                keys.extend(parts.into_iter().map(|key| (key, segment.end_offset)));
             }
             if pointer.has_records() && next != Some(pointer.end_offset) {
                 return Err(format!("has a manifest that ends at {next:?}"));
