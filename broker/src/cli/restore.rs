@@ -1,9 +1,10 @@
 //! `barnabas restore`: restores a lost cluster from its bucket into a new one. A broker does the work.
 
 use std::fmt::Write as _;
+use std::io::{self, Write as _};
 use std::time::Duration;
 
-use broker_client::admin::tier::{self, RestoreReport, TopicReport};
+use broker_client::admin::tier::{self, RestoreMode, RestoreReport, TopicReport};
 use broker_client::cluster::{Cluster, ClusterError};
 use clap::Args;
 use protocol_codec::ErrorCode;
@@ -18,13 +19,24 @@ use super::zone::ZoneArgs;
 /// The minimum timeout of the restore request, whose duration grows with the number of partitions.
 const RESTORE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-const PROMPT: &str = "Restore this backup? If the previous cluster is still running, it permanently \
+const PROMPT: &str = "Restore this backup? The previous cluster permanently \
                       loses the ability to write to the bucket.";
+
+const READ_ONLY_PROMPT: &str = "Restore this backup? This cluster can never write to the bucket.";
+
+const WAIT_NOTICE: &str =
+    "Checking that the previous cluster has stopped, which takes about a minute by default.";
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
     /// The bucket of the lost cluster. It must equal barnabas.tier.url of the new cluster.
     url: String,
+    /// Rehearse the restore. The new cluster serves the records, but never changes the bucket.
+    #[arg(long)]
+    read_only: bool,
+    /// Skip the check that the previous cluster has stopped, and fence it even if it is running.
+    #[arg(long, conflicts_with = "read_only")]
+    force: bool,
     #[command(flatten)]
     consent: ConfirmArgs,
     #[command(flatten)]
@@ -44,15 +56,23 @@ impl RestoreArgs {
     }
 
     async fn restore(&self, cluster: &Cluster) -> Result<(), Failure> {
+        let (mode, prompt) = match (self.read_only, self.force) {
+            (true, _) => (RestoreMode::ReadOnly, READ_ONLY_PROMPT),
+            (false, true) => (RestoreMode::Force, PROMPT),
+            (false, false) => (RestoreMode::TakeOver, PROMPT),
+        };
         let mut preview = None;
         if !self.consent.is_confirmed() {
-            let report = tier::restore(cluster, &self.url, true).await.map_err(failure)?;
-            if !self.consent.confirm(&report, &self.output, PROMPT)? {
+            let report = tier::restore(cluster, &self.url, true, mode).await.map_err(failure)?;
+            if !self.consent.confirm(&report, &self.output, prompt)? {
                 return Ok(());
             }
             preview = Some(report);
         }
-        let report = tier::restore(cluster, &self.url, false).await.map_err(failure)?;
+        if mode == RestoreMode::TakeOver {
+            writeln!(io::stderr(), "{WAIT_NOTICE}")?;
+        }
+        let report = tier::restore(cluster, &self.url, false, mode).await.map_err(failure)?;
         if preview.as_ref() != Some(&report) {
             self.output.show(&report)?;
         }

@@ -88,6 +88,12 @@ pub struct BucketOwner {
     pub id: Uuid,
 }
 
+impl BucketOwner {
+    /// The owner of a cluster that was restored read-only. No marker has it, so a release that does not know this value
+    /// rejects the bucket too.
+    pub const READ_ONLY: Self = Self { generation: 0, id: Uuid::ZERO };
+}
+
 /// The last log entry in a metadata backup. The term is compared first, because an unsafe recovery can lower the index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BackupPosition {
@@ -140,7 +146,12 @@ impl TierImage {
 
     /// Returns the owner if the metadata allows uploads, backups and garbage collection.
     pub fn writing_owner(&self) -> Option<BucketOwner> {
-        self.confirmed_owner().filter(|_| self.restoring.is_none())
+        self.confirmed_owner().filter(|_| self.restoring.is_none() && !self.is_read_only())
+    }
+
+    /// Returns whether the cluster was restored read-only. It then stays so.
+    pub fn is_read_only(&self) -> bool {
+        self.owner == Some(BucketOwner::READ_ONLY)
     }
 
     /// Returns whether any pointer references an object. Takes linear time if none does.

@@ -52,6 +52,9 @@ fn begin(
 ) -> Result<(), ApiError> {
     match (image.tier.confirmed_owner(), &image.tier.restoring) {
         (None, _) => {}
+        (Some(BucketOwner::READ_ONLY), _) if owner != BucketOwner::READ_ONLY => {
+            return Err(concurrent_restore());
+        }
         (Some(current), Some(started)) if started == backup && current <= owner => {}
         (Some(_), _) => return Err(concurrent_restore()),
     }

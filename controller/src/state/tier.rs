@@ -160,6 +160,9 @@ fn set_owner(
     if tier.restoring.is_some() {
         return conflict("A restore is in progress.");
     }
+    if tier.is_read_only() {
+        return conflict("The cluster was restored read-only.");
+    }
     let is_same = tier.owner == Some(owner);
     if !is_same && tier.has_manifests() {
         return conflict("The cluster has committed data to another bucket.");

@@ -1,5 +1,6 @@
 //! The handle through which all requests to the object store are sent.
 
+use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,24 +40,59 @@ pub struct BucketStats {
 
 /// The objects below one URL. Every request fails once it makes no progress for the timeout, and callers retry with
 /// backoff.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Bucket {
     url: Arc<str>,
     backend: Arc<dyn Backend>,
     timeout: Duration,
     stats: Arc<Mutex<BucketStats>>,
+    is_read_only: Arc<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl fmt::Debug for Bucket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Bucket")
+            .field("url", &self.url)
+            .field("backend", &self.backend)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Bucket {
     /// Wraps a backend. `url` appears in error messages.
     pub fn new(url: &str, backend: Arc<dyn Backend>) -> Self {
-        Self { url: url.into(), backend, timeout: DEFAULT_TIMEOUT, stats: Arc::default() }
+        Self {
+            url: url.into(),
+            backend,
+            timeout: DEFAULT_TIMEOUT,
+            stats: Arc::default(),
+            is_read_only: Arc::new(|| false),
+        }
     }
 
     /// Sets the time after which a request without progress fails.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
+    }
+
+    /// Makes every upload and deletion fail without a request while `condition` holds. Later clones share it.
+    #[must_use]
+    pub fn read_only_while(self, condition: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self { is_read_only: Arc::new(condition), ..self }
+    }
+
+    /// Returns whether the condition of [`Bucket::read_only_while`] holds.
+    pub fn is_read_only(&self) -> bool {
+        (self.is_read_only)()
+    }
+
+    fn check_writable(&self, key: &str) -> Result<(), BucketError> {
+        if !self.is_read_only() {
+            return Ok(());
+        }
+        let error = BucketError::new(ErrorKind::Permission, "this cluster only reads the bucket");
+        Err(error.during(format_args!("change {}/{key}", self.url)))
     }
 
     /// Returns the URL, which contains no credentials.
@@ -74,6 +110,7 @@ impl Bucket {
     /// # Errors
     /// The request failed. The object may still appear, even later.
     pub async fn put(&self, key: &str, data: Bytes) -> Result<(), BucketError> {
+        self.check_writable(key)?;
         let size = data.len() as u64;
         let timeout = self.timeout + Duration::from_secs(size / MIN_UPLOAD_BYTES_PER_SECOND);
         let sent = self.send(|stats| &mut stats.put, timeout, |_| self.backend.put(key, data));
@@ -141,6 +178,7 @@ impl Bucket {
     /// A request failed. Any subset of the objects may have been deleted.
     pub async fn delete(&self, keys: &[String]) -> Result<(), BucketError> {
         let Some((first, others)) = keys.split_first() else { return Ok(()) };
+        self.check_writable(first)?;
         let request = |progress| self.backend.delete(keys, progress);
         let deleted = self.send(|stats| &mut stats.delete, self.timeout, request).await;
         deleted.map_err(|error| match others.len() {

@@ -10,11 +10,14 @@ use crate::error::{BucketError, ErrorKind};
 const CONTENTS: &[u8] = b"Barnabas wrote this object to test the bucket. It can be deleted.\n";
 
 impl Bucket {
-    /// Writes, reads, lists and deletes one small object under `probe/`.
+    /// Writes, reads, lists and deletes one small object under `probe/`. A read-only bucket is only listed.
     ///
     /// # Errors
     /// The first step that failed, with its cause and the fix.
     pub async fn probe(&self) -> Result<(), BucketError> {
+        if self.is_read_only() {
+            return self.list("probe/").await.map(drop);
+        }
         let key = format!("probe/{:016x}", RandomState::new().hash_one(self.url()));
         self.put(&key, Bytes::from_static(CONTENTS)).await?;
         let checked = self.check_visible(&key).await;

@@ -102,8 +102,11 @@ async fn back_up_metadata(
             tier.announce_backup(position).await?;
         }
         let key = MetadataKey { generation, term, index, time_ms: time_ms(tier) };
-        let defaults = topic_defaults(tier);
-        let bytes = tier.blocking(move || format::encode_metadata(&image, defaults)).await?;
+        let header = format::MetadataHeader {
+            topic_defaults: topic_defaults(tier),
+            owner_check_interval_ms: Some(tier.tier_config().task_interval.as_millis() as u64),
+        };
+        let bytes = tier.blocking(move || format::encode_metadata(&image, &header)).await?;
         tier.put_backup(key, bytes).await?;
         keys.push(key);
     }

@@ -26,6 +26,21 @@ pub enum RestoreError {
     )]
     NoBackup { url: String },
     #[error(
+        "the cluster that owns {url} is still running. To rehearse a restore, pass --read-only. To replace that \
+         cluster, stop it first, or pass --force to fence it permanently"
+    )]
+    OwnerRunning { url: String },
+    #[error(
+        "an older release wrote the backup, so the restore cannot check whether its cluster is still running. To \
+         rehearse a restore, pass --read-only. If that cluster has stopped, pass --force"
+    )]
+    OwnerUnknown,
+    #[error(
+        "a restore of this cluster was started {0} --read-only, which cannot be changed. Repeat that command, or \
+         start a cluster with empty disks"
+    )]
+    OtherMode(&'static str),
+    #[error(
         "the backup {key} cannot be read: {reason}. To restore an earlier backup, move this object out of the bucket \
          and run the command again"
     )]

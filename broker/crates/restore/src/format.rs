@@ -27,27 +27,30 @@ pub(crate) type TopicDefaults = BTreeMap<String, String>;
 /// The topic ID, the partition index and the high watermark of partitions.
 pub(crate) type HighWatermarks = Vec<(Uuid, i32, i64)>;
 
-#[derive(Serialize, Deserialize)]
-struct MetadataHeader {
-    topic_defaults: TopicDefaults,
+/// The configs of the broker that wrote a metadata backup.
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MetadataHeader {
+    pub(crate) topic_defaults: TopicDefaults,
+    /// The time between two ownership checks. `None` if the broker does not respond to challenges.
+    pub(crate) owner_check_interval_ms: Option<u64>,
 }
 
 /// Encodes a metadata backup.
 pub(crate) fn encode_metadata(
     image: &MetadataImage,
-    topic_defaults: TopicDefaults,
+    header: &MetadataHeader,
 ) -> Result<Bytes, RestoreError> {
-    encode_with(&MetadataHeader { topic_defaults }, &snapshot::encode(image))
+    encode_with(header, &snapshot::encode(image))
 }
 
 /// Decodes the metadata backup with this key.
 pub(crate) fn decode_metadata(
     key: &str,
     bytes: &[u8],
-) -> Result<(MetadataImage, TopicDefaults), RestoreError> {
+) -> Result<(MetadataImage, MetadataHeader), RestoreError> {
     let (header, attachment): (MetadataHeader, _) = split(bytes).map_err(|e| corrupt(key, e))?;
     let image = snapshot::decode(attachment).map_err(|error| corrupt(key, error.to_string()))?;
-    Ok((image, header.topic_defaults))
+    Ok((image, header))
 }
 
 /// Encodes a backup of offsets.
@@ -101,8 +104,9 @@ mod tests {
     fn every_bit_flip_and_truncation_is_detected() {
         let defaults = TopicDefaults::from([("retention.ms".to_owned(), "-1".to_owned())]);
         let image = MetadataImage { cluster_id: Some("c".into()), ..MetadataImage::default() };
-        let bytes = encode_metadata(&image, defaults.clone()).unwrap();
-        assert_eq!(decode_metadata("k", &bytes).unwrap(), (image, defaults));
+        let header = MetadataHeader { topic_defaults: defaults, owner_check_interval_ms: Some(1) };
+        let bytes = encode_metadata(&image, &header).unwrap();
+        assert_eq!(decode_metadata("k", &bytes).unwrap(), (image, header));
         for bit in 0..bytes.len() * 8 {
             let mut flipped = bytes.to_vec();
             flipped[bit / 8] ^= 1 << (bit % 8);

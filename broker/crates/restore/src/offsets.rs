@@ -69,7 +69,9 @@ pub(crate) async fn restore(
             _ => sleep(RETRY_BACKOFF).await,
         }
     }
-    back_up(node.tier, groups, generation).await?;
+    if !node.tier.bucket().is_read_only() {
+        back_up(node.tier, groups, generation).await?;
+    }
     Ok((!rejected.is_empty()).then(|| {
         format!(
             "The offsets of these groups were not restored, usually because the group already has members: {}. Stop \

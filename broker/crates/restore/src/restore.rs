@@ -1,16 +1,19 @@
 //! The sequence of a restore. Every step can be repeated, so the same request continues after a failure.
 //!
-//! 1. Read the backups and check the cluster. A rejection here leaves the previous cluster undisturbed.
+//! 1. Read the backups and check the cluster, and that the previous one has stopped. A rejection here changes nothing.
 //! 2. Write the next `owner/` marker, and read the backups again, which the previous cluster can no longer invalidate.
+//!    A read-only restore writes no marker.
 //! 3. Record the backup's key in the metadata. Uploads, backups and garbage collection wait until step 6.
 //! 4. Restore the configs, the quotas and the ACLs of topics and groups, so that no topic exists without them.
 //! 5. Restore the topics, the committed offsets and the users.
 //! 6. Restore the ACLs of the cluster and end the restore in one step, because they can deny the operator another try.
 
-use broker_client::admin::tier::RestoreReport;
+use std::time::Duration;
+
+use broker_client::admin::tier::{RestoreMode, RestoreReport};
 use broker_security::standard::Requester;
 use broker_tier::Tier;
-use broker_tier::owner::{read_markers, take_over};
+use broker_tier::owner::{is_owner_running, read_markers, take_over};
 use controller::command::{Restore, RestoreStep, RestoredTopic};
 use controller::image::configs::ConfigResource;
 use controller::image::tier::BucketOwner;
@@ -34,6 +37,7 @@ pub async fn restore(
     node: &Node<'_>,
     url: &str,
     dry_run: bool,
+    mode: RestoreMode,
     operator: Requester<'_>,
 ) -> Result<RestoreReport, RestoreError> {
     let tier = node.tier;
@@ -44,10 +48,19 @@ pub async fn restore(
     }
     let before = tier.image();
     let backup = read_and_check(tier).await?;
+    let was_read_only = before.tier.is_read_only();
+    if before.tier.restoring.is_some() && was_read_only != (mode == RestoreMode::ReadOnly) {
+        return Err(RestoreError::OtherMode(if was_read_only { "with" } else { "without" }));
+    }
     let mut report = if dry_run {
         preview(tier, &backup).await?
     } else {
-        let result = execute(node).await;
+        if mode == RestoreMode::TakeOver && before.tier.restoring.is_none() {
+            // This rejects unusable manifests before the previous cluster is fenced.
+            preview(tier, &backup).await?;
+            check_owner_stopped(tier, &backup).await?;
+        }
+        let result = execute(node, mode == RestoreMode::ReadOnly).await;
         result.map_err(|error| RestoreError::Incomplete(Box::new(error)))?
     };
     report.is_resumed = before.tier.restoring.is_some();
@@ -78,6 +91,16 @@ fn check_not_owner(tier: &Tier, image: &MetadataImage) -> Result<(), RestoreErro
     Ok(())
 }
 
+async fn check_owner_stopped(tier: &Tier, backup: &Backup) -> Result<(), RestoreError> {
+    let interval_ms = backup.owner_check_interval_ms.ok_or(RestoreError::OwnerUnknown)?;
+    if is_owner_running(tier.bucket(), tier.random_uuid(), Duration::from_millis(interval_ms))
+        .await?
+    {
+        return Err(RestoreError::OwnerRunning { url: tier.bucket().url().to_owned() });
+    }
+    Ok(())
+}
+
 async fn preview(tier: &Tier, backup: &Backup) -> Result<RestoreReport, RestoreError> {
     let manifests = &read_manifests(tier.bucket(), &backup.image).await?;
     let mut defaults = topic_defaults(tier);
@@ -92,9 +115,9 @@ async fn preview(tier: &Tier, backup: &Backup) -> Result<RestoreReport, RestoreE
     Ok(Inputs { backup, manifests, current, topic_defaults: &defaults, generation }.plan()?.report)
 }
 
-async fn execute(node: &Node<'_>) -> Result<RestoreReport, RestoreError> {
+async fn execute(node: &Node<'_>, is_read_only: bool) -> Result<RestoreReport, RestoreError> {
     let (tier, controller) = (&**node.tier, node.tier.controller());
-    let owner = fence(tier).await?;
+    let owner = if is_read_only { BucketOwner::READ_ONLY } else { fence(tier).await? };
     let backup = &read_and_check(tier).await?;
     let begin = RestoreStep::Begin {
         backup: backup.key.to_string().into(),
@@ -119,7 +142,7 @@ async fn execute(node: &Node<'_>) -> Result<RestoreReport, RestoreError> {
     report.warnings.extend(offsets::restore(node, &groups, generation).await?);
     access::restore_users(controller, &backup.image).await?;
 
-    if read_markers(tier.bucket()).await?.last() != Some(&owner) {
+    if !is_read_only && read_markers(tier.bucket()).await?.last() != Some(&owner) {
         return Err(RestoreError::TakenOver { url: tier.bucket().url().to_owned() });
     }
     submit(tier, owner, RestoreStep::Finish { acls: access::acls(&backup.image, true) }).await?;

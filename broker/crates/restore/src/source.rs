@@ -20,6 +20,7 @@ use crate::node::CONCURRENT_REQUESTS_MAX;
 #[derive(Debug)]
 pub(crate) struct Backup {
     pub(crate) key: MetadataKey,
+    pub(crate) owner_check_interval_ms: Option<u64>,
     pub(crate) image: MetadataImage,
     pub(crate) topic_defaults: TopicDefaults,
     pub(crate) groups: Vec<GroupOffsets>,
@@ -54,11 +55,12 @@ pub(crate) async fn read_backup(
         return Err(RestoreError::TakenOver { url: url() });
     }
     let name = key.to_string();
-    let (image, topic_defaults) = format::decode_metadata(&name, &bucket.get(&name).await?)?;
+    let (image, header) = format::decode_metadata(&name, &bucket.get(&name).await?)?;
     let mut backup = Backup {
         key,
+        owner_check_interval_ms: header.owner_check_interval_ms,
         image,
-        topic_defaults,
+        topic_defaults: header.topic_defaults,
         groups: Vec::new(),
         offsets_time_ms: None,
         high_watermarks: BTreeMap::new(),

@@ -96,7 +96,10 @@ pub struct Tier {
 
 impl Tier {
     /// Creates the tier. It starts no task and sends no request.
-    pub fn new(parts: TierParts) -> Arc<Self> {
+    pub fn new(mut parts: TierParts) -> Arc<Self> {
+        // All requests of the broker use this handle or its clones.
+        let controller = parts.controller.clone();
+        parts.bucket = parts.bucket.read_only_while(move || controller.image().tier.is_read_only());
         let manifests = ManifestCache::new(parts.bucket.clone());
         let config = parts.config.clone();
         let reader = read::RemoteReader::new(read::ReaderParts {

@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use broker_bucket::Bucket;
+use broker_bucket::{Bucket, BucketError};
+use bytes::Bytes;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
 use storage::log::leader_epoch_cache::EpochEntry;
-use storage::remote::{Manifest, ObjectId, RemoteSegment};
+use storage::remote::{Manifest, ObjectId, ObjectKey, ObjectKind, RemoteSegment, partition_prefix};
 use tokio::sync::{Semaphore, oneshot};
 
 use crate::PartitionKey;
@@ -106,7 +107,7 @@ impl Download {
         // The semaphore is never closed.
         let _permit = self.cache.downloads.clone().acquire_owned().await;
         let key = self.id.manifest_key(self.key.0, self.key.1);
-        self.result = match self.cache.bucket.get(&key).await {
+        self.result = match download(&self.cache.bucket, self.key, &key).await {
             Ok(bytes) => Manifest::decode(&bytes)
                 .map(|mut manifest| {
                     manifest.truncate(end_offset);
@@ -116,6 +117,27 @@ impl Download {
             Err(error) => Err(error.into()),
         };
     }
+}
+
+/// The owner of the bucket deletes the manifests that a read-only cluster has restored, once it has replaced them. Such
+/// a cluster then uses the newest one, which lists the same records unless they were deleted.
+async fn download(
+    bucket: &Bucket,
+    partition: PartitionKey,
+    key: &str,
+) -> Result<Bytes, BucketError> {
+    let error = match bucket.get(key).await {
+        Err(error) if error.is_not_found() && bucket.is_read_only() => error,
+        result => return result,
+    };
+    let objects = bucket.list(&partition_prefix(partition.0, partition.1)).await?;
+    let newest = objects
+        .iter()
+        .filter(|object| *object.key > *key)
+        .filter_map(|object| ObjectKey::parse(&object.key))
+        .filter(|key| key.kind == ObjectKind::Manifest)
+        .max_by_key(|key| (key.id.leader_epoch, key.id.version));
+    bucket.get(&newest.ok_or(error)?.to_string()).await
 }
 
 impl Drop for Download {
@@ -179,7 +201,6 @@ mod tests {
     use std::time::Duration;
 
     use broker_bucket::testing::{Fault, FaultyBackend};
-    use bytes::Bytes;
     use protocol_codec::{LeaderEpoch, Uuid};
     use tokio::time::timeout;
 

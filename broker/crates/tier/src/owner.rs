@@ -8,13 +8,14 @@
 //! A cluster that starts from an old copy of its disks still finds its marker. Each metadata backup is therefore
 //! announced in the metadata before its upload, and the bucket is rejected if it has a backup that was never announced.
 
+mod challenge;
 mod decision;
 mod uploads;
 
 use std::fmt;
 use std::sync::Arc;
 
-use broker_bucket::{Bucket, BucketError};
+use broker_bucket::{Bucket, BucketError, ObjectInfo};
 use bytes::Bytes;
 use controller::MetadataImage;
 use controller::command::TierCommand;
@@ -22,6 +23,7 @@ use controller::image::tier::{BackupPosition, BucketOwner};
 use protocol_codec::{BrokerId, Uuid};
 use tokio::time::sleep;
 
+pub use self::challenge::is_owner_running;
 use self::decision::Decision;
 pub(crate) use self::uploads::UploadCheck;
 use crate::Tier;
@@ -44,6 +46,8 @@ pub enum OwnerState {
     },
     /// The bucket has a metadata backup that this cluster has not announced. The message names the cause and the fix.
     RolledBack(String),
+    /// This cluster was restored with `--read-only`.
+    ReadOnly,
 }
 
 impl Default for OwnerState {
@@ -58,6 +62,9 @@ impl fmt::Display for OwnerState {
             Self::Unverified(reason) | Self::Rejected(reason) | Self::RolledBack(reason) => {
                 f.write_str(reason)
             }
+            Self::ReadOnly => f.write_str(
+                "this cluster was restored with --read-only, so it never changes the bucket",
+            ),
             Self::Owned(owner) => {
                 write!(f, "this cluster owns the bucket with generation {}", owner.generation)
             }
@@ -90,11 +97,14 @@ async fn write_marker(bucket: &Bucket, owner: BucketOwner) -> Result<(), BucketE
 /// # Errors
 /// The bucket cannot be listed.
 pub async fn read_markers(bucket: &Bucket) -> Result<Vec<BucketOwner>, BucketError> {
-    let objects = bucket.list(PREFIX).await?;
+    Ok(markers_in(&bucket.list(PREFIX).await?))
+}
+
+fn markers_in(objects: &[ObjectInfo]) -> Vec<BucketOwner> {
     let mut markers: Vec<_> =
         objects.iter().filter_map(|object| parse_marker(&object.key)).collect();
     markers.sort_unstable();
-    Ok(markers)
+    markers
 }
 
 /// Writes the marker of the next generation, which fences the current owner.
@@ -171,13 +181,15 @@ impl Tier {
 
     /// The image must be older than the listing, because a marker is written before its claim is confirmed.
     async fn assess_owner(&self, image: &MetadataImage) -> Result<Decision, TierError> {
-        let markers = read_markers(self.bucket()).await?;
+        let objects = self.bucket().list(PREFIX).await?;
+        let markers = markers_in(&objects);
         match decision::assess(image, self.node_id(), self.bucket().url(), &markers) {
             Decision::Is(OwnerState::Owned(owner)) => {
                 let state = self.check_backups(owner).await?;
                 if state != OwnerState::Owned(owner) {
                     return Ok(Decision::Is(state));
                 }
+                self.respond_to_challenges(objects).await;
                 let missing = self.find_missing_upload().await?;
                 Ok(Decision::Is(missing.map_or(state, OwnerState::Rejected)))
             }
@@ -225,12 +237,14 @@ impl Tier {
             return;
         }
         let url = self.bucket().url();
-        if matches!(state, OwnerState::Owned(owner) if owner.generation > 1) {
+        if state == OwnerState::ReadOnly
+            || matches!(state, OwnerState::Owned(owner) if owner.generation > 1)
+        {
             // The earlier advice to restore would look as if the restore had failed.
             self.activity.lock().clear_last_error();
         }
         match state {
-            OwnerState::Owned(_) | OwnerState::Unverified(_) => {
+            OwnerState::Owned(_) | OwnerState::Unverified(_) | OwnerState::ReadOnly => {
                 tracing::info!(url, "Tiered storage: {state}");
             }
             OwnerState::Rejected(_) | OwnerState::Fenced { .. } | OwnerState::RolledBack(_) => {

@@ -14,6 +14,7 @@ use crate::commands::{run_cli, run_cli_until};
 mod changed_url;
 mod full_bucket;
 mod lagging_copy;
+mod rehearsal;
 mod takeover;
 
 const ORDERS: Partition<'_> = ("orders", 0);

@@ -302,7 +302,10 @@ fn an_interrupted_restore_continues_and_fences_the_running_cluster() {
     // A file in place of a directory fails the last upload, after the topics and offsets are restored.
     let blocking_file = bucket.path().join("offsets/2");
     fs::write(&blocking_file, "").unwrap();
-    assert_contains(&cli.restore(&bucket, "--yes").failed(), &["the restore is incomplete"]);
+    assert_contains(
+        &cli.restore(&bucket, "--yes --force").failed(),
+        &["the restore is incomplete"],
+    );
     let acls = cli.run("acl list").ok();
     assert!(acls.contains("secret") && !acls.contains("kafka-cluster"), "{acls}");
     new.kill();

@@ -30,7 +30,15 @@ pub enum TierRequest {
     /// is none. Needs Alter on the cluster, because downloads cost money and are not throttled.
     Verify { topic: String, partition: i32, offset: i64 },
     /// Restores the cluster from the bucket at `url`, and returns a [`RestoreReport`]. Needs Alter on the cluster.
-    Restore { url: String, dry_run: bool },
+    Restore {
+        url: String,
+        dry_run: bool,
+        #[serde(default)]
+        force: bool,
+    },
+    /// Like `Restore`, with [`RestoreMode::ReadOnly`]. It is a request of its own, because an older broker would ignore
+    /// a field and take over the bucket.
+    RestoreReadOnly { url: String, dry_run: bool },
     /// Commits the offsets of a restore on their coordinator, and returns one error code per element. Brokers send it
     /// to each other, so it needs ClusterAction.
     RestoreOffsets(Vec<GroupOffsets>),
@@ -42,6 +50,17 @@ impl JsonRequest for TierRequest {
     fn message(body: Bytes) -> Self::Message {
         tier::Request { body }
     }
+}
+
+/// The effect of a restore on the bucket and its owner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreMode {
+    /// Takes over the bucket, unless its owner is running.
+    TakeOver,
+    /// Takes over the bucket at once, and fences a running owner.
+    Force,
+    /// The restored cluster never changes the bucket.
+    ReadOnly,
 }
 
 /// A backup of offsets that one broker uploads for another.
@@ -139,6 +158,12 @@ pub async fn restore(
     cluster: &Cluster,
     url: &str,
     dry_run: bool,
+    mode: RestoreMode,
 ) -> Result<RestoreReport, ClusterError> {
-    call(cluster, SendTo::Any, &TierRequest::Restore { url: url.to_owned(), dry_run }).await
+    let url = url.to_owned();
+    let request = match mode {
+        RestoreMode::ReadOnly => TierRequest::RestoreReadOnly { url, dry_run },
+        _ => TierRequest::Restore { url, dry_run, force: mode == RestoreMode::Force },
+    };
+    call(cluster, SendTo::Any, &request).await
 }

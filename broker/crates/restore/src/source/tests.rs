@@ -156,7 +156,7 @@ async fn a_resumed_restore_keeps_its_backup_unless_another_cluster_took_over() {
     let bucket = store.bucket();
     assert!(matches!(read_backup(&bucket, None).await, Err(RestoreError::NoBackup { .. })));
 
-    let metadata = format::encode_metadata(&image(1), TopicDefaults::new()).unwrap();
+    let metadata = format::encode_metadata(&image(1), &format::MetadataHeader::default()).unwrap();
     let offsets = |group: &str| {
         format::encode(&[GroupOffsets { group: group.into(), topics: Vec::new() }]).unwrap()
     };

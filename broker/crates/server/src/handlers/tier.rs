@@ -3,7 +3,7 @@
 mod status;
 
 use broker_client::admin::json_api::{JsonResponse as _, encode_body, parse_request};
-use broker_client::admin::tier::TierRequest;
+use broker_client::admin::tier::{RestoreMode, TierRequest};
 use broker_restore::{Node, RestoreError};
 use broker_security::context::RequestContext;
 use broker_security::standard::Requester;
@@ -40,13 +40,20 @@ async fn execute(
     let request: TierRequest = parse_request(body)?;
     authorize(match request {
         TierRequest::Status | TierRequest::Probe => Operation::Describe,
-        TierRequest::Restore { .. } | TierRequest::Verify { .. } => Operation::Alter,
+        TierRequest::Restore { .. }
+        | TierRequest::RestoreReadOnly { .. }
+        | TierRequest::Verify { .. } => Operation::Alter,
         TierRequest::RestoreOffsets(_) | TierRequest::StoreBackup(_) => Operation::ClusterAction,
     })?;
     let tier = match broker.tier() {
         Some(tier) => tier,
         None if request == TierRequest::Status => return Ok(Bytes::from_static(b"null")),
         None => return Err(invalid(RestoreError::Disabled)),
+    };
+    let mode = match request {
+        TierRequest::RestoreReadOnly { .. } => RestoreMode::ReadOnly,
+        TierRequest::Restore { force: true, .. } => RestoreMode::Force,
+        _ => RestoreMode::TakeOver,
     };
     match request {
         TierRequest::Status => encode_body(&status::describe(tier)),
@@ -58,7 +65,8 @@ async fn execute(
         TierRequest::Verify { topic, partition, offset } => {
             encode_body(&status::verify(tier, &topic, partition, offset).await?)
         }
-        TierRequest::Restore { url, dry_run } => {
+        TierRequest::Restore { url, dry_run, .. }
+        | TierRequest::RestoreReadOnly { url, dry_run } => {
             let node = Node {
                 tier,
                 groups: broker.groups(),
@@ -67,7 +75,7 @@ async fn execute(
             };
             let (principal, peer) = (context.connection.principal(), context.connection.peer);
             let operator = Requester { principal, address: peer.ip() };
-            let report = broker_restore::restore(&node, &url, dry_run, operator).await;
+            let report = broker_restore::restore(&node, &url, dry_run, mode, operator).await;
             encode_body(&report.map_err(invalid)?)
         }
         TierRequest::RestoreOffsets(commits) => {

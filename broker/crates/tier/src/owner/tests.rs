@@ -155,6 +155,22 @@ async fn simultaneous_takeovers_fail() {
     assert_eq!(take_over(&bucket, Uuid::ONE).await.unwrap().generation, 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_read_only_cluster_cannot_change_even_an_empty_bucket() {
+    let broker = launch(&FaultyBackend::new(), 1);
+    let record = TierRecord::Owner { owner: BucketOwner::READ_ONLY, claimant: None };
+    broker.controller.append(&[MetadataRecord::Tier(record)]);
+    broker.store.set_hook(|request: &Request| {
+        assert_eq!(request.operation, Operation::List);
+        Fault::None
+    });
+    assert_no_writes(&broker).await;
+    assert_eq!(broker.tier.owner_state(), OwnerState::ReadOnly);
+    assert_eq!(broker.tier.probe().await, None);
+    assert!(broker.tier.bucket().put("key", Bytes::new()).await.is_err());
+    assert!(broker.tier.bucket().delete(&["key".to_owned()]).await.is_err());
+}
+
 #[test]
 fn only_the_claimant_writes_the_marker_while_it_is_active() {
     let (owner, claimant) = (BucketOwner { generation: 1, id: Uuid::ONE }, BrokerId(1));

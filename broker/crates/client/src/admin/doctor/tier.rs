@@ -60,7 +60,12 @@ fn evaluate(status: &TierStatus) -> Vec<Finding> {
             )));
         }
         if let Some(reason) = &broker.suspended {
-            findings.push(problem(format!("broker {id} does not upload: {reason}")));
+            let message = format!("broker {id} does not upload: {reason}");
+            findings.push(if broker.is_read_only {
+                Finding::advice(Check::Tier, message)
+            } else {
+                problem(message)
+            });
         } else if broker.usage.failing_partitions > 0 {
             let failing = broker.topics.iter().filter(|(_, usage)| usage.failing_partitions > 0);
             let topics: Vec<String> = failing.map(|(name, _)| name.clone()).collect();

@@ -41,6 +41,9 @@ pub struct BrokerStatus {
     pub url: String,
     /// The reason why the broker does not write to the bucket, or `None` if this cluster owns it.
     pub suspended: Option<String>,
+    /// Whether the cluster was restored with `--read-only`, so that the suspension is intended.
+    #[serde(default)]
+    pub is_read_only: bool,
     /// The age and the cause if a backup is overdue and the broker cannot upload it.
     pub overdue_backup: Option<String>,
     /// The totals of the partitions that the broker leads.

@@ -13,6 +13,7 @@ pub(super) fn describe(tier: &Tier) -> BrokerStatus {
         id: tier.node_id().0,
         url: tier.bucket().url().to_owned(),
         suspended: tier.check_owner().err().map(|error| error.to_string()),
+        is_read_only: tier.bucket().is_read_only(),
         overdue_backup: tier.backup_age().and_then(|age| {
             let seconds = age.metadata.max(age.offsets).as_secs();
             Some(format!("the last confirmed backup is {seconds} s behind, and {}", age.error?))
