@@ -15,6 +15,7 @@ mod changed_url;
 mod full_bucket;
 mod lagging_copy;
 mod rehearsal;
+mod remedies;
 mod takeover;
 
 const ORDERS: Partition<'_> = ("orders", 0);

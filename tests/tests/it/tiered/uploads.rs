@@ -9,7 +9,11 @@ use tests::configs::{self, TOPIC};
 use super::*;
 
 /// Sends DeleteRecords and returns the low watermark or the error code.
-fn delete_records(client: &mut Client, partition: Partition<'_>, offset: i64) -> Result<i64, i16> {
+pub(super) fn delete_records(
+    client: &mut Client,
+    partition: Partition<'_>,
+    offset: i64,
+) -> Result<i64, i16> {
     delete_records_within(client, partition, offset, 30_000)
 }
 
