@@ -42,10 +42,12 @@ use crate::image::LogPosition;
 
 pub(crate) mod files;
 mod origin;
+mod reserve;
 pub mod temporary;
 mod values;
 
 use self::files::{DurableMark, SnapshotFiles, sync_dir};
+use self::reserve::{Loan, RESERVE_BYTES};
 use self::values::{PIECE_SIZE_MAX, StoreKey};
 
 /// The name of the metadata directory. Kafka 4.x ignores partition directories of its metadata topic, so it can still
@@ -56,14 +58,6 @@ const SLED_DIR: &str = "raft";
 
 /// The version of the layout described above.
 const FORMAT: u32 = 1;
-
-/// Below this much free space the reserve is released, so that the store can always be opened and pending writes can
-/// complete.
-const SPARE_BYTES: u64 = 2 * 1024 * 1024;
-
-/// Below this much free space, commands that may not use the reserve are rejected. It includes the size of the reserve,
-/// which may already have been released.
-const ORDINARY_SPARE_BYTES: u64 = SPARE_BYTES + files::RESERVE_BYTES;
 
 /// The number of entries to compact per batch. sled holds several copies of a batch in memory.
 const ENTRIES_PER_COMPACTION: u64 = 128;
@@ -86,7 +80,6 @@ pub struct SledStore {
     pieces: Vec<u16>,
     snapshots: Arc<SnapshotFiles>,
     durable: DurableMark,
-    has_reserve: bool,
     is_restored: bool,
     /// The directories of a new store that its first durable write must fsync.
     unsynced_dirs: Vec<PathBuf>,
@@ -98,7 +91,7 @@ pub struct SledStore {
 impl SledStore {
     /// Opens or creates the store in a metadata log directory.
     ///
-    /// On a full disk the reserve is released, because opening needs some space.
+    /// This works on a full disk, with space from the reserve.
     ///
     /// # Errors
     /// [`StoreError`] if the store is corrupt, has a newer format or cannot be accessed.
@@ -122,7 +115,7 @@ impl SledStore {
         let path = metadata_log_dir.join(dir_name);
         origin::check_format(&path)?;
         files::create_private(&path).map_err(files::io("create", &path))?;
-        files::release_reserve_if_low(&path, SPARE_BYTES);
+        let _space = Loan::take(&path, RESERVE_BYTES / 4);
         let durable = DurableMark::open(&path)?;
         let snapshots = Arc::new(SnapshotFiles::open(&path)?);
         let snapshot = snapshots.newest();
@@ -155,7 +148,6 @@ impl SledStore {
             pieces: Vec::new(),
             snapshots,
             durable,
-            has_reserve: false,
             is_restored: false,
             unsynced_dirs,
             defers_fsync: false,
@@ -167,7 +159,6 @@ impl SledStore {
         }
         store.load()?;
         store.is_restored = origin::is_restored(&store.path)?;
-        store.has_reserve = files::fill_reserve(&store.path);
         Ok(store)
     }
 
@@ -403,6 +394,11 @@ impl RaftStore for SledStore {
         entries: &[Entry],
         hard_state: Option<&HardState>,
     ) -> Result<(), StoreError> {
+        let bytes = entries.iter().map(|entry| entry.data.len() as u64).sum();
+        let _space = Loan::take(&self.path, bytes);
+        if let Err(error) = reserve::preallocate(&self.db_file, bytes) {
+            tracing::debug!(%error, "Failed to preallocate space for the metadata log");
+        }
         let mut batch = sled::Batch::default();
         let mut kept = self.terms.len();
         if let Some(first) = entries.first() {
@@ -469,14 +465,18 @@ impl RaftStore for SledStore {
         if self.term(index).is_none() {
             return Ok(());
         }
+        let _space = Loan::take(&self.path, RESERVE_BYTES / 4);
         while self.truncated.index < index {
             let end = index.min(self.truncated.index + ENTRIES_PER_COMPACTION);
             self.truncate_prefix(end)?;
         }
+        // sled would otherwise write in the background, after the reserve has taken its space back.
+        self.tree.flush().map_err(|source| self.sled_error(source))?;
         self.snapshots.remove_older()
     }
 
     fn install_snapshot(&mut self, at: LogPosition, bytes: &[u8]) -> Result<(), StoreError> {
+        let _space = Loan::take(&self.path, bytes.len() as u64);
         // A startup accepts an incomplete database only next to the initial snapshot.
         if !self.durable.exists() && at != start::FIRST {
             self.write(sled::Batch::default())?;
@@ -499,22 +499,7 @@ impl RaftStore for SledStore {
     }
 
     fn has_space(&mut self, bytes: usize, may_use_reserve: bool) -> bool {
-        let has_free = |needed| files::free_bytes(&self.path).is_none_or(|free| free >= needed);
-        if has_free(ORDINARY_SPARE_BYTES + bytes as u64) {
-            // Recreate the reserve if it was released while the disk was full.
-            self.has_reserve = self.has_reserve || files::fill_reserve(&self.path);
-            return true;
-        }
-        if !may_use_reserve {
-            return false;
-        }
-        let needed = SPARE_BYTES / 2 + bytes as u64;
-        if files::can_allocate(&self.path, needed) {
-            return true;
-        }
-        self.has_reserve = false;
-        files::release_reserve(&self.path);
-        files::can_allocate(&self.path, needed)
+        reserve::has_space(&self.path, bytes as u64, may_use_reserve)
     }
 }
 

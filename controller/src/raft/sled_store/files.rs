@@ -1,15 +1,14 @@
-//! The plain files next to the sled database: snapshots, the durable mark and the reserve for a full disk.
+//! The plain files next to the sled database: snapshots and the durable mark.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
-use rustix::io::Errno;
 
+use super::reserve::RESERVE;
 use super::snapshot;
 use super::temporary::{sync_all, sync_data};
 use crate::image::LogPosition;
@@ -20,13 +19,6 @@ const TEMPORARY_SUFFIX: &str = ".tmp";
 
 pub(super) const DURABLE_MARK: &str = "durable";
 const MARK_SIZE: usize = 8 + 8 + 4;
-
-/// A preallocated file that is released on a full disk, so that the store can still be opened and topics deleted.
-const RESERVE: &str = "reserve";
-pub(super) const RESERVE_BYTES: u64 = 4 * 1024 * 1024;
-
-/// A temporary file that tests whether space can be allocated.
-const PROBE: &str = "probe.tmp";
 
 /// The snapshot files of one directory. Like Kafka's, they are named by index and term.
 #[derive(Debug)]
@@ -211,13 +203,6 @@ pub(crate) fn is_read_at_start(name: &OsStr) -> bool {
     name != RESERVE && !name.ends_with(TEMPORARY_SUFFIX)
 }
 
-/// Releases the reserve if less than `needed` bytes are free.
-pub(super) fn release_reserve_if_low(dir: &Path, needed: u64) {
-    if free_bytes(dir).is_some_and(|free| free < needed) {
-        release_reserve(dir);
-    }
-}
-
 /// Creates the metadata directory with mode 0700, because it contains credentials and sled chooses the modes of its own
 /// files. An existing directory keeps the mode that the operator set.
 pub(super) fn create_private(path: &Path) -> io::Result<()> {
@@ -226,59 +211,6 @@ pub(super) fn create_private(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         created => created,
     }
-}
-
-pub(super) fn release_reserve(dir: &Path) {
-    if fs::remove_file(dir.join(RESERVE)).is_ok() {
-        tracing::warn!(dir = %dir.display(), "The disk is full, so the metadata reserve file was released");
-    }
-}
-
-/// Returns whether this process can allocate `bytes`. The reported free space may be lower, because the file system
-/// reserves blocks for root.
-pub(super) fn can_allocate(dir: &Path, bytes: u64) -> bool {
-    let path = dir.join(PROBE);
-    let allocated = allocate(&path, bytes).is_ok();
-    // If this fails, the next startup removes the file.
-    fs::remove_file(&path).is_ok() && allocated
-}
-
-fn allocate(path: &Path, bytes: u64) -> io::Result<()> {
-    let file = File::create(path)?;
-    finish_allocation(&file, bytes, fallocate(&file, FallocateFlags::empty(), 0, bytes))
-}
-
-/// Falls back to writing the bytes if the file system does not support `fallocate` (NFS, ext3, some FUSE file systems),
-/// which does not mean that it is full.
-fn finish_allocation(file: &File, bytes: u64, reserved: rustix::io::Result<()>) -> io::Result<()> {
-    if reserved != Err(Errno::OPNOTSUPP) {
-        return Ok(reserved?);
-    }
-    io::copy(&mut io::repeat(1).take(bytes), &mut &*file)?;
-    // The space is allocated, or found to be missing, only on fsync.
-    file.sync_data()
-}
-
-/// Creates the reserve if it is missing and there is plenty of free space. If the allocation fails, the store runs
-/// without one. Returns false if it should be retried later.
-pub(super) fn fill_reserve(dir: &Path) -> bool {
-    let path = dir.join(RESERVE);
-    if fs::metadata(&path).is_ok_and(|file| file.len() == RESERVE_BYTES) {
-        return true;
-    }
-    if free_bytes(dir).is_none_or(|free| free < 4 * RESERVE_BYTES) {
-        return false;
-    }
-    if let Err(error) = allocate(&path, RESERVE_BYTES) {
-        tracing::debug!(%error, "cannot allocate the metadata reserve file");
-    }
-    true
-}
-
-/// Returns the free space available to unprivileged processes, if the OS reports it.
-pub(super) fn free_bytes(dir: &Path) -> Option<u64> {
-    let stat = statvfs(dir).ok()?;
-    Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 /// Renames an unreadable directory that contains no acknowledged data, replacing any earlier one with the new name.
@@ -335,18 +267,5 @@ mod tests {
         fs::set_permissions(&metadata, fs::Permissions::from_mode(0o750)).unwrap();
         create_private(&metadata).unwrap();
         assert_eq!(mode(), 0o750);
-    }
-
-    #[test]
-    fn allocation_falls_back_to_writing_without_fallocate() {
-        const BYTES: u64 = 1 << 20;
-        let dir = tempfile::tempdir().unwrap();
-        let file = File::create(dir.path().join(PROBE)).unwrap();
-        assert!(finish_allocation(&file, BYTES, Err(Errno::NOSPC)).is_err());
-        assert_eq!(file.metadata().unwrap().len(), 0, "ENOSPC needs no fallback");
-        finish_allocation(&file, BYTES, Err(Errno::OPNOTSUPP)).unwrap();
-        let taken = file.metadata().unwrap();
-        assert_eq!(taken.len(), BYTES);
-        assert!(taken.blocks() * 512 >= BYTES);
     }
 }
