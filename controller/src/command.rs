@@ -471,7 +471,7 @@ impl Command {
             Command::AlterUserScramCredentials(alter) => alter.upsertions.is_empty(),
             Command::CreateDelegationToken(_) => false,
             Command::AlterConfigs(alter) => {
-                alter.changes.iter().all(|change| change.operations.may_shorten_logs())
+                alter.changes.iter().all(|change| change.operations.may_relieve_disks())
             }
             _ => true,
         }
@@ -479,15 +479,18 @@ impl Command {
 }
 
 impl ConfigOperations {
-    fn may_shorten_logs(&self) -> bool {
-        let affects_retention = |name: &str| {
-            ["retention", "cleanup.policy", "segment.", "file.delete.delay.ms"]
-                .iter()
-                .any(|part| name.contains(part))
+    /// Returns whether the change may help to delete, move or consume the records on a full disk.
+    fn may_relieve_disks(&self) -> bool {
+        const DELETING: [&str; 4] = ["retention", "cleanup.policy", "segment.", "delete.delay.ms"];
+        const MOVING: [&str; 6] =
+            ["log.dirs", "barnabas.balance", "reassignment", "throttled", "remote.", ".tier."];
+        const CONSUMING: [&str; 2] = ["min.insync.replicas", "auto.offset.reset"];
+        let is_remedy = |name: &str| {
+            DELETING.iter().chain(&MOVING).chain(&CONSUMING).any(|part| name.contains(part))
         };
         match self {
             ConfigOperations::Incremental(entries) => {
-                entries.iter().any(|(name, _)| affects_retention(name))
+                entries.iter().any(|(name, _)| is_remedy(name))
             }
             // Omitted configs revert to their defaults, which may retain less.
             ConfigOperations::Replace(_) => true,
