@@ -8,7 +8,7 @@ use controller::image::balancer::{DrainOptions, MoveReason};
 
 use super::Planner;
 use super::level::Role;
-use super::model::{Presence, Slot};
+use super::model::{Partition, Presence, Slot};
 
 impl Planner<'_> {
     /// Replaces the replicas of lost brokers, and then those of draining brokers.
@@ -65,12 +65,23 @@ impl Planner<'_> {
                 || state.is_reassigning()
                 || self.changed.contains_key(index);
             let is_fixed = topic.is_manual || topic.is_excluded || self.blocked.contains_key(index);
-            !is_busy
-                && !is_fixed
-                && state.isr.len() == state.replicas.len()
-                && !is_cooling_down(*index)
+            !is_busy && !is_fixed && self.is_healthy(partition) && !is_cooling_down(*index)
         };
         (0..self.placement.len()).filter(is_movable).collect()
+    }
+
+    /// Returns whether the partition has a leader, and each replica is in sync or on a full disk. A full disk takes its
+    /// replicas out of the ISR, and they cannot return until some of them have moved.
+    fn is_healthy(&self, partition: &Partition<'_>) -> bool {
+        let (model, state) = (self.model, partition.state);
+        let is_on_full_disk = |slot: Slot| {
+            model.brokers[slot].presence == Presence::Online
+                && partition.log(slot).is_some_and(|log| {
+                    model.disks.space(slot, log.dir).excess(model.config.disk_percent) > 0
+                })
+        };
+        let mut out_of_sync = state.replicas.iter().filter(|id| !state.isr.contains(id));
+        state.leader.is_some() && out_of_sync.all(|id| is_on_full_disk(model.slot(*id)))
     }
 
     /// Moves replicas off the broker's directories that are above the disk threshold, until they reach the target

@@ -155,6 +155,19 @@ fn a_full_disk_is_relieved_with_hysteresis() {
 }
 
 #[test]
+fn replicas_that_a_full_disk_keeps_out_of_the_isr_are_moved() {
+    let mut world = World::new(&[""; 4]);
+    world.create("orders", 3, &[2 * GIB; 24]);
+    let used = (100 - 2 * world.count(1) as u64) * GIB;
+    world.disks.insert(1, Space { total: 100 * GIB, used });
+    world.stuck.extend([1]);
+    world.stop(1);
+    world.start(1);
+    world.pass_minutes(5);
+    assert!(world.percent(1) <= 70.0, "{} % of the disk is used", world.percent(1));
+}
+
+#[test]
 fn manual_and_excluded_topics_stay() {
     let mut world = World::new(&[""; 3]);
     world.config.excluded_topics = vec!["logs.*".to_owned()];
