@@ -158,6 +158,14 @@ groups:
           summary: A log directory will be full within four hours at the current rate.
           runbook: docs/OPERATIONS.md#the-disk-is-full
 
+      - alert: BarnabasDiskFull
+        expr: barnabas_log_full_directories > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A log directory is full and rejects producers.
+          runbook: docs/OPERATIONS.md#the-disk-is-full
+
       - alert: BarnabasLogDirectoryOffline
         expr: kafka_log_logmanager_offlinelogdirectorycount > 0
         labels: {severity: critical}

@@ -183,6 +183,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'barnabas_log_full_directories{job="good"}', values: 0x60}
+      - {series: 'barnabas_log_full_directories{job="bad"}', values: 1x60}
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: BarnabasDiskFull
+        exp_alerts:
+          - exp_labels: {job: bad, severity: critical}
+            exp_annotations:
+              summary: A log directory is full and rejects producers.
+              runbook: docs/OPERATIONS.md#the-disk-is-full
+
+  - interval: 1m
+    input_series:
       - {series: 'barnabas_log_hung_directories{job="good"}', values: 0x60}
       - {series: 'barnabas_log_hung_directories{job="bad"}', values: 1x60}
     alert_rule_test:

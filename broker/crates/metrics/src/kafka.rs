@@ -46,6 +46,7 @@ pub struct ReplicaManagerGauges {
     pub offline_log_directories: usize,
     pub hung_log_directories: usize,
     pub slow_log_directories: usize,
+    pub full_log_directories: usize,
     /// Sealed files that the scrub found to be corrupt.
     pub corrupt_files: usize,
 }
@@ -271,6 +272,11 @@ impl ReplicaManagerGauges {
                 "barnabas_log_slow_directories",
                 "Log directories in service whose disk stalls for a second or more.",
                 self.slow_log_directories,
+            ),
+            (
+                "barnabas_log_full_directories",
+                "Log directories that reject producers because their disk is full.",
+                self.full_log_directories,
             ),
             (
                 "barnabas_log_corrupt_files",

@@ -74,6 +74,7 @@ impl Gauges for BrokerGauges {
         let dirs = || broker.log_manager().log_dirs();
         totals.offline_log_directories = dirs().filter(|dir| dir.is_offline()).count();
         totals.slow_log_directories = dirs().filter(|dir| dir.is_slow()).count();
+        totals.full_log_directories = dirs().filter(|dir| dir.is_full()).count();
         totals.hung_log_directories = dirs().filter(|dir| dir.is_hung()).count();
         totals.producer_ids = broker.log_manager().producer_count();
         totals.corrupt_files = broker.log_manager().corrupt_files();
