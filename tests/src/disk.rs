@@ -124,7 +124,8 @@ impl LoopDisk {
     #[must_use]
     pub fn fill(&self) -> PathBuf {
         let path = self.path().join("filler");
-        let mut filler = std::fs::File::create(&path).expect("failed to create the filler file");
+        let filler = std::fs::File::options().append(true).create(true).open(&path);
+        let mut filler = filler.expect("failed to create the filler file");
         let mut length = 1 << 20;
         while length > 0 {
             match filler.write_all(&vec![0; length]) {

@@ -19,7 +19,8 @@ pub(super) enum BrokerEvent {
     Deactivated(BrokerId),
     /// A log directory has failed. Its replicas lose their leaderships and leave the ISR.
     DirFailed(BrokerId, Uuid),
-    /// A log directory is full but still readable. Its replicas leave the partitions that another ISR member can lead.
+    /// A log directory is full but still readable. Its replicas leave the partitions that another ISR member can lead,
+    /// and that keep `min.insync.replicas` without them.
     DirFull(BrokerId, Uuid),
     /// A log directory does not respond. Its replicas leave the partitions that a healthier replica can lead.
     DirHung(BrokerId, Uuid),
@@ -76,6 +77,12 @@ pub(super) fn apply_event(
             continue;
         }
         let config = context.rules.election(&image.configs, &topic.name);
+        // Producers would gain nothing, and coordinators could no longer commit offsets or transaction markers.
+        if matches!(event, BrokerEvent::DirFull(..))
+            && partition.isr.len() <= partition.effective_min_isr(config.min_insync_replicas)
+        {
+            continue;
+        }
         let mut update = PartitionUpdate::new(partition, config, &may_lead);
         update.isr.retain(|id| event.allows(*id));
         if let BrokerEvent::UncleanRestart(broker_id) = event {

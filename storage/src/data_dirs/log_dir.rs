@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use protocol_codec::Offset;
 
 use crate::TopicPartition;
+use crate::data_dirs::reserve::SpaceBudget;
 use crate::files::checkpoint::offsets::{self, RECOVERY_POINT_CHECKPOINT};
 use crate::files::sealed_checksums::SealedFiles;
 use crate::fs::Fs;
@@ -29,6 +30,7 @@ pub(crate) type Offsets = BTreeMap<TopicPartition, Offset>;
 pub struct LogDir {
     path: PathBuf,
     full: AtomicBool,
+    space_budget: SpaceBudget,
     cordoned: AtomicBool,
     io: Arc<IoWatch>,
     /// Bytes appended since the recovery points were last advanced.
@@ -49,6 +51,7 @@ impl LogDir {
         Self {
             path: path.into(),
             full: AtomicBool::new(false),
+            space_budget: SpaceBudget::new(),
             cordoned: AtomicBool::new(false),
             io: Arc::default(),
             appended: AtomicU64::new(0),
@@ -77,6 +80,10 @@ impl LogDir {
     /// Returns the checksums of the sealed files.
     pub(crate) fn sealed(&self) -> &SealedFiles {
         &self.sealed
+    }
+
+    pub(crate) fn space_budget(&self) -> &SpaceBudget {
+        &self.space_budget
     }
 
     pub(crate) fn changed_logs(&self) -> &Mutex<Vec<TopicPartition>> {
@@ -199,6 +206,7 @@ impl LogDir {
 
     pub(crate) fn note_appended(&self, bytes: u64) {
         self.appended.fetch_add(bytes, Ordering::Relaxed);
+        self.space_budget.note_appended(bytes);
     }
 
     pub(crate) fn appended_bytes(&self) -> u64 {

@@ -1,13 +1,15 @@
 //! Disk space that each log directory reserves for when its disk fills up.
 //!
-//! A full disk rejects produce requests, but coordinators must still write group membership and offsets, and retention
-//! and deletion must write checkpoints. A reserve file holds space for these and is deleted when a write fails with a
-//! full disk. Producers cannot use that space: they resume only when the reserve can be recreated.
+//! A full disk rejects produce requests, but coordinators must still write group membership, offsets and transaction
+//! markers, and deletions must write checkpoints. A directory therefore counts as full while some headroom is still
+//! free. Other programs can take that headroom, so a reserve file holds more space, and is deleted when little is left.
+//! Producers resume only when both fit again.
 
 use std::io::{self, IoSlice};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-use crate::data_dirs::log_dir::LogDir;
-use crate::fs::{Fs, OpenMode, remove_if_exists};
+use crate::data_dirs::log_dir::{LogDir, is_out_of_space};
+use crate::fs::{DiskSpace, Fs, OpenMode, remove_if_exists};
 
 const RESERVE_FILE: &str = "barnabas-reserve";
 
@@ -17,14 +19,104 @@ const PROBE_FILE: &str = "barnabas-probe";
 /// Enough for tens of thousands of offset commits.
 const RESERVE_BYTES: u64 = 4 << 20;
 
-/// Free space required to recreate the reserve, so that it does not fill the disk again.
-const NEEDED_BYTES: u64 = 2 * RESERVE_BYTES;
+/// The headroom is this fraction of the disk, so that the warning about low space at 5 % comes first.
+const HEADROOM_DIVISOR: u64 = 32;
+const HEADROOM_BYTES_MAX: u64 = 128 << 20;
+
+/// The space that appends leave for checkpoints, truncations and the clean shutdown marker.
+const MAINTENANCE_BYTES: u64 = 1 << 20;
+
+/// A larger append of ordinary records probably belongs to a follower that is too far behind to catch up.
+const SMALL_APPEND_BYTES_MAX: u64 = 64 << 10;
+
+/// Exists only during [`can_write_small_files`].
+const SPACE_TEST_FILE: &str = "barnabas-reserve.tmp";
+
+/// The content of an append, which decides how much space it must leave on a full disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AppendPriority {
+    /// Transaction markers and the records of internal topics.
+    Coordination,
+    /// Other records that a follower copies or that the broker itself writes.
+    Ordinary,
+}
+
+/// The byte counts that relate a directory's appends to its free space.
+#[derive(Debug)]
+pub(crate) struct SpaceBudget {
+    /// The bytes that may be appended before the free space is checked again.
+    unchecked: AtomicI64,
+    /// The unused part of the released reserve. The file system does not report it as free while the blocks that it
+    /// keeps for root are in use.
+    released: AtomicU64,
+}
+
+impl SpaceBudget {
+    pub(crate) fn new() -> Self {
+        Self { unchecked: AtomicI64::new(i64::MAX), released: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn note_appended(&self, bytes: u64) {
+        self.unchecked.fetch_sub(i64::try_from(bytes).unwrap_or(0), Ordering::Relaxed);
+    }
+
+    /// Returns whether appends may have reached the headroom since the last call of [`maintain`].
+    pub(crate) fn is_check_due(&self) -> bool {
+        self.unchecked.load(Ordering::Relaxed) <= 0
+    }
+}
+
+/// Returns the free space in bytes below which a directory is full.
+fn headroom(space: DiskSpace) -> u64 {
+    (space.total / HEADROOM_DIVISOR).clamp(RESERVE_BYTES, HEADROOM_BYTES_MAX)
+}
 
 /// Deletes the reserve to free its space.
 pub(crate) fn release(fs: &dyn Fs, dir: &LogDir) {
     if !dir.is_offline() && fs.remove_file(&dir.path().join(RESERVE_FILE)).is_ok() {
+        dir.space_budget().released.store(RESERVE_BYTES, Ordering::Relaxed);
         tracing::warn!(dir = %dir.path().display(), "Released the reserved space because the disk is full");
     }
+}
+
+/// Releases the reserve at startup if the disk is full, because recovery writes files.
+pub(crate) fn release_for_recovery(fs: &dyn Fs, dir: &LogDir) {
+    let Ok(space) = fs.space(dir.path()) else { return };
+    if space.usable < headroom(space) {
+        release(fs, dir);
+    }
+    if space.usable == 0 {
+        // Only a write can show how much the previous process has left.
+        dir.space_budget().released.store(RESERVE_BYTES, Ordering::Relaxed);
+    }
+}
+
+/// Returns whether a full directory has space for an append of `bytes`, and counts the bytes if so.
+pub(crate) fn admit(fs: &dyn Fs, dir: &LogDir, priority: AppendPriority, bytes: u64) -> bool {
+    let Ok(space) = fs.space(dir.path()) else { return false };
+    let kept = match priority {
+        AppendPriority::Coordination => MAINTENANCE_BYTES,
+        AppendPriority::Ordinary if bytes <= SMALL_APPEND_BYTES_MAX => 2 * MAINTENANCE_BYTES,
+        AppendPriority::Ordinary => (2 * MAINTENANCE_BYTES).max(headroom(space) / 4),
+    };
+    let take = |released: u64| {
+        (space.usable.max(released) >= kept + bytes).then(|| released.saturating_sub(bytes))
+    };
+    dir.space_budget().released.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take).is_ok()
+}
+
+/// Returns whether there is space to replace a few small files, such as a log's leader epoch checkpoint.
+pub(crate) fn can_write_small_files(fs: &dyn Fs, dir: &LogDir) -> bool {
+    const BYTES: u64 = MAINTENANCE_BYTES / 8;
+    if fs.space(dir.path()).is_ok_and(|space| space.usable >= BYTES) {
+        return true;
+    }
+    release(fs, dir);
+    let path = dir.path().join(SPACE_TEST_FILE);
+    let allocated = fs.reserve(&path, BYTES);
+    // If this fails, the next test reuses the file.
+    let _ = fs.remove_file(&path);
+    !allocated.is_err_and(|error| is_out_of_space(&error))
 }
 
 /// Writes and fsyncs one byte, to test whether the disk responds. It overwrites the reserve if there is one, because
@@ -44,19 +136,27 @@ pub(crate) fn probe(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     }
 }
 
-/// Creates a missing reserve and allows appends. If space is too low for that, for example after a restart on a full
-/// disk, marks the directory as full instead.
+/// Marks the directory as full or as having space, and releases or creates the reserve accordingly.
 pub(crate) fn maintain(fs: &dyn Fs, dir: &LogDir) -> io::Result<()> {
     let path = dir.path().join(RESERVE_FILE);
-    if !dir.is_full() && fs.exists(&path)? {
-        return Ok(());
-    }
-    if fs.space(dir.path())?.usable < NEEDED_BYTES {
+    let (space, has_reserve) = (fs.space(dir.path())?, fs.exists(&path)?);
+    // The margin keeps a new reserve from filling the disk again.
+    let margin = if has_reserve && !dir.is_full() { 0 } else { 2 * RESERVE_BYTES };
+    let Some(spare) = space.usable.checked_sub(headroom(space) + margin) else {
         dir.set_full(true);
-        release(fs, dir);
+        if space.usable < RESERVE_BYTES {
+            release(fs, dir);
+        }
+        return Ok(());
+    };
+    // Indexes, the journal and other directories on this disk use space too, so the next check comes early.
+    let unchecked = i64::try_from(spare / 4 + headroom(space) / 16).unwrap_or(i64::MAX);
+    dir.space_budget().unchecked.store(unchecked, Ordering::Relaxed);
+    dir.space_budget().released.store(0, Ordering::Relaxed);
+    dir.set_full(false);
+    if has_reserve {
         return Ok(());
     }
-    dir.set_full(false);
     // A partial reserve would never be completed. Some file systems cannot preallocate at all.
     fs.reserve(&path, RESERVE_BYTES).or_else(|_| remove_if_exists(fs, &path))
 }

@@ -285,7 +285,8 @@ impl Frame<'_> {
 
     /// Writes and fsyncs the frame. It is durable if this returns `Ok`.
     pub(crate) fn commit(mut self) -> Result<(), CommitError> {
-        if self.file.is_closed {
+        // A second copy of the records would use up the reserved space of a full disk.
+        if self.file.is_closed || !self.dirtied.is_empty() && self.journal.dir.is_full() {
             return Err(CommitError::Full);
         }
         let draft = self.draft();

@@ -16,7 +16,7 @@ use super::high_watermark::NotDurable;
 use super::transactions::EndTransaction;
 use super::{Log, Unwritable, Writer};
 use crate::data_dirs::log_dir::is_out_of_space;
-use crate::data_dirs::reserve;
+use crate::data_dirs::reserve::{self, AppendPriority};
 use crate::files::partition_metadata;
 use crate::log::config::LogConfig;
 use crate::log::producer_state::admission::{Admission, AdmissionError, admit};
@@ -83,6 +83,12 @@ pub enum AppendError {
          files"
     )]
     NoSpace { dir: String },
+    /// The partition needs a follower whose disk is full. Nothing was written. KAFKA_STORAGE_ERROR (56).
+    #[error(
+        "fewer than min.insync.replicas replicas have disk space left: delete topics, lower their \
+         retention or add space"
+    )]
+    FollowerFull,
     /// The log accepts no writes. NOT_LEADER_OR_FOLLOWER (6) if its directory is hung, otherwise KAFKA_STORAGE_ERROR (56).
     #[error(transparent)]
     Unwritable(#[from] Unwritable),
@@ -191,6 +197,8 @@ impl Log {
         }
         if origin.kind == AppendOrigin::Client {
             self.check_space()?;
+        } else {
+            self.check_reserved_space(batch.size(), || origin.end.is_some())?;
         }
         if batch.header().attributes.is_control() != origin.end.is_some() {
             return Err(AppendError::Marker(
@@ -278,14 +286,32 @@ impl Log {
         }
     }
 
-    /// Fails if the disk is still full.
-    pub(super) fn check_space(&self) -> Result<(), AppendError> {
+    /// Fails if the disk is full.
+    fn check_space(&self) -> Result<(), AppendError> {
         let dir = &self.context().dir;
-        if dir.is_full() && !dir.is_hung() {
-            // On an error the directory stays marked as full.
+        if (dir.is_full() || dir.space_budget().is_check_due()) && !dir.is_hung() {
+            // On an error the directory keeps its state.
             let _ = reserve::maintain(self.fs(), dir);
         }
         if dir.is_full() { Err(self.no_space()) } else { Ok(()) }
+    }
+
+    /// Fails if the disk is full and `bytes` do not fit into its reserved space either.
+    pub(super) fn check_reserved_space(
+        &self,
+        bytes: usize,
+        has_only_markers: impl FnOnce() -> bool,
+    ) -> Result<(), AppendError> {
+        let Err(full) = self.check_space() else { return Ok(()) };
+        let priority = if self.topic_partition.topic.starts_with("__") || has_only_markers() {
+            AppendPriority::Coordination
+        } else {
+            AppendPriority::Ordinary
+        };
+        // A hung directory rejects the append with its own error.
+        let dir = &self.context().dir;
+        let fits = dir.is_hung() || reserve::admit(self.fs(), dir, priority, bytes as u64);
+        if fits { Ok(()) } else { Err(full) }
     }
 
     fn no_space(&self) -> AppendError {

@@ -77,7 +77,8 @@ impl Log {
         now_ms: i64,
     ) -> Result<FollowerAppendInfo, FollowerAppendError> {
         let incoming = parse(records, leader_epoch)?;
-        self.check_space()?;
+        let has_only_markers = || incoming.iter().all(|batch| batch.marker.is_some());
+        self.check_reserved_space(records.len(), has_only_markers)?;
         self.align_empty_log(&incoming, leader_epoch)?;
         let config = self.config.load();
         let mut writer = self.check_follows(self.lock_to_append()?, Some(leader_epoch))?;

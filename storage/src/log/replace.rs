@@ -173,6 +173,8 @@ impl Log {
             let to = suffixed(&path, DELETED_SUFFIX);
             match self.fs().rename(&path, &to) {
                 Ok(()) => renamed.push(to),
+                // The longer name may need a new directory block.
+                Err(error) if is_out_of_space(&error) => self.fs().remove_file(&path)?,
                 // Some files are optional, and the whole partition may be under deletion.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),

@@ -137,8 +137,17 @@ impl Log {
         // Exclude a flush, which would write the indexes of deleted segments; a truncation or compaction, which would
         // change the selection; and a recreation of the partition, whose new files would be renamed.
         let _no_sync = self.sync_lock.lock();
-        let deletable = self.deletable(&config, now)?;
-        self.delete(&deletable, now.latest_ms, config.file_delete_delay_ms)
+        let mut deletable = self.deletable(&config, now)?;
+        match self.delete(&deletable, now.latest_ms, config.file_delete_delay_ms) {
+            // Only the last segment needs a new file as its successor.
+            Err(RetentionError::Io { source, .. })
+                if is_out_of_space(&source) && deletable.segments.len() > 1 =>
+            {
+                deletable.segments.pop();
+                self.delete(&deletable, now.latest_ms, config.file_delete_delay_ms)
+            }
+            deleted => deleted,
+        }
     }
 
     /// Rolls the active segment if it has exceeded the local retention or the maximum upload lag, because only sealed
@@ -341,9 +350,10 @@ impl Log {
             if end_offset > high_watermark || is_empty_active {
                 break;
             }
-            // The total retention of a tiered log expires the active segment through the start offset.
-            let before_start =
-                (next_base.is_some() || limits.is_tiered) && end_offset <= limits.start_offset;
+            // The total retention of a tiered log expires the active segment through the start offset. On a full
+            // disk, no append would ever roll that segment.
+            let before_start = (next_base.is_some() || limits.is_tiered || self.dir().is_full())
+                && end_offset <= limits.start_offset;
             let left = excess.and_then(|excess| excess.checked_sub(segment.size()));
             let is_deletable = before_start
                 || end_offset <= limits.end_offset

@@ -19,6 +19,7 @@ use super::high_watermark::NotDurable;
 use super::read::with_next_base;
 use super::writer::{Writer, WriterGuard, WriterPhase};
 use super::{Log, Unwritable, producers};
+use crate::data_dirs::reserve;
 use crate::files::partition_metadata;
 use crate::fs::replace_file;
 use crate::log::leader_epoch_cache::LEADER_EPOCH_CHECKPOINT;
@@ -35,8 +36,8 @@ pub enum TruncateError {
     NotDurable(#[from] NotDurable),
     #[error(transparent)]
     Segment(#[from] SegmentError),
-    /// Nothing was truncated, because a power failure could leave the log shorter than its recovery point.
-    #[error("the recovery point of {0} cannot be lowered on a full disk")]
+    /// Nothing was truncated, because the recovery point or the leader epochs could not be written.
+    #[error("cannot truncate {0} because its disk is full: delete topics or add space")]
     NoSpace(String),
     /// Nothing was truncated.
     #[error("the producer snapshot for the new log start is invalid: {0}")]
@@ -64,6 +65,7 @@ impl Log {
         if !self.is_longer_than(offset, leader_epoch)? {
             return Ok(false);
         }
+        self.check_space_to_truncate()?;
         self.lower_recovery_point(self.recovery_limit(offset))?;
         let checksums_guard =
             self.invalidate_checksums_from(offset).map_err(|error| self.truncate_error(error))?;
@@ -156,6 +158,7 @@ impl Log {
     ) -> Result<(), TruncateError> {
         let _no_sync = self.sync_lock.lock();
         drop(self.lock_to_follow(leader_epoch)?);
+        self.check_space_to_truncate()?;
         self.lower_recovery_point(Offset::ZERO)?;
         let _checksums_guard = self
             .invalidate_checksums_from(Offset::ZERO)
@@ -191,6 +194,15 @@ impl Log {
         self.durable_end.store(offset, Ordering::Release);
         self.recovery_point.store(offset, Ordering::Release);
         Ok(())
+    }
+
+    /// Postpones a truncation that would run out of space halfway, which would take the directory offline.
+    fn check_space_to_truncate(&self) -> Result<(), TruncateError> {
+        if reserve::can_write_small_files(self.fs(), self.dir()) {
+            return Ok(());
+        }
+        self.dir().set_full(true);
+        Err(TruncateError::NoSpace(self.topic_partition.to_string()))
     }
 
     /// Lowers the recovery point for an upcoming truncation. Returns the maximum value for its checkpoint.

@@ -15,8 +15,10 @@ use thiserror::Error;
 use super::dir_names::{deleted_name, stray_name};
 use super::{LogManager, LogTable, ManagedDir};
 use crate::TopicPartition;
+use crate::data_dirs::log_dir::is_out_of_space;
 use crate::delay::Delay;
 use crate::files::names::{LOG_SUFFIX, base_offset};
+use crate::files::partition_metadata::PARTITION_METADATA_FILE;
 use crate::log::Log;
 use crate::random_id::random_uuid;
 
@@ -103,7 +105,7 @@ impl LogManager {
             is_unsynced |= log.is_dir_unsynced();
             delay_ms = log.config().file_delete_delay_ms;
         }
-        let renamed = dir.map(|dir| dir.rename(path, |id| deleted_name(partition, id)));
+        let renamed = dir.map(|dir| dir.rename_to_deleted(path, partition));
         let mut logs = self.logs.write();
         logs.deleting.remove(partition);
         // After a hang, the name may belong to a new log already.
@@ -211,7 +213,7 @@ impl LogManager {
             dir.sync_entries();
             if is_full && dir.is_online() {
                 // Free some space first, because writing the checkpoints needs it.
-                due.iter().for_each(|removal| dir.remove_files(&removal.path));
+                due.iter().for_each(|removal| dir.remove_files(&removal.path, None));
             }
             // Write the checkpoints first, or startup would report a checkpointed partition as missing.
             if self.write_checkpoints(index, dir) {
@@ -303,9 +305,28 @@ impl ManagedDir {
         })
     }
 
-    /// Removes the files of a deleted partition directory. Any that remain are removed with the directory.
-    fn remove_files(&self, path: &Path) {
-        for entry in self.fs().list(path).unwrap_or_default() {
+    /// Renames the directory of a deleted partition. If the longer name needs space that the disk does not have, the
+    /// files are removed first.
+    fn rename_to_deleted(
+        &self,
+        path: &Path,
+        partition: &TopicPartition,
+    ) -> Result<Option<PathBuf>, DeleteLogError> {
+        let rename = || self.rename(path, |id| deleted_name(partition, id));
+        match rename() {
+            Err(error) if is_out_of_space(&error.source) => {
+                // With the topic ID, a startup still recognizes the partition as deleted.
+                self.remove_files(path, Some(PARTITION_METADATA_FILE));
+                rename()
+            }
+            renamed => renamed,
+        }
+    }
+
+    /// Removes the files of a deleted partition directory, except `kept`. Any that remain are removed with the directory.
+    fn remove_files(&self, path: &Path, kept: Option<&str>) {
+        let entries = self.fs().list(path).unwrap_or_default();
+        for entry in entries.iter().filter(|entry| Some(&*entry.name) != kept) {
             let file = path.join(&entry.name);
             if let Err(error) = self.fs().remove_file(&file) {
                 tracing::debug!(path = %file.display(), %error, "Cannot remove a file of a deleted log");

@@ -17,7 +17,7 @@ use super::report::{FailedLog, RecoveryProgress, RecoveryReport};
 use super::tick::TickSchedule;
 use super::{LogEntry, LogManager, LogManagerConfig, LogTable, ManagedDir};
 use crate::TopicPartition;
-use crate::data_dirs::{DataDir, DataDirs};
+use crate::data_dirs::{DataDir, DataDirs, reserve};
 use crate::fs::{Fs, WatchedFs};
 use crate::journal::{Journal, JournalStartup};
 use crate::log::LogContext;
@@ -127,6 +127,7 @@ impl ManagedDir {
         let fs = &WatchedFs::wrap(fs, dir.log_dir.io());
         let mut started = JournalStartup::default();
         if !dir.log_dir.is_offline() {
+            reserve::release_for_recovery(&**fs, &dir.log_dir);
             let capacity = config.journal_bytes_max;
             match Journal::start(fs, &dir.log_dir, is_clean(&dir), capacity) {
                 Ok(journal) => started = journal,

@@ -123,7 +123,8 @@ impl LogManager {
         if recovery_points {
             catch_panic("the recovery point checkpoint", || self.checkpoint_recovery_points());
         }
-        if log_starts {
+        // On a full disk, DeleteRecords may have failed to write the checkpoint.
+        if log_starts || is_full {
             catch_panic("the log start offset checkpoint", || self.checkpoint_log_start_offsets());
         }
         if high_watermarks {
@@ -179,10 +180,14 @@ impl LogManager {
     /// the recovery points advance.
     fn maintain_journals(&self, flush: bool) {
         for dir in self.dirs.iter().filter(|dir| dir.is_online()) {
-            if flush {
+            // On a full disk, the journal must not grow, and a replay might find no space for the journaled bytes.
+            let is_full = dir.log_dir().is_full();
+            if flush || is_full {
                 dir.context.sync_queue.flush_all_dirty();
             }
-            dir.context.sync_queue.write_durable_ends();
+            if !is_full {
+                dir.context.sync_queue.write_durable_ends();
+            }
         }
     }
 

@@ -12,6 +12,7 @@ mod failover;
 mod follower_fetching;
 mod foreign_nodes;
 mod full_disk;
+mod full_disk_remedies;
 mod group;
 mod healing;
 mod hung_disk;

@@ -28,6 +28,7 @@ impl ToErrorCode for AppendError {
             AppendError::Marker(_) => ErrorCode::InvalidRecord,
             AppendError::OffsetsExhausted(_)
             | AppendError::NoSpace { .. }
+            | AppendError::FollowerFull
             | AppendError::Unwritable(_)
             | AppendError::Write { .. }
             | AppendError::Segment(_)

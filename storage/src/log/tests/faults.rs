@@ -57,6 +57,27 @@ fn survives_full_disk_at_any_write() {
 }
 
 #[test]
+fn retention_frees_a_full_disk_that_allows_no_new_file_name() {
+    let size = batch(2, 0).size();
+    let disk = TestDisk::with(|config| {
+        config.segment_bytes = size as i32;
+        config.retention_bytes = 0;
+    });
+    let log = disk.create();
+    for _ in 0..3 {
+        append(&log, &batch(2, 0));
+    }
+    log.flush().unwrap();
+    let successor = "00000000000000000006.log".to_owned();
+    let rule = FaultRule::next(Op::Open, usize::MAX, Fault::NoSpace);
+    disk.faulty.add(FaultRule { path_contains: successor, ..rule });
+    disk.faulty.add(FaultRule::next(Op::Rename, usize::MAX, Fault::NoSpace));
+    assert_eq!(log.delete_old_segments(0).unwrap(), 2);
+    assert_eq!(disk.names().iter().filter(|name| name.contains(".log")).count(), 1);
+    assert_eq!(batches(&log, 4), [4]);
+}
+
+#[test]
 fn a_log_opens_on_a_full_disk() {
     let size = batch(2, 0).size();
     let mut disk = TestDisk::with(|config| config.segment_bytes = (2 * size) as i32);

@@ -54,6 +54,19 @@ fn resumes_removal_after_restart() {
     assert_eq!(count_dirs(&machine, "-delete"), 0);
 }
 
+#[test]
+fn full_disk_that_prevents_the_rename_does_not_prevent_the_deletion() {
+    let machine = Machine::new(&["/a"]);
+    let (manager, _) = machine.start();
+    append_durably(&create(&manager, 0), 3);
+    let rule = FaultRule::next(Op::Rename, 1, Fault::NoSpace);
+    manager.get(&partition(0)).unwrap().flush().unwrap();
+    machine.faulty.add(rule);
+    assert!(manager.delete(&partition(0), 0).unwrap());
+    manager.tick(0);
+    assert_eq!((count_dirs(&machine, "-delete"), count_dirs(&machine, "orders-0")), (0, 0));
+}
+
 /// Writing the checkpoints needs the space that the deleted files occupy.
 #[test]
 fn full_disk_removes_files_before_writing_checkpoints() {

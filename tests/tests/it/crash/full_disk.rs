@@ -22,6 +22,7 @@ use tests::disk::LoopDisk;
 use tests::load::produce::Load;
 use tests::numbered::NumberedProducer;
 use tests::process::TEST_TIMEOUT;
+use tests::runbook::{check_on_every_replica, read_all};
 use tests::topics::{create_topic, try_create_topic};
 
 #[test]
@@ -115,6 +116,36 @@ fn deleting_data_recovers_a_full_disk() {
     let lines = broker.process().output();
     let errors = lines.lines().filter(|line| line.contains("ERROR")).count();
     assert!(errors < 20, "{errors} error lines for {rejected} rejected appends:\n{lines}");
+    broker.stop();
+}
+
+/// Another program takes all free space before each startup, including any that the node has released.
+#[test]
+fn starts_on_a_full_disk_after_repeated_power_failures() {
+    let Some(disk) = LoopDisk::new(128) else { return };
+    let node = Node::new().on(&disk.path());
+    let mut broker = node.start();
+    let bootstrap = node.bootstrap();
+    let mut client = Client::connect(&bootstrap);
+    for (topic, requests) in [("kept", 1), ("deleted", 60)] {
+        create_topic(&mut client, topic, 1, &[]);
+        let _ = tests::load::produce::run(&bootstrap, topic, Load { requests, ..FORTY_MEGABYTES });
+    }
+    // These records are durable only in the journal, so the first startup must write them again.
+    (0..20).for_each(|_| append_until_accepted(&mut client, "kept"));
+    let kept = read_all(&bootstrap, "kept");
+    for round in 0..8 {
+        disk.cut_power();
+        broker.kill();
+        disk.restore_power();
+        fill(&disk.path().join(format!("ballast-{round}")));
+        broker = node.start();
+    }
+    let mut client = Client::connect(&bootstrap);
+    assert_eq!(append(&mut client, "kept"), ErrorCode::KafkaStorageError.code());
+    delete(&mut client, "deleted");
+    check_on_every_replica(&bootstrap, "kept", &kept);
+    append_until_accepted(&mut client, "kept");
     broker.stop();
 }
 

@@ -28,6 +28,7 @@ use protocol_codec::{BrokerId, LeaderEpoch, Offset};
 
 use super::isr_reason::IsrReason;
 
+mod full_disks;
 mod idle_fetch;
 mod view;
 
@@ -91,6 +92,7 @@ struct FollowerState {
     /// The follower's log start offset, if known.
     log_start: Option<Offset>,
     is_isr_eligible: bool,
+    is_disk_full: bool,
     is_caught_up: bool,
     /// The last time at which the follower had all of the leader's records.
     caught_up_ms: i64,
@@ -122,6 +124,8 @@ pub struct FollowerFetch {
     pub log_start: Option<Offset>,
     /// Whether the broker is registered with this epoch and is neither fenced nor shutting down.
     pub is_isr_eligible: bool,
+    /// Whether the follower's log directory is full.
+    pub is_disk_full: bool,
 }
 
 /// The offsets of the leader's log.
@@ -192,6 +196,7 @@ impl FollowerState {
             end: None,
             log_start: None,
             is_isr_eligible: false,
+            is_disk_full: false,
             is_caught_up: false,
             caught_up_ms: now_ms,
             fetched_ms: now_ms,
@@ -209,6 +214,7 @@ impl FollowerState {
         }
         self.broker_epoch = fetch.broker_epoch;
         self.is_isr_eligible = fetch.is_isr_eligible;
+        self.is_disk_full = fetch.is_disk_full;
         self.log_start = fetch.log_start;
         (self.end, self.leader_end, self.fetched_ms) = (Some(fetch.offset), log_end, now_ms);
     }

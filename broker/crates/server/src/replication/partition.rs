@@ -92,6 +92,8 @@ pub struct Partition {
     awaits_reset: AtomicBool,
     /// Whether this partition is in [`ReplicaContext::isr_checks`].
     is_isr_check_scheduled: AtomicBool,
+    /// The last result of [`LeaderState::depends_on_full_disks`].
+    depends_on_full_disks: AtomicBool,
     this: Weak<Self>,
     waiters: Purgatory,
     /// The topic's counters, shared by all of its partitions.
@@ -181,6 +183,7 @@ impl Partition {
             is_suspended: AtomicBool::new(false),
             awaits_reset: AtomicBool::new(false),
             is_isr_check_scheduled: AtomicBool::new(false),
+            depends_on_full_disks: AtomicBool::new(false),
             this: this.clone(),
             waiters: Purgatory::default(),
             counters,
@@ -451,6 +454,7 @@ impl Partition {
         acks: RequiredAcks,
         now_ms: i64,
     ) -> Result<AppendInfo, AppendError> {
+        self.check_followers_have_space()?;
         self.append_and_wake(log, || {
             log.append_verified(batch, admission, leader_epoch, acks, now_ms)
         })

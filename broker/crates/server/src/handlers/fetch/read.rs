@@ -227,13 +227,15 @@ fn read_partition(
     if read.diverging.is_some() || read.preferred.is_some() || is_ahead || must_wait {
         return read;
     }
-    let max_bytes = remaining.min(usize::try_from(wanted.max_bytes).unwrap_or(0));
-    let (offset, is_follower) = (wanted.fetch_offset, params.reader.follower().is_some());
-    let found = if is_follower {
+    let capped = |limit: i32| remaining.min(usize::try_from(limit).unwrap_or(0));
+    let (offset, follower) = (wanted.fetch_offset, params.reader.follower());
+    let found = if let Some(follower) = follower {
+        let limit = follower.max_bytes(params.broker, partition, log, wanted);
+        let (max_bytes, min_one_batch) = limit.map_or((0, false), |n| (capped(n), min_one_batch));
         let data = partition.read_as_follower(log, offset, max_bytes, min_one_batch);
         data.map(|data| (data, Source::Local)).map_err(ConsumerReadError::Local)
     } else {
-        let read_committed = params.read_committed;
+        let (max_bytes, read_committed) = (capped(wanted.max_bytes), params.read_committed);
         let limits = ConsumerRead { offset, max_bytes, read_committed, min_one_batch, held_bytes };
         limits.run(partition, log, params.broker.tier())
     };
@@ -250,7 +252,7 @@ fn read_partition(
                 );
             }
             // A follower restarts its log at this log start offset.
-            let log_start_offset = is_follower.then(|| log.log_start_offset());
+            let log_start_offset = follower.map(|_| log.log_start_offset());
             return PartitionRead { log_start_offset, ..PartitionRead::error(code) };
         }
     }

@@ -16,6 +16,7 @@ use storage::Log;
 use super::read::{PartitionRead, diverging_epoch};
 use crate::broker::Broker;
 use crate::replication::fetch_session::{FetchPosition, FetchSession};
+use crate::replication::follower::FULL_DISK_MAX_BYTES;
 use crate::replication::leader::{FollowerFetch, IdleFetch, LastFetch};
 use crate::replication::partition::PartitionError;
 use crate::replication::throttle::Transfer;
@@ -131,6 +132,21 @@ impl Follower {
         throttle.delay(broker.node(), partition, self.broker_id, fetch_offset)
     }
 
+    /// Returns the limit in bytes for this follower's read, or `None` if it gets no records because its disk is full.
+    pub(super) fn max_bytes(
+        self,
+        broker: &Broker,
+        partition: &Partition,
+        log: &Log,
+        wanted: &FetchPosition,
+    ) -> Option<i32> {
+        if wanted.max_bytes != FULL_DISK_MAX_BYTES {
+            return Some(wanted.max_bytes);
+        }
+        let is_needed = partition.needs_full_follower(log, self.broker_id);
+        is_needed.then(|| broker.config().replication.replica_fetch_max_bytes)
+    }
+
     fn may_be_throttled(self, broker: &Broker, partition: &Partition) -> bool {
         broker.replicas().throttles().leader.may_apply(broker.node(), partition)
             && !partition.is_in_sync(self.broker_id)
@@ -183,7 +199,15 @@ impl Follower {
             return None;
         }
         let log_start = wanted.log_start_offset;
-        let fetch = FollowerFetch { broker_id, broker_epoch, offset, log_start, is_isr_eligible };
+        let is_disk_full = wanted.max_bytes == FULL_DISK_MAX_BYTES;
+        let fetch = FollowerFetch {
+            broker_id,
+            broker_epoch,
+            offset,
+            log_start,
+            is_isr_eligible,
+            is_disk_full,
+        };
         partition.follower_fetched(log, fetch, session).unwrap_or_else(|error| {
             tracing::debug!(
                 partition = %partition.topic_partition(), broker_id = broker_id.0,

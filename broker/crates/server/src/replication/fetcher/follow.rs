@@ -75,7 +75,10 @@ impl Partition {
                 let records = data.records.as_ref().and_then(|records| records.in_memory());
                 let records = records.cloned().unwrap_or_default();
                 let followup = self.append_from_leader(log, epoch, &records, now_ms);
-                if !matches!(followup, Followup::Backoff(_)) {
+                // A full disk may have rejected the records, and only these offsets let it delete older ones.
+                if !matches!(followup, Followup::Backoff(_))
+                    || log.dir().is_full() && self.leadership().epoch == epoch
+                {
                     log.set_committed(CommitLimit::UpTo(high_watermark));
                     follow_log_start(log, log_start_offset);
                 }
@@ -87,6 +90,10 @@ impl Partition {
                     partition = %self.topic_partition(), epoch = epoch.0, end, committed,
                     "Truncating to offset {to}, where the log diverges from the leader's"
                 );
+                if log.dir().is_full() {
+                    // The truncation may have to wait for the space that this frees.
+                    follow_log_start(log, response.log_start_offset);
+                }
                 Followup::Truncate { to }
             }
             FollowerAction::StartAt(offset) => self.start_at(log, offset, epoch),
@@ -110,6 +117,10 @@ impl Partition {
             None => Followup::Backoff(WRITE_FAILURE_BACKOFF),
             Some(Err(error)) => {
                 tracing::error!(partition = %self.topic_partition(), "Failed to truncate the log fully: {error}");
+                if log.dir().is_full() {
+                    // Unlike the truncation, this needs no free space.
+                    follow_log_start(log, Some(offset.min(log.high_watermark())));
+                }
                 Followup::Backoff(WRITE_FAILURE_BACKOFF)
             }
         }

@@ -26,6 +26,7 @@ use super::{FetcherId, Inbox, PartitionKey, RETRY_BACKOFF, key};
 use crate::node::NodeContext;
 use crate::replication::Partition;
 use crate::replication::ReplicaManager;
+use crate::replication::follower::FULL_DISK_MAX_BYTES;
 use crate::replication::throttle::Transfer;
 
 /// The Fetch version used between brokers.
@@ -54,6 +55,8 @@ pub(super) struct ReplicaFetcher {
     client: Option<Client>,
     /// The number of consecutive failures.
     failures: u32,
+    /// The partitions whose log directory is full, as the leader knows it after the next fetch.
+    on_full_disk: HashSet<PartitionKey>,
 }
 
 #[derive(Debug)]
@@ -92,6 +95,7 @@ impl ReplicaFetcher {
             bootstraps: HashMap::new(),
             client: None,
             failures: 0,
+            on_full_disk: HashSet::new(),
         };
         let topics = fetcher.replicas.topics().clone();
         for partition in topics.partitions().filter(|item| item.log().is_some()) {
@@ -228,21 +232,25 @@ impl ReplicaFetcher {
         let config = self.node.config().replication.clone();
         let now = Instant::now();
         self.advance_bootstraps(now);
+        self.update_full_disks();
         let delay = self.end_pauses(now);
         let (followed, paused) = (&self.followed, &self.paused);
         let mut request = self.session.next_request(|key| {
             let followed = followed.get(key).filter(|_| !paused.contains_key(key))?;
             position(&followed.partition)
         })?;
-        for topic in &request.topics {
-            for sent in &topic.partitions {
+        apply_fetch_limits(&mut request, &config);
+        for topic in &mut request.topics {
+            for sent in &mut topic.partitions {
+                if self.on_full_disk.contains(&(topic.topic_id, sent.partition)) {
+                    sent.partition_max_bytes = FULL_DISK_MAX_BYTES;
+                }
                 if let Some(followed) = self.followed.get_mut(&(topic.topic_id, sent.partition)) {
                     followed.sent_epoch = LeaderEpoch::from_wire(sent.current_leader_epoch);
                     followed.sent_log_start = Offset::from_wire(sent.log_start_offset);
                 }
             }
         }
-        apply_fetch_limits(&mut request, &config);
         if let Some(delay) = delay {
             let ms = i32::try_from(delay.as_millis()).unwrap_or(i32::MAX);
             request.max_wait_ms = request.max_wait_ms.min(ms.saturating_add(1));
@@ -250,6 +258,22 @@ impl ReplicaFetcher {
         request.replica_state.replica_id = self.node.node_id.0;
         request.replica_state.replica_epoch = self.node.epoch.get();
         Some(request)
+    }
+
+    /// Adds the partitions to the next fetch whose disk has become full or has space again.
+    fn update_full_disks(&mut self) {
+        if self.on_full_disk.is_empty() && !self.replicas.logs().log_dirs().any(|dir| dir.is_full())
+        {
+            return;
+        }
+        let is_full =
+            |partition: &Partition| partition.log().is_some_and(|log| log.dir().is_full());
+        let full = self.followed.iter().filter(|(_, followed)| is_full(&followed.partition));
+        let full: HashSet<PartitionKey> = full.map(|(key, _)| *key).collect();
+        for key in full.symmetric_difference(&self.on_full_disk) {
+            self.session.touch(*key);
+        }
+        self.on_full_disk = full;
     }
 
     /// Advances the bootstraps of the partitions that are not paused at `now`. No fetch may be in flight.
@@ -278,9 +302,9 @@ impl ReplicaFetcher {
     /// Resumes the partitions whose backoff has ended. Returns the time until the next one ends.
     fn end_pauses(&mut self, now: Instant) -> Option<Duration> {
         // The leader waits for a follower that keeps fetching, so do not fetch records that cannot be written.
-        if self.replicas.logs().log_dirs().any(|dir| dir.refuses_appends()) {
+        if self.replicas.logs().log_dirs().any(|dir| dir.is_hung()) {
             for (key, followed) in &self.followed {
-                if followed.partition.log().is_some_and(|log| log.dir().refuses_appends()) {
+                if followed.partition.log().is_some_and(|log| log.dir().is_hung()) {
                     self.paused.insert(*key, now + WRITE_FAILURE_BACKOFF);
                     self.session.touch(*key);
                 }

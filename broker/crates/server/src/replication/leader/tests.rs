@@ -36,8 +36,14 @@ impl Scenario {
     ) -> Result<(), FollowerFetchError> {
         let (broker_id, offset, log_start) =
             (BrokerId(broker_id), Offset(offset), Some(Offset::ZERO));
-        let fetch =
-            FollowerFetch { broker_id, broker_epoch, offset, log_start, is_isr_eligible: true };
+        let fetch = FollowerFetch {
+            broker_id,
+            broker_epoch,
+            offset,
+            log_start,
+            is_isr_eligible: true,
+            is_disk_full: false,
+        };
         self.leader.fetched(fetch, self.log.end, now_ms)
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{Ordering, fence};
 
 use controller::image::topics::PartitionRegistration;
 use protocol_codec::{BrokerId, Offset};
-use storage::{CommitLimit, Log, catch_panic};
+use storage::{AppendError, CommitLimit, Log, catch_panic};
 
 use super::Partition;
 use crate::replication::leader::{
@@ -18,6 +18,7 @@ impl Partition {
     /// Initializes the leader state, for a partition with or without followers.
     pub(super) fn init_leader_state(&self, log: &Arc<Log>, registration: &PartitionRegistration) {
         let mut followers = self.followers.lock();
+        self.depends_on_full_disks.store(false, Ordering::Relaxed);
         if registration.replicas.len() <= 1 {
             *followers = None;
             log.set_committed(CommitLimit::SoleReplica);
@@ -67,7 +68,7 @@ impl Partition {
     pub fn follower_fetched(
         self: &Arc<Self>,
         log: &Log,
-        fetch: FollowerFetch,
+        mut fetch: FollowerFetch,
         session: &LastFetch,
     ) -> Result<Option<IdleFetch>, FollowerFetchError> {
         let now_ms = self.shared.clock.monotonic_ms();
@@ -76,6 +77,8 @@ impl Partition {
             Some(state) => {
                 let (before, log_end) = (state.low_watermark(), log.log_end_offset());
                 state.apply_idle_fetches();
+                fetch.is_isr_eligible &= !fetch.is_disk_full
+                    || state.needs_full_follower(fetch.broker_id, self.min_isr(log));
                 state.fetched(fetch, log_end, now_ms)?;
                 let idle = state.start_idle_fetch(fetch.broker_id, log_end, session);
                 (state.low_watermark() != before, idle)
@@ -91,6 +94,25 @@ impl Partition {
     /// Returns whether a follower of this leader is in the ISR.
     pub fn is_in_sync(&self, broker_id: BrokerId) -> bool {
         self.followers.lock().as_ref().is_some_and(|state| state.is_in_sync(broker_id))
+    }
+
+    /// Returns whether a follower should receive records although its disk is full. `log` must be this partition's log.
+    pub fn needs_full_follower(&self, log: &Log, broker_id: BrokerId) -> bool {
+        let followers = self.followers.lock();
+        followers
+            .as_ref()
+            .is_some_and(|state| state.needs_full_follower(broker_id, self.min_isr(log)))
+    }
+
+    /// Fails if a producer's records could be committed only with the reserved space of a full follower.
+    pub(super) fn check_followers_have_space(&self) -> Result<(), AppendError> {
+        let is_full = self.depends_on_full_disks.load(Ordering::Relaxed);
+        if is_full { Err(AppendError::FollowerFull) } else { Ok(()) }
+    }
+
+    fn min_isr(&self, log: &Log) -> usize {
+        let configured = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
+        configured.min(self.replication().replicas)
     }
 
     /// Returns the lowest log start offset in the ISR. Earlier records cannot reappear after a leader change. `log`
@@ -147,8 +169,8 @@ impl Partition {
         let now_ms = self.shared.clock.monotonic_ms();
         state.apply_idle_fetches();
         state.limit_epoch_start(log.log_end_offset());
-        let min_isr = usize::try_from(log.config().min_insync_replicas).unwrap_or(1);
-        let min_isr = min_isr.min(self.replication().replicas);
+        let min_isr = self.min_isr(log);
+        self.depends_on_full_disks.store(state.depends_on_full_disks(min_isr), Ordering::Relaxed);
         log.set_committed(match state.committed(offsets(log), min_isr, now_ms) {
             leader::CommitLimit::Alone { limit: Offset::MAX } => CommitLimit::SoleReplica,
             leader::CommitLimit::Alone { limit } => CommitLimit::SoleReplicaUpTo(limit),

@@ -70,6 +70,7 @@ async fn a_follower_that_the_high_watermark_has_just_passed_is_not_proposed() {
                 broker_id,
                 broker_epoch: 1,
                 offset: Offset(1),
+                is_disk_full: false,
                 log_start: Some(Offset::ZERO),
                 is_isr_eligible: true,
             };
