@@ -30,7 +30,7 @@ pub struct ManifestPointer {
     pub last_epoch: Option<LeaderEpoch>,
     /// The size of the remote segments.
     pub size_bytes: u64,
-    /// The largest timestamp in the remote segments, or -1.
+    /// The largest timestamp in the remote segments, or -1. A segment without timestamps counts with its last append.
     pub max_timestamp_ms: i64,
     /// The offset below which the remote segments have been compacted.
     pub first_dirty_offset: Offset,

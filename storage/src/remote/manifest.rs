@@ -119,8 +119,8 @@ impl Manifest {
         self.segments.iter().fold(0, |size, segment| size.saturating_add(segment.size))
     }
 
-    /// Returns the largest timestamp, or -1 if there is none.
+    /// Returns the largest [`RemoteSegment::retention_timestamp_ms`], or -1 if there is no segment.
     pub fn max_timestamp_ms(&self) -> i64 {
-        self.segments.iter().map(|segment| segment.max_timestamp_ms).fold(NO_TIMESTAMP, i64::max)
+        self.segments.iter().map(RemoteSegment::retention_timestamp_ms).fold(NO_TIMESTAMP, i64::max)
     }
 }

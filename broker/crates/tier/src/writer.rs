@@ -15,7 +15,7 @@ use controller::command::PointerCommit;
 use controller::image::tier::ManifestPointer;
 use parking_lot::Mutex;
 use protocol_codec::Offset;
-use storage::remote::{Manifest, ObjectId, RemoteSegment};
+use storage::remote::{Manifest, ObjectId};
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio::time::sleep;
 
@@ -170,12 +170,11 @@ impl ManifestWriter {
         // Retention and DeleteRecords advance the start offset without the lock.
         let pointer = pointer.starting_at(self.tier.image().tier.pointer(key).start_offset);
         manifest.remove_before(pointer.start_offset);
-        let timestamps = manifest.segments.iter().map(RemoteSegment::retention_timestamp_ms);
         let pointer = ManifestPointer {
             version: self.pointer.version + 1,
             manifest: pointer.has_records().then(|| self.new_object_id()),
             size_bytes: manifest.size(),
-            max_timestamp_ms: timestamps.max().unwrap_or(-1),
+            max_timestamp_ms: manifest.max_timestamp_ms(),
             ..pointer
         };
         if let Some(id) = pointer.manifest {
